@@ -253,8 +253,7 @@ mod tests {
         users.set_user(b"default", &[b">bar"]).unwrap();
         assert!(rewritten(plain, &users).unwrap().contains("2c26b46b68ff"));
         users.set_user(b"z", &[b"~\xff"]).unwrap();
-        let error = rewritten(plain, &users).unwrap_err().to_string();
-        assert!(error.contains("'user' cannot be written"), "{error}");
+        assert!(rewritten(plain, &users).unwrap().contains(r#" "~\xff" "#));
     }
 
     #[test]

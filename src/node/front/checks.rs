@@ -87,6 +87,17 @@ impl NetRole {
         if spec.flags.contains(Flags::DENYOOM) && self.shared.is_short_of_memory.load(Relaxed) {
             return Some(CommandError::text(SHORT_OF_MEMORY));
         }
+        self.refusal_by_handler(client, spec, words)
+    }
+
+    /// The refusals that concern only some kinds of commands.
+    #[inline]
+    fn refusal_by_handler(
+        &self,
+        client: &Client,
+        spec: &'static CommandSpec,
+        words: &[&[u8]],
+    ) -> Option<CommandError> {
         match spec.handler {
             Handler::Engine(_)
             | Handler::Node(NodeCommand::Migrate)

@@ -363,9 +363,7 @@ fn try_run(
             reply.ok();
             return Ok(Outcome::ReplyAndClose);
         }
-        NodeCommand::RaftCluster if sentinel::asks_for_port(arguments) => {
-            sentinel::tell_port(view, reply);
-        }
+        NodeCommand::RaftCluster if sentinel::asks_port(arguments) => sentinel::port(view, reply),
         NodeCommand::RaftCluster => {
             return raft::of_nodes(raft::cluster(arguments)?, session, view);
         }

@@ -72,11 +72,12 @@ pub fn is_sentinel(session: &Session) -> bool {
 
 /// Whether these are the arguments of RAFT.CLUSTER SENTINEL, by which another member asks for the
 /// discovery port.
-pub fn asks_for_port(arguments: Arguments<'_, '_>) -> bool {
+pub fn asks_port(arguments: Arguments<'_, '_>) -> bool {
     matches!(arguments, [name] if is_word(name, "SENTINEL"))
 }
 
-pub fn tell_port(view: &NodeView<'_>, reply: &mut Reply) {
+/// The reply to that question; 0 without such a port.
+pub fn port(view: &NodeView<'_>, reply: &mut Reply) {
     reply.integer(view.settings.get("sentinel-port").parse().unwrap_or(0));
 }
 
