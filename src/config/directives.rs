@@ -537,8 +537,7 @@ static OWN: &[Directive] = &[
         "normal 0 0 0 replica 256mb 64mb 60 pubsub 32mb 8mb 60",
         Kind::OutputLimit,
         "Unsent bytes at which a client is closed: one hard limit, or '<class> <hard> <soft> <soft \
-         seconds>' for the classes normal, pubsub (subscribers) and replica (without effect); 0 is \
-         no limit",
+         seconds>' for the classes normal, pubsub (subscribers) and replica; 0 is no limit",
     ),
     D::at_run_time(
         Limits,

@@ -211,7 +211,7 @@ pub struct OutputLimit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutputLimits {
     pub normal: OutputLimit,
-    /// For replicas. It is only kept, since there are no such clients.
+    /// For clients that have sent SYNC or PSYNC.
     pub replica: OutputLimit,
     /// For subscribers.
     pub pubsub: OutputLimit,

@@ -359,10 +359,7 @@ fn try_run(
         NodeCommand::Module => unsupported::module(words, session, reply)?,
         NodeCommand::Ping => connection::ping(arguments, session, view, reply)?,
         NodeCommand::Pubsub => return pubsub::run(words, session, reply),
-        NodeCommand::Quit => {
-            reply.ok();
-            return Ok(Outcome::ReplyAndClose);
-        }
+        NodeCommand::Quit => return Ok(quit(reply)),
         NodeCommand::RaftCluster if sentinel::asks_port(arguments) => sentinel::port(view, reply),
         NodeCommand::RaftCluster => {
             return raft::of_nodes(raft::cluster(arguments)?, session, view);
@@ -496,6 +493,11 @@ pub fn finish_report(
         ReportUse::MemoryStats => memory::stats(raft, engine, reply),
         ReportUse::Sentinel(lookup) => sentinel::finish(lookup, raft, view, reply),
     }
+}
+
+fn quit(reply: &mut Reply) -> Outcome {
+    reply.ok();
+    Outcome::ReplyAndClose
 }
 
 fn report(purpose: ReportUse) -> Outcome {

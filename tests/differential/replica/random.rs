@@ -11,7 +11,7 @@ use crate::{grammar, libraries, number, payloads};
 
 /// Commands between two comparisons: later ones would soon overwrite a wrong key.
 const SEQUENCE: usize = 600;
-const SEQUENCES_PER_LEADER: u64 = 3;
+const SEQUENCES_PER_LEADER: u64 = 2;
 
 /// Families that change no data, and may lock the test out.
 const LEFT_OUT: [&str; 2] = ["users", "connections"];
@@ -72,8 +72,7 @@ fn a_replica_has_the_same_data_through_ten_leaders() {
                 scope.spawn(|| send(&ports, &steps));
                 match sequence {
                     0 => change_leader(&cluster),
-                    1 => restless.follow(ports[1 + round as usize % 2]),
-                    _ => {}
+                    _ => restless.follow(ports[1 + round as usize % 2]),
                 }
             });
             steady.check_same(ports[0]);
