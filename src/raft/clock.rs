@@ -25,6 +25,9 @@ const EARLIEST_MS: Millis = 1_767_225_600_000;
 /// The clock may go faster or slower by one part in this many.
 const DRIFT_SHARE: u64 = 10;
 
+/// Each of the two clocks of a machine is rounded down to whole milliseconds.
+const ROUNDING_MICROS: u64 = 2000;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogClock {
     /// The time since the Unix epoch at `read_ms`. In microseconds, since the clock drifts by
@@ -37,6 +40,8 @@ pub struct LogClock {
     /// When this was last asked. A leader may go faster or slower only from then on: time that
     /// passed before it led is no reason to jump to the time of its own machine.
     asked_ms: Millis,
+    /// How far the wall clock was ahead of the monotonic one when this clock reached it.
+    reached_ahead_ms: Option<Millis>,
 }
 
 impl LogClock {
@@ -46,11 +51,21 @@ impl LogClock {
         let passed = self.passed_micros(now);
         let expected = self.time_micros + passed;
         let drift = now.monotonic_ms.saturating_sub(self.asked_ms) * 1000 / DRIFT_SHARE;
+        let (wall, ahead_ms) = (micros(now.unix_ms), now.unix_ms.wrapping_sub(now.monotonic_ms));
+        // The two clocks begin their milliseconds at different moments. That is no jump: taken for
+        // one, it would leave the log a millisecond behind the clients of this machine.
+        let is_steady = self.reached_ahead_ms.is_some_and(|ms| ms.abs_diff(ahead_ms) <= 1);
         let time = match () {
-            () if !self.is_set() => micros(now.unix_ms),
+            () if !self.is_set() => wall,
             () if now.unix_ms < EARLIEST_MS => expected,
-            () => micros(now.unix_ms).clamp(expected - drift, expected + drift),
+            () if is_steady && wall.abs_diff(expected) <= ROUNDING_MICROS => {
+                wall.max(self.time_micros)
+            }
+            () => wall.clamp(expected - drift, expected + drift),
         };
+        if time == wall && !is_steady {
+            self.reached_ahead_ms = Some(ahead_ms);
+        }
         self.set(time, now, last_at_ms)
     }
 
@@ -86,7 +101,7 @@ impl LogClock {
     fn set(&mut self, time_micros: u64, now: Now, last_at_ms: Millis) -> Millis {
         let time_micros = time_micros.max(micros(last_at_ms));
         let read_ms = now.monotonic_ms.max(self.read_ms);
-        *self = Self { time_micros, read_ms, last_at_ms, asked_ms: now.monotonic_ms };
+        *self = Self { time_micros, read_ms, last_at_ms, asked_ms: now.monotonic_ms, ..*self };
         time_micros / 1000
     }
 }

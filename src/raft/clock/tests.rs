@@ -40,6 +40,31 @@ fn a_leader_goes_by_its_wall_clock_while_that_goes_at_the_real_rate() {
     }
 }
 
+/// PTTL after PEXPIREAT would otherwise show a millisecond more than the client has given.
+#[test]
+fn the_log_has_the_very_millisecond_of_a_steady_wall_clock() {
+    for (phase_micros, step_micros) in [(1, 37), (300, 37), (700, 410), (999, 2300)] {
+        let (mut clock, mut last_at_ms) = (LogClock::default(), 0);
+        for micros in (0..200_000).step_by(step_micros) {
+            let now = at(micros / 1000, START_MS + (micros + phase_micros) / 1000);
+            last_at_ms = clock.lead(now, last_at_ms);
+            assert_eq!(last_at_ms, now.unix_ms, "at {micros} with a phase of {phase_micros}");
+        }
+    }
+}
+
+#[test]
+fn a_wall_clock_that_stands_or_races_is_not_taken_for_a_steady_one() {
+    for (rate, expected_ms) in [(0, 900), (2, 1100)] {
+        let mut clock = LogClock::default();
+        let lead = |last_at_ms, half: u64| {
+            clock.lead(at(half / 2, START_MS + rate * half / 2), last_at_ms)
+        };
+        let passed_ms = (0..=2000).fold(0, lead) - START_MS;
+        assert!(passed_ms.abs_diff(expected_ms) <= 2, "{passed_ms} at a rate of {rate}");
+    }
+}
+
 #[test]
 fn a_wall_clock_that_jumps_is_approached_by_a_tenth_of_the_time_that_passes() {
     // The jump, how long it lasts, and how far the log has followed then.
