@@ -27,6 +27,7 @@ fn released_paths_lead_to_the_same_items() {
         assert_eq!(released, now);
     }
     assert_eq!(node::placement::NET_CORES_MAX, mayfly::limits::NET_CORES_MAX);
+    assert_eq!(engine::keyspace::DATABASE_COUNT, 16);
     assert_eq!(raft::MEMBERS_MAX, mayfly::limits::MEMBERS_MAX);
     assert_eq!(raft::types::ENTRY_HEADER_BYTES, mayfly::limits::ENTRY_HEADER_BYTES);
 }

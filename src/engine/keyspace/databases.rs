@@ -8,6 +8,9 @@ use super::{Database, Keyspace};
 /// The databases of a cluster that was not told otherwise.
 pub const DATABASES_DEFAULT: usize = 16;
 
+/// A released name.
+pub const DATABASE_COUNT: u8 = DATABASES_DEFAULT as u8;
+
 /// An entry of the log has one byte for the number of a database.
 pub const DATABASES_MAX: usize = 256;
 

@@ -55,7 +55,7 @@ use usage::Usage;
 pub use walk::WalkProgress;
 use walk::{Condemned, Walk};
 
-pub use databases::{DATABASES_DEFAULT, DATABASES_MAX, database_among};
+pub use databases::{DATABASE_COUNT, DATABASES_DEFAULT, DATABASES_MAX, database_among};
 pub use eviction::{Victim, Victims};
 
 /// How many keys are warmed at once: enough to keep the memory busy, and few enough for their data
