@@ -13,7 +13,7 @@ pub(super) static HTTP: &[D] = &[
         "0",
         number(0, 65535),
         "Port for the live page, /metrics, /info and the probes /livez, /readyz and /rollz; 0 is \
-         none. Unless it is given, the nodes of 'mayfly local' take their port + 3400",
+         none. Unless it is given, the nodes of 'mayfly local' take their port + 20000",
     ),
     D::at_start(
         Network,
@@ -103,9 +103,8 @@ impl NodeConfig {
     }
 }
 
-/// Distance of the HTTP port from the client port in a local cluster. It is no multiple of 1000,
-/// since people start a second cluster there.
-const LOCAL_OFFSET: u16 = 3400;
+/// Distance of the HTTP port from the client port in a local cluster: twice that of the peer port.
+const LOCAL_OFFSET: u16 = 20_000;
 
 /// Gives each node of a local cluster an HTTP port that keeps none of them from starting.
 pub(super) fn prefer_ports(nodes: &mut [NodeConfig]) {

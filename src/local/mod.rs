@@ -389,7 +389,7 @@ mod tests {
         assert_eq!(
             shown(&config, &[0, 1], 0),
             "node --port=5001 --init-now --maxclients=50 --cores=1 --loglevel=debug \
-             --preferred-http-port=8401"
+             --preferred-http-port=25001"
         );
     }
 
@@ -406,8 +406,8 @@ mod tests {
     fn http_ports_are_counted_up_and_give_way_unless_they_are_asked_for() {
         for (options, expected) in [
             ("--http-port 9001", " --http-port=9002"),
-            ("--port 7001", " --preferred-http-port=10402"),
-            ("--sentinel-port 8400", " --preferred-http-port=0"),
+            ("--port 7001", " --preferred-http-port=27002"),
+            ("--sentinel-port 25000", " --preferred-http-port=0"),
         ] {
             let shown = shown(&config(&format!("mayfly local {options}")), &[0, 1], 1);
             assert!(shown.ends_with(expected), "{shown}");

@@ -65,7 +65,7 @@ fn row(member: &Member) -> [String; HEADINGS.len()] {
         Some(node),
         Some(member.role.name().to_owned()),
         Some(member.state().to_owned()),
-        text("mayfly_version"),
+        member.version().map(str::to_owned),
         member.lag.map(|entries| entries.to_string()),
         member.apply_lag().map(|entries| entries.to_string()),
         member.number("used_memory").map(|bytes| size(bytes) + &limit),

@@ -1,7 +1,7 @@
 //! Decides who may read more than the probes.
 //!
 //! With `http-password`, whoever sends it. Without, only this machine, under a loopback name, and
-//! with the password of the default user if the client port asks for one. Pages of other hosts are
+//! only where the default user could run INFO with the same password. Pages of other hosts are
 //! refused either way.
 
 use std::net::IpAddr;
@@ -13,6 +13,7 @@ use hyper::http::uri::Authority;
 use sha2::{Digest, Sha256};
 
 use crate::engine::acl::Acl;
+use crate::engine::command::lookup;
 
 pub struct Door {
     /// Digests are compared, so that the time of a comparison tells nothing about the password.
@@ -31,6 +32,8 @@ pub enum Refusal {
     Password,
     #[error("send the password of the default user, as Basic or as Bearer, or set http-password")]
     UserPassword,
+    #[error("the default user may not run INFO: set http-password")]
+    UserRights,
 }
 
 impl Door {
@@ -57,10 +60,14 @@ impl Door {
     /// Keeps a port without a password of its own from showing what the client port hides.
     pub fn check_user(&self, headers: &HeaderMap, users: &Acl) -> Result<(), Refusal> {
         let user = users.default_user();
-        let is_admitted = self.password.is_some()
-            || user.admits_anyone()
-            || password(headers).is_some_and(|sent| user.admits(&sent));
-        if is_admitted { Ok(()) } else { Err(Refusal::UserPassword) }
+        let info = lookup(b"info").expect("invariant: the node knows INFO");
+        let is_user =
+            || user.admits_anyone() || password(headers).is_some_and(|it| user.admits(&it));
+        match self.password {
+            None if !is_user() => Err(Refusal::UserPassword),
+            None if user.check(info, &[b"info"]).is_err() => Err(Refusal::UserRights),
+            _ => Ok(()),
+        }
     }
 }
 

@@ -84,7 +84,7 @@ fn member(member: &Member) -> Json {
         ("state", member.state().into()),
         ("lag_entries", member.lag.into()),
         ("apply_lag_entries", member.apply_lag().into()),
-        ("version", member.text("mayfly_version").into()),
+        ("version", member.version().into()),
         ("level_max", member.number("raft_level_max").into()),
         ("uptime_seconds", member.number("uptime_in_seconds").into()),
         ("memory_bytes", member.number("used_memory").into()),

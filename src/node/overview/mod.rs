@@ -183,6 +183,11 @@ impl Member {
         self.text("slot_name").unwrap_or(&self.address)
     }
 
+    /// Names the commit too, if the member tells it.
+    pub fn version(&self) -> Option<&str> {
+        self.text("health_version").or(self.text("mayfly_version"))
+    }
+
     fn votes(&self) -> bool {
         matches!(self.role, Role::Leader | Role::Follower)
     }

@@ -2,7 +2,7 @@
 
 use super::{Info, Member, Overview, Role, part};
 
-/// A member that lacks more entries is behind. Under full load, one that keeps up lacks hundreds.
+/// A member that lacks more entries is behind. The alert rules have the same bound.
 const LAG_MAX: u64 = 10_000;
 
 const CLOCK_OFFSET_MS_MAX: u64 = 1000;

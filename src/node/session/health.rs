@@ -11,14 +11,17 @@ use crate::raft::types::Member;
 pub fn fields(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> Fields {
     let (host, port) = host_and_port(&view.shared.client_address);
     let obstacle = restart_obstacle(raft, view.shared.state());
+    let is_tls = view.settings.get("tls-port") == view.shared.port.to_string();
+    let tls = if is_tls { " --tls" } else { "" };
     let fields = [
+        ("version", crate::VERSION.to_owned()),
         ("address", view.shared.client_address.clone()),
         ("http_port", view.settings.get("http-port")),
         ("memory_needed", memory_needed(engine, view)),
         ("may_restart", obstacle.map_or("yes".to_owned(), |why| format!("no ({why})"))),
         ("entries_behind", entries_behind(raft, engine)),
         ("voters_gone", voters_gone(raft)),
-        ("backup", format!("redis-cli -h {host} -p {port} --rdb dump.rdb")),
+        ("backup", format!("redis-cli -h {host} -p {port}{tls} --rdb dump.rdb")),
     ];
     fields.into_iter().map(|(name, value)| (format!("health_{name}"), value)).collect()
 }

@@ -24,7 +24,6 @@ static FIELDS: &[(&str, &str, &str)] = &[
     ("used_memory_overhead", "redis_memory_used_overhead_bytes", "Memory beside keys and values."),
     ("used_memory_lua", "redis_memory_used_lua_bytes", "Memory of the Lua state."),
     ("used_memory_scripts", "redis_memory_used_scripts_bytes", "Memory of scripts and libraries."),
-    ("total_system_memory", "redis_total_system_memory_bytes", "Memory of the machine."),
     ("maxmemory", "redis_memory_max_bytes", "Limit of keys and values; 0 is none."),
     ("maxmemory", "redis_config_maxmemory", "The setting maxmemory."),
     ("mem_fragmentation_ratio", "redis_mem_fragmentation_ratio", "Resident memory by used memory."),

@@ -67,7 +67,7 @@ function plot({ title, unit }, lines, elections, spanMs, width) {
   }
   for (const value of [0, most / 2, most]) {
     picture.append(svg("line", { x1: left, x2: width, y1: y(value), y2: y(value) }));
-    picture.append(label(left - 8, y(value) + 4, "end", unit(value)));
+    picture.append(label(left - 8, y(value) + 4, "end", value ? unit(value) : "0"));
   }
   picture.append(label(left, 146, "start", `${spanMs / 60000} min ago`));
   picture.append(label(width, 146, "end", "now"));
