@@ -1,0 +1,62 @@
+//! `/metrics` and `/info` tell what the node has done.
+
+use std::fs::File;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::http::{await_status, patiently};
+use crate::stage::{Folder, program, start};
+
+fn scrape(port: u16) -> String {
+    let is_fresh = |text: &String| value(text, "redis_up") == 1.0;
+    patiently("fresh metrics", || Some(await_status(port, "/metrics", 200)).filter(is_fresh))
+}
+
+fn value(text: &str, series: &str) -> f64 {
+    let found = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+    found.unwrap_or_else(|| panic!("no {series} in {text}")).parse().unwrap()
+}
+
+#[test]
+fn metrics_count_what_clients_did_and_pass_promtool() {
+    let (cluster, ports) = start(2, "");
+    let before = scrape(ports[1]);
+    let mut client = cluster.client(1);
+    for command in ["SET a 1", "SET b 2 EX 1000", "GET a", "GET c", "LPUSH a 1"] {
+        client.call(command);
+    }
+    client.call_words(&[b"EVAL", br#"return {err='A"\\B x'}"#, b"0"]);
+    let text = scrape(ports[1]);
+    for (series, expected) in [
+        (r#"redis_db_keys{db="db0"}"#, 2.0),
+        (r#"redis_db_keys_expiring{db="db0"}"#, 1.0),
+        (r#"redis_commands_total{cmd="set"}"#, 2.0),
+        (r#"redis_commands_failed_calls_total{cmd="lpush"}"#, 1.0),
+        (r#"redis_commands_latencies_usec_bucket{cmd="get",le="+Inf"}"#, 2.0),
+        (r#"redis_errors_total{err="A\"\\B"}"#, 1.0),
+        ("redis_keyspace_misses_total", 1.0),
+        ("mayfly_read_duration_seconds_count", 2.0),
+        ("mayfly_voters", 2.0),
+    ] {
+        assert_eq!(value(&text, series), expected, "{series}");
+    }
+    for series in ["mayfly_commit_duration_seconds_count", "mayfly_apply_duration_seconds_count"] {
+        assert!(value(&text, series) >= value(&before, series) + 4.0, "{series}");
+    }
+    let folder = Folder::new("metrics");
+    for text in [&text, &scrape(ports[0])] {
+        let file = File::open(folder.write("metrics", text)).unwrap();
+        let check =
+            Command::new(program("promtool")).args(["check", "metrics"]).stdin(file).output();
+        assert!(check.as_ref().unwrap().status.success(), "{check:?}");
+    }
+    let info: Value = serde_json::from_str(&await_status(ports[1], "/info", 200)).unwrap();
+    assert_eq!(info["keyspace"]["db0"]["keys"], 2);
+    assert_eq!(info["server"]["server_name"], "mayfly");
+    assert_eq!(info["raft"]["raft_level_max"].as_f64(), Some(value(&text, "mayfly_level_max")));
+    assert_eq!(client.call("CONFIG RESETSTAT").text(), "OK");
+    let after = scrape(ports[1]);
+    assert!(!after.contains(r#"cmd="set""#), "nothing stays in a reused report");
+    assert!(!scrape(ports[1]).contains(r#"cmd="info""#), "a scrape is no command");
+}

@@ -1,0 +1,62 @@
+//! The live page, read in a browser while the leader is killed.
+
+use serde_json::json;
+
+use crate::browser::Browser;
+use crate::http::patiently;
+use crate::stage::start;
+
+fn await_true(browser: &mut Browser, expression: &str) {
+    patiently(expression, || (browser.evaluate(expression) == true).then_some(()));
+}
+
+fn await_text(browser: &mut Browser, selector: &str, words: &str) {
+    await_true(
+        browser,
+        &format!("document.querySelector({selector:?}).innerText.includes({words:?})"),
+    );
+}
+
+#[test]
+fn the_page_shows_a_failover_as_it_happens() {
+    let (mut cluster, ports) = start(3, "--http-password word");
+    let browser = &mut Browser::start();
+    let phone = json!({"width": 360, "height": 740, "deviceScaleFactor": 1, "mobile": false});
+    browser.call("Emulation.setDeviceMetricsOverride", phone);
+    let names: Vec<_> = cluster.nodes.iter().map(|it| format!("127.0.0.1:{}", it.port)).collect();
+    let leader = cluster.leader();
+    let (shown, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let origin = format!("127.0.0.1:{}/", ports[shown]);
+    browser.call("Page.navigate", json!({"url": format!("http://any:word@{origin}")}));
+    await_text(browser, "h1", "healthy");
+    await_text(browser, "#totals", "3 of 3");
+    for name in &names {
+        await_text(browser, "#events", &format!("{name} began to serve"));
+    }
+    await_true(browser, "document.querySelectorAll('#memory_bytes .curve').length == 3");
+    cluster.client(other).call("SET key value");
+    await_true(browser, "!!document.querySelector('#write_p99_micros .curve[d^=M]')");
+
+    let id = cluster.nodes[leader].id();
+    cluster.nodes[leader].kill();
+    await_text(browser, ".member.gone", &names[leader]);
+    await_text(browser, "#warnings", &format!("RAFT.NODE REMOVE {id}"));
+    await_text(browser, "#answers", &format!("voter {id} is not connected"));
+    patiently("the new leader, on its card and among the events", || {
+        let now = cluster.leader();
+        let (name, term) = (&names[now], cluster.nodes[now].term());
+        let card = browser.evaluate("document.querySelector('.member.leader h3').innerText");
+        let events = browser.evaluate("document.querySelector('#events').innerText");
+        let election = format!("{name} leads in term {term}");
+        (card == *name && events.as_str()?.contains(&election)).then_some(())
+    });
+    await_true(browser, "document.documentElement.scrollWidth <= 360");
+
+    cluster.restart(leader, "--name <i>new</i>");
+    await_text(browser, "#members", "<i>new</i>");
+    cluster.nodes[shown].kill();
+    await_text(browser, "#offline", "does not answer");
+    assert!(browser.exceptions.is_empty(), "{:?}", browser.exceptions);
+    let is_own = |url: &String| url.contains(&origin) || url.starts_with("data:");
+    assert!(browser.requested.iter().all(is_own), "{:?}", browser.requested);
+}

@@ -1,0 +1,99 @@
+//! `mayfly status`, and the lines of INFO that answer the same questions.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+use support::cluster::{Cluster, Layout};
+use support::process::{Process, binary, free_ports, one_at_a_time, run_tool};
+use support::wait::LONG;
+
+use crate::http::{get, patiently};
+use crate::stage::Folder;
+
+/// Waits until the command ends with this code and prints all these words; returns its output.
+fn await_status(arguments: &str, code: i32, words: &[&str]) -> String {
+    patiently(&format!("status {arguments} with {code} and {words:?}"), || {
+        let mut command = Command::new(binary());
+        command.arg("status").args(arguments.split(' ')).env_remove("REDISCLI_AUTH");
+        let output = command.output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        let has_words = words.iter().all(|words| text.contains(words));
+        (output.status.code() == Some(code) && has_words).then_some(text)
+    })
+}
+
+#[test]
+fn the_exit_code_and_the_advice_follow_the_cluster() {
+    let mut cluster = Cluster::start_with(Layout::Folded, "--no-leader-timeout 1000");
+    let [first, second, third] =
+        [0, 1, 2].map(|at| format!("127.0.0.1:{}", cluster.nodes[at].port));
+    await_status(&third, 0, &["OK: ", "3 of 3", &first, &second, "May restart a node: yes"]);
+    let (_watch, lines) =
+        Process::start_with_lines(&binary(), &format!("status {first} --watch --json"));
+    let await_watched = |name: &str, expected: Value| {
+        patiently(name, || {
+            let state: Value = serde_json::from_str(&lines.try_iter().last()?).unwrap();
+            (state[name] == expected).then_some(())
+        });
+    };
+    await_watched("health", json!("ok"));
+
+    let id = cluster.nodes[0].id();
+    cluster.nodes[0].kill();
+    let no = format!("no (voter {id} is not connected)");
+    await_status(&format!("{first},{third}"), 1, &[&no, &format!("RAFT.NODE REMOVE {id}")]);
+    await_status(&first, 3, &["UNKNOWN: ", "nobody listens there"]);
+    await_watched("voters_gone", json!([id]));
+    patiently("the same in INFO", || {
+        let info = |name| cluster.nodes[cluster.leader()].info(name);
+        let is_told = info("health_voters_gone")? == format!("{id}={first}")
+            && info("health_may_restart")? == no
+            && info("health_entries_behind")?.split(',').count() == 3;
+        is_told.then_some(())
+    });
+
+    cluster.nodes[1].kill();
+    await_status(&third, 2, &["CRITICAL: nobody leads", "FORCE-RECOVER"]);
+}
+
+#[test]
+fn the_answers_on_memory_and_backup_hold() {
+    let cluster = Cluster::start_many(1, Layout::Folded, "");
+    let arguments = format!("127.0.0.1:{} --json", cluster.nodes[0].port);
+    let ask = || serde_json::from_str::<Value>(&await_status(&arguments, 0, &[])).unwrap();
+    let needed = |state: &Value| state["memory_needed_bytes"]["total"].as_u64().unwrap();
+    let empty = ask();
+    cluster.client(0).call("SETRANGE large 3000000 x");
+    let state = ask();
+    assert!(needed(&state) > needed(&empty) + 3_000_000);
+    assert_eq!(state["restart_obstacle"], "the data ends with the only voter");
+    let folder = Folder::new("backup");
+    let backup = format!("{} && redis-check-rdb dump.rdb", state["backup"].as_str().unwrap());
+    let done = Command::new("sh").args(["-c", &backup]).current_dir(&folder.0).output().unwrap();
+    assert!(String::from_utf8_lossy(&done.stdout).contains(" 1 keys read"), "{done:?}");
+}
+
+#[test]
+fn a_cluster_behind_tls_and_a_password_is_seen_whole() {
+    let _turn = one_at_a_time();
+    let folder = Folder::new("status-tls");
+    let (keys, port, http) = (&folder.0, free_ports(2), free_ports(2));
+    assert!(run_tool(&binary(), &format!("certificates --out {keys}")).0);
+    let local = format!(
+        "local --nodes 2 --port 0 --tls-port {port} --tls-cert-file {keys}/node.crt --tls-key-file \
+         {keys}/node.key --tls-ca-cert-file {keys}/ca.crt --tls-cluster yes --requirepass word \
+         --http-port {http} --http-password other"
+    );
+    let (_local, lines) = Process::start_with_lines(&binary(), &local);
+    while lines.recv_timeout(LONG).unwrap() != "ready" {}
+    let plain = format!("127.0.0.1:{port}");
+    let tls = format!(
+        "{plain} --tls --cacert {keys}/ca.crt --cert {keys}/client.crt --key {keys}/client.key"
+    );
+    await_status(&format!("{tls} -a word"), 0, &["2 of 2"]);
+    await_status(&format!("{tls} -a wrong"), 3, &["password"]);
+    await_status(&plain, 3, &["UNKNOWN"]);
+    let body = |path| get(http + 1, path, &["Authorization: Bearer other"]).unwrap().body;
+    patiently("both members", || body("/status").contains(r#""health":"ok""#).then_some(()));
+    assert!(body("/metrics").contains("\nmayfly_certificate_expiry_timestamp_seconds "));
+}
