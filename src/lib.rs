@@ -242,7 +242,9 @@
 //! - [`attachment`]: long arguments of commands, which travel beside their batch. PURE.
 //! - [`shared_bytes`]: long byte strings that the log, values and replies share. PURE.
 //! - `wire`: the archived form of data that both frames and snapshots have. PURE.
-//! - [`node`]: assembly: roles, placement, mailboxes, sessions, administration.
+//! - [`node`]: assembly: roles, placement, mailboxes, sessions, administration. The HTTP port
+//!   (`node::http`) has a thread beside the cores.
+//! - [`status`]: the command that prints a [`node::overview`] of all members.
 //! - [`config`], [`local`], [`logging`], [`signals`], [`client`], [`limits`]: around a node.
 //!
 //! PURE means: no I/O, no clock, no ambient randomness, no unsafe code. `tests/tidy` checks it.
