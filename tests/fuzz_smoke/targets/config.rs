@@ -33,7 +33,7 @@ pub fn run(data: &[u8]) {
     let mut input = Input::new(data);
     match input.below(4) {
         0 => {
-            let directive = &DIRECTIVES[input.below(DIRECTIVES.len())];
+            let directive = &DIRECTIVES[usize::from(input.u16()) % DIRECTIVES.len()];
             let text = String::from_utf8_lossy(input.rest()).into_owned();
             set(directive.name, &text);
         }
@@ -93,11 +93,16 @@ fn command_line(text: &[u8]) {
     drop(cli::parse([OsString::from("mayfly")].into_iter().chain(words)));
 }
 
+/// The input that gives the directive at this position a value.
+fn setting(position: usize, value: &str) -> Vec<u8> {
+    let [low, high] = u16::try_from(position).expect("fewer directives than that").to_le_bytes();
+    [&[0, low, high], value.as_bytes()].concat()
+}
+
 pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (position, directive) in DIRECTIVES.iter().enumerate() {
-        let at = [0, u8::try_from(position).expect("fewer directives than that")];
-        seeds.push([&at, directive.default.as_bytes()].concat());
+        seeds.push(setting(position, directive.default));
     }
     let values: [(&str, &str); 9] = [
         ("client-output-buffer-limit", "normal 1gb 512mb 60"),
@@ -112,7 +117,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     ];
     for (name, value) in values {
         if let Some(position) = DIRECTIVES.iter().position(|directive| directive.name == name) {
-            seeds.push([&[0, position as u8], value.as_bytes()].concat());
+            seeds.push(setting(position, value));
         }
     }
     let files: [(u8, &[u8]); 7] = [
