@@ -36,7 +36,8 @@ class Package(unittest.TestCase):
     def test_pages_and_completions_have_every_option_of_the_help(self):
         names = re.findall(r"^  (\w+)  ", run(MAYFLY, "--help"), re.MULTILINE)
         self.assertIn("node", names)
-        commands = [["mayfly"], ["mayfly-loadgen"], ["mayfly-loadgen", "failover"]]
+        commands = [["mayfly"], ["mayfly-loadgen"]]
+        commands += [["mayfly-loadgen", mode] for mode in ("failover", "compare")]
         for program, *words in commands + [["mayfly", name] for name in names]:
             told = run(self.programs / program, *words, "--help")
             options = re.findall(r"^  (?:-\w,|   ) (--\w[\w.-]*\w)", told, re.MULTILINE)

@@ -9,6 +9,7 @@ use clap::{Arg, ArgAction, Command, CommandFactory, value_parser};
 use clap_complete::Shell;
 use clap_mangen::Man;
 use mayfly_loadgen::cli::BenchOptions;
+use mayfly_loadgen::compare::CompareOptions;
 use mayfly_loadgen::failover::FailoverOptions;
 
 fn main() {
@@ -35,7 +36,9 @@ fn main() {
 fn loadgen() -> Command {
     // The parent needs -h for the host, and its subcommands inherit the lack of clap's own flag.
     let help = Arg::new("help").short('h').long("help").action(ArgAction::Help).help("Print help");
-    BenchOptions::command().subcommand(FailoverOptions::command().name("failover").arg(help))
+    BenchOptions::command()
+        .subcommand(FailoverOptions::command().name("failover").arg(&help))
+        .subcommand(CompareOptions::command().name("compare").arg(&help))
 }
 
 /// Writes a page for the command and one for each of its subcommands.
