@@ -100,8 +100,8 @@ pub fn own_program() -> PathBuf {
     env::current_exe().unwrap_or_else(|_| named())
 }
 
-/// Changes the command line that the list of processes shows. Both texts have the same length, and a
-/// zero between two words. Does nothing unless `before` is the command line.
+/// Changes the command line that the list of processes shows. Both texts have the same length, and
+/// a zero between two words. Does nothing unless `before` is the command line.
 ///
 /// Precondition: this is the only thread.
 pub fn overwrite_command_line(before: &[u8], after: &[u8]) {

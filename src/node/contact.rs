@@ -100,8 +100,8 @@ pub fn contact(
     Err(failure)
 }
 
-/// Connects to the announced port of a node, with a proof if there is one. Where proofs are optional,
-/// a connection without follows on one that has failed.
+/// Connects to the announced port of a node, with a proof if there is one. Where proofs are
+/// optional, a connection without follows on one that has failed.
 pub fn connect(
     address: SocketAddr,
     host: &str,

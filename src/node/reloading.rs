@@ -1,5 +1,5 @@
-//! Reads certificates and secrets again, at SIGHUP and by `tls-auto-reload-interval`, on a thread of
-//! its own.
+//! Reads certificates and secrets again, at SIGHUP and by `tls-auto-reload-interval`, on a thread
+//! of its own.
 
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;

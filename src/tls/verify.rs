@@ -166,7 +166,8 @@ impl Verifier {
     }
 }
 
-/// The methods that both traits have: they check that the other side has the key of its certificate.
+/// The methods that both traits have: they check that the other side has the key of its
+/// certificate.
 macro_rules! signature_checks {
     () => {
         fn verify_tls12_signature(

@@ -60,8 +60,8 @@ pub fn raise_open_files() -> u64 {
 }
 
 /// Ports lie below the ephemeral range, with their peer ports 10000 above. Both stay clear of
-/// the ports that are taken without a reservation: 19,500 to 22,700 and those 10000 above, by Redis's
-/// suite, the load generator and the tests of the first release.
+/// the ports that are taken without a reservation: 19,500 to 22,700 and those 10000 above, by
+/// Redis's suite, the load generator and the tests of the first release.
 const PORTS: std::ops::Range<u16> = 12_700..19_400;
 pub const PEER_PORT_OFFSET: u16 = 10_000;
 

@@ -1,5 +1,5 @@
-//! TLS between the drivers and the roles. A role appends and receives plain bytes, and gets the same
-//! events as without TLS.
+//! TLS between the drivers and the roles. A role appends and receives plain bytes, and gets the
+//! same events as without TLS.
 //!
 //! Output waits until the handshake is over, and is then encrypted one send at a time, so a long
 //! value is never copied whole. A failure ends the connection with a [`Failure`] as its error.

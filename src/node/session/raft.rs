@@ -60,7 +60,8 @@ pub fn cluster(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     }
 }
 
-/// Refuses the commands that only nodes send, if this node demands a proof and the client gave none.
+/// Refuses the commands that only nodes send, if this node demands a proof and the client gave
+/// none.
 pub fn of_nodes(
     outcome: Outcome,
     session: &Session,
