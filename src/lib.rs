@@ -368,6 +368,11 @@
 //! which then lives as long as its entries. To copy 16 KiB at a time costs less than a receive for
 //! each frame.
 //!
+//! **TLS.** Records are made in the process, by a layer of the ring. TLS in the kernel needs a
+//! module that many kernels and sandboxes lack, so it could only be a second way beside this one.
+//! A shared secret has no handshake of its own: it becomes a key for that of TLS, which also keeps
+//! a third party from taking over a link once it is proven.
+//!
 //! **Batch archive.** The shape of a batch is not one column per field, but one column of 32-bit
 //! words: command and database, count, lengths. It is read once, front to back, and a batch of
 //! single commands touches one cache line per few commands.

@@ -55,6 +55,8 @@ fn the_readme_can_be_typed() {
     wait::until_true("ready", LONG, || lines.try_recv().is_ok_and(|line| line.ends_with("ready")));
     shells.run_until(0, page.command("redis-cli -p 5002 set"), "OK");
     shells.run_until(0, page.command("redis-cli -p 5003 get"), "hello");
+    let status = page.command("cargo run --release -- status");
+    wait::until_true("the state of all nodes", LONG, || shells.run(0, status).contains(":5003"));
     stop(local);
 
     let line = page.command("mayfly node --bind");
@@ -89,6 +91,18 @@ fn the_readme_can_be_typed() {
         ("cargo test", "it runs the tests"),
         ("cargo doc --open", "it opens a browser"),
     ]);
+}
+
+#[test]
+fn the_page_on_tls_can_be_typed() {
+    let Some(shells) = Shells::open() else { return };
+    let page = Page::read("tuning/security.md");
+    shells.run(0, page.command("mayfly certificates"));
+    let (local, lines) = shells.start(0, page.command("mayfly local"));
+    wait::until_true("ready", LONG, || lines.try_recv().is_ok_and(|line| line.ends_with("ready")));
+    shells.run_until(0, page.command("redis-cli"), "OK");
+    stop(local);
+    page.check_complete(&[]);
 }
 
 #[test]
