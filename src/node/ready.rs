@@ -87,7 +87,7 @@ fn missed_voter(status: &Status, links: &[PeerReport]) -> Option<MemberId> {
 }
 
 fn is_linked(id: MemberId, links: &[PeerReport]) -> bool {
-    links.iter().any(|link| link.id == id && link.state == "connected")
+    links.iter().any(|link| link.id == id && link.state == "connected" && !link.is_silent)
 }
 
 /// A voter to which this member has no link.
@@ -256,6 +256,7 @@ mod tests {
             connected_at_ms: None,
             level: None,
             via: None,
+            is_silent: false,
         }
     }
 

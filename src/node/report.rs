@@ -44,6 +44,7 @@ impl RaftReport {
     pub fn voters_gone(&self) -> impl Iterator<Item = &Member> {
         let is_reached = move |id| {
             let link = self.links.iter().find(|link| link.id == id);
+            let link = link.filter(|link| !link.is_silent);
             id == self.member || link.is_some_and(|it| it.state == "connected" || it.via.is_some())
         };
         self.status.iter().flat_map(move |Status { configuration, .. }| {

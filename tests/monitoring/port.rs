@@ -34,6 +34,22 @@ fn probes_follow_the_loss_of_one_node_and_of_the_majority() {
 }
 
 #[test]
+fn a_voter_that_stands_still_forbids_the_next_restart() {
+    let (cluster, ports) = start(3, "");
+    let frozen = &cluster.nodes[2];
+    let (id, port) = (frozen.id(), frozen.port);
+    frozen.pause();
+    for (node, http) in cluster.nodes.iter().zip(&ports).take(2) {
+        await_line(*http, "/rollz", &format!("voter {id} is not connected"));
+        assert_ne!(node.client().call("RAFT.WAIT_READY 200"), Value::ok());
+        let gone = Some(format!("{id}=127.0.0.1:{port}"));
+        patiently("the voter in INFO", || (node.info("health_voters_gone") == gone).then_some(()));
+    }
+    frozen.resume();
+    await_status(ports[0], "/rollz", 200);
+}
+
+#[test]
 fn a_node_without_a_cluster_lives_and_is_not_ready() {
     let _turn = one_at_a_time();
     let (port, http) = (free_ports(1), free_ports(1));

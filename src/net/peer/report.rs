@@ -27,6 +27,8 @@ pub struct PeerReport {
     pub level: Option<Level>,
     /// The member that relays its messages, while it is not connected.
     pub via: Option<MemberId>,
+    /// The link is open, but brings no pulses: the member stands still.
+    pub is_silent: bool,
 }
 
 impl Links {
@@ -43,6 +45,8 @@ impl Links {
             connected_at_ms: peer.connected_at_ms,
             level: peer.consensus.open().map(|_| peer.consensus.level),
             via: self.detour_to(peer.id).map(|(relay, _)| relay),
+            is_silent: peer.passes_on().is_some()
+                && peer.consensus.silence_ms(self.awake_ms) > self.silence_ms_max,
         };
         self.peers.iter().map(report)
     }

@@ -157,8 +157,10 @@ impl Member {
     fn place(&mut self, view: &Info) {
         let line = member_lines(view).find(|line| part(line, "id").parse() == Ok(self.id));
         let line = line.unwrap_or_default();
+        // A process that stands still keeps its links.
+        let is_heard = part(view.text("health_voters_gone"), &self.id.to_string()).is_empty();
         self.is_linked = view.number("raft_node_id") == Some(self.id)
-            || part(line, "state") == "connected"
+            || part(line, "state") == "connected" && is_heard
             || !part(line, "via").is_empty();
         // A new leader knows no position of a member that it has never heard.
         self.lag = part(line, "lag").parse().ok().filter(|_| !self.is_gone());

@@ -159,6 +159,7 @@ fn link(id: u64, state: &'static str) -> PeerReport {
         connected_at_ms: Some(4000),
         level: None,
         via: None,
+        is_silent: false,
     }
 }
 
