@@ -24,7 +24,7 @@ const fn switch(name: &'static str, default: &'static str, doc: &'static str) ->
 }
 
 pub(super) static LOCKS: &[D] = &[
-    D::at_run_time(
+    D::at_start(
         Tls,
         "tls-port",
         "0",
@@ -120,12 +120,8 @@ impl Settings {
     pub(super) fn change_keys(&self, names: &[&str]) -> Result<(), SettingError> {
         let is_of_locks = |name: &&&str| LOCKS.iter().any(|it| it.name == **name);
         let Some(name) = names.iter().find(is_of_locks) else { return Ok(()) };
-        let (former, options) = (self.locks.keys(), self.lock_options());
-        // The ports and the address of a node are fixed at its start.
-        if former.options.port != options.port {
-            return Err(SettingError::Immutable { name: "tls-port".to_owned() });
-        }
-        if former.options.announces_tls != options.announces_tls {
+        // The address of a node is fixed at its start.
+        if self.locks.keys().options.announces_tls != self.announces_tls() {
             return Err(SettingError::Immutable { name: "tls-cluster".to_owned() });
         }
         self.load_keys().map_err(|error| SettingError::Value {

@@ -16,7 +16,7 @@ use crate::logging::Level;
 use crate::tls::Locks;
 
 /// Settings that cannot change, but that CONFIG SET takes with their present value.
-const CONFIRMABLE: &[&str] = &["databases", "supervised"];
+const CONFIRMABLE: &[&str] = &["databases", "supervised", "tls-port", "unixsocket"];
 
 /// One value for each directive of the table. Each is valid by itself, and all are valid together.
 #[derive(Clone, Debug)]

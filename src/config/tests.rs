@@ -70,6 +70,15 @@ fn housekeeping_is_taken_and_told() {
 
 /// A value other than the default, for the kinds that have one.
 fn another(directive: &Directive) -> Option<&'static str> {
+    match directive.name {
+        // Any other value needs files, which `tests/doors` has.
+        "tls-port" | "tls-cluster" | "tls-replication" | "cluster-secret-file" => return None,
+        "tls-protocols" => return Some("TLSv1.3"),
+        "tls-ciphersuites" => return Some("TLS_AES_128_GCM_SHA256"),
+        "cluster-secret" => return Some("0123456789abcdef"),
+        "unixsocketperm" => return Some("770"),
+        _ => {}
+    }
     match directive.kind {
         Kind::Constant(_) | Kind::Module => None,
         Kind::Flag | Kind::YesNo => Some(if directive.default == "yes" { "no" } else { "yes" }),
@@ -500,7 +509,10 @@ fn wrong_options_are_refused_in_one_line_that_helps() {
     for (line, expected) in [
         ("node --prot 5", "unexpected argument '--prot' found; did you mean '--port'?"),
         ("node --port", "'--port <number>'"),
-        ("node --port 99999", "--port '99999': argument must be between 1 and 65535 inclusive"),
+        ("node --port 99999", "--port '99999': argument must be between 0 and 65535 inclusive"),
+        ("node --port 0", "--port 0 leaves no port for clients"),
+        ("node --tls-port 5001", "for TLS alone, say --port 0"),
+        ("node --unixsocketperm 8", "an octal number up to 777"),
         ("node --timeout -1", "--timeout '-1': argument must be between 0 and"),
         ("node --tls-port 1", "tls-port and tls-cluster need tls-cert-file and tls-key-file"),
         ("node --raft.tls-enabled yes", "tls-port and tls-cluster need tls-cert-file"),

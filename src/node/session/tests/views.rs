@@ -50,7 +50,7 @@ fn every_section_has_its_fields_in_order() {
             "redis_version redis_git_sha1 redis_git_dirty server_name mayfly_version redis_mode \
              os arch_bits monotonic_clock multiplexing_api process_id process_supervised run_id \
              tcp_port server_time_usec uptime_in_seconds uptime_in_days hz configured_hz \
-             lru_clock executable config_file io_threads_active slot_name layout \
+             lru_clock executable config_file cluster_proof io_threads_active slot_name layout \
              system_check_failed system_check_findings",
         ),
         (
