@@ -228,7 +228,10 @@ impl Cluster {
         let complete = self.nodes.iter().all(|node| {
             let voters = node.info("raft_num_voting_nodes").as_ref() == Some(&count);
             let serves = node.info("raft_state").as_deref() == Some("up");
+            // The last node counts as a voter while its promotion is still under way.
+            let is_settled = node.info("raft_is_joint").as_deref() == Some("no");
             voters
+                && is_settled
                 && serves
                 && node.info("raft_leader_id").is_some_and(|id| id != "-1" && id != "0")
         });
