@@ -387,6 +387,10 @@
 //! although no node had failed. So a leader holds batches back while a voter that answers lacks an
 //! eighth of the log's budget (`raft::flow`).
 //!
+//! **Fewer messages.** Under many small writes, a voter that no quorum waits for gets its entries
+//! once a millisecond (`node::driver::sparing`). A net role does not hold a pass back while an
+//! earlier one is under way: that saves no wake-ups, and makes reads slower.
+//!
 //! **WATCH.** If only the session's node remembered versions, it would miss a key that was deleted
 //! and created again, and a second change within one entry. So watches are replicated state, and a
 //! change marks the sessions. Without any watch that is one branch per change.

@@ -43,11 +43,16 @@ impl Core {
         loop {
             if !self.pass()
                 && !self.use_idle_time()
-                && let Err(error) = self.ring.wait(Duration::from_millis(TICK_MS))
+                && let Err(error) = self.sleep()
             {
                 refused_by_kernel(&error);
             }
         }
+    }
+
+    fn sleep(&mut self) -> std::io::Result<()> {
+        let longest_ms = self.raft.as_ref().map_or(TICK_MS, RaftRole::sleep_ms_max);
+        self.ring.wait(Duration::from_millis(longest_ms))
     }
 
     /// One pass; returns whether there was anything to do.

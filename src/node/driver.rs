@@ -88,6 +88,7 @@ mod passing_over;
 mod recovery;
 mod replicas;
 mod reporting;
+mod sparing;
 mod survival;
 mod upgrade;
 
@@ -139,6 +140,7 @@ pub struct RaftRole {
     /// Apply knows that this node has been removed.
     is_removed: bool,
     output: Output,
+    sparing: sparing::Sparing,
     stopping: bool,
 }
 
@@ -189,6 +191,7 @@ impl RaftRole {
             settled: Index::ZERO,
             is_removed: false,
             output: Output::default(),
+            sparing: sparing::Sparing::default(),
             stopping: false,
         }
     }
@@ -201,6 +204,11 @@ impl RaftRole {
     /// When the next tick is due, on the monotonic clock.
     pub fn next_tick_ms(&self) -> Millis {
         self.next_tick_ms
+    }
+
+    /// The longest time for which the core may sleep.
+    pub fn sleep_ms_max(&self) -> Millis {
+        if self.sparing.holds_any() { sparing::HELD_MS_MAX } else { TICK_MS }
     }
 
     /// One pass; returns whether there was anything to do.
@@ -267,6 +275,7 @@ impl RaftRole {
         }
         member.raft.withhold_commits(self.shared.level().has(Feature::Returns));
         member.raft.tick();
+        self.sparing.tick(&member.raft, self.now.monotonic_ms);
         member.links.tick(ring, self.now.monotonic_ms);
         let (last_index, log_bytes) = (member.raft.last_log_id().index, member.raft.log_bytes());
         if !self.shared.is_freeing.load(Ordering::Relaxed)
@@ -366,13 +375,17 @@ impl RaftRole {
     fn follow_links(&mut self, ring: &mut Ring) -> bool {
         let now_ms = self.now.monotonic_ms;
         let Some(member) = &mut self.member else { return false };
+        self.sparing.release(now_ms, |message| member.links.send(ring, message));
         member.links.hand_on(ring);
         let events = member.links.take_events();
         let worked = !events.is_empty();
         let mut findings = Vec::new();
         for event in events {
             match event {
-                LinkEvent::Message(message) => member.hear(message),
+                LinkEvent::Message(message) => {
+                    self.sparing.hear(&message, now_ms);
+                    member.hear(message);
+                }
                 LinkEvent::Finding(id, finding) => findings.push((id, finding)),
                 LinkEvent::HandedOut { stream, connection } => {
                     self.answers.handed_out(ClientHandle { stream, connection });
@@ -420,7 +433,7 @@ impl RaftRole {
             member.links.set_members(&configuration);
         }
         for message in output.messages.drain(..) {
-            member.links.send(ring, message);
+            self.sparing.offer(message, self.now.monotonic_ms, |it| member.links.send(ring, it));
         }
         output.snapshots_wanted.drain(..).for_each(|id| member.outgoing.want(id));
         let ended_transfer = output.transfer.take();
