@@ -36,7 +36,7 @@ pub fn write(order: &Order) -> Result<(), TlsError> {
     for host in &order.hosts {
         server_name(host.strip_prefix("*.").unwrap_or(host))?;
     }
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     // Clients tell two authorities apart by their names during a rotation.
     let name = format!("Mayfly authority {:08x}", crc32fast::hash(key.public_key_raw()));
     let mut authority = described(&name, Vec::new(), order.days)?;
@@ -49,7 +49,7 @@ pub fn write(order: &Order) -> Result<(), TlsError> {
         ("node", "Mayfly node", hosts, vec![ServerAuth, ClientAuth]),
         ("client", &order.user, Vec::new(), vec![ClientAuth]),
     ] {
-        let (mut certificate, key) = (described(name, hosts, order.days)?, KeyPair::generate()?);
+        let (mut certificate, key) = (described(name, hosts, order.days)?, new_key()?);
         certificate.extended_key_usages = purposes;
         made.push((file, certificate.signed_by(&key, &issuer)?.pem(), key.serialize_pem()));
     }
@@ -68,6 +68,11 @@ pub fn write(order: &Order) -> Result<(), TlsError> {
             .map_err(|error| failed(&path, error))?;
     }
     Ok(())
+}
+
+/// A handshake takes several times as long with the library's default curve, P-384.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 fn described(name: &str, hosts: Vec<String>, days: u16) -> Result<CertificateParams, TlsError> {
