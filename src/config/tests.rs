@@ -465,7 +465,8 @@ fn every_option_of_the_table_can_be_given() {
     for directive in DIRECTIVES.iter() {
         let text = another(directive).unwrap_or(directive.default).replace(' ', ",");
         // These need an existing file, not only a valid name.
-        let is_file = ["aclfile", "cluster-config-file", "load"].contains(&directive.name);
+        let is_file = ["aclfile", "cluster-config-file", "http-password-file", "load"]
+            .contains(&directive.name);
         let has_blanks = matches!(directive.kind, Kind::Constant(value) if value.contains(' '));
         if directive.kind == Kind::OutputLimit || text.is_empty() || is_file || has_blanks {
             continue;
