@@ -94,6 +94,19 @@ pub fn fill_randomly(bytes: &mut [u8]) -> io::Result<()> {
     Ok(())
 }
 
+/// Makes the kernel's table of open files large enough for `count` of them. Once there are several
+/// threads, each doubling of that table stops the thread that opens a file for milliseconds.
+pub fn reserve_files(count: u16) -> io::Result<()> {
+    let last = libc::c_int::from(count.saturating_sub(1));
+    // SAFETY: the call takes numbers only, and never replaces an open descriptor.
+    let copy = unsafe { libc::fcntl(libc::STDERR_FILENO, libc::F_DUPFD_CLOEXEC, last) };
+    if copy < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    // SAFETY: the descriptor is new, and nobody else knows it.
+    result(unsafe { libc::close(copy) })
+}
+
 /// The path to start this program again. Without `/proc`, it is the name by which it was started.
 pub fn own_program() -> PathBuf {
     let named = || env::args_os().next().map_or_else(|| "mayfly".into(), PathBuf::from);

@@ -278,6 +278,11 @@ fn allow_locked_memory() {
 fn allow_files(config: &mut NodeConfig) -> Result<(), PreflightError> {
     let wanted = config.settings.tunables().maxclients as u64;
     let allowed = allow_clients(wanted)?;
+    if let Err(error) =
+        sys::reserve_files((allowed + FILES_RESERVED).try_into().unwrap_or(u16::MAX))
+    {
+        log::debug!("the table of open files grows with the clients: {error}");
+    }
     if allowed < wanted {
         config.settings.lower_maxclients(allowed);
         log::warn!(
