@@ -377,8 +377,10 @@ fn a_log_is_bounded_by_entries_too(layout: Layout) {
     let mut client = cluster.client(cluster.followers()[0]);
     let check = |max: u64| {
         for node in 0..3 {
-            let entries = number(&cluster, node, "raft_log_entries");
-            assert!(entries <= max, "{entries} of node {node}");
+            // A node that no quorum needs may lag, and keeps the entries that it has yet to apply.
+            wait::until_true(&format!("at most {max} entries in node {node}"), LONG, || {
+                number(&cluster, node, "raft_log_entries") <= max
+            });
         }
     };
     for round in 0..500 {

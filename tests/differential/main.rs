@@ -8,7 +8,8 @@
 //!
 //! `MAYFLY_DIFF_COMMANDS` is the number of commands, `MAYFLY_DIFF_SEED` the first sequence, and
 //! `MAYFLY_DIFF_FAMILY` limits the commands to families whose name begins so. A sequence that shows
-//! a difference is shortened and printed as lines for redis-cli.
+//! a difference is shortened and printed as lines for redis-cli. With `MAYFLY_DIFF_SECONDS` the run
+//! lasts at least so long, and fails if there was an election.
 //!
 //! After each sequence the digests of all nodes are equal; at the end the logs are compacted, and a
 //! node that joins by a snapshot has the same digest again.
@@ -191,11 +192,13 @@ fn a_cluster_answers_as_redis_does_and_its_nodes_agree() {
     let generator = Generator { families: &families, payloads: &payloads, libraries: &libraries };
     let (first, commands) =
         (number("MAYFLY_DIFF_SEED", 1), number("MAYFLY_DIFF_COMMANDS", COMMANDS));
+    let terms = || sides.cluster.nodes.iter().map(|it| it.info("raft_current_term").unwrap());
+    let (seconds, first_terms) = (number("MAYFLY_DIFF_SECONDS", 0), Vec::from_iter(terms()));
     let started = Instant::now();
     let (mut sent, mut explained, mut served) = (0, 0, 0);
     let mut found: Vec<String> = Vec::new();
     for seed in first.. {
-        if sent >= commands || found.len() >= KINDS_MAX {
+        if sent >= commands && started.elapsed().as_secs() >= seconds || found.len() >= KINDS_MAX {
             break;
         }
         let steps = generator.sequence(seed, SEQUENCE);
@@ -223,6 +226,8 @@ fn a_cluster_answers_as_redis_does_and_its_nodes_agree() {
         found.len(),
         started.elapsed()
     );
+    println!("differential: terms {first_terms:?}, then {:?}", Vec::from_iter(terms()));
+    assert!(seconds == 0 || terms().eq(first_terms), "there was an election");
     assert!(found.is_empty(), "{} commands answer otherwise than Redis: {found:?}", found.len());
     a_newcomer_agrees(&mut sides, &generator);
 }
