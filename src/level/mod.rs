@@ -15,7 +15,7 @@
 //! | 1 | the first, 31b838e | everything that has no row of its own | the same |
 //! | 2 | the second | trials, pulses, detours, stand-ins, findings | checks, commands, scripts |
 //! | 2 | the second | attachments ahead of their batches | attachments, locks, returns |
-//! | 2 | the second | | newer payloads, commands hidden from scripts |
+//! | 3 | the third | | newer payloads, `databases`, commands hidden from or told to scripts |
 //!
 //! # What needs a level
 //!
@@ -108,6 +108,8 @@ pub enum Feature {
     NewerSources,
     /// The user of a script may come with commands that the script must not call.
     HiddenCommands,
+    /// Scripts get every answer of COMMAND, and MEMORY DOCTOR and the RESET of logs.
+    DescribedCommands,
 }
 
 /// The stream of announcements that carries the level of the cluster.
@@ -126,8 +128,15 @@ impl Level {
     /// The level of the second release, and the lowest that a cluster is raised to.
     pub const SECOND_RELEASE: Self = Self(2);
 
+    pub const THIRD_RELEASE: Self = Self(3);
+
     /// The highest level of this version.
-    pub const HIGHEST: Self = Self(2);
+    pub const HIGHEST: Self = Self(3);
+
+    /// The levels that this version supports.
+    pub fn all() -> impl Iterator<Item = Self> {
+        (Self::FIRST.0..=Self::HIGHEST.0).map(Self)
+    }
 
     /// Reads the level in a hello. The first release has a zero in its place.
     pub fn from_hello(word: u32) -> Self {
@@ -181,7 +190,7 @@ impl Feature {
         match self {
             Self::Detours | Self::StandIns | Self::Checks | Self::Returns => Level(2),
             Self::Attachments | Self::FreeScripts => Level(2),
-            Self::NewerSources | Self::HiddenCommands => Level(2),
+            Self::NewerSources | Self::HiddenCommands | Self::DescribedCommands => Level(3),
         }
     }
 }

@@ -28,7 +28,7 @@ pub(super) fn read(record: &ArchivedSettingsRecord) -> Result<Settings, Snapshot
     let values = record.values.iter().map(|value| (value.0.as_str(), value.1.as_str()));
     settings.set_all(values).map_err(|_| SnapshotError::Value)?;
     let count = |level| SettingId::ALL.iter().filter(|id| id.level() <= level).count();
-    if ![Level::FIRST, Level::HIGHEST].map(count).contains(&record.values.len()) {
+    if !Level::all().any(|level| count(level) == record.values.len()) {
         return Err(SnapshotError::Value);
     }
     if record.founded {

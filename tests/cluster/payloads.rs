@@ -20,7 +20,9 @@ fn value(len: usize, seed: usize) -> Vec<u8> {
 fn start(layout: Layout) -> Cluster {
     let cluster = Cluster::start(layout);
     for node in &cluster.nodes {
-        wait::until_true("level 2", LONG, || node.info("raft_level").as_deref() == Some("2"));
+        wait::until_true("the level", LONG, || {
+            node.info("raft_level") == node.info("raft_level_max")
+        });
     }
     cluster
 }

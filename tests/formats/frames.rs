@@ -281,7 +281,7 @@ fn raised(samples: &mut Samples) {
     let name = "level 2: append request, with the entry that raises the level and one that checks";
     samples.frame(name, &encode_message(CLUSTER, message));
     let mut locking = Engine::new(7);
-    locking.set_level(Level::HIGHEST);
+    locking.set_level(Level::SECOND_RELEASE);
     run(&mut locking, 1, Some(3), "LOCK lock ann 60000 ONCLOSE");
     samples.payload("level 2: snapshot: locks", &write(&mut locking, Index(1))[1]);
     let mut digests = Vec::new();
@@ -304,6 +304,13 @@ fn raised(samples: &mut Samples) {
     }
     let chunks = write(&mut engine, Index(7));
     samples.payload("level 2: snapshot: elements that may have to return", &chunks[1]);
+    // The settings of a level are in the head of its snapshots.
+    for level in Level::all().skip(1) {
+        let mut empty = Engine::new(7);
+        empty.set_level(level);
+        run(&mut empty, 1, None, "DEL nothing");
+        samples.payload(&format!("level {level}: snapshot: head"), &write(&mut empty, Index(1))[0]);
+    }
 }
 
 fn text(samples: &Samples) -> String {

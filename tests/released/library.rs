@@ -18,7 +18,7 @@ const FORMAT: u64 = 57;
 
 #[test]
 fn the_library_offers_what_it_offered() {
-    let Some(commit) = released::last() else { return };
+    let Some(commit) = released::first() else { return };
     let _turn = one_at_a_time();
     let kept = released::folder(commit).join("library.json");
     if !is_readable(&kept) {

@@ -43,7 +43,7 @@ fn today() -> HashSet<String> {
 
 #[test]
 fn released_tests_pass_or_have_changed_with_a_reason() {
-    let Some(commit) = released::last() else { return };
+    let Some(commit) = released::first() else { return };
     let _turn = one_at_a_time();
     let (suite, today) = (Suite::of(commit), today());
     let run = |target, mut tests: Vec<String>| {

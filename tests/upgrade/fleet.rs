@@ -12,6 +12,8 @@ pub struct Fleet {
     pub cluster: Cluster,
     /// The options of each node, for either program.
     options: String,
+    /// The level of the program that the nodes began with.
+    pub first_level: String,
 }
 
 impl Fleet {
@@ -24,9 +26,13 @@ impl Fleet {
         let options = format!("--layout folded --peers {}", peers.join(","));
         let node = |port| start(program, port, &options);
         let nodes = (first..first + count).map(node).collect();
-        let mut fleet = Self { cluster: Cluster::of(nodes, turn), options };
-        fleet.cluster.wait_until_complete();
-        fleet
+        let mut cluster = Cluster::of(nodes, turn);
+        cluster.wait_until_complete();
+        let highest = cluster.nodes[0].info("raft_level_max");
+        wait::until_true("the level of the release", LONG, || {
+            cluster.nodes.iter().all(|node| node.info("raft_level") == highest)
+        });
+        Self { cluster, options, first_level: highest.unwrap_or_else(|| "1".to_owned()) }
     }
 
     /// Ends a node and starts `program` in its place, by the same line. Clients of the others that

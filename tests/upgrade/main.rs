@@ -41,14 +41,14 @@ fn check_all(fleet: &Fleet, before: &[client::Value], done: &[walkers::Done]) {
     check_same_digests(&fleet.cluster, &fleet.all());
 }
 
-/// Waits until the new nodes report the highest level of today's program, or that of the first
+/// Waits until the new nodes report the highest level of today's program, or that of the
 /// release.
 fn wait_for_level(fleet: &Fleet, is_raised: bool) {
     wait::until_true("the level of the cluster", wait::LONG, || {
         fleet.cluster.nodes.iter().all(|node| {
-            // Released nodes have neither field.
+            // Nodes of the first release have neither field.
             let (level, highest) = (node.info("raft_level"), node.info("raft_level_max"));
-            level == if is_raised { highest } else { highest.map(|_| "1".to_owned()) }
+            level == if is_raised { highest } else { highest.map(|_| fleet.first_level.clone()) }
         })
     });
 }

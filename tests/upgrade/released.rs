@@ -24,9 +24,9 @@ pub fn programs() -> &'static [String] {
     })
 }
 
-/// The last release; none where the history is not there, which is said.
-pub fn last() -> Option<&'static str> {
-    let commit = commits().last().expect("a release");
+/// The first release; none where the history is not there, which is said.
+pub fn first() -> Option<&'static str> {
+    let commit = commits().next().expect("a release");
     is_known(commit, "what it promised is not tested").then_some(commit)
 }
 
@@ -91,6 +91,8 @@ fn build(commit: &str, place: &Path, build: &Path) {
     let mut command = cargo();
     command.args(["build", "--locked", "--profile", "quick", "--package", "mayfly", "--bin"]);
     command.args(["mayfly", "--target-dir"]).arg(build).current_dir(&source);
+    // Fast enough for the load of these tests, and built much sooner.
+    command.envs([("CARGO_PROFILE_QUICK_OPT_LEVEL", "1"), ("CARGO_PROFILE_QUICK_LTO", "off")]);
     run(command.env("CARGO_PROFILE_QUICK_DEBUG", "false"));
     // It says that the program is whole.
     let built: PathBuf = build.join("quick/mayfly");

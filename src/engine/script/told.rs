@@ -5,10 +5,13 @@ use std::fmt::Write;
 
 use super::VERSION;
 use super::call::NOT_ALLOWED;
-use crate::engine::command::{Context, NodeCommand, describe};
+use crate::engine::command::{
+    Context, Flags, NodeCommand, describe, key_accesses, lookup, resolve, spec,
+};
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
 use crate::engine::settings::SettingId;
+use crate::level::Feature;
 
 type Result = std::result::Result<(), CommandError>;
 
@@ -21,6 +24,19 @@ pub fn answer(
     words: &[&[u8]],
     reply: &mut Reply,
 ) -> Result {
+    if !context.level.has(Feature::DescribedCommands) {
+        match (command, name) {
+            (NodeCommand::Command, "count") => {}
+            (NodeCommand::Command, "list") if words.len() == 2 => {
+                reply.array(describe::all(context.level).count());
+                describe::all(context.level).for_each(|it| reply.bulk(it.spec.name.as_bytes()));
+                return Ok(());
+            }
+            (NodeCommand::Command, "getkeys") => return former_keys(context, &words[2..], reply),
+            (NodeCommand::Command, _) | (_, "reset" | "doctor") => return Err(NOT_ALLOWED),
+            _ => {}
+        }
+    }
     match (command, name) {
         (NodeCommand::Info, _) => info(context, &words[1..], reply),
         // Nothing is ever saved to a disk: what the entry finds is as safe as it will be.
@@ -60,6 +76,25 @@ pub fn answer(
         }
         _ => return Err(NOT_ALLOWED),
     }
+    Ok(())
+}
+
+/// COMMAND GETKEYS with the errors of level 2.
+fn former_keys(context: &Context<'_>, words: &[&[u8]], reply: &mut Reply) -> Result {
+    let command = lookup(words[0]).map(spec).filter(|spec| spec.level <= context.level);
+    let command = command.ok_or(CommandError::text("ERR Invalid command specified"))?;
+    let (resolved, _) = resolve(command, &words[1..]).map_err(|error| match error {
+        CommandError::Arity(_) => {
+            CommandError::text("ERR Invalid number of arguments specified for command")
+        }
+        _ => CommandError::text("ERR Invalid command specified"),
+    })?;
+    let found = key_accesses(command, words);
+    if found.is_empty() && !resolved.flags.contains(Flags::NO_MANDATORY_KEYS) {
+        return Err(CommandError::text("ERR The command has no key arguments"));
+    }
+    reply.array(found.len());
+    found.iter().for_each(|(position, _)| reply.bulk(words[*position]));
     Ok(())
 }
 

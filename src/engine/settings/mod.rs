@@ -118,7 +118,8 @@ impl SettingId {
     /// keeps its own value.
     pub fn level(self) -> Level {
         match self {
-            Self::ScriptMaxInstructions | Self::Databases => Level::SECOND_RELEASE,
+            Self::ScriptMaxInstructions => Level::SECOND_RELEASE,
+            Self::Databases => Level::THIRD_RELEASE,
             _ => Level::FIRST,
         }
     }
