@@ -144,7 +144,7 @@
 //!    it calls must pass [`engine::script`]'s own checks.
 //! 3. The limits of a script count instructions and bytes, not time
 //!    (`script-max-instructions`, [`limits::SCRIPT_MEMORY_MAX`]). So all nodes end it at the same
-//!    place, with the same error. Its effects up to that place remain.
+//!    place, with the same error. Each of them then takes its changes back.
 //! 4. A library is run anew for each FCALL, since a node that joins has no Lua states of others. In
 //!    Redis a library's local variables outlive a call; here they do not. Compiled code is kept.
 //!

@@ -450,6 +450,10 @@ pub const SCRIPT_INSTRUCTIONS_MAX_AT_FIRST: u64 = 50_000_000;
 /// begins anew in a fresh one.
 pub const SCRIPT_INSTRUCTIONS_ALLOTTED: u64 = SCRIPT_INSTRUCTIONS_MAX_AT_FIRST / 4;
 
+/// Instructions of Lua that count as one step of `script-max-instructions`. With it, the default
+/// lets a loop run for longer than Redis takes to reply `BUSY`.
+pub const SCRIPT_INSTRUCTIONS_PER_STEP: u32 = 10;
+
 /// Bytes that a script may hold, including its garbage since the last check.
 pub const SCRIPT_MEMORY_MAX: usize = 256 << 20;
 

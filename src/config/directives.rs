@@ -442,6 +442,14 @@ static OWN: &[Directive] = &[
     ),
     D::at_run_time(
         Network,
+        "busy-reply-threshold",
+        "5000",
+        Kind::Milliseconds { min: 0, max: i64::MAX },
+        "Milliseconds of a script after which other clients get BUSY; 0 is never",
+    )
+    .alias("lua-time-limit"),
+    D::at_run_time(
+        Network,
         "requirepass",
         "",
         Kind::Text,

@@ -42,9 +42,6 @@ pub(super) static HOUSEKEEPING: &[D] = &[
     yes_no("dynamic-hz", "yes"),
     count("active-expire-effort", "1", 1, 10),
     count("maxmemory-eviction-tenacity", "10", 0, 100),
-    // Other clients wait for a script, and get no error; its limit is script-max-instructions.
-    D::unseen("busy-reply-threshold", "5000", Kind::Milliseconds { min: 0, max: i64::MAX }, DOC)
-        .alias("lua-time-limit"),
     // Lists, streams and HyperLogLogs have other encodings here: lists are not compressed, streams
     // are trimmed to the exact entry, and a HyperLogLog is sparse up to 3000 bytes.
     count("list-compress-depth", "0", 0, INT_MAX),

@@ -71,6 +71,8 @@ pub struct Tunables {
     pub masterauth: String,
     pub locks: Locks,
     pub proto_max_bulk_len: usize,
+    /// 0: never.
+    pub busy_reply_ms: u64,
     pub client_query_buffer_limit: usize,
     pub client_output_buffer_limit: OutputLimits,
     /// Bytes that the buffers of all clients may take together.
@@ -342,6 +344,7 @@ impl Settings {
             masterauth: self.text("masterauth").to_owned(),
             locks: self.locks.clone(),
             proto_max_bulk_len: self.size("proto-max-bulk-len"),
+            busy_reply_ms: self.size("busy-reply-threshold") as u64,
             client_query_buffer_limit: self.size("client-query-buffer-limit"),
             client_output_buffer_limit: self.output_limit("client-output-buffer-limit"),
             maxmemory_clients: self.maxmemory_clients(),

@@ -51,7 +51,6 @@ fn housekeeping_is_taken_and_told() {
         ("stop-writes-on-bgsave-error", "no"),
         ("active-expire-effort", "10"),
         ("appendfsync", "always"),
-        ("lua-time-limit", "0"),
     ] {
         assert_eq!(settings.set(name, value), Ok(()), "{name}");
         assert_eq!(settings.get(name).as_deref(), Some(value));

@@ -54,7 +54,7 @@ pub struct Handover {
 
 /// Invariant: `by_session` and `returned` name hand-overs of `all`, and each is named by one of
 /// them.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Handovers {
     /// In the order in which elements were first taken.
     all: BTreeMap<u64, Handover>,

@@ -78,6 +78,9 @@ pub struct Published {
     pub is_lost: bool,
 }
 
+/// The lengths of bytes, deliveries and receivers for each net role; none while all are 0.
+pub struct PublishedMark(Vec<[usize; 3]>);
+
 #[derive(Debug, PartialEq, Eq)]
 struct Delivery {
     topic: Topic,
@@ -153,6 +156,24 @@ impl Subscribers {
         }
         *has_published |= count > 0;
         count
+    }
+
+    #[inline]
+    pub(super) fn mark(&self) -> PublishedMark {
+        let lengths = |it: &Published| [it.bytes.len(), it.deliveries.len(), it.receivers.len()];
+        let published = if self.has_published { &self.published[..] } else { &[] };
+        PublishedMark(published.iter().map(lengths).collect())
+    }
+
+    /// Drops the messages behind the mark. Precondition: none were taken since.
+    pub(super) fn rewind(&mut self, mark: &PublishedMark) {
+        for (stream, published) in self.published.iter_mut().enumerate() {
+            let [bytes, deliveries, receivers] = mark.0.get(stream).copied().unwrap_or_default();
+            published.bytes.truncate(bytes);
+            published.deliveries.truncate(deliveries);
+            published.receivers.truncate(receivers);
+        }
+        self.has_published = self.published.iter().any(|it| !it.is_empty());
     }
 
     /// Whether there is anything to be taken.

@@ -1,12 +1,14 @@
 //! The value of a key, of any type.
 
 use std::hash::{Hash, Hasher};
+use std::ops::Range;
 
 use super::error::CommandError;
 use super::types::list::{End, List};
 use super::types::sorted_set::SortedSet;
 use super::types::stream::Stream;
-use super::types::string::StringValue;
+use super::types::string::{Digits, StringValue};
+use super::types::trail::Trail;
 use super::types::{hash::Hash as HashValue, set::Set};
 use crate::numbers::Millis;
 
@@ -109,6 +111,63 @@ impl Value {
             Self::SortedSet(sorted_set) => sorted_set.len(),
             Self::Stream(stream) => stream.log.len(),
         }
+    }
+
+    /// Notes the way back from all changes from here on. Returns false for strings and small forms,
+    /// which have no trail.
+    pub(super) fn begin_trail(&mut self) -> bool {
+        fn begin<T: 'static>(trail: Option<&mut Trail<T>>) -> bool {
+            trail.map(|trail| *trail = Trail::on()).is_some()
+        }
+        match self {
+            Self::String(_) => false,
+            Self::List(list) => begin(Some(&mut list.trail)),
+            Self::Set(set) => begin(set.trail()),
+            Self::Hash(hash) => begin(hash.trail()),
+            Self::SortedSet(sorted_set) => begin(sorted_set.large().map(|it| &mut it.trail)),
+            Self::Stream(stream) => {
+                stream.begin_trail();
+                true
+            }
+        }
+    }
+
+    /// The way back to [`Value::begin_trail`]. Precondition: that has returned true.
+    pub(super) fn end_trail(&mut self) -> Trail<Self> {
+        const LARGE: &str = "invariant: a large form stays";
+        fn of<K: Kind>(value: &mut Value) -> Option<&mut K> {
+            K::of_mut(value).ok()
+        }
+        let mut trail = Trail::on();
+        match self {
+            Self::String(_) => {}
+            Self::List(list) => trail.adopt(&mut list.trail, of),
+            Self::Set(set) => trail.adopt(set.trail().expect(LARGE), of),
+            Self::Hash(hash) => trail.adopt(hash.trail().expect(LARGE), of),
+            Self::SortedSet(sorted_set) => {
+                let large = sorted_set.large().expect(LARGE);
+                trail.adopt(&mut large.trail, |value| of::<SortedSet>(value)?.large());
+            }
+            Self::Stream(stream) => trail.adopt(&mut stream.end_trail(), of),
+        }
+        trail
+    }
+
+    /// The way back for a string that may grow, and in which these bytes are about to change.
+    /// `None` if the change also gives it another form.
+    pub(super) fn before_patch(&self, ranges: Vec<Range<usize>>) -> Option<Trail<Self>> {
+        fn bytes_of(value: &mut Value) -> &mut Vec<u8> {
+            StringValue::of_mut(value).expect("invariant: it stays a string").bytes_mut()
+        }
+        let string = StringValue::of(self).ok().filter(|string| string.is_growing())?;
+        let (mut trail, len) = (Trail::on(), string.len());
+        trail.note(0, move |value| bytes_of(value).truncate(len));
+        for range in ranges {
+            let range = range.start.min(len)..range.end.min(len);
+            let old = string.as_bytes(&mut Digits::default())[range.clone()].to_vec();
+            trail.note(old.len(), move |value| bytes_of(value)[range].copy_from_slice(&old));
+        }
+        Some(trail)
     }
 
     /// Redis's name of the type, as TYPE tells it.

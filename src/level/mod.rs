@@ -16,6 +16,7 @@
 //! | 2 | the second | trials, pulses, detours, stand-ins, findings | checks, commands, scripts |
 //! | 2 | the second | attachments ahead of their batches | attachments, locks, returns |
 //! | 3 | the third | | newer payloads, `databases`, commands hidden from or told to scripts |
+//! | 3 | the third | | scripts that are undone or killed |
 //!
 //! # What needs a level
 //!
@@ -110,6 +111,9 @@ pub enum Feature {
     HiddenCommands,
     /// Scripts get every answer of COMMAND, and MEMORY DOCTOR and the RESET of logs.
     DescribedCommands,
+    /// A script that a limit ends is undone, one that only reads may be killed, and instructions of
+    /// Lua count less.
+    WholeScripts,
 }
 
 /// The stream of announcements that carries the level of the cluster.
@@ -191,6 +195,7 @@ impl Feature {
             Self::Detours | Self::StandIns | Self::Checks | Self::Returns => Level(2),
             Self::Attachments | Self::FreeScripts => Level(2),
             Self::NewerSources | Self::HiddenCommands | Self::DescribedCommands => Level(3),
+            Self::WholeScripts => Level(3),
         }
     }
 }

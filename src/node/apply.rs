@@ -47,6 +47,7 @@ use self::making::Making;
 use super::clock::{nanoseconds, unix_seconds};
 use super::export::Feeds;
 use super::import;
+use super::long_script;
 use super::mailbox::{
     ClientHandle, Mailbox, Pending, Replies, ReportRequest, Run, SnapshotProgress, Source, ToApply,
     ToNet, ToRaft, Wants,
@@ -132,6 +133,7 @@ impl ApplyRole {
         let read_random = Random::new(shared.boot as u64);
         let mut engine = Engine::new(0);
         engine.set_stopwatch(nanoseconds);
+        engine.runtime.show_scripts_to(long_script::look);
         let settings_seen = Live::new(Arc::clone(&settings));
         Self {
             told_users: Arc::clone(engine.acl()),
@@ -159,6 +161,11 @@ impl ApplyRole {
             shared,
             settings,
         }
+    }
+
+    /// Has `pass` called while a script holds the calling thread for long.
+    pub fn during_long_scripts(&self, pass: impl FnMut() + 'static) {
+        long_script::oversee(Arc::clone(&self.shared), Live::new(Arc::clone(&self.settings)), pass);
     }
 
     /// Handles all messages that have arrived; returns whether there was any work.

@@ -3,6 +3,8 @@
 //! One task drives them, pass by pass: it hands the events of the ring to the roles, each role
 //! takes its turn, and all output leaves with the next entry into the kernel.
 
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,13 +20,15 @@ use super::driver::RaftRole;
 use super::front::NetRole;
 use super::shared::{NodeState, Shared};
 
+/// All of a core but the apply role, which may run passes of the others from within a script.
 pub struct Core {
     pub ring: OwnedRing,
     pub clock: Clock,
+    /// When the latest pass began.
+    pub now: Now,
     pub shared: Arc<Shared>,
     pub net: Option<NetRole>,
     pub raft: Option<RaftRole>,
-    pub apply: Option<ApplyRole>,
     /// The last value of [`Shared::memory_returns`] that this core has acted on.
     pub memory_returns: u64,
     /// Accept clients. On one core only.
@@ -39,11 +43,16 @@ impl Core {
     /// Runs until the process ends. Nothing here awaits: a core sleeps in its own ring, and every
     /// event, every doorbell and the next tick wake it (for the reasons see "glommio" in the crate
     /// documentation).
-    pub fn run(mut self) {
+    pub fn run(self, mut apply: Option<ApplyRole>) {
+        let core = Rc::new(RefCell::new(self));
+        if let Some(apply) = &apply {
+            let core = Rc::clone(&core);
+            apply.during_long_scripts(move || _ = Self::pass(&core, None));
+        }
         loop {
-            if !self.pass()
-                && !self.use_idle_time()
-                && let Err(error) = self.sleep()
+            if !Self::pass(&core, apply.as_mut())
+                && !apply.as_mut().is_some_and(ApplyRole::use_idle_time)
+                && let Err(error) = core.borrow_mut().sleep()
             {
                 refused_by_kernel(&error);
             }
@@ -56,13 +65,27 @@ impl Core {
     }
 
     /// One pass; returns whether there was anything to do.
-    fn pass(&mut self) -> bool {
+    fn pass(core: &RefCell<Self>, mut apply: Option<&mut ApplyRole>) -> bool {
+        let mut worked = core.borrow_mut().take_events();
+        if let Some(apply) = &mut apply {
+            apply.set_now(core.borrow().now);
+        }
+        for _ in 0..TURNS_PER_PASS {
+            let others_worked = core.borrow_mut().turns();
+            if !(others_worked | apply.as_mut().is_some_and(|apply| apply.turn())) {
+                break;
+            }
+            worked = true;
+        }
+        worked
+    }
+
+    /// Hands the events of the ring to the roles; returns whether there were any.
+    fn take_events(&mut self) -> bool {
         let now = self.clock.now();
+        self.now = now;
         if let Some(net) = &mut self.net {
             net.set_now(now);
-        }
-        if let Some(apply) = &mut self.apply {
-            apply.set_now(now);
         }
         let mut events = 0;
         let Self { ring, net, raft, client_listeners, sentinel_listeners, peer_listeners, .. } =
@@ -80,19 +103,7 @@ impl Core {
         }
         self.stop_listening_if_stopping();
         self.give_memory_back_if_asked();
-        let mut worked = events > 0;
-        for _ in 0..TURNS_PER_PASS {
-            if !self.turns(now) {
-                break;
-            }
-            worked = true;
-        }
-        worked
-    }
-
-    /// Gives roles the time that the core has left; returns whether one had a use for it.
-    fn use_idle_time(&mut self) -> bool {
-        self.apply.as_mut().is_some_and(ApplyRole::use_idle_time)
+        events > 0
     }
 
     /// Returns freed memory to the system. Each thread has to do this for itself.
@@ -115,16 +126,13 @@ impl Core {
         }
     }
 
-    fn turns(&mut self, now: Now) -> bool {
+    fn turns(&mut self) -> bool {
         let mut worked = false;
         if let Some(net) = &mut self.net {
             worked |= net.turn(&mut self.ring);
         }
         if let Some(raft) = &mut self.raft {
-            worked |= raft.turn(&mut self.ring, now);
-        }
-        if let Some(apply) = &mut self.apply {
-            worked |= apply.turn();
+            worked |= raft.turn(&mut self.ring, self.now);
         }
         worked
     }

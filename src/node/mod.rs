@@ -14,6 +14,7 @@ pub mod front;
 mod http;
 pub mod import;
 pub mod join;
+mod long_script;
 pub mod mailbox;
 pub mod member;
 pub mod memory;
@@ -333,7 +334,10 @@ fn start_core(number: usize, core: CorePlan, plan: Plan) -> Result<Starting, Nod
         let _ = doorbell_sender.send(Ok(ring.doorbell()));
         // Another core has failed if there is no wiring.
         let Ok(wiring) = wiring_receiver.recv() else { return };
-        let live = move || assemble(number, core, plan, ring, wiring).run();
+        let live = move || {
+            let (core, apply) = assemble(number, core, plan, ring, wiring);
+            core.run(apply);
+        };
         match interface {
             Interface::Epoll => live(),
             Interface::Uring => match executor(number) {
@@ -381,7 +385,7 @@ fn assemble(
     plan: Plan,
     mut ring: OwnedRing,
     wiring: Wiring,
-) -> Core {
+) -> (Core, Option<ApplyRole>) {
     let Wiring { post, listeners } = wiring;
     let Plan { shared, settings, start, clock, layout } = plan;
     ring.shake_on(post.shakers.clone());
@@ -428,16 +432,17 @@ fn assemble(
     };
     let [client_listeners, sentinel_listeners, peer_listeners] =
         [listeners.clients, listeners.sentinels, listeners.peers].map(listen);
-    Core {
+    let core = Core {
         ring,
+        now: clock.now(),
         clock,
         shared,
         net,
         raft,
-        apply,
         memory_returns: 0,
         client_listeners,
         sentinel_listeners,
         peer_listeners,
-    }
+    };
+    (core, apply)
 }

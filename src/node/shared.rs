@@ -19,6 +19,7 @@ use crate::signals::request_stop;
 use crate::sys;
 
 use super::import::Importing;
+use super::long_script::LongScript;
 use super::refusals::Refusals;
 use super::sentinels::Sentinels;
 use super::stand_in::StandIn;
@@ -100,6 +101,7 @@ pub struct Shared {
     pub importing: Importing,
     pub sentinels: Sentinels,
     pub stand_in: StandIn,
+    pub long_script: LongScript,
     pub refusals: Refusals,
 }
 
@@ -281,6 +283,7 @@ impl Shared {
             users: OwnUsers::default(),
             importing: Importing::default(),
             sentinels: Sentinels::default(),
+            long_script: LongScript::default(),
             stand_in: StandIn::default(),
             refusals: Refusals::default(),
         }

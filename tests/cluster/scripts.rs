@@ -12,6 +12,7 @@ on_both_layouts!(
     a_script_is_one_step_of_its_transaction_and_serves_who_waits,
     a_script_over_its_limits_stops_alike_on_all_nodes,
     a_reply_without_end_is_cut_and_hurts_no_node,
+    a_long_script_makes_its_node_busy_and_is_killed_if_it_cannot_write,
 );
 
 const LIBRARY: &str = "#!lua name=counters
@@ -137,7 +138,7 @@ fn a_script_over_its_limits_stops_alike_on_all_nodes(layout: Layout) {
     if is_stand_in() {
         return;
     }
-    let mut cluster = Cluster::start(layout);
+    let mut cluster = Cluster::start_with(layout, "--busy-reply-threshold 0");
     let endless = "redis.call('INCR', 'n') while true do redis.call('INCR', 'm') end";
     let large = "redis.call('INCR', 'n') local t = {}
                  while true do t[#t + 1] = ('x'):rep(1000000) .. #t end";
@@ -147,20 +148,64 @@ fn a_script_over_its_limits_stops_alike_on_all_nodes(layout: Layout) {
         assert!(reply.starts_with(&expected), "{reply}");
     };
     let nodes = 0..cluster.nodes.len();
-    // Under the lower limit of the first level, the large script may run out of instructions first.
-    wait::until_true("the setting", LONG, || {
-        cluster.client(0).call("CONFIG SET script-max-instructions 100000000") == Value::ok()
-    });
+    // The setting is refused until the level has risen.
+    let limit = |steps: u64| {
+        let line = format!("CONFIG SET script-max-instructions {steps}");
+        wait::until_true("the setting", LONG, || cluster.client(0).call(&line) == Value::ok());
+    };
     for node in nodes.clone() {
         let mut client = cluster.client(node);
+        limit(2_000_000);
         stopped(&mut client, endless, "it has run for too many instructions");
+        limit(100_000_000);
         stopped(&mut client, large, "it needs too much memory");
         let library = "#!lua name=l\nwhile true do end";
         let loaded = client.call_words(&[b"FUNCTION", b"LOAD", library.as_bytes()]).text();
         assert_eq!(loaded, "ERR Error registering functions: ERR FUNCTION LOAD timeout");
-        let total = 2 * (node + 1);
-        assert_eq!(client.call("GET n").text(), total.to_string(), "what it has done stays");
+        assert_eq!(client.call("EXISTS n m"), Value::Integer(0), "both are undone");
     }
     cluster.check_alive();
     check_same_digests(&cluster, &nodes.collect::<Vec<_>>());
+}
+
+fn a_long_script_makes_its_node_busy_and_is_killed_if_it_cannot_write(layout: Layout) {
+    if is_stand_in() {
+        return;
+    }
+    let mut cluster = Cluster::start_with(layout, "--busy-reply-threshold 10");
+    let node = cluster.followers()[0];
+    let mut running = cluster.client(node);
+    wait::until_true("the setting", LONG, || {
+        running.call("CONFIG SET script-max-instructions 1000000000000") == Value::ok()
+    });
+    let endless = "while true do pcall(function() while true do end end) end";
+    let library = format!(
+        "#!lua name=l
+        redis.register_function{{function_name='f', flags={{'no-writes'}},
+            callback=function() {endless} end}}"
+    );
+    assert_eq!(running.call_words(&[b"FUNCTION", b"LOAD", library.as_bytes()]).text(), "l");
+    let busy_client = || {
+        let mut other = cluster.client(node);
+        wait::until_true("BUSY", LONG, || other.call("PING").text().starts_with("BUSY Redis is"));
+        other
+    };
+    for (command, what, family, wrong) in
+        [("EVAL_RO", endless, "SCRIPT", "FUNCTION"), ("FCALL_RO", "f", "FUNCTION", "SCRIPT")]
+    {
+        running.send(&encode(&[command.as_bytes(), what.as_bytes(), b"0"])).unwrap();
+        let mut other = busy_client();
+        assert!(other.call(&format!("{wrong} KILL")).text().contains(&format!("{family} KILL")));
+        assert_eq!(other.call("MULTI"), Value::ok());
+        assert!(other.call("EXEC").text().starts_with("EXECABORT"));
+        assert_eq!(other.call(&format!("{family} KILL")), Value::ok());
+        assert!(running.receive().unwrap().text().starts_with("ERR Script killed by user"));
+        assert!(other.call("SCRIPT KILL").text().starts_with("NOTBUSY"));
+    }
+    check_same_digests(&cluster, &[0, 1, 2]);
+    running.send(&encode(&[b"EVAL", endless.as_bytes(), b"0"])).unwrap();
+    assert!(busy_client().call("SCRIPT KILL").text().starts_with("UNKILLABLE"));
+    cluster.check_alive();
+    busy_client().send_command("SHUTDOWN NOSAVE NOW");
+    cluster.nodes[node].wait("its end in spite of the script");
 }

@@ -1,4 +1,4 @@
-//! Checks that the library still offers what it offered at the last release.
+//! Checks that the library still offers what it offered at the first release.
 
 use std::collections::BTreeSet;
 use std::fs;

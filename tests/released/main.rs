@@ -1,4 +1,4 @@
-//! Checks that the promises of the last release are kept: its own tests pass with today's program,
+//! Checks that the promises of the first release are kept: its own tests pass with today's program,
 //! which still accepts its settings and options.
 //!
 //! `cargo test --test released`. Today's program is `MAYFLY_BIN`, with the load generator beside

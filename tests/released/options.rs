@@ -9,7 +9,7 @@ use mayfly::client::{Client, Reply};
 use support::process::{Process, binary, free_ports, one_at_a_time, run_tool};
 use support::wait::{self, LONG};
 
-/// Settings with another default than in the last release.
+/// Settings with another default than in the first release.
 const CHANGED: [&str; 1] = [
     // Replies of any size are delivered.
     "client-output-buffer-limit",

@@ -31,6 +31,11 @@ fn bit_offset(argument: &[u8]) -> Result<u64> {
     offset.filter(|&offset| offset < BITS_MAX).ok_or(BAD_OFFSET)
 }
 
+/// The bytes that have the bits from `start` up to `end`.
+fn bytes_with(start: u64, end: u64) -> std::ops::Range<usize> {
+    (start / 8) as usize..end.div_ceil(8) as usize
+}
+
 fn setbit(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let offset = bit_offset(arguments[1])?;
     let on = match parse_integer(arguments[2]) {
@@ -38,6 +43,7 @@ fn setbit(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         _ => return Err(BAD_BIT),
     };
     let key = arguments[0];
+    context.keyspace.will_patch(Some(bytes_with(offset, offset + 1)));
     let value = context.keyspace.change_or_create_quietly::<StringValue>(context.database, key)?;
     let len = value.len();
     let was = bitmap::set(value.extend_to((offset / 8) as usize + 1), offset, on);
@@ -372,6 +378,7 @@ fn bitfield(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         return Err(BAD_OFFSET);
     }
     let key = arguments[0];
+    context.keyspace.will_patch(steps.iter().map(|step| bytes_with(step.offset, step.end())));
     let value = context.keyspace.change_or_create_quietly::<StringValue>(context.database, key)?;
     let len = value.len();
     let bytes = value.extend_to(end.div_ceil(8) as usize);

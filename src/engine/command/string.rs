@@ -356,6 +356,7 @@ fn strlen(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 fn append(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, tail) = (arguments[0], arguments[1]);
+    context.keyspace.will_patch(None);
     let len = match context.keyspace.change::<StringValue>(context.database, key)? {
         Some(value) if value.len() + tail.len() > VALUE_LEN_MAX => return Err(TOO_LONG),
         Some(value) => value.append(tail),
@@ -403,6 +404,7 @@ fn setrange(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     if offset.checked_add(patch.len()).is_none_or(|end| end > VALUE_LEN_MAX) {
         return Err(TOO_LONG);
     }
+    context.keyspace.will_patch(Some(offset..offset + patch.len()));
     let value = context.keyspace.change_or_create::<StringValue>(context.database, key)?;
     let len = value.set_range(offset, patch);
     context.notify(EventClasses::STRING, "setrange", key);

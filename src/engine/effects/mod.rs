@@ -15,7 +15,7 @@ mod stream;
 mod tests;
 mod whole;
 
-pub use output::{Effects, Recorded};
+pub use output::{Effects, EffectsMark, Recorded};
 
 use super::keyspace::{Change, Journal, Keyspace, Note, Removed};
 use super::script::Libraries;

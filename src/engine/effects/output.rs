@@ -25,6 +25,13 @@ pub struct Effects {
     is_lost: bool,
 }
 
+/// A moment within the open group.
+pub struct EffectsMark {
+    len: usize,
+    group: Option<(usize, usize)>,
+    is_lost: bool,
+}
+
 /// Whole groups of effects.
 pub struct Recorded {
     bytes: Vec<u8>,
@@ -54,6 +61,18 @@ impl Effects {
     /// Makes the next effect select its database, for a replica that begins here.
     pub fn select_anew(&mut self) {
         self.database = None;
+    }
+
+    pub(in crate::engine) fn mark(&self) -> EffectsMark {
+        EffectsMark { len: self.out.buffer.len(), group: self.group, is_lost: self.is_lost }
+    }
+
+    /// Drops the effects behind the mark.
+    pub(in crate::engine) fn rewind(&mut self, mark: EffectsMark) {
+        self.out.buffer.truncate(mark.len);
+        self.field_deadlines.retain(|command| command.start < mark.len);
+        (self.group, self.is_lost) = (mark.group, mark.is_lost);
+        self.select_anew();
     }
 
     /// Makes the effects since the last call one transaction.

@@ -1,6 +1,6 @@
-//! The number of databases, which the setting `databases` decides.
+//! Databases as a whole: their number, which the setting `databases` decides, swaps and flushes.
 //!
-//! A cluster learns it just after its founding, and has the default until then. So the keyspace
+//! A cluster learns the number just after its founding, and has the default until then. So the keyspace
 //! never holds fewer than that: clients may have watched keys there, or wait for them.
 
 use super::{Database, Keyspace};
@@ -29,6 +29,59 @@ impl Keyspace {
     #[inline]
     pub fn has_database(&self, database: u8) -> bool {
         usize::from(database) < self.databases.len()
+    }
+
+    /// Exchanges all keys of two databases.
+    pub fn swap(&mut self, first: u8, second: u8) {
+        if first == second {
+            return;
+        }
+        self.change_all();
+        self.touch_swapped(first, second);
+        if let Some(effects) = self.effects() {
+            effects.write_swap(first, second);
+        }
+        if self.undo.is_on {
+            self.save_swap(first, second);
+        }
+        self.exchange(first, second);
+    }
+
+    pub(super) fn exchange(&mut self, first: u8, second: u8) {
+        self.settle();
+        self.databases.swap(first.into(), second.into());
+        if let Some(walk) = &mut self.walk {
+            walk.swap(first, second);
+        }
+    }
+
+    pub fn flush(&mut self, database: u8) {
+        self.change_all();
+        self.touch_present(database);
+        if let (false, Some(effects)) = (self.is_empty(database), self.effects()) {
+            effects.write_flush(database);
+        }
+        self.settle();
+        let flushed = std::mem::take(&mut self.databases[usize::from(database)]);
+        self.account.forget(flushed.bytes);
+        match self.undo.is_on {
+            true => self.save_flushed(database, flushed),
+            false => self.condemn(database, flushed),
+        }
+        self.find_fields_due();
+    }
+
+    /// Frees the keys of a flushed database bit by bit, once no walk needs them.
+    pub(super) fn condemn(&mut self, database: u8, flushed: Database) {
+        let segments = flushed.table.into_segments();
+        self.condemned.add(match &mut self.walk {
+            Some(walk) => walk.flush(database, segments),
+            None => segments,
+        });
+    }
+
+    pub fn flush_all(&mut self) {
+        self.numbers().for_each(|database| self.flush(database));
     }
 
     /// Precondition: `count` is at most [`DATABASES_MAX`].

@@ -48,6 +48,10 @@ impl Account {
         self.bytes
     }
 
+    pub fn add(&mut self, bytes: usize) {
+        self.bytes += bytes;
+    }
+
     /// Takes bytes of removed entries off the account. Precondition: settled before that.
     #[inline]
     pub fn forget(&mut self, bytes: usize) {
@@ -179,6 +183,9 @@ impl Keyspace {
     #[inline]
     pub(super) fn open(&mut self, database: u8, position: Position, change: Change) {
         self.note(database, position, change);
+        if self.undo.is_on {
+            self.save(database, position, change);
+        }
         self.settle();
         let home = &mut self.databases[usize::from(database)];
         let bytes = home.table.at(position).bytes();
@@ -197,6 +204,9 @@ impl Keyspace {
     #[inline]
     pub(super) fn open_new(&mut self, database: u8, position: Position) {
         self.note(database, position, Change::Made);
+        if self.undo.is_on {
+            self.save(database, position, Change::Made);
+        }
         self.account.open = Some((database, position));
     }
 

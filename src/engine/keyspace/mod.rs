@@ -22,6 +22,7 @@ mod segment;
 mod stats;
 #[cfg(test)]
 mod tests;
+mod undo;
 mod usage;
 mod walk;
 mod watch;
@@ -51,6 +52,7 @@ pub(super) use scan::digest_of;
 pub use segment::Entry;
 use segment::{Hasher, Position, Segment, Table};
 pub use stats::KeyspaceStats;
+use undo::Undo;
 use usage::Usage;
 pub use walk::WalkProgress;
 use walk::{Condemned, Walk};
@@ -80,6 +82,7 @@ pub struct Keyspace {
     interest: Interest,
     events: Events,
     journal: Option<Box<Journal>>,
+    undo: Undo,
     account: Account,
     forms: Forms,
     usage: Usage,
@@ -144,6 +147,7 @@ impl Keyspace {
             interest: Interest::default(),
             events: Events::default(),
             journal: None,
+            undo: Undo::default(),
             account: Account::default(),
             forms: Forms::default(),
             usage: Usage::default(),
@@ -467,6 +471,7 @@ impl Keyspace {
         let hash = self.hash(from);
         let Some(position) = self.live_position(database, hash, from) else { return false };
         self.before_change(database, hash, position);
+        self.end_trail();
         // Replicas move the value themselves, so the steps below leave no notes.
         let mut journal = self.journal.take();
         let entry = self.take_at(database, hash, position);
@@ -478,26 +483,12 @@ impl Keyspace {
             at_ms => Deadline::At(at_ms),
         };
         self.remove(target, to);
+        let is_saving = self.undo.is_on;
+        self.undo.is_on = is_saving && !self.save_move(database, &entry, (target, to));
         self.store(target, to, entry.value, deadline);
+        self.undo.is_on = is_saving;
         self.journal = journal;
         true
-    }
-
-    /// Exchanges all keys of two databases.
-    pub fn swap(&mut self, first: u8, second: u8) {
-        if first == second {
-            return;
-        }
-        self.change_all();
-        self.touch_swapped(first, second);
-        if let Some(effects) = self.effects() {
-            effects.write_swap(first, second);
-        }
-        self.settle();
-        self.databases.swap(first.into(), second.into());
-        if let Some(walk) = &mut self.walk {
-            walk.swap(first, second);
-        }
     }
 
     /// The value as `K`; `Ok(None)` when there is no such key.
@@ -597,27 +588,6 @@ impl Keyspace {
     pub fn remove_if_empty<K: Kind>(&mut self, database: u8, key: &[u8]) -> bool {
         let is_empty = |entry: &Entry| matches!(K::of(&entry.value), Ok(value) if value.is_empty());
         self.peek(database, key).is_some_and(is_empty) && self.remove(database, key)
-    }
-
-    pub fn flush(&mut self, database: u8) {
-        self.change_all();
-        self.touch_present(database);
-        if let (false, Some(effects)) = (self.is_empty(database), self.effects()) {
-            effects.write_flush(database);
-        }
-        self.settle();
-        let flushed = std::mem::take(&mut self.databases[usize::from(database)]);
-        self.account.forget(flushed.bytes);
-        let segments = flushed.table.into_segments();
-        self.condemned.add(match &mut self.walk {
-            Some(walk) => walk.flush(database, segments),
-            None => segments,
-        });
-        self.find_fields_due();
-    }
-
-    pub fn flush_all(&mut self) {
-        self.numbers().for_each(|database| self.flush(database));
     }
 
     /// The position of a live key. Removes its fields that are due, and the key itself if it has
@@ -726,6 +696,9 @@ impl Keyspace {
     }
 
     fn remove_at(&mut self, database: u8, hash: u64, position: Position) {
+        if self.undo.is_on {
+            return self.remove_and_save(database, hash, position);
+        }
         let entry = self.take_at(database, hash, position);
         if let Some(walk) = &mut self.walk
             && walk.needs(database, hash, &entry)

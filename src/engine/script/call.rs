@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use super::host::{Host, Stop};
 use super::told;
+use super::undo::Before;
 use crate::engine::acl::Denied;
 use crate::engine::batch::Command;
 use crate::engine::command::{
@@ -53,6 +54,7 @@ pub struct Caller<'a, 'b> {
     given_again: Option<Range<usize>>,
     records: bool,
     recorded_max: usize,
+    before: Option<Before>,
 }
 
 impl<'a, 'b> Caller<'a, 'b> {
@@ -62,7 +64,9 @@ impl<'a, 'b> Caller<'a, 'b> {
         may_grow: bool,
         (buffers, recorded_max): (Buffers, usize),
     ) -> Self {
+        let is_undone = !read_only && context.level.has(Feature::WholeScripts);
         Self {
+            before: is_undone.then(|| Before::new(context)),
             database: context.database,
             refuses_growth: !may_grow && context.keyspace.denies_growth(),
             runs_once: context.level.has(Feature::FreeScripts),
@@ -78,12 +82,22 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
     }
 
-    /// The buffers, unless they have grown large.
-    pub fn into_buffers(self) -> Buffers {
+    /// Whether the state may depend on where the script ends.
+    pub fn may_write(&self) -> bool {
+        !self.read_only || !self.context.level.has(Feature::WholeScripts)
+    }
+
+    /// Ends the script. Returns the buffers, unless they have grown large.
+    pub fn end(self, is_stopped: bool) -> Buffers {
         fn emptied<T>(mut buffer: Vec<T>) -> Vec<T> {
             buffer.clear();
             buffer.shrink_to(BUFFER_KEPT);
             buffer
+        }
+        match self.before {
+            Some(before) if is_stopped => before.restore(self.context),
+            Some(_) => self.context.keyspace.keep_changes(),
+            None => {}
         }
         Buffers {
             reply: emptied(self.reply.buffer),
@@ -194,7 +208,11 @@ impl<'a, 'b> Caller<'a, 'b> {
                 let arguments = words[1..].iter().copied().collect();
                 let command = Command::new(id, self.database, arguments);
                 let Self { context, reply, .. } = self;
+                if let Some(before) = &mut self.before {
+                    before.save(context, self.database, resolved.name, words);
+                }
                 context.call(&command, reply);
+                context.keyspace.end_undone_command();
                 // The number of subscribers differs from node to node.
                 if resolved.flags.contains(Flags::PUBSUB) && self.reply.buffer.starts_with(b":") {
                     self.reply.buffer.clear();

@@ -14,7 +14,20 @@ pub enum Stop {
     Instructions,
     #[error("ERR Script was stopped: it needs too much memory")]
     Memory,
+    #[error("ERR Script killed by user with SCRIPT KILL...")]
+    Killed,
 }
+
+/// The script that runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Running {
+    pub is_of_library: bool,
+    /// Only a script that cannot change the state may be ended by one node alone.
+    pub may_write: bool,
+}
+
+/// Is called again and again while a script runs, and then with `None`. Returns whether to end it.
+pub type Look = fn(Option<Running>) -> bool;
 
 /// Handles share the same state.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +48,8 @@ struct State {
     leaves_doubts: AtomicBool,
     /// The script has logged something.
     has_logged: AtomicBool,
+    is_of_library: AtomicBool,
+    may_write: AtomicBool,
 }
 
 /// Source: POSIX, `lrand48`.
@@ -51,6 +66,19 @@ impl Host {
         self.0.random.store(seed & MASK, Ordering::Relaxed);
         self.0.now_ms.store(now_ms, Ordering::Relaxed);
         self.set_protocol(Protocol::Resp2);
+    }
+
+    pub fn set_running(&self, running: Running) {
+        self.0.is_of_library.store(running.is_of_library, Ordering::Relaxed);
+        self.0.may_write.store(running.may_write, Ordering::Relaxed);
+    }
+
+    /// Shows the script to the node, which may end it.
+    pub fn show(&self, look: Look) -> mlua::Result<()> {
+        let is_of_library = self.0.is_of_library.load(Ordering::Relaxed);
+        let may_write = self.0.may_write.load(Ordering::Relaxed);
+        let is_killed = look(Some(Running { is_of_library, may_write })) && !may_write;
+        if is_killed { Err(self.stop(Stop::Killed)) } else { Ok(()) }
     }
 
     /// The protocol of the replies that the script is given.
@@ -110,6 +138,7 @@ impl Host {
         let code = match stop {
             Stop::Instructions => 1,
             Stop::Memory => 2,
+            Stop::Killed => 3,
         };
         self.0.stopped.store(code, Ordering::Relaxed);
         mlua::Error::external(stop)
@@ -119,7 +148,8 @@ impl Host {
         match self.0.stopped.load(Ordering::Relaxed) {
             0 => None,
             1 => Some(Stop::Instructions),
-            _ => Some(Stop::Memory),
+            2 => Some(Stop::Memory),
+            _ => Some(Stop::Killed),
         }
     }
 

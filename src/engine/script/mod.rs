@@ -36,8 +36,9 @@
 //! PUBLISH within a script replies 0: the number of receivers differs from node to node. Commands
 //! that tell of the server tell what is the same on all nodes (`told.rs`); those that tell of a
 //! connection are refused. The read-only forms put no script into the cache, since they run on one
-//! node. What a script has done stays if it fails half-way, also if it does so at a limit. SCRIPT
-//! KILL finds no script: each node runs it at its own speed, so they could not agree where it ends.
+//! node. What a script has done stays if it raises an error, and is taken back if a limit ends it
+//! (`undo.rs`). SCRIPT KILL ends only a script that is declared not to write: each node runs at its
+//! own speed, so another one may have finished the script already.
 //!
 //! The node of the client that runs a script notes the commands that it was denied for its user,
 //! for ACL LOG, and, while a client monitors, those that it has run
@@ -54,6 +55,7 @@ mod library;
 mod offer;
 mod shebang;
 mod told;
+mod undo;
 mod vm;
 
 use std::ops::RangeInclusive;
@@ -62,17 +64,20 @@ use mlua::Lua;
 
 pub use cache::{Script, ScriptOrigin, Scripts, Sha};
 pub use function::{RestorePolicy, fcall, load_library, payload_of, restore};
+pub use host::{Look, Running};
 pub use library::{Libraries, Library, LibraryError, LibraryFunction};
 pub use shebang::{NAMES as FLAG_NAMES, ScriptFlags, says_it_only_reads};
 
 use super::command::Context;
 use super::error::CommandError;
 use super::number::parse_integer;
+use super::random::Random;
 use super::settings::SettingId;
 use crate::level::Feature;
 use crate::limits::{
     LIBRARY_INSTRUCTIONS_MAX, LIBRARY_MEMORY_ALLOTTED, SCRIPT_INSTRUCTIONS_ALLOTTED,
-    SCRIPT_INSTRUCTIONS_MAX_AT_FIRST, SCRIPT_MEMORY_ALLOTTED, SCRIPT_MEMORY_MAX,
+    SCRIPT_INSTRUCTIONS_MAX_AT_FIRST, SCRIPT_INSTRUCTIONS_PER_STEP, SCRIPT_MEMORY_ALLOTTED,
+    SCRIPT_MEMORY_MAX,
 };
 use call::{Buffers, Caller};
 use host::{Host, Stop};
@@ -103,6 +108,9 @@ pub(crate) struct Limits {
     /// In the state that is kept.
     pub allotted_instructions: u64,
     pub allotted_memory: usize,
+    /// Instructions of the VM that count as one.
+    pub instructions_per_step: u32,
+    pub look: Look,
 }
 
 impl Default for Limits {
@@ -113,6 +121,8 @@ impl Default for Limits {
             memory: SCRIPT_MEMORY_MAX,
             allotted_instructions: SCRIPT_INSTRUCTIONS_ALLOTTED,
             allotted_memory: SCRIPT_MEMORY_ALLOTTED,
+            instructions_per_step: 1,
+            look: |_| false,
         }
     }
 }
@@ -124,14 +134,19 @@ impl Limits {
         Self {
             instructions,
             long_instructions: instructions,
-            memory: self.memory,
             allotted_instructions: self.allotted_instructions.min(instructions / 4),
             allotted_memory: self.allotted_memory.min(LIBRARY_MEMORY_ALLOTTED),
+            ..self
         }
     }
 }
 
 impl Runtime {
+    /// Precondition: no script has run yet.
+    pub fn show_scripts_to(&mut self, look: Look) {
+        self.limits.look = look;
+    }
+
     /// Bytes that the kept state holds.
     pub fn bytes(&self) -> usize {
         self.warm.as_ref().map_or(0, |vm| vm.bytes())
@@ -380,9 +395,12 @@ fn run(
     let may_grow = flags.contains(ScriptFlags::ALLOW_OOM);
     let buffers = std::mem::take(&mut runtime.buffers);
     let recorded_max = runtime.limits.allotted_memory;
+    let is_whole = context.level.has(Feature::WholeScripts);
+    // Later commands must draw the same numbers on a node that kills the script.
+    let outer_random = is_whole.then(|| std::mem::replace(context.random, Random::new(seed)));
     let mut caller = Caller::new(context, read_only, may_grow, (buffers, recorded_max));
     let mut attempt = runtime.warm().attempt(job, &mut caller, seed);
-    if matches!(attempt, Attempt::Exceeded(_)) {
+    if matches!(attempt, Attempt::Exceeded(Stop::Instructions | Stop::Memory)) {
         caller.begin_anew(start);
         let (mut kind, mut limits) = (Kind::FreshAtFirst, runtime.limits);
         if caller.context().level.has(Feature::FreeScripts) {
@@ -390,9 +408,16 @@ fn run(
             limits.instructions = limits.long_instructions.min(max);
             kind = Kind::Fresh;
         }
+        if is_whole && !matches!(job, Job::Library { .. }) {
+            limits.instructions_per_step = SCRIPT_INSTRUCTIONS_PER_STEP;
+        }
         attempt = Vm::new(kind, limits).attempt(job, &mut caller, seed);
     }
-    runtime.buffers = caller.into_buffers();
+    runtime.buffers = caller.end(matches!(attempt, Attempt::Exceeded(_)));
+    (runtime.limits.look)(None);
+    if let Some(random) = outer_random {
+        *context.random = random;
+    }
     *context.runtime = runtime;
     match attempt {
         Attempt::Done(Outcome::Replied) => Ok(Vec::new()),

@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use super::call::Caller;
 use super::convert::{Writer, format_number, value_of};
 use super::direct::{self, Direct};
-use super::host::{Host, Stop};
+use super::host::{Host, Running, Stop};
 use super::offer::offer;
 use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib, shebang};
 use crate::engine::command::{resolve, spec};
@@ -223,6 +223,10 @@ impl Vm {
             Kind::Fresh | Kind::FreshAtFirst => self.current.instructions,
         };
         self.host.begin(instructions, seed, now_ms);
+        // A script that is compiled or a library that is loaded stays in the state.
+        let loads = matches!(job, Job::Compile { .. } | Job::Library { .. });
+        let may_write = loads || caller.may_write();
+        self.host.set_running(Running { is_of_library: job.is_of_library(), may_write });
         self.settings.reset();
         let result = self.run(job, caller);
         self.lua.set_memory_limit(0).expect(CREATED);
@@ -411,8 +415,10 @@ impl Vm {
         let every = self.kind.look_every();
         let triggers = HookTriggers::new().every_nth_instruction(every);
         let (host, is_fresh) = (self.host.clone(), self.kind != Kind::Kept);
+        let Limits { instructions_per_step, look, .. } = self.limits;
         self.lua.set_global_hook(triggers, move |lua, _| {
-            host.charge(every.into())?;
+            host.charge((every / instructions_per_step).into())?;
+            host.show(look)?;
             if is_fresh {
                 look_at_memory(lua, &host)?;
             } else if lua.inspect_stack(DEPTH_SURE, |_| ()).is_some() {

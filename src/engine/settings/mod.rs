@@ -101,8 +101,8 @@ settings! {
         "Seconds without data from the Redis that is followed after which it is called again";
     ScriptMaxInstructions: "script-max-instructions", "100000000",
         Kind::Number { min: 1_000_000, max: i64::MAX },
-        "Steps of Lua after which a script ends with an error, on all nodes alike; a command \
-         counts as 10 or more. All clients wait for a script: for the default, some seconds";
+        "Steps after which a script ends with an error and is undone, on all nodes alike. Ten \
+         instructions of Lua are a step, a command is 10 or more; the default takes some seconds";
     Databases: "databases", "16", Kind::Number { min: 1, max: DATABASES_MAX as i64 },
         "Databases that clients can select. The first leader of a cluster decides, for good";
 }

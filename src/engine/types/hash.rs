@@ -18,6 +18,7 @@ use std::mem;
 
 use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::error::CommandError;
+use crate::engine::types::trail::Trail;
 use crate::engine::value::{Kind, Value};
 use crate::numbers::Millis;
 use expiring::FieldDeadlines;
@@ -224,6 +225,11 @@ impl Hash {
 
     /// Sets the field, whose deadline stays, and tells whether it is new.
     pub fn set_value(&mut self, field: &[u8], value: &[u8]) -> bool {
+        self.note(field);
+        self.put(field, value)
+    }
+
+    fn put(&mut self, field: &[u8], value: &[u8]) -> bool {
         if field.len().max(value.len()) > COMPACT_STRING_BYTES_MAX {
             self.make_table();
         }
@@ -236,21 +242,67 @@ impl Hash {
                 is_new
             }
             PartsMut::Table(table) => table.set(field, value),
-            PartsMut::Expiring(expiring) => expiring.fields.set_value(field, value),
+            PartsMut::Expiring(expiring) => expiring.fields.put(field, value),
         }
     }
 
     /// Removes the field, and tells whether there was one.
     pub fn remove(&mut self, field: &[u8]) -> bool {
+        self.note(field);
+        self.take(field)
+    }
+
+    fn take(&mut self, field: &[u8]) -> bool {
         match self.parts_mut() {
             PartsMut::Packed(pairs) => pairs.remove(field),
             PartsMut::Table(table) => table.remove(field),
             PartsMut::Expiring(expiring) => {
-                let is_removed = expiring.fields.remove(field);
-                self.clear_deadline(field);
+                let is_removed = expiring.fields.take(field);
+                expiring.deadlines.clear(field);
+                self.settle();
                 is_removed
             }
         }
+    }
+
+    /// Only the large form has a trail.
+    #[inline]
+    pub(in crate::engine) fn trail(&mut self) -> Option<&mut Trail<Self>> {
+        self.table().map(|table| &mut table.trail)
+    }
+
+    #[inline]
+    fn table(&mut self) -> Option<&mut Table> {
+        let parts = match self.parts_mut() {
+            PartsMut::Expiring(expiring) => expiring.fields.parts_mut(),
+            parts => parts,
+        };
+        if let PartsMut::Table(table) = parts { Some(table) } else { None }
+    }
+
+    /// Notes value, deadline and place of a field that is about to change.
+    #[inline]
+    fn note(&mut self, field: &[u8]) {
+        if self.trail().is_some_and(|trail| trail.is_on()) {
+            self.note_now(field.to_vec());
+        }
+    }
+
+    #[cold]
+    fn note_now(&mut self, field: Vec<u8>) {
+        let deadline = self.deadline(&field);
+        let Some(table) = self.table() else { return };
+        let Some((index, value)) = table.index(&field).zip(table.get(&field)) else {
+            return table.trail.note(field.len(), move |hash| _ = hash.remove(&field));
+        };
+        let value = value.to_vec();
+        table.trail.note(field.len() + value.len(), move |hash| {
+            hash.set(&field, &value);
+            hash.table().expect("invariant: a table stays one").move_to(&field, index);
+            if let Some(at_ms) = deadline {
+                hash.set_deadline(&field, at_ms);
+            }
+        });
     }
 
     /// The live fields of the hash at this time.
@@ -298,6 +350,7 @@ impl Hash {
         if !self.contains(field) {
             return false;
         }
+        self.note(field);
         if self.deadlines().is_none() {
             let fields = mem::take(self);
             let expiring = Expiring { fields, deadlines: FieldDeadlines::default() };
@@ -312,6 +365,9 @@ impl Hash {
     /// Takes the deadline of the field away. Returns whether there was one.
     #[inline]
     pub fn clear_deadline(&mut self, field: &[u8]) -> bool {
+        if self.deadlines().is_some() {
+            self.note(field);
+        }
         let PartsMut::Expiring(expiring) = self.parts_mut() else { return false };
         let is_cleared = expiring.deadlines.clear(field);
         self.settle();
@@ -322,12 +378,10 @@ impl Hash {
     pub fn remove_due(&mut self, clock_ms: Millis, limit: usize) -> usize {
         let mut removed = 0;
         while removed < limit
-            && let PartsMut::Expiring(expiring) = self.parts_mut()
-            && let Some(field) = expiring.deadlines.take_due(clock_ms)
+            && let Some(field) = self.deadlines().and_then(|it| it.first_due(clock_ms))
         {
-            expiring.fields.remove(&field);
+            self.remove(&field);
             removed += 1;
-            self.settle();
         }
         removed
     }

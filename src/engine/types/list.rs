@@ -8,6 +8,7 @@ use std::fmt;
 use std::hash::{Hash as HashKey, Hasher};
 
 use super::packed::{self, Packed, entry_size};
+use super::trail::Trail;
 use crate::engine::error::CommandError;
 use crate::engine::value::{Kind, Value};
 
@@ -22,6 +23,7 @@ pub struct List {
     chunks: VecDeque<Packed>,
     len: usize,
     size: usize,
+    pub(in crate::engine) trail: Trail<Self>,
 }
 
 impl List {
@@ -59,6 +61,7 @@ impl List {
     }
 
     pub fn push(&mut self, end: End, element: &[u8]) {
+        self.trail.note(0, move |list| list.discard(1, end));
         let size = entry_size(element.len());
         let last = match end {
             End::Left => self.chunks.front_mut(),
@@ -107,6 +110,10 @@ impl List {
 
     /// Drops `count` elements from one end, or all if there are fewer.
     pub fn discard(&mut self, mut count: usize, end: End) {
+        if self.trail.is_on() {
+            let count = count.min(self.len);
+            self.note_removal(if end == End::Left { 0 } else { self.len - count }, count);
+        }
         while count > 0 {
             let last = match end {
                 End::Left => self.chunks.front_mut(),
@@ -128,6 +135,29 @@ impl List {
                 self.len -= count;
                 count = 0;
             }
+        }
+    }
+
+    #[cold]
+    fn note_removal(&mut self, start: usize, count: usize) {
+        let mut removed = Self::default();
+        self.range(start, count).for_each(|element| removed.push(End::Right, element));
+        self.trail.note(removed.size, move |list| match start {
+            0 => removed.iter().rev().for_each(|element| list.push(End::Left, element)),
+            _ => removed.iter().zip(start..).for_each(|(element, at)| list.insert(at, element)),
+        });
+    }
+
+    /// Precondition: `index < len`, and the trail is off.
+    fn remove(&mut self, index: usize) {
+        let (at, local) = self.locate(index);
+        let chunk = &mut self.chunks[at];
+        self.size -= chunk.size();
+        chunk.remove(chunk.offset_of(local));
+        self.size += chunk.size();
+        self.len -= 1;
+        if chunk.is_empty() {
+            self.chunks.remove(at);
         }
     }
 
@@ -168,6 +198,9 @@ impl List {
 
     /// Puts `element` in the place of the one at `index`. Precondition: `index < len`.
     pub fn set(&mut self, index: usize, element: &[u8]) {
+        if self.trail.is_on() {
+            self.note_removal(index, 1);
+        }
         let (chunk_index, local) = self.locate(index);
         let chunk = &mut self.chunks[chunk_index];
         let offset = chunk.offset_of(local);
@@ -176,6 +209,7 @@ impl List {
         if chunk.len() == 1 || chunk.size() - old_size + size <= CHUNK_BYTES_MAX {
             chunk.replace(offset, element);
             self.size = self.size - old_size + size;
+            self.trail.note(0, move |list| list.remove(index));
         } else {
             chunk.remove(offset);
             self.size -= old_size;
@@ -192,6 +226,7 @@ impl List {
         if index == self.len {
             return self.push(End::Right, element);
         }
+        self.trail.note(0, move |list| list.remove(index));
         let size = entry_size(element.len());
         let (at, local) = self.locate(index);
         self.len += 1;
@@ -222,6 +257,9 @@ impl List {
 
     /// Removes the first `limit` elements equal to `element`, seen from one end; answers how many.
     pub fn remove_equal(&mut self, element: &[u8], limit: usize, from: End) -> usize {
+        if self.trail.is_on() {
+            self.note_removal_of_equal(element, limit, from);
+        }
         let mut left = limit;
         for step in 0..self.chunks.len() {
             if left == 0 {
@@ -258,6 +296,21 @@ impl List {
             self.join_small_chunks();
         }
         removed
+    }
+
+    #[cold]
+    fn note_removal_of_equal(&mut self, element: &[u8], limit: usize, from: End) {
+        let index = |(index, other)| (other == element).then_some(index);
+        let all = 0..self.len;
+        let mut indexes: Vec<usize> = match from {
+            End::Left => all.zip(self.iter()).filter_map(index).take(limit).collect(),
+            End::Right => all.rev().zip(self.iter().rev()).filter_map(index).take(limit).collect(),
+        };
+        indexes.sort_unstable();
+        let element = element.to_vec();
+        self.trail.note(size_of_val(&*indexes) + element.len(), move |list| {
+            indexes.into_iter().for_each(|index| list.insert(index, &element));
+        });
     }
 
     /// Drops empty chunks, and joins neighbours that fill half a chunk together at most.

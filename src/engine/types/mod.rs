@@ -11,6 +11,7 @@ pub mod set;
 pub mod sorted_set;
 pub mod stream;
 pub mod string;
+pub mod trail;
 
 /// Small hashes and sets have at most this many fields or members; Redis's default.
 pub const COMPACT_LEN_MAX: usize = 128;

@@ -17,6 +17,7 @@ use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX, FixedState};
 use crate::engine::bytes::SmallBytes;
 use crate::engine::error::CommandError;
 use crate::engine::number::parse_integer;
+use crate::engine::types::trail::Trail;
 use crate::engine::value::{Kind, Value};
 
 /// Bytes that a member costs in the table: its own if they are few, its hash and the slot.
@@ -34,8 +35,9 @@ enum Form {
     Packed(Packed),
     /// `payload` is the sum of the bytes that the members hold outside of the table.
     Table {
-        members: IndexSet<SmallBytes, FixedState>,
+        members: Box<IndexSet<SmallBytes, FixedState>>,
         payload: usize,
+        trail: Trail<Set>,
     },
 }
 
@@ -73,7 +75,9 @@ impl Set {
         let form = match encoding {
             SetEncoding::Intset => Form::default(),
             SetEncoding::Listpack => Form::Packed(Packed::default()),
-            SetEncoding::Hashtable => Form::Table { members: IndexSet::default(), payload: 0 },
+            SetEncoding::Hashtable => {
+                Form::Table { members: Box::default(), payload: 0, trail: Trail::default() }
+            }
         };
         Self { form }
     }
@@ -91,7 +95,7 @@ impl Set {
         match &self.form {
             Form::Integers(integers) => integers.len() * size_of::<i64>(),
             Form::Packed(packed) => packed.size(),
-            Form::Table { members, payload } => payload + members.len() * MEMBER_OVERHEAD_BYTES,
+            Form::Table { members, payload, .. } => payload + members.len() * MEMBER_OVERHEAD_BYTES,
         }
     }
 
@@ -164,10 +168,11 @@ impl Set {
                 }
                 true
             }
-            Form::Table { members, payload } => {
+            Form::Table { members, payload, trail } => {
                 if members.contains(member) {
                     return false;
                 }
+                trail.note(0, |set| set.remove_at(set.len() - 1));
                 let member = SmallBytes::new(member);
                 *payload += member.heap_bytes();
                 members.insert(member)
@@ -190,9 +195,10 @@ impl Set {
                 packed.swap_remove(offset, 1);
                 true
             }
-            Form::Table { members, payload } => {
-                let Some(member) = members.swap_take(member) else { return false };
+            Form::Table { members, payload, trail } => {
+                let Some((index, member)) = members.swap_remove_full(member) else { return false };
                 *payload -= member.heap_bytes();
+                trail.note(member.len(), move |set| set.put_back(index, &member));
                 true
             }
         }
@@ -205,10 +211,27 @@ impl Set {
                 integers.remove(index);
             }
             Form::Packed(packed) => packed.swap_remove(packed.offset_of(index), 1),
-            Form::Table { members, payload } => {
+            Form::Table { members, payload, trail } => {
                 let member = members.swap_remove_index(index).expect("invariant: index < len");
                 *payload -= member.heap_bytes();
+                trail.note(member.len(), move |set| set.put_back(index, &member));
             }
+        }
+    }
+
+    /// The opposite of [`Set::remove_at`] in a table.
+    fn put_back(&mut self, index: usize, member: &[u8]) {
+        self.add(member);
+        if let Form::Table { members, .. } = &mut self.form {
+            members.swap_indices(index, members.len() - 1);
+        }
+    }
+
+    /// Only the large form has a trail.
+    pub(in crate::engine) fn trail(&mut self) -> Option<&mut Trail<Self>> {
+        match &mut self.form {
+            Form::Table { trail, .. } => Some(trail),
+            Form::Integers(_) | Form::Packed(_) => None,
         }
     }
 
@@ -249,7 +272,7 @@ impl Set {
         let mut members = IndexSet::with_capacity_and_hasher(self.len() + 1, FixedState::default());
         members.extend(self.iter().map(|member| SmallBytes::new(&member)));
         let payload = members.iter().map(SmallBytes::heap_bytes).sum();
-        self.form = Form::Table { members, payload };
+        self.form = Form::Table { members: Box::new(members), payload, trail: Trail::default() };
     }
 }
 

@@ -29,7 +29,18 @@ impl NetRole {
             let is_queuing = client.session.transaction.is_some();
             is_queuing.then(|| Transaction::check(spec, &words[1..]).err()).flatten()
         });
-        let Some(refusal) = refusal else { return true };
+        let refusal = match refusal {
+            Some(refusal) => refusal,
+            None if !self.shared.long_script.is_busy() => return true,
+            None => match self.shared.long_script.answer(spec, words) {
+                None => return true,
+                Some(Err(refusal)) => refusal,
+                Some(Ok(())) => {
+                    self.reply(ring, client, |reply| reply.ok());
+                    return false;
+                }
+            },
+        };
         if matches!(spec.handler, Handler::Node(NodeCommand::Config)) {
             session::note_config(words, &mut client.session);
         }

@@ -12,6 +12,7 @@ fn limited(mut engine: Engine) -> Engine {
         memory: 32 << 20,
         allotted_instructions: 300_000,
         allotted_memory: 2 << 20,
+        ..Limits::default()
     };
     engine
 }

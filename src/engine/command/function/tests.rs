@@ -15,6 +15,7 @@ fn engine() -> Engine {
         memory: 32 << 20,
         allotted_instructions: 300_000,
         allotted_memory: 2 << 20,
+        ..Limits::default()
     };
     engine
 }
@@ -48,9 +49,9 @@ fn what_a_function_leaves_in_its_library_does_not_last() {
             ("EVAL \"return #KEYS\" 1 k", ":1\r\n"),
             ("EVAL \"return redis.register_function\" 0", "$-1\r\n"),
             ("FCALL over 0", over),
+            ("GET n", "$-1\r\n"),
+            ("FCALL late 0", ":1\r\n"),
             ("GET n", "$1\r\n1\r\n"),
-            ("FCALL late 0", ":2\r\n"),
-            ("GET n", "$1\r\n2\r\n"),
         ],
     );
 }

@@ -1,6 +1,7 @@
 mod replies;
 mod states;
 mod told;
+mod undone;
 mod users;
 
 use crate::engine::Engine;
@@ -25,6 +26,7 @@ fn limit(engine: &mut Engine) {
         memory: 32 << 20,
         allotted_instructions: 300_000,
         allotted_memory: 2 << 20,
+        ..Limits::default()
     };
 }
 
@@ -92,7 +94,7 @@ fn the_least_recently_used_script_of_eval_makes_room_and_a_loaded_one_stays() {
 }
 
 #[test]
-fn a_script_that_takes_too_much_ends_with_what_it_has_done_and_nobody_catches_that() {
+fn a_script_that_takes_too_much_is_undone_and_nobody_catches_that() {
     let mut engine = engine();
     let endless = [
         "redis.call('INCR', 'n') while true do end",
@@ -106,10 +108,10 @@ fn a_script_that_takes_too_much_ends_with_what_it_has_done_and_nobody_catches_th
         "redis.call('INCR', 'n') return ('a'):rep(5000):gsub(('a*'):rep(20) .. 'b', '')",
         "redis.call('INCR', 'n') for w in ('a'):rep(5000):gmatch('.-.-.-.-b') do end",
     ];
-    for (number, script) in endless.iter().enumerate() {
+    for script in endless {
         let reply = eval(&mut engine, script);
         assert!(reply.starts_with("-ERR Script was stopped: it has run for too many"), "{reply}");
-        check(&mut engine, "GET n", &format!("$1\r\n{}\r\n", number + 1));
+        check(&mut engine, "GET n", "$-1\r\n");
     }
     let large = [
         "redis.call('INCR', 'm') local s = 'x' while true do s = s .. s end",
@@ -118,10 +120,10 @@ fn a_script_that_takes_too_much_ends_with_what_it_has_done_and_nobody_catches_th
          while true do t[#t + 1] = ('x'):rep(100000) .. #t end",
         "redis.call('INCR', 'm') return #string.rep('abc', 12000000)",
     ];
-    for (number, script) in large.iter().enumerate() {
+    for script in large {
         let reply = eval(&mut engine, script);
         assert!(reply.starts_with("-ERR Script was stopped: "), "{reply}");
-        check(&mut engine, "GET m", &format!("$1\r\n{}\r\n", number + 1));
+        check(&mut engine, "GET m", "$-1\r\n");
     }
     check_script(&mut engine, "return 'as before'", "$9\r\nas before\r\n");
 }

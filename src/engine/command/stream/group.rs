@@ -83,7 +83,7 @@ pub(super) fn create(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     if stream.groups.contains_key(name) {
         return Err(CommandError::text("BUSYGROUP Consumer Group name already exists"));
     }
-    stream.groups.insert(name.into(), Group::new(last_id, options.entries_read));
+    stream.add_group(name.into(), Group::new(last_id, options.entries_read));
     if is_new {
         context.keyspace.tell(context.database, key);
     }
@@ -114,12 +114,12 @@ pub(super) fn setid(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 pub(super) fn destroy(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let removed = stream_of(context, arguments[0])?.groups.remove(arguments[1]);
-    if removed.is_some() {
+    let is_removed = stream_of(context, arguments[0])?.remove_group(arguments[1]);
+    if is_removed {
         context.keyspace.tell_waiters(context.database, arguments[0]);
         notify_group(context, "xgroup-destroy", arguments[0]);
     }
-    context.reply.count(usize::from(removed.is_some()));
+    context.reply.count(usize::from(is_removed));
     Ok(())
 }
 

@@ -68,15 +68,10 @@ impl FieldDeadlines {
         self.order.remove(&(at_ms, field))
     }
 
-    /// Removes and returns the first field whose deadline has passed.
-    pub fn take_due(&mut self, clock_ms: Millis) -> Option<Arc<[u8]>> {
-        if self.first()? > clock_ms {
-            return None;
-        }
-        let (_, field) = self.order.pop_first()?;
-        self.payload -= field.len();
-        self.by_field.remove(&field);
-        Some(field)
+    /// The first field, if its deadline has passed.
+    pub fn first_due(&self, clock_ms: Millis) -> Option<Arc<[u8]>> {
+        let (at_ms, field) = self.order.first()?;
+        (*at_ms <= clock_ms).then(|| Arc::clone(field))
     }
 
     fn is_due(&self, field: &[u8], clock_ms: Millis) -> bool {

@@ -11,6 +11,7 @@ use std::slice;
 use hashbrown::HashTable;
 
 use crate::engine::types::FixedState;
+use crate::engine::types::trail::Trail;
 
 /// Bytes that a pair costs beside its own: its slot, its place in the table, the allocator's
 /// rounding.
@@ -24,6 +25,7 @@ pub(super) struct Table {
     pairs: Vec<Pair>,
     places: HashTable<u32>,
     payload: usize,
+    pub trail: Trail<super::Hash>,
 }
 
 /// A field and its value in one allocation.
@@ -66,7 +68,7 @@ impl Table {
     /// Makes room for this many pairs.
     pub fn with_capacity(pairs: usize) -> Self {
         let places = HashTable::with_capacity(pairs);
-        Self { pairs: Vec::with_capacity(pairs), places, payload: 0 }
+        Self { pairs: Vec::with_capacity(pairs), places, payload: 0, trail: Trail::default() }
     }
 
     pub fn len(&self) -> usize {
@@ -125,6 +127,26 @@ impl Table {
         let pairs = &self.pairs;
         self.places.insert_unique(spread(hash), place, |other| spread(pairs[*other as usize].hash));
         true
+    }
+
+    /// The index of the field in the order.
+    pub fn index(&self, field: &[u8]) -> Option<usize> {
+        self.place(field, hash_of(field)).map(|place| place as usize)
+    }
+
+    /// Lets the field change places with the one at `index`.
+    pub fn move_to(&mut self, field: &[u8], index: usize) {
+        let Some(old) = self.index(field).filter(|old| *old != index) else { return };
+        for place in [old, index] {
+            let hash = spread(self.pairs[place].hash);
+            let found = self.places.find_entry(hash, |other| *other as usize == place);
+            found.expect("invariant: each pair has its place").remove();
+        }
+        self.pairs.swap(old, index);
+        let hash_at = |place: &u32| spread(self.pairs[*place as usize].hash);
+        for place in [old as u32, index as u32] {
+            self.places.insert_unique(hash_at(&place), place, hash_at);
+        }
     }
 
     /// Removes the field, whose place the last one takes; tells whether there was one.

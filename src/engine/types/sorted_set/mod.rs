@@ -25,6 +25,9 @@ use crate::engine::value::{Kind, Value};
 /// account is the same on every node because it counts members, not allocations.
 const MEMBER_OVERHEAD_BYTES: usize = 60;
 
+/// The logical memory of an empty set, which is the same in all versions.
+const EMPTY_BYTES: usize = 136;
+
 #[derive(Clone)]
 pub struct SortedSet(Form);
 
@@ -48,7 +51,7 @@ impl SortedSetEncoding {
 #[derive(Clone)]
 enum Form {
     Packed(Packed),
-    Ordered(Ordered),
+    Ordered(Box<Ordered>),
 }
 
 /// One end of a range of members.
@@ -90,7 +93,7 @@ impl SortedSet {
     pub fn with_encoding(encoding: SortedSetEncoding) -> Self {
         Self(match encoding {
             SortedSetEncoding::Listpack => Form::Packed(Packed::default()),
-            SortedSetEncoding::Skiplist => Form::Ordered(Ordered::default()),
+            SortedSetEncoding::Skiplist => Form::Ordered(Box::default()),
         })
     }
 
@@ -113,10 +116,10 @@ impl SortedSet {
 
     /// Logical memory, the same on every node.
     pub fn bytes(&self) -> usize {
-        size_of::<Self>()
+        EMPTY_BYTES
             + match &self.0 {
                 Form::Packed(packed) => packed.bytes(),
-                Form::Ordered(large) => large.member_bytes() + large.len() * MEMBER_OVERHEAD_BYTES,
+                Form::Ordered(large) => large.bytes(),
             }
     }
 
@@ -159,12 +162,17 @@ impl SortedSet {
     /// Changes the small form to the large one.
     pub fn make_ordered(&mut self) -> &mut Ordered {
         if let Form::Packed(packed) = &self.0 {
-            self.0 = Form::Ordered(Ordered::from_sorted(packed.range(0..packed.len())));
+            self.0 = Form::Ordered(Box::new(Ordered::from_sorted(packed.range(0..packed.len()))));
         }
         match &mut self.0 {
             Form::Ordered(ordered) => ordered,
             Form::Packed(_) => unreachable!("it was changed above"),
         }
+    }
+
+    /// The large form, which alone has a trail.
+    pub(in crate::engine) fn large(&mut self) -> Option<&mut Ordered> {
+        if let Form::Ordered(ordered) = &mut self.0 { Some(ordered) } else { None }
     }
 
     /// Removes a member; returns its score.

@@ -12,6 +12,7 @@ use indexmap::IndexMap;
 use super::super::FixedState;
 use super::order::{Items, Order};
 use crate::engine::bytes::SmallBytes;
+use crate::engine::types::trail::Trail;
 
 /// When this share of all members goes at once, a walk over all costs less than a search for each.
 const COMPACTION_SHARE: usize = 16;
@@ -49,6 +50,7 @@ pub struct Ordered {
     order: Order,
     /// The sum of the lengths of all members.
     member_bytes: usize,
+    pub trail: Trail<Self>,
 }
 
 impl Ordered {
@@ -61,15 +63,15 @@ impl Ordered {
             names.insert(SmallBytes::new(name), score);
         }
         let order = Order::from_sorted(names.values().copied().zip(0..));
-        Self { names: Names(names), order, member_bytes }
+        Self { names: Names(names), order, member_bytes, trail: Trail::default() }
     }
 
     pub fn len(&self) -> usize {
         self.names.0.len()
     }
 
-    pub fn member_bytes(&self) -> usize {
-        self.member_bytes
+    pub fn bytes(&self) -> usize {
+        self.member_bytes + self.len() * super::MEMBER_OVERHEAD_BYTES
     }
 
     pub fn score(&self, name: &[u8]) -> Option<f64> {
@@ -99,6 +101,20 @@ impl Ordered {
         let member = u32::try_from(member).expect("invariant: members are far fewer than 2^32");
         self.order.insert(&self.names, score, name, member);
         self.member_bytes += name.len();
+        self.trail.note(0, move |set| _ = set.remove(&SmallBytes::new(set.names.name(member))));
+    }
+
+    /// The opposite of the removal of the entry at a position of the map.
+    fn put_back(&mut self, member: u32, name: &[u8], score: f64) {
+        self.add(name, score);
+        let last = (self.len() - 1) as u32;
+        let [of_member, of_last] = [member, last].map(|position| {
+            let (name, score) = self.names.entry(position);
+            self.order.find(&self.names, score, name, position)
+        });
+        self.order.renumber(of_member, last);
+        self.order.renumber(of_last, member);
+        self.names.0.swap_indices(member as usize, last as usize);
     }
 
     fn update(&mut self, member: u32, name: &[u8], old: f64, score: f64) {
@@ -108,6 +124,9 @@ impl Ordered {
             self.order.insert(&self.names, score, name, member);
         }
         self.names.0[member as usize] = score;
+        self.trail.note(0, move |set| {
+            set.update(member, &SmallBytes::new(set.names.name(member)), score, old);
+        });
     }
 
     pub fn remove(&mut self, name: &[u8]) -> Option<f64> {
@@ -119,8 +138,13 @@ impl Ordered {
 
     /// Precondition: the range lies within the ranks.
     pub fn remove_range(&mut self, ranks: Range<usize>) {
+        let are_many = ranks.len() >= self.len() / COMPACTION_SHARE;
+        if are_many && self.trail.is_on() {
+            let copy = self.clone();
+            self.trail.note(self.bytes(), |set| *set = copy);
+        }
         let mut members = self.order.remove_range(ranks);
-        if members.len() >= self.len() / COMPACTION_SHARE {
+        if are_many {
             return self.forget_many(&members);
         }
         // From the last entry on, so that the entry moved into a gap is never one that has yet to
@@ -199,12 +223,13 @@ impl Ordered {
             let at = self.order.find(&self.names, score, name, last);
             self.order.renumber(at, member);
         }
-        let (name, _) = self
+        let (name, score) = self
             .names
             .0
             .swap_remove_index(member as usize)
             .expect("invariant: the order holds positions of the map");
         self.member_bytes -= name.len();
+        self.trail.note(name.len(), move |set| set.put_back(member, &name, score));
     }
 }
 

@@ -13,6 +13,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::{StreamId, StreamLog};
+use crate::engine::types::trail::Trail;
 use crate::numbers::Millis;
 
 /// The name of a consumer, shared by all entries that are pending for it.
@@ -42,6 +43,7 @@ pub struct Group {
     /// The sum of the lengths of their names.
     name_bytes: usize,
     by_time: ByTime,
+    pub(super) trail: Trail<Self>,
 }
 
 /// Pending entries by the time of their delivery, for XREADGROUP with CLAIM. The first such command
@@ -116,8 +118,8 @@ fn ordered(range: &RangeInclusive<StreamId>) -> bool {
 impl Group {
     /// `entries_read` is how many entries of the stream come up to `last_id`, if that is known.
     pub fn new(last_id: StreamId, entries_read: Option<u64>) -> Self {
-        let (pending, consumers, by_time) = Default::default();
-        Self { last_id, entries_read, pending, consumers, name_bytes: 0, by_time }
+        let (pending, consumers, by_time, trail) = Default::default();
+        Self { last_id, entries_read, pending, consumers, name_bytes: 0, by_time, trail }
     }
 
     /// Logical memory, the same on every node.
@@ -139,12 +141,14 @@ impl Group {
 
     /// Lets the group go on after `last_id`, before or behind where it is.
     pub fn set_position(&mut self, last_id: StreamId, entries_read: Option<u64>) {
+        let former = (self.last_id, self.entries_read);
+        self.trail.note(0, move |group| group.set_position(former.0, former.1));
         (self.last_id, self.entries_read) = (last_id, entries_read);
     }
 
     /// Moves the group on to `id` if that is ahead, without changing the count of entries read.
     pub fn skip_to(&mut self, id: StreamId) {
-        self.last_id = self.last_id.max(id);
+        self.set_position(self.last_id.max(id), self.entries_read);
     }
 
     /// The entry `id` is delivered: the group goes on after it. While nothing was deleted ahead of
@@ -155,19 +159,19 @@ impl Group {
             return;
         }
         let is_within = self.last_id >= log.first_id().unwrap_or_default();
-        self.entries_read = match self.entries_read {
+        let entries_read = match self.entries_read {
             Some(count) if is_within && !has_deletions_from(log, self.last_id) => {
                 Some(count.wrapping_add(1))
             }
             _ => entries_up_to(log, id),
         };
-        self.last_id = id;
+        self.set_position(id, entries_read);
     }
 
     /// Sets how many entries the group has read from the counters of the stream; for a group from a
     /// source that did not count them.
     pub fn estimate_read(&mut self, log: &StreamLog) {
-        self.entries_read = entries_up_to(log, self.last_id);
+        self.set_position(self.last_id, entries_up_to(log, self.last_id));
     }
 
     /// How many entries are left to be delivered, if that can be told. It is negative when the
@@ -250,6 +254,7 @@ impl Group {
         if self.consumers.contains_key(name) {
             return None;
         }
+        self.note_consumer(name);
         let name = Name::from(name);
         let consumer = Consumer { seen_ms, active_ms, pending: BTreeSet::new() };
         self.consumers.insert(Arc::clone(&name), consumer);
@@ -264,6 +269,7 @@ impl Group {
             return (added.expect("invariant: it was not there"), true);
         };
         let known = Arc::clone(known);
+        self.note_consumer(name);
         if let Some(consumer) = self.consumers.get_mut(name) {
             consumer.seen_ms = now_ms;
         }
@@ -272,6 +278,7 @@ impl Group {
 
     /// The consumer got entries that are now pending for it.
     pub fn set_active(&mut self, name: &Name, now_ms: Millis) {
+        self.note_consumer(name);
         if let Some(consumer) = self.consumers.get_mut(name) {
             consumer.active_ms = Some(now_ms);
         }
@@ -280,19 +287,50 @@ impl Group {
     /// Removes a consumer with all entries that are pending for it; returns how many these were.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         self.consumer(name).filter(is_somebody)?;
-        let consumer = self.consumers.remove(name)?;
-        self.name_bytes -= name.len();
-        for id in &consumer.pending {
-            if let Some(delivery) = self.pending.remove(id) {
-                self.by_time.remove(*id, &delivery);
-            }
+        let pending = std::mem::take(&mut self.consumers.get_mut(name)?.pending);
+        for id in &pending {
+            self.acknowledge(*id);
         }
-        Some(consumer.pending.len())
+        self.note_consumer(name);
+        self.drop_consumer(name);
+        Some(pending.len())
+    }
+
+    /// Precondition: the group has the consumer, and nothing is pending for it.
+    fn drop_consumer(&mut self, name: &[u8]) {
+        self.consumers.remove(name);
+        self.name_bytes -= name.len();
+    }
+
+    /// Notes a consumer that is about to come, to go, or to get other times.
+    fn note_consumer(&mut self, name: &[u8]) {
+        if !self.trail.is_on() {
+            return;
+        }
+        let times = self.consumers.get(name).map(|it| (it.seen_ms, it.active_ms));
+        let name = name.to_vec();
+        self.trail.note(name.len(), move |group| match (times, group.consumers.get_mut(&*name)) {
+            (None, _) => group.drop_consumer(&name),
+            (Some(times), Some(consumer)) => (consumer.seen_ms, consumer.active_ms) = times,
+            (Some((seen_ms, active_ms)), None) => _ = group.add_consumer(&name, seen_ms, active_ms),
+        });
+    }
+
+    /// Notes an entry whose delivery is about to change.
+    fn note_delivery(&mut self, id: StreamId) {
+        if self.trail.is_on() {
+            let former = self.pending.get(&id).cloned();
+            self.trail.note(0, move |group| match former {
+                Some(former) => group.deliver(id, former),
+                None => _ = group.acknowledge(id),
+            });
+        }
     }
 
     /// Makes an entry pending for a consumer, possibly again or instead of another one.
     /// Precondition: the group has the consumer.
     pub fn deliver(&mut self, id: StreamId, delivery: Delivery) {
+        self.note_delivery(id);
         let name = Arc::clone(&delivery.consumer);
         if let Some(former) = self.pending.get(&id) {
             self.by_time.remove(id, former);
@@ -317,6 +355,7 @@ impl Group {
 
     /// Ends the pending state of an entry. Returns false when it was not pending.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
+        self.note_delivery(id);
         let former = self.pending.remove(&id);
         if let Some(former) = &former {
             self.by_time.remove(id, former);

@@ -16,6 +16,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use super::StreamId;
+use crate::engine::types::trail::Trail;
 
 /// A block takes no more entries once it holds this many bytes: as `stream-node-max-bytes` of
 /// Redis, a page.
@@ -23,6 +24,9 @@ const BLOCK_BYTES: usize = 4096;
 
 /// As `stream-node-max-entries` of Redis, for entries of a few bytes.
 const BLOCK_ENTRIES: usize = 100;
+
+/// The logical memory of a stream without entries, which is the same in all versions.
+const EMPTY_BYTES: usize = 88;
 
 /// Bytes that an entry counts beside its fields.
 const ENTRY_OVERHEAD_BYTES: usize = 20;
@@ -40,6 +44,7 @@ pub struct StreamLog {
     last_id: StreamId,
     entries_added: u64,
     max_deleted_id: StreamId,
+    pub(super) trail: Trail<Self>,
 }
 
 /// An entry is its id, as two numbers less those of `base`, the second one as it is if the first
@@ -83,7 +88,7 @@ impl StreamLog {
 
     /// Logical memory, the same on every node.
     pub fn bytes(&self) -> usize {
-        size_of::<Self>() + self.entry_bytes + self.len * ENTRY_OVERHEAD_BYTES
+        EMPTY_BYTES + self.entry_bytes + self.len * ENTRY_OVERHEAD_BYTES
     }
 
     /// The greatest id ever added, unless the counters were set otherwise.
@@ -136,15 +141,28 @@ impl StreamLog {
         if self.last_entry_id().is_some_and(|last| last > last_id) {
             return false;
         }
+        self.note(0, |_| {});
         (self.last_id, self.entries_added) = (last_id, entries_added);
         self.max_deleted_id = max_deleted_id;
         true
+    }
+
+    /// Notes a step back for the blocks, after which all counts are as they are now.
+    #[inline]
+    fn note(&mut self, bytes: usize, step: impl FnOnce(&mut Self) + Send + Sync + 'static) {
+        let Self { len, entry_bytes, last_id, entries_added, max_deleted_id, .. } = *self;
+        self.trail.note(bytes, move |log| {
+            step(log);
+            (log.len, log.entry_bytes, log.entries_added) = (len, entry_bytes, entries_added);
+            (log.last_id, log.max_deleted_id) = (last_id, max_deleted_id);
+        });
     }
 
     /// Preconditions: `id` is greater than `last_id`; the sizes of all fields together
     /// are at most [`ENTRY_BYTES_MAX`].
     pub fn append(&mut self, id: StreamId, fields: &[&[u8]]) {
         assert!(id > self.last_id);
+        self.note(0, move |log| _ = log.remove(id));
         match self.blocks.back() {
             None => self.blocks.push_back(Block::new(id, fields)),
             Some(last) if last.is_full() => {
@@ -177,6 +195,14 @@ impl StreamLog {
         if block.entry(entry).id != id {
             return false;
         }
+        if self.trail.is_on() {
+            let copy = block.clone();
+            self.note(copy.bytes.len(), move |log| match copy.live() {
+                1 => log.blocks.insert(index, copy),
+                _ => log.blocks[index] = copy,
+            });
+        }
+        let block = &mut self.blocks[index];
         self.entry_bytes -= block.remove(entry);
         if block.live() == 0 {
             self.blocks.remove(index);
@@ -211,13 +237,19 @@ impl StreamLog {
         let mut rest = count;
         while rest > 0 {
             let block = self.blocks.front_mut().expect("invariant: the length counts live entries");
-            let live = block.live();
+            let (live, head, live_bytes) = (block.live(), block.head, block.live_bytes);
             if live <= rest {
-                self.entry_bytes -= block.live_bytes;
-                self.blocks.pop_front();
+                let block = self.blocks.pop_front().expect("invariant: found above");
+                self.note(block.bytes.len(), |log| log.blocks.push_front(block));
+                self.entry_bytes -= live_bytes;
                 rest -= live;
             } else {
-                self.entry_bytes -= block.trim(rest);
+                let trimmed = block.trim(rest);
+                self.note(0, move |log| {
+                    let block = &mut log.blocks[0];
+                    (block.head, block.live_bytes) = (head, live_bytes);
+                });
+                self.entry_bytes -= trimmed;
                 rest = 0;
             }
         }

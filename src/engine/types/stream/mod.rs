@@ -19,6 +19,7 @@ pub use producers::{Counts, Limits, Producers, Sent};
 
 use crate::engine::bytes::SmallBytes;
 use crate::engine::error::CommandError;
+use crate::engine::types::trail::Trail;
 use crate::engine::value::{Kind, Value};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -61,6 +62,8 @@ pub struct Stream {
     pub groups: BTreeMap<SmallBytes, Group>,
     /// `None` until a producer names an entry.
     pub producers: Option<Box<Producers>>,
+    /// Of producers, and of groups that come or go. The log and each group have their own.
+    trail: Trail<Self>,
 }
 
 /// Streams without producers have the hash that nodes of the first release reckon.
@@ -83,7 +86,40 @@ impl Stream {
     }
 
     pub fn producers_mut(&mut self) -> &mut Producers {
+        if self.trail.is_on() {
+            let copy = self.producers.clone();
+            let bytes = copy.as_ref().map_or(0, |producers| producers.bytes());
+            self.trail.note(bytes, |stream| stream.producers = copy);
+        }
         self.producers.get_or_insert_default()
+    }
+
+    /// Precondition: no group has this name.
+    pub fn add_group(&mut self, name: SmallBytes, group: Group) {
+        self.groups.insert(name.clone(), group);
+        self.trail.note(name.len(), move |stream| _ = stream.groups.remove(&name));
+    }
+
+    /// Returns whether there was such a group.
+    pub fn remove_group(&mut self, name: &[u8]) -> bool {
+        let Some((name, mut group)) = self.groups.remove_entry(name) else { return false };
+        std::mem::take(&mut group.trail).walk_back(&mut group);
+        self.trail.note(group.bytes(), |stream| stream.add_group(name, group));
+        true
+    }
+
+    pub(in crate::engine) fn begin_trail(&mut self) {
+        (self.trail, self.log.trail) = (Trail::on(), Trail::on());
+        self.groups.values_mut().for_each(|group| group.trail = Trail::on());
+    }
+
+    pub(in crate::engine) fn end_trail(&mut self) -> Trail<Self> {
+        self.trail.adopt(&mut self.log.trail, |stream| Some(&mut stream.log));
+        for (name, group) in &mut self.groups {
+            let name = name.clone();
+            self.trail.adopt(&mut group.trail, move |stream| stream.groups.get_mut(&name));
+        }
+        std::mem::take(&mut self.trail)
     }
 
     /// Whether a group has yet to read the entry, or to acknowledge it.

@@ -167,6 +167,7 @@ fn what_fits_the_kept_state_fits_a_low_limit() {
     let script = "local s = ('x'):rep(1294) for i = 1, 12 do s = s .. s end
         for i = 1, 150000 do end return #s";
     for mut engine in [engine(), without_allotment()] {
+        engine.set_level(Level::SECOND_RELEASE);
         check(&mut engine, "RAFT.SETTING SET script-max-instructions 1000000", "+OK\r\n");
         let reply = run_words(&mut engine, Protocol::Resp2, &[b"EVAL", script.as_bytes(), b"0"]);
         assert!(reply.starts_with(b"-ERR Script was stopped: it has run for too many"));
@@ -202,9 +203,12 @@ fn the_limit_is_a_setting_of_upgraded_clusters() {
     assert!(refused.starts_with(b"-ERR 'script-max-instructions' works once"));
     let script = "EVAL \"for i = 1, 1500000 do end return 1\" 0";
     check(&mut engine, script, ":1\r\n");
-    engine.set_level(Level::HIGHEST);
+    engine.set_level(Level::SECOND_RELEASE);
     check(&mut engine, script, ":1\r\n");
     check(&mut engine, set, "+OK\r\n");
     let ended = run_line(&mut engine, Protocol::Resp2, script);
     assert!(ended.starts_with(b"-ERR Script was stopped: it has run for too many"));
+    // From here on, ten instructions are a step.
+    engine.set_level(Level::THIRD_RELEASE);
+    check(&mut engine, script, ":1\r\n");
 }

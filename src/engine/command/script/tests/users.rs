@@ -110,6 +110,7 @@ fn a_script_that_begins_anew_is_denied_the_same() {
         memory: 32 << 20,
         allotted_instructions: 300_000,
         allotted_memory: 2 << 20,
+        ..Limits::default()
     };
     check(&mut engine, "ACL SETUSER u +incr ~k", "+OK\r\n");
     let script = "redis.call('incr', 'k') local told = redis.pcall('incr', 'x').err \

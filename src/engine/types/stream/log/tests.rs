@@ -45,7 +45,7 @@ fn assert_same(stream: &StreamLog, model: &Model, random: &mut Random) {
         .range(StreamId::MIN, StreamId::MAX)
         .map(|entry| size_of_fields(entry.fields()) + ENTRY_OVERHEAD_BYTES)
         .sum();
-    assert_eq!(stream.bytes(), size_of::<StreamLog>() + packed);
+    assert_eq!(stream.bytes(), EMPTY_BYTES + packed);
     assert!(stream.blocks.iter().all(|block| block.live() > 0));
 }
 
@@ -135,7 +135,7 @@ fn an_emptied_stream_remembers_its_last_id() {
     assert!(stream.is_empty() && stream.first_id().is_none());
     assert_eq!((stream.last_id(), stream.entries_added()), (id(5, 5), 1));
     assert_eq!(stream.max_deleted_id(), StreamId::MIN);
-    assert_eq!(stream.bytes(), size_of::<StreamLog>());
+    assert_eq!(stream.bytes(), EMPTY_BYTES);
     assert!(!stream.remove(id(5, 5)));
 }
 

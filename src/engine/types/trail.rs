@@ -1,0 +1,93 @@
+//! The way back from changes of a large value, which would take too long to copy.
+//!
+//! While its trail is on, each operation of a value notes the opposite one. The way back is exact:
+//! it also restores the order that scans and random picks follow.
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+
+/// Bytes that a step takes beside the data that it keeps.
+const STEP_BYTES: usize = 96;
+
+type Step<T> = Box<dyn FnOnce(&mut T) + Send + Sync>;
+
+/// Steps that take changes of a `T` back. It is no part of the state, and a copy of it is off.
+pub struct Trail<T>(Option<Box<Steps<T>>>);
+
+struct Steps<T> {
+    steps: Vec<Step<T>>,
+    bytes: usize,
+}
+
+impl<T: 'static> Trail<T> {
+    pub fn on() -> Self {
+        Self(Some(Box::new(Steps { steps: Vec::new(), bytes: 0 })))
+    }
+
+    #[inline]
+    pub fn is_on(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Notes a step that keeps `bytes` of data, if the trail is on.
+    #[inline]
+    pub fn note(&mut self, bytes: usize, step: impl FnOnce(&mut T) + Send + Sync + 'static) {
+        if let Some(steps) = &mut self.0 {
+            steps.push(bytes, Box::new(step));
+        }
+    }
+
+    /// Takes over the steps of a part of `T`, whose trail is off afterwards.
+    pub fn adopt<P: 'static>(
+        &mut self,
+        of_part: &mut Trail<P>,
+        part: impl FnOnce(&mut T) -> Option<&mut P> + Send + Sync + 'static,
+    ) {
+        let trail = std::mem::take(of_part);
+        if trail.bytes() > 0 {
+            self.note(trail.bytes(), |whole| {
+                trail.walk_back(part(whole).expect("invariant: later changes are taken back"));
+            });
+        }
+    }
+
+    /// About how much memory the steps take.
+    pub fn bytes(&self) -> usize {
+        self.0.as_ref().map_or(0, |steps| steps.bytes)
+    }
+
+    /// Precondition: `value` is as it was after the last step, and its own trail is off.
+    pub fn walk_back(self, value: &mut T) {
+        self.0.into_iter().flat_map(|it| it.steps).rev().for_each(|step| step(value));
+    }
+}
+
+impl<T> Steps<T> {
+    #[cold]
+    fn push(&mut self, bytes: usize, step: Step<T>) {
+        self.bytes += STEP_BYTES + bytes;
+        self.steps.push(step);
+    }
+}
+
+impl<T> Default for Trail<T> {
+    fn default() -> Self {
+        Self(None)
+    }
+}
+
+impl<T> Clone for Trail<T> {
+    fn clone(&self) -> Self {
+        Self(None)
+    }
+}
+
+impl<T> Hash for Trail<T> {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl<T> fmt::Debug for Trail<T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(if self.0.is_some() { "on" } else { "off" })
+    }
+}

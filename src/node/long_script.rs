@@ -1,0 +1,115 @@
+//! A script that runs for longer than `busy-reply-threshold`: other clients get `BUSY`, and may end
+//! it if that changes nothing that nodes must agree on.
+//!
+//! The script holds the thread of the apply role. So the other roles of that core take their turns
+//! from within the script, as if apply had a core of its own.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU8;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use super::settings::Live;
+use super::shared::Shared;
+use crate::engine::command::{CommandSpec, Flags};
+use crate::engine::error::CommandError;
+use crate::engine::script::Running;
+
+/// The time of the script between two passes of the other roles.
+const BETWEEN_PASSES: Duration = Duration::from_millis(1);
+
+const BUSY: u8 = 1;
+const OF_LIBRARY: u8 = 2;
+const MAY_WRITE: u8 = 4;
+const KILLED: u8 = 8;
+
+/// The state of the script, as net roles see it.
+#[derive(Default)]
+pub struct LongScript(AtomicU8);
+
+impl LongScript {
+    #[inline]
+    pub fn is_busy(&self) -> bool {
+        self.0.load(Relaxed) != 0
+    }
+
+    /// The answer to a command while the script runs; `None` if it takes its usual way.
+    #[cold]
+    pub fn answer(&self, spec: &CommandSpec, words: &[&[u8]]) -> Option<Result<(), CommandError>> {
+        let state = self.0.load(Relaxed);
+        let meant = words.get(1).and_then(|name| spec.subcommand(name)).unwrap_or(spec);
+        let is_allowed = meant.flags.contains(Flags::ALLOW_BUSY) && meant.name != "kill";
+        // Other nodes use the commands of consensus, which do not depend on the script.
+        if state == 0 || is_allowed || spec.name.starts_with("raft.") {
+            return None;
+        }
+        let family = if state & OF_LIBRARY == 0 { "script" } else { "function" };
+        if (spec.name, meant.name, words.len()) != (family, "kill", 2) {
+            let text = format!(
+                "BUSY Redis is busy running a script. You can only call {} KILL or SHUTDOWN NOSAVE.",
+                family.to_uppercase()
+            );
+            return Some(Err(CommandError::Text(text.into())));
+        }
+        if state & MAY_WRITE != 0 {
+            return Some(Err(CommandError::text(
+                "UNKILLABLE The script may write, and other nodes may have finished it. It ends by \
+                 itself at 'script-max-instructions'.",
+            )));
+        }
+        self.0.compare_exchange(state, state | KILLED, Relaxed, Relaxed).ok().map(|_| Ok(()))
+    }
+}
+
+struct Overseer {
+    shared: Arc<Shared>,
+    settings: Live,
+    pass: Box<dyn FnMut()>,
+    /// When the running script was first seen, and when the other roles last had a pass.
+    seen: Option<(Instant, Instant)>,
+}
+
+thread_local! {
+    static OVERSEER: RefCell<Option<Overseer>> = const { RefCell::new(None) };
+}
+
+/// Oversees the scripts of the calling thread. `pass` gives the other roles of its core a turn.
+pub fn oversee(shared: Arc<Shared>, settings: Live, pass: impl FnMut() + 'static) {
+    OVERSEER.set(Some(Overseer { shared, settings, pass: Box::new(pass), seen: None }));
+}
+
+/// The [`crate::engine::script::Look`] of a node.
+pub fn look(running: Option<Running>) -> bool {
+    OVERSEER.with_borrow_mut(|overseer| overseer.as_mut().is_some_and(|it| it.look(running)))
+}
+
+impl Overseer {
+    fn look(&mut self, running: Option<Running>) -> bool {
+        let script = &self.shared.long_script;
+        let Some(Running { is_of_library, may_write }) = running else {
+            self.seen = None;
+            if script.is_busy() {
+                script.0.store(0, Relaxed);
+            }
+            return false;
+        };
+        let now = Instant::now();
+        let (began, passed) = self.seen.get_or_insert((now, now));
+        if now - *passed < BETWEEN_PASSES {
+            return false;
+        }
+        self.settings.refresh();
+        let threshold = Duration::from_millis(self.settings.busy_reply_ms);
+        if !script.is_busy() && !threshold.is_zero() && now - *began >= threshold {
+            log::warn!("a script has run for {} ms: clients get BUSY", (now - *began).as_millis());
+            let kind = (OF_LIBRARY * u8::from(is_of_library)) | (MAY_WRITE * u8::from(may_write));
+            script.0.store(BUSY | kind, Relaxed);
+        }
+        if script.is_busy() {
+            (self.pass)();
+        }
+        *passed = Instant::now();
+        script.0.load(Relaxed) & KILLED != 0
+    }
+}
