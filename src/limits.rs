@@ -278,6 +278,13 @@ pub const RING_BYTES: u64 = 17 << 20;
 /// The share of the log's budget, as a divisor, that compaction leaves.
 pub const LOG_TAIL_SHARE: usize = 4;
 
+/// Bytes of log above which the entries that all members have are dropped.
+pub const LOG_SHORT_BYTES: usize = 2 << 20;
+
+/// How long a core with a CPU of its own looks for more work before it sleeps: about the time that
+/// it would take to wake it.
+pub const LOOK_AROUND_MICROS: u64 = 50;
+
 /// Bytes that the log of an idle node may have, even if there is less data.
 pub const REST_LOG_BYTES: usize = 1 << 20;
 

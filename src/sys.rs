@@ -395,8 +395,8 @@ unsafe extern "C-unwind" fn enter(state: *mut lua_State) -> libc::c_int {
         let raises = {
             let number = ffi::lua_tonumber(state, ffi::lua_upvalueindex(2)) as u8;
             let count = ffi::lua_gettop(state);
-            let arguments: SmallVec<[Token<'_>; 8]> =
-                (1..=count).map(|at| token_at(state, at)).collect();
+            let mut arguments = SmallVec::<[Token<'_>; 8]>::new();
+            (0..count).for_each(|at| arguments.push(token_at(state, at + 1)));
             let mut called = MaybeUninit::uninit();
             let is_deep = ffi::lua_getstack(state, DEEP, called.as_mut_ptr()) != 0;
             (*service.as_ptr()).call(number, &arguments, is_deep)

@@ -584,7 +584,7 @@ static OWN: &[Directive] = &[
         "auto",
         Kind::OneOf(LAYOUTS),
         "folded: all roles on one core; split: each role on its own, unpinned where the CPUs are \
-         too few; auto: split from three CPUs on",
+         too few; auto: split from three CPUs on, if the quota covers them and they wake quickly",
     ),
     D::at_start(
         Cores,

@@ -435,9 +435,16 @@ pub struct Command<'a> {
 
 impl<'a> Command<'a> {
     /// A command without marks.
+    #[inline(always)]
     pub fn new(id: CommandId, database: u8, arguments: Arguments<'a>) -> Self {
         let sender = Sender::default();
         Self { id, database, arguments, caller: None, group: None, sender, in_capitals: false }
+    }
+
+    /// Room for [`Commands::read_into`].
+    #[inline(always)]
+    pub fn blank() -> Self {
+        Self::new(CommandId(0), 0, Arguments::new())
     }
 
     /// Its name as it was sent.
@@ -453,6 +460,37 @@ impl<'a> Command<'a> {
 }
 
 impl<'a> Commands<'a> {
+    /// Reads the next command into a blank one. A command is large, and to move it costs about as
+    /// much as to read it.
+    #[inline(always)]
+    pub fn read_into(&mut self, command: &mut Command<'a>) -> Option<()> {
+        let (head, rest) = self.shape.split_first()?;
+        let (argc, rest) = rest.split_first().expect("invariant: validated shape");
+        let (lens, rest) = rest.split_at(argc.to_native() as usize);
+        self.shape = rest;
+        let head = head.to_native();
+        if head & MARK_ATTACHED != 0 {
+            command.arguments = self.read_attached(lens);
+        } else {
+            if lens.len() > command.arguments.inline_size() {
+                command.arguments.grow(lens.len());
+            }
+            let mut blob = self.blob;
+            for len in lens {
+                let (argument, rest) = blob.split_at(len.to_native() as usize);
+                command.arguments.push(argument);
+                blob = rest;
+            }
+            self.blob = blob;
+        }
+        (command.id, command.database) = (CommandId(head as u16), (head >> 16) as u8);
+        command.in_capitals = head & MARK_CAPITALS != 0;
+        if head & MARKS_READ != 0 {
+            self.read_marks(head, command);
+        }
+        Some(())
+    }
+
     #[cold]
     fn read_attached(&mut self, lens: &[u32_le]) -> Arguments<'a> {
         let mut arguments = Arguments::new();
@@ -546,28 +584,8 @@ impl<'a> Iterator for Commands<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Command<'a>> {
-        let (head, rest) = self.shape.split_first()?;
-        let (argc, rest) = rest.split_first().expect("invariant: validated shape");
-        let (lens, rest) = rest.split_at(argc.to_native() as usize);
-        self.shape = rest;
-        let head = head.to_native();
-        let arguments = if head & MARK_ATTACHED != 0 {
-            self.read_attached(lens)
-        } else {
-            let mut arguments = Arguments::new();
-            for len in lens {
-                let (argument, blob) = self.blob.split_at(len.to_native() as usize);
-                self.blob = blob;
-                arguments.push(argument);
-            }
-            arguments
-        };
-        let mut command = Command::new(CommandId(head as u16), (head >> 16) as u8, arguments);
-        command.in_capitals = head & MARK_CAPITALS != 0;
-        if head & MARKS_READ != 0 {
-            self.read_marks(head, &mut command);
-        }
-        Some(command)
+        let mut command = Command::blank();
+        self.read_into(&mut command).map(|()| command)
     }
 }
 

@@ -54,6 +54,35 @@ impl SmallBytes {
     }
 }
 
+/// `one == other`, without a call for short strings: their two ends cover all bytes.
+#[inline(always)]
+pub fn are_same(one: &[u8], other: &[u8]) -> bool {
+    #[inline(always)]
+    fn ends<const N: usize>(bytes: &[u8]) -> [Option<&[u8; N]>; 2] {
+        [bytes.first_chunk(), bytes.last_chunk()]
+    }
+    match one.len() {
+        len if len != other.len() => false,
+        4..8 => ends::<4>(one) == ends(other),
+        8..16 => ends::<8>(one) == ends(other),
+        16..=32 => ends::<16>(one) == ends(other),
+        _ => one == other,
+    }
+}
+
+#[test]
+fn strings_that_differ_in_any_byte_are_not_the_same() {
+    for len in 0..40 {
+        let one = vec![7; len];
+        assert!(are_same(&one, &one) && !are_same(&one, &vec![7; len + 1]));
+        for at in 0..len {
+            let mut other = one.clone();
+            other[at] = 8;
+            assert!(!are_same(&one, &other), "{at} of {len}");
+        }
+    }
+}
+
 impl Default for SmallBytes {
     fn default() -> Self {
         Self(Repr::Inline { len: 0, bytes: [0; INLINE_MAX] })

@@ -146,12 +146,15 @@ impl Reply {
     }
 
     pub fn integer(&mut self, number: i64) {
-        self.header(b':', number);
+        match u8::try_from(number) {
+            Ok(digit @ 0..10) => self.buffer.extend_from_slice(&[b':', b'0' + digit, b'\r', b'\n']),
+            _ => self.header(b':', number),
+        }
     }
 
     /// A length or count as an integer reply.
     pub fn count(&mut self, count: usize) {
-        self.header(b':', count);
+        if count < 10 { self.integer(count as i64) } else { self.header(b':', count) }
     }
 
     #[inline]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use self::unit::is_unit;
 use super::acl::Acl;
-use super::batch::{Command, Commands, Sender};
+use super::batch::{Command, Commands};
 use super::command::{CommandId, Context, Handler, keys_of, resolve, spec, stat_count, stat_slot};
 use super::effects::{self, Cause};
 use super::error::CommandError;
@@ -396,7 +396,8 @@ impl Engine {
         now_ms: Millis,
         random: &mut Random,
     ) -> Option<Ran> {
-        let command = commands.next()?;
+        let mut command = Command::blank();
+        commands.read_into(&mut command)?;
         let refuses_some = self.keyspace.refuses_some();
         let mut context = self.context(reply, now_ms, random);
         match command.group {
@@ -517,7 +518,7 @@ impl Context<'_> {
 
     #[inline]
     fn run(&mut self, command: &Command<'_>) {
-        if command.sender != Sender::default() {
+        if command.sender.hides_usage || command.sender.user.is_some() {
             return self.run_of_sender(command);
         }
         self.run_counted(command);

@@ -16,7 +16,7 @@
 //! | 2 | the second | trials, pulses, detours, stand-ins, findings | checks, commands, scripts |
 //! | 2 | the second | attachments ahead of their batches | attachments, locks, returns |
 //! | 3 | the third | | newer payloads, `databases`, commands hidden from or told to scripts |
-//! | 3 | the third | | scripts that are undone or killed |
+//! | 3 | the third | | scripts that are undone or killed, short logs |
 //!
 //! # What needs a level
 //!
@@ -114,6 +114,8 @@ pub enum Feature {
     /// A script that a limit ends is undone, one that only reads may be killed, and instructions of
     /// Lua count less.
     WholeScripts,
+    /// Members drop the entries that all of them have.
+    ShortLogs,
 }
 
 /// The stream of announcements that carries the level of the cluster.
@@ -124,6 +126,9 @@ pub const CHECKS: Stream = 1;
 
 /// The stream of announcements that carries [`Feature::Returns`] for the clients of a member.
 pub const RETURNS: Stream = 2;
+
+/// The stream of announcements that carries the index up to which all members have the log.
+pub const RECEIVED: Stream = 3;
 
 impl Level {
     /// The level of the first release, which does not know levels.
@@ -195,7 +200,7 @@ impl Feature {
             Self::Detours | Self::StandIns | Self::Checks | Self::Returns => Level(2),
             Self::Attachments | Self::FreeScripts => Level(2),
             Self::NewerSources | Self::HiddenCommands | Self::DescribedCommands => Level(3),
-            Self::WholeScripts => Level(3),
+            Self::WholeScripts | Self::ShortLogs => Level(3),
         }
     }
 }

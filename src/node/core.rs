@@ -7,9 +7,9 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crate::limits::{TICK_MS, TURNS_PER_PASS};
+use crate::limits::{LOOK_AROUND_MICROS, TICK_MS, TURNS_PER_PASS};
 use crate::net::ring::{CloseReason, Connection, Event, Failure, Listener, OwnedRing, Ring};
 use crate::raft::Now;
 use crate::sys;
@@ -26,6 +26,8 @@ pub struct Core {
     pub clock: Clock,
     /// When the latest pass began.
     pub now: Now,
+    /// The core has a CPU of its own, and gets work from other cores.
+    pub looks_around: bool,
     pub shared: Arc<Shared>,
     pub net: Option<NetRole>,
     pub raft: Option<RaftRole>,
@@ -49,11 +51,18 @@ impl Core {
             let core = Rc::clone(&core);
             apply.during_long_scripts(move || _ = Self::pass(&core, None));
         }
+        let mut worked_at = None;
         loop {
-            if !Self::pass(&core, apply.as_mut())
-                && !apply.as_mut().is_some_and(ApplyRole::use_idle_time)
-                && let Err(error) = core.borrow_mut().sleep()
+            if Self::pass(&core, apply.as_mut())
+                || apply.as_mut().is_some_and(ApplyRole::use_idle_time)
             {
+                worked_at = core.borrow().looks_around.then(Instant::now);
+            } else if worked_at
+                .is_some_and(|at| at.elapsed().as_micros() < LOOK_AROUND_MICROS.into())
+            {
+                // Another process may be pinned to the same CPU.
+                std::thread::yield_now();
+            } else if let Err(error) = core.borrow_mut().sleep() {
                 refused_by_kernel(&error);
             }
         }

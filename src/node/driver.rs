@@ -88,6 +88,7 @@ mod passing_over;
 mod recovery;
 mod replicas;
 mod reporting;
+mod shortening;
 mod sparing;
 mod survival;
 mod upgrade;
@@ -300,6 +301,7 @@ impl RaftRole {
         }
         self.look_at_level();
         self.begin_check();
+        self.shorten_log();
         self.bound_failover();
         self.note_leader();
         self.give_up_stalled(ring);

@@ -41,6 +41,7 @@ mod supervised;
 pub mod system_check;
 mod traces;
 pub mod users;
+mod waking;
 mod witnesses;
 
 // Released paths.
@@ -435,6 +436,7 @@ fn assemble(
     let core = Core {
         ring,
         now: clock.now(),
+        looks_around: core.cpu.is_some() && layout.cores.len() > 1,
         clock,
         shared,
         net,

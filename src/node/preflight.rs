@@ -19,7 +19,8 @@ use super::placement::{self, Layout, PlacementError};
 use super::ports::listen_patiently;
 use super::system_check::{self, Finding};
 use super::traces;
-use crate::config::{BindAddress, NodeConfig, Presence, SystemCheck};
+use super::waking;
+use crate::config::{BindAddress, NodeConfig, PlacementRequest, Presence, SystemCheck};
 use crate::logging;
 use crate::net::ring::{self, Interface, Io, NoUring};
 use crate::net::{socket, unix};
@@ -170,7 +171,14 @@ fn plan_layout(config: &NodeConfig) -> Result<Layout, PreflightError> {
         Ok(cpus) => cpus.clone(),
         Err(_) => (0..thread::available_parallelism().map_or(1, usize::from)).collect(),
     };
-    let mut layout = placement::plan(&cpus, &config.placement)?;
+    let PlacementRequest { nets_max, .. } = config.placement;
+    let is_chosen = config.placement != PlacementRequest { nets_max, ..Default::default() };
+    let useful = match waking::within_quota(&cpus) {
+        _ if is_chosen => &cpus[..],
+        &[one, other, _, ..] if waking::is_slow([one, other]) => &cpus[..1],
+        within_quota => within_quota,
+    };
+    let mut layout = placement::plan(useful, &config.placement)?;
     if layout.cores.iter().all(|core| core.cpu.is_none()) {
         return Ok(layout);
     }

@@ -22,6 +22,7 @@ on_both_layouts!(
     a_leader_that_dies_while_it_sends_a_snapshot_leaves_it_to_the_next,
     a_member_that_stops_reading_its_snapshot_costs_no_memory,
     a_log_is_bounded_by_entries_too,
+    logs_are_short_while_all_keep_up_and_grow_for_a_member_that_is_away,
 );
 
 /// A log much smaller than the data, and several times larger than the entries of one pass.
@@ -400,4 +401,25 @@ fn a_log_is_bounded_by_entries_too(layout: Layout) {
     check(10 + 5 + 20);
     check_same_digests(&cluster, &[0, 1, 2]);
     cluster.check_alive();
+}
+
+fn logs_are_short_while_all_keep_up_and_grow_for_a_member_that_is_away(layout: Layout) {
+    if is_stand_in() {
+        return;
+    }
+    let cluster = Cluster::start_with(layout, STEADY);
+    let (leader, followers) = (cluster.leader(), cluster.followers());
+    let wait_for_short_logs = || {
+        let is_short = |node| log_bytes(&cluster, node) < 3 << 20;
+        wait::until_true("short logs", LONG, || (0..3).all(is_short));
+    };
+    fill(&cluster, leader, 8, &[]);
+    wait_for_short_logs();
+    cluster.nodes[followers[0]].pause();
+    fill(&cluster, followers[1], 8, &[]);
+    assert!(log_bytes(&cluster, followers[1]) > 6 << 20, "a next leader would need it, too");
+    cluster.nodes[followers[0]].resume();
+    wait_for_short_logs();
+    assert_eq!(number(&cluster, followers[0], "raft_snapshots_received"), 0);
+    check_same_data(&cluster);
 }

@@ -15,6 +15,7 @@ const SCAN_COUNT_DEFAULT: usize = 10;
 type Result = std::result::Result<(), CommandError>;
 
 fn del(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    context.keyspace.warm_words(context.database, arguments, 1);
     let mut removed = 0;
     for key in arguments {
         let is_removed = context.keyspace.remove(context.database, key);
@@ -44,6 +45,7 @@ fn touch(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn count_present(context: &mut Context<'_>, arguments: &[&[u8]]) {
+    context.keyspace.warm_words(context.database, arguments, 1);
     let is_present = |key: &&&[u8]| context.keyspace.entry(context.database, key).is_some();
     let present = arguments.iter().filter(is_present).count();
     context.reply.count(present);

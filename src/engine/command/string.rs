@@ -280,6 +280,7 @@ fn has_deadline(context: &Context<'_>, key: &[u8]) -> bool {
 }
 
 fn mget(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    context.keyspace.warm_words(context.database, arguments, 1);
     context.reply.array(arguments.len());
     for key in arguments {
         let value = context.keyspace.get(context.database, key);
@@ -290,6 +291,7 @@ fn mget(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 fn mset(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     check_pairs(arguments, "mset")?;
+    context.keyspace.warm_words(context.database, arguments, 2);
     for pair in arguments.chunks_exact(2) {
         store(context, pair[0], pair[1], Deadline::Clear);
     }

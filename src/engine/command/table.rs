@@ -180,15 +180,18 @@ pub fn brief(id: CommandId) -> bool {
 }
 
 /// The slot in which a command line is counted: that of its subcommand, if it has a known one.
-#[inline]
+#[inline(always)]
 pub fn stat_slot(id: CommandId, next: Option<&&[u8]>) -> u16 {
-    let table = &*TABLE;
-    let at = table.traits[usize::from(id.0)].subcommands_at;
-    if at == 0 {
-        return id.0;
+    match TABLE.traits[usize::from(id.0)].subcommands_at {
+        0 => id.0,
+        at => slot_of_subcommand(id, at, next),
     }
+}
+
+#[cold]
+fn slot_of_subcommand(id: CommandId, at: u16, next: Option<&&[u8]>) -> u16 {
     let name = next.copied().unwrap_or_default();
-    let subcommands = table.specs[usize::from(id.0)].subcommands;
+    let subcommands = spec(id).subcommands;
     let position =
         subcommands.iter().position(|spec| spec.name.as_bytes().eq_ignore_ascii_case(name));
     position.map_or(id.0, |position| at + position as u16)

@@ -25,12 +25,10 @@ mod tests;
 mod undo;
 mod usage;
 mod walk;
+mod warming;
 mod watch;
 
 use std::cell::Cell;
-use std::hint::black_box;
-
-use smallvec::SmallVec;
 
 use super::bytes::SmallBytes;
 use super::error::CommandError;
@@ -56,17 +54,10 @@ use undo::Undo;
 use usage::Usage;
 pub use walk::WalkProgress;
 use walk::{Condemned, Walk};
+pub use warming::WARM_RUN;
 
 pub use databases::{DATABASE_COUNT, DATABASES_DEFAULT, DATABASES_MAX, database_among};
 pub use eviction::{Victim, Victims};
-
-/// How many keys are warmed at once: enough to keep the memory busy, and few enough for their data
-/// to stay in the first-level cache.
-pub const WARM_RUN: usize = 32;
-
-/// Below this size of all entries nothing is warmed: half of the second-level cache that a core has
-/// at least.
-const CACHE_BYTES: usize = 256 << 10;
 
 pub struct Keyspace {
     databases: Vec<Database>,
@@ -216,37 +207,6 @@ impl Keyspace {
         self.hasher.hash(key)
     }
 
-    /// Reads the data that commands on these keys will read, for at most [`WARM_RUN`] of them. Each
-    /// stage reads one place per key, none of which depends on another: their cache misses overlap,
-    /// while those of commands that run one after the other add up. On 1 million keys of 16 bytes
-    /// with values of 64, this halves the time of a command.
-    pub fn warm<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
-        let mut hashes: SmallVec<[(&Table, u64); WARM_RUN]> = SmallVec::new();
-        for (database, key) in keys.take(WARM_RUN) {
-            let Some(home) = self.databases.get(usize::from(database)) else { continue };
-            hashes.push((&home.table, self.hash(key)));
-        }
-        // Without a use of the result, the compiler would leave the reading out. A stage that
-        // branches on what it reads would wait for it, so each branches only on what the one before
-        // has read.
-        black_box(hashes.iter().fold(0, |seen, (table, hash)| seen ^ table.touch(*hash)));
-        let mut positions: SmallVec<[(&Table, Position); WARM_RUN]> = SmallVec::new();
-        for (table, hash) in hashes {
-            positions.extend(table.likely_position(hash).map(|at| (table, at)));
-        }
-        black_box(positions.iter().fold(0, |seen, (table, at)| seen ^ table.touch_chunk(*at)));
-        let entries: SmallVec<[&Entry; WARM_RUN]> =
-            positions.into_iter().map(|(table, position)| table.at(position)).collect();
-        black_box(entries.iter().fold(0, |seen, entry| seen ^ entry.deadline_ms));
-        black_box(entries.iter().fold(0, |seen, entry| seen ^ entry.value.touch()));
-    }
-
-    /// Whether the data that commands read is likely to be in the cache anyway.
-    #[inline]
-    pub fn fits_cache(&self) -> bool {
-        self.account.counted() < CACHE_BYTES
-    }
-
     #[inline]
     fn is_live(&self, entry: &Entry) -> bool {
         let is_over = || match &entry.value {
@@ -353,6 +313,9 @@ impl Keyspace {
         }
         let hash = self.hash(key);
         match self.live_position(database, hash, key) {
+            Some(at) if deadline == Deadline::Clear && self.overwrite(database, at, bytes) => {
+                self.touch(database, hash, key);
+            }
             Some(position) => {
                 self.open(database, position, Change::Whole);
                 let entry = self.databases[usize::from(database)].table.at_mut(position);
@@ -376,6 +339,24 @@ impl Keyspace {
             }
             None => self.insert_new(database, hash, key, Value::string(bytes), deadline),
         }
+    }
+
+    /// The short way for the usual SET: nobody needs the former string, and neither the size of the
+    /// entry nor a deadline changes. Returns false, and changes nothing, in any other case.
+    #[inline(always)]
+    fn overwrite(&mut self, database: u8, position: Position, bytes: &[u8]) -> bool {
+        if self.walk.is_some() | self.journal.is_some() | self.undo.is_on | self.bounds_deadlines()
+        {
+            return false;
+        }
+        let entry = self.databases[usize::from(database)].table.at_mut(position);
+        let Value::String(string) = &mut entry.value else { return false };
+        let is_done = entry.deadline_ms == 0 && string.overwrite(bytes);
+        if is_done {
+            entry.set_version(self.version);
+            self.usage.note(entry);
+        }
+        is_done
     }
 
     #[cold]
@@ -596,7 +577,22 @@ impl Keyspace {
     fn live_position(&mut self, database: u8, hash: u64, key: &[u8]) -> Option<Position> {
         let table = &self.databases[usize::from(database)].table;
         let position = table.position(hash, key)?;
-        let entry = table.at(position);
+        let is_due = (1..=self.clock_ms).contains(&table.at(position).deadline_ms);
+        match is_due || self.fields_are_due() {
+            true => self.remove_due(database, hash, position, key),
+            false => Some(position),
+        }
+    }
+
+    #[cold]
+    fn remove_due(
+        &mut self,
+        database: u8,
+        hash: u64,
+        position: Position,
+        key: &[u8],
+    ) -> Option<Position> {
+        let entry = self.databases[usize::from(database)].table.at(position);
         if self.is_live(entry) {
             if self.fields_are_due() {
                 self.remove_due_fields(database, hash, position, usize::MAX);

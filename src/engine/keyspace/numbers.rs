@@ -80,6 +80,21 @@ impl Numbers {
             .map(|(_, slot)| (slot >> TAG_BITS) - 1)
     }
 
+    /// The first of [`Numbers::with_hash`] that is wanted, by a loop that is inlined as a whole.
+    #[inline(always)]
+    pub fn find(&self, hash: u64, is_it: impl Fn(u32) -> bool) -> Option<u32> {
+        let mask = self.slots.len().wrapping_sub(1);
+        let mut place = hash as usize & mask;
+        loop {
+            let slot = *self.slots.get(place).filter(|slot| **slot != EMPTY)?;
+            let number = (slot >> TAG_BITS).wrapping_sub(1);
+            if slot != REMOVED && slot & ((1 << TAG_BITS) - 1) == tag(hash) && is_it(number) {
+                return Some(number);
+            }
+            place = (place + 1) & mask;
+        }
+    }
+
     /// Adds a number, below [`Numbers::MAX`], that is not there. `hash_of` gives the hashes of the
     /// numbers that are.
     #[inline]

@@ -18,7 +18,7 @@ use rapidhash::v3::{RapidSecrets, rapidhash_v3_micro_inline};
 use super::memory::DEADLINE_BYTES;
 use super::numbers::Numbers;
 use super::usage::{USAGE_BITS, USAGE_MASK};
-use crate::engine::bytes::SmallBytes;
+use crate::engine::bytes::{SmallBytes, are_same};
 use crate::engine::value::Value;
 use crate::numbers::Millis;
 
@@ -79,7 +79,7 @@ impl Entry {
     }
 
     /// The bytes that the entry counts: a function of its content, the same on every node.
-    #[inline]
+    #[inline(always)]
     pub fn bytes(&self) -> usize {
         let of_value = match &self.value {
             Value::String(string) => string.heap_bytes(),
@@ -229,8 +229,7 @@ impl Segment {
 
     #[inline]
     fn find(&self, hash: u64, key: &[u8]) -> Option<u32> {
-        let is_it = |number: &u32| self.entries.at(*number).key.as_slice() == key;
-        self.numbers.with_hash(hash).find(is_it)
+        self.numbers.find(hash, |number| are_same(&self.entries.at(number).key, key))
     }
 
     #[inline]

@@ -6,7 +6,7 @@ use super::host::{Host, Stop};
 use super::told;
 use super::undo::Before;
 use crate::engine::acl::Denied;
-use crate::engine::batch::Command;
+use crate::engine::batch::{Arguments, Command};
 use crate::engine::command::{
     CommandId, CommandSpec, Context, Flags, Handler, NodeCommand, lookup, resolve, spec,
 };
@@ -205,8 +205,8 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
         match resolved.handler {
             Handler::Engine(_) => {
-                let arguments = words[1..].iter().copied().collect();
-                let command = Command::new(id, self.database, arguments);
+                let mut command = Command::new(id, self.database, Arguments::new());
+                words[1..].iter().for_each(|word| command.arguments.push(word));
                 let Self { context, reply, .. } = self;
                 if let Some(before) = &mut self.before {
                     before.save(context, self.database, resolved.name, words);

@@ -187,11 +187,12 @@ impl Service for Exchange<'_, '_, '_> {
             self.refuse(STOPPED);
             return true;
         }
-        let words: Option<SmallVec<[&[u8]; 8]>> = arguments.iter().map(Token::text).collect();
-        match words {
-            Some(words) if words.is_empty() => self.refuse(NO_WORDS),
-            Some(words) => self.run(function, &words),
-            None => self.run_with_numbers(function, arguments),
+        let mut words = SmallVec::<[&[u8]; 8]>::new();
+        arguments.iter().map_while(Token::text).for_each(|word| words.push(word));
+        match arguments.len() {
+            0 => self.refuse(NO_WORDS),
+            count if count == words.len() => self.run(function, &words),
+            _ => self.run_with_numbers(function, arguments),
         }
         let has_failed = self.caller.reply()[0] == b'-';
         (self.at, self.step) = (0, if has_failed { Step::Failure } else { Step::Value });

@@ -92,10 +92,25 @@ impl StringValue {
     /// Sets the bytes. An allocation of the right size is used again.
     #[inline]
     pub fn set(&mut self, bytes: &[u8]) {
-        match &mut self.0 {
-            Repr::Heap(old) if old.len() == bytes.len() => old.copy_from_slice(bytes),
-            _ => *self = Self::from_bytes(bytes),
+        if !self.overwrite(bytes) {
+            *self = Self::from_bytes(bytes);
         }
+    }
+
+    /// Sets the bytes if form and size stay as they are; returns whether it did.
+    #[inline(always)]
+    pub fn overwrite(&mut self, new: &[u8]) -> bool {
+        match &mut self.0 {
+            Repr::Heap(old) if old.len() == new.len() => old.copy_from_slice(new),
+            Repr::Inline { len, bytes }
+                if new.len() <= INLINE_MAX && maybe_integer(new).is_none() =>
+            {
+                *len = new.len() as u8;
+                bytes[..new.len()].copy_from_slice(new);
+            }
+            _ => return false,
+        }
+        true
     }
 
     /// The bytes; those of an integer are written to `digits`.

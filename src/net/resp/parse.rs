@@ -96,13 +96,24 @@ impl Words {
     /// The words as slices. `input` must be the input of the [`parse`] that found them.
     #[inline]
     pub fn slices<'a>(&'a self, input: &'a [u8]) -> SmallVec<[&'a [u8]; 8]> {
+        let mut slices = SmallVec::new();
+        self.fill(input, &mut slices);
+        slices
+    }
+
+    /// [`Words::slices`] into an empty list, which then need not be moved.
+    #[inline(always)]
+    pub fn fill<'a>(&'a self, input: &'a [u8], slices: &mut SmallVec<[&'a [u8]; 8]>) {
         let source = if self.unquoted.is_empty() { input } else { &self.unquoted };
-        let mut slices: SmallVec<[&'a [u8]; 8]> =
-            self.ranges.iter().map(|range| &source[range.clone()]).collect();
+        if self.ranges.len() > slices.inline_size() {
+            slices.grow(self.ranges.len());
+        }
+        for range in &self.ranges {
+            slices.push(&source[range.clone()]);
+        }
         for (position, word) in &self.long {
             slices[*position] = word;
         }
-        slices
     }
 
     /// Lets go of words that were received elsewhere. To be called once the request is done with.
@@ -279,7 +290,7 @@ enum Line {
 }
 
 /// Reads the number that begins at `start` and ends with a line break.
-#[inline]
+#[inline(always)]
 fn number_line(input: &[u8], start: usize) -> Line {
     // The fast path for the usual case: up to 18 digits and a line break.
     let mut value: i64 = 0;

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::engine::keyspace::Part;
-use crate::level::{CHECKS, LEVELS, Level};
+use crate::level::{CHECKS, LEVELS, Level, RECEIVED};
 use crate::net::frame::Finding;
 use crate::node::mailbox::{ToNet, ToRaft};
 use crate::node::shared::Ending;
@@ -20,6 +20,8 @@ impl ApplyRole {
                 let digest = self.engine.digest_of_part(Part::of_number(number.0));
                 self.raft.send(ToRaft::Finding(Finding { number: number.0, digest }));
             }
+            // The raft role acts on it.
+            RECEIVED => {}
             // A leader uses a new stream only if all members know it.
             _ => log::error!("an announcement of the unknown stream {stream} in the log"),
         }

@@ -1,5 +1,7 @@
 //! Parses requests, and decides where each command goes.
 
+use smallvec::SmallVec;
+
 use crate::engine::command::{Handler, NodeCommand, lookup, spec};
 use crate::engine::error::CommandError;
 use crate::limits::CLIENT_INPUT_KEPT_BYTES;
@@ -58,7 +60,8 @@ impl NetRole {
                     if replies != ReplyMode::On && self.settle_replies(ring, client) {
                         break;
                     }
-                    let words = found.slices(rest);
+                    let mut words = SmallVec::new();
+                    found.fill(rest, &mut words);
                     let has_long = client.parse.has_long();
                     let dispatched = match has_long {
                         true => self.dispatch_long(ring, client, &words, taken),

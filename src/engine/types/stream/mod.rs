@@ -79,6 +79,7 @@ impl Hash for Stream {
 
 impl Stream {
     /// Logical memory, the same on every node.
+    #[inline(never)]
     pub fn bytes(&self) -> usize {
         let groups = self.groups.iter().map(|(name, group)| name.len() + group.bytes());
         let producers = self.producers.as_ref().map_or(0, |producers| producers.bytes());

@@ -131,7 +131,9 @@ fn no_later_command_can_tell_that_a_stopped_script_has_run() {
                 assert_eq!(state(&tried), state(&twin), "seed {seed}, round {round}, {count}");
             }
             let [one, other] = [&mut tried, &mut twin].map(|engine| run(engine, commands, false));
-            assert!(one == other, "seed {seed}, round {round}: replies");
+            let same = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
+            let before = one[same.saturating_sub(200)..same].escape_ascii();
+            assert!(one == other, "seed {seed}, round {round}: replies differ behind {before}");
             assert_eq!(state(&tried), state(&twin), "seed {seed}, round {round}");
             let (one, other) = (output(&mut tried), output(&mut twin));
             assert!(one.0 == other.0, "seed {seed}, round {round}: walk");

@@ -1,0 +1,60 @@
+//! Whether this machine serves roles well that each have a CPU of their own.
+
+use std::io;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::sys;
+
+/// A request crosses cores four times. With slower wakes that adds a millisecond on a quiet node.
+const WAKE_MAX: Duration = Duration::from_micros(250);
+
+const ROUNDS: usize = 21;
+
+/// Long enough for a CPU to fall asleep.
+const REST: Duration = Duration::from_micros(200);
+
+/// The CPUs that a quota of the control group can keep busy. A core that exceeds the quota stops
+/// all others for the rest of its period.
+pub fn within_quota(cpus: &[usize]) -> &[usize] {
+    let count = thread::available_parallelism().map_or(usize::MAX, usize::from);
+    &cpus[..count.min(cpus.len())]
+}
+
+/// Whether one of these CPUs takes too long to wake the other; `false` if that is unknown.
+pub fn is_slow(cpus: [usize; 2]) -> bool {
+    let Ok(wake) = time_of_a_wake(cpus) else { return false };
+    log::info!("a core wakes another in {} µs", wake.as_micros());
+    wake > WAKE_MAX
+}
+
+/// The median time from a message to the moment when a sleeping thread has it.
+fn time_of_a_wake([from, to]: [usize; 2]) -> io::Result<Duration> {
+    let (sender, receiver) = flume::bounded(ROUNDS);
+    let waking = thread::Builder::new().spawn(move || {
+        sys::run_on(&[from])?;
+        for _ in 0..ROUNDS {
+            thread::sleep(REST);
+            sender.send(Instant::now()).map_err(io::Error::other)?;
+        }
+        io::Result::Ok(())
+    })?;
+    let woken = thread::Builder::new().spawn(move || {
+        sys::run_on(&[to]).map(|()| Vec::from_iter(receiver.iter().map(|sent| sent.elapsed())))
+    })?;
+    waking.join().expect("invariant: a panic aborts")?;
+    let mut times = woken.join().expect("invariant: a panic aborts")?;
+    times.sort_unstable();
+    Ok(times[ROUNDS / 2])
+}
+
+#[test]
+fn a_wake_is_measured_on_the_cpus_that_the_process_has() {
+    let cpus = sys::available_cpus().unwrap();
+    let usable = within_quota(&cpus);
+    assert!(time_of_a_wake([usable[0], usable[usable.len() - 1]]).unwrap() > Duration::ZERO);
+    assert_eq!(sys::available_cpus().unwrap(), cpus, "the caller is not pinned");
+    if let Some(foreign) = (0..1024).rev().find(|cpu| !cpus.contains(cpu)) {
+        assert!(!is_slow([usable[0], foreign]));
+    }
+}
