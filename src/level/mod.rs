@@ -112,7 +112,7 @@ pub enum Feature {
     /// Scripts get every answer of COMMAND, and MEMORY DOCTOR and the RESET of logs.
     DescribedCommands,
     /// A script that a limit ends is undone, one that only reads may be killed, and instructions of
-    /// Lua count less.
+    /// Lua count less. No write depends on the tables or the counts of uses of one node.
     WholeScripts,
     /// Members drop the entries that all of them have.
     ShortLogs,

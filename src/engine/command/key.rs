@@ -298,11 +298,18 @@ fn keys(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let header = context.reply.defer();
     let mut count = 0;
     let is_everything = arguments[0] == b"*";
-    for entry in context.keyspace.entries(context.database) {
-        if is_everything || glob_match(arguments[0], &entry.key) {
-            context.reply.bulk(&entry.key);
-            count += 1;
-        }
+    let keys = context.keyspace.entries(context.database).map(|entry| entry.key.as_slice());
+    let keys = keys.filter(|key| is_everything || glob_match(arguments[0], key));
+    let write = |key| {
+        context.reply.bulk(key);
+        count += 1;
+    };
+    if context.keyspace.must_read_alike() {
+        let mut keys: Vec<_> = keys.map(|key| (context.keyspace.hash(key), key)).collect();
+        keys.sort_unstable();
+        keys.into_iter().map(|(_, key)| key).for_each(write);
+    } else {
+        keys.for_each(write);
     }
     context.reply.fill_array(header, count);
     Ok(())

@@ -28,6 +28,12 @@ impl Keyspace {
         self.databases[usize::from(database)].table.iter().filter(|entry| self.is_live(entry))
     }
 
+    /// Whether a script runs that may write what it reads. Then no reply may show how the keys lie
+    /// in their table, which depends on the past of this node.
+    pub fn must_read_alike(&self) -> bool {
+        self.undo.is_on
+    }
+
     /// Visits about `count` live entries from `cursor` on, and returns where to go on, 0 at the
     /// end.
     ///
@@ -46,7 +52,8 @@ impl Keyspace {
         let table = &self.databases[usize::from(database)].table;
         let mut from = cursor << (64 - CURSOR_BITS);
         let mut visited = 0;
-        for _ in 0..SEGMENTS_PER_SCAN_MAX {
+        let is_exact = self.must_read_alike();
+        for _ in 0..if is_exact { usize::MAX } else { SEGMENTS_PER_SCAN_MAX } {
             let (entries, end) = table.range_of(from);
             let mut found: Vec<(u64, &Entry)> = entries
                 .iter()
@@ -54,7 +61,7 @@ impl Keyspace {
                 .filter(|(position, _)| *position >= cursor_of(from))
                 .collect();
             let wanted = count.max(1) - visited;
-            let last = if wanted < found.len() {
+            let last = if wanted < found.len() + usize::from(is_exact) {
                 Some(found.select_nth_unstable_by_key(wanted - 1, |(position, _)| *position).1.0)
             } else {
                 None

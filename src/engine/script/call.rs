@@ -55,6 +55,8 @@ pub struct Caller<'a, 'b> {
     records: bool,
     recorded_max: usize,
     before: Option<Before>,
+    /// The script has got a reply that differs from node to node.
+    has_own_reply: bool,
 }
 
 impl<'a, 'b> Caller<'a, 'b> {
@@ -67,6 +69,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         let is_undone = !read_only && context.level.has(Feature::WholeScripts);
         Self {
             before: is_undone.then(|| Before::new(context)),
+            has_own_reply: false,
             database: context.database,
             refuses_growth: !may_grow && context.keyspace.denies_growth(),
             runs_once: context.level.has(Feature::FreeScripts),
@@ -200,6 +203,9 @@ impl<'a, 'b> Caller<'a, 'b> {
             _ => UNKNOWN,
         })?;
         check_call(self.context, (id, resolved), words, self.read_only)?;
+        if self.has_own_reply && resolved.flags.intersects(CHANGES) {
+            return Err(AFTER_OWN_REPLY);
+        }
         if self.refuses_growth {
             self.check_growth(resolved)?;
         }
@@ -210,6 +216,7 @@ impl<'a, 'b> Caller<'a, 'b> {
                 let Self { context, reply, .. } = self;
                 if let Some(before) = &mut self.before {
                     before.save(context, self.database, resolved.name, words);
+                    self.has_own_reply |= matches!(resolved.name, "idletime" | "freq");
                 }
                 context.call(&command, reply);
                 context.keyspace.end_undone_command();
@@ -293,8 +300,7 @@ pub fn check_call(
         context.witness.note_denial(denied, context.command);
         return Err(CommandError::Text(text.into()));
     }
-    let changes = Flags::WRITE.union(Flags::MAY_REPLICATE);
-    if read_only && spec.flags.intersects(changes) {
+    if read_only && spec.flags.intersects(CHANGES) {
         return Err(READ_ONLY);
     }
     if spec.is_write() && context.keyspace.is_read_only() {
@@ -303,6 +309,12 @@ pub fn check_call(
     user.map_or(Ok(()), |user| user.check_sort(id, words))
 }
 
+const CHANGES: Flags = Flags::WRITE.union(Flags::MAY_REPLICATE);
+
+const AFTER_OWN_REPLY: CommandError = CommandError::text(
+    "ERR Write commands not allowed after non deterministic commands: each node has its own \
+     OBJECT IDLETIME and FREQ",
+);
 const UNKNOWN: CommandError = CommandError::text("ERR Unknown Redis command called from script");
 const ARITY: CommandError =
     CommandError::text("ERR Wrong number of args calling Redis command from script");

@@ -47,3 +47,32 @@ fn nodes_of_the_first_release_refuse_to_tell() {
     let told = eval(&mut engine, "return redis.pcall('INFO').err");
     assert!(told.contains("not allowed from script"), "{told}");
 }
+
+/// A node that has joined by a snapshot holds the same keys in other tables.
+#[test]
+fn keys_and_cursors_do_not_depend_on_the_past_of_a_node() {
+    let pasts = [
+        "for i = 1, 60 do redis.call('SET', i, 1) end",
+        "for i = 4000, 1, -1 do redis.call('SET', i, 1) end
+         for i = 61, 4000 do redis.call('DEL', i) end",
+    ];
+    let look = "local seen = {redis.call('KEYS', '*')}
+        for count = 1, 61 do seen[count + 1] = redis.call('SCAN', 0, 'COUNT', count) end
+        return seen";
+    let [one, other] = pasts.map(|past| {
+        let mut engine = super::engine();
+        super::eval(&mut engine, past);
+        super::eval(&mut engine, look)
+    });
+    assert!(one.starts_with(r"*62\r\n*60\r\n"), "{one}");
+    assert_eq!(one, other);
+}
+
+#[test]
+fn no_write_depends_on_the_uses_that_one_node_has_seen() {
+    let mut engine = super::engine();
+    let idle = "redis.call('SET', 'k', 1) local idle = redis.call('OBJECT', 'IDLETIME', 'k')";
+    assert_eq!(super::eval(&mut engine, &format!("{idle} return idle")), r":0\r\n");
+    let refused = super::eval(&mut engine, &format!("{idle} redis.call('DEL', 'k')"));
+    assert!(refused.starts_with("-ERR Write commands not allowed after non det"), "{refused}");
+}
