@@ -145,7 +145,8 @@
 //! 3. The limits of a script count instructions and bytes, not time
 //!    (`script-max-instructions`, [`limits::SCRIPT_MEMORY_MAX`]). So all nodes end it at the same
 //!    place, with the same error. Each of them then takes its changes back.
-//! 4. A library is run anew for each FCALL, since a node that joins has no Lua states of others. In
+//! 4. While a script runs for long, clients get `BUSY` (`node::long_script`).
+//! 5. A library is run anew for each FCALL, since a node that joins has no Lua states of others. In
 //!    Redis a library's local variables outlive a call; here they do not. Compiled code is kept.
 //!
 //! # Life of an event, and of a tracked key
@@ -390,6 +391,10 @@
 //! **Fewer messages.** Under many small writes, a voter that no quorum waits for gets its entries
 //! once a millisecond (`node::driver::sparing`). A net role does not hold a pass back while an
 //! earlier one is under way: that saves no wake-ups, and makes reads slower.
+//!
+//! **A short log.** A log that grows to its budget under load costs a tenth of the CPU time, for
+//! pages that the kernel clears. So members drop what all of them have
+//! (`node::driver::shortening`), and the budget is used only for a member that is away.
 //!
 //! **WATCH.** If only the session's node remembered versions, it would miss a key that was deleted
 //! and created again, and a second change within one entry. So watches are replicated state, and a

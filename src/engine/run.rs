@@ -505,7 +505,7 @@ impl Context<'_> {
         (self.database, self.session, self.caller, self.command) = outer;
     }
 
-    #[inline]
+    #[inline(always)]
     fn run_timed(&mut self, command: &Command<'_>) {
         let start = self.reply.written();
         let alone = self.stats.is_timed_alone(command);
@@ -627,7 +627,7 @@ impl Context<'_> {
         Some(SessionId { member: self.origin, number: caller.session })
     }
 
-    #[inline]
+    #[inline(always)]
     fn count(&mut self, command: &Command<'_>) {
         self.stats.commands[slot_of(command)].calls += 1;
         self.stats.total_commands += 1;

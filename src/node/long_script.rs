@@ -47,7 +47,8 @@ impl LongScript {
         let family = if state & OF_LIBRARY == 0 { "script" } else { "function" };
         if (spec.name, meant.name, words.len()) != (family, "kill", 2) {
             let text = format!(
-                "BUSY Redis is busy running a script. You can only call {} KILL or SHUTDOWN NOSAVE.",
+                "BUSY Redis is busy running a script. You can only call {} KILL or SHUTDOWN \
+                 NOSAVE.",
                 family.to_uppercase()
             );
             return Some(Err(CommandError::Text(text.into())));

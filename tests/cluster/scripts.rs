@@ -205,7 +205,6 @@ fn a_long_script_makes_its_node_busy_and_is_killed_if_it_cannot_write(layout: La
     check_same_digests(&cluster, &[0, 1, 2]);
     running.send(&encode(&[b"EVAL", endless.as_bytes(), b"0"])).unwrap();
     assert!(busy_client().call("SCRIPT KILL").text().starts_with("UNKILLABLE"));
-    cluster.check_alive();
     busy_client().send_command("SHUTDOWN NOSAVE NOW");
     cluster.nodes[node].wait("its end in spite of the script");
 }

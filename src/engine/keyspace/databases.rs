@@ -1,7 +1,7 @@
 //! Databases as a whole: their number, which the setting `databases` decides, swaps and flushes.
 //!
-//! A cluster learns the number just after its founding, and has the default until then. So the keyspace
-//! never holds fewer than that: clients may have watched keys there, or wait for them.
+//! A cluster learns the number just after its founding, and has the default until then. So the
+//! keyspace never holds fewer than that: clients may have watched keys there, or wait for them.
 
 use super::{Database, Keyspace};
 

@@ -229,7 +229,11 @@ impl Segment {
 
     #[inline]
     fn find(&self, hash: u64, key: &[u8]) -> Option<u32> {
-        self.numbers.find(hash, |number| are_same(&self.entries.at(number).key, key))
+        self.numbers.find(
+            hash,
+            #[inline(always)]
+            |number| are_same(&self.entries.at(number).key, key),
+        )
     }
 
     #[inline]

@@ -112,8 +112,7 @@ fn no_later_command_can_tell_that_a_stopped_script_has_run() {
     families.retain(|family| !of_sessions.contains(&family.name.as_str()));
     let none = [b"none".to_vec()];
     let generator = Generator { families: &families, payloads: &none, libraries: &none };
-    let seeds = std::env::var("MAYFLY_UNDO_SEEDS").map_or(20, |it| it.parse().unwrap());
-    for seed in 0..seeds {
+    for seed in 0..24 {
         let steps = generator.sequence(seed, 900).into_iter();
         // The uses of keys are no part of the state.
         let commands: Vec<_> =
