@@ -4,7 +4,7 @@
 //! beside redis-benchmark (`generator`), for how long large requests keep others waiting
 //! (`stalls`), what people use a consistent server for (`uses`), and the cost of a request beside
 //! that of another commit (`guard`). `handshakes` measures how much a crowd of new clients delays
-//! the others.
+//! the others, and `roles` what a request costs each core.
 //!
 //! `compare`, `join`, `failover`, `memory`, `stalls` and `uses` measure from outside, over the
 //! client port, as any user of the server would. All processes that they start are stopped when
@@ -31,6 +31,7 @@ mod process;
 mod redis_benchmark;
 mod repeat;
 mod replicated;
+mod roles;
 mod scratch;
 mod server;
 mod stalls;
@@ -77,6 +78,8 @@ enum Command {
     Stalls(stalls::Options),
     /// Connect 1,000 clients at once, with and without TLS, and measure the rise of the others' p99
     Handshakes(handshakes::Options),
+    /// CPU time and sleeps per request of each core of a leader, folded and split
+    Roles(roles::Options),
 }
 
 fn main() -> ExitCode {
@@ -95,6 +98,7 @@ fn main() -> ExitCode {
         Command::Handshakes(options) => {
             handshakes::run(&options).map_err(|error| error.to_string())
         }
+        Command::Roles(options) => roles::run(&options).map_err(|error| error.to_string()),
         Command::Stalls(options) => stalls::run(&options).map_err(|error| error.to_string()),
     };
     match outcome {

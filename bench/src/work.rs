@@ -1,5 +1,7 @@
 //! One row of a comparison: its name, its data, and the options with which a generator sends it.
 
+use mayfly::engine::script::Sha;
+
 use crate::client::Client;
 use crate::fill::{FillError, fill};
 use crate::redis_benchmark::{self, Keys, Load};
@@ -15,9 +17,13 @@ const COMMAND_KEYS_MAX: u32 = 1000;
 
 const KEY: &str = "key:__rand_int__";
 
+/// Counts, and lets the count end a minute after its begin.
+pub const COUNT: &str = "local n = redis.call('INCR', KEYS[1]) \
+                     if n == 1 then redis.call('EXPIRE', KEYS[1], 60) end return n";
+
 #[derive(Clone, Debug)]
 pub struct Work {
-    /// Its test may also be `mget_N` or `mset_N`.
+    /// Its test may also be `mget_N`, `mset_N`, or `limiter`, which runs [`COUNT`].
     pub load: Load,
     pub value_bytes: u32,
     pub is_tls: bool,
@@ -52,6 +58,10 @@ impl Work {
         many_keys(self.load.test.as_deref()?)
     }
 
+    fn is_limiter(&self) -> bool {
+        self.load.test.as_deref() == Some("limiter")
+    }
+
     /// redis-benchmark puts no values into a command of the user's own.
     pub fn needs_loadgen(&self) -> bool {
         self.many_keys().is_some()
@@ -80,6 +90,7 @@ impl Work {
     pub fn name_of(&self, title: &str) -> String {
         let mut name = match self.many_keys() {
             Some((command, count)) => format!("{} of {count}", command.to_uppercase()),
+            None if self.is_limiter() => "limiter in Lua".to_owned(),
             None => title.to_owned(),
         };
         name += &format!(" P={}", self.load.pipeline);
@@ -101,15 +112,26 @@ impl Work {
     /// The generator's arguments. Further options go before them, as they may end with a command.
     pub fn arguments(&self, port: u16, requests: u64) -> Vec<String> {
         let mut load = self.load.clone();
-        load.test.take_if(|_| self.many_keys().is_some());
+        load.test.take_if(|_| self.many_keys().is_some() || self.is_limiter());
         let mut arguments = redis_benchmark::arguments(&load, port, requests);
         arguments.extend(["--csv".to_owned(), "-d".to_owned(), self.value_bytes.to_string()]);
         if let Some((command, count)) = self.many_keys() {
             let each: &[&str] = if command == "mset" { &[KEY, "__data__"] } else { &[KEY] };
             arguments.push(command.to_uppercase());
             arguments.extend(each.repeat(count as usize).into_iter().map(str::to_owned));
+        } else if self.is_limiter() {
+            let sha = Sha::of(COUNT.as_bytes()).to_string();
+            arguments.extend(["EVALSHA", &sha, "1", "count:__rand_int__"].map(str::to_owned));
         }
         arguments
+    }
+
+    /// Loads the script of the work, if it has one.
+    pub fn prepare(&self, port: u16) -> Result<(), FillError> {
+        if self.is_limiter() {
+            Client::connect(port)?.call(&["SCRIPT", "LOAD", COUNT])?;
+        }
+        Ok(())
     }
 
     /// Gives a value to every key that the work can name, so that each read finds one.

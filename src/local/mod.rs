@@ -19,6 +19,7 @@ use child::Child;
 use crate::config::cli::{LocalConfig, Respawn};
 use crate::config::{HttpPort, PlacementRequest};
 use crate::node::preflight;
+use crate::node::waking::within_quota;
 use crate::signals::Signals;
 use crate::sys;
 
@@ -110,7 +111,7 @@ impl<'a> Supervisor<'a> {
     fn new(config: &'a LocalConfig) -> Result<Self, LocalError> {
         let signals = Signals::of_stop_and_children().map_err(failed("handle signals"))?;
         // Without this list, the nodes share all CPUs. Each reports the error itself.
-        let cpus = sys::available_cpus().unwrap_or_default();
+        let cpus = within_quota(&sys::available_cpus().unwrap_or_default()).to_vec();
         Ok(Self { config, signals, cpus, nodes: Vec::with_capacity(config.nodes.len()) })
     }
 

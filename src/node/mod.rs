@@ -41,7 +41,7 @@ mod supervised;
 pub mod system_check;
 mod traces;
 pub mod users;
-mod waking;
+pub(crate) mod waking;
 mod witnesses;
 
 // Released paths.

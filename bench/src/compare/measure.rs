@@ -24,6 +24,8 @@ pub struct Run {
     /// The generator's options for a work with TLS.
     pub tls_options: Vec<String>,
     pub rounds: u32,
+    /// Requests become due at half of the rate that the warm-up has found.
+    pub is_at_half_load: bool,
     /// Length of one measurement of a single test.
     pub seconds: f64,
     /// A fixed number of requests, in place of `seconds`.
@@ -56,6 +58,7 @@ pub fn measure(servers: &Servers, work: &Work, run: &Run) -> Result<Vec<Sample>,
     let mut requests = Vec::new();
     for target in servers.targets()? {
         eprintln!("{name}, {}: warming up", target.name);
+        work.prepare(target.endpoint.port)?;
         requests.push(warm_up(&target, work, run)?);
     }
     let mut samples = Vec::new();
@@ -77,14 +80,14 @@ fn warm_up(target: &Target, work: &Work, run: &Run) -> Result<u64, CompareError>
     let in_flight = work.requests_in_flight();
     if let Some(requests) = run.requests {
         let requests = requests.max(in_flight);
-        send(target, work, run, requests)?;
+        send(target, work, run, requests, None)?;
         return Ok(requests);
     }
     // The first run, of some ten milliseconds, finds the order of magnitude, the second the rate.
     // Further ones follow while the start of a run, such as its handshakes, hides the rate.
     let mut requests = in_flight * (FIRST_RUN_BYTES / work.bytes_in_flight()).clamp(1, 100);
     for number in 0..WARM_UP_RUNS_MAX {
-        let rows = send(target, work, run, requests)?;
+        let rows = send(target, work, run, requests, None)?;
         let wanted = rows[0].requests_per_second * run.seconds;
         let last = requests;
         requests = (wanted as u64 / in_flight).max(10) * in_flight;
@@ -95,7 +98,13 @@ fn warm_up(target: &Target, work: &Work, run: &Run) -> Result<u64, CompareError>
     Ok(requests)
 }
 
-fn send(target: &Target, work: &Work, run: &Run, requests: u64) -> Result<Vec<Row>, CompareError> {
+fn send(
+    target: &Target,
+    work: &Work,
+    run: &Run,
+    requests: u64,
+    rate: Option<f64>,
+) -> Result<Vec<Row>, CompareError> {
     if work.load.test.is_none() {
         // The lists and sets of the suite would grow from run to run.
         Client::connect(target.endpoint.port)?.call(&["FLUSHALL"])?;
@@ -107,6 +116,7 @@ fn send(target: &Target, work: &Work, run: &Run, requests: u64) -> Result<Vec<Ro
     if target.kind == Kind::Rival(Against::Wait) && !work.only_reads() {
         arguments.extend(words("--wait 1"));
     }
+    arguments.extend(rate.map(|rate| format!("--rate={rate:.0}")));
     arguments.extend(work.arguments(port, requests));
     let rows = redis_benchmark::run(&run.generator, &arguments).map_err(|source| {
         CompareError::Benchmark { load: work.name(), target: target.name.clone(), source }
@@ -123,7 +133,8 @@ fn sample(
     round: u32,
 ) -> Result<Vec<Sample>, CompareError> {
     let before = cpu_times(target)?;
-    let rows = send(target, work, run, requests)?;
+    let rate = run.is_at_half_load.then(|| requests as f64 / run.seconds / 2.0);
+    let rows = send(target, work, run, requests, rate)?;
     let after = cpu_times(target)?;
     let spent = |pid: u32| -> Duration {
         let of = |times: &[(u32, Duration)]| times.iter().find(|(at, _)| *at == pid).map(|t| t.1);

@@ -40,6 +40,9 @@ pub struct Options {
     /// mset_N imply it
     #[arg(long)]
     loadgen: bool,
+    /// Measure latencies in an open loop, each server at half of its highest rate
+    #[arg(long, conflicts_with_all = ["suite", "requests"])]
+    half_load: bool,
     /// Measure each load twice: in plain text, and through the TLS ports of the same servers
     #[arg(long, conflicts_with = "target")]
     tls: bool,
@@ -67,7 +70,7 @@ pub struct Options {
     #[arg(long, short = 'P', value_delimiter = ',')]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     pipeline: Vec<u32>,
-    /// Tests of redis-benchmark, and mget_N and mset_N with N keys
+    /// Tests of redis-benchmark, mget_N and mset_N with N keys, and limiter, a script in Lua
     #[arg(long, value_delimiter = ',', default_value = "set,get", value_parser = parse_test)]
     tests: Vec<String>,
     /// Keys that the requests name: always the same one, or random ones
@@ -144,12 +147,14 @@ pub fn run(options: &Options) -> Result<(), CompareError> {
         return Err(CompareError::NoWork);
     }
     let needs_loadgen = options.loadgen
+        || options.half_load
         || options.against.contains(&Against::Wait)
         || works.iter().any(Work::needs_loadgen);
     write_csv(options, &[])?;
     let servers = Servers::start(options)?;
     let tls = servers.certificates.as_ref().map(Certificates::generator_options);
     let run = Run {
+        is_at_half_load: options.half_load,
         tls_options: tls.unwrap_or_default(),
         generator: if needs_loadgen { loadgen_binary()? } else { "redis-benchmark".to_owned() },
         rounds: if options.quick { options.rounds.min(3) } else { options.rounds },

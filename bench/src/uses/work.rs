@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use clap::ValueEnum;
 
 use crate::client::{Client, ClientError};
+use crate::work::COUNT;
 
 /// Pause of a client after an error.
 const PATIENCE: Duration = Duration::from_millis(5);
@@ -14,10 +15,6 @@ const PATIENCE: Duration = Duration::from_millis(5);
 /// Frees a lock of `SET NX` if the owner still has it, as the libraries for locks do.
 const FREE: &str = "if redis.call('GET', KEYS[1]) == ARGV[1] then \
                     return redis.call('DEL', KEYS[1]) end return 0";
-
-/// Counts, and lets the count end a minute after its begin.
-const COUNT: &str = "local n = redis.call('INCR', KEYS[1]) \
-                     if n == 1 then redis.call('EXPIRE', KEYS[1], 60) end return n";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Use {

@@ -80,7 +80,7 @@ fn state(engine: &Engine) -> impl PartialEq + std::fmt::Debug + use<> {
 }
 
 /// All that has left the engine since the last call: the entries of a walk, effects, and messages.
-fn output(engine: &mut Engine) -> (Vec<(u8, Vec<u8>, u128)>, Vec<u8>, Option<Published>) {
+fn output(engine: &mut Engine) -> (impl PartialEq + use<>, Vec<u8>, Option<Published>) {
     let mut walked = Vec::new();
     let mut visit = |database, entry: &Entry| {
         walked.push((database, entry.key.to_vec(), Keyspace::digest_of_value(entry)));
