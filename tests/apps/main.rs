@@ -22,7 +22,7 @@ mod tools;
 use support::{client, cluster, process, wait};
 
 use cluster::Layout;
-use scenario::{c, node, php, python, ruby, steady};
+use scenario::{c, go, node, php, python, ruby, steady};
 
 #[test]
 fn redis_py_takes_its_tour() {
@@ -174,4 +174,9 @@ fn tcl_consumes_a_stream() {
 #[test]
 fn eredis_draws_each_ticket_once() {
     steady("escript", "eredis.escript", Layout::Folded);
+}
+
+#[test]
+fn redigo_books_each_order_once() {
+    go("redigo.go", Layout::Folded);
 }

@@ -161,6 +161,16 @@ pub fn c(source: &str, layout: Layout) {
     run_line(&format!("env {program}"), layout, true);
 }
 
+/// Compiles and runs such a program in Go, with the libraries of Debian.
+pub fn go(source: &str, layout: Layout) {
+    let folder = env!("CARGO_TARGET_TMPDIR");
+    let settings = format!("GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE={folder}/go");
+    let build = format!("{settings} /usr/bin/go build -o {folder}/{source}.out {FOLDER}/{source}");
+    let (success, printed) = run_tool("env", &build);
+    assert!(success, "{printed}");
+    run_line(&format!("env {folder}/{source}.out"), layout, true);
+}
+
 pub fn existing(path: &str) -> &str {
     assert!(Path::new(path).exists(), "{path} is missing: `tests/run install` installs it");
     path
