@@ -82,8 +82,9 @@
 //! 4. Time-outs follow the clock of the log: the leader adds the entry that moves the clock past
 //!    one.
 //! 5. A wait ends with its client: the net role tells all nodes, through the log. If the leader
-//!    does not hear from a member, that member's clients are skipped; should the member live after
-//!    all, it lets them wait anew. A removed member takes its waits along.
+//!    does not hear from a member, or their connection breaks, that member's clients are skipped;
+//!    should the member live after all, it lets them wait anew. A removed member takes its waits
+//!    along.
 //! 6. An element that was taken for a client returns to its place if the client certainly did not
 //!    get it ([`engine::handover`]). If the client has left, its node says so, through the log. If
 //!    the node is silent, the leader does, and means only entries that the node cannot have learned

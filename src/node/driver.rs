@@ -136,6 +136,9 @@ pub struct RaftRole {
     log_ms: Millis,
     next_tick_ms: Millis,
     silent_members: SilentMembers,
+    /// Members whose connection has broken, until this node has passed over their clients as
+    /// leader, or has a new connection.
+    disconnected: Vec<MemberId>,
     /// Up to where apply may hand elements to clients, as it was last told.
     settled: Index,
     /// Apply knows that this node has been removed.
@@ -189,6 +192,7 @@ impl RaftRole {
             log_ms: now.unix_ms,
             next_tick_ms: 0,
             silent_members: SilentMembers::default(),
+            disconnected: Vec::new(),
             settled: Index::ZERO,
             is_removed: false,
             output: Output::default(),
@@ -285,13 +289,7 @@ impl RaftRole {
             self.rest();
         }
         self.watch_memory();
-        let Some(member) = &mut self.member else { return };
-        let (timeout_ms, now_ms) = (self.settings.raft.election_timeout_ms, self.now.monotonic_ms);
-        let silent = self.silent_members.look(&member.raft, timeout_ms, now_ms);
-        if !silent.is_empty() {
-            let known = |id| Some((id, member.raft.known_to(id)?));
-            self.apply.send(ToApply::Silent(silent.into_iter().filter_map(known).collect()));
-        }
+        self.look_for_silent_members();
         if self.stopping || self.shared.state() == NodeState::Wrong {
             self.hand_over();
         }
@@ -395,8 +393,12 @@ impl RaftRole {
                 LinkEvent::Snapshot(message) => {
                     member.on_snapshot_message(ring, &self.apply, message, now_ms);
                 }
-                LinkEvent::Up(id) => member.raft.peer_connected(id),
+                LinkEvent::Up(id) => {
+                    self.disconnected.retain(|other| *other != id);
+                    member.raft.peer_connected(id);
+                }
                 LinkEvent::Down(id) => {
+                    self.disconnected.push(id);
                     member.raft.peer_unreachable(id);
                     if !member.links.is_snapshot_open(id) {
                         end_snapshots(member, &self.apply, id);

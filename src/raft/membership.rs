@@ -140,7 +140,7 @@ impl Raft {
         Ok(())
     }
 
-    pub(super) fn has_committed_own_term(&self) -> bool {
+    pub(crate) fn has_committed_own_term(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.noop_index <= self.commit_index)
     }
 

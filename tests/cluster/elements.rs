@@ -11,6 +11,7 @@ use crate::wait::{self, LONG};
 on_both_layouts!(
     clients_that_hang_up_before_a_push_take_nothing_along,
     a_killed_node_takes_no_element_along,
+    the_clients_of_a_killed_node_are_passed_over_without_a_time_out,
     a_node_that_stood_still_hands_no_element_over_twice,
 );
 
@@ -105,6 +106,30 @@ fn a_killed_node_takes_no_element_along(layout: Layout) {
         pushing.call("DEL jobs");
         drop(clients);
         cluster.restart(dies, layout.option());
+    }
+}
+
+/// What BLMOVE takes for a dead client does not return, so its wait has to end soon.
+fn the_clients_of_a_killed_node_are_passed_over_without_a_time_out(layout: Layout) {
+    if is_stand_in() {
+        return;
+    }
+    for kills_leader in [false, true] {
+        // Silence counts after two of these time-outs, which is longer than this test waits.
+        let options = format!("--raft.election-timeout {}", LONG.as_millis());
+        let mut cluster = Cluster::start_with(layout, &options);
+        let followers = cluster.followers();
+        let dies = if kills_leader { cluster.leader() } else { followers[0] };
+        let lives = followers[1];
+        let mut client = cluster.client(dies);
+        client.send_command("BLMOVE jobs begun LEFT RIGHT 0");
+        let keys = |cluster: &Cluster| cluster.nodes[lives].info("total_blocking_keys").unwrap();
+        wait::until_true("a client that waits", LONG, || keys(&cluster) == "1");
+        cluster.nodes[dies].kill();
+        wait::until_true("the node is passed over", LONG, || keys(&cluster) == "0");
+        let mut pushing = cluster.client(lives);
+        push(&mut pushing, 7);
+        assert_eq!(list(&mut pushing), [7]);
     }
 }
 
