@@ -115,6 +115,14 @@ fn sidekiq_does_every_job() {
     ruby("sidekiq.rb", Layout::Folded);
 }
 
+/// Not with a redis-server as stand-in: it is about the kills alone.
+#[test]
+fn jobs_outlast_the_node_of_their_waiting_workers() {
+    if !process::is_stand_in() {
+        python("waiting.py", Layout::Folded);
+    }
+}
+
 #[test]
 fn phpredis_takes_its_tour() {
     php("phpredis.php", Layout::Folded);

@@ -21,6 +21,12 @@ const KILL: &str = "kill the leader";
 /// other.
 const ROLL: &str = "restart each node";
 
+/// The line by which a program asks for the death of its first node, whatever role that has now.
+const KILL_FIRST: &str = "kill the first node";
+
+/// The line by which it then asks for a new member there. It finds [`REPLACED`] once that votes.
+const REPLACE_FIRST: &str = "replace the first node";
+
 /// The key that tells a program that the rolling restart is done.
 const ROLLED: &str = "rolled";
 
@@ -115,6 +121,11 @@ impl Stage {
         self.cluster.restart(position, &options);
     }
 
+    fn tell_replacement(&self) {
+        let mut survivor = Client::connect(self.ports()[1]);
+        assert_eq!(survivor.call(&format!("SET {REPLACED} yes")), Value::ok());
+    }
+
     /// Checks that the cluster is whole again.
     pub fn finish(mut self) {
         if !is_stand_in() {
@@ -128,14 +139,18 @@ impl Stage {
 pub fn python(script: &str, layout: Layout) {
     let installed = concat!(env!("CARGO_MANIFEST_DIR"), "/target/python/bin/python3");
     let python = std::env::var("MAYFLY_PYTHON").unwrap_or_else(|_| installed.to_owned());
-    run(&format!("{} -B", existing(&python)), script, layout);
+    // It may start programs in JavaScript.
+    run(&format!("env MAYFLY_NODE_MODULES={} {} -B", modules(), existing(&python)), script, layout);
 }
 
 /// Runs a program in JavaScript.
 pub fn node(script: &str, layout: Layout) {
+    run(&format!("env MAYFLY_NODE_MODULES={} node", existing(&modules())), script, layout);
+}
+
+fn modules() -> String {
     let installed = concat!(env!("CARGO_MANIFEST_DIR"), "/target/node");
-    let modules = std::env::var("MAYFLY_NODE_MODULES").unwrap_or_else(|_| installed.to_owned());
-    run(&format!("env MAYFLY_NODE_MODULES={} node", existing(&modules)), script, layout);
+    std::env::var("MAYFLY_NODE_MODULES").unwrap_or_else(|_| installed.to_owned())
 }
 
 /// Runs a program in PHP.
@@ -194,12 +209,14 @@ fn run_line(line: &str, layout: Layout, tells_replacement: bool) {
             KILL => {
                 stage.replace_leader();
                 if tells_replacement {
-                    let survivor = stage.ports()[1];
-                    assert_eq!(
-                        Client::connect(survivor).call(&format!("SET {REPLACED} yes")),
-                        Value::ok()
-                    );
+                    stage.tell_replacement();
                 }
+            }
+            KILL_FIRST => stage.cluster.nodes[stage.victim].kill(),
+            REPLACE_FIRST => {
+                stage.restart(stage.victim);
+                stage.cluster.wait_until_complete();
+                stage.tell_replacement();
             }
             ROLL => stage.roll(),
             PASSED => {
