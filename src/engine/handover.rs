@@ -260,6 +260,11 @@ impl Handovers {
         sessions.map(|(_, number)| *number).filter(move |number| self.all[number].index > index)
     }
 
+    /// The member of the next session from `first` on that has got elements.
+    pub(super) fn member_from(&self, first: SessionId) -> Option<MemberId> {
+        self.by_session.range(first..).next().map(|(session, _)| session.member)
+    }
+
     /// Ends a hand-over whose elements return. Returns them with the client that they were taken
     /// for.
     pub fn take_back(&mut self, number: u64) -> Option<(Waiter, Taken)> {

@@ -304,6 +304,16 @@ impl Waiting {
         self.of_member(member).next().is_some()
     }
 
+    /// The members whose clients wait, or have got elements that may have to return, in order.
+    pub fn members(&self) -> impl Iterator<Item = MemberId> {
+        let from = |id: u64| {
+            let first = SessionId { member: MemberId(id), number: 0 };
+            let waiting = self.by_session.range(first..).next().map(|(session, _)| session.member);
+            waiting.into_iter().chain(self.handovers.member_from(first)).min()
+        };
+        std::iter::successors(from(0), move |last| from(last.0.checked_add(1)?))
+    }
+
     fn end(&mut self, keyspace: &mut Keyspace, number: u64, how: Unserved) -> bool {
         let Some(waiter) = self.remove(keyspace, number) else { return false };
         let mut reply = Reply::new(waiter.protocol);

@@ -34,7 +34,7 @@ use crate::engine::reply::{Protocol, Reply};
 use crate::engine::waiting::Served;
 use crate::level::Level;
 use crate::net::ring::Connection;
-use crate::numbers::{Index, Millis, Stream, Ticket};
+use crate::numbers::{Index, MemberId, Millis, Stream, Ticket};
 use crate::raft::types::{Entry, EntryBody, Payload};
 use crate::raft::{Committed, GiveUpReason, GivenUp, Now, ReadReady};
 use crate::shared_bytes::SHARED_LEN_MIN;
@@ -81,6 +81,8 @@ pub struct ApplyRole {
     discarded: Reply,
     /// The waiting clients of this node (BLPOP and its kin).
     waiters: HashMap<SessionId, ClientHandle>,
+    /// The members with waiting clients, as the raft role last heard of them.
+    told_waiting: Vec<MemberId>,
     /// By stream: how waits have ended, kept until the end of the run.
     served: Vec<Vec<(Connection, Served)>>,
     /// Up to here, replies with elements may go to clients.
@@ -151,6 +153,7 @@ impl ApplyRole {
             loading: Loading::None,
             discarded: Reply::borrowing(Vec::new()),
             waiters: HashMap::new(),
+            told_waiting: Vec::new(),
             served,
             settled: Index::ZERO,
             publishing,
@@ -304,6 +307,7 @@ impl ApplyRole {
             self.apply(committed);
         }
         self.tell_users();
+        self.tell_waiting();
         for ready in run.reads {
             self.mark_readable(ready);
         }

@@ -91,6 +91,7 @@ mod reporting;
 mod shortening;
 mod sparing;
 mod survival;
+mod telling;
 mod upgrade;
 
 pub struct RaftRole {
@@ -136,6 +137,7 @@ pub struct RaftRole {
     log_ms: Millis,
     next_tick_ms: Millis,
     silent_members: SilentMembers,
+    telling: telling::Telling,
     /// Members whose connection has broken, until this node has passed over their clients as
     /// leader, or has a new connection.
     disconnected: Vec<MemberId>,
@@ -192,6 +194,7 @@ impl RaftRole {
             log_ms: now.unix_ms,
             next_tick_ms: 0,
             silent_members: SilentMembers::default(),
+            telling: telling::Telling::default(),
             disconnected: Vec::new(),
             settled: Index::ZERO,
             is_removed: false,
@@ -213,7 +216,11 @@ impl RaftRole {
 
     /// The longest time for which the core may sleep.
     pub fn sleep_ms_max(&self) -> Millis {
-        if self.sparing.holds_any() { sparing::HELD_MS_MAX } else { TICK_MS }
+        if self.sparing.holds_any() {
+            sparing::HELD_MS_MAX
+        } else {
+            self.telling.left_ms(self.now.monotonic_ms).unwrap_or(TICK_MS)
+        }
     }
 
     /// One pass; returns whether there was anything to do.
@@ -355,6 +362,9 @@ impl RaftRole {
                     unreachable!("invariant: snapshots are a matter of members")
                 }
                 (ToRaft::PassOver(silent), _) => self.pass_over(&silent),
+                (ToRaft::Waiting(members), Some(member)) => member.raft.await_receipts(members),
+                (ToRaft::Served(id), Some(member)) => member.raft.tell_commits(|it| it == id),
+                (ToRaft::Waiting(_) | ToRaft::Served(_), None) => {}
                 (ToRaft::Finding(finding), _) => self.tell_finding(ring, finding),
                 (ToRaft::Stop, _) => self.stop(),
             }
@@ -427,6 +437,7 @@ impl RaftRole {
 
     fn carry_out(&mut self, ring: &mut Ring) -> bool {
         let Some(member) = &mut self.member else { return false };
+        self.telling.look(&mut member.raft, self.now.monotonic_ms);
         if !member.raft.has_output() {
             return false;
         }

@@ -101,6 +101,10 @@ pub enum ToRaft {
     Finding(Finding),
     /// Clients wait at these members, which are silent, or have elements that must return.
     PassOver(Vec<MemberId>),
+    /// The members whose clients wait or have just been served; sent when they change.
+    Waiting(Vec<MemberId>),
+    /// A committed entry has ended the wait of a client of this member.
+    Served(MemberId),
     /// Leave in good order: hand leadership over, then stop.
     Stop,
 }

@@ -76,7 +76,7 @@ mod snapshot;
 pub mod specification;
 mod status;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 mod transfer;
 pub mod types;
 
@@ -198,6 +198,8 @@ pub struct Raft {
     expected_owed: Vec<(MemberId, Stream)>,
     /// While it leads, it tells members that do not answer of no further commit.
     withholds_commits: bool,
+    /// See [`Raft::await_receipts`].
+    awaited: Vec<MemberId>,
     /// Up to here this member acts on entries while it follows.
     settled_index: Index,
     /// A commit index that it was told of and has yet to reach; 0: none.
@@ -271,6 +273,7 @@ impl Raft {
             unacknowledged: None,
             expected_owed: Vec::new(),
             withholds_commits: false,
+            awaited: Vec::new(),
             settled_index: Index::ZERO,
             settling: Index::ZERO,
             told_commit_index: None,

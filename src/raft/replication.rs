@@ -306,11 +306,16 @@ impl Raft {
             if peer.held_until > self.commit_index {
                 continue;
             }
+            // A peer that leaves gets no further request, whatever it acknowledges.
+            let news = match self.awaited.contains(&peer.id) && !peer.leaving {
+                true => self.commit_index.min(peer.match_index),
+                false => self.commit_index,
+            };
             let mut sender = Sender {
                 from: self.id,
                 term: self.term,
                 commit_index: match self.withholds_commits {
-                    true => peer.may_learn(self.commit_index, before, now, patience_ms),
+                    true => peer.may_learn(news, before, now, patience_ms),
                     false => self.commit_index,
                 },
                 round,

@@ -12,6 +12,7 @@
 //! - A member acts on entries up to [`Raft::settled_index`] only.
 
 use super::Raft;
+use super::progress::ProgressState;
 use super::role::Role;
 use super::types::{EntryBody, Index, MemberId, Payload, Stream};
 
@@ -20,6 +21,23 @@ impl Raft {
     /// Only then can it revoke anything.
     pub fn withhold_commits(&mut self, withholds: bool) {
         self.withholds_commits = withholds;
+    }
+
+    /// While commits are withheld, these members learn of that of an entry only once they have
+    /// acknowledged it. So a dead one learns of none that came after its death.
+    pub fn await_receipts(&mut self, members: Vec<MemberId>) {
+        self.awaited = members;
+    }
+
+    /// Tells the chosen members of new commits now, and not only with the next entry or heartbeat.
+    pub fn tell_commits(&mut self, is_chosen: impl Fn(MemberId) -> bool) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        for peer in &mut leader.peers {
+            let follows = peer.state == ProgressState::Replicate;
+            if follows && peer.commit_sent < self.commit_index && is_chosen(peer.id) {
+                (peer.owed, self.dirty) = (true, true);
+            }
+        }
     }
 
     /// The last index up to which `id` may have acted on entries. `None` if this member does not

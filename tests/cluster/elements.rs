@@ -88,16 +88,9 @@ fn a_killed_node_takes_no_element_along(layout: Layout) {
         let clients = waiting_clients(&cluster, dies);
         let mut lasting = cluster.client(lives);
         let mut pushing = cluster.client(lives);
-        let link = format!("id={},state=connected", cluster.nodes[dies].id());
+        // The leader has applied the waits when it answers.
+        list(&mut cluster.client(leader));
         cluster.nodes[dies].kill();
-        if !kills_leader {
-            // The dead node takes along the elements that the leader sends it until then. A new
-            // leader has sent it none.
-            let mut leading = cluster.client(leader);
-            wait::until_true("the leader notices", LONG, || {
-                !leading.call("INFO raft").text().contains(&link)
-            });
-        }
         (0..PUSHED).for_each(|number| push(&mut pushing, number));
         wait::until_true("all elements", LONG, || list(&mut pushing).len() >= PUSHED);
         assert_eq!(list(&mut pushing), (0..PUSHED).collect::<Vec<_>>());
@@ -146,7 +139,7 @@ fn a_node_that_stood_still_hands_no_element_over_twice(layout: Layout) {
     let mut pushing = cluster.client(leader);
     (0..PUSHED / 6).for_each(|number| push(&mut pushing, number));
     cluster.nodes[stops].pause();
-    // What it is sent within two heartbeats is for its clients. The rest returns.
+    // What it has acknowledged is for its clients. The rest returns.
     let mut rest = PUSHED / 6..PUSHED;
     wait::until_true("elements that return", LONG, || {
         rest.next().inspect(|number| push(&mut pushing, *number)).is_none()

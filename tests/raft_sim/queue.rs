@@ -94,6 +94,9 @@ impl World {
             });
             let mut raft = Raft::found(config, 1, MemberId(id), &founders, Now::default());
             raft.withhold_commits(true);
+            // No choice of members may lose or double an element.
+            let awaited = (1..=count as u64).filter(|other| seed >> other & 1 == 1);
+            raft.await_receipts(awaited.map(MemberId).collect());
             Member {
                 clients: clients.collect(),
                 raft,

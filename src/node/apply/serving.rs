@@ -4,6 +4,8 @@
 //! ([`crate::raft::Raft::settled_index`]), which it nearly always is at once. Before that, a later
 //! entry may take the elements back.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use crate::engine::reply::Reply;
 use crate::engine::waiting::{Served, WaitEnd};
 use crate::level::Feature;
@@ -15,7 +17,13 @@ use super::ApplyRole;
 impl ApplyRole {
     /// Collects the ended waits of this node's clients, to be sent at the end of the run.
     pub(super) fn take_served(&mut self) {
+        let mut told = None;
         for served in self.engine.take_served() {
+            let member = served.session.member;
+            let is_other = member.0 != self.shared.member.load(Relaxed);
+            if is_other && told.replace(member) != Some(member) && self.shared.leads.load(Relaxed) {
+                self.raft.send(ToRaft::Served(member));
+            }
             if let Some(client) = self.waiters.remove(&served.session) {
                 self.served[usize::from(client.stream)].push((client.connection, served));
             } else if matches!(served.end, WaitEnd::Again(_)) {
@@ -26,6 +34,14 @@ impl ApplyRole {
                     *held = served;
                 }
             }
+        }
+    }
+
+    pub(super) fn tell_waiting(&mut self) {
+        let members = || self.engine.waiting().members();
+        if !members().eq(self.told_waiting.iter().copied()) {
+            self.told_waiting = members().collect();
+            self.raft.send(ToRaft::Waiting(self.told_waiting.clone()));
         }
     }
 

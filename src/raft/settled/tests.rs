@@ -110,3 +110,33 @@ fn a_member_acts_on_what_a_leader_has_committed_in_its_term() {
     assert_eq!(hear(3, 2, Body::Busy { leads: true, commit_index: Index(17) }), (17, 16));
     assert_eq!(leader().settled_index(), Index(11));
 }
+
+#[test]
+fn a_member_whose_receipts_are_awaited_learns_only_of_what_it_has_acknowledged() {
+    let mut raft = leader();
+    raft.await_receipts(vec![THREE]);
+    commit(&mut raft, 12);
+    assert_eq!(commit(&mut raft, 13), [11]);
+    assert_eq!(raft.known_to(THREE), Some(Index(11)));
+    assert_eq!(told(&pass(&mut raft, message(3, 1, 2, accepted(12, 0)))), [12]);
+    // Entry 13 is revoked by 14, which is committed. No receipt tells it of the one alone.
+    assert!(raft.revoke(THREE, 2, |_| payload(b"x")));
+    raft.take_output();
+    pass(&mut raft, message(2, 1, 2, accepted(14, 0)));
+    pass(&mut raft, message(3, 1, 2, accepted(13, 0)));
+    raft.tell_commits(|_| true);
+    raft.take_output();
+    assert_eq!(raft.known_to(THREE), Some(Index(12)));
+    assert_eq!(told(&pass(&mut raft, message(3, 1, 2, accepted(14, 0)))), [14]);
+}
+
+#[test]
+fn a_commit_is_told_once_on_request() {
+    let mut raft = leader();
+    commit(&mut raft, 12);
+    for expected in [&[12][..], &[]] {
+        raft.tell_commits(|id| id == THREE);
+        let output = raft.take_output();
+        assert_eq!((&told(&output)[..], output.messages.len()), (expected, expected.len()));
+    }
+}
