@@ -1,14 +1,14 @@
 //! The cost of a request in each core of a leader, in both layouts: CPU time, and how often the
 //! core sleeps. A role with a CPU of its own ends the growth when it uses all of that.
 
-use std::error::Error;
 use std::fs;
 
 use clap::Args;
 
-use crate::client::Client;
-use crate::redis_benchmark::{self, CLIENTS_DEFAULT, Keys, Load};
-use crate::server::{Endpoint, LocalCluster, leader_among, loadgen_binary};
+use crate::client::{Client, ClientError};
+use crate::fill::FillError;
+use crate::redis_benchmark::{self, BenchmarkError, CLIENTS_DEFAULT, Keys, Load};
+use crate::server::{Endpoint, LocalCluster, ServerError, leader_among, loadgen_binary};
 use crate::table::Table;
 use crate::work::{VALUE_BYTES_DEFAULT, Work};
 
@@ -20,6 +20,20 @@ pub struct Options {
     /// Number of different keys
     #[arg(long, default_value_t = 1_000_000)]
     keyspace: u32,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum RolesError {
+    #[error(transparent)]
+    Server(#[from] ServerError),
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error(transparent)]
+    Fill(#[from] FillError),
+    #[error(transparent)]
+    Benchmark(#[from] BenchmarkError),
+    #[error("INFO or /proc does not show the cores of the leader")]
+    NoCores,
 }
 
 /// Nanoseconds on a CPU, and times of falling asleep, of the thread of a core.
@@ -35,7 +49,7 @@ fn spent(pid: u32, core: usize) -> Option<[u64; 2]> {
     })
 }
 
-pub fn run(options: &Options) -> Result<(), Box<dyn Error>> {
+pub fn run(options: &Options) -> Result<(), RolesError> {
     let generator = loadgen_binary()?;
     let mut table = Table::new(&["work", "core", "k req/s", "µs/req", "sleeps/1000 req"]);
     for layout in ["folded", "split"] {
@@ -44,9 +58,9 @@ pub fn run(options: &Options) -> Result<(), Box<dyn Error>> {
         let Endpoint { port, pid } = Endpoint::of_running(leader_among(&ports)?)?;
         let info = Client::connect(port)?.info("everything")?;
         let cores = info.line_naming("layout").and_then(|line| line.split_once(':'));
-        let cores: Vec<&str> = cores.ok_or("INFO names no layout")?.1.split(", ").collect();
+        let cores: Vec<&str> = cores.ok_or(RolesError::NoCores)?.1.split(", ").collect();
         let look = || -> Result<Vec<_>, _> {
-            (0..cores.len()).map(|core| spent(pid, core).ok_or("/proc shows no core")).collect()
+            (0..cores.len()).map(|core| spent(pid, core).ok_or(RolesError::NoCores)).collect()
         };
         for pipeline in [1, 16, 64] {
             let (test, keys) = (Some("set".to_owned()), Keys::Random(options.keyspace));
