@@ -65,7 +65,8 @@ impl Target {
             Dialect::RedisAndReplica => {
                 let first = free_ports(3)?;
                 let master = RedisServer::start_at(first, "--repl-diskless-sync-delay 0")?;
-                let replicaof = format!("--replicaof 127.0.0.1 {first}");
+                let replicaof =
+                    format!("--replicaof 127.0.0.1 {first} --repl-diskless-load swapdb");
                 let replicas = [
                     RedisServer::start_at(first + 1, &replicaof)?,
                     RedisServer::start_at(first + 2, &replicaof)?,
