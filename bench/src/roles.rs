@@ -57,8 +57,8 @@ pub fn run(options: &Options) -> Result<(), RolesError> {
         let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();
         let Endpoint { port, pid } = Endpoint::of_running(leader_among(&ports)?)?;
         let info = Client::connect(port)?.info("everything")?;
-        let cores = info.line_naming("layout").and_then(|line| line.split_once(':'));
-        let cores: Vec<&str> = cores.ok_or(RolesError::NoCores)?.1.split(", ").collect();
+        let cores: Vec<&str> =
+            info.field("layout").ok_or(RolesError::NoCores)?.split(", ").collect();
         let look = || -> Result<Vec<_>, _> {
             (0..cores.len()).map(|core| spent(pid, core).ok_or(RolesError::NoCores)).collect()
         };

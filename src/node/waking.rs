@@ -1,4 +1,4 @@
-//! Whether this machine serves roles well that each have a CPU of their own.
+//! Finds the CPU quota and the time of a wake, by which `--layout auto` chooses.
 
 use std::io;
 use std::thread;
@@ -21,7 +21,7 @@ pub fn within_quota(cpus: &[usize]) -> &[usize] {
     &cpus[..count.min(cpus.len())]
 }
 
-/// Whether one of these CPUs takes too long to wake the other; `false` if that is unknown.
+/// Measures a wake between two CPUs. Returns true above [`WAKE_MAX`], and false if that fails.
 pub fn is_slow(cpus: [usize; 2]) -> bool {
     let Ok(wake) = time_of_a_wake(cpus) else { return false };
     log::info!("a core wakes another in {} µs", wake.as_micros());

@@ -139,7 +139,7 @@ impl Stage {
 pub fn python(script: &str, layout: Layout) {
     let installed = concat!(env!("CARGO_MANIFEST_DIR"), "/target/python/bin/python3");
     let python = std::env::var("MAYFLY_PYTHON").unwrap_or_else(|_| installed.to_owned());
-    // It may start programs in JavaScript.
+    // waiting.py starts BullMQ's workers, which need the modules of Node.
     run(&format!("env MAYFLY_NODE_MODULES={} {} -B", modules(), existing(&python)), script, layout);
 }
 

@@ -102,7 +102,7 @@ fn a_killed_node_takes_no_element_along(layout: Layout) {
     }
 }
 
-/// What BLMOVE takes for a dead client does not return, so its wait has to end soon.
+/// An element that BLMOVE moves for a dead client does not return, so the wait must end soon.
 fn the_clients_of_a_killed_node_are_passed_over_without_a_time_out(layout: Layout) {
     if is_stand_in() {
         return;
@@ -139,7 +139,7 @@ fn a_node_that_stood_still_hands_no_element_over_twice(layout: Layout) {
     let mut pushing = cluster.client(leader);
     (0..PUSHED / 6).for_each(|number| push(&mut pushing, number));
     cluster.nodes[stops].pause();
-    // What it has acknowledged is for its clients. The rest returns.
+    // The paused node keeps the elements that it has acknowledged. The others return.
     let mut rest = PUSHED / 6..PUSHED;
     wait::until_true("elements that return", LONG, || {
         rest.next().inspect(|number| push(&mut pushing, *number)).is_none()

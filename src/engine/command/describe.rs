@@ -58,7 +58,8 @@ pub fn find(name: &[u8], level: Level) -> Option<Found> {
     }
 }
 
-fn known(name: &[u8], level: Level) -> Option<&'static CommandSpec> {
+/// The command of this name, if the level has it.
+pub(in crate::engine) fn known(name: &[u8], level: Level) -> Option<&'static CommandSpec> {
     lookup(name).map(spec).filter(|spec| spec.level <= level)
 }
 

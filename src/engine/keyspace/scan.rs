@@ -28,8 +28,8 @@ impl Keyspace {
         self.databases[usize::from(database)].table.iter().filter(|entry| self.is_live(entry))
     }
 
-    /// Whether a script runs that may write what it reads. Then no reply may show how the keys lie
-    /// in their table, which depends on the past of this node.
+    /// Returns true while a script runs that may write. KEYS and SCAN must then answer alike on all
+    /// nodes, although the layout of their tables differs.
     pub fn must_read_alike(&self) -> bool {
         self.undo.is_on
     }

@@ -44,7 +44,7 @@ impl Keyspace {
         black_box(entries.iter().fold(0, |seen, entry| seen ^ entry.value.touch()));
     }
 
-    /// Whether the data that commands read is likely to be in the cache anyway.
+    /// Returns true if all entries fit into the CPU's cache, so that warming gains nothing.
     #[inline]
     pub fn fits_cache(&self) -> bool {
         self.account.counted() < CACHE_BYTES

@@ -85,7 +85,8 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
     }
 
-    /// Whether the state may depend on where the script ends.
+    /// Returns true if the script may change the state. Below level 3 every script may, since its
+    /// reads draw from the entry's random numbers.
     pub fn may_write(&self) -> bool {
         !self.read_only || !self.context.level.has(Feature::WholeScripts)
     }

@@ -5,9 +5,7 @@ use std::fmt::Write;
 
 use super::VERSION;
 use super::call::NOT_ALLOWED;
-use crate::engine::command::{
-    Context, Flags, NodeCommand, describe, key_accesses, lookup, resolve, spec,
-};
+use crate::engine::command::{Context, Flags, NodeCommand, describe, key_accesses, resolve};
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
 use crate::engine::settings::SettingId;
@@ -81,7 +79,7 @@ pub fn answer(
 
 /// COMMAND GETKEYS with the errors of level 2.
 fn former_keys(context: &Context<'_>, words: &[&[u8]], reply: &mut Reply) -> Result {
-    let command = lookup(words[0]).map(spec).filter(|spec| spec.level <= context.level);
+    let command = describe::known(words[0], context.level);
     let command = command.ok_or(CommandError::text("ERR Invalid command specified"))?;
     let (resolved, _) = resolve(command, &words[1..]).map_err(|error| match error {
         CommandError::Arity(_) => {

@@ -62,7 +62,8 @@ pub struct Stream {
     pub groups: BTreeMap<SmallBytes, Group>,
     /// `None` until a producer names an entry.
     pub producers: Option<Box<Producers>>,
-    /// Of producers, and of groups that come or go. The log and each group have their own.
+    /// Takes back changes of the producers, and groups that were added or removed. The log and each
+    /// group have their own trails.
     trail: Trail<Self>,
 }
 
