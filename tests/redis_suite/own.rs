@@ -3,7 +3,8 @@
 //!
 //! The suite finds the script `redis-server` of this folder in place of Redis's `src/redis-server`.
 //! `failing_own.txt` lists the tests that cannot pass, with the reasons. They run all the same,
-//! since later tests depend on their effects, and a listed test that passes fails this one.
+//! since later tests depend on their effects, and a listed test that passes fails this one,
+//! unless chance decides it.
 
 use std::fs;
 use std::os::unix::fs::symlink;

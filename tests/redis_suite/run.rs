@@ -248,7 +248,7 @@ pub fn judge(results: &Results, rows: &[&Skipped], listed: bool) -> Vec<String> 
         let mut same = results.tests.iter().filter(|test| test.name == name_of(row)).peekable();
         if same.peek().is_none() {
             complaints.push(format!("skipped.txt: there is no such test: {row}"));
-        } else if listed && !row.is_slow() && same.all(|test| test.outcome == Outcome::Passed) {
+        } else if listed && !row.may_pass() && same.all(|test| test.outcome == Outcome::Passed) {
             complaints.push(format!("skipped.txt: it passes: {row}"));
         }
     }
@@ -279,4 +279,6 @@ fn what_is_wrong_is_said() {
     results.take("[1/1 done]: unit/dump (1 seconds)");
     let complaints = judge(&results, &rows, true);
     assert!(complaints.iter().any(|complaint| complaint.contains("it passes")), "{complaints:?}");
+    let rows = parse("unit/dump\tworks\tby chance: a race\nunit/dump\tfails\tby chance: a race\n");
+    assert_eq!(judge(&results, &rows_of(&rows, "unit/dump"), true), [""; 0]);
 }

@@ -33,9 +33,9 @@ impl fmt::Display for Skipped {
 }
 
 impl Skipped {
-    /// Whether the test passes, and is left out only because it is slow.
-    pub fn is_slow(&self) -> bool {
-        self.reason.starts_with("slow: ")
+    /// Whether the test is listed although it can pass: it is slow, or chance decides it.
+    pub fn may_pass(&self) -> bool {
+        ["slow: ", "by chance: "].iter().any(|kind| self.reason.starts_with(kind))
     }
 }
 
