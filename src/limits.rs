@@ -502,6 +502,17 @@ const _: () = assert!(LIBRARY_MEMORY_ALLOTTED as u64 / 16 < LIBRARY_INSTRUCTIONS
 /// Compiled scripts that a node keeps.
 pub const SCRIPTS_COMPILED_MAX: usize = 1024;
 
+/// Bounds of the shortcut for scripts: bytes of the source, instructions of a run, and the texts
+/// and the values in lists that a run makes or gets. Beyond one of them Lua runs the script.
+pub const SHORTCUT_SOURCE_BYTES_MAX: usize = 4 << 10;
+pub const SHORTCUT_INSTRUCTIONS_MAX: usize = 256;
+pub const SHORTCUT_TEXT_BYTES_MAX: usize = 8 << 10;
+pub const SHORTCUT_VALUES_MAX: usize = 256;
+
+/// Instructions, and bytes, that Lua needs at most for a run within those bounds. With a lower
+/// allotment there is no shortcut.
+pub const SHORTCUT_ALLOTMENT_MIN: u64 = 200_000;
+
 /// Bytes of a text that a library for scripts makes in one call. A table that shares its parts
 /// could otherwise produce an endless one.
 pub const SCRIPT_TEXT_BYTES_MAX: usize = 64 << 20;

@@ -83,6 +83,7 @@ impl Undo {
         entry.bytes() <= self.spent(place).max(COPIED_BYTES_MAX)
     }
 
+    #[inline(always)]
     fn copy(&mut self, place: Place, entry: &Entry) {
         self.set_spent(&place, SAVED);
         let copy = Entry::new(place.1, entry.value.clone(), entry.deadline_ms, 0);

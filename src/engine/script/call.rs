@@ -60,6 +60,7 @@ pub struct Caller<'a, 'b> {
 }
 
 impl<'a, 'b> Caller<'a, 'b> {
+    #[inline(always)]
     pub fn new(
         context: &'a mut Context<'b>,
         read_only: bool,
@@ -92,6 +93,7 @@ impl<'a, 'b> Caller<'a, 'b> {
     }
 
     /// Ends the script. Returns the buffers, unless they have grown large.
+    #[inline(always)]
     pub fn end(self, is_stopped: bool) -> Buffers {
         fn emptied<T>(mut buffer: Vec<T>) -> Vec<T> {
             buffer.clear();
@@ -114,8 +116,12 @@ impl<'a, 'b> Caller<'a, 'b> {
     pub fn begin_anew(&mut self, start: usize) {
         self.context.reply.truncate(start);
         self.database = self.context.database;
-        self.records = false;
         self.replayed = 0;
+    }
+
+    /// The next run is the last one.
+    pub fn stop_recording(&mut self) {
+        self.records = false;
     }
 
     pub fn context(&mut self) -> &mut Context<'b> {
@@ -170,7 +176,9 @@ impl<'a, 'b> Caller<'a, 'b> {
                 let _ = self.select(words);
             }
             self.given_again = Some(start..end);
-            return Ok(());
+            // Nodes differ in how many replies they give again, so these must cost as others do.
+            let is_charged = self.context.level.has(Feature::WholeScripts);
+            return host.charge(if is_charged { cost_of(self.reply()) } else { 0 });
         }
         self.reply.buffer.clear();
         self.reply.protocol = host.protocol();
@@ -178,7 +186,7 @@ impl<'a, 'b> Caller<'a, 'b> {
             self.reply.buffer.clear();
             self.reply.error(&error);
         }
-        let reply_cost = self.reply.buffer.len() as u64 / 16;
+        let reply_cost = cost_of(&self.reply.buffer);
         if !self.runs_once {
             host.charge(reply_cost)?;
         }
@@ -280,6 +288,11 @@ impl<'a, 'b> Caller<'a, 'b> {
         self.database = index.ok_or(CommandError::DatabaseOutOfRange)?;
         Ok(())
     }
+}
+
+/// The charge for a reply, in instructions.
+fn cost_of(reply: &[u8]) -> u64 {
+    reply.len() as u64 / 16
 }
 
 /// Whether a script may run a command at all: every command of every script passes here.

@@ -87,6 +87,9 @@ fn text<'a>(bytes: &mut &'a [u8], len: usize) -> &'a [u8] {
 
 /// A double as `%.17g` prints it, which is how numbers become arguments of commands.
 pub fn format_number(out: &mut Vec<u8>, number: f64) {
+    if let Some(integer) = super::shortcut::plain_integer(number) {
+        return out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
+    }
     let scientific = format!("{number:.16e}");
     let Some((digits, exponent)) = scientific.split_once('e') else {
         let text = match () {

@@ -14,7 +14,7 @@ use crate::sys::{Bridge, End, Service, Token};
 
 /// The functions of the table `redis` that the bridge leads to, by their numbers there.
 const FUNCTIONS: [&str; 3] = ["call", "pcall", "acl_check_cmd"];
-const CALL: u8 = 0;
+pub const CALL: u8 = 0;
 const ASK: u8 = 2;
 
 /// Runs before the prelude in the state that is kept. A function of the host has no code to dump,
@@ -74,7 +74,7 @@ impl Direct {
         [keys, arguments]: [&[&[u8]]; 2],
         allotment: usize,
     ) -> mlua::Result<End> {
-        let mut exchange = Exchange { caller, host, at: 0, step: Step::Value, owed: 0 };
+        let mut exchange = Exchange::new(host, caller);
         let start = exchange.caller.context().reply.buffer.len();
         let name = name.as_slice();
         let (enter, lists): (_, &[&[&[u8]]]) = match name {
@@ -97,7 +97,7 @@ impl Direct {
 }
 
 /// One script's traffic over the bridge.
-struct Exchange<'r, 'a, 'b> {
+pub struct Exchange<'r, 'a, 'b> {
     caller: &'r mut Caller<'a, 'b>,
     host: &'r Host,
     /// The place in the reply to the last command of what is given next.
@@ -134,7 +134,11 @@ const NO_COMMAND: &str = "ERR Invalid command passed to redis.acl_check_cmd()";
 /// Ends a script, whose client gets the reason from the host.
 const STOPPED: &str = "ERR stopped";
 
-impl Exchange<'_, '_, '_> {
+impl<'r, 'a, 'b> Exchange<'r, 'a, 'b> {
+    pub fn new(host: &'r Host, caller: &'r mut Caller<'a, 'b>) -> Self {
+        Self { caller, host, at: 0, step: Step::Value, owed: 0 }
+    }
+
     fn refuse(&mut self, text: &str) {
         self.caller.answer_with(|reply| reply.error_text(text));
         (self.at, self.step) = (0, Step::Failure);
@@ -203,6 +207,10 @@ impl Service for Exchange<'_, '_, '_> {
         let reply = self.caller.reply();
         let rest = reply.get(self.at..).unwrap_or_default();
         let kind = rest.first().copied().unwrap_or_default();
+        // Most replies are numbers.
+        if let (Step::Value, [b':', digits @ .., b'\r', b'\n']) = (self.step, reply) {
+            return Token::Number(parse_integer(digits).unwrap_or_default() as f64);
+        }
         let tag = match kind {
             b'+' => "ok",
             b'-' => "err",

@@ -27,6 +27,8 @@
 //!   what theirs does, to the instruction and the byte. Where a script could tell the two apart
 //!   (the depth of the stack, functions of the host as bodies of coroutines), the kept state leaves
 //!   it to a fresh one.
+//! - **Short scripts** run without a state of Lua, as far as that gives the same result
+//!   (`shortcut`).
 //! - **Users** are those of the entry. The name of a user who may not do everything comes with the
 //!   script, and every command is checked for that user; one who is gone may run none.
 //! - **Mathematics** is done by a library of our own instead of the machine's. For `^` the program
@@ -54,6 +56,7 @@ mod lib;
 mod library;
 mod offer;
 mod shebang;
+mod shortcut;
 mod told;
 mod undo;
 mod vm;
@@ -328,6 +331,7 @@ pub fn load(context: &mut Context<'_>, source: &[u8]) -> Result<(), CommandError
 
 type Words<'a, 'b> = &'a [&'b [u8]];
 
+#[inline(always)]
 fn keys_and_arguments<'a, 'b>(
     words: Words<'a, 'b>,
 ) -> Result<(Words<'a, 'b>, Words<'a, 'b>), CommandError> {
@@ -348,6 +352,7 @@ fn check(context: &mut Context<'_>, sha: Sha, source: &[u8]) -> Result<ScriptFla
     Ok(flags)
 }
 
+#[inline(always)]
 fn run_script(
     context: &mut Context<'_>,
     sha: Sha,
@@ -402,6 +407,7 @@ fn run(
     let mut attempt = runtime.warm().attempt(job, &mut caller, seed);
     if matches!(attempt, Attempt::Exceeded(Stop::Instructions | Stop::Memory)) {
         caller.begin_anew(start);
+        caller.stop_recording();
         let (mut kind, mut limits) = (Kind::FreshAtFirst, runtime.limits);
         if caller.context().level.has(Feature::FreeScripts) {
             let max = caller.context().settings.unsigned(SettingId::ScriptMaxInstructions);

@@ -21,6 +21,7 @@ pub struct Before {
 }
 
 impl Before {
+    #[inline(always)]
     pub fn new(context: &mut Context<'_>) -> Self {
         context.keyspace.begin_undo();
         Self {

@@ -13,13 +13,15 @@ use smallvec::SmallVec;
 
 use super::call::Caller;
 use super::convert::{Writer, format_number, value_of};
-use super::direct::{self, Direct};
+use super::direct::{self, Direct, Exchange};
 use super::host::{Host, Running, Stop};
 use super::offer::offer;
+use super::shortcut::{Scratch, Shortcut};
 use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib, shebang};
 use crate::engine::command::{resolve, spec};
 use crate::engine::settings::SettingId;
-use crate::limits::SCRIPTS_COMPILED_MAX;
+use crate::level::Feature;
+use crate::limits::{SCRIPTS_COMPILED_MAX, SHORTCUT_ALLOTMENT_MIN, SHORTCUT_SOURCE_BYTES_MAX};
 use crate::sys;
 
 const PRELUDE: &str =
@@ -100,6 +102,9 @@ pub struct Vm {
     keys_of: Function,
     environment: Table,
     compiled: BTreeMap<Sha, Function>,
+    /// Of the short scripts among them.
+    shortcuts: BTreeMap<Sha, Shortcut>,
+    scratch: Scratch,
     /// Bytes held after the last collection.
     kept: usize,
 }
@@ -190,6 +195,8 @@ impl Vm {
             keys_of,
             environment: prelude.get("environment")?,
             compiled: BTreeMap::new(),
+            shortcuts: BTreeMap::new(),
+            scratch: Scratch::default(),
             kept: 0,
         };
         vm.collect()?;
@@ -223,6 +230,10 @@ impl Vm {
             Kind::Fresh | Kind::FreshAtFirst => self.current.instructions,
         };
         self.host.begin(instructions, seed, now_ms);
+        if self.try_shortcut(job, caller) {
+            return Attempt::Done(Outcome::Replied);
+        }
+        self.host.begin(instructions, seed, now_ms);
         // A script that is compiled or a library that is loaded stays in the state.
         let loads = matches!(job, Job::Compile { .. } | Job::Library { .. });
         let may_write = loads || caller.may_write();
@@ -247,6 +258,30 @@ impl Vm {
             self.collect().expect(CREATED);
         }
         attempt
+    }
+
+    /// Returns whether the shortcut has run the script and written its reply.
+    fn try_shortcut(&mut self, job: &Job<'_>, caller: &mut Caller<'_, '_>) -> bool {
+        let Job::Script { sha, keys, arguments, .. } = job else { return false };
+        let Some(shortcut) = self.shortcuts.get_mut(sha) else { return false };
+        let allotment = self.host.left().min(self.current.allotted_memory as u64);
+        // Below this level a script that begins anew is charged less.
+        if allotment < SHORTCUT_ALLOTMENT_MIN || !caller.context().level.has(Feature::WholeScripts)
+        {
+            return false;
+        }
+        let start = caller.context().reply.buffer.len();
+        let mut exchange = Exchange::new(&self.host, caller);
+        let is_done = shortcut.run(&mut self.scratch, [keys, arguments], &mut exchange);
+        if !is_done {
+            caller.begin_anew(start);
+        }
+        is_done
+    }
+
+    #[cfg(test)]
+    pub fn shortcut(&self, sha: &Sha) -> Option<&Shortcut> {
+        self.shortcuts.get(sha)
     }
 
     /// Writes the lines of the script to the log, if its run counts.
@@ -305,6 +340,7 @@ impl Vm {
         }
         if self.compiled.len() >= SCRIPTS_COMPILED_MAX {
             self.compiled.clear();
+            self.shortcuts.clear();
         }
         self.lua.set_memory_limit(self.memory_limit())?;
         let function = if job.is_of_library() {
@@ -315,7 +351,12 @@ impl Vm {
             load(&self.lua, body, SCRIPT_NAME, &self.environment)
         };
         self.lua.set_memory_limit(0)?;
-        self.compiled.insert(sha, function?);
+        let function = function?;
+        let is_short = !job.is_of_library() && source.len() <= SHORTCUT_SOURCE_BYTES_MAX;
+        if is_short && self.kind == Kind::Kept {
+            self.shortcuts.extend(Shortcut::of(&function).map(|shortcut| (sha, shortcut)));
+        }
+        self.compiled.insert(sha, function);
         Ok(())
     }
 

@@ -183,6 +183,20 @@ fn hashes_are_charged_for_their_text() {
     assert!(reply.starts_with(b"-ERR Script was stopped: it has run for too many"));
 }
 
+/// Each reply costs 1,000. The kept state gets through none, a fifth or two fifths of them.
+#[test]
+fn the_end_of_a_script_does_not_depend_on_how_far_the_kept_state_came() {
+    let script = "for i = 1, 100 do redis.call('GET', 'long') end";
+    for allotted in [0, 20_000, 40_000] {
+        let mut engine = engine();
+        engine.runtime.limits.allotted_instructions = allotted;
+        engine.runtime.limits.long_instructions = 90_000;
+        check(&mut engine, "SETRANGE long 15999 x", ":16000\r\n");
+        let reply = run_words(&mut engine, Protocol::Resp2, &[b"EVAL", script.as_bytes(), b"0"]);
+        assert!(reply.starts_with(b"-ERR Script was stopped"), "{allotted}");
+    }
+}
+
 /// The short way gives this result up at its last key.
 #[test]
 fn a_result_is_charged_once() {

@@ -1,0 +1,151 @@
+//! Reads the main function of a script from the bytes into which Lua 5.1 has compiled it.
+
+use super::values::{Global, Value};
+
+/// The instructions that the shortcut runs. `Other` leaves the script to Lua.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Move,
+    Boolean,
+    Nil,
+    Global,
+    Index,
+    NewList,
+    FillList,
+    Arithmetic(Arithmetic),
+    Negate,
+    Not,
+    Length,
+    Join,
+    Jump,
+    Equal,
+    Less,
+    AtMost,
+    Test,
+    TestAndMove,
+    Call,
+    Return,
+    Other,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Arithmetic {
+    Sum,
+    Difference,
+    Product,
+    Quotient,
+    Remainder,
+}
+
+/// The operands have Lua's names. For a jump, `b` is its target.
+#[derive(Clone, Copy, Debug)]
+pub struct Instruction {
+    pub operation: Operation,
+    pub a: u8,
+    pub b: u16,
+    pub c: u16,
+}
+
+/// An operand below this names a register, and the others name constants.
+pub const REGISTERS: usize = 256;
+
+#[derive(Debug, Default)]
+pub struct Code {
+    pub instructions: Vec<Instruction>,
+    pub constants: Vec<Value>,
+    /// The constants that are texts.
+    pub literals: Vec<Literal>,
+    pub registers: usize,
+}
+
+#[derive(Debug)]
+pub struct Literal {
+    pub text: Box<[u8]>,
+    /// The table that has something of this name, and that thing.
+    pub names: Option<(Global, Global)>,
+}
+
+/// Lua 5.1 in its usual format, little-endian, with the sizes of a machine with 64 bits.
+const HEADER: &[u8] = b"\x1bLua\x51\x00\x01\x04\x08\x04\x08\x00";
+
+impl Code {
+    /// Returns `None` for any other format.
+    pub fn read(dump: &[u8]) -> Option<Self> {
+        let mut reader = Reader(dump.strip_prefix(HEADER)?);
+        let _source = reader.text()?;
+        // Its first and last line, and its numbers of outer values, parameters and registers.
+        let [.., registers] = reader.bytes::<12>()?;
+        let mut code = Self { registers: registers.into(), ..Self::default() };
+        for at in 0..reader.word()? {
+            code.instructions.push(decode(reader.word()?, at)?);
+        }
+        for _ in 0..reader.word()? {
+            code.constants.push(match reader.bytes()? {
+                [0] => Value::Nil,
+                [1] => Value::from(reader.bytes()? != [0]),
+                [3] => Value::from(f64::from_le_bytes(reader.bytes()?)),
+                [4] => {
+                    let text = reader.text()?;
+                    code.literals.push(Literal { text: text.into(), names: Global::named(text) });
+                    Value::Literal(code.literals.len() - 1)
+                }
+                _ => return None,
+            });
+        }
+        Some(code)
+    }
+}
+
+/// Source of the numbers and the layout: `lopcodes.h` of Lua 5.1.
+fn decode(word: u32, at: u32) -> Option<Instruction> {
+    const JUMP_BIAS: u32 = (1 << 17) - 1;
+    let (b, c, long) = (word >> 23, word >> 14 & 0x1ff, word >> 14);
+    let (operation, b) = match word & 0x3f {
+        0 => (Operation::Move, b),
+        1 => (Operation::Move, long + REGISTERS as u32),
+        2 => (Operation::Boolean, b),
+        3 => (Operation::Nil, b),
+        5 => (Operation::Global, long + REGISTERS as u32),
+        6 => (Operation::Index, b),
+        10 => (Operation::NewList, b),
+        12 => (Operation::Arithmetic(Arithmetic::Sum), b),
+        13 => (Operation::Arithmetic(Arithmetic::Difference), b),
+        14 => (Operation::Arithmetic(Arithmetic::Product), b),
+        15 => (Operation::Arithmetic(Arithmetic::Quotient), b),
+        16 => (Operation::Arithmetic(Arithmetic::Remainder), b),
+        18 => (Operation::Negate, b),
+        19 => (Operation::Not, b),
+        20 => (Operation::Length, b),
+        21 => (Operation::Join, b),
+        22 => (Operation::Jump, (at + 1 + long).checked_sub(JUMP_BIAS)?),
+        23 => (Operation::Equal, b),
+        24 => (Operation::Less, b),
+        25 => (Operation::AtMost, b),
+        26 => (Operation::Test, b),
+        27 => (Operation::TestAndMove, b),
+        // A tail call is followed by the return of all its results.
+        28 | 29 => (Operation::Call, b),
+        30 => (Operation::Return, b),
+        // Lists of more than 50 values are filled in several parts.
+        34 if c == 1 => (Operation::FillList, b),
+        _ => (Operation::Other, b),
+    };
+    Some(Instruction { operation, a: (word >> 6) as u8, b: b.try_into().ok()?, c: c as u16 })
+}
+
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn bytes<const COUNT: usize>(&mut self) -> Option<[u8; COUNT]> {
+        self.0.split_off(..COUNT)?.try_into().ok()
+    }
+
+    fn word(&mut self) -> Option<u32> {
+        self.bytes().map(u32::from_le_bytes)
+    }
+
+    fn text(&mut self) -> Option<&'a [u8]> {
+        let len = usize::try_from(u64::from_le_bytes(self.bytes()?)).ok()?;
+        self.0.split_off(..len)?.strip_suffix(b"\0")
+    }
+}

@@ -1,0 +1,175 @@
+//! Runs short scripts, such as rate limits and locks, without a state of Lua.
+//!
+//! Every node runs every script, and to enter Lua, make KEYS and ARGV and collect them again takes
+//! longer than such a script's commands. So Lua only compiles it, and its instructions run here:
+//! commands, conditions, arithmetic, joined texts and lists.
+//!
+//! The shortcut ends with the result that Lua would have, or gives up: at any error, at any other
+//! instruction or function, and at its small bounds. The script then begins anew in Lua, and is
+//! handed the replies of the commands that it has run. So nodes need not take the same way.
+
+mod code;
+#[cfg(test)]
+mod tests;
+mod values;
+
+use smallvec::SmallVec;
+
+use super::direct::CALL;
+use crate::limits::SHORTCUT_INSTRUCTIONS_MAX;
+use crate::sys::{Service, Token};
+use code::{Code, Instruction, Operation, REGISTERS};
+use values::{Global, Heap, Span, Value, Values};
+
+pub use values::plain_integer;
+
+/// Runs of a script that go straight to Lua after the shortcut has given up on it.
+const RESTS: u8 = 15;
+
+/// The shortcut of one script.
+pub struct Shortcut {
+    code: Code,
+    rests: u8,
+}
+
+/// The memory of a run, which all scripts reuse.
+pub struct Scratch {
+    registers: [Value; REGISTERS],
+    heap: Heap,
+}
+
+impl Default for Scratch {
+    fn default() -> Self {
+        Self { registers: [Value::Nil; REGISTERS], heap: Heap::default() }
+    }
+}
+
+impl Shortcut {
+    pub fn of(script: &mlua::Function) -> Option<Self> {
+        Code::read(&script.dump(true)).map(|code| Self { code, rests: 0 })
+    }
+
+    /// Returns whether the script has come to its end, and the service has taken its result.
+    pub fn run(
+        &mut self,
+        Scratch { registers, heap }: &mut Scratch,
+        [keys, arguments]: [&[&[u8]]; 2],
+        service: &mut impl Service,
+    ) -> bool {
+        if self.rests > 0 {
+            self.rests -= 1;
+            return false;
+        }
+        let code = &self.code;
+        // Lua's compiler counts on that.
+        registers[..code.registers].fill(Value::Nil);
+        heap.clear();
+        let values = Values { literals: &code.literals, keys, arguments, heap };
+        let mut machine = Machine { code, registers, values, next: 0, top: 0 };
+        let is_done = machine.run(service).is_some_and(|it| machine.values.give(it, service, 0));
+        self.rests = if is_done { 0 } else { RESTS };
+        is_done
+    }
+}
+
+struct Machine<'a> {
+    code: &'a Code,
+    registers: &'a mut [Value; REGISTERS],
+    values: Values<'a>,
+    next: usize,
+    /// The register behind the result of the last call. A count of 0 means all values up to here.
+    top: usize,
+}
+
+impl Machine<'_> {
+    /// Returns the result of the script.
+    fn run(&mut self, service: &mut impl Service) -> Option<Value> {
+        for _ in 0..SHORTCUT_INSTRUCTIONS_MAX {
+            let Instruction { operation, a, b, c } = self.code.instructions[self.next];
+            let (a, b, c) = (usize::from(a), usize::from(b), usize::from(c));
+            self.next += 1;
+            match operation {
+                Operation::Return => return Some(if b == 1 { Value::Nil } else { self.at(a) }),
+                Operation::Jump => self.next = b,
+                Operation::Nil => self.registers[a..=b].fill(Value::Nil),
+                Operation::Call => self.call(service, [a, b, c])?,
+                Operation::Equal => {
+                    let holds = self.values.are_equal(self.at(b), self.at(c))?;
+                    self.skip_unless(holds, a);
+                }
+                Operation::Less | Operation::AtMost => {
+                    let (left, right) = (self.at(b).as_number()?, self.at(c).as_number()?);
+                    let is_equal = operation == Operation::AtMost && left == right;
+                    self.skip_unless(left < right || is_equal, a);
+                }
+                Operation::Test => _ = self.skip_unless(self.at(a).is_true(), c),
+                Operation::TestAndMove => {
+                    if !self.skip_unless(self.at(b).is_true(), c) {
+                        self.registers[a] = self.at(b);
+                    }
+                }
+                _ => self.registers[a] = self.evaluate(operation, [a, b, c])?,
+            }
+        }
+        None
+    }
+
+    /// The value of a register or a constant.
+    #[inline(always)]
+    fn at(&self, operand: usize) -> Value {
+        *self.registers.get(operand).unwrap_or_else(|| &self.code.constants[operand - REGISTERS])
+    }
+
+    /// Skips the jump behind a condition unless that is as wanted. Returns whether it did.
+    fn skip_unless(&mut self, holds: bool, wanted: usize) -> bool {
+        let skips = holds != (wanted != 0);
+        self.next += usize::from(skips);
+        skips
+    }
+
+    /// The new value of register `a`.
+    #[inline(always)]
+    fn evaluate(&mut self, operation: Operation, [a, b, c]: [usize; 3]) -> Option<Value> {
+        match operation {
+            Operation::Move => Some(self.at(b)),
+            Operation::Boolean => {
+                self.next += usize::from(c != 0);
+                Some(Value::from(b != 0))
+            }
+            Operation::Global => self.values.index(Value::Global(Global::Environment), self.at(b)),
+            Operation::Index => self.values.index(self.at(b), self.at(c)),
+            Operation::NewList => Some(Value::List(Span::default())),
+            Operation::FillList => {
+                let end = if b == 0 { self.top } else { a + 1 + b };
+                self.values.heap.list(&self.registers[a + 1..end])
+            }
+            Operation::Arithmetic(it) => self.values.calculate(it, self.at(b), self.at(c)),
+            Operation::Negate => Some(Value::from(-self.values.number(self.at(b))?)),
+            Operation::Not => Some(Value::from(!self.at(b).is_true())),
+            Operation::Length => Some(Value::from(self.values.length(self.at(b))? as f64)),
+            Operation::Join => self.values.join(&self.registers[b..=c]),
+            _ => None,
+        }
+    }
+
+    /// Calls the function in `a` with `b - 1` arguments for `c - 1` results. Each function here has
+    /// exactly one.
+    fn call(&mut self, service: &mut impl Service, [a, b, c]: [usize; 3]) -> Option<()> {
+        let Value::Global(function) = self.at(a) else { return None };
+        let arguments = &self.registers[a + 1..if b == 0 { self.top } else { a + b }];
+        self.registers[a] = if function == Global::Call {
+            let mut words = SmallVec::<[Token<'_>; 8]>::new();
+            arguments.iter().for_each(|it| words.push(self.values.token(*it)));
+            if service.call(CALL, &words, false) {
+                return None;
+            }
+            drop(words);
+            self.values.heap.reply(service)?
+        } else {
+            self.values.call(function, arguments)?
+        };
+        self.top = a + 1;
+        self.registers[self.top..][..c.saturating_sub(2)].fill(Value::Nil);
+        Some(())
+    }
+}

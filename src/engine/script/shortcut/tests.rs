@@ -1,0 +1,129 @@
+//! The shortcut against Lua itself.
+
+use crate::engine::Engine;
+use crate::engine::random::Random;
+use crate::engine::reply::Protocol;
+use crate::engine::script::Sha;
+use crate::engine::testing::{check, engine, run_words};
+use crate::limits::SHORTCUT_ALLOTMENT_MIN;
+
+/// Two engines, of which the second leaves every script to Lua.
+struct Twins([Engine; 2]);
+
+impl Twins {
+    fn new() -> Self {
+        let mut engines = [engine(), engine()];
+        engines[1].runtime.limits.allotted_instructions = SHORTCUT_ALLOTMENT_MIN - 1;
+        Self(engines)
+    }
+
+    /// Compares replies and data. Returns whether the shortcut has run the script to its end.
+    #[track_caller]
+    fn run(&mut self, script: &str, protocol: Protocol) -> bool {
+        let words: [&[u8]; 8] = [b"EVAL", script.as_bytes(), b"2", b"a", b"b", b"3", b"-1.5", b"x"];
+        let [short, long] = self.0.each_mut().map(|engine| {
+            let reply = run_words(engine, protocol, &words).escape_ascii().to_string();
+            (reply, engine.keyspace.digest(), engine.stats().total_commands)
+        });
+        assert_eq!(short, long, "{script}");
+        let shortcut = self.0[0].runtime.warm().shortcut(&Sha::of(script.as_bytes()));
+        shortcut.is_some_and(|it| it.rests == 0)
+    }
+}
+
+#[test]
+fn usual_limits_and_locks_take_the_shortcut() {
+    let scripts = [
+        "local n = redis.call('INCR', KEYS[1])
+         if n == 1 then redis.call('EXPIRE', KEYS[1], 60) end return n",
+        "if redis.call('SET', KEYS[1], ARGV[3], 'NX', 'PX', 1000) then return 1 end
+         if redis.call('GET', KEYS[1]) == ARGV[3] then return redis.call('DEL', KEYS[1]) end",
+        "local now, size = tonumber(redis.call('TIME')[1]), tonumber(ARGV[1])
+         local had = redis.call('HMGET', KEYS[1], 'left', 'at')
+         local left = math.min(size, (tonumber(had[1]) or size) + (now - (had[2] or now)) / 10)
+         if left < 1 then return {0, math.ceil((1 - left) * 10)} end
+         redis.call('HSET', KEYS[1], 'left', left - 1, 'at', now) return {1, math.floor(left)}",
+        "local now = redis.call('TIME')[1] redis.call('ZREMRANGEBYSCORE', KEYS[1], 0, now - 60)
+         local count = redis.call('ZCARD', KEYS[1])
+         if count >= tonumber(ARGV[1]) then return false end
+         return redis.call('ZADD', KEYS[1], now, now .. ':' .. count)",
+    ];
+    for script in scripts {
+        let mut twins = Twins::new();
+        assert!((0..6).all(|_| twins.run(script, Protocol::Resp2)), "{script}");
+    }
+}
+
+#[test]
+fn a_script_that_is_left_to_lua_runs_each_command_once() {
+    let ends = [
+        "return redis.call('LPUSH', 'n', 1)",
+        "return redis.pcall('LPUSH', 'n', 1)",
+        "redis.call('SELECT', 2) redis.call('INCR', 'n') return {1, redis.call('PING')}",
+        "local i = 0 while i < 1000 do i = i + 1 end return i",
+        "local s = 'x' while #s < 100000 do s = s .. s end return #s",
+        "redis.call('SETRANGE', 'long', 100000, 'x') return #redis.call('GET', 'long')",
+        "return #('x'):rep(20e6)",
+        "local t = {1} local u = t u[1] = 2 return t",
+        &format!("return {{{}}}", "1, ".repeat(60)),
+    ];
+    let mut twins = Twins::new();
+    for end in ends {
+        assert!(!twins.run(&format!("redis.call('INCR', 'n') {end}"), Protocol::Resp2), "{end}");
+    }
+    check(&mut twins.0[0], "GET n", "$1\r\n9\r\n");
+}
+
+/// The forms of a statement (`S`), of any value (`V`), and of what may pass for a number (`N`).
+/// The second list has those that end the growth.
+fn forms(kind: char) -> [&'static str; 2] {
+    match kind {
+        'S' => [
+            "x = @N|y = @V|z = @V|if @V then @S else @S end|if @V then return @V end|@S @S|\
+             y, z = tonumber(@N)|redis.call('SET', 'v', @N)|redis.pcall('SET', 'w', @V)|\
+             do local p, q y = q or @V end",
+            "y, z = nil|redis.call('INCR', KEYS[1])|y, z = z, y|\
+             do local i = 0 repeat i = i + 1 until i >= 2 x = i end",
+        ],
+        'V' => [
+            "@N|(@N .. @N)|(@V and @V)|(@V or @V)|(not @V)|(@V == @V)|(@V ~= @V)|{@V}|{@V, @V}|\
+             (@N + 0 < @N + 0)|(@N + 0 >= @N + 0)|(@V <= @V)|({@V, @V})[@N]|ARGV[@N]|(@V)[2]|\
+             tostring(@N)|tonumber(@V)|(#@V)|redis.call('ECHO', @N)",
+            "y|z|nil|true|false|''|'call'|KEYS[1]|KEYS[3]|ARGV[3]|ARGV|{}|redis.call('PING')|\
+             server.call('MGET', 'v', 'none')|redis.pcall('GET', 'w')|math.call|'3'|' 1'|'0x10'|\
+             '1e2'|'-'|'.'|'1-'",
+        ],
+        _ => [
+            "(@N + @N)|(@N - @N)|(@N * @N)|(@N / @N)|(@N % @N)|(- @N)|tonumber(@N)|\
+             math.floor(@N)|math.ceil(@N)|math.min(@N, @N)|math.max(@N, @N)",
+            "x|0|1|2|3|-7|0.1|1e14|99999999999999|1e308|'-0'|'007'|'.5'|'5.'|'9007199254740993'|\
+             ARGV[1]|ARGV[2]|#KEYS|redis.call('INCR', KEYS[2])",
+        ],
+    }
+}
+
+/// Replaces each `@` and the letter behind it by a form of that kind.
+fn expand(form: &str, depth: usize, random: &mut Random) -> String {
+    let mut parts = form.split('@');
+    let mut text = parts.next().unwrap().to_owned();
+    for part in parts {
+        let ends = random.below(5) < depth;
+        let forms: Vec<_> =
+            forms(part.chars().next().unwrap())[usize::from(ends)].split('|').collect();
+        text += &expand(forms[random.below(forms.len())], depth + 1, random);
+        text += &part[1..];
+    }
+    text
+}
+
+#[test]
+fn random_scripts_end_as_in_lua() {
+    const COUNT: usize = 10_000;
+    let (mut twins, mut random) = (Twins::new(), Random::new(1));
+    let taken = (0..COUNT).filter(|number| {
+        let script = expand("local y, z local x = 2 @S return @V", 0, &mut random);
+        twins.run(&script, [Protocol::Resp2, Protocol::Resp3][number % 2])
+    });
+    let taken = taken.count();
+    assert!((COUNT / 3..COUNT).contains(&taken), "{taken} scripts took the shortcut");
+}
