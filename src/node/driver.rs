@@ -286,6 +286,7 @@ impl RaftRole {
             member.links.set_election_timeout(self.settings.raft.election_timeout_ms);
         }
         member.raft.withhold_commits(self.shared.level().has(Feature::Returns));
+        member.raft.count_readers(true);
         member.raft.tick();
         self.sparing.tick(&member.raft, self.now.monotonic_ms);
         member.links.tick(ring, self.now.monotonic_ms);

@@ -198,6 +198,8 @@ pub struct Raft {
     expected_owed: Vec<(MemberId, Stream)>,
     /// While it leads, it tells members that do not answer of no further commit.
     withholds_commits: bool,
+    /// See [`Raft::count_readers`].
+    counts_readers: bool,
     /// See [`Raft::await_receipts`].
     awaited: Vec<MemberId>,
     /// Up to here this member acts on entries while it follows.
@@ -273,6 +275,7 @@ impl Raft {
             unacknowledged: None,
             expected_owed: Vec::new(),
             withholds_commits: false,
+            counts_readers: false,
             awaited: Vec::new(),
             settled_index: Index::ZERO,
             settling: Index::ZERO,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Raft;
 use super::message::{Body, Message};
 use super::origin::GivenUp;
-use super::quorum::reached_by_quorum;
+use super::quorum::{is_quorum, reached_by_quorum};
 use super::read::ReadReady;
 use super::role::Role;
 use super::transfer::TransferError;
@@ -141,16 +141,31 @@ impl Raft {
         }
     }
 
+    /// Lets a leader answer a reader without a round where the two are a quorum, as among three
+    /// voters. The request shows what a round would: its sender was in this term after its reads
+    /// had begun. Members need not agree on this.
+    pub fn count_readers(&mut self, counts: bool) {
+        self.counts_readers = counts;
+    }
+
     pub(super) fn on_read_index_request(&mut self, from: MemberId, id: u64) {
         if !self.configuration().may_serve(from) {
             return;
         }
         let commit_index = self.commit_index;
+        let is_confirmed = self.counts_readers
+            && self.has_committed_own_term()
+            && is_quorum(self.configuration(), |voter| voter == self.id || voter == from);
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(peer) = leader.peers.iter_mut().find(|peer| peer.id == from) else { return };
         // A reader can use the index only once it knows that the index is committed.
         peer.owed |= peer.commit_sent < commit_index;
-        leader.rounds.gather(from, id);
+        if is_confirmed {
+            let at_ms = self.log.last_at_ms().max(self.now.unix_ms);
+            self.send(from, Body::ReadIndexResponse { id, index: commit_index, at_ms });
+        } else {
+            leader.rounds.gather(from, id);
+        }
     }
 
     fn conclude_rounds(&mut self) {

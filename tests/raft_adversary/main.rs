@@ -92,6 +92,7 @@ fn leaders(rng: &mut Rng) -> Style {
         transfer: one_of(rng, &[0, 40]),
         compact: one_of(rng, &[0, 20]),
         isolate: one_of(rng, &[0, 10, 30]),
+        has_sides: false,
         hold: 0,
         submit: one_of(rng, &[4, 10]),
         read: one_of(rng, &[0, 8]),
@@ -119,6 +120,21 @@ fn readers(rng: &mut Rng) -> Style {
         // Late answers are kept, since they may mislead it.
         forget: 1_000,
         ..leaders(rng)
+    }
+}
+
+/// Readers on the side of a deposed leader, while members come and go.
+fn sides(rng: &mut Rng) -> Style {
+    Style {
+        voters: one_of(rng, &[3, 4, 5, 5]),
+        steps: 1_000,
+        has_sides: true,
+        isolate: one_of(rng, &[30, 60]),
+        rival: one_of(rng, &[0, 100]),
+        remove: one_of(rng, &[0, 0, 200]),
+        read: 4,
+        forget: 3,
+        ..readers(rng)
     }
 }
 
@@ -179,6 +195,14 @@ fn no_schedule_of_reads_breaks_a_promise() {
     let counts = run("readers", 400, readers);
     if number("MAYFLY_SIM_SEED").is_none() {
         assert!(counts.elections > 0 && counts.reads > 0, "{counts:?}");
+    }
+}
+
+#[test]
+fn no_schedule_of_reads_on_two_sides_breaks_a_promise() {
+    let counts = run("sides", 300, sides);
+    if number("MAYFLY_SIM_SEED").is_none() {
+        assert!(counts.swaps > 0 && counts.reads > 0, "{counts:?}");
     }
 }
 

@@ -41,6 +41,8 @@ pub struct Style {
     pub transfer: u64,
     pub compact: u64,
     pub isolate: u64,
+    /// Those that are cut off still reach each other.
+    pub has_sides: bool,
     /// Batches are held until the slowest voter has them.
     pub hold: u64,
     pub submit: u64,
@@ -156,6 +158,8 @@ impl World {
 
     fn add(&mut self, mut raft: Raft, slot: usize) {
         raft.drop_silent_after([None, Some(2 * T), Some(20 * T)][self.rng.below(3) as usize]);
+        // One slot stands for a node of a former release.
+        raft.count_readers(slot != 2);
         self.processes.push(Process {
             raft,
             slot,
@@ -414,7 +418,8 @@ impl World {
             let choice = self.rng.below(self.style.reorder.min(self.pool.len() as u64)) as usize;
             let Some(message) = self.pool.get(choice).cloned() else { return };
             let is_cut = |id| self.process(id).is_some_and(|process| process.isolated);
-            if is_cut(message.from) || is_cut(message.to) {
+            let (from, to) = (is_cut(message.from), is_cut(message.to));
+            if from != to || (from && !self.style.has_sides) {
                 let held_up = self.pool.remove(choice);
                 if !self.rng.once_in(self.style.forget) {
                     self.pool.push(held_up);

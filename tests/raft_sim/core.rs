@@ -36,6 +36,7 @@ impl Consensus for Core {
 
     fn start(config: Config, birth: Birth<'_>, now: Now) -> Self {
         let silence_ms = SILENCES_MS[(config.seed % SILENCES_MS.len() as u64) as usize];
+        let counts_readers = !config.seed.is_multiple_of(7);
         let mut raft = match birth {
             Birth::Founder { cluster, id, founders } => {
                 Raft::found(config, cluster, id, founders, now)
@@ -44,6 +45,7 @@ impl Consensus for Core {
             Birth::Learner(id) => Raft::join(config, id, now),
         };
         raft.drop_silent_after(silence_ms);
+        raft.count_readers(counts_readers);
         Self { raft, output: Output::default() }
     }
 

@@ -37,6 +37,24 @@ fn a_read_waits_for_a_quorum_to_answer_a_round_that_began_after_it() {
     assert_eq!((tickets(&output), output.reads[0].index), (vec![1], Index(11)));
 }
 
+/// Whether a leader that counts readers answers this one's request of that term without a round.
+fn answers_at_once(mut raft: Raft, reader: u64, term: u64) -> bool {
+    raft.count_readers(true);
+    let output = pass(&mut raft, message(reader, 1, term, Body::ReadIndexRequest { id: 7 }));
+    sent_to(&output, reader).iter().any(|it| matches!(it, Body::ReadIndexResponse { id: 7, .. }))
+}
+
+#[test]
+fn a_reader_confirms_its_read_only_if_it_makes_a_quorum_with_the_leader() {
+    let three = || configuration(&[1, 2, 3], &[], &[4]);
+    let settled = || settled_leader(three(), &[2, 3]);
+    assert!(answers_at_once(settled(), 2, 2));
+    assert!(!answers_at_once(settled(), 2, 1), "of a former term");
+    assert!(!answers_at_once(settled(), 4, 2), "no voter");
+    assert!(!answers_at_once(five(), 2, 2), "two of five");
+    assert!(!answers_at_once(leader_of(three()), 2, 2), "nothing of this term is committed");
+}
+
 #[test]
 fn a_round_of_its_own_goes_to_as_few_as_make_a_quorum() {
     let mut raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3]);
