@@ -43,6 +43,8 @@ const LOOK_MS: Millis = 1000;
 #[derive(Default)]
 pub(super) struct Stage {
     known: HashMap<AttachmentId, Known>,
+    /// Those that may still be kept, the oldest first. There is a known one for each long value.
+    newest: VecDeque<AttachmentId>,
     arriving: Vec<Arriving>,
     handed_out: Vec<HandedOut>,
     /// When to look next for what nobody needs any more.
@@ -148,22 +150,25 @@ impl Stage {
         let (weak, is_named) = (Arc::downgrade(&buffer), Cell::new(false));
         let known = Known { kept: Some(buffer), buffer: weak, is_named, from, since_ms: now_ms };
         self.known.insert(id, known);
+        self.newest.retain(|other| *other != id);
+        self.newest.push_back(id);
     }
 
     /// Makes room for `len` more bytes: by those that were named, then by the oldest.
     fn make_room(&mut self, len: usize) {
-        for known in self.known.values_mut().filter(|known| known.is_named.get()) {
-            known.kept = None;
-        }
+        self.newest.retain(|id| {
+            let Some(known) = self.known.get_mut(id) else { return false };
+            known.kept.take_if(|_| known.is_named.get());
+            known.kept.is_some()
+        });
         loop {
             let arriving: usize = self.arriving.iter().map(|it| it.len).sum();
-            let kept = self.known.values().filter_map(|known| known.kept.as_ref());
+            let kept = self.newest.iter().filter_map(|id| self.known[id].kept.as_ref());
             let held = arriving + kept.map(|buffer| buffer.len()).sum::<usize>();
             if held + len <= ATTACHMENTS_KEPT_BYTES {
                 return;
             }
-            let kept = self.known.values_mut().filter(|known| known.kept.is_some());
-            match kept.min_by_key(|known| known.since_ms) {
+            match self.newest.pop_front().and_then(|id| self.known.get_mut(&id)) {
                 Some(oldest) => oldest.kept = None,
                 None if self.arriving.is_empty() => return,
                 None => drop(self.arriving.remove(0)),
