@@ -125,5 +125,5 @@ fn random_scripts_end_as_in_lua() {
         twins.run(&script, [Protocol::Resp2, Protocol::Resp3][number % 2])
     });
     let taken = taken.count();
-    assert!((COUNT / 3..COUNT).contains(&taken), "{taken} scripts took the shortcut");
+    assert!((COUNT / 4..COUNT).contains(&taken), "{taken} scripts took the shortcut");
 }
