@@ -33,6 +33,10 @@ pub const APPEND_BYTES_MAX: usize = FRAME_BYTES_MAX;
 /// Bytes of a batch at which a net role closes it and begins the next.
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
 
+/// The same for the writes of clients. So much stays in the cache of a core while it is archived
+/// and its checksum is taken.
+pub const BATCH_WRITTEN_BYTES_MAX: usize = 64 << 10;
+
 /// Queued output bytes above which a client's requests are not parsed until it has read. So a
 /// client that does not read cannot make the node work for it.
 pub const CLIENT_OUTPUT_SOFT_BYTES: usize = 1 << 20;

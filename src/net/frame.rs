@@ -47,6 +47,10 @@ const LEVEL_AT: usize = PREFIX_BYTES - 4;
 /// Length of an archived header, without the data that it points to.
 const HEADER_BYTES: usize = 112;
 
+/// Room that a frame gets as soon as it is announced, so that a usual one is copied only once.
+/// Beyond this, memory is taken as bytes arrive.
+const RESERVED_BYTES_MAX: usize = 2 << 20;
+
 const MAGIC: u32 = u32::from_le_bytes(*b"MfP1");
 
 /// Why a frame is refused.
@@ -757,8 +761,7 @@ impl FrameReader {
                 if self.expected == Expected::Hello && wanted > HELLO_BYTES_MAX {
                     return Err(FrameError::HelloTooLong(wanted));
                 }
-                // Memory is taken as bytes arrive, not as a peer announces them.
-                self.buffer.reserve(wanted.min(1 << 20) - PREFIX_BYTES);
+                self.buffer.reserve_exact(wanted.min(RESERVED_BYTES_MAX) - PREFIX_BYTES);
                 self.wanted = Some(wanted);
             }
         }

@@ -16,7 +16,7 @@ use std::mem::{self, ManuallyDrop};
 use std::os::fd::{AsRawFd, FromRawFd};
 use std::time::Duration;
 
-use io_uring::types::{CancelBuilder, Fd};
+use io_uring::types::{CancelBuilder, Fd, Napi};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 use socket2::Socket;
 
@@ -28,6 +28,9 @@ use buffers::{BUFFER_GROUP, Buffers};
 /// The number and length of waits in which a dropped ring lets its cancelled operations end.
 const DROP_ROUNDS: u32 = 50;
 const DROP_WAIT: Duration = Duration::from_millis(20);
+
+/// The microseconds for which a waiting thread asks the network card itself before it sleeps.
+const BUSY_POLL: &str = "/proc/sys/net/core/busy_poll";
 
 /// The operation to which a completion belongs. The value is the upper half of its user data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,6 +124,7 @@ impl Uring {
             .setup_clamp()
             .build(depth)
             .map_err(RingError::Setup)?;
+        poll_busily(&uring, &std::fs::read_to_string(BUSY_POLL).unwrap_or_default());
         let buffers = Buffers::new(shape);
         // SAFETY: both go into `Self`, which frees the buffers only after the ring, and only if no
         // operation is in flight. If this call fails, the kernel does not know the buffers.
@@ -164,6 +168,7 @@ impl Uring {
         if mem::take(&mut ring.listeners_changed) {
             self.follow_listeners(ring);
         }
+        self.buffers.provide_for(ring.slots.len());
         let mut dirty = mem::take(&mut ring.dirty);
         if !self.hungry.is_empty() {
             dirty.splice(0..0, self.hungry.drain(..));
@@ -356,10 +361,29 @@ impl Uring {
     }
 }
 
+/// Applies the content of [`BUSY_POLL`]. Epoll follows it by itself, while an io_uring has to ask.
+fn poll_busily(uring: &IoUring, setting: &str) {
+    let Ok(micros @ 1..) = setting.trim().parse::<u32>() else { return };
+    let mut napi = Napi::new().set_busy_poll_timeout(micros);
+    if let Err(error) = uring.submitter().register_napi(&mut napi) {
+        log::debug!("net.core.busy_poll needs Linux 6.9 with io_uring: {error}");
+    }
+}
+
 /// Whether a connection goes on after the driver has examined it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     GoOn,
     /// All output is sent, and the connection is to be closed.
     Close,
+}
+
+#[test]
+fn a_ring_takes_the_time_of_busy_polling_where_the_kernel_can() {
+    let Ok(uring) = IoUring::new(2) else { return };
+    poll_busily(&uring, "37\n");
+    let mut former = Napi::new();
+    if uring.submitter().unregister_napi(&mut former).is_ok() {
+        assert_eq!(former.busy_poll_timeout(), 37);
+    }
 }

@@ -29,6 +29,9 @@ pub(super) struct Arriving {
 /// Length of a line break.
 const BREAK_BYTES: usize = 2;
 
+/// A client that has sent less of a request gets no room for what it only announces.
+const BEGUN_BYTES: usize = 8 << 10;
+
 impl Arriving {
     /// Takes bytes from the front of `input`; returns whether the argument is complete.
     fn take(&mut self, input: &mut &[u8]) -> bool {
@@ -63,11 +66,15 @@ impl NetRole {
         }
     }
 
-    /// Gives the argument in which the input ends a buffer of its own if it is long.
+    /// Gives the argument in which the input ends a buffer of its own if it is long, and
+    /// else room for its rest.
     #[inline]
     pub(super) fn begin_long(&mut self, client: &mut Client) {
-        if client.parse.cut().is_some_and(|place| place.len() >= ATTACHED_LEN_MIN) {
+        let Some(place) = client.parse.cut() else { return };
+        if place.len() >= ATTACHED_LEN_MIN {
             self.set_apart(client);
+        } else if (BEGUN_BYTES..place.end).contains(&client.input.len()) {
+            client.input.reserve(place.end + BREAK_BYTES - client.input.len());
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::engine::batch::{Called, Caller};
 use crate::engine::command::{CommandId, CommandSpec, Flags};
 use crate::engine::reply::Protocol;
-use crate::limits::BATCH_BYTES_MAX;
+use crate::limits::{BATCH_BYTES_MAX, BATCH_WRITTEN_BYTES_MAX};
 use crate::net::ring::Connection;
 use crate::raft::types::Payload;
 
@@ -61,7 +61,9 @@ impl NetRole {
         if source == Source::Reads && client.ahead.may_stay(self.next_ticket) {
             self.gathering.let_stay();
         }
-        if self.gathering.bytes() >= BATCH_BYTES_MAX {
+        if self.gathering.writes.bytes() >= BATCH_WRITTEN_BYTES_MAX
+            || self.gathering.bytes() >= BATCH_BYTES_MAX
+        {
             self.close_pass();
         }
     }

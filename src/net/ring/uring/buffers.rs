@@ -1,8 +1,8 @@
 //! The receive buffers of a ring. When bytes arrive, the kernel picks a buffer for them.
 //!
 //! This module owns the buffer ring shared with the kernel, and the memory of the buffers. A buffer
-//! is either published to the kernel or lent to one completion. Dropping its [`Loan`] publishes it
-//! again.
+//! in use is either published to the kernel or lent to one completion. Dropping its [`Loan`]
+//! publishes it again.
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::cell::Cell;
@@ -23,6 +23,9 @@ pub(super) const BUFFER_GROUP: u16 = 0;
 /// would share a few sets of the processor's caches, and short requests use only first lines.
 const STAGGER_BYTES: usize = 192;
 
+/// Buffers in use beside one for each connection.
+const SPARE_BUFFERS: usize = 96;
+
 /// Invariant: `entries` and `memory` point to the two allocations made in `new`, which live until
 /// this is dropped. The first `count` entries belong to the kernel, except for the one at `tail`.
 pub(super) struct Buffers {
@@ -30,21 +33,32 @@ pub(super) struct Buffers {
     memory: NonNull<u8>,
     shape: BufferShape,
     tail: Cell<u16>,
+    /// The buffers from this number on have never been published.
+    in_use: u16,
 }
 
 impl Buffers {
     pub(super) fn new(shape: BufferShape) -> Self {
         assert!(shape.count.is_power_of_two() && shape.count <= 1 << 15 && shape.bytes > 0);
-        let buffers = Self {
+        let mut buffers = Self {
             entries: allocate(Self::entries_layout(shape)).cast(),
             memory: allocate(Self::memory_layout(shape)),
             shape,
             tail: Cell::new(0),
+            in_use: 0,
         };
-        for id in 0..shape.count {
-            buffers.give_back(id);
-        }
+        buffers.provide_for(0);
         buffers
+    }
+
+    /// Publishes further buffers if so many connections need them. The kernel takes buffers in
+    /// turn, so with fewer of them each is more likely to be in a cache.
+    pub(super) fn provide_for(&mut self, connections: usize) {
+        while usize::from(self.in_use) < (SPARE_BUFFERS + connections).min(self.shape.count.into())
+        {
+            self.give_back(self.in_use);
+            self.in_use += 1;
+        }
     }
 
     /// Registers the buffers with the kernel.
@@ -159,4 +173,13 @@ fn allocate(layout: Layout) -> NonNull<u8> {
     // SAFETY: no layout here has size 0: `new` asserts that count and bytes are positive.
     let memory = unsafe { alloc_zeroed(layout) };
     NonNull::new(memory).unwrap_or_else(|| handle_alloc_error(layout))
+}
+
+#[test]
+fn more_connections_get_more_buffers_up_to_all() {
+    let mut buffers = Buffers::new(BufferShape { count: 256, bytes: 64 });
+    for (connections, published) in [(0, 96), (50, 146), (10, 146), (100_000, 256)] {
+        buffers.provide_for(connections);
+        assert_eq!(buffers.tail.get(), published);
+    }
 }
