@@ -229,6 +229,10 @@ impl<'a, 'b> Caller<'a, 'b> {
                 }
                 context.call(&command, reply);
                 context.keyspace.end_undone_command();
+                // From here on a limit may end the script on some nodes only.
+                if self.has_own_reply && self.before.take().is_some() {
+                    context.keyspace.keep_changes();
+                }
                 // The number of subscribers differs from node to node.
                 if resolved.flags.contains(Flags::PUBSUB) && self.reply.buffer.starts_with(b":") {
                     self.reply.buffer.clear();

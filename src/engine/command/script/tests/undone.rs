@@ -183,3 +183,14 @@ fn trails_count_for_no_memory() {
         ],
     );
 }
+
+/// Another node may get another reply, and finish the script.
+#[test]
+fn what_is_written_before_a_reply_of_this_node_alone_stays() {
+    let mut engine = engine();
+    let script = "redis.call('SET', 'k', 'v') redis.call('OBJECT', 'IDLETIME', 'k')
+        return ('x'):rep(1e12)";
+    let reply = run_words(&mut engine, Resp2, &[b"EVAL", script.as_bytes(), b"0"]);
+    assert!(reply.starts_with(b"-ERR Script was stopped"));
+    check(&mut engine, "GET k", "$1\r\nv\r\n");
+}
