@@ -49,7 +49,7 @@ const HEADER_BYTES: usize = 112;
 
 /// Room that a frame gets as soon as it is announced, so that a usual one is copied only once.
 /// Beyond this, memory is taken as bytes arrive.
-const RESERVED_BYTES_MAX: usize = 2 << 20;
+const RESERVED_BYTES_MAX: usize = 4 << 20;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"MfP1");
 
