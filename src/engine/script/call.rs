@@ -171,14 +171,8 @@ impl<'a, 'b> Caller<'a, 'b> {
             let start = self.replayed.checked_sub(1).map_or(0, |last| self.ends[last]);
             let end = self.ends[self.replayed];
             self.replayed += 1;
-            // A selected database is state of the run, so it is selected again.
-            if words[0].eq_ignore_ascii_case(b"SELECT") {
-                let _ = self.select(words);
-            }
             self.given_again = Some(start..end);
-            // Nodes differ in how many replies they give again, so these must cost as others do.
-            let is_charged = self.context.level.has(Feature::WholeScripts);
-            return host.charge(if is_charged { cost_of(self.reply()) } else { 0 });
+            return self.repeat(host, words);
         }
         self.reply.buffer.clear();
         self.reply.protocol = host.protocol();
@@ -203,6 +197,17 @@ impl<'a, 'b> Caller<'a, 'b> {
             return Err(host.stop(Stop::Memory));
         }
         Ok(())
+    }
+
+    /// Repeats what a command did to the run itself: its charge, and the choice of a database.
+    /// Nodes differ in how many replies they give again, so a script must not notice.
+    fn repeat(&mut self, host: &Host, words: &[&[u8]]) -> mlua::Result<()> {
+        let is_exact = self.context.level.has(Feature::WholeScripts);
+        let was_refused = is_exact && self.reply().starts_with(b"-");
+        if words[0].eq_ignore_ascii_case(b"SELECT") && !was_refused {
+            let _ = self.select(words);
+        }
+        host.charge(if is_exact { cost_of(self.reply()) } else { 0 })
     }
 
     fn execute(&mut self, words: &[&[u8]]) -> Result<(), CommandError> {

@@ -60,6 +60,7 @@ fn a_script_that_is_left_to_lua_runs_each_command_once() {
         "return redis.call('LPUSH', 'n', 1)",
         "return redis.pcall('LPUSH', 'n', 1)",
         "redis.call('SELECT', 2) redis.call('INCR', 'n') return {1, redis.call('PING')}",
+        "redis.pcall('SELECT', 2, 'too many') return redis.call('INCR', 'm')",
         "local i = 0 while i < 1000 do i = i + 1 end return i",
         "local s = 'x' while #s < 100000 do s = s .. s end return #s",
         "redis.call('SETRANGE', 'long', 100000, 'x') return #redis.call('GET', 'long')",
@@ -71,7 +72,7 @@ fn a_script_that_is_left_to_lua_runs_each_command_once() {
     for end in ends {
         assert!(!twins.run(&format!("redis.call('INCR', 'n') {end}"), Protocol::Resp2), "{end}");
     }
-    check(&mut twins.0[0], "GET n", "$1\r\n9\r\n");
+    check(&mut twins.0[0], "GET n", "$2\r\n10\r\n");
 }
 
 /// The forms of a statement (`S`), of any value (`V`), and of what may pass for a number (`N`).
