@@ -45,6 +45,7 @@ fn check_by(mut client: Client, password: &str, voters: usize) -> Result<Option<
     expect(&info, "raft_state", |state| state == "up")?;
     expect(&info, "raft_leader_id", |id| id.parse::<i64>().is_ok_and(|id| id > 0))?;
     expect(&info, "raft_num_voting_nodes", |count| count.parse() == Ok(voters))?;
+    expect(&info, "raft_is_joint", |is_joint| is_joint == "no")?;
     let http_port = Info::parse(&info).text("health_http_port").parse().ok().filter(|it| *it != 0);
     match client.call(&["GET", "ready"])? {
         Reply::Bulk(_) | Reply::Nil => Ok(http_port),
@@ -94,7 +95,7 @@ mod tests {
     fn info(state: &str, leader: &str, voters: &str) -> String {
         let text = format!(
             "# Raft\r\nraft_state:{state}\r\nraft_leader_id:{leader}\r\n\
-             raft_num_voting_nodes:{voters}\r\n"
+             raft_num_voting_nodes:{voters}\r\nraft_is_joint:no\r\n"
         );
         format!("${}\r\n{text}\r\n", text.len())
     }

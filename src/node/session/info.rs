@@ -531,7 +531,11 @@ fn general(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> Fie
     let number = |id: Option<MemberId>| id.map_or("-1".to_owned(), |id| id.to_string());
     let leader_id = status.and_then(|status| status.leader_id);
     let dbid = status.map_or(String::new(), |_| format!("{:032x}", raft.cluster));
-    let is_voting = |status: &Status| yes_or_no(status.configuration.is_voter(status.id));
+    // People restart the next node on a yes. While a promotion is joint, the former voters are
+    // still needed.
+    let is_voting = |Status { configuration: it, id, .. }: &Status| {
+        yes_or_no(if it.is_joint() { it.voters_outgoing.contains(id) } else { it.is_voter(*id) })
+    };
     let mut all = fields([
         ("dbid", dbid),
         ("node_id", raft.member.to_string()),

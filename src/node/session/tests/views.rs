@@ -316,6 +316,18 @@ fn a_process_that_is_not_admitted_says_why() {
 }
 
 #[test]
+fn a_node_whose_promotion_is_joint_is_not_voting_yet() {
+    for (outgoing, expected) in [([2, 3, 4], "no"), ([1, 2, 4], "yes")] {
+        let mut raft = leader();
+        let configuration =
+            std::sync::Arc::make_mut(&mut raft.status.as_mut().unwrap().configuration);
+        configuration.voters_outgoing = outgoing.map(MemberId).into();
+        let text = Bench::new().report("INFO raft", &raft, &engine());
+        assert_eq!(field(&text, "raft_is_voting"), expected);
+    }
+}
+
+#[test]
 fn a_node_without_a_cluster_says_so() {
     let mut bench = Bench::new();
     bench.shared.set_state(NodeState::Uninitialized);
