@@ -9,7 +9,7 @@ use crate::limits::{SHORTCUT_TEXT_BYTES_MAX, SHORTCUT_VALUES_MAX};
 use crate::sys::{Service, Token};
 
 /// Each content is an integer of 64 bits, so that the compiler keeps a value in two registers of
-/// the processor. That halves the time of an instruction.
+/// the processor. To copy a value with smaller parts stalls it.
 #[derive(Clone, Copy, Debug)]
 pub enum Value {
     Nil,
