@@ -33,8 +33,8 @@ pub const APPEND_BYTES_MAX: usize = FRAME_BYTES_MAX;
 /// Bytes of a batch at which a net role closes it and begins the next.
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// The same for the writes of clients. So much stays in the cache of a core while it is archived
-/// and its checksum is taken.
+/// A net role also closes a batch at this many bytes of writes. They then stay in the cache of the
+/// core while it archives them and takes their checksum.
 pub const BATCH_WRITTEN_BYTES_MAX: usize = 64 << 10;
 
 /// Queued output bytes above which a client's requests are not parsed until it has read. So a

@@ -161,7 +161,7 @@ impl Raft {
         // A reader can use the index only once it knows that the index is committed.
         peer.owed |= peer.commit_sent < commit_index;
         if is_confirmed {
-            let at_ms = self.log.last_at_ms().max(self.now.unix_ms);
+            let at_ms = self.log_time_ms();
             self.send(from, Body::ReadIndexResponse { id, index: commit_index, at_ms });
         } else {
             leader.rounds.gather(from, id);
@@ -197,7 +197,7 @@ impl Raft {
                 leader.peers.iter().find(|p| p.id == id).map_or(0, |p| p.round_acked.0)
             }
         }));
-        let at_ms = self.log.last_at_ms().max(self.now.unix_ms);
+        let at_ms = self.log_time_ms();
         let Role::Leader(leader) = &mut self.role else { return };
         while let Some((index, requests)) = leader.rounds.take_confirmed(answered) {
             for request in requests {

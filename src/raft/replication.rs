@@ -34,13 +34,18 @@ impl Raft {
         }
     }
 
+    /// Returns the time for a new entry or read. It is never before the last entry, whatever the
+    /// clock of a leader does.
+    pub(super) fn log_time_ms(&self) -> Millis {
+        self.log.last_at_ms().max(self.now.unix_ms)
+    }
+
     /// Precondition: this leads, or creates the cluster.
     pub(super) fn append(&mut self, body: EntryBody) -> Index {
         let entry = Entry {
             index: self.log.last_index().next(),
             term: self.term,
-            // The clock of the log never goes back, whatever that of a leader does.
-            at_ms: self.log.last_at_ms().max(self.now.unix_ms),
+            at_ms: self.log_time_ms(),
             seed: self.rng.next(),
             body,
         };

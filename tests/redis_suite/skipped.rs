@@ -33,7 +33,7 @@ impl fmt::Display for Skipped {
 }
 
 impl Skipped {
-    /// Whether the test is listed although it can pass: it is slow, or chance decides it.
+    /// Returns true if this listed test may pass: it is only slow, or it fails by chance.
     pub fn may_pass(&self) -> bool {
         ["slow: ", "by chance: "].iter().any(|kind| self.reason.starts_with(kind))
     }

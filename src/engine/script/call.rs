@@ -119,7 +119,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         self.replayed = 0;
     }
 
-    /// The next run is the last one.
+    /// Records no further replies, since the script will not begin anew again.
     pub fn stop_recording(&mut self) {
         self.records = false;
     }

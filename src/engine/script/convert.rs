@@ -85,9 +85,19 @@ fn text<'a>(bytes: &mut &'a [u8], len: usize) -> &'a [u8] {
     text
 }
 
+/// Lua writes numbers with 14 digits, so integers below this have no exponent.
+const PLAIN_INTEGERS: f64 = 1e14;
+
+/// Returns the number as an integer if Lua prints both alike, which excludes -0.
+pub fn plain_integer(number: f64) -> Option<i64> {
+    let integer = number as i64;
+    let is_same = (integer as f64).to_bits() == number.to_bits();
+    (is_same && number.abs() < PLAIN_INTEGERS).then_some(integer)
+}
+
 /// A double as `%.17g` prints it, which is how numbers become arguments of commands.
 pub fn format_number(out: &mut Vec<u8>, number: f64) {
-    if let Some(integer) = super::shortcut::plain_integer(number) {
+    if let Some(integer) = plain_integer(number) {
         return out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
     }
     let scientific = format!("{number:.16e}");

@@ -102,7 +102,7 @@ pub struct Vm {
     keys_of: Function,
     environment: Table,
     compiled: BTreeMap<Sha, Function>,
-    /// Of the short scripts among them.
+    /// Holds a shortcut for each compiled script that is short enough.
     shortcuts: BTreeMap<Sha, Shortcut>,
     scratch: Scratch,
     /// Bytes held after the last collection.
@@ -233,6 +233,7 @@ impl Vm {
         if self.try_shortcut(job, caller) {
             return Attempt::Done(Outcome::Replied);
         }
+        // A shortcut that has given up must leave no charge behind.
         self.host.begin(instructions, seed, now_ms);
         // A script that is compiled or a library that is loaded stays in the state.
         let loads = matches!(job, Job::Compile { .. } | Job::Library { .. });

@@ -43,7 +43,8 @@ const LOOK_MS: Millis = 1000;
 #[derive(Default)]
 pub(super) struct Stage {
     known: HashMap<AttachmentId, Known>,
-    /// Those that may still be kept, the oldest first. There is a known one for each long value.
+    /// Lists the attachments that may still be kept, the oldest first. `known` is too long to
+    /// search for them, since it has an entry for each long value.
     newest: VecDeque<AttachmentId>,
     arriving: Vec<Arriving>,
     handed_out: Vec<HandedOut>,

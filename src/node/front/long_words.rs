@@ -29,7 +29,7 @@ pub(super) struct Arriving {
 /// Length of a line break.
 const BREAK_BYTES: usize = 2;
 
-/// A client that has sent less of a request gets no room for what it only announces.
+/// A client must send this much of a request before memory is reserved for the rest.
 const BEGUN_BYTES: usize = 8 << 10;
 
 impl Arriving {

@@ -37,7 +37,7 @@ fn a_read_waits_for_a_quorum_to_answer_a_round_that_began_after_it() {
     assert_eq!((tickets(&output), output.reads[0].index), (vec![1], Index(11)));
 }
 
-/// Whether a leader that counts readers answers this one's request of that term without a round.
+/// Sends the leader a read request of `reader` in `term`. Returns true if it needs no round.
 fn answers_at_once(mut raft: Raft, reader: u64, term: u64) -> bool {
     raft.count_readers(true);
     let output = pass(&mut raft, message(reader, 1, term, Body::ReadIndexRequest { id: 7 }));

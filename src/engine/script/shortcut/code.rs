@@ -61,7 +61,7 @@ pub struct Code {
 #[derive(Debug)]
 pub struct Literal {
     pub text: Box<[u8]>,
-    /// The table that has something of this name, and that thing.
+    /// Caches [`Global::named`] for the text.
     pub names: Option<(Global, Global)>,
 }
 

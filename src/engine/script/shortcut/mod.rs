@@ -21,8 +21,6 @@ use crate::sys::{Service, Token};
 use code::{Code, Instruction, Operation, REGISTERS};
 use values::{Global, Heap, Span, Value, Values};
 
-pub use values::plain_integer;
-
 /// Runs of a script that go straight to Lua after the shortcut has given up on it.
 const RESTS: u8 = 15;
 
@@ -61,7 +59,7 @@ impl Shortcut {
             return false;
         }
         let code = &self.code;
-        // Lua's compiler counts on that.
+        // Lua's compiler assumes that registers start as nil.
         registers[..code.registers].fill(Value::Nil);
         heap.clear();
         let values = Values { literals: &code.literals, keys, arguments, heap };

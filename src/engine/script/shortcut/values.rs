@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use super::code::{Arithmetic, Literal};
 use crate::engine::number::parse_integer;
+use crate::engine::script::convert::plain_integer;
 use crate::limits::{SHORTCUT_TEXT_BYTES_MAX, SHORTCUT_VALUES_MAX};
 use crate::sys::{Service, Token};
 
@@ -86,7 +87,7 @@ pub enum Global {
 }
 
 impl Global {
-    /// The table that has something of this name, and that thing.
+    /// Looks up a name. Returns the table that holds it, and its value there.
     pub fn named(name: &[u8]) -> Option<(Self, Self)> {
         Some(match name {
             b"KEYS" => (Self::Environment, Self::Keys),
@@ -105,18 +106,8 @@ impl Global {
     }
 }
 
-/// Lua writes numbers with 14 digits, so integers below this have no exponent.
-const PLAIN_INTEGERS: f64 = 1e14;
-
-/// Lists within each other in a result.
+/// Lua runs a script whose result has lists nested deeper than this.
 const DEPTH_MAX: u32 = 4;
-
-/// The number as an integer, if Lua writes it as one. It writes the sign of a negative zero.
-pub fn plain_integer(number: f64) -> Option<i64> {
-    let integer = number as i64;
-    let is_same = (integer as f64).to_bits() == number.to_bits();
-    (is_same && number.abs() < PLAIN_INTEGERS).then_some(integer)
-}
 
 /// The texts and lists that a script has made.
 #[derive(Default)]
@@ -189,7 +180,7 @@ impl Values<'_> {
         }
     }
 
-    /// A number, or a text of decimal digits.
+    /// Converts a number, or a text of decimal digits, to a float.
     pub fn number(&self, value: Value) -> Option<f64> {
         if let Some(number) = value.as_number() {
             return Some(number);
@@ -276,7 +267,7 @@ impl Values<'_> {
             (Global::Floor, [value]) => self.number(*value)?.floor(),
             (Global::Ceil, [value]) => self.number(*value)?.ceil(),
             (Global::Min | Global::Max, [first, second]) => {
-                // Of two zeros with different signs Lua takes the first.
+                // Lua returns the first argument if one is 0 and the other -0.
                 let (first, second) = (self.number(*first)?, self.number(*second)?);
                 let wins = if function == Global::Min { second < first } else { second > first };
                 if wins { second } else { first }

@@ -23,7 +23,7 @@ pub(super) const BUFFER_GROUP: u16 = 0;
 /// would share a few sets of the processor's caches, and short requests use only first lines.
 const STAGGER_BYTES: usize = 192;
 
-/// Buffers in use beside one for each connection.
+/// A ring uses this many buffers, plus one for each connection.
 const SPARE_BUFFERS: usize = 96;
 
 /// Invariant: `entries` and `memory` point to the two allocations made in `new`, which live until
