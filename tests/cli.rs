@@ -9,9 +9,11 @@ use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::Mutex;
 
+use mayfly::level::Level;
 use support::wait;
 
 const MAYFLY: &str = env!("CARGO_BIN_EXE_mayfly");
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Runs `mayfly` to its end.
 fn mayfly(arguments: &[&str]) -> Output {
@@ -221,6 +223,23 @@ fn version_and_help_are_told() {
     // A source without its history has no commit.
     assert!(behind.is_empty() || commit.is_some_and(is_commit), "{told}");
     assert!(mayfly(&["node", "--help"]).status.success());
+}
+
+#[test]
+fn the_binary_the_chart_and_the_package_have_the_version_of_the_highest_level() {
+    let shell = |line: &str| String::from_utf8(shell(line).stdout).unwrap().trim().to_owned();
+    let read = |path: &str| fs::read_to_string(format!("{ROOT}/{path}")).unwrap();
+    let version = shell("$MAYFLY --version | cut -d' ' -f2");
+    assert!(version.starts_with(&format!("0.{}.", Level::HIGHEST)), "{version}");
+    // The image tag defaults to appVersion.
+    let chart = read("tuning/kubernetes/Chart.yaml");
+    for key in ["version", "appVersion"] {
+        assert!(chart.lines().any(|line| line == format!("{key}: {version}")), "{chart}");
+    }
+    let script = read("tuning/debian/build");
+    let assignment = script.lines().find(|line| line.starts_with("version=")).unwrap();
+    let package = shell(&format!("programs=$(dirname $MAYFLY); {assignment}; echo $version"));
+    assert_eq!(package, version.replace('-', "~"));
 }
 
 /// A running `mayfly local`, killed when dropped.

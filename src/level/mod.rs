@@ -168,6 +168,12 @@ impl Level {
     /// The highest level of this version.
     pub const HIGHEST: Self = Self(4);
 
+    /// The first version with this level. Level N is version 0.N.0, except that levels 1 to 3 were
+    /// all released as 0.1.0.
+    pub fn first_version(self) -> String {
+        format!("0.{}.0", if self < Self::FOURTH_RELEASE { 1 } else { self.0 })
+    }
+
     /// The levels that this version supports.
     pub fn all() -> impl Iterator<Item = Self> {
         (Self::FIRST.0..=Self::HIGHEST.0).map(Self)

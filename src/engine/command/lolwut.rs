@@ -5,6 +5,7 @@ use super::{Categories, CommandSpec, Context, Docs, Flags, Keys};
 use crate::engine::error::CommandError;
 use crate::engine::number::integer;
 use crate::engine::random::Random;
+use crate::level::Level;
 
 /// The size of a picture, in characters.
 const COLUMNS: usize = 64;
@@ -25,12 +26,12 @@ fn lolwut(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandE
         arguments => arguments,
     };
     numbers.iter().try_for_each(|number| integer(number).map(drop))?;
-    let text = draw(context.random);
+    let text = draw(context.random, context.level);
     context.reply.verbatim(&text);
     Ok(())
 }
 
-fn draw(random: &mut Random) -> String {
+fn draw(random: &mut Random, level: Level) -> String {
     let mut rows = vec![vec![' '; COLUMNS]; ROWS];
     for _ in 0..6 + random.below(6) {
         let fly = FLIES[random.below(FLIES.len())];
@@ -50,7 +51,8 @@ fn draw(random: &mut Random) -> String {
         text.push_str(line.trim_end());
         text.push('\n');
     }
-    let version = env!("CARGO_PKG_VERSION");
+    // A script can store this text, so it must not depend on which binary a node runs.
+    let version = level.first_version();
     text + &format!("\nMayfly {version}: it lives a day, the swarm lives on. Redis ver. 7.2.4\n")
 }
 
@@ -66,6 +68,18 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
 mod tests {
     use crate::engine::reply::Protocol;
     use crate::engine::testing::{check_all, engine, run_line};
+    use crate::level::Level;
+
+    #[test]
+    fn the_version_depends_only_on_the_cluster_level() {
+        for (level, version) in [(Level::THIRD_RELEASE, "0.1.0"), (Level::FOURTH_RELEASE, "0.4.0")]
+        {
+            let mut engine = engine();
+            engine.set_level(level);
+            let text = String::from_utf8(run_line(&mut engine, Protocol::Resp3, "LOLWUT")).unwrap();
+            assert!(text.contains(&format!("\nMayfly {version}: ")), "{text}");
+        }
+    }
 
     #[test]
     fn the_picture_ends_with_the_version() {
