@@ -15,9 +15,6 @@ const WAIT_SECONDS = 90;
 define('PORTS', array_map(intval(...), array_slice($argv, 1, 3)));
 define('SENTINEL_PORTS', array_map(intval(...), array_slice($argv, 4, 3)));
 
-// A single server in place of three nodes has no Sentinel.
-define('IS_STAND_IN', PORTS[0] === PORTS[1]);
-
 function say(string $text): void
 {
     fwrite(STDOUT, "$text\n");

@@ -23,12 +23,11 @@ def kill_the_leader():
     say("kill the leader")
 
     def wait():
-        """Watches a connection, since the port soon has another node. A stand-in stays alive."""
-        if PORTS[0] != PORTS[1]:
-            try:
-                assert connection.recv(1) == b""
-            except ConnectionResetError:
-                pass
+        """Watches a connection, since the port soon has another node."""
+        try:
+            assert connection.recv(1) == b""
+        except ConnectionResetError:
+            pass
         connection.close()
 
     return wait

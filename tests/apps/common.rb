@@ -4,9 +4,6 @@
 FOLDER = __dir__
 PORTS, SENTINEL_PORTS = ARGV.map { |port| Integer(port) }.each_slice(3).to_a
 
-# A single server in place of three nodes has no Sentinel.
-IS_STAND_IN = PORTS[0] == PORTS[1]
-
 def say(text)
   puts text
   $stdout.flush
@@ -34,7 +31,6 @@ end
 
 # A client of redis-rb that follows the leader.
 def at_leader
-  return at(1) if IS_STAND_IN
   sentinels = SENTINEL_PORTS.map { |port| { host: "127.0.0.1", port: port } }
   { url: "redis://mymaster", sentinels: sentinels, role: :master, **patience }
 end

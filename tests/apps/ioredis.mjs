@@ -17,9 +17,6 @@ const { Redis, Cluster } = load("ioredis");
 
 const WRITES = 300;
 
-// A single server in place of three nodes is no cluster.
-const isStandIn = ports[0] === ports[1];
-
 function connect(position, options = {}) {
   const client = new Redis(ports[position], "127.0.0.1", options);
   // Without a listener ioredis prints each failed attempt to connect.
@@ -101,12 +98,9 @@ async function write(client, writer, progress) {
 async function goOn() {
   const checker = connect(1);
   await checker.flushall();
-  const clients = [connect(0), connect(1), connect(2)];
-  if (!isStandIn) {
-    const cluster = new Cluster(ports.map((port) => ({ host: "127.0.0.1", port })));
-    cluster.on("error", () => {});
-    clients.push(cluster);
-  }
+  const cluster = new Cluster(ports.map((port) => ({ host: "127.0.0.1", port })));
+  cluster.on("error", () => {});
+  const clients = [connect(0), connect(1), connect(2), cluster];
   const resubscribed = connect(0, { autoResubscribe: true });
   const heard = new Set();
   resubscribed.on("message", (channel, message) => heard.add(message));

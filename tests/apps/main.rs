@@ -8,8 +8,7 @@
 //!
 //! `tests/run install` installs the clients into `target/python` and `target/node`, with the
 //! versions of `requirements.txt` and `package-lock.json`, and all others as packages of
-//! Debian. `MAYFLY_BIN=redis-server` runs all programs on one redis-server instead, which is never
-//! killed.
+//! Debian.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]
@@ -34,12 +33,9 @@ fn redis_py_locks_exclude_each_other() {
     python("redis_py_lock.py", Layout::Split);
 }
 
-/// Not with a redis-server as stand-in: it has no LOCK.
 #[test]
 fn the_example_of_the_page_of_uses_works() {
-    if !process::is_stand_in() {
-        python("uses.py", Layout::Folded);
-    }
+    python("uses.py", Layout::Folded);
 }
 
 #[test]
@@ -57,12 +53,9 @@ fn redis_rs_takes_its_tour() {
     redis_rs::tour(Layout::Folded);
 }
 
-/// Not with a redis-server as stand-in: it is no cluster and has no Sentinel.
 #[test]
 fn redis_rs_finds_nodes_by_itself() {
-    if !process::is_stand_in() {
-        redis_rs_discovery::tour(Layout::Split);
-    }
+    redis_rs_discovery::tour(Layout::Split);
 }
 
 #[test]
@@ -115,12 +108,9 @@ fn sidekiq_does_every_job() {
     ruby("sidekiq.rb", Layout::Folded);
 }
 
-/// Not with a redis-server as stand-in: it is about the kills alone.
 #[test]
 fn jobs_outlast_the_node_of_their_waiting_workers() {
-    if !process::is_stand_in() {
-        python("waiting.py", Layout::Folded);
-    }
+    python("waiting.py", Layout::Folded);
 }
 
 #[test]
@@ -128,12 +118,9 @@ fn phpredis_takes_its_tour() {
     php("phpredis.php", Layout::Folded);
 }
 
-/// Not with a redis-server as stand-in: it has no Sentinel.
 #[test]
 fn clients_of_sentinel_follow_the_leader() {
-    if !process::is_stand_in() {
-        node("sentinel.mjs", Layout::Folded);
-    }
+    node("sentinel.mjs", Layout::Folded);
 }
 
 #[test]
@@ -151,12 +138,9 @@ fn laravel_caches_locks_and_queues() {
     php("laravel.php", Layout::Split);
 }
 
-/// Not with a redis-server as stand-in: it has no Sentinel.
 #[test]
 fn perl_learns_of_the_other_sentinels() {
-    if !process::is_stand_in() {
-        steady("/usr/bin/perl", "redis_pm.pl", Layout::Folded);
-    }
+    steady("/usr/bin/perl", "redis_pm.pl", Layout::Folded);
 }
 
 #[test]

@@ -21,9 +21,6 @@ const { createClient, createCluster } = load("redis");
 
 const WRITES = 300;
 
-// A single server in place of three nodes is no cluster.
-const isStandIn = ports[0] === ports[1];
-
 const url = (position) => `redis://127.0.0.1:${ports[position]}`;
 
 async function connect(position, options = {}) {
@@ -114,7 +111,6 @@ async function write(client, writer, counts) {
 
 async function clients() {
   const all = await Promise.all(range(3).map((position) => connect(position)));
-  if (isStandIn) return all;
   const rootNodes = range(3).map((position) => ({ url: url(position) }));
   const cluster = createCluster({ rootNodes });
   cluster.on("error", () => {});

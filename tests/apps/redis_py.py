@@ -16,9 +16,6 @@ from common import PORTS, Threads, expect, kill_the_leader, say, wait_until
 
 WRITES = 300
 
-# A single server in place of three nodes is no cluster.
-IS_STAND_IN = PORTS[0] == PORTS[1]
-
 
 def retry():
     return Retry(ExponentialWithJitterBackoff(base=0.05, cap=1), 40)
@@ -129,12 +126,11 @@ def main():
     checker.flushall()
     checker.xgroup_create("stream", "group", mkstream=True)
     clients = [connect(0), connect(1, protocol=2), connect(2, protocol=3)]
-    if not IS_STAND_IN:
-        clients.append(connect_to_all())
+    clients.append(connect_to_all())
     progress, heard, done, popped = Progress(), [[], []], set(), []
     listeners = Threads(lambda which: hear(connect(which), heard[which]), range(2))
     wait_until("both listeners", lambda: all(
-        connect(which).pubsub_numsub("news")[0][1] == (2 if IS_STAND_IN else 1)
+        connect(which).pubsub_numsub("news")[0][1] == 1
         for which in range(2)))
     consumers = Threads(lambda name: work_on_stream(connect(name), name, done), (1, 2))
     blocked = Threads(lambda _: block(connect(2), popped), [0])

@@ -13,9 +13,6 @@ from redis.sentinel import Sentinel
 
 from common import PORTS, SENTINEL_PORTS, Threads, expect, restart_each_node, say, wait_until
 
-# A single server in place of three nodes has no Sentinel.
-IS_STAND_IN = PORTS[0] == PORTS[1]
-
 
 def retry():
     return Retry(ExponentialWithJitterBackoff(base=0.02, cap=0.5), 60)
@@ -47,8 +44,7 @@ def main():
     checker = connect(1)
     checker.flushall()
     clients = {f"node {position}": connect(position) for position in range(3)}
-    if not IS_STAND_IN:
-        clients["leader"] = connect_to_leader()
+    clients["leader"] = connect_to_leader()
     rounds, has_ended = {}, threading.Event()
 
     def run(name):

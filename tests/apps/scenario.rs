@@ -9,7 +9,7 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, NODES};
-use crate::process::{Process, free_ports, is_stand_in, run_tool};
+use crate::process::{Process, free_ports, run_tool};
 use crate::wait;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/apps");
@@ -75,9 +75,6 @@ impl Stage {
 
     /// Kills the leader, waits for the next one, and puts a new member in its place.
     pub fn replace_leader(&mut self) {
-        if is_stand_in() {
-            return;
-        }
         self.lead_again();
         let (cluster, leader) = (&mut self.cluster, self.victim);
         cluster.nodes[leader].kill();
@@ -105,8 +102,7 @@ impl Stage {
 
     /// Restarts each node, as an operator does for a new version or machine.
     fn roll(&mut self) {
-        let nodes = if is_stand_in() { 0 } else { self.cluster.nodes.len() };
-        for position in 0..nodes {
+        for position in 0..self.cluster.nodes.len() {
             self.cluster.nodes[position].signal(Signal::TERM);
             assert!(self.cluster.nodes[position].wait("its end in peace").success());
             self.restart(position);
@@ -128,9 +124,7 @@ impl Stage {
 
     /// Checks that the cluster is whole again.
     pub fn finish(mut self) {
-        if !is_stand_in() {
-            self.cluster.wait_until_complete();
-        }
+        self.cluster.wait_until_complete();
         self.cluster.check_alive();
     }
 }

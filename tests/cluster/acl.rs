@@ -5,7 +5,7 @@ use std::io::Write;
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
-use crate::process::{free_ports, is_stand_in, one_at_a_time};
+use crate::process::{free_ports, one_at_a_time};
 use crate::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
 
@@ -54,14 +54,12 @@ fn a_user_made_on_one_node_works_on_all_through_a_leader_kill_and_a_join(layout:
         assert_eq!(client.call("ACL WHOAMI"), Value::bulk("worker"));
     }
     let list = admin.call("ACL LIST");
-    if !is_stand_in() {
-        cluster.nodes[leader].kill();
-        let mut client = login(&cluster, follower, "worker", "secret");
-        wait::until_true("the others go on", LONG, || client.call("SET jobs:2 y") == Value::ok());
-        // The new process gets the users by the log or by a snapshot.
-        cluster.restart(leader, layout.option());
-        cluster.nodes[leader].wait_ready();
-    }
+    cluster.nodes[leader].kill();
+    let mut client = login(&cluster, follower, "worker", "secret");
+    wait::until_true("the others go on", LONG, || client.call("SET jobs:2 y") == Value::ok());
+    // The new process gets the users by the log or by a snapshot.
+    cluster.restart(leader, layout.option());
+    cluster.nodes[leader].wait_ready();
     let mut client = login(&cluster, leader, "worker", "secret");
     assert_eq!(client.call("GET jobs:1"), Value::bulk("x"));
     assert_eq!(cluster.client(leader).call("ACL LIST"), list);
@@ -71,9 +69,6 @@ fn a_user_made_on_one_node_works_on_all_through_a_leader_kill_and_a_join(layout:
 }
 
 fn commands_are_denied_for_each_reason(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let mut admin = cluster.client(0);
     let rules = "on >p ~k* &news* +@all -@dangerous -client|id (+set ~only:set)";
@@ -124,9 +119,6 @@ fn commands_are_denied_for_each_reason(layout: Layout) {
 }
 
 fn a_script_can_do_what_its_user_may(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let leader = cluster.leader();
     let survivors = cluster.followers();
@@ -235,9 +227,6 @@ fn denied_at_exec(cluster: &Cluster, client: &mut Client) -> String {
 }
 
 fn who_loses_a_user_or_its_channels_is_closed_on_every_node(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let mut admin = cluster.client(0);
     for user in ["a", "b"] {
@@ -276,9 +265,6 @@ fn who_loses_a_user_or_its_channels_is_closed_on_every_node(layout: Layout) {
 }
 
 fn a_password_set_on_one_node_is_asked_for_on_all(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let mut former = cluster.client(2);
     let mut admin = cluster.client(1);
@@ -301,9 +287,6 @@ fn a_password_set_on_one_node_is_asked_for_on_all(layout: Layout) {
 
 #[test]
 fn the_first_node_brings_its_users_along() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let path = std::env::temp_dir().join(format!("mayfly-users-{}.acl", std::process::id()));
     let mut file = std::fs::File::create(&path).unwrap();

@@ -4,7 +4,7 @@ use std::net::{Ipv6Addr, TcpListener};
 
 use crate::client::{Client, Value};
 use crate::cluster::start_node;
-use crate::process::{PEER_PORT_OFFSET, Process, free_ports, is_stand_in, one_at_a_time};
+use crate::process::{PEER_PORT_OFFSET, Process, free_ports, one_at_a_time};
 use crate::wait::{self, LONG};
 
 /// Waits until a node of the cluster is ready, and returns a client of it.
@@ -70,16 +70,13 @@ fn check_host(host: &str, bound: &str) {
 
 #[test]
 fn nodes_are_reached_by_name() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     check_host("localhost", "127.0.0.1");
 }
 
 #[test]
 fn nodes_are_reached_by_ipv6() {
-    if is_stand_in() || TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
+    if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
         return;
     }
     let _turn = one_at_a_time();
@@ -88,9 +85,6 @@ fn nodes_are_reached_by_ipv6() {
 
 #[test]
 fn a_node_comes_back_at_another_address() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let first = free_ports(4);
     let join = format!("--join 127.0.0.1:{first}");

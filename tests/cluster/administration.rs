@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout};
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 
 fn error(text: &str) -> Value {
@@ -18,9 +17,6 @@ fn own_id(client: &mut Client) -> String {
 
 #[test]
 fn operators_of_redis_change_who_leads() {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(Layout::Folded);
     let first = cluster.leader();
     let next = cluster.followers()[0];
@@ -51,9 +47,6 @@ fn operators_of_redis_change_who_leads() {
 /// The target is paused: it cannot take over, and the leader goes on.
 #[test]
 fn a_failover_to_who_does_not_answer_ends_with_its_time_or_when_it_is_called_off() {
-    if is_stand_in() {
-        return;
-    }
     // The long time-out keeps the links to the paused target open.
     let cluster = Cluster::start_with(Layout::Folded, "--raft.election-timeout 5000");
     let leader = cluster.leader();
@@ -82,9 +75,6 @@ fn a_failover_to_who_does_not_answer_ends_with_its_time_or_when_it_is_called_off
 
 #[test]
 fn a_member_is_forgotten_and_a_node_is_stopped() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(Layout::Split);
     let leader = cluster.leader();
     let [kept, lost] = cluster.followers()[..] else { panic!() };
@@ -111,9 +101,6 @@ fn a_member_is_forgotten_and_a_node_is_stopped() {
 
 #[test]
 fn the_keys_of_a_slot_are_known_on_every_node() {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(Layout::Folded);
     let mut client = cluster.client(0);
     for key in ["{foo}1", "{foo}2", "bar"] {
@@ -136,9 +123,6 @@ fn the_keys_of_a_slot_are_known_on_every_node() {
 
 #[test]
 fn commands_run_explicitly_or_on_one_node_alone() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(Layout::Split);
     let [survivor, other] = cluster.followers()[..] else { panic!() };
     let mut client = cluster.client(survivor);
@@ -169,9 +153,6 @@ fn commands_run_explicitly_or_on_one_node_alone() {
 
 #[test]
 fn debug_changes_all_nodes_alike_where_it_is_allowed() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(Layout::Folded, "--enable-debug-command local");
     let [one, other] = cluster.followers()[..] else { panic!() };
     let mut client = cluster.client(one);
@@ -201,9 +182,6 @@ fn debug_changes_all_nodes_alike_where_it_is_allowed() {
 
 #[test]
 fn debug_is_off_unless_it_is_allowed() {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start_many(1, Layout::Folded, "");
     let mut client = cluster.client(0);
     for line in ["DEBUG SLEEP 0", "DEBUG POPULATE 10", "DEBUG NOSUCH"] {

@@ -7,7 +7,7 @@
 use crate::client::{Client, Value};
 use crate::cluster::{CONFINE, Cluster, NODES};
 use crate::local;
-use crate::process::{is_stand_in, run_tool};
+use crate::process::run_tool;
 use crate::wait::{self, LONG};
 
 /// All restrictions together: another user with one CPU, who may lock no memory, sees nothing of
@@ -31,7 +31,7 @@ fn can_confine(confinement: &str) -> bool {
 /// nodes use one of `interfaces`, and the log of each names what is missing by the words in `told`,
 /// once.
 fn check(confinement: &str, options: &str, interfaces: &[&str], told: &[&str]) {
-    if is_stand_in() || !can_confine(confinement) {
+    if !can_confine(confinement) {
         return;
     }
     let mut cluster = Cluster::start_confined(confinement, NODES, |_| options.to_owned());
@@ -100,7 +100,7 @@ fn with_next_to_nothing() {
 
 #[test]
 fn a_local_cluster_with_next_to_nothing_is_ready_and_leaves_nothing() {
-    if is_stand_in() || !can_confine(EVERYTHING) {
+    if !can_confine(EVERYTHING) {
         return;
     }
     let _turn = crate::process::one_at_a_time();

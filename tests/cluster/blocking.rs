@@ -7,7 +7,6 @@ use std::thread;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 use crate::walkers::SetOnDrop;
 use rustix::process::Signal;
@@ -85,9 +84,7 @@ fn the_first_to_wait_is_the_first_to_be_served_on_whatever_node(layout: Layout) 
     let mut clients: Vec<Client> = (0..CLIENTS).map(|number| cluster.client(number % 3)).collect();
     for (number, client) in clients.iter_mut().enumerate() {
         client.send_command("BLPOP queue 0");
-        // A stand-in is one node that counts for all three.
-        let count = if is_stand_in() { number } else { number / 3 } + 1;
-        wait_for_blocked(&cluster, number % 3, count);
+        wait_for_blocked(&cluster, number % 3, number / 3 + 1);
     }
     let mut pushing = cluster.client(1);
     for number in 0..CLIENTS / 2 {
@@ -157,7 +154,7 @@ fn a_client_that_leaves_takes_nothing_along(layout: Layout) {
         }
         wait_for_blocked(&cluster, position, 0);
         let nobody = || cluster.nodes[0].info("total_blocking_keys");
-        let is_gone = || is_stand_in() || nobody().as_deref() == Some("0");
+        let is_gone = || nobody().as_deref() == Some("0");
         wait::until_true("the wait is over on all nodes", LONG, is_gone);
         let mut pushing = cluster.client(0);
         assert_eq!(pushing.call("RPUSH l a"), Value::Integer(1));
@@ -219,9 +216,7 @@ fn every_element_goes_to_one_consumer_across_a_leader_kill(layout: Layout) {
             });
         }
         wait::until_true("consumers that take", LONG, || count() > TOTAL / 10);
-        if !is_stand_in() {
-            cluster.nodes[leader].kill();
-        }
+        cluster.nodes[leader].kill();
         wait::until_true("all elements are taken", LONG, || count() >= TOTAL);
         stop.store(true, Ordering::Relaxed);
     });
@@ -232,9 +227,6 @@ fn every_element_goes_to_one_consumer_across_a_leader_kill(layout: Layout) {
 }
 
 fn the_waits_of_a_node_that_is_replaced_are_gone(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
     let mut clients: Vec<Client> = (0..5).map(|_| cluster.client(follower)).collect();
@@ -257,9 +249,6 @@ fn the_waits_of_a_node_that_is_replaced_are_gone(layout: Layout) {
 /// When a node dies, only elements that were pushed before its silence was noticed are lost with
 /// it. Clients of a node that was paused go on waiting.
 fn the_waits_of_a_node_that_is_silent_are_passed_over(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let leader = cluster.leader();
     let (dead, frozen) = (cluster.followers()[0], cluster.followers()[1]);
@@ -285,9 +274,6 @@ fn the_waits_of_a_node_that_is_silent_are_passed_over(layout: Layout) {
 /// A client may be told that the outcome of its command is unknown, and the command may run after
 /// all. It is then taken back.
 fn a_wait_that_was_given_up_takes_nothing_later(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start_with(layout, "--no-leader-timeout 2s");
     let leader = cluster.leader();
     let mut client = cluster.client(leader);
@@ -305,9 +291,6 @@ fn a_wait_that_was_given_up_takes_nothing_later(layout: Layout) {
 }
 
 fn a_node_that_stops_lets_its_clients_go(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     for position in [cluster.followers()[0], cluster.leader()] {
         let mut client = cluster.client(position);

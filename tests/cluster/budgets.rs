@@ -2,7 +2,7 @@
 
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, check_same_digests};
-use crate::process::{cap_address_space, is_stand_in, peak_memory};
+use crate::process::{cap_address_space, peak_memory};
 use crate::wait::{self, LONG};
 
 const MB: u64 = 1 << 20;
@@ -46,9 +46,6 @@ fn check_refused(reply: &Value) {
 
 #[test]
 fn a_huge_reply_is_an_error_and_other_nodes_do_not_build_it() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = start([200; 3], "");
     let mut client = cluster.client(1);
     client.call(&format!("SADD s {}", "x".repeat(10_000)));
@@ -75,9 +72,6 @@ fn a_huge_reply_is_an_error_and_other_nodes_do_not_build_it() {
 
 #[test]
 fn one_entry_cannot_outgrow_maxmemory_or_the_smallest_voter() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = start([4000, 4000, 250], "");
     let mut client = cluster.client(0);
     let setbits: Vec<String> = (0..10).map(|key| format!("SETBIT k{key} 400000000 1")).collect();

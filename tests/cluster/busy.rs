@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::wait::LONG;
 
 on_both_layouts!(a_command_that_takes_long_changes_no_leader, a_leader_that_sleeps_is_replaced,);
@@ -28,9 +27,6 @@ fn work(client: &mut Client, command: &str, times: u32) -> Duration {
 }
 
 fn a_command_that_takes_long_changes_no_leader(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let terms =
@@ -60,9 +56,6 @@ fn a_command_that_takes_long_changes_no_leader(layout: Layout) {
 
 /// Only a core that works counts as busy, not one that sleeps.
 fn a_leader_that_sleeps_is_replaced(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start_with(layout, "--enable-debug-command local");
     let leader = cluster.leader();
     let mut sleeper = cluster.client(leader);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
 use crate::local;
-use crate::process::{binary, is_stand_in, one_at_a_time};
+use crate::process::{binary, one_at_a_time};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -55,9 +55,6 @@ impl Drop for Stop<'_> {
 
 #[test]
 fn a_supervised_cluster_outlives_crashes_with_every_acknowledged_write() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let rounds = std::env::var("MAYFLY_CRASH_ROUNDS").ok().map(|it| it.parse::<usize>().unwrap());
     // A long run measures the default time-out.
@@ -97,9 +94,6 @@ fn a_supervised_cluster_outlives_crashes_with_every_acknowledged_write() {
 }
 
 fn a_panic_is_an_error_and_ends_no_node(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, "--enable-debug-command yes");
     for node in &cluster.nodes {
         wait_for_level(node.port);
@@ -119,9 +113,6 @@ fn a_panic_is_an_error_and_ends_no_node(layout: Layout) {
 }
 
 fn an_operator_recovers_from_a_crash_and_its_retry_is_refused(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let options = "--enable-debug-command yes --no-leader-timeout 1s";
     let mut cluster = Cluster::start_with(layout, options);
     let (leader, followers) = (cluster.leader(), cluster.followers());

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -74,9 +73,6 @@ fn clients_that_hang_up_before_a_push_take_nothing_along(layout: Layout) {
 
 fn a_killed_node_takes_no_element_along(layout: Layout) {
     const PUSHED: usize = 120;
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     for kills_leader in [false, true] {
         cluster.wait_until_complete();
@@ -104,9 +100,6 @@ fn a_killed_node_takes_no_element_along(layout: Layout) {
 
 /// An element that BLMOVE moves for a dead client does not return, so the wait must end soon.
 fn the_clients_of_a_killed_node_are_passed_over_without_a_time_out(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     for kills_leader in [false, true] {
         // Silence counts after two of these time-outs, which is longer than this test waits.
         let options = format!("--raft.election-timeout {}", LONG.as_millis());
@@ -129,9 +122,6 @@ fn the_clients_of_a_killed_node_are_passed_over_without_a_time_out(layout: Layou
 /// Its clients get what it had learned of, or wait on.
 fn a_node_that_stood_still_hands_no_element_over_twice(layout: Layout) {
     const PUSHED: usize = 60;
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let stops = cluster.followers()[0];
     let leader = cluster.leader();

@@ -5,7 +5,6 @@ use std::collections::HashSet;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
 
@@ -49,9 +48,6 @@ fn await_within_limit(cluster: &Cluster) {
 }
 
 fn each_policy_keeps_the_limit_alike_on_all_nodes(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start_with(layout, &format!("--maxmemory {LIMIT}"));
     let mut client = cluster.client(cluster.followers()[0]);
     let all: Vec<usize> = (0..cluster.nodes.len()).collect();
@@ -89,9 +85,6 @@ fn each_policy_keeps_the_limit_alike_on_all_nodes(layout: Layout) {
 }
 
 fn eviction_goes_on_when_the_leader_dies(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let options = format!("--maxmemory {LIMIT} --maxmemory-policy allkeys-lru");
     let mut cluster = Cluster::start_with(layout, &options);
     let leader = cluster.leader();
@@ -122,9 +115,6 @@ fn eviction_goes_on_when_the_leader_dies(layout: Layout) {
 }
 
 fn uses_are_noticed_where_they_happen(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let mut client = cluster.client(0);
     assert_eq!(client.call("SET k v"), Value::ok());
@@ -144,9 +134,6 @@ fn uses_are_noticed_where_they_happen(layout: Layout) {
 /// Clients of a follower get the events of evicted keys, and invalidations of those that they have
 /// read.
 fn what_goes_is_told_of(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     const READ: usize = 500;
     let options = format!("--maxmemory {LIMIT} --maxmemory-policy allkeys-random");
     let cluster = Cluster::start_with(layout, &options);

@@ -5,14 +5,11 @@ use rustix::process::Signal;
 
 use crate::by_hand::ByHand;
 use crate::client::{Client, Value};
-use crate::process::{Process, binary, free_ports, is_stand_in, one_at_a_time};
+use crate::process::{Process, binary, free_ports, one_at_a_time};
 use crate::wait::{self, LONG};
 
 #[test]
 fn the_lines_of_the_manual_are_run_again_and_nothing_is_lost() {
-    if is_stand_in() {
-        return;
-    }
     let mut nodes = ByHand::manual("");
     nodes.start_all();
     let cluster = nodes.cluster_id(0);
@@ -38,9 +35,6 @@ fn the_lines_of_the_manual_are_run_again_and_nothing_is_lost() {
 
 #[test]
 fn a_bare_line_in_the_place_of_a_member_joins_and_founds_nothing() {
-    if is_stand_in() {
-        return;
-    }
     let mut nodes = ByHand::manual("");
     nodes.lines[2] = String::new();
     nodes.start(0);
@@ -68,9 +62,6 @@ fn a_bare_line_in_the_place_of_a_member_joins_and_founds_nothing() {
 /// Of four, one that ends is dropped at once, since three survive as many deaths.
 #[test]
 fn the_founder_comes_back_by_its_line_after_it_was_dropped() {
-    if is_stand_in() {
-        return;
-    }
     let mut nodes = ByHand::new(4, |position, ports| match position {
         0 => "--init".to_owned(),
         _ => format!("--join 127.0.0.1:{}", ports[0]),
@@ -89,9 +80,6 @@ fn the_founder_comes_back_by_its_line_after_it_was_dropped() {
 /// The names of these nodes do not contain the addresses for clients.
 #[test]
 fn who_is_called_and_cannot_find_the_caller_says_so_until_an_operator_decides() {
-    if is_stand_in() {
-        return;
-    }
     let mut nodes = ByHand::new(3, |position, ports| match position {
         0 => "--name red --init".to_owned(),
         1 => format!("--name green --join 127.0.0.1:{}", ports[0]),
@@ -130,9 +118,6 @@ fn who_calls(nodes: &ByHand) -> Option<String> {
 /// The voters die while a new member receives their data, so that it has only a part.
 #[test]
 fn a_member_that_is_left_half_way_begins_anew_and_the_others_do_not_wait_for_it() {
-    if is_stand_in() {
-        return;
-    }
     let mut nodes = ByHand::listed(3, "--no-leader-timeout 1s --enable-debug-command local");
     nodes.start_all();
     let former = nodes.cluster_id(0);
@@ -159,9 +144,6 @@ fn a_member_that_is_left_half_way_begins_anew_and_the_others_do_not_wait_for_it(
 
 #[test]
 fn a_node_that_nobody_admits_says_why_and_may_give_up() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let first = free_ports(3);
     let (port, other, nobody) = (first, first + 1, first + 2);
@@ -194,9 +176,6 @@ fn a_node_that_nobody_admits_says_why_and_may_give_up() {
 /// of data.
 #[test]
 fn a_single_node_that_is_cut_off_advises_no_recovery() {
-    if is_stand_in() {
-        return;
-    }
     let mut nodes = ByHand::listed(3, "--no-leader-timeout 1s");
     nodes.start_all();
     for position in [0, 1] {

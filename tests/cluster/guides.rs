@@ -11,7 +11,7 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value};
 use crate::cluster::start_node;
-use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports, is_stand_in, one_at_a_time};
+use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports, one_at_a_time};
 use crate::wait::{self, LONG};
 
 fn connect(port: u16) -> Client {
@@ -57,9 +57,6 @@ fn form(ports: [u16; 3]) -> [Client; 3] {
 
 #[test]
 fn redisrafts_deployment_guide_forms_a_cluster() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let first = free_ports(3);
     let ports = [first, first + 1, first + 2];
@@ -86,9 +83,6 @@ fn redisrafts_deployment_guide_forms_a_cluster() {
 
 #[test]
 fn redisrafts_parameters_are_known_by_their_old_names() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let port = free_ports(1);
     let _node = start_node(port, "--init");
@@ -130,9 +124,6 @@ fn redisrafts_parameters_are_known_by_their_old_names() {
 
 #[test]
 fn redisrafts_tests_start_a_node() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let first = free_ports(2);
     let node = |port: u16| {
@@ -183,9 +174,6 @@ impl Drop for Folder {
 
 #[test]
 fn prezs_page_forms_a_cluster() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let folder = Folder::new("prez");
     // As on the page, the cluster ports lie above the client ports, here by 5.
@@ -241,9 +229,6 @@ fn publish(published: u16, bound: u16) {
 
 #[test]
 fn nodes_are_reached_by_published_ports() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     // The bound port of each node, followed by the ports under which clients and peers know it.
     let first = free_ports(9);
@@ -280,9 +265,6 @@ fn nodes_are_reached_by_published_ports() {
 
 #[test]
 fn a_port_that_is_taken_for_a_moment_is_waited_for() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let port = free_ports(1);
     for taken in [port, port + PEER_PORT_OFFSET] {
@@ -300,9 +282,6 @@ fn a_port_that_is_taken_for_a_moment_is_waited_for() {
 
 #[test]
 fn a_stop_ends_the_wait_for_a_port() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let port = free_ports(1);
     let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();

@@ -15,7 +15,7 @@ use support::hostile::{Command, Hostile};
 use crate::budgets::{check_unharmed, start};
 use crate::client::encode;
 use crate::cluster::Cluster;
-use crate::process::{cap_address_space, is_stand_in, peak_memory};
+use crate::process::{cap_address_space, peak_memory};
 
 const BRIEF_REQUESTS: usize = 400;
 const REQUESTS_BETWEEN_RESTARTS: usize = 150;
@@ -29,9 +29,6 @@ fn number(name: &str) -> Option<u64> {
 
 #[test]
 fn hostile_requests_harm_no_node() {
-    if is_stand_in() {
-        return;
-    }
     let seed = number("MAYFLY_HOSTILE_SEED").unwrap_or(1);
     let end = number("MAYFLY_HOSTILE_SECONDS").map(|it| Instant::now() + Duration::from_secs(it));
     let (megabytes, request_bytes) = if end.is_some() { (1024, 16 << 20) } else { (400, 1 << 20) };

@@ -7,7 +7,7 @@ use std::thread;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::{Process, free_ports, is_stand_in};
+use crate::process::{Process, free_ports};
 use crate::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
 
@@ -157,9 +157,6 @@ fn fill(client: &mut Client) {
 }
 
 fn all_that_a_source_has_is_taken_over_and_followed(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let source = Source::start("--requirepass secret");
     let mut there = Client::connect(source.port);
@@ -238,9 +235,6 @@ fn check_followed(cluster: &Cluster, here: &mut Client, source: &Source) {
 }
 
 fn large_values_come_in_parts(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let source = Source::start("");
     let mut there = source.client();
@@ -295,9 +289,6 @@ fn write_until(stop: &AtomicBool, port: u16) {
 }
 
 fn a_stream_of_writes_is_applied_exactly_once_across_leaders(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let source = Source::start("--repl-backlog-size 100mb");
     let stop = AtomicBool::new(false);
@@ -340,9 +331,6 @@ fn a_stream_of_writes_is_applied_exactly_once_across_leaders(layout: Layout) {
 }
 
 fn a_leader_that_dies_while_it_reads_the_snapshot_is_replaced(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let source = Source::start("");
     let mut there = source.client();
@@ -368,9 +356,6 @@ fn a_leader_that_dies_while_it_reads_the_snapshot_is_replaced(layout: Layout) {
 }
 
 fn a_source_may_come_back_and_may_be_another(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let mut source = Source::start("");
     source.client().call("SET k first");
@@ -405,9 +390,6 @@ fn a_source_may_come_back_and_may_be_another(layout: Layout) {
 }
 
 fn what_cannot_be_applied_ends_the_import_with_an_error(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let source = Source::start("--databases 20");
     let mut there = source.client();

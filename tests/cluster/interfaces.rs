@@ -2,7 +2,7 @@
 
 use crate::client::Value;
 use crate::cluster::{Cluster, NODES};
-use crate::process::{binary, is_stand_in, run_tool};
+use crate::process::{binary, run_tool};
 use crate::wait::{self, LONG};
 
 const INTERFACES: [(&str, &str); 3] =
@@ -13,7 +13,7 @@ const VALUE_BYTES: usize = 6 << 20;
 
 #[test]
 fn nodes_with_epoll_and_with_io_uring_are_one_cluster() {
-    if is_stand_in() || !has_uring() {
+    if !has_uring() {
         return;
     }
     let mut cluster =

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, Node, start_node};
-use crate::process::{free_ports, is_free, is_stand_in, one_at_a_time};
+use crate::process::{free_ports, is_free, one_at_a_time};
 use crate::wait::{self, LONG};
 
 /// A stop that waits for no other node takes less than this.
@@ -24,9 +24,6 @@ fn wait_for_voters(node: &Node, count: u64) {
 /// process of the previous one has started.
 #[test]
 fn restarts_upon_restarts_without_a_probe_lose_nothing() {
-    if is_stand_in() {
-        return;
-    }
     let turn = one_at_a_time();
     let first = free_ports(3);
     let ports = [first, first + 1, first + 2];
@@ -55,9 +52,6 @@ fn restarts_upon_restarts_without_a_probe_lose_nothing() {
 
 #[test]
 fn a_successor_need_not_wait_for_the_slot_of_a_node_that_was_stopped() {
-    if is_stand_in() {
-        return;
-    }
     // A slot whose process may still live counts as taken for four times the election timeout.
     let mut cluster = Cluster::start_with(Layout::Folded, "--raft.election-timeout 5000");
     let victim = cluster.followers()[0];
@@ -72,9 +66,6 @@ fn a_successor_need_not_wait_for_the_slot_of_a_node_that_was_stopped() {
 /// As with pods: each process has a name and an address of its own.
 #[test]
 fn newcomers_take_the_places_of_nodes_that_were_stopped() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(Layout::Folded);
     assert_eq!(cluster.client(0).call("SET k v"), Value::ok());
     for _ in 0..4 {
@@ -91,9 +82,6 @@ fn newcomers_take_the_places_of_nodes_that_were_stopped() {
 
 #[test]
 fn five_shrink_to_three_by_stopping_two() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_many(5, Layout::Folded, "");
     for _ in 0..2 {
         let mut last = cluster.nodes.pop().unwrap();
@@ -108,9 +96,6 @@ fn five_shrink_to_three_by_stopping_two() {
 
 #[test]
 fn who_leaves_is_no_member_any_more() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(Layout::Folded);
     let mut leaver = cluster.nodes.pop().unwrap();
     leaver.client().send_command("SHUTDOWN LEAVE");
@@ -128,9 +113,6 @@ fn who_leaves_is_no_member_any_more() {
 /// The leader has not missed the dead one yet when the next node is told to stop.
 #[test]
 fn a_stop_right_after_a_death_waits_for_the_successor() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(Layout::Folded, "--shutdown-timeout 60");
     let (leader, followers) = (cluster.leader(), cluster.followers());
     assert_eq!(cluster.client(leader).call("SET k v"), Value::ok());
@@ -146,9 +128,6 @@ fn a_stop_right_after_a_death_waits_for_the_successor() {
 
 #[test]
 fn a_node_that_cannot_be_missed_serves_on_until_its_time_is_over() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(Layout::Folded, "--shutdown-timeout 3");
     let followers = cluster.followers();
     cluster.nodes[followers[0]].kill();
@@ -170,9 +149,6 @@ fn a_node_that_cannot_be_missed_serves_on_until_its_time_is_over() {
 /// Two of four are stopped while a third is suspended: each was free to go by itself.
 #[test]
 fn a_node_without_a_leader_waits_for_others_that_may_live() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_many(4, Layout::Folded, "");
     let leader = cluster.leader();
     assert_eq!(cluster.client(leader).call("SET k v"), Value::ok());
@@ -196,9 +172,6 @@ fn a_node_without_a_leader_waits_for_others_that_may_live() {
 
 #[test]
 fn a_whole_cluster_that_is_stopped_ends_soon() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(Layout::Folded, "--shutdown-timeout 60");
     let asked = Instant::now();
     cluster.nodes.iter().for_each(|node| node.signal(Signal::TERM));
@@ -210,9 +183,6 @@ fn a_whole_cluster_that_is_stopped_ends_soon() {
 
 #[test]
 fn commands_of_the_leader_work_at_any_node() {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(Layout::Folded);
     let followers = cluster.followers();
     let ids: Vec<u64> = cluster.nodes.iter().map(Node::id).collect();
@@ -232,9 +202,6 @@ fn commands_of_the_leader_work_at_any_node() {
 /// Clients wait at a healthy node, in a loop, while other nodes die and are replaced.
 #[test]
 fn a_wait_that_times_out_is_told_nothing_of_members_that_are_replaced() {
-    if is_stand_in() {
-        return;
-    }
     const CLIENTS: usize = 20;
     let mut cluster = Cluster::start(Layout::Folded);
     let leader = cluster.leader();
@@ -266,9 +233,6 @@ fn a_wait_that_times_out_is_told_nothing_of_members_that_are_replaced() {
 
 #[test]
 fn a_voter_that_was_killed_leaves_its_place_after_a_while() {
-    if is_stand_in() {
-        return;
-    }
     let options = "--silent-voter-timeout 2s";
     let mut cluster = Cluster::start_with(Layout::Folded, options);
     cluster.nodes.pop().unwrap().kill();

@@ -3,7 +3,7 @@
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::{is_stand_in, peak_memory, raise_open_files, run_tool};
+use crate::process::{peak_memory, raise_open_files, run_tool};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -45,10 +45,7 @@ const MIB: usize = 1 << 20;
 fn a_client_that_never_reads_cannot_grow_memory(layout: Layout) {
     const ASKED_MIB: usize = 1000;
     let mut cluster = Cluster::start(layout);
-    let (port, pid) = match is_stand_in() {
-        true => (cluster.nodes[0].port, cluster.nodes[0].pid()),
-        false => (cluster.nodes[1].port, cluster.nodes[1].pid()),
-    };
+    let (port, pid) = (cluster.nodes[1].port, cluster.nodes[1].pid());
     let mut admin = Client::connect(port);
     let limit = format!("normal {} 0 0", 8 * MIB);
     let set = [&b"CONFIG"[..], b"SET", b"client-output-buffer-limit", limit.as_bytes()];

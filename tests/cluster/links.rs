@@ -7,7 +7,6 @@ use rustix::process::Signal;
 
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -18,7 +17,7 @@ on_both_layouts!(
 #[test]
 fn peers_find_each_other_over_ipv6() {
     // Without an IPv6 loopback there is nothing to test.
-    if is_stand_in() || TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
+    if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
         return;
     }
     let cluster = Cluster::start_with(Layout::Folded, "--bind ::1,127.0.0.1");
@@ -29,9 +28,6 @@ fn peers_find_each_other_over_ipv6() {
 
 #[test]
 fn peers_find_each_other_by_name() {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start_with(Layout::Folded, "--announce-address localhost");
     check_replication(&cluster);
     let peer = cluster.nodes[0].client().call("INFO raft").text();
@@ -46,9 +42,6 @@ fn check_replication(cluster: &Cluster) {
 }
 
 fn who_is_removed_while_it_is_away_learns_it_when_it_is_back(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     // The oldest member: the others connect to it, and it connects to none.
     let (away, id) = (&cluster.nodes[0], 1);
@@ -82,9 +75,6 @@ fn who_is_removed_while_it_is_away_learns_it_when_it_is_back(layout: Layout) {
 }
 
 fn a_restarted_node_disturbs_nobody_and_no_log(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let follower = cluster.followers()[0];
     let former = cluster.nodes[follower].info("raft_node_id");

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value};
 use crate::cluster::CONFINE;
-use crate::process::{Process, binary, free_ports, is_alive, is_stand_in, one_at_a_time};
+use crate::process::{Process, binary, free_ports, is_alive, one_at_a_time};
 use crate::wait::{self, LONG};
 
 /// A cluster under its supervisor.
@@ -87,9 +87,6 @@ impl Local {
 
 #[test]
 fn a_ready_cluster_serves_on_every_port() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let local = start(3, "");
     // Without a further wait: "ready" must mean that every node serves.
@@ -107,9 +104,6 @@ fn a_ready_cluster_serves_on_every_port() {
 
 #[test]
 fn a_cluster_of_one_is_a_cluster() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let local = start(1, "");
     assert_eq!(Client::connect(local.ports[0]).call("SET k v"), Value::ok());
@@ -117,9 +111,6 @@ fn a_cluster_of_one_is_a_cluster() {
 
 #[test]
 fn stopping_signals_stop_every_node_and_leave_nothing() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     for signal in [Signal::TERM, Signal::INT] {
         let mut local = start(3, "");
@@ -134,9 +125,6 @@ fn stopping_signals_stop_every_node_and_leave_nothing() {
 
 #[test]
 fn no_node_outlives_a_killed_supervisor() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let mut local = start(3, "");
     local.kill_supervisor();
@@ -144,9 +132,6 @@ fn no_node_outlives_a_killed_supervisor() {
 
 #[test]
 fn a_node_that_dies_stays_away_unless_asked_for() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let mut local = start(3, "");
     let victim = local.ports[2];
@@ -161,9 +146,6 @@ fn a_node_that_dies_stays_away_unless_asked_for() {
 
 #[test]
 fn a_node_that_dies_is_replaced_when_asked_for() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let local = start(3, "--respawn");
     let victim = local.ports[1];

@@ -5,7 +5,6 @@ use rustix::process::Signal;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::elements::check_all_there;
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -32,9 +31,6 @@ fn wait_for_blocked(cluster: &Cluster, position: usize, count: usize) {
 
 fn who_waits_gets_the_lock_in_order_through_any_node(layout: Layout) {
     const CLIENTS: usize = 9;
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let mut first = cluster.client(0);
     let mut last = token(&first.call("LOCK l first 60000"));
@@ -63,9 +59,6 @@ fn who_waits_gets_the_lock_in_order_through_any_node(layout: Layout) {
 }
 
 fn a_lock_can_end_with_its_connection(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
     for position in [leader, follower] {
@@ -95,9 +88,6 @@ fn a_lock_can_end_with_its_connection(layout: Layout) {
 }
 
 fn a_lock_ends_with_its_connection_after_a_reset_without_a_leader(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, "--no-leader-timeout 1s");
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let mut owner = cluster.client(followers[0]);
@@ -113,9 +103,6 @@ fn a_lock_ends_with_its_connection_after_a_reset_without_a_leader(layout: Layout
 }
 
 fn tokens_grow_across_the_death_of_nodes(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let mut waiting = cluster.client(followers[1]);
@@ -143,9 +130,6 @@ fn tokens_grow_across_the_death_of_nodes(layout: Layout) {
 /// Locks and elements are handed to the clients of a node while it stops.
 fn a_stopping_node_neither_revokes_a_token_nor_loses_an_element(layout: Layout) {
     const CLIENTS: usize = 300;
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let (victim, mut other) = (cluster.followers()[0], cluster.client(cluster.leader()));
     let each = |line: fn(usize) -> String| (0..CLIENTS).map(line).collect::<Vec<_>>();

@@ -1,9 +1,7 @@
 //! Real clusters of real processes on loopback: what users rely on, seen from outside.
 //!
 //! The server under test is `MAYFLY_BIN`, else the binary that cargo built for this test.
-//! `MAYFLY_IO=epoll` sets the interface of all nodes. `MAYFLY_BIN=redis-server` puts a redis-server
-//! in the place of the cluster, as "three nodes" that are one: the tests of plain Redis behaviour
-//! must pass on it too, the others skip it.
+//! `MAYFLY_IO=epoll` sets the interface of all nodes.
 //!
 //! One cluster runs at a time, since several would compete for the CPU and make time limits a
 //! matter of chance. No test sleeps for a fixed time: every wait is for a condition, with a

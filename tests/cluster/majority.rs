@@ -4,7 +4,7 @@
 use crate::client::{Client, Value};
 use crate::cluster::{Node, start_node};
 use crate::local::{kill_node, start};
-use crate::process::{free_ports, is_free, is_stand_in, one_at_a_time};
+use crate::process::{free_ports, is_free, one_at_a_time};
 use crate::wait::{self, LONG};
 
 /// Options for recovery, with a short time-out so that a lost quorum is noticed soon.
@@ -32,9 +32,6 @@ fn wait_for_state(node: &Node, state: &str) {
 
 #[test]
 fn a_cache_under_a_supervisor_outlives_the_loss_of_its_majority() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let mut local = start(3, &format!("--respawn {RECOVER}"));
     assert_eq!(Client::connect(local.ports[0]).call("SET k v"), Value::ok());
@@ -54,9 +51,6 @@ fn a_cache_under_a_supervisor_outlives_the_loss_of_its_majority() {
 
 #[test]
 fn a_survivor_waits_while_one_of_the_lost_is_silent() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let (mut nodes, options) = listed(3, RECOVER);
     assert_eq!(nodes[0].client().call("SET k v"), Value::ok());
@@ -79,9 +73,6 @@ fn a_survivor_waits_while_one_of_the_lost_is_silent() {
 
 #[test]
 fn of_two_survivors_one_goes_on_and_the_other_ends_to_join_it() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let (mut nodes, options) = listed(5, RECOVER);
     assert_eq!(nodes[0].client().call("SET k v"), Value::ok());

@@ -3,7 +3,6 @@
 
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::survival::count_during;
 use crate::wait::{self, LONG};
 
@@ -23,9 +22,6 @@ fn error(text: &str) -> Value {
 }
 
 fn a_follower_removed_in_its_sleep_disturbs_nobody(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     // The long time-out prevents elections on a slow machine.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
     let leader = cluster.leader();
@@ -63,9 +59,6 @@ fn a_follower_removed_in_its_sleep_disturbs_nobody(layout: Layout) {
 }
 
 fn a_leader_removes_itself(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let leader = cluster.leader();
     let id = cluster.nodes[leader].id();
@@ -84,9 +77,6 @@ fn a_leader_removes_itself(layout: Layout) {
 }
 
 fn a_cluster_shrinks_to_one_voter_and_grows_again(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let leader = cluster.leader();
     let followers = cluster.followers();
@@ -126,9 +116,6 @@ fn a_cluster_shrinks_to_one_voter_and_grows_again(layout: Layout) {
 }
 
 fn removals_are_refused_in_words(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let leader = cluster.leader();
     // A follower forwards the request to the leader.
@@ -144,9 +131,6 @@ fn removals_are_refused_in_words(layout: Layout) {
 const PATIENT: &str = "--raft.election-timeout 3000";
 
 fn one_change_of_the_voters_at_a_time(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start_with(layout, PATIENT);
     let leader = cluster.leader();
     let followers = cluster.followers();
@@ -176,9 +160,6 @@ fn one_change_of_the_voters_at_a_time(layout: Layout) {
 }
 
 fn transfers_are_refused_in_words(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start_with(layout, PATIENT);
     let leader = cluster.leader();
     let followers = cluster.followers();

@@ -5,7 +5,7 @@ use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
 use mayfly::limits::RING_BYTES;
 
-use crate::process::{free_ports, is_stand_in, one_at_a_time};
+use crate::process::{free_ports, one_at_a_time};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(who_has_no_memory_left_refuses_what_takes_more, what_was_flushed_is_given_back,);
@@ -26,9 +26,6 @@ fn fill(client: &mut Client, prefix: &str, count: usize) -> Option<Value> {
 }
 
 fn who_has_no_memory_left_refuses_what_takes_more(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, "--memory-limit 250mb");
     assert_eq!(memory(&cluster, 0, "mem_limit"), 250 * MB);
     assert_eq!(cluster.nodes[0].info("mem_limit_source").unwrap(), "memory-limit");
@@ -48,9 +45,6 @@ fn who_has_no_memory_left_refuses_what_takes_more(layout: Layout) {
 }
 
 fn what_was_flushed_is_given_back(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let before = memory(&cluster, 1, "used_memory");
     // Allowance for the receive buffers of each core: the load touches all of them.
@@ -71,9 +65,6 @@ fn what_was_flushed_is_given_back(layout: Layout) {
 
 #[test]
 fn a_start_says_what_does_not_fit() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let port = free_ports(1);
     let mut node = start_node(port, "--layout folded --memory-limit 20mb");

@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, Node, on_both_layouts, start_node};
-use crate::process::{Process, free_ports, is_stand_in};
+use crate::process::{Process, free_ports};
 use crate::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
 
@@ -110,9 +110,6 @@ fn keys_go_to_a_redis_server_and_come_back(layout: Layout) {
 }
 
 fn keys_go_from_one_cluster_to_another(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let port = free_ports(1);
     let other = Node::new(port, start_node(port, "--init"));
@@ -165,12 +162,10 @@ fn what_is_refused_or_cannot_be_reached_stays(layout: Layout) {
     let told = here.call(&format!("MIGRATE 127.0.0.1 {port} a 0 100"));
     assert_eq!(told, error("IOERR error or timeout reading to target instance"));
     assert_eq!(here.call("GET a"), Value::bulk("1"));
-    if !is_stand_in() {
-        assert_eq!(here.call("MULTI"), Value::ok());
-        let text = "ERR MIGRATE is not allowed inside a transaction";
-        assert_eq!(here.call(&line), error(text));
-        assert!(here.call("EXEC").text().starts_with("EXECABORT"));
-    }
+    assert_eq!(here.call("MULTI"), Value::ok());
+    let text = "ERR MIGRATE is not allowed inside a transaction";
+    assert_eq!(here.call(&line), error(text));
+    assert!(here.call("EXEC").text().starts_with("EXECABORT"));
 }
 
 /// Reads the words of a request.
@@ -195,9 +190,6 @@ fn request(stream: &mut BufReader<TcpStream>) -> Vec<Vec<u8>> {
 
 /// The target answers only after another client has written to the key, on another node.
 fn what_changes_on_its_way_stays(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let mut here = cluster.client(0);
     here.call("MSET changed 1 kept 2 gone 3");
@@ -222,9 +214,6 @@ fn what_changes_on_its_way_stays(layout: Layout) {
 }
 
 fn what_has_arrived_goes_by_way_of_the_next_leader(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let leader = cluster.leader();
     let survivors = cluster.followers();

@@ -7,7 +7,7 @@ use std::net::{TcpListener, TcpStream};
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, Node, check_same_digests, start_node};
-use crate::process::{Process, binary, free_ports, is_stand_in, one_at_a_time, run_tool};
+use crate::process::{Process, binary, free_ports, one_at_a_time, run_tool};
 use crate::wait::{self, LONG};
 
 const FOLDER: &str = env!("CARGO_TARGET_TMPDIR");
@@ -47,9 +47,6 @@ fn failure(here: &mut Client) -> String {
 
 #[test]
 fn what_is_not_understood_ends_the_import_and_deletes_nothing() {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start_many(1, Layout::Folded, "");
     let mut here = cluster.client(0);
     here.call("SET mine v");
@@ -72,9 +69,6 @@ fn what_is_not_understood_ends_the_import_and_deletes_nothing() {
 
 #[test]
 fn the_sentinel_of_the_source_neither_finds_nor_steers_a_node() {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start_many(1, Layout::Folded, "");
     let mut here = cluster.client(0);
     let port = free_ports(2);
@@ -100,9 +94,6 @@ fn the_sentinel_of_the_source_neither_finds_nor_steers_a_node() {
 
 #[test]
 fn a_source_is_followed_through_tls_if_its_authority_is_trusted() {
-    if is_stand_in() {
-        return;
-    }
     let port = free_ports(2);
     let folder = format!("{FOLDER}/source-{}-{port}", std::process::id());
     let [own, foreign] = ["own", "foreign"].map(|name| format!("{folder}/{name}"));
@@ -146,9 +137,6 @@ fn saved_file() -> String {
 
 #[test]
 fn a_cluster_begins_with_all_of_a_file_and_only_once() {
-    if is_stand_in() {
-        return;
-    }
     let turn = one_at_a_time();
     let (file, first) = (saved_file(), free_ports(3));
     let (founds, joins) = (format!("--init --load {file}"), format!("--join 127.0.0.1:{first}"));
@@ -177,9 +165,6 @@ fn a_cluster_begins_with_all_of_a_file_and_only_once() {
 
 #[test]
 fn a_file_that_cannot_be_loaded_ends_the_node() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let file = saved_file();
     let refused = |options: &str, why: &str| {

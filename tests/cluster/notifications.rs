@@ -6,7 +6,6 @@ use std::thread;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -127,9 +126,7 @@ fn each_change_is_told_once_across_a_leader_kill(layout: Layout) {
             });
         }
         wait::until_true("changes", LONG, || sent.load(Ordering::Relaxed) > EACH / 4);
-        if !is_stand_in() {
-            cluster.nodes[leader].kill();
-        }
+        cluster.nodes[leader].kill();
     });
     let mut client = Client::connect(ports[0]);
     let count: usize = client.call("GET n").text().parse().unwrap();
@@ -153,7 +150,7 @@ fn a_miss_is_told_where_it_is_read(layout: Layout) {
         client.call(line);
     }
     for (position, listening) in listening.iter_mut().enumerate() {
-        let expected = match position == 1 || is_stand_in() {
+        let expected = match position == 1 {
             true => vec!["keymiss none", "keymiss missing"],
             false => vec!["keymiss missing"],
         };

@@ -5,7 +5,7 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
-use crate::process::{Process, free_ports, is_stand_in, one_at_a_time};
+use crate::process::{Process, free_ports, one_at_a_time};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -42,9 +42,6 @@ fn is_up(port: u16) -> bool {
 }
 
 fn an_observer_serves_like_every_node_and_never_votes(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     assert_eq!(cluster.client(0).call("SET before 1"), Value::ok());
     let port = free_ports(1);
@@ -89,9 +86,6 @@ fn an_observer_serves_like_every_node_and_never_votes(layout: Layout) {
 }
 
 fn an_observer_that_restarts_takes_its_own_place(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let port = free_ports(1);
     let mut observer = Observer::join(&cluster, port, layout);
@@ -107,9 +101,6 @@ fn an_observer_that_restarts_takes_its_own_place(layout: Layout) {
 
 #[test]
 fn an_observer_that_slept_through_the_restart_of_every_voter_finds_its_way_back() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(Layout::Folded);
     let port = free_ports(1);
     let observer = Observer::join(&cluster, port, Layout::Folded);
@@ -132,9 +123,6 @@ fn an_observer_that_slept_through_the_restart_of_every_voter_finds_its_way_back(
 
 #[test]
 fn a_second_process_of_a_slot_waits_until_the_first_has_died() {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(Layout::Folded);
     let (first, other) = (cluster.nodes[1].port, cluster.nodes[0].port);
     let port = free_ports(1);
@@ -158,9 +146,6 @@ fn a_second_process_of_a_slot_waits_until_the_first_has_died() {
 
 #[test]
 fn a_cluster_with_a_password_is_joined_by_who_has_it() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let first = free_ports(2);
     let password = format!("--requirepass sesame {}", Layout::Folded.option());
@@ -175,9 +160,6 @@ fn a_cluster_with_a_password_is_joined_by_who_has_it() {
 
 #[test]
 fn a_process_that_asks_again_for_its_admission_gets_the_same_answer() {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(Layout::Folded);
     let mut admin = cluster.client(cluster.leader());
     let add = |slot: &str, boot: u32, kind: &str| {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -73,11 +72,9 @@ fn slow_commands_are_logged_where_their_client_is(layout: Layout) {
     let newest = array(&array(&reply)[0]);
     assert!(newest[4].text().starts_with("127.0.0.1:"), "{newest:?}");
     assert_eq!(newest[5].text(), "someone");
-    if !is_stand_in() {
-        let elsewhere = logged(&mut other, "SLOWLOG GET 20");
-        assert!(!elsewhere.iter().any(|line| line.contains("keys")), "{elsewhere:?}");
-        large_commands_are_logged(&mut client);
-    }
+    let elsewhere = logged(&mut other, "SLOWLOG GET 20");
+    assert!(!elsewhere.iter().any(|line| line.contains("keys")), "{elsewhere:?}");
+    large_commands_are_logged(&mut client);
     assert_eq!(client.call("CONFIG SET slowlog-log-slower-than -1"), Value::ok());
     assert_eq!(client.call("SLOWLOG RESET"), Value::ok());
     client.call("KEYS *");
@@ -179,10 +176,8 @@ fn a_monitor_sees_what_the_clients_of_its_node_do(layout: Layout) {
         vec![b"FUNCTION", b"LOAD", LIBRARY],
         vec![b"FCALL", b"f", b"0"],
     ];
-    if !is_stand_in() {
-        // Commands of other nodes' clients are shown only there.
-        cluster.client(0).call_words(&[b"eval", b"return redis.call('incr', 'n')", b"0"]);
-    }
+    // Commands of other nodes' clients are shown only there.
+    cluster.client(0).call_words(&[b"eval", b"return redis.call('incr', 'n')", b"0"]);
     for words in &sent {
         client.call_words(words);
     }
@@ -224,19 +219,15 @@ fn a_pause_of_writes_lets_reads_go_and_other_nodes_write(layout: Layout) {
     assert_eq!(client.call("GET k").text(), "before");
     client.send_command("SET k after");
     client.send_command("GET k");
-    if !is_stand_in() {
-        // The commands of other nodes' clients do not count here.
-        assert_eq!(cluster.client(1).call("SET other x"), Value::ok());
-    }
+    // The commands of other nodes' clients do not count here.
+    assert_eq!(cluster.client(1).call("SET other x"), Value::ok());
     for _ in 0..20 {
         assert_eq!(admin.call("GET k").text(), "before");
     }
     assert_eq!(admin.call("CLIENT UNPAUSE"), Value::ok());
     assert_eq!(client.receive().unwrap(), Value::ok());
     assert_eq!(client.receive().unwrap().text(), "after");
-    if !is_stand_in() {
-        pauses_of_writes_hold_scripts(&mut cluster);
-    }
+    pauses_of_writes_hold_scripts(&mut cluster);
     // A pause of all clients ends by itself.
     assert_eq!(admin.call("CLIENT PAUSE 50"), Value::ok());
     assert_eq!(client.call("PING").text(), "PONG");
@@ -441,7 +432,7 @@ fn every_line_of_info_is_a_field(layout: Layout) {
     assert!(of(&percentiles, "p50") > 0.0 && of(&percentiles, "p99.9") > 0.0, "{percentiles}");
     let keyspace = client.info("db0").unwrap();
     assert_eq!((of(&keyspace, "keys"), of(&keyspace, "expires")), (2.0, 1.0), "{keyspace}");
-    assert!((1.0..=100_000.0).contains(&of(&keyspace, "avg_ttl")) || is_stand_in(), "{keyspace}");
+    assert!((1.0..=100_000.0).contains(&of(&keyspace, "avg_ttl")), "{keyspace}");
     wait::until_true("commands per second", LONG, || {
         client.call("PING");
         client.info("instantaneous_ops_per_sec").unwrap() != "0"

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use crate::client::{Client, Value};
 use crate::elements::{check_all_there, received};
 use crate::places::Places;
-use crate::process::{Process, binary, is_stand_in, one_at_a_time};
+use crate::process::{Process, binary, one_at_a_time};
 use crate::wait::{self, LONG};
 
 const PORT: u16 = 21_000;
@@ -41,7 +41,7 @@ fn has_nft() -> bool {
 impl Net {
     /// Starts a cluster of `count` nodes; `None` where namespaces are not possible.
     fn start(count: usize) -> Option<Self> {
-        if is_stand_in() || !has_nft() {
+        if !has_nft() {
             return None;
         }
         let turn = one_at_a_time();

@@ -6,7 +6,6 @@ use rustix::process::Signal;
 
 use crate::by_hand::ByHand;
 use crate::client::{Client, Value};
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 
 fn answers_ping(port: u16) -> bool {
@@ -19,9 +18,6 @@ fn answers_ping(port: u16) -> bool {
 /// takes a while to join.
 #[test]
 fn a_rolling_restart_that_only_pings_loses_nothing() {
-    if is_stand_in() {
-        return;
-    }
     const THOUSANDS: usize = 200;
     for line in ["peers", "manual"] {
         let options = "--enable-debug-command local";
@@ -50,9 +46,6 @@ fn a_rolling_restart_that_only_pings_loses_nothing() {
 /// An orchestrator starts each node only after the previous one is ready.
 #[test]
 fn a_first_start_in_order_does_not_lock_itself_up() {
-    if is_stand_in() {
-        return;
-    }
     let mut nodes = ByHand::listed(3, "");
     for position in 0..3 {
         nodes.start(position);
@@ -64,9 +57,6 @@ fn a_first_start_in_order_does_not_lock_itself_up() {
 
 #[test]
 fn a_node_may_serve_while_the_next_one_must_not_be_restarted() {
-    if is_stand_in() {
-        return;
-    }
     let mut nodes = ByHand::listed(3, "");
     nodes.start_all();
     nodes.kill(2);
@@ -85,9 +75,6 @@ fn a_node_may_serve_while_the_next_one_must_not_be_restarted() {
 
 #[test]
 fn of_five_one_may_be_away_and_another_be_restarted() {
-    if is_stand_in() {
-        return;
-    }
     let mut nodes = ByHand::listed(5, "");
     nodes.start_all();
     nodes.kill(4);
@@ -105,9 +92,6 @@ fn of_five_one_may_be_away_and_another_be_restarted() {
 /// WAIT counts the other nodes that have a client's writes, on whichever node the client is.
 #[test]
 fn wait_counts_alike_on_every_node() {
-    if is_stand_in() {
-        return;
-    }
     let mut nodes = ByHand::listed(3, "");
     nodes.start_all();
     for position in 0..3 {
@@ -127,9 +111,6 @@ fn wait_counts_alike_on_every_node() {
 /// HAProxy's usual check: PING, and the role in INFO.
 #[test]
 fn a_node_without_a_leader_is_no_master_and_lives() {
-    if is_stand_in() {
-        return;
-    }
     let mut nodes = ByHand::listed(3, "");
     nodes.start_all();
     let role = |position| {

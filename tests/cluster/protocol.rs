@@ -1,9 +1,8 @@
-//! The client port under ordinary and hostile input. redis-server meets every expectation here,
-//! too.
+//! The client port under ordinary and hostile input.
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::{PEER_PORT_OFFSET, is_stand_in};
+use crate::process::PEER_PORT_OFFSET;
 
 on_both_layouts!(
     inline_commands_work,
@@ -75,9 +74,7 @@ fn a_web_page_changes_nothing(layout: Layout) {
         assert!(told.is_empty() || !answered.is_empty() && told.starts_with(answered), "{told}");
     }
     assert_eq!(cluster.client(1).call("EXISTS by-a-page"), Value::Integer(0));
-    if !is_stand_in() {
-        assert!(cluster.nodes[0].log().contains("Possible SECURITY ATTACK detected"));
-    }
+    assert!(cluster.nodes[0].log().contains("Possible SECURITY ATTACK detected"));
     cluster.check_alive();
 }
 
@@ -115,9 +112,6 @@ fn garbage_on_the_client_port_harms_nobody(layout: Layout) {
 }
 
 fn garbage_on_the_peer_port_harms_nobody(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     // The long time-out prevents elections on a slow machine.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
     let leader = cluster.leader();

@@ -7,7 +7,6 @@ use std::thread;
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -51,12 +50,11 @@ fn a_message_goes_from_any_node_to_any_other(layout: Layout) {
         let mut publishing = cluster.client(from);
         let text = format!("from {from}");
         // The reply counts only the receivers on this node, as in Redis Cluster.
-        let here = if is_stand_in() { 6 } else { 2 };
         let published = publishing.call_words(&[b"PUBLISH", b"news", text.as_bytes()]);
-        assert_eq!(published, Value::Integer(here));
+        assert_eq!(published, Value::Integer(2));
         assert_eq!(publishing.call("PUBLISH other x"), Value::Integer(0));
         let published = publishing.call_words(&[b"SPUBLISH", b"news", text.as_bytes()]);
-        assert_eq!(published, Value::Integer(here / 2));
+        assert_eq!(published, Value::Integer(1));
         for client in &mut listening {
             assert_eq!(client.receive().unwrap(), array(&["message", "news", &text]));
             assert_eq!(client.receive().unwrap(), array(&["pmessage", "n?ws", "news", &text]));
@@ -64,8 +62,7 @@ fn a_message_goes_from_any_node_to_any_other(layout: Layout) {
         }
     }
     let mut asking = cluster.client(1);
-    let ones = if is_stand_in() { 3 } else { 1 };
-    let counted = Value::Array(vec![Value::bulk("news"), Value::Integer(ones)]);
+    let counted = Value::Array(vec![Value::bulk("news"), Value::Integer(1)]);
     assert_eq!(asking.call("PUBSUB NUMSUB news"), counted);
     assert_eq!(asking.call("PUBSUB SHARDNUMSUB news"), counted);
     assert_eq!(asking.call("PUBSUB CHANNELS n*"), array(&["news"]));
@@ -75,7 +72,7 @@ fn a_message_goes_from_any_node_to_any_other(layout: Layout) {
         assert_eq!(cluster.nodes[1].info(field).as_deref(), Some(expected), "{field}");
     }
     let list = asking.call("CLIENT LIST TYPE pubsub").text();
-    assert_eq!(list.lines().count() as i64, ones, "{list}");
+    assert_eq!(list.lines().count(), 1, "{list}");
     assert!(list.contains("flags=P ") && list.contains(" sub=1 psub=1 ssub=1 "), "{list}");
 }
 
@@ -134,9 +131,7 @@ fn subscribers_everywhere_see_one_order_across_a_leader_kill(layout: Layout) {
             .map(|(number, port)| scope.spawn(move || publish(number, *port, sent)))
             .collect();
         wait::until_true("messages", LONG, || sent.load(Ordering::Relaxed) > EACH / 4);
-        if !is_stand_in() {
-            cluster.nodes[leader].kill();
-        }
+        cluster.nodes[leader].kill();
         publishers.into_iter().flat_map(|publisher| publisher.join().unwrap()).collect()
     });
     assert!(acknowledged.len() > EACH, "only {} were acknowledged", acknowledged.len());
@@ -230,8 +225,7 @@ fn messages_of_a_transaction_come_together_or_not_at_all(layout: Layout) {
     for line in ["MULTI", "PUBLISH a 1", "SET k 2", "PUBLISH a 2"] {
         assert!(matches!(client.call(line), Value::Simple(_)), "{line}");
     }
-    let ones = Value::Integer(is_stand_in().into());
-    let expected = Value::Array(vec![ones.clone(), Value::ok(), ones]);
+    let expected = Value::Array(vec![Value::Integer(0), Value::ok(), Value::Integer(0)]);
     assert_eq!(client.call("EXEC"), expected);
     assert_eq!(listening.receive().unwrap(), array(&["message", "a", "1"]));
     assert_eq!(listening.receive().unwrap(), array(&["message", "a", "2"]));
@@ -293,15 +287,12 @@ fn a_subscriber_that_never_reads_is_closed_at_its_limit(layout: Layout) {
     }
     assert!(slow.read_to_end().len() < published * (MIB + 100), "it got everything");
     let closed = cluster.nodes[1].info("client_output_buffer_limit_disconnections");
-    assert!(is_stand_in() || closed.as_deref() == Some("1"), "{closed:?}");
+    assert!(closed.as_deref() == Some("1"), "{closed:?}");
     cluster.check_alive();
 }
 
 /// A node that cannot deliver all further messages closes its subscribers' connections.
 fn a_removed_or_outrun_node_closes_its_subscribers(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start_with(layout, SMALL_LOG);
     let leader = cluster.leader();
     let [outrun, removed] = cluster.followers()[..] else { panic!("two followers") };

@@ -10,9 +10,7 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Layout, on_both_layouts, start_node};
-use crate::process::{
-    PEER_PORT_OFFSET, Process, binary, free_ports, is_free, is_stand_in, one_at_a_time,
-};
+use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports, is_free, one_at_a_time};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -104,9 +102,6 @@ fn error(text: &str) -> Value {
 const QUICK: &str = "--no-leader-timeout 1s";
 
 fn listed_nodes_form_one_cluster_whatever_the_order(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut listed = Listed::start_all(layout.option());
     let cluster = listed.cluster_id(0);
     assert_eq!(cluster.len(), 32);
@@ -129,9 +124,6 @@ fn listed_nodes_form_one_cluster_whatever_the_order(layout: Layout) {
 
 #[test]
 fn while_a_listed_node_is_silent_nobody_serves_and_it_is_named() {
-    if is_stand_in() {
-        return;
-    }
     let mut listed = Listed::new("");
     listed.start(0);
     listed.start(2);
@@ -155,9 +147,6 @@ fn while_a_listed_node_is_silent_nobody_serves_and_it_is_named() {
 
 #[test]
 fn listed_nodes_that_leave_a_total_loss_to_the_operator_found_nothing() {
-    if is_stand_in() {
-        return;
-    }
     let mut listed = Listed::new("--on-total-loss manual");
     (0..3).for_each(|position| listed.start(position));
     let waiting = "all listed nodes are fresh: RAFT.CLUSTER INIT decides";
@@ -168,9 +157,6 @@ fn listed_nodes_that_leave_a_total_loss_to_the_operator_found_nothing() {
 
 #[test]
 fn listed_nodes_find_each_other_behind_their_password() {
-    if is_stand_in() {
-        return;
-    }
     let mut listed = Listed::new("--requirepass secret");
     (0..3).for_each(|position| listed.start(position));
     let voters = |port: u16| {
@@ -186,9 +172,6 @@ fn listed_nodes_find_each_other_behind_their_password() {
 }
 
 fn a_fresh_majority_waits_for_its_survivor_until_an_operator_decides(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut listed = Listed::start_all(&format!("{QUICK} {}", layout.option()));
     let former = listed.cluster_id(0);
     assert_eq!(listed.client(1).call("SET k v"), Value::ok());
@@ -249,9 +232,6 @@ fn a_fresh_majority_waits_for_its_survivor_until_an_operator_decides(layout: Lay
 
 #[test]
 fn a_majority_that_was_only_silent_never_mixes_with_what_was_recovered() {
-    if is_stand_in() {
-        return;
-    }
     let listed = Listed::start_all(QUICK);
     let former = listed.cluster_id(0);
     assert_eq!(listed.client(0).call("SET k both"), Value::ok());
@@ -280,9 +260,6 @@ fn a_majority_that_was_only_silent_never_mixes_with_what_was_recovered() {
 
 #[test]
 fn a_majority_that_comes_back_ends_the_halt_of_the_survivor() {
-    if is_stand_in() {
-        return;
-    }
     let listed = Listed::start_all(QUICK);
     let cluster = listed.cluster_id(2);
     assert_eq!(listed.client(2).call("SET k v"), Value::ok());
@@ -323,9 +300,6 @@ impl Drop for TestFile {
 
 #[test]
 fn when_all_are_lost_the_nodes_of_a_file_found_a_new_empty_cluster() {
-    if is_stand_in() {
-        return;
-    }
     let mut listed = Listed::new("");
     let line = |port: &u16| format!("node-{port} 127.0.0.1:{}\n", port + PEER_PORT_OFFSET);
     let text: String = listed.ports.iter().map(line).collect();
@@ -357,9 +331,6 @@ fn refusal(arguments: &str) -> String {
 
 #[test]
 fn a_list_that_makes_no_sense_is_refused_in_one_line() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let port = free_ports(1);
     let (own, other) = (format!("127.0.0.1:{port}"), "127.0.0.1:1");

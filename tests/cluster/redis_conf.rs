@@ -6,7 +6,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, check_same_digests, start_node};
-use crate::process::{Process, binary, free_ports, is_stand_in, one_at_a_time};
+use crate::process::{Process, binary, free_ports, one_at_a_time};
 use crate::wait::{self, LONG};
 
 fn write(name: &str, content: &[u8]) -> String {
@@ -17,9 +17,6 @@ fn write(name: &str, content: &[u8]) -> String {
 
 #[test]
 fn renamed_commands_are_unknown_by_their_own_names() {
-    if is_stand_in() {
-        return;
-    }
     let file = write("renames", b"rename-command FLUSHALL \"\"\nrename-command CONFIG secret\n");
     let cluster = Cluster::start_each(2, |position| match position {
         0 => format!("{file} --rename-command INCR up --layout folded"),
@@ -45,9 +42,6 @@ fn renamed_commands_are_unknown_by_their_own_names() {
 
 #[test]
 fn a_password_may_have_any_bytes() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let file = write("bytes", b"# caf\xe9\nrequirepass \"\\xff\\a\xe9\"\n");
     let served = |port| {
@@ -69,9 +63,6 @@ fn a_password_may_have_any_bytes() {
 
 #[test]
 fn systemd_is_told_once_the_node_serves() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let port = free_ports(2);
     let name = format!("mayfly-test-manager-{port}");
@@ -92,9 +83,6 @@ fn systemd_is_told_once_the_node_serves() {
 
 #[test]
 fn a_cluster_has_the_databases_of_its_founder() {
-    if is_stand_in() {
-        return;
-    }
     let options = "--databases 256 --enable-debug-command yes";
     let mut cluster = Cluster::start_each(1, |_| options.to_owned());
     let mut client = cluster.client(0);

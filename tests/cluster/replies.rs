@@ -2,7 +2,7 @@
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::{is_stand_in, peak_memory};
+use crate::process::peak_memory;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -86,9 +86,6 @@ fn a_long_pipeline_is_answered_in_order_while_its_client_reads(layout: Layout) {
 fn clients_that_never_read_hold_little(layout: Layout) {
     const CLIENTS: usize = 10;
     const COMMANDS: usize = 300;
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let mut other = cluster.client(1);
     other.call_words(&[b"SET", b"v", &long(2)]);
@@ -141,9 +138,6 @@ fn clients_that_never_read_hold_little(layout: Layout) {
 }
 
 fn clients_that_hold_most_are_closed_first(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let mut admin = cluster.client(1);
     admin.call_words(&[b"SET", b"large", &long(40)]);

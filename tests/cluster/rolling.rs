@@ -5,15 +5,11 @@
 use rustix::process::Signal;
 
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::walkers::{Nodes, check};
 
 on_both_layouts!(all_nodes_restart_one_after_the_other);
 
 fn all_nodes_restart_one_after_the_other(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let nodes = Nodes::of(&cluster, 6);
     let results = nodes.work_during(|| {

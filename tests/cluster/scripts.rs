@@ -3,7 +3,6 @@
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
 
@@ -69,9 +68,6 @@ fn run_both(client: &mut Client, sha: &str) -> i64 {
 }
 
 fn what_one_node_loads_all_run_through_a_leader_kill_and_a_join(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let (leader, survivors) = (cluster.leader(), cluster.followers());
     let sha = load(&mut cluster.client(survivors[0]));
@@ -106,10 +102,7 @@ fn what_one_node_loads_all_run_through_a_leader_kill_and_a_join(layout: Layout) 
 
 fn a_script_is_one_step_of_its_transaction_and_serves_who_waits(layout: Layout) {
     let cluster = Cluster::start(layout);
-    let [mut first, mut second] = [0, 1].map(|node| match is_stand_in() {
-        true => cluster.client(0),
-        false => cluster.client(node),
-    });
+    let [mut first, mut second] = [0, 1].map(|node| cluster.client(node));
     assert_eq!(first.call("MULTI"), Value::ok());
     first.call("SET n 1");
     let doubled = "return redis.call('INCRBY', KEYS[1], redis.call('GET', KEYS[1]))";
@@ -135,9 +128,6 @@ fn a_script_is_one_step_of_its_transaction_and_serves_who_waits(layout: Layout) 
 }
 
 fn a_script_over_its_limits_stops_alike_on_all_nodes(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, "--busy-reply-threshold 0");
     let endless = "redis.call('INCR', 'n') while true do redis.call('INCR', 'm') end";
     let large = "redis.call('INCR', 'n') local t = {}
@@ -169,9 +159,6 @@ fn a_script_over_its_limits_stops_alike_on_all_nodes(layout: Layout) {
 }
 
 fn a_long_script_makes_its_node_busy_and_is_killed_if_it_cannot_write(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, "--busy-reply-threshold 10");
     let node = cluster.followers()[0];
     let mut running = cluster.client(node);

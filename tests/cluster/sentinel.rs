@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, Node, start_node};
-use crate::process::{free_ports, is_stand_in, one_at_a_time, run_tool};
+use crate::process::{free_ports, one_at_a_time, run_tool};
 use crate::wait::{self, LONG};
 
 /// Starts three nodes, each with a discovery port. Returns the first of these ports.
@@ -34,9 +34,6 @@ fn leader_of(client: &mut Client) -> u16 {
 
 #[test]
 fn a_switch_is_told_to_those_who_subscribe() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let (mut nodes, sentinel) = start("--layout split");
     let mut asking: Vec<Client> = (0..3).map(|at| Client::connect(sentinel + at)).collect();
@@ -77,9 +74,6 @@ fn a_switch_is_told_to_those_who_subscribe() {
 
 #[test]
 fn sentinel_of_redis_py_follows_the_leader() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let (nodes, sentinel) = start("--layout folded");
     let installed = concat!(env!("CARGO_MANIFEST_DIR"), "/target/python/bin/python3");
@@ -109,9 +103,6 @@ fn others(client: &mut Client) -> Vec<(u16, String)> {
 
 #[test]
 fn sentinels_name_each_other_and_followers_may_be_replicas() {
-    if is_stand_in() {
-        return;
-    }
     let first = free_ports(4);
     let options = |at: u16| format!("--follower-role replica --sentinel-port {}", first + at);
     let mut cluster = Cluster::start_each(3, options);
@@ -135,9 +126,6 @@ fn sentinels_name_each_other_and_followers_may_be_replicas() {
 
 #[test]
 fn the_port_may_have_a_password_of_its_own_or_none() {
-    if is_stand_in() {
-        return;
-    }
     for own in ["own", "''"] {
         let port = free_ports(1);
         let options = format!("--sentinel-requirepass {own} --sentinel-port {port}");

@@ -5,7 +5,6 @@ use std::fs;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -31,9 +30,6 @@ fn await_everywhere(cluster: &Cluster, name: &str, value: &str) {
 
 fn a_setting_of_the_cluster_changes_on_all_nodes(layout: Layout) {
     let mut cluster = Cluster::start(layout);
-    if is_stand_in() {
-        return;
-    }
     let mut clients: Vec<Client> = cluster.nodes.iter().map(|node| node.client()).collect();
     for (position, client) in clients.iter_mut().enumerate() {
         let bytes = format!("{}", (position + 1) << 30);
@@ -72,9 +68,6 @@ fn a_setting_of_the_cluster_changes_on_all_nodes(layout: Layout) {
 }
 
 fn a_founder_brings_its_settings_and_who_joins_takes_them(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let options = "--maxmemory 10gb --maxmemory-policy allkeys-lfu";
     let mut cluster = Cluster::start_with(layout, options);
     await_everywhere(&cluster, "maxmemory-policy", "allkeys-lfu");
@@ -87,9 +80,6 @@ fn a_founder_brings_its_settings_and_who_joins_takes_them(layout: Layout) {
 }
 
 fn the_configuration_file_is_rewritten(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let name = format!("settings-{}-{layout:?}.conf", std::process::id());
     let path = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     fs::write(&path, "# kept\ntimeout 77\n").unwrap();

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, digest, on_both_layouts};
-use crate::process::{is_stand_in, peak_memory};
+use crate::process::peak_memory;
 use crate::wait::{self, LONG};
 
 pub use crate::cluster::check_same_digests;
@@ -107,9 +107,6 @@ fn number(cluster: &Cluster, node: usize, field: &str) -> u64 {
 }
 
 fn a_fresh_process_gets_a_snapshot_and_serves_everything(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
     let victim = cluster.followers()[0];
     fill(&cluster, victim, 50, &[0, 1, 2]);
@@ -132,9 +129,6 @@ fn a_fresh_process_gets_a_snapshot_and_serves_everything(layout: Layout) {
 }
 
 fn a_follower_that_stands_still_costs_no_log_and_comes_back_by_a_snapshot(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
     let leader = cluster.leader();
     let [still, other] = cluster.followers()[..] else { panic!("three nodes") };
@@ -150,9 +144,6 @@ fn a_follower_that_stands_still_costs_no_log_and_comes_back_by_a_snapshot(layout
 }
 
 fn a_log_compacted_on_request_is_no_obstacle_to_a_newcomer(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let victim = cluster.followers()[0];
     // Small beside the usual size of the log.
@@ -232,9 +223,6 @@ fn while_clients_write(cluster: &Cluster, through: &[usize], event: impl FnOnce(
 }
 
 fn a_newcomer_loads_while_clients_write(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
     let victim = cluster.followers()[0];
     let others = [(victim + 1) % 3, (victim + 2) % 3];
@@ -255,9 +243,6 @@ fn a_newcomer_loads_while_clients_write(layout: Layout) {
 
 /// The value is larger than all former values together that a snapshot may hold.
 fn a_newcomer_loads_while_a_large_value_changes(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
     let victim = cluster.followers()[0];
     let other = cluster.followers()[1];
@@ -289,9 +274,6 @@ fn a_newcomer_loads_while_a_large_value_changes(layout: Layout) {
 }
 
 fn two_newcomers_load_at_once(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
     fill(&cluster, 0, 20, &[]);
     for _ in 0..2 {
@@ -327,9 +309,6 @@ fn leave_behind(cluster: &Cluster) -> (usize, usize, usize) {
 }
 
 fn a_leader_that_dies_while_it_sends_a_snapshot_leaves_it_to_the_next(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, &format!("{SMALL_LOG} {STEADY}"));
     let (still, leader, other) = leave_behind(&cluster);
     cluster.nodes[still].signal(Signal::CONT);
@@ -349,9 +328,6 @@ fn a_leader_that_dies_while_it_sends_a_snapshot_leaves_it_to_the_next(layout: La
 }
 
 fn a_member_that_stops_reading_its_snapshot_costs_no_memory(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, &format!("{SMALL_LOG} {STEADY}"));
     let (still, leader, other) = leave_behind(&cluster);
     let before = peak_memory(cluster.nodes[leader].pid());
@@ -372,9 +348,6 @@ fn a_member_that_stops_reading_its_snapshot_costs_no_memory(layout: Layout) {
 }
 
 fn a_log_is_bounded_by_entries_too(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, &format!("--raft.log-max-entries 100 {STEADY}"));
     let mut client = cluster.client(cluster.followers()[0]);
     let check = |max: u64| {
@@ -405,9 +378,6 @@ fn a_log_is_bounded_by_entries_too(layout: Layout) {
 }
 
 fn logs_are_short_while_all_keep_up_and_grow_for_a_member_that_is_away(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start_with(layout, STEADY);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let wait_for_short_logs = || {
@@ -426,9 +396,6 @@ fn logs_are_short_while_all_keep_up_and_grow_for_a_member_that_is_away(layout: L
 }
 
 fn long_keys_and_odd_rules_reach_a_newcomer_at_linear_size(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
     let mut client = cluster.client(leader);

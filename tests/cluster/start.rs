@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, TcpListener};
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
-use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports, is_stand_in, one_at_a_time};
+use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports, one_at_a_time};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -14,9 +14,6 @@ on_both_layouts!(
 );
 
 fn a_cluster_is_formed_by_command(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let first = free_ports(3);
     let ports = [first, first + 1, first + 2];
@@ -48,9 +45,6 @@ fn a_cluster_is_formed_by_command(layout: Layout) {
 }
 
 fn a_node_that_joins_first_waits_for_the_cluster(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let first = free_ports(2);
     let join = format!("--join 127.0.0.1:{first} {}", layout.option());
@@ -64,9 +58,6 @@ fn a_node_that_joins_first_waits_for_the_cluster(layout: Layout) {
 }
 
 fn every_node_tells_its_layout(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     for node in &cluster.nodes {
         let text = node.client().call("INFO everything").text();
@@ -87,9 +78,6 @@ fn refusal(arguments: &str) -> String {
 
 #[test]
 fn what_cannot_work_is_refused_in_one_line() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let port = free_ports(1);
     let client_port = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
-use crate::process::{free_ports, is_stand_in, one_at_a_time};
+use crate::process::{free_ports, one_at_a_time};
 use crate::survival::count_during;
 use crate::wait::{self, LONG};
 
@@ -23,9 +23,6 @@ on_both_layouts!(
 const STOP: Duration = Duration::from_secs(10);
 
 fn a_leader_that_stops_is_hardly_missed(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     // The long time-out prevents elections on a slow machine.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
     let leader = cluster.leader();
@@ -43,9 +40,6 @@ fn a_leader_that_stops_is_hardly_missed(layout: Layout) {
 }
 
 fn what_was_accepted_before_a_stop_is_answered(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     const CLIENTS: usize = 4;
     // Few enough that the node receives all of them at once.
     const COUNTS: usize = 40;
@@ -82,9 +76,6 @@ fn what_was_accepted_before_a_stop_is_answered(layout: Layout) {
 }
 
 fn shutdown_ends_when_the_node_does(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     for victim in [cluster.followers()[0], cluster.leader()] {
         let mut client = cluster.client(victim);
@@ -102,9 +93,6 @@ fn shutdown_ends_when_the_node_does(layout: Layout) {
 }
 
 fn with_nobody_to_hand_over_to_it_stops_all_the_same(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, "--shutdown-timeout 1");
     let leader = cluster.leader();
     for follower in cluster.followers() {
@@ -133,9 +121,6 @@ fn with_nobody_to_hand_over_to_it_stops_all_the_same(layout: Layout) {
 /// The client ends its requests while replies are still due, and the last commands may not have
 /// run.
 fn a_client_that_sends_no_more_gets_all_its_replies(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start(layout);
     let mut client = cluster.client(cluster.followers()[0]);
     let mut requests = Vec::new();

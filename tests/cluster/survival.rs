@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 use crate::walkers::SetOnDrop;
 
@@ -80,9 +79,6 @@ pub fn count_during(
 }
 
 fn a_leader_kill_is_a_pause_and_every_command_runs_once(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let leader = cluster.leader();
     let term = cluster.nodes[leader].term();
@@ -96,9 +92,6 @@ fn a_leader_kill_is_a_pause_and_every_command_runs_once(layout: Layout) {
 }
 
 fn a_follower_kill_is_not_even_a_pause(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     // Far longer than a client ever waits for the CPU. A pause of that length would show a wait for
     // a time-out of consensus.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
@@ -118,9 +111,6 @@ fn a_follower_kill_is_not_even_a_pause(layout: Layout) {
 const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn without_a_leader_requests_wait_and_then_say_so(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start_with(layout, "--no-leader-timeout 2s");
     let leader = cluster.leader();
     let followers = cluster.followers();
@@ -147,9 +137,6 @@ fn without_a_leader_requests_wait_and_then_say_so(layout: Layout) {
 }
 
 fn a_write_in_flight_at_the_loss_of_the_quorum_is_of_unknown_outcome(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     // An election time-out that is long beside the steps of the test: the leader must not have
     // stepped down when it gets the write.
     let options = "--no-leader-timeout 2s --raft.election-timeout 6000";
@@ -170,9 +157,6 @@ fn a_write_in_flight_at_the_loss_of_the_quorum_is_of_unknown_outcome(layout: Lay
 }
 
 fn leadership_moves_on_request_and_every_command_runs_once(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     // A transfer has as much time as this time-out, and no other election may come before it ends.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::client::{Client, Value};
 use crate::clock::WallClock;
 use crate::cluster::Node;
-use crate::process::{Process, binary, free_ports, is_stand_in, one_at_a_time};
+use crate::process::{Process, binary, free_ports, one_at_a_time};
 use crate::wait::{self, LONG};
 
 /// A node with a wall clock of its own.
@@ -70,9 +70,6 @@ fn check_ends(client: &mut Client) {
 
 #[test]
 fn what_ends_by_itself_ends_in_time_while_clocks_jump() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let nodes = start([0; 3]);
     let mut client = nodes[0].node.client();
@@ -92,9 +89,6 @@ fn what_ends_by_itself_ends_in_time_while_clocks_jump() {
 
 #[test]
 fn a_successor_goes_on_from_the_time_of_the_last_leader() {
-    if is_stand_in() {
-        return;
-    }
     let _turn = one_at_a_time();
     let mut nodes = start([0, 600, -600]);
     let offsets = |nodes: &[Skewed]| {

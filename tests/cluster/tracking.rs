@@ -5,7 +5,6 @@ use std::collections::HashSet;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -82,9 +81,7 @@ fn a_client_is_told_of_the_changes_of_all_nodes(layout: Layout) {
     let of = |node: usize| counts.map(|name| cluster.nodes[node].info(name).unwrap());
     // The keys that it has read since FLUSHALL and that were not invalidated.
     assert_eq!(of(1), ["1", "2", "0"], "brief, and the key that is not there");
-    if !is_stand_in() {
-        assert_eq!(of(2), ["0", "0", "0"]);
-    }
+    assert_eq!(of(2), ["0", "0", "0"]);
     drop(caching);
     wait::until_true("it is forgotten", LONG, || of(1) == ["0", "0", "0"]);
 }
@@ -126,12 +123,7 @@ fn only_what_was_asked_for_is_told(layout: Layout) {
     for line in ["MULTI", "SET user:2 v", "SET x v", "SET user:1 v", "SET item:1 v", "EXEC"] {
         writer.call(line);
     }
-    let mut told = [invalidation(&["item:1"]), invalidation(&["user:1", "user:2"])];
-    if is_stand_in() {
-        // Redis sends these in the order in which the prefixes were first changed.
-        told.reverse();
-    }
-    expect(&mut caching, &told);
+    expect(&mut caching, &[invalidation(&["item:1"]), invalidation(&["user:1", "user:2"])]);
     assert_eq!(caching.call("CLIENT TRACKING OFF"), Value::ok());
     writer.call("SET user:1 v");
     expect(&mut caching, &[]);
@@ -185,7 +177,7 @@ fn no_cache_outlives_an_acknowledged_change_across_a_leader_kill(layout: Layout)
     let mut caching = tracker(&cluster, here, "");
     let mut writer = cluster.client(there);
     for round in 0..ROUNDS {
-        if round == ROUNDS / 3 && !is_stand_in() {
+        if round == ROUNDS / 3 {
             cluster.nodes[leader].kill();
         }
         let copy = caching.call("GET k");
@@ -213,9 +205,6 @@ fn no_cache_outlives_an_acknowledged_change_across_a_leader_kill(layout: Layout)
 const SMALL_LOG: &str = "--raft.log-max-cache-size 1mb --raft.append-req-max-size 256kb";
 
 fn a_node_that_is_outrun_lets_its_clients_drop_all(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let cluster = Cluster::start_with(layout, SMALL_LOG);
     let leader = cluster.leader();
     let outrun = cluster.followers()[0];
@@ -274,9 +263,7 @@ fn a_client_that_does_not_read_is_told_of_all_or_to_drop_all(layout: Layout) {
         }
         caching.send_command("EXISTS nothing");
         let (drops_all, told) = told_until_reply(&mut caching);
-        if !is_stand_in() {
-            assert_eq!(drops_all, outruns, "{count}: told of {}", told.len());
-        }
+        assert_eq!(drops_all, outruns, "{count}: told of {}", told.len());
         assert!(drops_all || told.len() == count, "{count}: told of {}", told.len());
         // Tracking goes on as before.
         caching.call("GET k");
@@ -288,9 +275,6 @@ fn a_client_that_does_not_read_is_told_of_all_or_to_drop_all(layout: Layout) {
 }
 
 fn what_is_not_told_behind_a_large_reply_is_made_up_for(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     const BIG: usize = 24 << 20;
     let cluster = Cluster::start(layout);
     let mut writer = cluster.client(0);

@@ -5,7 +5,6 @@ use std::thread;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
-use crate::process::is_stand_in;
 use crate::wait::{self, LONG};
 use crate::walkers::SetOnDrop;
 
@@ -302,9 +301,7 @@ fn optimistic_counters_are_exact_across_a_leader_kill(layout: Layout) {
         }
         let so_far = || added.load(Ordering::SeqCst);
         wait::until_true("counting before", LONG, || so_far() > 50);
-        if !is_stand_in() {
-            cluster.nodes[leader].kill();
-        }
+        cluster.nodes[leader].kill();
         let at_event = so_far();
         wait::until_true("counting after", LONG, || so_far() > at_event + 50);
         stop.store(true, Ordering::Relaxed);
@@ -317,9 +314,6 @@ fn optimistic_counters_are_exact_across_a_leader_kill(layout: Layout) {
 
 /// The watches of a client end with it, and those of a node's clients end with the node.
 fn sessions_that_end_leave_nothing_behind(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let mut cluster = Cluster::start(layout);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
     let watching = |cluster: &Cluster| {

@@ -13,8 +13,6 @@
 //! | `MAYFLY_SUITE_UNITS=unit/dump,unit/scan` | only these units |
 //! | `MAYFLY_SUITE_NODE=leader`, `=follower` | all units through this node |
 //! | `MAYFLY_SUITE_LISTED=1` | runs the tests of the list, too, and fails where one passes |
-//!
-//! `MAYFLY_BIN=redis-server` runs all on one redis-server instead.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]

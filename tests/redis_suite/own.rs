@@ -13,7 +13,7 @@ use std::sync::Once;
 use std::sync::mpsc::RecvTimeoutError;
 
 use crate::output::{Outcome, Results};
-use crate::process::{Process, binary, is_stand_in, one_at_a_time};
+use crate::process::{Process, binary, one_at_a_time};
 use crate::run::{SILENCE, folder, judge, rows_of};
 use crate::skipped::parse;
 
@@ -67,7 +67,7 @@ fn put(folder: &str) {
     let source = PathBuf::from(format!("{folder}/src"));
     fs::create_dir_all(&source).unwrap();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/redis_suite/redis-server");
-    let server = if is_stand_in() { installed("redis-server") } else { PathBuf::from(script) };
+    let server = PathBuf::from(script);
     let programs =
         [("redis-cli", installed("redis-cli")), ("redis-benchmark", installed("redis-benchmark"))];
     for (name, program) in programs.into_iter().chain([("redis-server", server)]) {

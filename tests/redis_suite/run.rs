@@ -9,7 +9,7 @@ use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout};
 use crate::output::{Outcome, Results};
 use crate::own::put_programs;
-use crate::process::{Process, is_stand_in, run_tool};
+use crate::process::{Process, run_tool};
 use crate::skipped::{Skipped, What, parse};
 use crate::wait::{self, LONG};
 
@@ -35,8 +35,7 @@ pub fn suite() {
     let listed = std::env::var_os("MAYFLY_SUITE_LISTED").is_some();
     let skipped = parse(include_str!("skipped.txt"));
     let units = chosen_units(&folder, &skipped);
-    let options = if is_stand_in() { "" } else { OPTIONS };
-    let mut cluster = Cluster::start_with(Layout::Folded, options);
+    let mut cluster = Cluster::start_with(Layout::Folded, OPTIONS);
     let settings = settle(&cluster);
     let mut total = Total::default();
     for (number, unit) in units.iter().enumerate() {
@@ -59,7 +58,6 @@ pub fn suite() {
 fn chosen_node(cluster: &Cluster, number: usize) -> usize {
     let wanted = std::env::var("MAYFLY_SUITE_NODE").ok();
     match wanted.as_deref() {
-        _ if is_stand_in() => 0,
         Some("leader") => cluster.leader(),
         Some("follower") => cluster.followers()[0],
         None if number.is_multiple_of(2) => cluster.leader(),
@@ -76,7 +74,7 @@ fn settle(cluster: &Cluster) -> Vec<Vec<(String, String)>> {
         wait::until("the settings of the cluster", LONG, || {
             let settings = settings(&mut node.client());
             let is_settled = wanted.iter().all(|pair| settings.contains(pair));
-            (is_settled || is_stand_in()).then_some(settings)
+            is_settled.then_some(settings)
         })
     });
     all.collect()
@@ -94,7 +92,7 @@ fn set(client: &mut Client, changes: &[(String, String)]) {
     for (name, value) in changes {
         let words: [&[u8]; 4] = [b"CONFIG", b"SET", name.as_bytes(), value.as_bytes()];
         let reply = client.call_words(&words);
-        assert!(reply == Value::ok() || is_stand_in(), "CONFIG SET {name} {value}: {reply:?}");
+        assert_eq!(reply, Value::ok(), "CONFIG SET {name} {value}");
     }
 }
 
@@ -105,9 +103,6 @@ fn restore(cluster: &Cluster, position: usize, wanted: &[Vec<(String, String)>])
     let present = settings(&mut client);
     let changed = wanted[position].iter().filter(|pair| !present.contains(pair)).cloned();
     set(&mut client, &changed.collect::<Vec<_>>());
-    if is_stand_in() {
-        return;
-    }
     for (node, wanted) in cluster.nodes.iter().zip(wanted) {
         let is_restored = || settings(&mut node.client()) == *wanted;
         wait::until_true("the former settings on all nodes", LONG, is_restored);

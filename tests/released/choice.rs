@@ -5,12 +5,15 @@
 
 use std::collections::HashSet;
 
-/// The items of a file, without comments and `pub`.
+/// Released tests could also run against a redis-server, and some returned early in that case.
+const REDIS_GUARD: &str = "    if is_stand_in() {\n        return;\n    }\n";
+
+/// The items of a file, without comments, `pub` and [`REDIS_GUARD`].
 pub fn items(text: &str) -> Vec<String> {
     let code: Vec<&str> =
         text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
     let mut items: Vec<String> = Vec::new();
-    for part in code.join("\n").replace("pub ", "").split("\n\n") {
+    for part in code.join("\n").replace("pub ", "").replace(REDIS_GUARD, "").split("\n\n") {
         match items.last_mut() {
             // Behind an empty line within an item, the text is indented.
             Some(item) if part.starts_with(' ') => *item = format!("{item}\n\n{part}"),

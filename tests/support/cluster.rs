@@ -6,7 +6,7 @@ use std::sync::MutexGuard;
 use rustix::process::Signal;
 
 use crate::client::{Client, Value};
-use crate::process::{Process, binary, free_ports, is_free, is_stand_in, one_at_a_time};
+use crate::process::{Process, binary, free_ports, is_free, one_at_a_time};
 use crate::wait::{self, LONG};
 
 pub const NODES: u16 = 3;
@@ -53,14 +53,13 @@ pub struct Cluster {
 
 pub struct Node {
     pub port: u16,
-    /// `None` for the second and the third node of a stand-in, which are the first one again.
-    process: Option<Process>,
+    process: Process,
 }
 
 impl Node {
     /// A node whose process the test has started itself.
     pub fn new(port: u16, process: Process) -> Self {
-        Self { port, process: Some(process) }
+        Self { port, process }
     }
 
     pub fn client(&self) -> Client {
@@ -68,15 +67,15 @@ impl Node {
     }
 
     pub fn pid(&self) -> u32 {
-        self.process.as_ref().unwrap().pid()
+        self.process.pid()
     }
 
     pub fn kill(&mut self) {
-        self.process.as_mut().unwrap().kill();
+        self.process.kill();
     }
 
     pub fn signal(&self, signal: Signal) {
-        self.process.as_ref().unwrap().signal(signal);
+        self.process.signal(signal);
     }
 
     /// Sends SIGSTOP, and waits until the process has stopped.
@@ -93,11 +92,11 @@ impl Node {
 
     /// Waits for the process to end by itself.
     pub fn wait(&mut self, what: &str) -> ExitStatus {
-        self.process.as_mut().unwrap().wait(what)
+        self.process.wait(what)
     }
 
     pub fn is_running(&mut self) -> bool {
-        self.process.as_mut().is_none_or(Process::is_running)
+        self.process.is_running()
     }
 
     /// A field of INFO. `None` also while the node does not answer.
@@ -107,7 +106,7 @@ impl Node {
 
     /// Its log so far.
     pub fn log(&self) -> String {
-        self.process.as_ref().unwrap().complaints()
+        self.process.complaints()
     }
 
     pub fn id(&self) -> u64 {
@@ -152,9 +151,6 @@ impl Cluster {
     /// Like [`Cluster::start_each`], under the limits of `tests/confine`.
     pub fn start_confined(confinement: &str, count: u16, options: impl Fn(u16) -> String) -> Self {
         let turn = one_at_a_time();
-        if is_stand_in() {
-            return Self::start_stand_in(turn);
-        }
         let first = free_ports(count);
         let nodes = (0..count)
             .map(|position| {
@@ -164,7 +160,7 @@ impl Cluster {
                     _ => format!("--join 127.0.0.1:{first}"),
                 };
                 let options = format!("{role} {}", options(position));
-                Node { port, process: Some(start_node_confined(confinement, port, &options)) }
+                Node { port, process: start_node_confined(confinement, port, &options) }
             })
             .collect();
         let mut cluster = Self::of(nodes, turn);
@@ -199,7 +195,7 @@ impl Cluster {
         wait::until_true("free ports", LONG, || is_free(port));
         let options = format!("--join {} {options}", others.join(","));
         let process = start_node_confined(&self.confinement, port, &options);
-        self.nodes[position].process = Some(process);
+        self.nodes[position].process = process;
     }
 
     /// Starts one more node, which joins through the first.
@@ -207,17 +203,7 @@ impl Cluster {
         let (first, port) = (self.nodes[0].port, free_ports(1));
         let options = format!("--join 127.0.0.1:{first} {options}");
         let process = start_node_confined(&self.confinement, port, &options);
-        self.nodes.push(Node { port, process: Some(process) });
-    }
-
-    fn start_stand_in(turn: MutexGuard<'static, ()>) -> Self {
-        let port = free_ports(1);
-        let arguments = format!("--port {port} --bind 127.0.0.1 --daemonize no --save ''");
-        let process = Process::start("redis-server", &arguments);
-        wait::until("redis-server", LONG, || Client::try_connect(port).ok());
-        let mut nodes = vec![Node { port, process: Some(process) }];
-        nodes.resize_with(usize::from(NODES), || Node { port, process: None });
-        Self::of(nodes, turn)
+        self.nodes.push(Node { port, process });
     }
 
     fn is_complete(&mut self) -> bool {
@@ -245,9 +231,6 @@ impl Cluster {
 
     /// Position of the leader; waits for there to be one.
     pub fn leader(&self) -> usize {
-        if is_stand_in() {
-            return 0;
-        }
         wait::until("a leader", LONG, || self.try_leader())
     }
 

@@ -32,16 +32,11 @@ fn built() -> PathBuf {
 fn interface_option(program: &str, arguments: &str) -> Vec<String> {
     let is_server = [program, arguments].iter().any(|text| text.contains(&binary()));
     match std::env::var("MAYFLY_IO") {
-        Ok(io) if is_server && !is_stand_in() && !arguments.contains("--io ") => {
+        Ok(io) if is_server && !arguments.contains("--io ") => {
             vec!["--io".to_owned(), io]
         }
         _ => Vec::new(),
     }
-}
-
-/// Whether a redis-server stands in for the cluster.
-pub fn is_stand_in() -> bool {
-    binary().ends_with("redis-server")
 }
 
 /// Every test that starts servers holds this lock.

@@ -18,7 +18,6 @@ use std::time::Duration;
 
 use crate::chaos::random::Random;
 use crate::chaos::variable;
-use crate::process::is_stand_in;
 use crate::walkers::SetOnDrop;
 use clients::Clients;
 use fleet::{Fleet, rest, say};
@@ -48,9 +47,6 @@ enum Style {
 
 #[test]
 fn everyday_operations_lose_nothing_and_leave_no_riddle() {
-    if is_stand_in() {
-        return;
-    }
     let count = variable("MAYFLY_EVERYDAY_OPERATIONS", 30);
     let seed = variable("MAYFLY_EVERYDAY_SEED", 1);
     say(&format!("# MAYFLY_EVERYDAY_SEED={seed} MAYFLY_EVERYDAY_OPERATIONS={count}"));

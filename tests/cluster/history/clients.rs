@@ -13,7 +13,6 @@ use super::{CLIENTS_MAX, OPTIONS, disturb, edn, summary, this_build, variable, v
 use crate::chaos::random::Random;
 use crate::chaos::swarm::check_digests;
 use crate::cluster::Layout;
-use crate::process::is_stand_in;
 
 /// The process of `record.py`. It ends with its input, and is killed when this is dropped.
 struct Recorder(Child);
@@ -59,9 +58,6 @@ impl Drop for Recorder {
 
 #[test]
 fn redis_py_records_a_linearizable_history_beside_other_clients() {
-    if is_stand_in() {
-        return;
-    }
     let seed = variable("MAYFLY_HISTORY_SEED", 1);
     println!("history: redis-py MAYFLY_HISTORY_SEED={seed}");
     let mut fleet = Fleet::start(3, Layout::Folded, OPTIONS, &this_build());

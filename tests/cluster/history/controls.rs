@@ -19,7 +19,7 @@ use super::workload::Window;
 use super::{CLIENTS_MAX, check, disturb, this_build};
 use crate::chaos::random::Random;
 use crate::cluster::Layout;
-use crate::process::{is_stand_in, one_at_a_time};
+use crate::process::one_at_a_time;
 use crate::wait;
 
 /// Attempts to convict a control. One is enough unless the machine stalls.
@@ -90,9 +90,6 @@ impl Control {
 
 /// Runs `schedule` on the patched build until it is convicted, and on the true build once.
 fn check_control(name: &str, schedule: Schedule) {
-    if is_stand_in() {
-        return;
-    }
     let control = control(name);
     let build = control.build();
     let convicted = (1..=ROUNDS_MAX).find_map(|round| {
@@ -180,9 +177,6 @@ fn a_build_whose_processes_keep_their_identity_is_convicted_of_losing_writes() {
 /// Runs the clients and faults of the ordinary histories, from `fault` on, until the build is
 /// convicted.
 fn convict_by_the_ordinary_history(build: &Build<'_>, options: &str, fault: Fault) {
-    if is_stand_in() {
-        return;
-    }
     let options = format!("{} {options}", super::OPTIONS);
     let mut fleet = Fleet::start(3, Layout::Folded, &options, build);
     let names = Names::default();
@@ -210,9 +204,6 @@ fn reads_without_a_quorum_are_convicted_by_the_ordinary_history() {
 
 #[test]
 fn reads_without_a_round_are_convicted_by_the_ordinary_history() {
-    if is_stand_in() {
-        return;
-    }
     let build = control("read-without-round");
     convict_by_the_ordinary_history(&build.build(), "", Fault::Stubborn);
 }

@@ -9,13 +9,9 @@ use super::stage::{NEVER_MS, Schedule, Stage, play};
 use super::this_build;
 use crate::client::{Client, Value};
 use crate::cluster::Layout;
-use crate::process::is_stand_in;
 use crate::wait;
 
 fn acquit(name: &str, schedule: Schedule) {
-    if is_stand_in() {
-        return;
-    }
     if let Err(violation) = play(name, schedule, &this_build()) {
         panic!("{name}: {violation:?}");
     }
@@ -81,9 +77,6 @@ fn a_leader_that_stood_still_answers_with_what_was_written_meanwhile() {
 
 #[test]
 fn a_leader_is_deposed_whichever_way_it_is_cut_off() {
-    if is_stand_in() {
-        return;
-    }
     let mut fleet = Fleet::start(3, Layout::Folded, "", &this_build());
     for way in [Passage::Stalled, Passage::Lost, Passage::Refused] {
         let former = fleet.leader();
@@ -101,9 +94,6 @@ fn a_leader_is_deposed_whichever_way_it_is_cut_off() {
 
 #[test]
 fn a_slow_network_takes_its_time_and_loses_nothing() {
-    if is_stand_in() {
-        return;
-    }
     const WAY: Duration = Duration::from_millis(40);
     let mut fleet = Fleet::start(3, Layout::Folded, "", &this_build());
     let all = fleet.all();
@@ -129,9 +119,6 @@ fn ahead(fleet: &Fleet, node: usize) -> i64 {
 
 #[test]
 fn what_has_expired_stays_away_when_clocks_go_back() {
-    if is_stand_in() {
-        return;
-    }
     const HOUR: i64 = 3600;
     let fleet = Fleet::start(3, Layout::Folded, "", &this_build());
     let each = |command: &str, expected: &Value| {

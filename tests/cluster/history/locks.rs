@@ -16,7 +16,6 @@ use crate::chaos::random::Random;
 use crate::chaos::swarm::check_digests;
 use crate::client::{Client, Value, encode};
 use crate::cluster::Layout;
-use crate::process::is_stand_in;
 use crate::wait;
 
 const CLIENTS: usize = 12;
@@ -179,9 +178,6 @@ fn violation(mut holds: Vec<Hold>) -> Option<String> {
 }
 
 fn run(layout: Layout) {
-    if is_stand_in() {
-        return;
-    }
     let seed = variable("MAYFLY_HISTORY_SEED", 1);
     let mut fleet = Fleet::start(3, layout, OPTIONS, &this_build());
     let holds = record(&mut fleet, seed);

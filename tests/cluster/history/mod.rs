@@ -34,7 +34,7 @@ use support::mutants::patch;
 use crate::chaos::random::Random;
 use crate::chaos::swarm::check_digests;
 use crate::cluster::Layout;
-use crate::process::{binary, is_stand_in};
+use crate::process::binary;
 use crate::wait;
 use edn::Model;
 use fleet::{Build, Fleet};
@@ -81,9 +81,6 @@ fn five_split_nodes_are_linearizable_under_faults() {
 /// Runs and checks a history of several windows. It begins with the first fault of this quarter of
 /// the list.
 fn run(name: &str, count: u16, layout: Layout, quarter: usize) {
-    if is_stand_in() {
-        return;
-    }
     let seed = variable("MAYFLY_HISTORY_SEED", 1);
     let seconds = variable("MAYFLY_HISTORY_SECONDS", 15);
     println!("history: {name} MAYFLY_HISTORY_SEED={seed} MAYFLY_HISTORY_SECONDS={seconds}");

@@ -11,7 +11,7 @@ use std::sync::MutexGuard;
 use std::sync::mpsc::Receiver;
 
 use crate::places::Places;
-use crate::process::{Process, binary, is_stand_in, one_at_a_time};
+use crate::process::{Process, binary, one_at_a_time};
 use crate::wait::{self, LONG};
 
 /// Takes the place of cargo, which would build for minutes: it runs the program that is built
@@ -36,9 +36,6 @@ impl Shells {
     /// Opens a shell on each of three machines, from 10.0.0.1 on. `None` if there can be no such
     /// machines.
     pub fn open() -> Option<Self> {
-        if is_stand_in() {
-            return None;
-        }
         let turn = one_at_a_time();
         let places = Places::new(Ipv4Addr::new(10, 0, 0, 1), 3)?;
         let name = format!("pages-{}", std::process::id());
