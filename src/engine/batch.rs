@@ -74,7 +74,7 @@ const ATTACHED: u32 = 1 << 31;
 const ID_BYTES: usize = size_of::<AttachmentId>();
 
 /// The bytes of an archive beside the contents of its vectors: the place of each, and padding.
-const ARCHIVE_BYTES_BESIDE: usize = size_of::<ArchivedBatch>() + align_of::<ArchivedBatch>();
+const ARCHIVE_OVERHEAD_BYTES: usize = size_of::<ArchivedBatch>() + align_of::<ArchivedBatch>();
 
 /// The client of a command that leaves something behind for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -295,7 +295,7 @@ impl Batch {
     pub fn to_archive(&self) -> AlignedVec {
         // The buffer need not grow: each doubling would cost a copy, and fresh memory that the
         // kernel has to clear.
-        let room = AlignedVec::with_capacity(self.archived_bytes() + ARCHIVE_BYTES_BESIDE);
+        let room = AlignedVec::with_capacity(self.archived_bytes() + ARCHIVE_OVERHEAD_BYTES);
         rkyv::api::high::to_bytes_in::<_, rkyv::rancor::Error>(self, room)
             .expect("invariant: plain vectors always archive")
     }
@@ -665,7 +665,7 @@ mod tests {
             let mut batch = sample();
             batch.push(CommandId(0), 0, &[&vec![b'x'; argument_len]]);
             let archive = batch.to_archive();
-            assert_eq!(archive.capacity(), batch.bytes() + ARCHIVE_BYTES_BESIDE);
+            assert_eq!(archive.capacity(), batch.bytes() + ARCHIVE_OVERHEAD_BYTES);
         }
         assert!(!Batch::default().to_archive().is_empty());
     }

@@ -13,10 +13,10 @@
 
 use std::collections::BTreeMap;
 
+use super::blocked::Waiter;
 use super::bytes::SmallBytes;
 use super::keyspace::{Place, SessionId};
 use super::types::list::{End, List};
-use super::waiting::Waiter;
 use crate::limits::{HANDED_OVER_BYTES_MAX, HANDED_OVER_MS};
 use crate::numbers::{MemberId, Millis};
 

@@ -10,7 +10,7 @@ use super::number::parse_integer;
 use crate::numbers::Millis;
 
 /// Bytes of a host name, a user name, a password and the like.
-const WORD_BYTES_MAX: usize = 4096;
+const ARG_BYTES_MAX: usize = 4096;
 
 /// Bytes of an error that are remembered.
 const ERROR_BYTES_MAX: usize = 512;
@@ -276,7 +276,7 @@ impl Unit {
 
     pub(super) fn parse(words: &[&[u8]]) -> Option<Self> {
         let [UNIT, session, number, phase, replid, offset, database] = words else { return None };
-        if replid.len() > WORD_BYTES_MAX {
+        if replid.len() > ARG_BYTES_MAX {
             return None;
         }
         Some(Self {
@@ -299,7 +299,7 @@ pub(super) fn unsigned(word: &[u8]) -> Option<u64> {
 /// Reads the arguments of REPLICAOF, which the node has checked.
 pub(super) fn source(words: &[&[u8]]) -> Option<Source> {
     let [host, port, user, password] = words else { return None };
-    let fits = [host, user, password].iter().all(|word| word.len() <= WORD_BYTES_MAX);
+    let fits = [host, user, password].iter().all(|word| word.len() <= ARG_BYTES_MAX);
     fits.then_some(())?;
     Some(Source {
         host: host.to_vec(),

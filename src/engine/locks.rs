@@ -73,9 +73,9 @@ impl Locks {
         owner: &[u8],
         holder: Option<Holder>,
     ) -> Result<u64, TooManyLocks> {
-        let former = self.remove(keyspace, &place).filter(|former| *former.owner == *owner);
-        let token = match former {
-            Some(former) => former.token,
+        let previous = self.remove(keyspace, &place).filter(|previous| *previous.owner == *owner);
+        let token = match previous {
+            Some(previous) => previous.token,
             None => self.next_token(keyspace.clock_ms()),
         };
         let grant = Grant { owner: SmallBytes::new(owner), token, holder };

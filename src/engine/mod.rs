@@ -2,11 +2,13 @@
 
 pub mod acl;
 pub mod batch;
+pub mod blocked;
 mod budget;
 pub mod bytes;
 pub mod ceiling;
-mod checking;
 pub mod command;
+mod compat;
+mod digest;
 pub mod effects;
 pub mod error;
 pub mod handover;
@@ -36,14 +38,10 @@ pub mod timing;
 pub mod tracking;
 pub mod types;
 pub mod value;
-pub mod waiting;
 mod work;
 
-// Released paths.
 #[doc(hidden)]
-pub use self::{prefetch as ahead, script_log as witness};
-#[doc(hidden)]
-pub use crate::random;
+pub use compat::{ahead, random, waiting, witness};
 
 pub use keyspace::WARM_RUN;
 pub use run::{Engine, Panics, Ran};

@@ -128,7 +128,7 @@ fn publish(events: Vec<Event>, classes: EventClasses, subscribers: &mut Subscrib
         return;
     }
     let mut channel = Vec::new();
-    let mut tell = |kind: &str, database: u8, about: &[u8], payload: &[u8]| {
+    let mut emit = |kind: &str, database: u8, about: &[u8], payload: &[u8]| {
         channel.clear();
         channel.extend_from_slice(kind.as_bytes());
         channel.extend_from_slice(itoa::Buffer::new().format(database).as_bytes());
@@ -138,10 +138,10 @@ fn publish(events: Vec<Event>, classes: EventClasses, subscribers: &mut Subscrib
     };
     for Event { name, database, key, .. } in events {
         if classes.contains(EventClasses::KEYSPACE) {
-            tell("__keyspace@", database, &key, name.as_bytes());
+            emit("__keyspace@", database, &key, name.as_bytes());
         }
         if classes.contains(EventClasses::KEYEVENT) {
-            tell("__keyevent@", database, name.as_bytes(), &key);
+            emit("__keyevent@", database, name.as_bytes(), &key);
         }
     }
 }

@@ -9,7 +9,7 @@ use super::run::Ran;
 use crate::numbers::Millis;
 
 #[doc(hidden)]
-pub use self::Prefetched as Ahead;
+pub use super::compat::Ahead;
 
 /// The commands of a batch, of which up to [`WARM_RUN`] are looked at before they are run.
 pub struct Prefetched<'a> {

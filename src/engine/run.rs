@@ -14,6 +14,7 @@ pub use self::panics::Panics;
 use self::unit::is_unit;
 use super::acl::Acl;
 use super::batch::{Command, Commands};
+use super::blocked::{BlockedClients, Served};
 use super::ceiling::Ceiling;
 use super::command::{
     CommandId, Context, Handler, cost, is_heavy, keys_of, resolve, spec, stat_count, stat_slot,
@@ -36,7 +37,6 @@ use super::settings::Settings;
 use super::stats::{CommandStats, EngineStats};
 use super::timing::{Notable, Thresholds};
 use super::tracking::{self, Tracking};
-use super::waiting::{Served, Waiting};
 use super::work::{Scope, Work};
 use crate::level::Level;
 use crate::numbers::{MemberId, Millis};
@@ -50,7 +50,7 @@ pub struct Engine {
     /// The string of RAFT.WRITE.
     register: Vec<u8>,
     stats: EngineStats,
-    waiting: Waiting,
+    waiting: BlockedClients,
     locks: Locks,
     pub scripts: Scripts,
     pub quarantine: Quarantine,
@@ -108,7 +108,7 @@ impl Engine {
             keyspace: Keyspace::new(hash_seed),
             register: Vec::new(),
             stats: EngineStats::default(),
-            waiting: Waiting::default(),
+            waiting: BlockedClients::default(),
             locks: Locks::default(),
             scripts: Scripts::default(),
             quarantine: Quarantine::default(),
@@ -387,12 +387,12 @@ impl Engine {
         deadlines.into_iter().flatten().min()
     }
 
-    pub fn waiting(&self) -> &Waiting {
+    pub fn waiting(&self) -> &BlockedClients {
         &self.waiting
     }
 
     /// The waiting clients, with the keyspace, which knows the keys that they wait for.
-    pub fn waiting_mut(&mut self) -> (&mut Waiting, &mut Keyspace) {
+    pub fn waiting_mut(&mut self) -> (&mut BlockedClients, &mut Keyspace) {
         (&mut self.waiting, &mut self.keyspace)
     }
 

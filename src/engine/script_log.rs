@@ -8,7 +8,7 @@ use super::command::CommandId;
 use crate::limits::{SCRIPT_DENIALS_MAX, SCRIPT_LINES_BYTES_MAX};
 
 /// The memory that a word takes beside its bytes.
-const WORD_BYTES: usize = size_of::<Vec<u8>>();
+const ARG_BYTES: usize = size_of::<Vec<u8>>();
 
 /// A command that a script has run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub struct ScriptDenial {
 }
 
 #[doc(hidden)]
-pub use self::ScriptLog as Witness;
+pub use super::compat::Witness;
 
 /// The commands that scripts of this node's clients have run or were denied, until they are taken.
 #[derive(Clone, Debug, Default)]
@@ -75,7 +75,7 @@ impl ScriptLog {
     #[cold]
     fn keep_call(&mut self, database: u8, words: &[&[u8]]) {
         let calls = &mut self.calls;
-        calls.bytes += words.iter().map(|word| word.len() + WORD_BYTES).sum::<usize>();
+        calls.bytes += words.iter().map(|word| word.len() + ARG_BYTES).sum::<usize>();
         calls.are_lost |= calls.bytes > SCRIPT_LINES_BYTES_MAX;
         if calls.are_lost {
             return calls.calls.clear();

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use super::blocked::{UNBLOCKED, Unserved};
 use super::command::{CommandId, stat_slot};
 use super::timing::{Histograms, Timing};
-use super::waiting::{UNBLOCKED, Unserved};
 
 /// Distinct codes that are counted: those of the engine itself are fewer.
 const ERROR_CODES_MAX: usize = 128;

@@ -152,9 +152,9 @@ impl Tracking {
     pub fn apply(&mut self, change: Change) {
         let Change { client, terms } = change;
         let mut kept = BTreeSet::new();
-        if let Some(former) = self.clients.remove(&client) {
-            self.sessions.remove(&former.session);
-            let prefixes = former.prefixes.unwrap_or_default();
+        if let Some(previous) = self.clients.remove(&client) {
+            self.sessions.remove(&previous.session);
+            let prefixes = previous.prefixes.unwrap_or_default();
             if terms.as_ref().is_some_and(|terms| terms.adds_prefixes) {
                 kept = prefixes;
             } else {
@@ -292,21 +292,21 @@ impl Tracking {
         let Some(readers) = self.keys.swap_remove(key) else { return };
         self.items -= readers.len();
         // A client that is not told of its own change must still be told of the next one.
-        let (stay, told): (Readers, Readers) =
+        let (stay, notified): (Readers, Readers) =
             readers.into_iter().partition(|reader| self.is_own(*reader));
         if !stay.is_empty() {
             self.items += stay.len();
             self.keys.insert(key.clone(), stay);
         }
-        told.into_iter().for_each(|reader| self.lose(reader, key));
+        notified.into_iter().for_each(|reader| self.lose(reader, key));
     }
 
     fn invalidate_prefixes(&mut self, key: &SmallBytes) {
-        let told = prefixes_of(&self.prefixes, key).flat_map(|(prefix, clients)| {
-            let told = clients.iter().filter(|client| !self.is_own(**client));
-            told.map(|client| (*client, prefix.clone()))
+        let notified = prefixes_of(&self.prefixes, key).flat_map(|(prefix, clients)| {
+            let notified = clients.iter().filter(|client| !self.is_own(**client));
+            notified.map(|client| (*client, prefix.clone()))
         });
-        for (client, prefix) in told.collect::<Vec<_>>() {
+        for (client, prefix) in notified.collect::<Vec<_>>() {
             let Some(invalidation) = self.gather(client) else { continue };
             if !invalidation.drops_all {
                 let keys = invalidation.by_prefix.entry(prefix).or_default();

@@ -8,7 +8,7 @@ use super::types::list::{End, List};
 use super::types::sorted_set::SortedSet;
 use super::types::stream::Stream;
 use super::types::string::{Digits, StringValue};
-use super::types::trail::Trail;
+use super::types::undo_log::UndoLog;
 use super::types::{hash::Hash as HashValue, set::Set};
 use crate::numbers::Millis;
 
@@ -115,59 +115,59 @@ impl Value {
 
     /// Notes the way back from all changes from here on. Returns false for strings and small forms,
     /// which have no trail.
-    pub(super) fn begin_trail(&mut self) -> bool {
-        fn begin<T: 'static>(trail: Option<&mut Trail<T>>) -> bool {
-            trail.map(|trail| *trail = Trail::on()).is_some()
+    pub(super) fn begin_undo_log(&mut self) -> bool {
+        fn begin<T: 'static>(undo_log: Option<&mut UndoLog<T>>) -> bool {
+            undo_log.map(|undo_log| *undo_log = UndoLog::on()).is_some()
         }
         match self {
             Self::String(_) => false,
-            Self::List(list) => begin(Some(&mut list.trail)),
-            Self::Set(set) => begin(set.trail()),
-            Self::Hash(hash) => begin(hash.trail()),
-            Self::SortedSet(sorted_set) => begin(sorted_set.large().map(|it| &mut it.trail)),
+            Self::List(list) => begin(Some(&mut list.undo_log)),
+            Self::Set(set) => begin(set.undo_log()),
+            Self::Hash(hash) => begin(hash.undo_log()),
+            Self::SortedSet(sorted_set) => begin(sorted_set.large().map(|it| &mut it.undo_log)),
             Self::Stream(stream) => {
-                stream.begin_trail();
+                stream.begin_undo_log();
                 true
             }
         }
     }
 
-    /// The way back to [`Value::begin_trail`]. Precondition: that has returned true.
-    pub(super) fn end_trail(&mut self) -> Trail<Self> {
+    /// The way back to [`Value::begin_undo_log`]. Precondition: that has returned true.
+    pub(super) fn end_undo_log(&mut self) -> UndoLog<Self> {
         const LARGE: &str = "invariant: a large form stays";
         fn of<K: Kind>(value: &mut Value) -> Option<&mut K> {
             K::of_mut(value).ok()
         }
-        let mut trail = Trail::on();
+        let mut undo_log = UndoLog::on();
         match self {
             Self::String(_) => {}
-            Self::List(list) => trail.adopt(&mut list.trail, of),
-            Self::Set(set) => trail.adopt(set.trail().expect(LARGE), of),
-            Self::Hash(hash) => trail.adopt(hash.trail().expect(LARGE), of),
+            Self::List(list) => undo_log.adopt(&mut list.undo_log, of),
+            Self::Set(set) => undo_log.adopt(set.undo_log().expect(LARGE), of),
+            Self::Hash(hash) => undo_log.adopt(hash.undo_log().expect(LARGE), of),
             Self::SortedSet(sorted_set) => {
                 let large = sorted_set.large().expect(LARGE);
-                trail.adopt(&mut large.trail, |value| of::<SortedSet>(value)?.large());
+                undo_log.adopt(&mut large.undo_log, |value| of::<SortedSet>(value)?.large());
             }
-            Self::Stream(stream) => trail.adopt(&mut stream.end_trail(), of),
+            Self::Stream(stream) => undo_log.adopt(&mut stream.end_undo_log(), of),
         }
-        trail
+        undo_log
     }
 
     /// The way back for a string that may grow, and in which these bytes are about to change.
     /// `None` if the change also gives it another form.
-    pub(super) fn before_patch(&self, ranges: Vec<Range<usize>>) -> Option<Trail<Self>> {
+    pub(super) fn before_patch(&self, ranges: Vec<Range<usize>>) -> Option<UndoLog<Self>> {
         fn bytes_of(value: &mut Value) -> &mut Vec<u8> {
             StringValue::of_mut(value).expect("invariant: it stays a string").bytes_mut()
         }
         let string = StringValue::of(self).ok().filter(|string| string.is_growing())?;
-        let (mut trail, len) = (Trail::on(), string.len());
-        trail.note(0, move |value| bytes_of(value).truncate(len));
+        let (mut undo_log, len) = (UndoLog::on(), string.len());
+        undo_log.note(0, move |value| bytes_of(value).truncate(len));
         for range in ranges {
             let range = range.start.min(len)..range.end.min(len);
             let old = string.as_bytes(&mut Digits::default())[range.clone()].to_vec();
-            trail.note(old.len(), move |value| bytes_of(value)[range].copy_from_slice(&old));
+            undo_log.note(old.len(), move |value| bytes_of(value)[range].copy_from_slice(&old));
         }
-        Some(trail)
+        Some(undo_log)
     }
 
     /// Redis's name of the type, as TYPE tells it.

@@ -21,12 +21,12 @@
 //! a configuration names that user itself, the rules there count.
 
 mod commands;
+mod ordered_map;
 mod selector;
 mod table;
 #[cfg(test)]
 mod tests;
 mod user;
-mod words;
 
 use std::sync::Arc;
 

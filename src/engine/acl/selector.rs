@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::commands::{CommandSet, Named, category, find, full_name, ids_of_category};
-use super::words::Words;
+use super::ordered_map::OrderedMap;
 use super::{Denial, RuleError};
 use crate::engine::command::{Channels, CommandId, Flags, KeyAccess, key_accesses, spec};
 use crate::glob::glob_match;
@@ -22,15 +22,15 @@ pub struct Selector {
     from_all: bool,
     /// The rules on commands that are in force, in lower case (`get`, `config|get`, `@read`,
     /// `select|0`), and whether each allows.
-    rules: Words<bool>,
+    rules: OrderedMap<bool>,
     /// The commands that the rules allow as a whole.
     allowed: CommandSet,
     /// The first arguments with which a command is allowed that is not allowed as a whole.
     first_arguments: BTreeMap<u16, BTreeSet<Vec<u8>>>,
     all_keys: bool,
-    keys: Words<Uses>,
+    keys: OrderedMap<Uses>,
     all_channels: bool,
-    channels: Words<()>,
+    channels: OrderedMap<()>,
 }
 
 impl Selector {
@@ -38,13 +38,13 @@ impl Selector {
     pub fn new(all_channels: bool) -> Self {
         Self {
             from_all: false,
-            rules: Words::default(),
+            rules: OrderedMap::default(),
             allowed: CommandSet::none(),
             first_arguments: BTreeMap::new(),
             all_keys: false,
-            keys: Words::default(),
+            keys: OrderedMap::default(),
             all_channels,
-            channels: Words::default(),
+            channels: OrderedMap::default(),
         }
     }
 

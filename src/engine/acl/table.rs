@@ -105,7 +105,7 @@ mod tests {
         let (mut table, mut map) = (Table::default(), BTreeMap::new());
         for round in 0..20_000_u64 {
             let name = format!("u{}", random.below(3000)).into_bytes();
-            let told = table.clone();
+            let published = table.clone();
             if random.below(3) == 0 {
                 assert_eq!(table.remove(&name), map.remove(&name).is_some());
             } else {
@@ -114,10 +114,10 @@ mod tests {
                     table.insert(Arc::clone(&user)),
                     map.insert(name.clone(), user).is_none()
                 );
-                assert!(told != table);
+                assert!(published != table);
             }
             assert_eq!(table.get(&name), map.get(&name));
-            let is_shared = |block| told.blocks.iter().any(|it| Arc::ptr_eq(it, block));
+            let is_shared = |block| published.blocks.iter().any(|it| Arc::ptr_eq(it, block));
             let copied = table.blocks.iter().filter(|block| !is_shared(block)).count();
             assert!(copied <= 2, "{copied} blocks were copied");
         }

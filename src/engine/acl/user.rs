@@ -2,8 +2,8 @@
 
 use sha2::{Digest, Sha256};
 
+use super::ordered_map::OrderedMap;
 use super::selector::{Selector, has_space};
-use super::words::Words;
 use super::{Denial, RuleError};
 use crate::engine::command::{CommandId, spec};
 use crate::engine::error::CommandError;
@@ -26,7 +26,7 @@ pub struct User {
     needs_no_password: bool,
     /// Only shown: whether payloads of RESTORE are checked, which is always done here.
     sanitizes: bool,
-    passwords: Words<()>,
+    passwords: OrderedMap<()>,
     root: Selector,
     selectors: Vec<Selector>,
 }
@@ -40,7 +40,7 @@ impl User {
             is_on: false,
             needs_no_password: false,
             sanitizes: true,
-            passwords: Words::default(),
+            passwords: OrderedMap::default(),
             root: Selector::new(all_channels),
             selectors: Vec::new(),
         }

@@ -4,6 +4,7 @@ use support::differential::grammar;
 use super::growth_bound;
 use crate::engine::Engine;
 use crate::engine::batch::{Batch, Caller};
+use crate::engine::blocked::WaitEnd;
 use crate::engine::command::{lookup, spec};
 use crate::engine::error::CommandError;
 use crate::engine::reply::{Protocol::Resp2, ReplyBound};
@@ -11,7 +12,6 @@ use crate::engine::testing::{
     advance, check, check_all, engine, exec, run_batch, run_line, run_words, transaction, walked,
     words,
 };
-use crate::engine::waiting::WaitEnd;
 use crate::level::Level;
 use crate::numbers::MemberId;
 

@@ -89,18 +89,18 @@ fn getuser(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     reply.bulk(b"passwords");
     reply.array(user.passwords().len());
     user.passwords().iter().for_each(|hash| reply.bulk(hash));
-    tell_selector(reply, user.root());
+    reply_selector(reply, user.root());
     let selectors = user.further_selectors();
     reply.bulk(b"selectors");
     reply.array(selectors.len());
     for selector in selectors {
         reply.map(3);
-        tell_selector(reply, selector);
+        reply_selector(reply, selector);
     }
     Ok(())
 }
 
-fn tell_selector(reply: &mut Reply, selector: &Selector) {
+fn reply_selector(reply: &mut Reply, selector: &Selector) {
     let texts = [
         ("commands", selector.commands_text()),
         ("keys", selector.keys_text()),
@@ -220,8 +220,8 @@ fn user_lines(context: &Context<'_>, lines: &[&[u8]]) -> std::result::Result<Lin
     Ok(users)
 }
 
-const TELL: Flags = Flags::of(&[Flags::NOSCRIPT, Flags::LOADING, Flags::STALE]);
-const ADMIN: Flags = TELL.union(Flags::ADMIN);
+const QUERY: Flags = Flags::of(&[Flags::NOSCRIPT, Flags::LOADING, Flags::STALE]);
+const ADMIN: Flags = QUERY.union(Flags::ADMIN);
 const CHANGE: Flags = ADMIN.union(Flags::LOGGED);
 
 const fn docs(since: &'static str, complexity: &'static str, summary: &'static str) -> Docs {
@@ -242,7 +242,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 static ACL: &[CommandSpec] = &[
-    CommandSpec::engine("cat", -2, TELL, Keys::NONE, cat,
+    CommandSpec::engine("cat", -2, QUERY, Keys::NONE, cat,
         docs("6.0.0", "O(1)", "Tells the categories, or the commands of one."))
         .takes("categoryname:string?")
         .in_categories(Categories::empty()),
@@ -254,7 +254,7 @@ static ACL: &[CommandSpec] = &[
         docs("7.0.0", "O(1)", "Tells whether a user may run a command."))
         .takes("username:string command:string arg:string?*")
         .in_categories(Categories::empty()),
-    CommandSpec::node("genpass", -2, TELL, NodeCommand::Acl,
+    CommandSpec::node("genpass", -2, QUERY, NodeCommand::Acl,
         docs("6.0.0", "O(1)", "Makes up a password."))
         .takes("bits:integer?"),
     CommandSpec::engine("getuser", 3, ADMIN, Keys::NONE, getuser,
@@ -280,7 +280,7 @@ static ACL: &[CommandSpec] = &[
     CommandSpec::engine("users", 2, ADMIN, Keys::NONE, users,
         docs("6.0.0", ALL_USERS, "Tells the names of all users."))
         .in_categories(Categories::empty()),
-    CommandSpec::node("whoami", 2, TELL, NodeCommand::Acl,
+    CommandSpec::node("whoami", 2, QUERY, NodeCommand::Acl,
         docs("6.0.0", "O(1)", "Tells which user the client is.")),
 ];
 

@@ -3,10 +3,10 @@
 
 use super::{Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, access};
 
-const TELL: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
+const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
 const ADMIN: Flags = Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT]);
 const FAILOVER: Flags = Flags::of(&[ADMIN, Flags::STALE]);
-const LASTSAVE: Flags = Flags::of(&[TELL, Flags::FAST]);
+const LASTSAVE: Flags = Flags::of(&[QUERY, Flags::FAST]);
 const DISK: Flags = Flags::of(&[ADMIN, Flags::NO_ASYNC_LOADING]);
 const SAVE: Flags = Flags::of(&[DISK, Flags::NO_MULTI]);
 const REPLICAOF: Flags = Flags::of(&[DISK, Flags::STALE]);
@@ -106,7 +106,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 static MODULE: &[CommandSpec] = &[
-    of_module("help", 2, TELL, "5.0.0", "Tells the subcommands."),
+    of_module("help", 2, QUERY, "5.0.0", "Tells the subcommands."),
     of_module("list", 2, ADMIN, "4.0.0", "Tells the modules that are loaded: none.")
         .unordered(),
     of_module("load", -3, LOAD, "4.0.0", "Is refused: there are no modules.")

@@ -151,11 +151,11 @@ impl Order {
     }
 }
 
-const TELL: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
+const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
 const STALE_ADMIN: Flags = Flags::of(&[Flags::ADMIN, Flags::STALE]);
 const CHANGE: Flags = Flags::of(&[STALE_ADMIN, Flags::NO_ASYNC_LOADING]);
 const RESET: Flags = Flags::of(&[STALE_ADMIN, Flags::NOSCRIPT]);
-const FAST: Flags = Flags::of(&[TELL, Flags::FAST]);
+const FAST: Flags = Flags::of(&[QUERY, Flags::FAST]);
 
 const ALL_KEYS: &str = "O(N) where N is the number of keys of the database.";
 
@@ -233,8 +233,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     scan("getkeysinslot", 4, "3.0.0", get_keys_in_slot, "Tells some of the keys of a slot.")
         .takes("slot:integer count:integer")
         .varies(),
-    sub("help", 2, TELL, "5.0.0", "Tells the subcommands."),
-    sub("info", 2, TELL, "3.0.0", "Tells the state of the cluster.")
+    sub("help", 2, QUERY, "5.0.0", "Tells the subcommands."),
+    sub("info", 2, QUERY, "3.0.0", "Tells the state of the cluster.")
         .varies(),
     sub("keyslot", 3, Flags::STALE, "3.0.0", "Tells the slot of a key.")
         .takes("key:string"),
@@ -242,9 +242,9 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .varies(),
     refused("meet", -4, CHANGE, "3.0.0")
         .takes("ip:string port:integer cluster_bus_port:integer?^4.0.0"),
-    sub("myid", 2, TELL, "3.0.0", "Tells the id of this node."),
-    sub("myshardid", 2, TELL, "7.2.0", "Tells the id of this node's shard."),
-    sub("nodes", 2, TELL, "3.0.0", "Tells all nodes, a line each.")
+    sub("myid", 2, QUERY, "3.0.0", "Tells the id of this node."),
+    sub("myshardid", 2, QUERY, "7.2.0", "Tells the id of this node's shard."),
+    sub("nodes", 2, QUERY, "3.0.0", "Tells all nodes, a line each.")
         .varies(),
     sub("replicas", 3, STALE_ADMIN, "5.0.0", "Tells the followers.")
         .takes("node-id:string")
@@ -259,7 +259,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     refused("setslot", -4, CHANGE, "3.0.0")
         .takes("slot:integer subcommand:oneof(node-id:string='IMPORTING' \
             node-id:string='MIGRATING' node-id:string='NODE' stable:token='STABLE')"),
-    sub("shards", 2, TELL, "7.0.0", "Tells the shards and their nodes.")
+    sub("shards", 2, QUERY, "7.0.0", "Tells the shards and their nodes.")
         .varies(),
     sub("slaves", 3, STALE_ADMIN, "3.0.0", "Tells the followers.")
         .takes("node-id:string")
@@ -269,7 +269,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             order:block='ORDERBY'(metric:string limit:integer?='LIMIT' \
             direction:oneof?(asc:token='ASC' desc:token='DESC')))")
         .varies(),
-    sub("slots", 2, TELL, "3.0.0", "Tells which nodes have which slots.")
+    sub("slots", 2, QUERY, "3.0.0", "Tells which nodes have which slots.")
         .varies().superseded("7.0.0", "`CLUSTER SHARDS`"),
 ];
 

@@ -1,13 +1,13 @@
 //! Commands on the connection of a client. The node answers them. Only CLIENT UNBLOCK and RESET
 //! also change replicated state.
 
-use super::waiting::unblock;
+use super::blocking::unblock;
 use super::{Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, SessionCommand};
 
-const TELL: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
-const CLIENT: Flags = Flags::of(&[TELL, Flags::NOSCRIPT]);
+const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
+const CLIENT: Flags = Flags::of(&[QUERY, Flags::NOSCRIPT]);
 const CLIENT_ADMIN: Flags = Flags::of(&[CLIENT, Flags::ADMIN]);
-const FAST: Flags = Flags::of(&[TELL, Flags::FAST]);
+const FAST: Flags = Flags::of(&[QUERY, Flags::FAST]);
 const GREETING: Flags = Flags::of(&[FAST, Flags::NOSCRIPT, Flags::NO_AUTH, Flags::ALLOW_BUSY]);
 
 const TRACKING: &str = "O(1). Some options may cost more.";
@@ -76,7 +76,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .takes("capability:string*"),
     client("getname", 2, CLIENT, "2.6.9", "O(1)", "Tells the name of the connection."),
     client("getredir", 2, CLIENT, "6.0.0", "O(1)", "Tells who gets the invalidations."),
-    client("help", 2, TELL, "5.0.0", "O(1)", "Tells the subcommands."),
+    client("help", 2, QUERY, "5.0.0", "O(1)", "Tells the subcommands."),
     client("id", 2, CLIENT, "5.0.0", "O(1)", "Tells the number of the connection."),
     client("info", 2, CLIENT, "6.2.0", "O(1)", "Tells all of the connection.")
         .varies(),

@@ -4,7 +4,7 @@ use super::{CommandSpec, Docs, Flags, Handler, NodeCommand};
 
 const ADMIN: Flags = Flags::of(&[Flags::ADMIN, Flags::LOADING, Flags::STALE]);
 const ADMIN_NOSCRIPT: Flags = Flags::of(&[ADMIN, Flags::NOSCRIPT]);
-const TELL: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
+const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
 
 const ENTRIES: &str = "O(N) where N is the number of entries.";
 const SAMPLES: &str = "O(1)";
@@ -36,7 +36,7 @@ static COMMANDLOG: &[CommandSpec] = &[
         .takes("count:integer type:oneof(slow:token='SLOW' large-request:token='LARGE-REQUEST' \
             large-reply:token='LARGE-REPLY')")
         .tips(&["request_policy:all_nodes", "nondeterministic_output"]),
-    CommandSpec::node("help", 2, TELL, NodeCommand::Commandlog,
+    CommandSpec::node("help", 2, QUERY, NodeCommand::Commandlog,
         docs("8.1.0", "O(1)", "Tells the subcommands.")),
     CommandSpec::node("len", 3, ADMIN, NodeCommand::Commandlog,
         docs("8.1.0", "O(1)", "Counts the entries of a log."))
@@ -59,7 +59,7 @@ static LATENCY: &[CommandSpec] = &[
         docs("2.8.13", SAMPLES, "Draws what an event took."))
         .takes("event:string")
         .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"]),
-    CommandSpec::node("help", 2, TELL, NodeCommand::Latency,
+    CommandSpec::node("help", 2, QUERY, NodeCommand::Latency,
         docs("2.8.13", "O(1)", "Tells the subcommands.")),
     CommandSpec::node("histogram", -2, ADMIN_NOSCRIPT, NodeCommand::Latency,
         docs("7.0.0", "O(N) where N is the number of commands.",
@@ -85,7 +85,7 @@ static SLOWLOG: &[CommandSpec] = &[
         docs("2.2.12", ENTRIES, "Tells the entries of the log."))
         .takes("count:integer?")
         .tips(&["request_policy:all_nodes", "nondeterministic_output"]),
-    CommandSpec::node("help", 2, TELL, NodeCommand::Slowlog,
+    CommandSpec::node("help", 2, QUERY, NodeCommand::Slowlog,
         docs("6.2.0", "O(1)", "Tells the subcommands.")),
     CommandSpec::node("len", 2, ADMIN, NodeCommand::Slowlog,
         docs("2.2.12", "O(1)", "Counts the entries of the log."))

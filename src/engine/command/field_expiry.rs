@@ -19,7 +19,7 @@ const NO_FIELD: i64 = -2;
 /// The reply of HTTL and HPERSIST for a field that does not expire.
 const NO_DEADLINE: i64 = -1;
 
-const NO_FIELDS_WORD: CommandError =
+const NO_FIELDS_KEYWORD: CommandError =
     CommandError::text("ERR Mandatory argument FIELDS is missing or not at the right position");
 const COUNT_NOT_POSITIVE: CommandError =
     CommandError::text("ERR Number of fields must be a positive integer");
@@ -36,7 +36,7 @@ fn fields<'a, 'b>(
 ) -> Result<&'a [&'b [u8]]> {
     let [word, rest @ ..] = words else { return Err(CommandError::Arity(command.into())) };
     if !is_word(word, "FIELDS") {
-        return Err(NO_FIELDS_WORD);
+        return Err(NO_FIELDS_KEYWORD);
     }
     let [count, fields @ ..] = rest else { return Err(CommandError::Arity(command.into())) };
     let count = parse_integer(count).filter(|count| *count > 0).ok_or(bad_count)?;
@@ -177,21 +177,21 @@ fn expire(
     let changes = |hash: &View<'_>, field: &[u8]| {
         hash.contains(field) && expiry.applies(hash.deadline(field))
     };
-    let told: Vec<i64> = match view(context, key)? {
+    let codes: Vec<i64> = match view(context, key)? {
         None => vec![NO_FIELD; fields.len()],
         Some(hash) if !fields.iter().any(|field| changes(&hash, field)) => {
-            let tell = |field: &&[u8]| if hash.contains(field) { 0 } else { NO_FIELD };
-            fields.iter().map(tell).collect()
+            let code_of = |field: &&[u8]| if hash.contains(field) { 0 } else { NO_FIELD };
+            fields.iter().map(code_of).collect()
         }
         Some(_) => {
             let apply =
                 |hash: &mut Hash| fields.iter().map(|field| expiry.apply(hash, field)).collect();
-            let told = context.keyspace.change_hash(context.database, key, apply)?;
+            let codes = context.keyspace.change_hash(context.database, key, apply)?;
             expiry.notify(context, key);
-            told.unwrap_or_default()
+            codes.unwrap_or_default()
         }
     };
-    write_integers(context, &told);
+    write_integers(context, &codes);
     Ok(())
 }
 
@@ -202,23 +202,23 @@ fn write_integers(context: &mut Context<'_>, numbers: &[i64]) {
 
 fn httl(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let now_ms = context.now_ms;
-    tell_deadlines(context, arguments, "httl", |at_ms| at_ms.saturating_sub(now_ms).div_ceil(1000))
+    reply_deadlines(context, arguments, "httl", |at_ms| at_ms.saturating_sub(now_ms).div_ceil(1000))
 }
 
 fn hpttl(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let now_ms = context.now_ms;
-    tell_deadlines(context, arguments, "hpttl", |at_ms| at_ms.saturating_sub(now_ms))
+    reply_deadlines(context, arguments, "hpttl", |at_ms| at_ms.saturating_sub(now_ms))
 }
 
 fn hexpiretime(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    tell_deadlines(context, arguments, "hexpiretime", |at_ms| at_ms.div_ceil(1000))
+    reply_deadlines(context, arguments, "hexpiretime", |at_ms| at_ms.div_ceil(1000))
 }
 
 fn hpexpiretime(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    tell_deadlines(context, arguments, "hpexpiretime", |at_ms| at_ms)
+    reply_deadlines(context, arguments, "hpexpiretime", |at_ms| at_ms)
 }
 
-fn tell_deadlines(
+fn reply_deadlines(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
     command: &'static str,
@@ -228,11 +228,11 @@ fn tell_deadlines(
     let fields = fields(&arguments[1..], command, COUNT_NOT_POSITIVE)?;
     context.reply.array(fields.len());
     for field in fields {
-        let told = match hash.filter(|hash| hash.contains(field)) {
+        let codes = match hash.filter(|hash| hash.contains(field)) {
             None => NO_FIELD,
             Some(hash) => hash.deadline(field).map_or(NO_DEADLINE, |at_ms| form(at_ms) as i64),
         };
-        context.reply.integer(told);
+        context.reply.integer(codes);
     }
     Ok(())
 }
@@ -248,20 +248,20 @@ fn hpersist(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     };
     let changes =
         |hash: &View<'_>, field: &[u8]| hash.contains(field) && hash.deadline(field).is_some();
-    let told: Vec<i64> = match view(context, key)? {
+    let codes: Vec<i64> = match view(context, key)? {
         None => vec![NO_FIELD; fields.len()],
         Some(hash) if !fields.iter().any(|field| changes(&hash, field)) => {
-            let tell = |field: &&[u8]| if hash.contains(field) { NO_DEADLINE } else { NO_FIELD };
-            fields.iter().map(tell).collect()
+            let code_of = |field: &&[u8]| if hash.contains(field) { NO_DEADLINE } else { NO_FIELD };
+            fields.iter().map(code_of).collect()
         }
         Some(_) => {
             let apply = |hash: &mut Hash| fields.iter().map(|field| persist(hash, field)).collect();
-            let told = context.keyspace.change_hash(context.database, key, apply)?;
+            let codes = context.keyspace.change_hash(context.database, key, apply)?;
             context.notify(EventClasses::HASH, "hpersist", key);
-            told.unwrap_or_default()
+            codes.unwrap_or_default()
         }
     };
-    write_integers(context, &told);
+    write_integers(context, &codes);
     Ok(())
 }
 

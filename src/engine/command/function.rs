@@ -175,8 +175,8 @@ fn function(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Err(CommandError::Arity("function".into()))
 }
 
-const TELL: Flags = Flags::NOSCRIPT;
-const TELL_BUSY: Flags = Flags::NOSCRIPT.union(Flags::ALLOW_BUSY);
+const QUERY: Flags = Flags::NOSCRIPT;
+const QUERY_BUSY: Flags = Flags::NOSCRIPT.union(Flags::ALLOW_BUSY);
 const CHANGE: Flags = Flags::NOSCRIPT.union(Flags::WRITE);
 const ADD: Flags = CHANGE.union(Flags::DENYOOM);
 const HELP: Flags = Flags::LOADING.union(Flags::STALE);
@@ -206,16 +206,16 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("delete", 3, CHANGE, Keys::NONE, delete,
         docs("O(N) where N is the number of functions.", "Removes a library."))
         .takes("library-name:string"),
-    CommandSpec::engine("dump", 2, TELL, Keys::NONE, dump,
+    CommandSpec::engine("dump", 2, QUERY, Keys::NONE, dump,
         docs("O(N) where N is the number of functions.", "Tells all libraries as one payload.")),
     CommandSpec::engine("flush", -2, CHANGE, Keys::NONE, flush,
         docs("O(N) where N is the number of functions.", "Removes all libraries."))
         .takes("async:oneof?(async:token='ASYNC' sync:token='SYNC')"),
     CommandSpec::engine("help", 2, HELP, Keys::NONE, help,
         docs("O(1)", "Tells the subcommands.")),
-    CommandSpec::engine("kill", 2, TELL_BUSY, Keys::NONE, super::script::kill,
+    CommandSpec::engine("kill", 2, QUERY_BUSY, Keys::NONE, super::script::kill,
         docs("O(1)", "Ends the function that runs.")),
-    CommandSpec::engine("list", -2, TELL, Keys::NONE, list,
+    CommandSpec::engine("list", -2, QUERY, Keys::NONE, list,
         docs("O(N) where N is the number of functions.", "Tells the libraries."))
         .takes("library-name-pattern:string?='LIBRARYNAME' withcode:token?='WITHCODE'"),
     CommandSpec::engine("load", -3, ADD, Keys::NONE, load,
@@ -227,7 +227,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             replace:token='REPLACE')")
         .in_categories(Categories::SCRIPTING.union(Categories::DANGEROUS))
         .amplifies(),
-    CommandSpec::engine("stats", 2, TELL_BUSY, Keys::NONE, stats,
+    CommandSpec::engine("stats", 2, QUERY_BUSY, Keys::NONE, stats,
         docs("O(1)", "Tells how many libraries and functions there are.")),
 ];
 

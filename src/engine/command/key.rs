@@ -166,25 +166,25 @@ fn persist(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 fn ttl(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let now_ms = context.now_ms;
-    tell_deadline(context, arguments, |at_ms| (at_ms.saturating_sub(now_ms) + 500) / 1000)
+    reply_deadline(context, arguments, |at_ms| (at_ms.saturating_sub(now_ms) + 500) / 1000)
 }
 
 fn pttl(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let now_ms = context.now_ms;
-    tell_deadline(context, arguments, |at_ms| at_ms.saturating_sub(now_ms))
+    reply_deadline(context, arguments, |at_ms| at_ms.saturating_sub(now_ms))
 }
 
 fn expiretime(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    tell_deadline(context, arguments, |at_ms| (at_ms + 500) / 1000)
+    reply_deadline(context, arguments, |at_ms| (at_ms + 500) / 1000)
 }
 
 fn pexpiretime(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    tell_deadline(context, arguments, |at_ms| at_ms)
+    reply_deadline(context, arguments, |at_ms| at_ms)
 }
 
 /// Replies with the deadline, as `form` changes it. As in Redis, -2 stands for no key, and -1 for
 /// no deadline.
-fn tell_deadline(
+fn reply_deadline(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
     form: impl FnOnce(u64) -> u64,

@@ -191,8 +191,8 @@ impl KeySpec {
             Begin::Keyword(_, ..0) | Begin::Unknown => return true,
             Begin::Keyword(word, start) => {
                 let words = argv.iter().enumerate().skip(start as usize);
-                let mut behind = words.filter(|(_, it)| it.eq_ignore_ascii_case(word.as_bytes()));
-                behind.next().map_or(argc, |(at, _)| at as i64 + 1)
+                let mut after = words.filter(|(_, it)| it.eq_ignore_ascii_case(word.as_bytes()));
+                after.next().map_or(argc, |(at, _)| at as i64 + 1)
             }
         };
         let (first, last, step) = match self.find {

@@ -15,8 +15,8 @@ type Result<T = ()> = std::result::Result<T, CommandError>;
 
 #[derive(Default)]
 struct Options {
-    tells_len: bool,
-    tells_matches: bool,
+    with_len: bool,
+    with_matches: bool,
     match_len_min: usize,
     with_match_len: bool,
 }
@@ -27,9 +27,9 @@ impl Options {
         while let [word, rest @ ..] = words {
             words = rest;
             if is_word(word, "LEN") {
-                options.tells_len = true;
+                options.with_len = true;
             } else if is_word(word, "IDX") {
-                options.tells_matches = true;
+                options.with_matches = true;
             } else if is_word(word, "WITHMATCHLEN") {
                 options.with_match_len = true;
             } else if is_word(word, "MINMATCHLEN")
@@ -41,7 +41,7 @@ impl Options {
                 return Err(CommandError::Syntax);
             }
         }
-        if options.tells_len && options.tells_matches {
+        if options.with_len && options.with_matches {
             return Err(CommandError::text(
                 "ERR If you want both the length and indexes, please just use IDX.",
             ));
@@ -132,12 +132,12 @@ fn lcs(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let options = Options::parse(&arguments[2..])?;
     let lengths = Lengths::new(a, b, context.room())?;
     let len = lengths.of(a.len(), b.len());
-    if options.tells_len {
+    if options.with_len {
         context.reply.count(len);
         return Ok(());
     }
     let matches = matches(a, b, &lengths);
-    if options.tells_matches {
+    if options.with_matches {
         reply_matches(context.reply, &matches, len, &options);
     } else {
         let runs = matches.iter().rev().map(|run| &a[run.a..run.a + run.len]);
@@ -147,11 +147,11 @@ fn lcs(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn reply_matches(reply: &mut Reply, matches: &[Match], len: usize, options: &Options) {
-    let told: Vec<_> = matches.iter().filter(|run| run.len >= options.match_len_min).collect();
+    let reported: Vec<_> = matches.iter().filter(|run| run.len >= options.match_len_min).collect();
     reply.map(2);
     reply.bulk(b"matches");
-    reply.array(told.len());
-    for run in told {
+    reply.array(reported.len());
+    for run in reported {
         reply.array(if options.with_match_len { 3 } else { 2 });
         for start in [run.a, run.b] {
             reply.array(2);

@@ -2,8 +2,8 @@
 
 use smallvec::SmallVec;
 
+use super::blocking::deadline_of_seconds;
 use super::options::{is_word, negatable};
-use super::waiting::deadline_of_seconds;
 use super::{Awaited, CommandSpec, Context, Docs, Flags, KeySpec, Keys, access};
 use crate::engine::budget::Room;
 use crate::engine::error::CommandError;
@@ -226,7 +226,7 @@ fn linsert(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let [key, place, pivot, element] = *arguments else {
         return Err(CommandError::Arity("linsert".into()));
     };
-    let behind = match place {
+    let after = match place {
         _ if is_word(place, "BEFORE") => 0,
         _ if is_word(place, "AFTER") => 1,
         _ => return Err(CommandError::Syntax),
@@ -242,7 +242,7 @@ fn linsert(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         return Ok(());
     };
     if let Some(list) = context.keyspace.change::<List>(context.database, key)? {
-        list.insert(position + behind, element);
+        list.insert(position + after, element);
         context.reply.count(list.len());
     }
     context.notify(EventClasses::LIST, "linsert", key);

@@ -1,8 +1,8 @@
 //! Locks with an owner, a lease and a fencing token. [`crate::engine::locks`] says how they are
 //! kept.
 
+use super::blocking::deadline_of_millis;
 use super::options::{TimeForm, is_word};
-use super::waiting::deadline_of_millis;
 use super::{Awaited, CommandSpec, Context, Docs, Flags, Keys, access};
 use crate::engine::bytes::SmallBytes;
 use crate::engine::error::CommandError;

@@ -23,7 +23,7 @@ fn usage(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-const TELL: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
+const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
 const SECOND: Keys = Keys { first: 2, last: 2, step: 1 };
 
 const fn docs(complexity: &'static str, summary: &'static str) -> Docs {
@@ -45,7 +45,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
 static SUBCOMMANDS: &[CommandSpec] = &[
     node("doctor", Flags::empty(), "Tells what is wrong with the memory of the node.")
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
-    node("help", TELL, "Tells the subcommands."),
+    node("help", QUERY, "Tells the subcommands."),
     node("malloc-stats", Flags::empty(), "Tells what the allocator counts: nothing.")
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
     node("purge", Flags::empty(), "Gives back to the system what is free.")

@@ -12,10 +12,12 @@ mod acl;
 mod administration;
 mod arguments;
 mod bitmap;
+mod blocking;
 mod categories;
 mod cluster;
 mod collection;
 mod compare;
+mod compat;
 mod connection;
 mod container;
 mod cost;
@@ -43,8 +45,7 @@ mod options;
 mod pubsub;
 mod quarantine;
 mod raft;
-mod released;
-mod returning;
+mod requeue;
 mod row;
 mod script;
 mod server;
@@ -55,7 +56,6 @@ mod stream;
 mod string;
 pub mod table;
 mod transaction;
-mod waiting;
 
 use bitflags::bitflags;
 
@@ -63,6 +63,7 @@ use std::sync::Arc;
 
 use super::acl::{Acl, User};
 use super::batch::Caller;
+use super::blocked::BlockedClients;
 use super::error::CommandError;
 use super::handover::Taken;
 use super::import::Import;
@@ -80,20 +81,20 @@ use super::script_log::ScriptLog;
 use super::settings::Settings;
 use super::stats::EngineStats;
 use super::tracking::Tracking;
-use super::waiting::Waiting;
 use super::work::Work;
 use crate::level::Level;
 use crate::numbers::{MemberId, Millis};
 
 pub use arguments::{Argument, arguments_of};
+pub(in crate::engine) use blocking::Awaited;
 pub use categories::{Categories, categories};
+#[doc(hidden)]
+pub use compat::{is_of_system, key_specs, superseded};
 pub use container::{help, unknown_options};
 pub(in crate::engine) use cost::Cost;
 pub use debug::Crash;
 use keys::access;
 pub use keys::{Begin, Find, KeyAccess, KeySpec, key_accesses, keys_of};
-#[doc(hidden)]
-pub use released::{is_of_system, key_specs, superseded};
 pub(in crate::engine) use row::Channels;
 pub use row::{CommandSpec, Docs, Superseded};
 pub(in crate::engine) use stream::stream_id;
@@ -101,7 +102,6 @@ pub use table::{
     brief, command_count, fingerprint, lookup, resolve, spec, stat_count, stat_name, stat_slot,
 };
 pub(in crate::engine) use table::{cost, is_heavy};
-pub(in crate::engine) use waiting::Awaited;
 
 /// The number of a command, which nodes send each other in place of its name. It never changes once
 /// it is released: see [`table`].
@@ -287,7 +287,7 @@ pub struct Context<'a> {
     pub(in crate::engine) next_try_ms: Option<Millis>,
     /// What a command that has waited takes for its client.
     pub(in crate::engine) taken: Option<Taken>,
-    pub(in crate::engine) waiting: &'a mut Waiting,
+    pub(in crate::engine) waiting: &'a mut BlockedClients,
     /// The session of a command that has waited. Its locks may end with it.
     pub(in crate::engine) waiter: Option<SessionId>,
     pub(in crate::engine) locks: &'a mut Locks,

@@ -92,7 +92,7 @@ fn object(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Err(CommandError::Arity("object".into()))
 }
 
-const TELL: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
+const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
 const SECOND: Keys = Keys { first: 2, last: 2, step: 1 };
 
 const fn docs(since: &'static str, complexity: &'static str, summary: &'static str) -> Docs {
@@ -115,7 +115,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         docs("4.0.0", "O(1)", "Tells how often a key is used, on a logarithmic scale."))
         .takes("key:key#0")
         .uses(access::LOOK).varies(),
-    CommandSpec::engine("help", 2, TELL, Keys::NONE, help,
+    CommandSpec::engine("help", 2, QUERY, Keys::NONE, help,
         docs("6.2.0", "O(1)", "Tells the subcommands.")),
     CommandSpec::engine("idletime", 3, Flags::READONLY, SECOND, idletime,
         docs("2.2.3", "O(1)", "Tells how long a key was not used."))

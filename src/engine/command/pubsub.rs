@@ -18,10 +18,10 @@ fn spublish(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Comman
     Ok(())
 }
 
-const TELL: Flags = Flags::of(&[Flags::PUBSUB, Flags::LOADING, Flags::STALE]);
+const QUERY: Flags = Flags::of(&[Flags::PUBSUB, Flags::LOADING, Flags::STALE]);
 const HELP: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
-const SUBSCRIBE: Flags = Flags::of(&[TELL, Flags::NOSCRIPT]);
-const PUBLISH: Flags = Flags::of(&[TELL, Flags::FAST, Flags::MAY_REPLICATE, Flags::LOGGED]);
+const SUBSCRIBE: Flags = Flags::of(&[QUERY, Flags::NOSCRIPT]);
+const PUBLISH: Flags = Flags::of(&[QUERY, Flags::FAST, Flags::MAY_REPLICATE, Flags::LOGGED]);
 
 const RECEIVERS: &str = "O(N+M) where N is the number of receivers, and M that of patterns.";
 const NAMES: &str = "O(N) where N is the number of names.";
@@ -40,7 +40,7 @@ const fn tells(
     since: &'static str,
     docs: &'static str,
 ) -> CommandSpec {
-    CommandSpec::node(name, arity, TELL, NodeCommand::Pubsub, self::docs(since, NAMES, docs))
+    CommandSpec::node(name, arity, QUERY, NodeCommand::Pubsub, self::docs(since, NAMES, docs))
 }
 
 #[rustfmt::skip]

@@ -118,7 +118,7 @@ fn read(context: &mut Context<'_>, _: &[&[u8]]) -> Result<(), CommandError> {
 const ADMIN: Flags = Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Flags::NO_MULTI]);
 const LOGGED: Flags =
     Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Flags::LOADING, Flags::LOGGED]);
-const TELL: Flags = Flags::of(&[Flags::NOSCRIPT, Flags::LOADING, Flags::STALE]);
+const QUERY: Flags = Flags::of(&[Flags::NOSCRIPT, Flags::LOADING, Flags::STALE]);
 
 const fn docs(summary: &'static str) -> Docs {
     Docs::new("cluster", "1.0.0", "O(1)", summary)
@@ -147,7 +147,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
             exec:block='EXEC'(command:string arg:string?*))"),
     CommandSpec::engine("raft.evict", -2, LOGGED, Keys::NONE, evict,
         docs("Removes keys that the leader chose, while memory is short.")),
-    CommandSpec::node("raft.info", 1, TELL, NodeCommand::RaftInfo,
+    CommandSpec::node("raft.info", 1, QUERY, NodeCommand::RaftInfo,
         docs("Tells the state of the consensus group."))
         .varies(),
     CommandSpec::node("raft.node", -3, ADMIN, NodeCommand::RaftNode,

@@ -10,9 +10,9 @@
 //!     .notifies(&["set"]).misses().superseded("6.2.0", "`SET` with the `!GET` argument"),
 //! ```
 
+use super::blocking::Awaited;
 use super::categories::Categories;
 use super::keys::{KeyAccess, KeyFinder, KeySpec};
-use super::waiting::Awaited;
 use super::{EngineHandler, Flags, Handler, Keys, NodeCommand, SessionCommand};
 use crate::level::Level;
 

@@ -104,7 +104,7 @@ const RUN: Flags = Flags::of(&[
 ]);
 pub(super) const RUN_LOGGED: Flags = RUN.union(Flags::LOGGED);
 pub(super) const RUN_RO: Flags = RUN.union(Flags::READONLY);
-const TELL: Flags = Flags::NOSCRIPT;
+const QUERY: Flags = Flags::NOSCRIPT;
 const CHANGE: Flags = Flags::NOSCRIPT.union(Flags::LOGGED);
 const LOAD: Flags = CHANGE.union(Flags::STALE);
 const KILL: Flags = Flags::NOSCRIPT.union(Flags::ALLOW_BUSY);
@@ -141,10 +141,10 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec::engine("debug", 3, TELL, Keys::NONE, debug,
+    CommandSpec::engine("debug", 3, QUERY, Keys::NONE, debug,
         docs("3.2.0", "O(1)", "Would debug scripts: they cannot be here."))
         .takes("mode:oneof(yes:token='YES' sync:token='SYNC' no:token='NO')"),
-    CommandSpec::engine("exists", -3, TELL, Keys::NONE, exists,
+    CommandSpec::engine("exists", -3, QUERY, Keys::NONE, exists,
         docs("2.6.0", "O(N log M) where N is the number of digests, and M that of scripts.",
             "Tells which scripts are in the cache."))
         .takes("sha1:string*"),
@@ -158,7 +158,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("load", 3, LOAD, Keys::NONE, load,
         docs("2.6.0", "O(N) where N is the length of the script.", "Puts a script into the cache."))
         .takes("script:string"),
-    CommandSpec::engine("show", 3, TELL, Keys::NONE, show,
+    CommandSpec::engine("show", 3, QUERY, Keys::NONE, show,
         docs("8.0.0", "O(1)", "Tells the source of a script in the cache."))
         .takes("sha1:string"),
 ];

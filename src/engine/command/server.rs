@@ -58,7 +58,7 @@ fn check_flush_option(arguments: &[&[u8]]) -> Result {
 
 const READ_FAST: Flags = Flags::of(&[Flags::READONLY, Flags::FAST]);
 const WRITE_FAST: Flags = Flags::of(&[Flags::WRITE, Flags::FAST]);
-const TELL: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
+const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
 const ADMIN: Flags = Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::LOADING, Flags::STALE]);
 const ROLE: Flags = Flags::of(&[Flags::NOSCRIPT, Flags::LOADING, Flags::STALE, Flags::FAST]);
 const TIME: Flags = Flags::of(&[Flags::LOADING, Flags::STALE, Flags::FAST]);
@@ -74,7 +74,7 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
-    CommandSpec::container("command", -1, TELL, Handler::Node(NodeCommand::Command), COMMAND,
+    CommandSpec::container("command", -1, QUERY, Handler::Node(NodeCommand::Command), COMMAND,
         docs("2.8.13", ALL_COMMANDS, "Tells what is known of commands."))
         .in_categories(Categories::CONNECTION).unordered(),
     CommandSpec::container("config", -2, Flags::empty(), Handler::Node(NodeCommand::Config), CONFIG,
@@ -92,7 +92,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .takes("async:oneof?(async:token^4.0.0='ASYNC' sync:token^6.2.0='SYNC')")
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
-    CommandSpec::node("info", -1, TELL, NodeCommand::Info,
+    CommandSpec::node("info", -1, QUERY, NodeCommand::Info,
         docs("1.0.0", "O(1)", "Tells the state and the counts of the node."))
         .takes("section:string?*")
         .in_categories(Categories::DANGEROUS)
@@ -115,31 +115,31 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 static COMMAND: &[CommandSpec] = &[
-    CommandSpec::node("count", 2, TELL, NodeCommand::Command,
+    CommandSpec::node("count", 2, QUERY, NodeCommand::Command,
         docs("2.8.13", "O(1)", "Counts the commands."))
         .in_categories(Categories::CONNECTION),
-    CommandSpec::node("docs", -2, TELL, NodeCommand::Command,
+    CommandSpec::node("docs", -2, QUERY, NodeCommand::Command,
         docs("7.0.0", ALL_COMMANDS, "Tells the documentation of commands."))
         .takes("command-name:string?*")
         .in_categories(Categories::CONNECTION).unordered(),
-    CommandSpec::node("getkeys", -3, TELL, NodeCommand::Command,
+    CommandSpec::node("getkeys", -3, QUERY, NodeCommand::Command,
         docs("2.8.13", "O(N) where N is the number of arguments.",
             "Tells the keys in a command line."))
         .takes("command:string arg:string?*")
         .in_categories(Categories::CONNECTION),
-    CommandSpec::node("getkeysandflags", -3, TELL, NodeCommand::Command,
+    CommandSpec::node("getkeysandflags", -3, QUERY, NodeCommand::Command,
         docs("7.0.0", "O(N) where N is the number of arguments.",
             "Tells the keys in a command line, and what is done with each."))
         .takes("command:string arg:string?*")
         .in_categories(Categories::CONNECTION),
-    CommandSpec::node("help", 2, TELL, NodeCommand::Command,
+    CommandSpec::node("help", 2, QUERY, NodeCommand::Command,
         docs("5.0.0", "O(1)", "Tells the subcommands."))
         .in_categories(Categories::CONNECTION),
-    CommandSpec::node("info", -2, TELL, NodeCommand::Command,
+    CommandSpec::node("info", -2, QUERY, NodeCommand::Command,
         docs("2.8.13", ALL_COMMANDS, "Tells arity, flags and keys of commands."))
         .takes("command-name:string?*")
         .in_categories(Categories::CONNECTION).unordered(),
-    CommandSpec::node("list", -2, TELL, NodeCommand::Command,
+    CommandSpec::node("list", -2, QUERY, NodeCommand::Command,
         docs("7.0.0", ALL_COMMANDS, "Tells the names of commands."))
         .takes("filterby:oneof?='FILTERBY'(module-name:string='MODULE' category:string='ACLCAT' \
             pattern:pattern='PATTERN')")
@@ -151,7 +151,7 @@ static CONFIG: &[CommandSpec] = &[
     CommandSpec::node("get", -3, ADMIN, NodeCommand::Config,
         docs("2.0.0", "O(N) where N is the number of settings.", "Reads settings."))
         .takes("parameter:block*(parameter:string)"),
-    CommandSpec::node("help", 2, TELL, NodeCommand::Config,
+    CommandSpec::node("help", 2, QUERY, NodeCommand::Config,
         docs("5.0.0", "O(1)", "Tells the subcommands.")),
     CommandSpec::node("resetstat", 2, ADMIN, NodeCommand::Config,
         docs("2.0.0", "O(1)", "Sets the counts of the node back to zero."))

@@ -12,7 +12,7 @@ use super::{CommandId, CommandSpec, Cost};
 use super::{
     acl, administration, bitmap, cluster, compare, connection, debug, diagnostics, dump,
     field_expiry, function, geo, hash, hyperloglog, import, increx, key, lcs, list, lock, lolwut,
-    memory, migrate, object, pubsub, quarantine, raft, returning, script, server, set, sort,
+    memory, migrate, object, pubsub, quarantine, raft, requeue, script, server, set, sort,
     sorted_set, stream, string, transaction,
 };
 use crate::engine::error::CommandError;
@@ -47,7 +47,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     pubsub::COMMANDS,
     quarantine::COMMANDS,
     raft::COMMANDS,
-    returning::COMMANDS,
+    requeue::COMMANDS,
     script::COMMANDS,
     server::COMMANDS,
     set::COMMANDS,

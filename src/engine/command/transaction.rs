@@ -3,8 +3,8 @@
 //! queue.
 
 use super::{CommandSpec, Context, Docs, Flags, Keys, SessionCommand, access};
+use crate::engine::blocked::Unserved;
 use crate::engine::error::CommandError;
-use crate::engine::waiting::Unserved;
 
 impl Context<'_> {
     /// Runs the replicated part of a command on the session of its client.

@@ -44,12 +44,12 @@ impl Cause<'_> {
         let mut rest = self.reply;
         std::iter::from_fn(move || {
             loop {
-                let (line, behind) = rest.split_at(memchr::memchr(b'\n', rest)? + 1);
-                rest = behind;
+                let (line, after) = rest.split_at(memchr::memchr(b'\n', rest)? + 1);
+                rest = after;
                 let len = line.trim_ascii_end().strip_prefix(b"$").and_then(number);
                 if let Some(len) = len {
-                    rest = behind.get(len + 2..)?;
-                    return Some(&behind[..len]);
+                    rest = after.get(len + 2..)?;
+                    return Some(&after[..len]);
                 }
             }
         })

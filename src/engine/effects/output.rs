@@ -10,13 +10,13 @@ const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 
 /// Words behind the key in one command for many elements. Even, so that pairs stay together.
-const WORDS_PER_COMMAND: usize = 1024;
+const ARGS_PER_COMMAND: usize = 1024;
 
 /// The same behind a very long key: half of what a request may have.
-const WORDS_PER_COMMAND_MAX: usize = 512 * WORDS_PER_COMMAND;
+const ARGS_PER_COMMAND_MAX: usize = 512 * ARGS_PER_COMMAND;
 
 /// The least that RESP adds to a word.
-const WORD_OVERHEAD_BYTES: usize = 6;
+const ARG_OVERHEAD_BYTES: usize = 6;
 
 /// The effects that were not taken yet.
 #[derive(Default)]
@@ -104,8 +104,12 @@ impl Effects {
         (!mem::take(&mut self.is_lost)).then_some(Recorded { bytes, field_deadlines })
     }
 
-    pub(in crate::engine) fn on<'a>(&'a mut self, database: u8, key: &'a [u8]) -> Pen<'a> {
-        Pen { effects: self, database, key }
+    pub(in crate::engine) fn on<'a>(
+        &'a mut self,
+        database: u8,
+        key: &'a [u8],
+    ) -> CommandWriter<'a> {
+        CommandWriter { effects: self, database, key }
     }
 
     pub(in crate::engine) fn write_flush(&mut self, database: u8) {
@@ -140,13 +144,13 @@ impl Effects {
 }
 
 /// Writes the effects on one key.
-pub(in crate::engine) struct Pen<'a> {
+pub(in crate::engine) struct CommandWriter<'a> {
     effects: &'a mut Effects,
     database: u8,
     pub key: &'a [u8],
 }
 
-impl Pen<'_> {
+impl CommandWriter<'_> {
     /// Writes `name key words`.
     pub fn write(&mut self, name: &str, words: &[&[u8]]) {
         self.effects.select(self.database);
@@ -166,11 +170,11 @@ impl Pen<'_> {
             // Each command repeats the key, so its words must outweigh that.
             let (mut some, mut bytes) = (Vec::new(), 0);
             while some.is_empty() || bytes < self.key.len() && words.peek().is_some() {
-                for word in words.by_ref().take(WORDS_PER_COMMAND) {
-                    bytes += word.as_ref().len() + WORD_OVERHEAD_BYTES;
+                for word in words.by_ref().take(ARGS_PER_COMMAND) {
+                    bytes += word.as_ref().len() + ARG_OVERHEAD_BYTES;
                     some.push(word);
                 }
-                if some.len() >= WORDS_PER_COMMAND_MAX {
+                if some.len() >= ARGS_PER_COMMAND_MAX {
                     break;
                 }
             }

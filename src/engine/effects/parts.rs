@@ -2,7 +2,7 @@
 //! are well formed. Each function returns false, and writes nothing, for a command that it does not
 //! know.
 
-use super::output::Pen;
+use super::output::CommandWriter;
 use super::{Cause, number, stream, whole};
 use crate::engine::keyspace::{Note, Removed};
 use crate::engine::types::hash::Hash;
@@ -20,7 +20,7 @@ const REPEATED: [&str; 19] = [
 ];
 
 pub(super) fn write(
-    pen: &mut Pen<'_>,
+    pen: &mut CommandWriter<'_>,
     cause: Cause<'_>,
     before: &Note,
     value: &Value,
@@ -41,23 +41,23 @@ pub(super) fn write(
     }
 }
 
-fn pop(pen: &mut Pen<'_>, name: &str, count: usize) {
+fn pop(pen: &mut CommandWriter<'_>, name: &str, count: usize) {
     if count > 0 {
         pen.write(name, &[count.to_string().as_bytes()]);
     }
 }
 
 /// Whether LMPOP, ZMPOP or one of their waiting forms has this word behind its keys.
-fn says_behind_keys(cause: Cause<'_>, word: &str) -> bool {
+fn has_option_after_keys(cause: Cause<'_>, word: &str) -> bool {
     let count_at = usize::from(cause.name.starts_with('b'));
     number(cause.arguments[count_at]).is_some_and(|keys| cause.says(count_at + 1 + keys, word))
 }
 
-fn of_list(pen: &mut Pen<'_>, cause: Cause<'_>, list: &List, taken: usize) -> bool {
+fn of_list(pen: &mut CommandWriter<'_>, cause: Cause<'_>, list: &List, taken: usize) -> bool {
     let end_at = |position| if cause.says(position, "LEFT") { End::Left } else { End::Right };
     match cause.name {
         "lpop" | "blpop" => pop(pen, "LPOP", taken),
-        "lmpop" | "blmpop" if says_behind_keys(cause, "LEFT") => pop(pen, "LPOP", taken),
+        "lmpop" | "blmpop" if has_option_after_keys(cause, "LEFT") => pop(pen, "LPOP", taken),
         "rpop" | "brpop" | "lmpop" | "blmpop" => pop(pen, "RPOP", taken),
         "lmove" | "blmove" => of_move(pen, cause, list, end_at(2), end_at(3)),
         "rpoplpush" | "brpoplpush" => of_move(pen, cause, list, End::Right, End::Left),
@@ -66,7 +66,7 @@ fn of_list(pen: &mut Pen<'_>, cause: Cause<'_>, list: &List, taken: usize) -> bo
     true
 }
 
-fn of_move(pen: &mut Pen<'_>, cause: Cause<'_>, list: &List, from: End, to: End) {
+fn of_move(pen: &mut CommandWriter<'_>, cause: Cause<'_>, list: &List, from: End, to: End) {
     // The push comes first: a list that is rotated must not become empty and lose its deadline.
     if pen.key == cause.arguments[1] {
         let name = if to == End::Left { "LPUSH" } else { "RPUSH" };
@@ -77,7 +77,7 @@ fn of_move(pen: &mut Pen<'_>, cause: Cause<'_>, list: &List, from: End, to: End)
     }
 }
 
-fn of_set(pen: &mut Pen<'_>, cause: Cause<'_>, set: &Set) -> bool {
+fn of_set(pen: &mut CommandWriter<'_>, cause: Cause<'_>, set: &Set) -> bool {
     match (cause.name, cause.arguments) {
         ("spop", _) => pen.write_many("SREM", cause.replied()),
         ("smove", [.., member]) if set.contains(member) => pen.write("SADD", &[member]),
@@ -88,7 +88,7 @@ fn of_set(pen: &mut Pen<'_>, cause: Cause<'_>, set: &Set) -> bool {
 }
 
 /// Writes the present state of each field that the command names.
-fn of_hash(pen: &mut Pen<'_>, cause: Cause<'_>, hash: &Hash) -> bool {
+fn of_hash(pen: &mut CommandWriter<'_>, cause: Cause<'_>, hash: &Hash) -> bool {
     let keyword = || (1..cause.arguments.len()).find(|position| cause.says(*position, "FIELDS"));
     let (first, step) = match cause.name {
         "hset" | "hmset" | "hsetnx" | "hincrby" | "hincrbyfloat" => (Some(1), 2),
@@ -110,7 +110,7 @@ fn of_hash(pen: &mut Pen<'_>, cause: Cause<'_>, hash: &Hash) -> bool {
 }
 
 fn of_sorted_set(
-    pen: &mut Pen<'_>,
+    pen: &mut CommandWriter<'_>,
     cause: Cause<'_>,
     sorted_set: &SortedSet,
     taken: usize,
@@ -124,7 +124,7 @@ fn of_sorted_set(
             whole::write_scores(pen, members.filter_map(|it| Some((*it, sorted_set.score(it)?))));
         }
         "zpopmin" | "bzpopmin" => pop(pen, "ZPOPMIN", taken),
-        "zmpop" | "bzmpop" if says_behind_keys(cause, "MIN") => pop(pen, "ZPOPMIN", taken),
+        "zmpop" | "bzmpop" if has_option_after_keys(cause, "MIN") => pop(pen, "ZPOPMIN", taken),
         "zpopmax" | "bzpopmax" | "zmpop" | "bzmpop" => pop(pen, "ZPOPMAX", taken),
         "zremrangebylex" | "zremrangebyrank" | "zremrangebyscore" => {
             if let Removed::Ranks(ranks) = removed {

@@ -4,14 +4,14 @@
 //! another word that reads like an id does no harm.
 
 use super::Cause;
-use super::output::Pen;
+use super::output::CommandWriter;
 use crate::engine::command::stream_id;
 use crate::engine::keyspace::{Note, Removed};
 use crate::engine::types::stream::{Group, Stream, StreamId};
 
 /// Returns false, and writes nothing, if the whole stream must be written.
 pub(super) fn write(
-    pen: &mut Pen<'_>,
+    pen: &mut CommandWriter<'_>,
     cause: Cause<'_>,
     before: &Note,
     stream: &Stream,
@@ -52,7 +52,7 @@ pub(super) fn write(
     true
 }
 
-fn add_and_trim(pen: &mut Pen<'_>, before: &Note, stream: &Stream, removed: &Removed) {
+fn add_and_trim(pen: &mut CommandWriter<'_>, before: &Note, stream: &Stream, removed: &Removed) {
     let log = &stream.log;
     let is_added = log.last_id() != before.last_id;
     if is_added {
@@ -76,13 +76,13 @@ fn add_and_trim(pen: &mut Pen<'_>, before: &Note, stream: &Stream, removed: &Rem
 }
 
 /// Ends the pending state of these entries in each group where it has ended here.
-fn acknowledge_in_all(pen: &mut Pen<'_>, stream: &Stream, ids: &[StreamId]) {
+fn acknowledge_in_all(pen: &mut CommandWriter<'_>, stream: &Stream, ids: &[StreamId]) {
     for (name, group) in &stream.groups {
         acknowledge(pen, name, group, ids);
     }
 }
 
-fn acknowledge(pen: &mut Pen<'_>, name: &[u8], group: &Group, ids: &[StreamId]) {
+fn acknowledge(pen: &mut CommandWriter<'_>, name: &[u8], group: &Group, ids: &[StreamId]) {
     let ended = ids.iter().filter(|id| group.delivery(**id).is_none());
     let ended: Vec<String> = ended.map(StreamId::to_string).collect();
     if !ended.is_empty() {
@@ -91,7 +91,7 @@ fn acknowledge(pen: &mut Pen<'_>, name: &[u8], group: &Group, ids: &[StreamId]) 
     }
 }
 
-fn of_xgroup(pen: &mut Pen<'_>, cause: Cause<'_>, stream: &Stream) -> bool {
+fn of_xgroup(pen: &mut CommandWriter<'_>, cause: Cause<'_>, stream: &Stream) -> bool {
     let subcommand = String::from_utf8_lossy(cause.arguments[0]).to_ascii_uppercase();
     let words = &cause.arguments[2..];
     match (subcommand.as_str(), stream.groups.get(words[0])) {
@@ -102,7 +102,7 @@ fn of_xgroup(pen: &mut Pen<'_>, cause: Cause<'_>, stream: &Stream) -> bool {
     true
 }
 
-fn write_position(pen: &mut Pen<'_>, subcommand: &str, name: &[u8], group: &Group) {
+fn write_position(pen: &mut CommandWriter<'_>, subcommand: &str, name: &[u8], group: &Group) {
     let read = group.entries_read().and_then(|count| i64::try_from(count).ok()).unwrap_or(-1);
     let (id, read) = (group.last_id().to_string(), read.to_string());
     pen.write_xgroup(subcommand, &[name, id.as_bytes(), b"ENTRIESREAD", read.as_bytes()]);
@@ -126,7 +126,7 @@ fn reader_of(cause: Cause<'_>) -> Reader<'_> {
 
 /// Writes the consumer, the deliveries of these entries, and the position of the group.
 fn deliver(
-    pen: &mut Pen<'_>,
+    pen: &mut CommandWriter<'_>,
     stream: &Stream,
     (name, consumer): Reader<'_>,
     ids: impl Iterator<Item = StreamId>,

@@ -15,10 +15,10 @@ fn taken(engine: &mut Engine, with_field_deadlines: bool) -> String {
     let bytes = recorded.parts(with_field_deadlines).collect::<Vec<_>>().concat();
     let (mut rest, mut lines) = (&bytes[..], Vec::new());
     while !rest.is_empty() {
-        let (reply, behind) = rest.split_at(first_reply_len(rest));
+        let (reply, after) = rest.split_at(first_reply_len(rest));
         let cause = Cause { reply, ..Cause::default() };
         lines.push(cause.replied().map(String::from_utf8_lossy).collect::<Vec<_>>().join(" "));
-        rest = behind;
+        rest = after;
     }
     lines.join("; ")
 }

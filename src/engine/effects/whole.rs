@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::output::Pen;
+use super::output::CommandWriter;
 use crate::engine::bytes::SmallBytes;
 use crate::engine::keyspace::Entry;
 use crate::engine::number::format_double;
@@ -11,7 +11,7 @@ use crate::engine::types::string::Digits;
 use crate::engine::value::Value;
 
 /// Writes value and deadline. With `replaces` the replica has a former value.
-pub(super) fn write(pen: &mut Pen<'_>, entry: &Entry, replaces: bool) {
+pub(super) fn write(pen: &mut CommandWriter<'_>, entry: &Entry, replaces: bool) {
     if replaces && !matches!(entry.value, Value::String(_)) {
         pen.write("DEL", &[]);
     }
@@ -42,7 +42,10 @@ pub(super) fn write(pen: &mut Pen<'_>, entry: &Entry, replaces: bool) {
     }
 }
 
-pub(super) fn write_scores<'a>(pen: &mut Pen<'_>, members: impl Iterator<Item = (&'a [u8], f64)>) {
+pub(super) fn write_scores<'a>(
+    pen: &mut CommandWriter<'_>,
+    members: impl Iterator<Item = (&'a [u8], f64)>,
+) {
     let words = members.flat_map(|(member, score)| {
         let mut digits = Vec::new();
         format_double(&mut digits, score);

@@ -50,8 +50,8 @@ impl Keyspace {
     pub(super) fn exchange(&mut self, first: u8, second: u8) {
         self.settle();
         self.databases.swap(first.into(), second.into());
-        if let Some(walk) = &mut self.walk {
-            walk.swap(first, second);
+        if let Some(snapshot_iter) = &mut self.snapshot_iter {
+            snapshot_iter.swap(first, second);
         }
     }
 
@@ -66,19 +66,19 @@ impl Keyspace {
         self.account.forget(flushed.bytes);
         match self.undo.is_on {
             true => self.save_flushed(database, flushed),
-            false => self.condemn(database, flushed),
+            false => self.free_lazily(database, flushed),
         }
         self.find_fields_due();
     }
 
     /// Frees the keys of a flushed database bit by bit, once no walk needs them.
-    pub(super) fn condemn(&mut self, database: u8, flushed: Database) {
+    pub(super) fn free_lazily(&mut self, database: u8, flushed: Database) {
         let segments = flushed.table.into_segments();
-        let segments = match &mut self.walk {
-            Some(walk) => walk.flush(database, segments),
+        let segments = match &mut self.snapshot_iter {
+            Some(snapshot_iter) => snapshot_iter.flush(database, segments),
             None => segments,
         };
-        self.condemned.add_flushed(segments, flushed.bytes);
+        self.lazy_free.add_flushed(segments, flushed.bytes);
     }
 
     pub fn flush_all(&mut self) {

@@ -17,7 +17,7 @@ pub(super) struct Events {
     is_any: Cell<bool>,
     is_always: bool,
     /// The engine must also check the form of changed values.
-    is_of_forms: bool,
+    checks_encodings: bool,
 }
 
 /// Keys that have changed, whatever their databases.
@@ -80,15 +80,15 @@ impl Keyspace {
     }
 
     /// Makes [`Keyspace::has_news`] hold for the sake of [`Keyspace::keep_forms`].
-    pub(super) fn set_forms_news(&mut self, is_of_forms: bool) {
-        self.events.is_of_forms = is_of_forms;
+    pub(super) fn set_encoding_checks(&mut self, checks_encodings: bool) {
+        self.events.checks_encodings = checks_encodings;
         self.events.note();
     }
 
     /// The events since the last call, in order.
     pub fn take_events(&mut self) -> Vec<Event> {
         let is_recording = self.journal.is_some();
-        self.events.is_any.set(self.events.is_always | self.events.is_of_forms | is_recording);
+        self.events.is_any.set(self.events.is_always | self.events.checks_encodings | is_recording);
         std::mem::take(self.events.gathered.get_mut())
     }
 
@@ -120,7 +120,7 @@ impl Keyspace {
 
     /// Tells the clients that are interested in a key of a change.
     #[cold]
-    pub(super) fn tell_interested(&mut self, database: u8, hash: u64, key: &[u8]) {
+    pub(super) fn notify_interested(&mut self, database: u8, hash: u64, key: &[u8]) {
         self.interest.touch(database, hash, key, |key| self.hasher.hash(key));
         self.events.note();
     }

@@ -3,7 +3,7 @@
 //! hidden from reads, and a write to their hash removes them first.
 
 use super::segment::Position;
-use super::{Change, Keyspace, Told};
+use super::{Change, Keyspace, Notify};
 use crate::engine::bytes::SmallBytes;
 use crate::engine::error::CommandError;
 use crate::engine::notifications::EventClasses;
@@ -58,7 +58,7 @@ impl Keyspace {
         position: Position,
         change: impl FnOnce(&mut Hash) -> T,
     ) -> Result<T, CommandError> {
-        let value = self.change_at::<Hash>(database, hash, position, Told::Yes)?;
+        let value = self.change_at::<Hash>(database, hash, position, Notify::Yes)?;
         let old = value.first_deadline();
         let changed = change(value);
         let (new, is_empty) = (value.first_deadline(), value.is_empty());

@@ -104,7 +104,7 @@ impl Keyspace {
     /// Takes over new settings.
     pub fn follow_settings(&mut self, settings: &Settings) {
         self.set_event_classes(settings.event_classes());
-        self.follow_forms(settings);
+        self.configure_encodings(settings);
         self.provide_databases(settings.databases());
         let policy = settings.policy();
         let bytes = settings.unsigned(SettingId::Maxmemory) as usize;

@@ -6,27 +6,27 @@
 //! their bytes alone, so it is the same on all nodes whatever the history of their tables.
 
 mod databases;
+mod encoding;
 mod events;
 mod eviction;
 mod expiry;
 mod fields;
-mod forms;
 mod import;
 mod interest;
 mod journal;
 mod memory;
 mod numbers;
 mod parts;
+mod prefetch;
 mod recovery;
 mod scan;
 mod segment;
+mod snapshot_iter;
 mod stats;
 #[cfg(test)]
 mod tests;
 mod undo;
 mod usage;
-mod walk;
-mod warming;
 mod watch;
 
 use std::cell::Cell;
@@ -38,24 +38,24 @@ use super::types::string::StringValue;
 use super::value::{Kind, Value};
 use crate::numbers::Millis;
 use crate::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
+use encoding::EncodingLimits;
 pub use events::Changed;
 use events::Events;
 use expiry::Deadlines;
-use forms::Forms;
 use interest::Interest;
 pub use interest::{Place, SessionId, WatchError, Watching};
 pub(super) use journal::{Change, Journal, Note, Removed};
 use memory::Account;
 pub use parts::Part;
+pub use prefetch::WARM_RUN;
 pub(super) use scan::digest_of;
 pub use segment::Entry;
 use segment::{Hasher, Position, Segment, Table};
+use snapshot_iter::{LazyFreeQueue, SnapshotIter};
+pub use snapshot_iter::{Visit, WalkProgress};
 pub use stats::KeyspaceStats;
 use undo::{Sealed, Undo};
 use usage::Usage;
-use walk::{Condemned, Walk};
-pub use walk::{Visit, WalkProgress};
-pub use warming::WARM_RUN;
 
 pub use databases::{DATABASE_COUNT, DATABASES_DEFAULT, DATABASES_MAX, database_among};
 pub use eviction::{Victim, Victims};
@@ -68,8 +68,8 @@ pub struct Keyspace {
     version: u64,
     /// The walk over a former state, while there is one. Code that changes or removes an entry
     /// first asks whether the walk still needs it.
-    walk: Option<Box<Walk>>,
-    condemned: Condemned,
+    snapshot_iter: Option<Box<SnapshotIter>>,
+    lazy_free: LazyFreeQueue,
     /// Clients that watch, wait for or track keys: they are told when an entry changes or goes.
     interest: Interest,
     events: Events,
@@ -77,7 +77,7 @@ pub struct Keyspace {
     undo: Undo,
     sealed: Sealed,
     account: Account,
-    forms: Forms,
+    encoding_limits: EncodingLimits,
     usage: Usage,
     hits: Cell<u64>,
     misses: Cell<u64>,
@@ -116,7 +116,7 @@ pub enum Deadline {
 
 /// Whether the clients that are interested in a key are told of a change at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Told {
+enum Notify {
     Yes,
     No,
 }
@@ -135,15 +135,15 @@ impl Keyspace {
             hash_seed,
             clock_ms: 0,
             version: 0,
-            walk: None,
-            condemned: Condemned::default(),
+            snapshot_iter: None,
+            lazy_free: LazyFreeQueue::default(),
             interest: Interest::default(),
             events: Events::default(),
             journal: None,
             undo: Undo::default(),
             sealed: Sealed::default(),
             account: Account::default(),
-            forms: Forms::default(),
+            encoding_limits: EncodingLimits::default(),
             usage: Usage::default(),
             hits: Cell::new(0),
             misses: Cell::new(0),
@@ -167,7 +167,7 @@ impl Keyspace {
         self.version = index;
         self.clock_ms = self.clock_ms.max(at_ms);
         self.usage.move_to(at_ms);
-        self.condemned.free_some();
+        self.lazy_free.free_some();
     }
 
     /// Index of the log entry being applied.
@@ -289,9 +289,9 @@ impl Keyspace {
                 self.open(database, position, Change::Whole);
                 let entry = self.databases[usize::from(database)].table.at_mut(position);
                 let fields = (entry.value.field_deadline(), value.field_deadline());
-                match &mut self.walk {
-                    Some(walk) if walk.needs(database, hash, entry) => {
-                        walk.exchange(database, entry, value);
+                match &mut self.snapshot_iter {
+                    Some(snapshot_iter) if snapshot_iter.needs(database, hash, entry) => {
+                        snapshot_iter.exchange(database, entry, value);
                     }
                     _ => entry.value = value,
                 }
@@ -323,9 +323,9 @@ impl Keyspace {
                 self.open(database, position, Change::Whole);
                 let entry = self.databases[usize::from(database)].table.at_mut(position);
                 let fields = entry.value.field_deadline();
-                match &mut self.walk {
-                    Some(walk) if walk.needs(database, hash, entry) => {
-                        walk.exchange(database, entry, Value::string(bytes));
+                match &mut self.snapshot_iter {
+                    Some(snapshot_iter) if snapshot_iter.needs(database, hash, entry) => {
+                        snapshot_iter.exchange(database, entry, Value::string(bytes));
                     }
                     _ => match &mut entry.value {
                         Value::String(string) => string.set(bytes),
@@ -348,7 +348,10 @@ impl Keyspace {
     /// entry nor a deadline changes. Returns false, and changes nothing, in any other case.
     #[inline(always)]
     fn overwrite(&mut self, database: u8, position: Position, bytes: &[u8]) -> bool {
-        if self.walk.is_some() | self.journal.is_some() | self.undo.is_on | self.bounds_deadlines()
+        if self.snapshot_iter.is_some()
+            | self.journal.is_some()
+            | self.undo.is_on
+            | self.bounds_deadlines()
         {
             return false;
         }
@@ -406,19 +409,19 @@ impl Keyspace {
         true
     }
 
-    /// Takes the place of `former`: continues its counts, and frees it bit by bit.
-    pub fn succeed(&mut self, mut former: Self) {
-        self.hits = former.hits.clone();
-        self.misses = former.misses.clone();
-        self.expired = former.expired;
-        self.expired_fields = former.expired_fields;
-        self.evicted = former.evicted;
-        self.usage.move_to(former.usage.now_ms());
-        self.set_event_classes(former.event_classes());
-        former.end_walk();
-        former.interest = Interest::default();
-        former.flush_all();
-        self.condemned.append(former.condemned);
+    /// Takes the place of `previous`: continues its counts, and frees it bit by bit.
+    pub fn succeed(&mut self, mut previous: Self) {
+        self.hits = previous.hits.clone();
+        self.misses = previous.misses.clone();
+        self.expired = previous.expired;
+        self.expired_fields = previous.expired_fields;
+        self.evicted = previous.evicted;
+        self.usage.move_to(previous.usage.now_ms());
+        self.set_event_classes(previous.event_classes());
+        previous.end_walk();
+        previous.interest = Interest::default();
+        previous.flush_all();
+        self.lazy_free.append(previous.lazy_free);
     }
 
     /// Removes a live key. Returns false when there is no such key.
@@ -455,7 +458,7 @@ impl Keyspace {
         let hash = self.hash(from);
         let Some(position) = self.live_position(database, hash, from) else { return false };
         self.before_change(database, hash, position);
-        self.end_trail();
+        self.end_undo_log();
         // Replicas move the value themselves, so the steps below leave no notes.
         let mut journal = self.journal.take();
         let entry = self.take_at(database, hash, position);
@@ -488,7 +491,7 @@ impl Keyspace {
         database: u8,
         key: &[u8],
     ) -> Result<Option<&mut K>, CommandError> {
-        self.change_if_there(database, key, Told::Yes)
+        self.change_if_there(database, key, Notify::Yes)
     }
 
     /// [`Keyspace::change`] that does not tell the clients that watch the key or wait for it: the
@@ -499,7 +502,7 @@ impl Keyspace {
         database: u8,
         key: &[u8],
     ) -> Result<Option<&mut K>, CommandError> {
-        self.change_if_there(database, key, Told::No)
+        self.change_if_there(database, key, Notify::No)
     }
 
     #[inline]
@@ -507,11 +510,11 @@ impl Keyspace {
         &mut self,
         database: u8,
         key: &[u8],
-        told: Told,
+        notify: Notify,
     ) -> Result<Option<&mut K>, CommandError> {
         let hash = self.hash(key);
         match self.live_position(database, hash, key) {
-            Some(position) => self.change_at(database, hash, position, told).map(Some),
+            Some(position) => self.change_at(database, hash, position, notify).map(Some),
             None => Ok(None),
         }
     }
@@ -524,7 +527,7 @@ impl Keyspace {
         key: &[u8],
     ) -> Result<&mut K, CommandError> {
         let (hash, position) = self.find_or_create::<K>(database, key);
-        self.change_at(database, hash, position, Told::Yes)
+        self.change_at(database, hash, position, Notify::Yes)
     }
 
     /// [`Keyspace::change_quietly`] of a key that is made when it is not there.
@@ -535,7 +538,7 @@ impl Keyspace {
         key: &[u8],
     ) -> Result<&mut K, CommandError> {
         let (hash, position) = self.find_or_create::<K>(database, key);
-        self.change_at(database, hash, position, Told::No)
+        self.change_at(database, hash, position, Notify::No)
     }
 
     #[inline]
@@ -623,15 +626,15 @@ impl Keyspace {
         database: u8,
         hash: u64,
         position: Position,
-        told: Told,
+        notify: Notify,
     ) -> Result<&mut K, CommandError> {
         let entry = self.databases[usize::from(database)].table.at_mut(position);
-        if let Some(walk) = &mut self.walk
-            && walk.needs(database, hash, entry)
+        if let Some(snapshot_iter) = &mut self.snapshot_iter
+            && snapshot_iter.needs(database, hash, entry)
         {
             // A value of another type stays as it is.
             K::of(&entry.value)?;
-            walk.keep_copy(database, entry);
+            snapshot_iter.keep_copy(database, entry);
         }
         K::of(&entry.value)?;
         self.open(database, position, Change::InPlace);
@@ -639,7 +642,7 @@ impl Keyspace {
         entry.set_version(self.version);
         self.usage.note(entry);
         let value = K::of_mut(&mut entry.value)?;
-        if told == Told::Yes && !self.interest.is_empty() {
+        if notify == Notify::Yes && !self.interest.is_empty() {
             self.interest.touch(database, hash, &entry.key, |key| self.hasher.hash(key));
             self.events.note();
         }
@@ -679,17 +682,17 @@ impl Keyspace {
     #[inline]
     fn touch(&mut self, database: u8, hash: u64, key: &[u8]) {
         if !self.interest.is_empty() {
-            self.tell_interested(database, hash, key);
+            self.notify_interested(database, hash, key);
         }
     }
 
     /// Lets the walk keep the entry, which is about to change or to be removed.
     #[inline]
     fn before_change(&mut self, database: u8, hash: u64, position: Position) {
-        if let Some(walk) = &mut self.walk {
+        if let Some(snapshot_iter) = &mut self.snapshot_iter {
             let entry = self.databases[usize::from(database)].table.at(position);
-            if walk.needs(database, hash, entry) {
-                walk.keep_copy(database, entry);
+            if snapshot_iter.needs(database, hash, entry) {
+                snapshot_iter.keep_copy(database, entry);
             }
         }
     }
@@ -699,10 +702,10 @@ impl Keyspace {
             return self.remove_and_save(database, hash, position);
         }
         let entry = self.take_at(database, hash, position);
-        if let Some(walk) = &mut self.walk
-            && walk.needs(database, hash, &entry)
+        if let Some(snapshot_iter) = &mut self.snapshot_iter
+            && snapshot_iter.needs(database, hash, &entry)
         {
-            walk.keep(database, entry);
+            snapshot_iter.keep(database, entry);
         }
     }
 

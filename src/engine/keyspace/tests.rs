@@ -251,9 +251,9 @@ fn a_flush_empties_one_database_or_all() {
     keyspace.flush_all();
     assert_eq!((keyspace.len(3), keyspace.next_deadline()), (0, None));
     assert_eq!(keyspace.digest(), 0);
-    assert!(!keyspace.condemned.is_empty());
+    assert!(!keyspace.lazy_free.is_empty());
     (2..100).for_each(|index| keyspace.begin(index, 1_000));
-    assert!(keyspace.condemned.is_empty());
+    assert!(keyspace.lazy_free.is_empty());
 }
 
 #[test]

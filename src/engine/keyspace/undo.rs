@@ -1,6 +1,6 @@
 //! The undo log: the way back from all changes of keys that a script or transaction makes.
 //!
-//! Before a key changes, a step is noted: a copy of a small entry, or the [`Trail`] of a large one.
+//! Before a key changes, a step is noted: a copy of a small entry, or the [`UndoLog`] of a large one.
 //! A key whose former entry is saved needs no further steps. A large entry is copied, too, once its
 //! trails take as much memory as it does. So the steps of an endless script take at most about
 //! twice the size of the entries that it changes. Both ways lead to the same state, so nodes need
@@ -19,7 +19,7 @@ use indexmap::IndexMap;
 use super::segment::Position;
 use super::{Change, Database, Entry, Keyspace, Place};
 use crate::engine::bytes::SmallBytes;
-use crate::engine::types::trail::Trail;
+use crate::engine::types::undo_log::UndoLog;
 use crate::engine::value::Value;
 use crate::hashing::SecretState;
 use crate::numbers::Millis;
@@ -79,7 +79,7 @@ pub(super) struct Undo {
     /// For each database, the number that it had. Empty until two are swapped.
     origins: Vec<u8>,
     /// The entry whose trail is on, by its present database, and its former deadline.
-    trailed: Option<(Place, Millis)>,
+    logged_key: Option<(Place, Millis)>,
     /// The bytes of a string that the running command overwrites, if it has said so.
     patch: Option<Vec<Range<usize>>>,
 }
@@ -87,7 +87,7 @@ pub(super) struct Undo {
 enum Step {
     Made(Place),
     Was(u8, Entry),
-    Changed { place: Place, deadline_ms: Millis, trail: Trail<Value> },
+    Changed { place: Place, deadline_ms: Millis, undo_log: UndoLog<Value> },
     Moved { from: Place, to: Place, deadline_ms: Millis },
     Flushed(u8, Box<Database>),
 }
@@ -125,10 +125,10 @@ impl Undo {
         self.steps.push(Step::Was(place.0, copy));
     }
 
-    fn add_trail(&mut self, place: Place, deadline_ms: Millis, trail: Trail<Value>) {
-        let bytes = size_of::<Step>() + place.1.len() + trail.bytes();
+    fn add_undo_log(&mut self, place: Place, deadline_ms: Millis, undo_log: UndoLog<Value>) {
+        let bytes = size_of::<Step>() + place.1.len() + undo_log.bytes();
         self.set_spent(&place, self.spent(&place) + bytes);
-        self.steps.push(Step::Changed { place, deadline_ms, trail });
+        self.steps.push(Step::Changed { place, deadline_ms, undo_log });
     }
 }
 
@@ -150,7 +150,7 @@ impl Keyspace {
     }
 
     fn seal(&mut self) {
-        self.end_trail();
+        self.end_undo_log();
         let section = mem::take(&mut self.undo);
         self.sealed.bytes += size_of::<Undo>() + section.charge.bytes();
         if !section.steps.is_empty() || !section.origins.is_empty() {
@@ -182,25 +182,25 @@ impl Keyspace {
         written_bytes: usize,
     ) {
         self.undo.patch = None;
-        self.end_trail();
+        self.end_undo_log();
         self.settle();
         self.undo.charge.displaced_bytes +=
             (data_bytes + written_bytes).saturating_sub(self.memory());
     }
 
-    pub(super) fn end_trail(&mut self) {
-        let Some(((database, key), deadline_ms)) = self.undo.trailed.take() else { return };
+    pub(super) fn end_undo_log(&mut self) {
+        let Some(((database, key), deadline_ms)) = self.undo.logged_key.take() else { return };
         let hash = self.hash(&key);
         let table = &mut self.databases[usize::from(database)].table;
         let position = table.position(hash, &key).expect("invariant: ended before a removal");
-        let trail = table.at_mut(position).value.end_trail();
-        self.undo.add_trail((self.undo.origin(database), key), deadline_ms, trail);
+        let undo_log = table.at_mut(position).value.end_undo_log();
+        self.undo.add_undo_log((self.undo.origin(database), key), deadline_ms, undo_log);
     }
 
     /// Notes an entry that is about to change, or was just made.
     #[cold]
     pub(super) fn save(&mut self, database: u8, position: Position, change: Change) {
-        self.end_trail();
+        self.end_undo_log();
         let (undo, home) = (&mut self.undo, &mut self.databases[usize::from(database)]);
         let entry = home.table.at_mut(position);
         if change == Change::Made || entry.version() != self.version {
@@ -222,13 +222,13 @@ impl Keyspace {
             return undo.copy(place, entry);
         }
         let of_string = match (&entry.value, change) {
-            (Value::String(_), Change::Deadline) => Some(Trail::default()),
+            (Value::String(_), Change::Deadline) => Some(UndoLog::default()),
             (value, _) => undo.patch.take().and_then(|ranges| value.before_patch(ranges)),
         };
-        if let Some(trail) = of_string {
-            undo.add_trail(place, entry.deadline_ms, trail);
-        } else if entry.value.begin_trail() {
-            undo.trailed = Some(((database, place.1), entry.deadline_ms));
+        if let Some(undo_log) = of_string {
+            undo.add_undo_log(place, entry.deadline_ms, undo_log);
+        } else if entry.value.begin_undo_log() {
+            undo.logged_key = Some(((database, place.1), entry.deadline_ms));
         } else {
             undo.copy(place, entry);
         }
@@ -237,7 +237,7 @@ impl Keyspace {
     /// Removes an entry, and keeps it for the way back.
     #[cold]
     pub(super) fn remove_and_save(&mut self, database: u8, hash: u64, position: Position) {
-        self.end_trail();
+        self.end_undo_log();
         self.before_change(database, hash, position);
         let entry = self.take_at(database, hash, position);
         self.undo.charge.step_bytes += REMOVED_KEY_BYTES;
@@ -270,7 +270,7 @@ impl Keyspace {
     }
 
     pub(super) fn save_swap(&mut self, first: u8, second: u8) {
-        self.end_trail();
+        self.end_undo_log();
         if self.undo.origins.is_empty() {
             self.undo.origins = self.numbers().collect();
         }
@@ -295,7 +295,7 @@ impl Keyspace {
             return self.begin_section();
         }
         if !self.sealed.sections.is_empty() || !self.undo.flushed.is_empty() {
-            self.condemn_flushed();
+            self.free_flushed_lazily();
         }
         let undo = &mut self.undo;
         undo.is_on = false;
@@ -309,7 +309,7 @@ impl Keyspace {
 
     /// Drops all sections, and frees the databases that they have flushed.
     #[cold]
-    fn condemn_flushed(&mut self) {
+    fn free_flushed_lazily(&mut self) {
         self.seal();
         let mut flushed = Vec::new();
         for mut section in mem::take(&mut self.sealed).sections {
@@ -327,13 +327,13 @@ impl Keyspace {
             }
         }
         // The earliest first: it has the entries that a walk needs.
-        flushed.into_iter().for_each(|(number, database)| self.condemn(number, *database));
+        flushed.into_iter().for_each(|(number, database)| self.free_lazily(number, *database));
     }
 
     /// Takes the changes since the last [`Keyspace::begin_undo`] back, without events and effects.
     /// Clients that watch or track these keys still take them for changed.
     pub(in crate::engine) fn undo_changes(&mut self) {
-        self.end_trail();
+        self.end_undo_log();
         self.undo_section();
         if mem::take(&mut self.sealed.is_nested) {
             return self.begin_section();
@@ -363,21 +363,21 @@ impl Keyspace {
         match step {
             Step::Made(place) => drop(self.take_held(&place)),
             Step::Was(database, it) => self.put_back((database, it.key), it.value, it.deadline_ms),
-            Step::Changed { place, deadline_ms, trail } => {
+            Step::Changed { place, deadline_ms, undo_log } => {
                 let mut value = self.take_held(&place).expect(THERE);
-                trail.walk_back(&mut value);
+                undo_log.walk_back(&mut value);
                 self.put_back(place, value, deadline_ms);
             }
             Step::Moved { from, to, deadline_ms } => {
                 let value = self.take_held(&to).expect(THERE);
                 self.put_back(from, value, deadline_ms);
             }
-            Step::Flushed(database, former) => {
+            Step::Flushed(database, previous) => {
                 self.settle();
-                self.account.add(former.bytes);
-                let later = mem::replace(&mut self.databases[usize::from(database)], *former);
+                self.account.add(previous.bytes);
+                let later = mem::replace(&mut self.databases[usize::from(database)], *previous);
                 self.account.forget(later.bytes);
-                self.condemned.add_flushed(later.table.into_segments(), later.bytes);
+                self.lazy_free.add_flushed(later.table.into_segments(), later.bytes);
                 self.find_fields_due();
             }
         }

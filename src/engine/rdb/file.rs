@@ -275,9 +275,9 @@ impl<F: Feed> FileReader<F> {
             return Ok(Item::End);
         }
         let crc = self.input.crc;
-        let told = u64::from_le_bytes(self.input.array()?);
+        let stored = u64::from_le_bytes(self.input.array()?);
         // 0: the source computes no checksum.
-        if told != 0 && told != crc { Err(FileError::Checksum) } else { Ok(Item::End) }
+        if stored != 0 && stored != crc { Err(FileError::Checksum) } else { Ok(Item::End) }
     }
 }
 

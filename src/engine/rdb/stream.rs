@@ -34,7 +34,7 @@ const DELETED: i64 = 1;
 const COMMON_FIELDS: i64 = 2;
 
 /// Flags, the two parts of the id, the number of fields.
-const ITEMS_BESIDE_FIELDS: i64 = 4;
+const OVERHEAD_ITEMS: i64 = 4;
 
 /// The entries from `first` on, grouped into listpacks.
 pub(super) fn listpacks(stream: &Stream, first: StreamId) -> impl Iterator<Item = Vec<Entry<'_>>> {
@@ -122,7 +122,7 @@ fn listpack_of(entries: &[Entry<'_>]) -> (StreamId, Vec<u8>) {
         out.integer(entry.id.seq.wrapping_sub(first.seq) as i64);
         out.integer(items / 2);
         entry.fields().for_each(|field| out.string(field));
-        out.integer(items + ITEMS_BESIDE_FIELDS);
+        out.integer(items + OVERHEAD_ITEMS);
     }
     (first, out.finish())
 }

@@ -2,11 +2,11 @@
 
 use super::{Engine, spread_news};
 use crate::engine::batch::Command;
+use crate::engine::blocked::{Due, Waiter};
 use crate::engine::command::{Awaited, spec};
 use crate::engine::keyspace::Place;
 use crate::engine::random::Random;
 use crate::engine::reply::{Reply, ReplyBound};
-use crate::engine::waiting::{Due, Waiter};
 use crate::limits::BLOCKED_REPLY_UNCHECKED_BYTES;
 use crate::numbers::Millis;
 

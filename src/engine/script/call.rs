@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::host::{Host, Stop};
-use super::told;
+use super::server_info;
 use crate::engine::acl::Denied;
 use crate::engine::batch::{Arguments, Command};
 use crate::engine::budget::request_share;
@@ -26,8 +26,8 @@ const COMMAND_COST: u64 = 10;
 const COMMAND_COST_AT_FIRST: u64 = 100;
 
 /// The words of a command that its own charge covers, and the charge for each further one.
-const WORDS_INCLUDED: usize = 5;
-const WORD_COST: u64 = 3;
+const ARGS_INCLUDED: usize = 5;
+const ARG_COST: u64 = 3;
 
 /// The capacity that a buffer keeps.
 const BUFFER_KEPT: usize = 4096;
@@ -171,7 +171,7 @@ impl<'a, 'b> Caller<'a, 'b> {
     }
 
     /// Lets the script begin anew. What it has replied, behind `start`, is dropped.
-    pub fn begin_anew(&mut self, start: usize) {
+    pub fn restart(&mut self, start: usize) {
         self.context.reply.truncate(start);
         self.database = self.context.database;
         self.replayed = 0;
@@ -228,7 +228,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
         host.charge(if self.runs_once { COMMAND_COST } else { COMMAND_COST_AT_FIRST })?;
         if self.pays_for_work {
-            host.charge(cost_of_words(words))?;
+            host.charge(cost_of_args(words))?;
         }
         self.given_again = None;
         if let Some(&Recorded { end, steps }) = self.ends.get(self.replayed) {
@@ -404,7 +404,7 @@ impl<'a, 'b> Caller<'a, 'b> {
                 self.reply.ok();
             }
             _ if self.context.level.has(Feature::FreeScripts) => {
-                return told::answer(self.context, command, name, words, &mut self.reply);
+                return server_info::answer(self.context, command, name, words, &mut self.reply);
             }
             _ => return Err(NOT_ALLOWED),
         }
@@ -421,9 +421,9 @@ impl<'a, 'b> Caller<'a, 'b> {
 
 /// The charge for the arguments of a command, in instructions.
 #[inline]
-fn cost_of_words(words: &[&[u8]]) -> u64 {
+fn cost_of_args(words: &[&[u8]]) -> u64 {
     let bytes = words.iter().map(|word| word.len()).sum();
-    WORD_COST * words.len().saturating_sub(WORDS_INCLUDED) as u64 + steps_of_bytes(bytes)
+    ARG_COST * words.len().saturating_sub(ARGS_INCLUDED) as u64 + steps_of_bytes(bytes)
 }
 
 /// The charge for a reply, in instructions.

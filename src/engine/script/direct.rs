@@ -50,7 +50,7 @@ pub fn prepare(lua: &Lua, host: &Host) -> mlua::Result<()> {
 
 impl Direct {
     /// Takes the parts that the prelude and the environment of libraries have for it.
-    pub fn new(lua: &Lua, offered: &Table, prelude: &Table, library: &Table) -> mlua::Result<Self> {
+    pub fn new(lua: &Lua, api: &Table, prelude: &Table, library: &Table) -> mlua::Result<Self> {
         let (bridge, functions) = Bridge::new::<{ FUNCTIONS.len() }>(lua)?;
         let redis: Table = prelude.get("redis")?;
         for (name, function) in FUNCTIONS.into_iter().zip(functions) {
@@ -61,7 +61,7 @@ impl Direct {
             enter: prelude.get("start")?,
             enter_library: library.get("enter")?,
             last_called: library.get("last_called")?,
-            failure: offered.get("failure")?,
+            failure: api.get("failure")?,
         })
     }
 
@@ -127,8 +127,8 @@ enum Step {
     StringText,
 }
 
-const NO_WORDS: &str = "ERR Please specify at least one argument for this redis lib call";
-const NO_WORD: &str = "ERR Lua redis lib command arguments must be strings or integers";
+const NO_ARGUMENTS: &str = "ERR Please specify at least one argument for this redis lib call";
+const BAD_ARGUMENT: &str = "ERR Lua redis lib command arguments must be strings or integers";
 const NO_COMMAND: &str = "ERR Invalid command passed to redis.acl_check_cmd()";
 
 /// Ends a script, whose client gets the reason from the host.
@@ -172,7 +172,7 @@ impl<'r, 'a, 'b> Exchange<'r, 'a, 'b> {
             match argument {
                 Token::Text(_) => {}
                 Token::Number(number) => format_number(&mut blob, *number),
-                _ => return self.refuse(NO_WORD),
+                _ => return self.refuse(BAD_ARGUMENT),
             }
             ends.push(blob.len());
         }
@@ -198,7 +198,7 @@ impl Service for Exchange<'_, '_, '_> {
         let mut words = SmallVec::<[&[u8]; 8]>::new();
         arguments.iter().map_while(Token::text).for_each(|word| words.push(word));
         match arguments.len() {
-            0 => self.refuse(NO_WORDS),
+            0 => self.refuse(NO_ARGUMENTS),
             count if count == words.len() => self.run(function, &words),
             _ => self.run_with_numbers(function, arguments),
         }

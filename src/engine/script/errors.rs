@@ -35,8 +35,8 @@ pub fn is_final(host: &Host, raised: &Value) -> bool {
 
 /// Whether a message of Lua tells of too many calls within each other.
 pub fn is_about_depth(message: &[u8]) -> bool {
-    let told = ["stack overflow", "error in error handling", "too many syntax levels"];
-    told.iter().any(|text| memchr::memmem::find(message, text.as_bytes()).is_some())
+    let known = ["stack overflow", "error in error handling", "too many syntax levels"];
+    known.iter().any(|text| memchr::memmem::find(message, text.as_bytes()).is_some())
 }
 
 /// Turns the error that ended a script into a table with its text and the place where it arose.

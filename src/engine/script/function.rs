@@ -2,7 +2,7 @@
 
 use super::library::{Libraries, Library, is_name};
 use super::shebang::{self, ScriptFlags};
-use super::{Job, Sha, Words, keys_and_arguments, permit, run};
+use super::{Arguments, Job, Sha, keys_and_arguments, permit, run};
 use crate::engine::command::Context;
 use crate::engine::error::CommandError;
 use crate::engine::rdb::{self, RdbError};
@@ -14,7 +14,7 @@ const NO_NAME: CommandError = CommandError::text(
 
 /// FCALL and FCALL_RO. The library is run anew for each call, so a value that a function leaves in
 /// a local variable of the library does not last.
-pub fn fcall(context: &mut Context<'_>, words: Words<'_, '_>, is_ro: bool) -> Outcome {
+pub fn fcall(context: &mut Context<'_>, words: Arguments<'_, '_>, is_ro: bool) -> Outcome {
     let found = context.scripts.libraries.function(words[0]);
     let (library, function) = found.ok_or(CommandError::text("ERR Function not found"))?;
     let (sha, source, flags) = (library.sha, library.code.clone(), function.flags);

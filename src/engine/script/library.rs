@@ -99,8 +99,8 @@ impl Libraries {
     ///
     /// Nothing is changed then.
     pub fn insert(&mut self, library: Library, replaces: bool) -> Result<(), LibraryError> {
-        let former = self.by_name.get(&library.name);
-        if former.is_some() && !replaces {
+        let previous = self.by_name.get(&library.name);
+        if previous.is_some() && !replaces {
             return Err(LibraryError::Library(library.name));
         }
         let mut names = BTreeSet::new();
@@ -111,8 +111,8 @@ impl Libraries {
                 return Err(LibraryError::Function(function.name.clone()));
             }
         }
-        let count = self.by_name.len() + usize::from(former.is_none());
-        let bytes = self.bytes - former.map_or(0, Library::bytes) + library.bytes();
+        let count = self.by_name.len() + usize::from(previous.is_none());
+        let bytes = self.bytes - previous.map_or(0, Library::bytes) + library.bytes();
         if count > LIBRARIES_MAX || bytes > LIBRARY_BYTES_MAX {
             return Err(LibraryError::Full(library.name));
         }

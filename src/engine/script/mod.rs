@@ -32,7 +32,7 @@
 //!   (the depth of the stack, functions of the host as bodies of coroutines), the kept state leaves
 //!   it to a fresh one.
 //! - **Short scripts** run without a state of Lua, as far as that gives the same result
-//!   (`shortcut`).
+//!   (`evaluator`).
 //! - **Users** are those of the entry. The name of a user who may not do everything comes with the
 //!   script, and every command is checked for that user; one who is gone may run none.
 //! - **Mathematics** is done by a library of our own instead of the machine's. For `^` the program
@@ -56,14 +56,14 @@ mod call;
 mod convert;
 mod direct;
 mod errors;
+mod evaluator;
 mod function;
 mod host;
+mod host_api;
 mod lib;
 mod library;
-mod offer;
+mod server_info;
 mod shebang;
-mod shortcut;
-mod told;
 mod vm;
 
 use std::ops::RangeInclusive;
@@ -340,12 +340,12 @@ pub fn load(context: &mut Context<'_>, source: &[u8]) -> Result<(), CommandError
     Ok(())
 }
 
-type Words<'a, 'b> = &'a [&'b [u8]];
+type Arguments<'a, 'b> = &'a [&'b [u8]];
 
 #[inline(always)]
 fn keys_and_arguments<'a, 'b>(
-    words: Words<'a, 'b>,
-) -> Result<(Words<'a, 'b>, Words<'a, 'b>), CommandError> {
+    words: Arguments<'a, 'b>,
+) -> Result<(Arguments<'a, 'b>, Arguments<'a, 'b>), CommandError> {
     let count = parse_integer(words[0]).ok_or(CommandError::NotInteger)?;
     if count < 0 {
         return Err(CommandError::text("ERR Number of keys can't be negative"));
@@ -369,7 +369,7 @@ fn run_script(
     sha: Sha,
     source: &[u8],
     flags: ScriptFlags,
-    (keys, arguments): (Words<'_, '_>, Words<'_, '_>),
+    (keys, arguments): (Arguments<'_, '_>, Arguments<'_, '_>),
     is_ro: bool,
 ) -> Result<(), CommandError> {
     permit(context, flags, is_ro)?;
@@ -421,7 +421,7 @@ fn run(
     let mut attempt = runtime.warm(level).attempt(job, &mut caller, seed);
     let is_exceeded = matches!(attempt, Attempt::Exceeded(Stop::Instructions | Stop::Memory));
     if is_exceeded && caller.abort().is_none() {
-        caller.begin_anew(start);
+        caller.restart(start);
         caller.stop_recording();
         let (mut kind, mut limits) = (Kind::FreshAtFirst, runtime.limits);
         if caller.context().level.has(Feature::FreeScripts) {

@@ -15,9 +15,9 @@ use super::call::Caller;
 use super::convert::{Writer, format_number, value_of};
 use super::direct::{self, Direct, Exchange};
 use super::errors::{cause_of, is_about_depth, is_memory};
+use super::evaluator::{Program, Scratch};
 use super::host::{Host, Running, Stop};
-use super::offer::offer;
-use super::shortcut::{Scratch, Shortcut};
+use super::host_api::host_api;
 use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib, shebang};
 use crate::engine::command::{resolve, spec};
 use crate::engine::settings::SettingId;
@@ -118,7 +118,7 @@ pub struct Vm {
     environment: Table,
     compiled: BTreeMap<Sha, Function>,
     /// Holds a shortcut for each compiled script that is short enough.
-    shortcuts: BTreeMap<Sha, Shortcut>,
+    programs: BTreeMap<Sha, Program>,
     scratch: Scratch,
     /// Bytes held after the last collection.
     kept: usize,
@@ -181,7 +181,7 @@ impl Vm {
         lua.set_app_data(host.clone());
         lua.set_app_data(Lines::default());
         let settings = lib::open(&lua)?;
-        let offered = offer(&lua, &host)?;
+        let api = host_api(&lua, &host)?;
         if kind == Kind::Kept {
             host.leave_doubts();
             direct::prepare(&lua, &host)?;
@@ -189,12 +189,12 @@ impl Vm {
         let (prelude, library) = match kind {
             Kind::FreshAtFirst => (PRELUDE_AT_FIRST, LIBRARY_AT_FIRST),
             _ if meter.is_metered() => {
-                offered.set("next", sys::lua::next_function(&lua)?)?;
+                api.set("next", sys::lua::next_function(&lua)?)?;
                 (PRELUDE_METERED, LIBRARY)
             }
             Kind::Kept | Kind::Fresh => (PRELUDE, LIBRARY),
         };
-        let prelude: Table = lua.load(prelude).set_name(PRELUDE_NAME).call(&offered)?;
+        let prelude: Table = lua.load(prelude).set_name(PRELUDE_NAME).call(&api)?;
         lua.set_app_data(Environment(prelude.get("environment")?));
         let keys_of = prelude.get("keys_of")?;
         lua.set_app_data(Collector {
@@ -205,12 +205,12 @@ impl Vm {
             first: limits.memory / GARBAGE_SHARE,
             grace: meter.is_metered().then_some(2 * limits.allotted_memory),
         });
-        lua.load(PATTERN).set_name(PRELUDE_NAME).call::<()>((&offered, &prelude))?;
+        lua.load(PATTERN).set_name(PRELUDE_NAME).call::<()>((&api, &prelude))?;
         let library = lua.load(library).set_name(PRELUDE_NAME);
-        let library: Table = library.call((&offered, &prelude))?;
+        let library: Table = library.call((&api, &prelude))?;
         let direct = match kind {
             Kind::FreshAtFirst => None,
-            _ => Some(Direct::new(&lua, &offered, &prelude, &library)?),
+            _ => Some(Direct::new(&lua, &api, &prelude, &library)?),
         };
         let mut vm = Self {
             lua,
@@ -228,7 +228,7 @@ impl Vm {
             keys_of,
             environment: prelude.get("environment")?,
             compiled: BTreeMap::new(),
-            shortcuts: BTreeMap::new(),
+            programs: BTreeMap::new(),
             scratch: Scratch::default(),
             kept: 0,
         };
@@ -263,7 +263,7 @@ impl Vm {
             Kind::Fresh | Kind::FreshAtFirst => self.current.instructions,
         };
         self.host.begin(instructions, seed, now_ms);
-        if self.try_shortcut(job, caller) {
+        if self.try_evaluator(job, caller) {
             return Attempt::Done(Outcome::Replied);
         }
         // A shortcut that has given up must leave no charge behind.
@@ -300,9 +300,9 @@ impl Vm {
     }
 
     /// Returns whether the shortcut has run the script and written its reply.
-    fn try_shortcut(&mut self, job: &Job<'_>, caller: &mut Caller<'_, '_>) -> bool {
+    fn try_evaluator(&mut self, job: &Job<'_>, caller: &mut Caller<'_, '_>) -> bool {
         let Job::Script { sha, keys, arguments, .. } = job else { return false };
-        let Some(shortcut) = self.shortcuts.get_mut(sha) else { return false };
+        let Some(program) = self.programs.get_mut(sha) else { return false };
         let allotment = self.host.left().min(self.current.allotted_memory as u64);
         // Below this level a script that begins anew is charged less.
         if allotment < SHORTCUT_ALLOTMENT_MIN || !caller.context().level.has(Feature::WholeScripts)
@@ -311,16 +311,16 @@ impl Vm {
         }
         let start = caller.context().reply.buffer.len();
         let mut exchange = Exchange::new(&self.host, caller);
-        let is_done = shortcut.run(&mut self.scratch, [keys, arguments], &mut exchange);
+        let is_done = program.run(&mut self.scratch, [keys, arguments], &mut exchange);
         if !is_done {
-            caller.begin_anew(start);
+            caller.restart(start);
         }
         is_done
     }
 
     #[cfg(test)]
-    pub fn shortcut(&self, sha: &Sha) -> Option<&Shortcut> {
-        self.shortcuts.get(sha)
+    pub fn program(&self, sha: &Sha) -> Option<&Program> {
+        self.programs.get(sha)
     }
 
     /// Writes the lines of the script to the log, if its run counts.
@@ -384,7 +384,7 @@ impl Vm {
         }
         if self.compiled.len() >= SCRIPTS_COMPILED_MAX {
             self.compiled.clear();
-            self.shortcuts.clear();
+            self.programs.clear();
         }
         self.lua.set_memory_limit(self.memory_limit())?;
         let function = if job.is_of_library() {
@@ -398,7 +398,7 @@ impl Vm {
         let function = function?;
         let is_short = !job.is_of_library() && source.len() <= SHORTCUT_SOURCE_BYTES_MAX;
         if is_short && self.kind == Kind::Kept {
-            self.shortcuts.extend(Shortcut::of(&function).map(|shortcut| (sha, shortcut)));
+            self.programs.extend(Program::of(&function).map(|program| (sha, program)));
         }
         self.compiled.insert(sha, function);
         Ok(())
@@ -640,9 +640,9 @@ fn answer(
     for at in 0..count {
         let is_word = match values {
             [Value::Table(table)] if count > 1 => {
-                push_word(&mut blob, &table.raw_get::<Value>(at + 1)?)
+                push_arg(&mut blob, &table.raw_get::<Value>(at + 1)?)
             }
-            values => push_word(&mut blob, &values[at]),
+            values => push_arg(&mut blob, &values[at]),
         };
         if !is_word {
             return failed(b"ERR Lua redis lib command arguments must be strings or integers");
@@ -675,7 +675,7 @@ fn answer(
 }
 
 /// Adds a word of a command. Returns false if the value cannot be one.
-fn push_word(blob: &mut Vec<u8>, value: &Value) -> bool {
+fn push_arg(blob: &mut Vec<u8>, value: &Value) -> bool {
     match value {
         Value::String(text) => blob.extend_from_slice(&text.as_bytes()),
         Value::Integer(number) => format_number(blob, *number as f64),

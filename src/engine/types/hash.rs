@@ -8,7 +8,7 @@
 //! Fields may expire. A hash without any such field has one of these two forms alone, and pays
 //! nothing for it.
 
-mod expiring;
+mod expiry;
 mod pairs;
 mod table;
 
@@ -18,11 +18,11 @@ use std::mem;
 
 use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::error::CommandError;
-use crate::engine::types::trail::Trail;
+use crate::engine::types::undo_log::UndoLog;
 use crate::engine::value::{Kind, Value};
 use crate::numbers::Millis;
-use expiring::FieldDeadlines;
-pub use expiring::View;
+use expiry::FieldDeadlines;
+pub use expiry::View;
 use pairs::Pairs;
 use table::Table;
 
@@ -267,8 +267,8 @@ impl Hash {
 
     /// Only the large form has a trail.
     #[inline]
-    pub(in crate::engine) fn trail(&mut self) -> Option<&mut Trail<Self>> {
-        self.table().map(|table| &mut table.trail)
+    pub(in crate::engine) fn undo_log(&mut self) -> Option<&mut UndoLog<Self>> {
+        self.table().map(|table| &mut table.undo_log)
     }
 
     #[inline]
@@ -283,7 +283,7 @@ impl Hash {
     /// Notes value, deadline and place of a field that is about to change.
     #[inline]
     fn note(&mut self, field: &[u8]) {
-        if self.trail().is_some_and(|trail| trail.is_on()) {
+        if self.undo_log().is_some_and(|undo_log| undo_log.is_on()) {
             self.note_now(field.to_vec());
         }
     }
@@ -293,10 +293,10 @@ impl Hash {
         let deadline = self.deadline(&field);
         let Some(table) = self.table() else { return };
         let Some((index, value)) = table.index(&field).zip(table.get(&field)) else {
-            return table.trail.note(field.len(), move |hash| _ = hash.remove(&field));
+            return table.undo_log.note(field.len(), move |hash| _ = hash.remove(&field));
         };
         let value = value.to_vec();
-        table.trail.note(field.len() + value.len(), move |hash| {
+        table.undo_log.note(field.len() + value.len(), move |hash| {
             hash.set(&field, &value);
             hash.table().expect("invariant: a table stays one").move_to(&field, index);
             if let Some(at_ms) = deadline {

@@ -8,7 +8,7 @@ use std::fmt;
 use std::hash::{Hash as HashKey, Hasher};
 
 use super::packed::{self, Packed, entry_size};
-use super::trail::Trail;
+use super::undo_log::UndoLog;
 use crate::engine::error::CommandError;
 use crate::engine::value::{Kind, Value};
 
@@ -23,7 +23,7 @@ pub struct List {
     chunks: VecDeque<Packed>,
     len: usize,
     size: usize,
-    pub(in crate::engine) trail: Trail<Self>,
+    pub(in crate::engine) undo_log: UndoLog<Self>,
 }
 
 impl List {
@@ -61,7 +61,7 @@ impl List {
     }
 
     pub fn push(&mut self, end: End, element: &[u8]) {
-        self.trail.note(0, move |list| list.discard(1, end));
+        self.undo_log.note(0, move |list| list.discard(1, end));
         let size = entry_size(element.len());
         let last = match end {
             End::Left => self.chunks.front_mut(),
@@ -110,7 +110,7 @@ impl List {
 
     /// Drops `count` elements from one end, or all if there are fewer.
     pub fn discard(&mut self, mut count: usize, end: End) {
-        if self.trail.is_on() {
+        if self.undo_log.is_on() {
             let count = count.min(self.len);
             self.note_removal(if end == End::Left { 0 } else { self.len - count }, count);
         }
@@ -142,7 +142,7 @@ impl List {
     fn note_removal(&mut self, start: usize, count: usize) {
         let mut removed = Self::default();
         self.range(start, count).for_each(|element| removed.push(End::Right, element));
-        self.trail.note(removed.size, move |list| match start {
+        self.undo_log.note(removed.size, move |list| match start {
             0 => removed.iter().rev().for_each(|element| list.push(End::Left, element)),
             _ => removed.iter().zip(start..).for_each(|(element, at)| list.insert(at, element)),
         });
@@ -198,7 +198,7 @@ impl List {
 
     /// Puts `element` in the place of the one at `index`. Precondition: `index < len`.
     pub fn set(&mut self, index: usize, element: &[u8]) {
-        if self.trail.is_on() {
+        if self.undo_log.is_on() {
             self.note_removal(index, 1);
         }
         let (chunk_index, local) = self.locate(index);
@@ -209,7 +209,7 @@ impl List {
         if chunk.len() == 1 || chunk.size() - old_size + size <= CHUNK_BYTES_MAX {
             chunk.replace(offset, element);
             self.size = self.size - old_size + size;
-            self.trail.note(0, move |list| list.remove(index));
+            self.undo_log.note(0, move |list| list.remove(index));
         } else {
             chunk.remove(offset);
             self.size -= old_size;
@@ -226,7 +226,7 @@ impl List {
         if index == self.len {
             return self.push(End::Right, element);
         }
-        self.trail.note(0, move |list| list.remove(index));
+        self.undo_log.note(0, move |list| list.remove(index));
         let size = entry_size(element.len());
         let (at, local) = self.locate(index);
         self.len += 1;
@@ -257,7 +257,7 @@ impl List {
 
     /// Removes the first `limit` elements equal to `element`, seen from one end; answers how many.
     pub fn remove_equal(&mut self, element: &[u8], limit: usize, from: End) -> usize {
-        if self.trail.is_on() {
+        if self.undo_log.is_on() {
             self.note_removal_of_equal(element, limit, from);
         }
         let mut left = limit;
@@ -308,7 +308,7 @@ impl List {
         };
         indexes.sort_unstable();
         let element = element.to_vec();
-        self.trail.note(size_of_val(&*indexes) + element.len(), move |list| {
+        self.undo_log.note(size_of_val(&*indexes) + element.len(), move |list| {
             indexes.into_iter().for_each(|index| list.insert(index, &element));
         });
     }

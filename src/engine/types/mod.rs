@@ -11,7 +11,10 @@ pub mod set;
 pub mod sorted_set;
 pub mod stream;
 pub mod string;
-pub mod trail;
+pub mod undo_log;
+
+#[doc(hidden)]
+pub use super::compat::trail;
 
 /// Small hashes and sets have at most this many fields or members; Redis's default.
 pub const COMPACT_LEN_MAX: usize = 128;

@@ -17,7 +17,7 @@ use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::bytes::SmallBytes;
 use crate::engine::error::CommandError;
 use crate::engine::number::parse_integer;
-use crate::engine::types::trail::Trail;
+use crate::engine::types::undo_log::UndoLog;
 use crate::engine::value::{Kind, Value};
 use crate::hashing::SecretState;
 
@@ -38,7 +38,7 @@ enum Form {
     Table {
         members: Box<IndexSet<SmallBytes, SecretState>>,
         payload: usize,
-        trail: Trail<Set>,
+        undo_log: UndoLog<Set>,
     },
 }
 
@@ -77,7 +77,7 @@ impl Set {
             SetEncoding::Intset => Form::default(),
             SetEncoding::Listpack => Form::Packed(Packed::default()),
             SetEncoding::Hashtable => {
-                Form::Table { members: Box::default(), payload: 0, trail: Trail::default() }
+                Form::Table { members: Box::default(), payload: 0, undo_log: UndoLog::default() }
             }
         };
         Self { form }
@@ -169,11 +169,11 @@ impl Set {
                 }
                 true
             }
-            Form::Table { members, payload, trail } => {
+            Form::Table { members, payload, undo_log } => {
                 if members.contains(member) {
                     return false;
                 }
-                trail.note(0, |set| set.remove_at(set.len() - 1));
+                undo_log.note(0, |set| set.remove_at(set.len() - 1));
                 let member = SmallBytes::new(member);
                 *payload += member.heap_bytes();
                 members.insert(member)
@@ -196,10 +196,10 @@ impl Set {
                 packed.swap_remove(offset, 1);
                 true
             }
-            Form::Table { members, payload, trail } => {
+            Form::Table { members, payload, undo_log } => {
                 let Some((index, member)) = members.swap_remove_full(member) else { return false };
                 *payload -= member.heap_bytes();
-                trail.note(member.len(), move |set| set.put_back(index, &member));
+                undo_log.note(member.len(), move |set| set.put_back(index, &member));
                 true
             }
         }
@@ -212,10 +212,10 @@ impl Set {
                 integers.remove(index);
             }
             Form::Packed(packed) => packed.swap_remove(packed.offset_of(index), 1),
-            Form::Table { members, payload, trail } => {
+            Form::Table { members, payload, undo_log } => {
                 let member = members.swap_remove_index(index).expect("invariant: index < len");
                 *payload -= member.heap_bytes();
-                trail.note(member.len(), move |set| set.put_back(index, &member));
+                undo_log.note(member.len(), move |set| set.put_back(index, &member));
             }
         }
     }
@@ -229,9 +229,9 @@ impl Set {
     }
 
     /// Only the large form has a trail.
-    pub(in crate::engine) fn trail(&mut self) -> Option<&mut Trail<Self>> {
+    pub(in crate::engine) fn undo_log(&mut self) -> Option<&mut UndoLog<Self>> {
         match &mut self.form {
-            Form::Table { trail, .. } => Some(trail),
+            Form::Table { undo_log, .. } => Some(undo_log),
             Form::Integers(_) | Form::Packed(_) => None,
         }
     }
@@ -273,7 +273,8 @@ impl Set {
         let mut members = IndexSet::with_capacity_and_hasher(self.len() + 1, SecretState);
         members.extend(self.iter().map(|member| SmallBytes::new(&member)));
         let payload = members.iter().map(SmallBytes::heap_bytes).sum();
-        self.form = Form::Table { members: Box::new(members), payload, trail: Trail::default() };
+        self.form =
+            Form::Table { members: Box::new(members), payload, undo_log: UndoLog::default() };
     }
 }
 

@@ -402,8 +402,8 @@ fn step(model: &mut Model, random: &mut Random, clock_ms: u64) -> String {
             format!("HSETEX h{key} PX {millis} FIELDS 1 f{field} {value}")
         }
         3 => {
-            let (former, at_ms) = old.unwrap_or_default();
-            model.insert((key, field), (former + value, at_ms));
+            let (previous, at_ms) = old.unwrap_or_default();
+            model.insert((key, field), (previous + value, at_ms));
             format!("HINCRBY h{key} f{field} {value}")
         }
         4 => {

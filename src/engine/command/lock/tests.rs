@@ -2,8 +2,8 @@
 
 use crate::engine::Engine;
 use crate::engine::batch::Batch;
+use crate::engine::command::blocking::tests::{say, say_in, served};
 use crate::engine::command::lookup;
-use crate::engine::command::waiting::tests::{say, say_in, served};
 use crate::engine::keyspace::SessionId;
 use crate::engine::locks::{Grant, Holder};
 use crate::engine::random::Random;

@@ -2,9 +2,9 @@ mod defects;
 mod determinism;
 mod metering;
 mod replies;
+mod rollback;
+mod server_info;
 mod states;
-mod told;
-mod undone;
 mod users;
 
 use crate::engine::Engine;

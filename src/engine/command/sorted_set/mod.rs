@@ -262,7 +262,7 @@ fn rank(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
     command: &'static str,
-    told: fn(usize, usize) -> usize,
+    to_rank: fn(usize, usize) -> usize,
 ) -> Result<(), CommandError> {
     let with_score = match &arguments[2..] {
         [] => false,
@@ -273,7 +273,7 @@ fn rank(
     let set = context.keyspace.read::<SortedSet>(context.database, arguments[0])?;
     let member = arguments[1];
     let found = set.and_then(|set| {
-        let rank = told(set.len(), set.rank(member)?);
+        let rank = to_rank(set.len(), set.rank(member)?);
         Some((rank, set.score(member)?))
     });
     match found {

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use super::super::Context;
+use super::super::blocking::deadline_of_seconds;
 use super::super::collection::{Picks, ScanOptions, parse_cursor, write_scan};
 use super::super::options::is_word;
-use super::super::waiting::deadline_of_seconds;
 use super::range::{Scores, write_members};
 use super::taken;
 use crate::engine::bytes::SmallBytes;

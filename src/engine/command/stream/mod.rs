@@ -183,15 +183,15 @@ fn max_len(word: &[u8]) -> Result<usize> {
         .map_err(|_| CommandError::text("ERR The MAXLEN argument must be >= 0."))
 }
 
-type Words<'a, 'b> = &'a [&'b [u8]];
+type Arguments<'a, 'b> = &'a [&'b [u8]];
 
 /// Splits `count` ids from the words behind them. The errors are for a count that is no positive
 /// integer, and for one that exceeds the words.
 fn split_ids<'a, 'b>(
     count: &[u8],
-    words: Words<'a, 'b>,
+    words: Arguments<'a, 'b>,
     [invalid, too_many]: [&'static str; 2],
-) -> Result<(Words<'a, 'b>, Words<'a, 'b>)> {
+) -> Result<(Arguments<'a, 'b>, Arguments<'a, 'b>)> {
     let count = parse_integer(count).and_then(|count| usize::try_from(count).ok());
     let count = count.filter(|count| *count > 0).ok_or(CommandError::text(invalid))?;
     words.split_at_checked(count).ok_or(CommandError::text(too_many))

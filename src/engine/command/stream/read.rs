@@ -4,9 +4,10 @@ use super::{
     Result, claim, millis_since, no_group, notify_group, parse_id, write_entries, write_entry,
     write_id, write_parts,
 };
+use crate::engine::blocked::{UNTIL, end_of_wait};
 use crate::engine::command::Context;
+use crate::engine::command::blocking::deadline_of_millis;
 use crate::engine::command::options::is_word;
-use crate::engine::command::waiting::deadline_of_millis;
 use crate::engine::error::CommandError;
 use crate::engine::notifications::EventClasses;
 use crate::engine::number::integer;
@@ -14,7 +15,6 @@ use crate::engine::reply::{Deferred, Protocol, Reply};
 use crate::engine::types::stream::PENDING_BYTES;
 use crate::engine::types::stream::{Delivery, Entry, Group, Name, Stream, StreamId, StreamLog};
 use crate::engine::value::Kind;
-use crate::engine::waiting::{UNTIL, end_of_wait};
 use crate::engine::work::Work;
 use crate::level::Level;
 use crate::limits::COMMAND_GROWTH_BYTES;

@@ -11,7 +11,7 @@ const GROW: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const GROW_FAST: Flags = WRITE_FAST.union(Flags::DENYOOM);
 const READ_MOVABLE: Flags = Flags::READONLY.union(Flags::MOVABLE_KEYS);
 const WRITE_MOVABLE: Flags = Flags::WRITE.union(Flags::MOVABLE_KEYS);
-const TELL: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
+const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
 
 const fn docs(since: &'static str, complexity: &'static str, summary: &'static str) -> Docs {
     Docs::new("stream", since, complexity, summary)
@@ -155,7 +155,7 @@ static XGROUP: &[CommandSpec] = &[
         docs("5.0.0", "O(N) with N the number of pending entries.", "Removes a group."))
         .takes("key:key#0 groupname:string")
         .uses(access::DELETE).notifies(&["xgroup-destroy"]),
-    CommandSpec::engine("help", 2, TELL, Keys::NONE, group::help,
+    CommandSpec::engine("help", 2, QUERY, Keys::NONE, group::help,
         docs("5.0.0", "O(1)", "Tells the subcommands.")),
     CommandSpec::engine("setid", -5, Flags::WRITE, SECOND, group::setid,
         docs("5.0.0", "O(1)", "Sets where a group goes on."))
@@ -173,7 +173,7 @@ static XINFO: &[CommandSpec] = &[
     CommandSpec::engine("groups", 3, Flags::READONLY, SECOND, info::groups,
         docs("5.0.0", "O(N) with N the number of groups.", "Tells the groups of a stream."))
         .takes("key:key#0"),
-    CommandSpec::engine("help", 2, TELL, Keys::NONE, info::help,
+    CommandSpec::engine("help", 2, QUERY, Keys::NONE, info::help,
         docs("5.0.0", "O(1)", "Tells the subcommands.")),
     CommandSpec::engine("stream", -3, Flags::READONLY, SECOND, info::stream,
         docs("5.0.0", "O(1), or O(N) with N the number of items shown.", "Tells of a stream."))

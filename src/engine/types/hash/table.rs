@@ -10,7 +10,7 @@ use std::slice;
 
 use hashbrown::HashTable;
 
-use crate::engine::types::trail::Trail;
+use crate::engine::types::undo_log::UndoLog;
 use crate::hashing::SecretState;
 
 /// Bytes that a pair costs beside its own: its slot, its place in the table, the allocator's
@@ -25,7 +25,7 @@ pub(super) struct Table {
     pairs: Vec<Pair>,
     places: HashTable<u32>,
     payload: usize,
-    pub trail: Trail<super::Hash>,
+    pub undo_log: UndoLog<super::Hash>,
 }
 
 /// A field and its value in one allocation.
@@ -68,7 +68,7 @@ impl Table {
     /// Makes room for this many pairs.
     pub fn with_capacity(pairs: usize) -> Self {
         let places = HashTable::with_capacity(pairs);
-        Self { pairs: Vec::with_capacity(pairs), places, payload: 0, trail: Trail::default() }
+        Self { pairs: Vec::with_capacity(pairs), places, payload: 0, undo_log: UndoLog::default() }
     }
 
     pub fn len(&self) -> usize {

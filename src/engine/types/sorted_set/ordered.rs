@@ -11,7 +11,7 @@ use indexmap::IndexMap;
 
 use super::order::{Items, Order};
 use crate::engine::bytes::SmallBytes;
-use crate::engine::types::trail::Trail;
+use crate::engine::types::undo_log::UndoLog;
 use crate::hashing::SecretState;
 
 /// When this share of all members goes at once, a walk over all costs less than a search for each.
@@ -50,7 +50,7 @@ pub struct Ordered {
     order: Order,
     /// The sum of the lengths of all members.
     member_bytes: usize,
-    pub trail: Trail<Self>,
+    pub undo_log: UndoLog<Self>,
 }
 
 impl Ordered {
@@ -63,7 +63,7 @@ impl Ordered {
             names.insert(SmallBytes::new(name), score);
         }
         let order = Order::from_sorted(names.values().copied().zip(0..));
-        Self { names: Names(names), order, member_bytes, trail: Trail::default() }
+        Self { names: Names(names), order, member_bytes, undo_log: UndoLog::default() }
     }
 
     pub fn len(&self) -> usize {
@@ -101,7 +101,7 @@ impl Ordered {
         let member = u32::try_from(member).expect("invariant: members are far fewer than 2^32");
         self.order.insert(&self.names, score, name, member);
         self.member_bytes += name.len();
-        self.trail.note(0, move |set| _ = set.remove(&SmallBytes::new(set.names.name(member))));
+        self.undo_log.note(0, move |set| _ = set.remove(&SmallBytes::new(set.names.name(member))));
     }
 
     /// The opposite of the removal of the entry at a position of the map.
@@ -124,7 +124,7 @@ impl Ordered {
             self.order.insert(&self.names, score, name, member);
         }
         self.names.0[member as usize] = score;
-        self.trail.note(0, move |set| {
+        self.undo_log.note(0, move |set| {
             set.update(member, &SmallBytes::new(set.names.name(member)), score, old);
         });
     }
@@ -139,9 +139,9 @@ impl Ordered {
     /// Precondition: the range lies within the ranks.
     pub fn remove_range(&mut self, ranks: Range<usize>) {
         let are_many = ranks.len() >= self.len() / COMPACTION_SHARE;
-        if are_many && self.trail.is_on() {
+        if are_many && self.undo_log.is_on() {
             let copy = self.clone();
-            self.trail.note(self.bytes(), |set| *set = copy);
+            self.undo_log.note(self.bytes(), |set| *set = copy);
         }
         let mut members = self.order.remove_range(ranks);
         if are_many {
@@ -229,7 +229,7 @@ impl Ordered {
             .swap_remove_index(member as usize)
             .expect("invariant: the order holds positions of the map");
         self.member_bytes -= name.len();
-        self.trail.note(name.len(), move |set| set.put_back(member, &name, score));
+        self.undo_log.note(name.len(), move |set| set.put_back(member, &name, score));
     }
 }
 

@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::{StreamId, StreamLog};
-use crate::engine::types::trail::Trail;
+use crate::engine::types::undo_log::UndoLog;
 use crate::numbers::Millis;
 
 /// The name of a consumer, shared by all entries that are pending for it.
@@ -43,7 +43,7 @@ pub struct Group {
     /// The sum of the lengths of their names.
     name_bytes: usize,
     by_time: ByTime,
-    pub(super) trail: Trail<Self>,
+    pub(super) undo_log: UndoLog<Self>,
 }
 
 /// Pending entries by the time of their delivery, for XREADGROUP with CLAIM. The first such command
@@ -118,8 +118,8 @@ fn ordered(range: &RangeInclusive<StreamId>) -> bool {
 impl Group {
     /// `entries_read` is how many entries of the stream come up to `last_id`, if that is known.
     pub fn new(last_id: StreamId, entries_read: Option<u64>) -> Self {
-        let (pending, consumers, by_time, trail) = Default::default();
-        Self { last_id, entries_read, pending, consumers, name_bytes: 0, by_time, trail }
+        let (pending, consumers, by_time, undo_log) = Default::default();
+        Self { last_id, entries_read, pending, consumers, name_bytes: 0, by_time, undo_log }
     }
 
     /// Logical memory, the same on every node.
@@ -141,8 +141,8 @@ impl Group {
 
     /// Lets the group go on after `last_id`, before or behind where it is.
     pub fn set_position(&mut self, last_id: StreamId, entries_read: Option<u64>) {
-        let former = (self.last_id, self.entries_read);
-        self.trail.note(0, move |group| group.set_position(former.0, former.1));
+        let previous = (self.last_id, self.entries_read);
+        self.undo_log.note(0, move |group| group.set_position(previous.0, previous.1));
         (self.last_id, self.entries_read) = (last_id, entries_read);
     }
 
@@ -304,24 +304,28 @@ impl Group {
 
     /// Notes a consumer that is about to come, to go, or to get other times.
     fn note_consumer(&mut self, name: &[u8]) {
-        if !self.trail.is_on() {
+        if !self.undo_log.is_on() {
             return;
         }
         let times = self.consumers.get(name).map(|it| (it.seen_ms, it.active_ms));
         let name = name.to_vec();
-        self.trail.note(name.len(), move |group| match (times, group.consumers.get_mut(&*name)) {
-            (None, _) => group.drop_consumer(&name),
-            (Some(times), Some(consumer)) => (consumer.seen_ms, consumer.active_ms) = times,
-            (Some((seen_ms, active_ms)), None) => _ = group.add_consumer(&name, seen_ms, active_ms),
+        self.undo_log.note(name.len(), move |group| {
+            match (times, group.consumers.get_mut(&*name)) {
+                (None, _) => group.drop_consumer(&name),
+                (Some(times), Some(consumer)) => (consumer.seen_ms, consumer.active_ms) = times,
+                (Some((seen_ms, active_ms)), None) => {
+                    _ = group.add_consumer(&name, seen_ms, active_ms)
+                }
+            }
         });
     }
 
     /// Notes an entry whose delivery is about to change.
     fn note_delivery(&mut self, id: StreamId) {
-        if self.trail.is_on() {
-            let former = self.pending.get(&id).cloned();
-            self.trail.note(0, move |group| match former {
-                Some(former) => group.deliver(id, former),
+        if self.undo_log.is_on() {
+            let previous = self.pending.get(&id).cloned();
+            self.undo_log.note(0, move |group| match previous {
+                Some(previous) => group.deliver(id, previous),
                 None => _ = group.acknowledge(id),
             });
         }
@@ -332,15 +336,15 @@ impl Group {
     pub fn deliver(&mut self, id: StreamId, delivery: Delivery) {
         self.note_delivery(id);
         let name = Arc::clone(&delivery.consumer);
-        if let Some(former) = self.pending.get(&id) {
-            self.by_time.remove(id, former);
+        if let Some(previous) = self.pending.get(&id) {
+            self.by_time.remove(id, previous);
         }
         self.by_time.insert(id, &delivery);
-        let former = self.pending.insert(id, delivery);
-        if former.as_ref().is_some_and(|former| former.consumer == name) {
+        let previous = self.pending.insert(id, delivery);
+        if previous.as_ref().is_some_and(|previous| previous.consumer == name) {
             return;
         }
-        self.forget(id, former);
+        self.forget(id, previous);
         let consumer = self.consumers.get_mut(&name);
         consumer.expect("invariant: delivered to a consumer of the group").pending.insert(id);
     }
@@ -356,17 +360,19 @@ impl Group {
     /// Ends the pending state of an entry. Returns false when it was not pending.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         self.note_delivery(id);
-        let former = self.pending.remove(&id);
-        if let Some(former) = &former {
-            self.by_time.remove(id, former);
+        let previous = self.pending.remove(&id);
+        if let Some(previous) = &previous {
+            self.by_time.remove(id, previous);
         }
-        let was_pending = former.is_some();
-        self.forget(id, former);
+        let was_pending = previous.is_some();
+        self.forget(id, previous);
         was_pending
     }
 
-    fn forget(&mut self, id: StreamId, former: Option<Delivery>) {
-        if let Some(consumer) = former.and_then(|former| self.consumers.get_mut(&former.consumer)) {
+    fn forget(&mut self, id: StreamId, previous: Option<Delivery>) {
+        if let Some(consumer) =
+            previous.and_then(|previous| self.consumers.get_mut(&previous.consumer))
+        {
             consumer.pending.remove(&id);
         }
     }

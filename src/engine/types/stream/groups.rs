@@ -10,7 +10,7 @@ use std::{fmt, mem};
 
 use super::Group;
 use crate::engine::bytes::SmallBytes;
-use crate::engine::types::trail::Trail;
+use crate::engine::types::undo_log::UndoLog;
 
 #[derive(Clone, Default)]
 pub struct Groups {
@@ -19,7 +19,7 @@ pub struct Groups {
     open: Option<SmallBytes>,
     /// The logical size of all names, and of all groups but the open one.
     closed_bytes: usize,
-    trail: Trail<Self>,
+    undo_log: UndoLog<Self>,
 }
 
 impl Groups {
@@ -36,8 +36,8 @@ impl Groups {
         let group = self.by_name.get_mut(name)?;
         self.open = Some(name.into());
         self.closed_bytes -= group.bytes();
-        if self.trail.is_on() {
-            group.trail = Trail::on();
+        if self.undo_log.is_on() {
+            group.undo_log = UndoLog::on();
         }
         Some(group)
     }
@@ -49,7 +49,7 @@ impl Groups {
         }
         self.closed_bytes += name.len() + group.bytes();
         self.by_name.insert(name.clone(), group);
-        self.trail.note(name.len(), move |groups| _ = groups.remove(&name));
+        self.undo_log.note(name.len(), move |groups| _ = groups.remove(&name));
         true
     }
 
@@ -59,25 +59,25 @@ impl Groups {
         let Some((name, group)) = self.by_name.remove_entry(name) else { return false };
         let bytes = name.len() + group.bytes();
         self.closed_bytes -= bytes;
-        self.trail.note(bytes, |groups| _ = groups.insert(name, group));
+        self.undo_log.note(bytes, |groups| _ = groups.insert(name, group));
         true
     }
 
-    pub(super) fn begin_trail(&mut self) {
+    pub(super) fn begin_undo_log(&mut self) {
         self.close();
-        self.trail = Trail::on();
+        self.undo_log = UndoLog::on();
     }
 
-    pub(super) fn end_trail(&mut self) -> Trail<Self> {
+    pub(super) fn end_undo_log(&mut self) -> UndoLog<Self> {
         self.close();
-        mem::take(&mut self.trail)
+        mem::take(&mut self.undo_log)
     }
 
     fn close(&mut self) {
         let Some(name) = self.open.take() else { return };
         let group = self.by_name.get_mut(&name).expect("invariant: the open group exists");
         self.closed_bytes += group.bytes();
-        self.trail.adopt(&mut group.trail, move |groups| groups.get_mut(&name));
+        self.undo_log.adopt(&mut group.undo_log, move |groups| groups.get_mut(&name));
     }
 }
 

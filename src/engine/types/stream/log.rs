@@ -16,7 +16,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use super::StreamId;
-use crate::engine::types::trail::Trail;
+use crate::engine::types::undo_log::UndoLog;
 
 /// A block takes no more entries once it holds this many bytes: as `stream-node-max-bytes` of
 /// Redis, a page.
@@ -44,7 +44,7 @@ pub struct StreamLog {
     last_id: StreamId,
     entries_added: u64,
     max_deleted_id: StreamId,
-    pub(super) trail: Trail<Self>,
+    pub(super) undo_log: UndoLog<Self>,
 }
 
 /// An entry is its id, as two numbers less those of `base`, the second one as it is if the first
@@ -151,7 +151,7 @@ impl StreamLog {
     #[inline]
     fn note(&mut self, bytes: usize, step: impl FnOnce(&mut Self) + Send + Sync + 'static) {
         let Self { len, entry_bytes, last_id, entries_added, max_deleted_id, .. } = *self;
-        self.trail.note(bytes, move |log| {
+        self.undo_log.note(bytes, move |log| {
             step(log);
             (log.len, log.entry_bytes, log.entries_added) = (len, entry_bytes, entries_added);
             (log.last_id, log.max_deleted_id) = (last_id, max_deleted_id);
@@ -195,7 +195,7 @@ impl StreamLog {
         if block.entry(entry).id != id {
             return false;
         }
-        if self.trail.is_on() {
+        if self.undo_log.is_on() {
             let copy = block.clone();
             self.note(copy.bytes.len(), move |log| match copy.live() {
                 1 => log.blocks.insert(index, copy),

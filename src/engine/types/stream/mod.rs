@@ -22,7 +22,7 @@ pub use producers::{Counts, Limits, Producers, Sent};
 
 use crate::engine::bytes::SmallBytes;
 use crate::engine::error::CommandError;
-use crate::engine::types::trail::Trail;
+use crate::engine::types::undo_log::UndoLog;
 use crate::engine::value::{Kind, Value};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -65,7 +65,7 @@ pub struct Stream {
     /// `None` until a producer names an entry.
     pub producers: Option<Box<Producers>>,
     /// Undoes the creation of `producers`. Each part has a trail of its own.
-    trail: Trail<Self>,
+    undo_log: UndoLog<Self>,
 }
 
 /// Streams without producers have the hash that nodes of the first release reckon.
@@ -89,7 +89,7 @@ impl Stream {
 
     pub fn producers_mut(&mut self) -> &mut Producers {
         if self.producers.is_none() {
-            self.trail.note(0, |stream| stream.producers = None);
+            self.undo_log.note(0, |stream| stream.producers = None);
         }
         self.producers.get_or_insert_default()
     }
@@ -104,21 +104,21 @@ impl Stream {
         self.groups.remove(name)
     }
 
-    pub(in crate::engine) fn begin_trail(&mut self) {
-        (self.trail, self.log.trail) = (Trail::on(), Trail::on());
-        self.groups.begin_trail();
+    pub(in crate::engine) fn begin_undo_log(&mut self) {
+        (self.undo_log, self.log.undo_log) = (UndoLog::on(), UndoLog::on());
+        self.groups.begin_undo_log();
         if let Some(producers) = &mut self.producers {
-            producers.trail = Trail::on();
+            producers.undo_log = UndoLog::on();
         }
     }
 
-    pub(in crate::engine) fn end_trail(&mut self) -> Trail<Self> {
-        self.trail.adopt(&mut self.log.trail, |stream| Some(&mut stream.log));
-        self.trail.adopt(&mut self.groups.end_trail(), |stream| Some(&mut stream.groups));
+    pub(in crate::engine) fn end_undo_log(&mut self) -> UndoLog<Self> {
+        self.undo_log.adopt(&mut self.log.undo_log, |stream| Some(&mut stream.log));
+        self.undo_log.adopt(&mut self.groups.end_undo_log(), |stream| Some(&mut stream.groups));
         if let Some(producers) = &mut self.producers {
-            self.trail.adopt(&mut producers.trail, |stream| stream.producers.as_deref_mut());
+            self.undo_log.adopt(&mut producers.undo_log, |stream| stream.producers.as_deref_mut());
         }
-        std::mem::take(&mut self.trail)
+        std::mem::take(&mut self.undo_log)
     }
 
     /// Whether a group has yet to read the entry, or to acknowledge it.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::{Name, StreamId};
-use crate::engine::types::trail::Trail;
+use crate::engine::types::undo_log::UndoLog;
 use crate::numbers::Millis;
 
 /// The logical memory without any entries. It is a fixed number, because all releases must count
@@ -29,7 +29,7 @@ pub struct Producers {
     /// The sum of the lengths of all names.
     name_bytes: usize,
     counts: Counts,
-    pub(super) trail: Trail<Self>,
+    pub(super) undo_log: UndoLog<Self>,
 }
 
 /// For how long names are remembered, and how many of each producer.
@@ -90,8 +90,15 @@ impl Default for Producers {
 impl Producers {
     /// `None` if the limits are out of range.
     pub fn new(limits: Limits, counts: Counts) -> Option<Self> {
-        let (entries, by_name, name_bytes, trail) = Default::default();
-        limits.are_sound().then_some(Self { limits, entries, by_name, name_bytes, counts, trail })
+        let (entries, by_name, name_bytes, undo_log) = Default::default();
+        limits.are_sound().then_some(Self {
+            limits,
+            entries,
+            by_name,
+            name_bytes,
+            counts,
+            undo_log,
+        })
     }
 
     /// Logical memory, the same on every node.
@@ -110,9 +117,9 @@ impl Producers {
     pub fn set_limits(&mut self, limits: Limits) {
         if limits != self.limits {
             let emptied = Self::new(limits, self.counts).unwrap_or_default();
-            let mut former = std::mem::replace(self, emptied);
-            self.trail = std::mem::take(&mut former.trail);
-            self.trail.note(former.bytes(), |producers| *producers = former);
+            let mut previous = std::mem::replace(self, emptied);
+            self.undo_log = std::mem::take(&mut previous.undo_log);
+            self.undo_log.note(previous.bytes(), |producers| *producers = previous);
         }
     }
 
@@ -153,7 +160,7 @@ impl Producers {
         self.forget_old(now_ms);
         let id = *self.by_name.get(producer)?.ids.get(name)?;
         self.counts.duplicates += 1;
-        self.trail.note(0, |producers| producers.counts.duplicates -= 1);
+        self.undo_log.note(0, |producers| producers.counts.duplicates -= 1);
         Some(id)
     }
 
@@ -161,7 +168,7 @@ impl Producers {
     pub fn add(&mut self, id: StreamId, producer: &[u8], name: &[u8], at_ms: Millis) {
         self.forget_old(at_ms);
         self.counts.added += 1;
-        self.trail.note(0, |producers| producers.counts.added -= 1);
+        self.undo_log.note(0, |producers| producers.counts.added -= 1);
         self.restore(id, producer, name, at_ms);
     }
 
@@ -177,7 +184,7 @@ impl Producers {
         let order = self.insert(id, Sent { producer, name: Name::from(name), at_ms });
         order.push_back(id);
         let oldest = order.front().copied().filter(|_| order.len() as u64 > names_max);
-        self.trail.note(0, move |producers| _ = producers.remove(id, VecDeque::pop_back));
+        self.undo_log.note(0, move |producers| _ = producers.remove(id, VecDeque::pop_back));
         oldest.into_iter().for_each(|oldest| self.forget(oldest));
         true
     }
@@ -194,7 +201,7 @@ impl Producers {
     fn forget(&mut self, id: StreamId) {
         let Some(sent) = self.remove(id, VecDeque::pop_front) else { return };
         let bytes = sent.name.len();
-        self.trail.note(bytes, move |producers| producers.insert(id, sent).push_front(id));
+        self.undo_log.note(bytes, move |producers| producers.insert(id, sent).push_front(id));
     }
 
     /// Returns the order of the entry's producer, to which the caller must add `id`.

@@ -27,9 +27,9 @@ fn changes_of_groups_and_producers_are_counted_and_undone_exactly() {
         let (mut stream, mut random) = (Stream::default(), Random::new(seed));
         (10..10 + seed % 50).for_each(|time| change(&mut stream, &mut random, time));
         let before = (digest_of(&stream), stream.bytes());
-        stream.begin_trail();
+        stream.begin_undo_log();
         (60..100).for_each(|time| change(&mut stream, &mut random, time));
-        stream.end_trail().walk_back(&mut stream);
+        stream.end_undo_log().walk_back(&mut stream);
         assert_eq!((digest_of(&stream), stream.bytes()), before, "seed {seed}");
     }
 }
@@ -43,10 +43,10 @@ fn the_undo_log_of_an_addition_does_not_grow_with_groups_or_producers() {
             stream.groups.insert(name[..].into(), Group::new(StreamId::MIN, None));
             stream.producers_mut().add(StreamId { ms, seq: 0 }, &name, b"name", 1);
         }
-        stream.begin_trail();
+        stream.begin_undo_log();
         stream.producers_mut().add(StreamId::MAX, b"producer", b"name", 1);
-        assert!(stream.groups.values().all(|group| !group.trail.is_on()));
-        stream.end_trail().bytes()
+        assert!(stream.groups.values().all(|group| !group.undo_log.is_on()));
+        stream.end_undo_log().bytes()
     };
     assert_eq!(logged_bytes(1), logged_bytes(1000));
 }

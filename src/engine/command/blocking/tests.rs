@@ -2,11 +2,11 @@
 //! wait.
 
 use crate::engine::batch::{Batch, Caller};
+use crate::engine::blocked::WaitEnd;
 use crate::engine::command::lookup;
 use crate::engine::random::Random;
 use crate::engine::reply::{Protocol, Reply};
 use crate::engine::testing::{advance, check, check_all, engine};
-use crate::engine::waiting::WaitEnd;
 use crate::engine::{Engine, Ran};
 use crate::limits::WAITING_BYTES_MAX;
 use crate::numbers::MemberId;

@@ -21,7 +21,7 @@ struct Bounds {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Forms {
+pub(super) struct EncodingLimits {
     hash: Bounds,
     set: Bounds,
     integers: usize,
@@ -47,13 +47,13 @@ impl Bounds {
     }
 }
 
-impl Default for Forms {
+impl Default for EncodingLimits {
     fn default() -> Self {
         Self::of(&Settings::default())
     }
 }
 
-impl Forms {
+impl EncodingLimits {
     fn of(settings: &Settings) -> Self {
         use SettingId::{
             HashMaxListpackEntries, HashMaxListpackValue, SetMaxIntsetEntries,
@@ -120,19 +120,19 @@ impl Forms {
 
 impl Keyspace {
     /// Takes over the bounds for values that change from here on.
-    pub(super) fn follow_forms(&mut self, settings: &Settings) {
+    pub(super) fn configure_encodings(&mut self, settings: &Settings) {
         self.settle();
-        self.forms = Forms::of(settings);
-        self.set_forms_news(self.forms.is_tight);
+        self.encoding_limits = EncodingLimits::of(settings);
+        self.set_encoding_checks(self.encoding_limits.is_tight);
     }
 
     /// Makes the value that was changed last leave its small form if it is above a bound. Must be
     /// called after each command that has news.
     pub fn keep_forms(&mut self) {
-        if self.forms.is_tight {
-            let forms = self.forms;
+        if self.encoding_limits.is_tight {
+            let encoding_limits = self.encoding_limits;
             if let Some(entry) = self.open_entry() {
-                forms.keep(&mut entry.value);
+                encoding_limits.keep(&mut entry.value);
             }
             self.settle();
         }

@@ -25,7 +25,7 @@ use values::{Global, Heap, Span, Value, Values};
 const RESTS: u8 = 15;
 
 /// The shortcut of one script.
-pub struct Shortcut {
+pub struct Program {
     code: Code,
     rests: u8,
 }
@@ -42,7 +42,7 @@ impl Default for Scratch {
     }
 }
 
-impl Shortcut {
+impl Program {
     pub fn of(script: &mlua::Function) -> Option<Self> {
         Code::read(&script.dump(true)).map(|code| Self { code, rests: 0 })
     }

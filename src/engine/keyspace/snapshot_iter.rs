@@ -49,15 +49,15 @@ pub enum Visit {
     Again,
 }
 
-/// Where the entry at [`Walk::next`] is, if the visitor has taken only a part of it.
+/// Where the entry at [`SnapshotIter::next`] is, if the visitor has taken only a part of it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Unfinished {
     None,
     InTable,
-    Displaced,
+    Preserved,
 }
 
-pub(super) struct Walk {
+pub(super) struct SnapshotIter {
     /// Entries of at most this version are as they were.
     mark: u64,
     /// All before this database and hash was visited.
@@ -65,7 +65,7 @@ pub(super) struct Walk {
     unfinished: Unfinished,
     /// Bytes of keys that were hashed to find the last entry in its table.
     hashed_bytes: usize,
-    displaced: VecDeque<Displaced>,
+    preserved: VecDeque<Preserved>,
     displaced_bytes: usize,
     /// The part of `displaced_bytes` that was allocated for the walk, and its limit.
     copied_bytes: usize,
@@ -84,7 +84,7 @@ pub(super) struct Walk {
 
 /// An entry that has left its table or is about to change, as it was at the mark.
 #[derive(Debug)]
-pub(super) struct Displaced {
+pub(super) struct Preserved {
     database: u8,
     /// Bytes that it counts as displaced: 0 for those of flushed tables, which are no copies.
     bytes: usize,
@@ -99,12 +99,12 @@ struct Flushed {
     segments: Vec<Segment>,
 }
 
-impl Walk {
+impl SnapshotIter {
     fn new(mark: u64) -> Self {
         Self {
             mark,
             next: (0, 0),
-            displaced: VecDeque::new(),
+            preserved: VecDeque::new(),
             unfinished: Unfinished::None,
             hashed_bytes: 0,
             displaced_bytes: 0,
@@ -136,15 +136,15 @@ impl Walk {
 
     /// Takes an entry that has left its table.
     pub fn keep(&mut self, database: u8, entry: Entry) {
-        self.displace(database, entry);
+        self.preserve(database, entry);
     }
 
-    fn displace(&mut self, database: u8, entry: Entry) -> &mut Displaced {
+    fn preserve(&mut self, database: u8, entry: Entry) -> &mut Preserved {
         let (database, bytes) = (self.number(database), entry.bytes());
         self.displaced_bytes += bytes;
         self.largest_bytes = self.largest_bytes.max(bytes);
-        self.displaced.push_back(Displaced { database, bytes, is_copy: false, entry });
-        self.displaced.back_mut().expect("invariant: just pushed")
+        self.preserved.push_back(Preserved { database, bytes, is_copy: false, entry });
+        self.preserved.back_mut().expect("invariant: just pushed")
     }
 
     /// Keeps a copy of an entry that is about to change.
@@ -157,9 +157,9 @@ impl Walk {
         }
         let Entry { key, value, deadline_ms, .. } = entry;
         let copy = Entry::new(key.clone(), value.clone(), *deadline_ms, entry.version());
-        let displaced = self.displace(database, copy);
-        displaced.is_copy = true;
-        let bytes = displaced.bytes;
+        let preserved = self.preserve(database, copy);
+        preserved.is_copy = true;
+        let bytes = preserved.bytes;
         self.copied_bytes += bytes;
     }
 
@@ -194,27 +194,27 @@ impl Walk {
         let (database, from, mark) = (flushed.database, flushed.from, self.mark);
         let needed = |entry: &Entry| entry.version() <= mark && hash_of(entry) >= from;
         let entries = segment.into_entries().into_iter().filter(needed);
-        let displaced = |entry| Displaced { database, bytes: 0, is_copy: false, entry };
-        self.displaced.extend(entries.map(displaced));
+        let preserved = |entry| Preserved { database, bytes: 0, is_copy: false, entry };
+        self.preserved.extend(entries.map(preserved));
         true
     }
 
     /// Moves the unfinished entry to the front of the displaced ones.
     fn find_unfinished(&mut self, hash_of: impl Fn(&Entry) -> u64) {
-        let is_it = |it: &Displaced| (usize::from(it.database), hash_of(&it.entry)) == self.next;
-        let position = self.displaced.iter().position(is_it);
-        self.displaced.swap(0, position.expect("invariant: a needed entry is kept"));
+        let is_it = |it: &Preserved| (usize::from(it.database), hash_of(&it.entry)) == self.next;
+        let position = self.preserved.iter().position(is_it);
+        self.preserved.swap(0, position.expect("invariant: a needed entry is kept"));
         self.unfinished = Unfinished::None;
     }
 
     /// Visits displaced entries until there are none or the visitor has enough.
-    fn visit_displaced(&mut self, visit: &mut impl FnMut(u8, &Entry) -> Visit) -> ControlFlow<()> {
-        while let Some(Displaced { database, bytes, is_copy, entry }) = self.displaced.front() {
+    fn visit_preserved(&mut self, visit: &mut impl FnMut(u8, &Entry) -> Visit) -> ControlFlow<()> {
+        while let Some(Preserved { database, bytes, is_copy, entry }) = self.preserved.front() {
             let wanted = visit(*database, entry);
             if wanted != Visit::Again {
                 self.displaced_bytes -= bytes;
                 self.copied_bytes -= if *is_copy { *bytes } else { 0 };
-                self.displaced.pop_front();
+                self.preserved.pop_front();
             }
             if wanted != Visit::Next {
                 return ControlFlow::Break(());
@@ -240,7 +240,7 @@ impl Walk {
         if mem::replace(&mut self.unfinished, Unfinished::None) == Unfinished::InTable
             && found.first().is_none_or(|(hash, _)| *hash != from)
         {
-            self.unfinished = Unfinished::Displaced;
+            self.unfinished = Unfinished::Preserved;
             return ControlFlow::Continue(());
         }
         // All at once, so that their cache misses overlap.
@@ -271,21 +271,21 @@ impl Walk {
 
 /// Keys that are no longer needed. Each log entry frees some, and the rest goes when there is time.
 #[derive(Debug, Default)]
-pub(super) struct Condemned {
+pub(super) struct LazyFreeQueue {
     segments: Vec<Segment>,
-    entries: VecDeque<Displaced>,
+    entries: VecDeque<Preserved>,
     /// The counted size of the databases that were flushed since this was last empty.
     flushed_bytes: usize,
 }
 
 /// How many segments of flushed databases are freed per entry: each is up to 900 allocations, 50
 /// µs.
-const CONDEMNED_PER_ENTRY: usize = 2;
+const SEGMENTS_FREED_PER_ENTRY: usize = 2;
 
 /// The share of the memory for data, as a divisor, that flushed keys may take unbudgeted.
 const FLUSHED_SHARE: usize = 16;
 
-impl Condemned {
+impl LazyFreeQueue {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.segments.is_empty() && self.entries.is_empty()
@@ -315,16 +315,16 @@ impl Condemned {
         if self.is_empty() {
             return;
         }
-        self.segments.truncate(self.segments.len().saturating_sub(CONDEMNED_PER_ENTRY));
+        self.segments.truncate(self.segments.len().saturating_sub(SEGMENTS_FREED_PER_ENTRY));
         self.entries.truncate(self.entries.len().saturating_sub(FREED_PER_ENTRY));
         if self.is_empty() {
             self.flushed_bytes = 0;
         }
     }
 
-    fn end(&mut self, walk: Walk) {
-        walk.flushed.into_iter().for_each(|flushed| self.add(flushed.segments));
-        self.entries.extend(walk.displaced);
+    fn end(&mut self, snapshot_iter: SnapshotIter) {
+        snapshot_iter.flushed.into_iter().for_each(|flushed| self.add(flushed.segments));
+        self.entries.extend(snapshot_iter.preserved);
     }
 }
 
@@ -333,39 +333,43 @@ impl Keyspace {
     /// under way.
     pub fn begin_walk(&mut self) {
         self.end_walk();
-        self.walk = Some(Box::new(Walk::new(self.version)));
+        self.snapshot_iter = Some(Box::new(SnapshotIter::new(self.version)));
     }
 
     /// Limits the copies that the current walk may hold, unless it has a limit already. A change
     /// that would exceed the limit aborts the walk, and makes no copy.
     pub fn limit_walk(&mut self, copied_bytes_max: usize) {
-        if let Some(walk) = &mut self.walk {
-            walk.copied_bytes_max.get_or_insert(copied_bytes_max);
+        if let Some(snapshot_iter) = &mut self.snapshot_iter {
+            snapshot_iter.copied_bytes_max.get_or_insert(copied_bytes_max);
         }
     }
 
     /// Whether the walk has hit its limit. It visits nothing more, and its owner must end it.
     pub fn is_walk_aborted(&self) -> bool {
-        self.walk.as_ref().is_some_and(|walk| walk.is_aborted)
+        self.snapshot_iter.as_ref().is_some_and(|snapshot_iter| snapshot_iter.is_aborted)
     }
 
     /// How many bytes a visitor should take per call, if it would like to take `bytes`. Each call
     /// hashes all keys of a segment, which must not outweigh the visit when keys are very long.
     pub fn walk_piece_bytes(&self, bytes: usize) -> usize {
-        bytes.max(self.walk.as_ref().map_or(0, |walk| walk.hashed_bytes / HASHED_PER_BYTE_MAX))
+        bytes.max(
+            self.snapshot_iter
+                .as_ref()
+                .map_or(0, |snapshot_iter| snapshot_iter.hashed_bytes / HASHED_PER_BYTE_MAX),
+        )
     }
 
     /// Ends the walk early, if there is one.
     pub fn end_walk(&mut self) {
-        if let Some(walk) = self.walk.take() {
-            self.condemned.end(*walk);
+        if let Some(snapshot_iter) = self.snapshot_iter.take() {
+            self.lazy_free.end(*snapshot_iter);
         }
     }
 
     /// Frees some of the keys that are no longer needed; returns whether there were any.
     pub fn free_some(&mut self) -> bool {
         let has_some = self.has_condemned();
-        self.condemned.free_some();
+        self.lazy_free.free_some();
         has_some
     }
 
@@ -373,31 +377,33 @@ impl Keyspace {
     /// them.
     #[cold]
     pub(in crate::engine) fn free_flushed_if_large(&mut self) {
-        if self.condemned.flushed_bytes > self.ceiling().data_bytes_max() / FLUSHED_SHARE {
-            self.condemned = Condemned::default();
+        if self.lazy_free.flushed_bytes > self.ceiling().data_bytes_max() / FLUSHED_SHARE {
+            self.lazy_free = LazyFreeQueue::default();
         }
     }
 
     #[inline]
     pub fn has_condemned(&self) -> bool {
-        !self.condemned.is_empty()
+        !self.lazy_free.is_empty()
     }
 
     /// Keys of flushed databases, or of former values, whose memory is yet to be given back.
     pub fn condemned_len(&self) -> usize {
-        self.condemned.len()
+        self.lazy_free.len()
     }
 
     /// About how many bytes are held only because the walk has yet to visit them.
     pub fn displaced_bytes(&self) -> usize {
-        self.walk.as_ref().map_or(0, |walk| walk.displaced_bytes)
+        self.snapshot_iter.as_ref().map_or(0, |snapshot_iter| snapshot_iter.displaced_bytes)
     }
 
     /// The same beside one entry of the largest size. While a value changes all the time, no walk
     /// comes to it without holding its former state, however large that is.
     pub fn displaced_bytes_beside_largest(&self) -> usize {
-        let beside = |walk: &Walk| walk.displaced_bytes.saturating_sub(walk.largest_bytes);
-        self.walk.as_deref().map_or(0, beside)
+        let beside = |snapshot_iter: &SnapshotIter| {
+            snapshot_iter.displaced_bytes.saturating_sub(snapshot_iter.largest_bytes)
+        };
+        self.snapshot_iter.as_deref().map_or(0, beside)
     }
 
     /// Visits some entries as they were when the walk began, each once over all calls, with those
@@ -415,35 +421,36 @@ impl Keyspace {
 
     /// Like [`Keyspace::walk_some`], for a visitor that may take an entry over several calls.
     pub fn walk_in_parts(&mut self, mut visit: impl FnMut(u8, &Entry) -> Visit) -> WalkProgress {
-        let Some(walk) = &mut self.walk else { return WalkProgress::Complete };
-        if walk.is_aborted {
+        let Some(snapshot_iter) = &mut self.snapshot_iter else { return WalkProgress::Complete };
+        if snapshot_iter.is_aborted {
             return WalkProgress::Walking;
         }
         let hash_of = |entry: &Entry| self.hasher.hash(&entry.key);
         for _ in 0..SEGMENTS_PER_CALL {
-            if walk.unfinished == Unfinished::Displaced {
-                if walk.take_flushed(hash_of) {
+            if snapshot_iter.unfinished == Unfinished::Preserved {
+                if snapshot_iter.take_flushed(hash_of) {
                     continue;
                 }
-                walk.find_unfinished(hash_of);
+                snapshot_iter.find_unfinished(hash_of);
             }
-            if walk.unfinished == Unfinished::None {
-                if walk.visit_displaced(&mut visit).is_break() {
+            if snapshot_iter.unfinished == Unfinished::None {
+                if snapshot_iter.visit_preserved(&mut visit).is_break() {
                     return WalkProgress::Walking;
                 }
-                if walk.take_flushed(hash_of) {
+                if snapshot_iter.take_flushed(hash_of) {
                     continue;
                 }
             }
-            let database = walk.next.0;
+            let database = snapshot_iter.next.0;
             if database == self.databases.len() {
-                self.walk = None;
+                self.snapshot_iter = None;
                 return WalkProgress::Complete;
             }
-            let place = walk.numbers.iter().position(|number| usize::from(*number) == database);
+            let place =
+                snapshot_iter.numbers.iter().position(|number| usize::from(*number) == database);
             let place = place.expect("invariant: a swap keeps all numbers");
             let table = &self.databases[place].table;
-            if walk.visit_segment(table, hash_of, &mut visit).is_break() {
+            if snapshot_iter.visit_segment(table, hash_of, &mut visit).is_break() {
                 return WalkProgress::Walking;
             }
         }

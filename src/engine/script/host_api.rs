@@ -16,9 +16,9 @@ const LOG_LINES_MAX: usize = 100;
 const LOG_LINE_BYTES_MAX: usize = 4096;
 
 /// The functions and values that the prelude gets from the host.
-pub fn offer(lua: &Lua, host: &Host) -> mlua::Result<Table> {
-    let offered = lua.create_table()?;
-    offer_limits(lua, host, &offered)?;
+pub fn host_api(lua: &Lua, host: &Host) -> mlua::Result<Table> {
+    let api = lua.create_table()?;
+    add_limits(lua, host, &api)?;
     let globals = lua.globals();
     let libraries = lua.create_table()?;
     for name in ["cjson", "cmsgpack", "struct", "bit"] {
@@ -26,31 +26,31 @@ pub fn offer(lua: &Lua, host: &Host) -> mlua::Result<Table> {
             libraries.raw_set(name, library)?;
         }
     }
-    offered.set("libraries", libraries)?;
-    offered.set("math", mathematics(lua)?)?;
+    api.set("libraries", libraries)?;
+    api.set("math", mathematics(lua)?)?;
     let flags = lua.create_table()?;
     for (name, flag) in shebang::NAMES {
         flags.set(name, flag.bits())?;
     }
-    offered.set("flags", flags)?;
-    offered.set("version", crate::engine::script::VERSION)?;
-    offered.set("version_number", crate::engine::script::VERSION_NUMBER)?;
-    offered.set("failure", sys::lua::error_handler(lua, failure)?)?;
+    api.set("flags", flags)?;
+    api.set("version", crate::engine::script::VERSION)?;
+    api.set("version_number", crate::engine::script::VERSION_NUMBER)?;
+    api.set("failure", sys::lua::error_handler(lua, failure)?)?;
     let message = |lua: &Lua, error: Value| lua.create_string(message_of(lua, &error));
-    offered.set("message", lua.create_function(message)?)?;
+    api.set("message", lua.create_function(message)?)?;
     let sha1hex = |_: &Lua, text: mlua::String| Ok(Sha::of(&text.as_bytes()).to_string());
-    offered.set("sha1hex", lua.create_function(sha1hex)?)?;
-    offered.set("compile", lua.create_function(compile)?)?;
+    api.set("sha1hex", lua.create_function(sha1hex)?)?;
+    api.set("compile", lua.create_function(compile)?)?;
     let truncate = |_: &Lua, number: f64| Ok(number as i64 as f64);
-    offered.set("truncate", lua.create_function(truncate)?)?;
-    offered.set("weigh", lua.create_function(weigh)?)?;
-    Ok(offered)
+    api.set("truncate", lua.create_function(truncate)?)?;
+    api.set("weigh", lua.create_function(weigh)?)?;
+    Ok(api)
 }
 
-fn offer_limits(lua: &Lua, host: &Host, offered: &Table) -> mlua::Result<()> {
+fn add_limits(lua: &Lua, host: &Host, api: &Table) -> mlua::Result<()> {
     let of = host.clone();
     let charge = move |_: &Lua, instructions: f64| of.charge(instructions as u64);
-    offered.set("charge", lua.create_function(charge)?)?;
+    api.set("charge", lua.create_function(charge)?)?;
     let of = host.clone();
     // Tells `pcall` whether the error ends the whole script.
     let stopped = move |_: &Lua, raised: Value| {
@@ -59,24 +59,24 @@ fn offer_limits(lua: &Lua, host: &Host, offered: &Table) -> mlua::Result<()> {
         }
         Ok(of.stopped().is_some())
     };
-    offered.set("stopped", lua.create_function(stopped)?)?;
+    api.set("stopped", lua.create_function(stopped)?)?;
     let of = host.clone();
-    offered.set("draw", lua.create_function(move |_: &Lua, (): ()| Ok(of.draw()))?)?;
+    api.set("draw", lua.create_function(move |_: &Lua, (): ()| Ok(of.draw()))?)?;
     let of = host.clone();
     let seed = move |_: &Lua, seed: f64| {
         of.seed(seed as i64 as u32);
         Ok(())
     };
-    offered.set("seed", lua.create_function(seed)?)?;
+    api.set("seed", lua.create_function(seed)?)?;
     let of = host.clone();
     let set_protocol = move |_: &Lua, version: i64| {
         of.set_protocol(if version == 3 { Protocol::Resp3 } else { Protocol::Resp2 });
         Ok(())
     };
-    offered.set("set_protocol", lua.create_function(set_protocol)?)?;
+    api.set("set_protocol", lua.create_function(set_protocol)?)?;
     let of = host.clone();
     let clock = move |_: &Lua, (): ()| Ok(of.now_ms() as f64 / 1000.0);
-    offered.set("clock", lua.create_function(clock)?)?;
+    api.set("clock", lua.create_function(clock)?)?;
     let of = host.clone();
     let log = move |lua: &Lua, (level, line): (i64, mlua::String)| {
         of.note_logged();
@@ -89,7 +89,7 @@ fn offer_limits(lua: &Lua, host: &Host, offered: &Table) -> mlua::Result<()> {
         }
         Ok(())
     };
-    offered.set("log", lua.create_function(log)?)
+    api.set("log", lua.create_function(log)?)
 }
 
 /// Charges for matching a pattern from `from` on, at most `times` times; without a bound if that is

@@ -27,8 +27,8 @@ impl Twins {
             (reply, engine.keyspace.digest(), engine.stats().total_commands)
         });
         assert_eq!(short, long, "{script}");
-        let shortcut = self.0[0].runtime.warm(Level::HIGHEST).shortcut(&Sha::of(script.as_bytes()));
-        shortcut.is_some_and(|it| it.rests == 0)
+        let program = self.0[0].runtime.warm(Level::HIGHEST).program(&Sha::of(script.as_bytes()));
+        program.is_some_and(|it| it.rests == 0)
     }
 }
 

@@ -31,7 +31,7 @@ fn number(argument: &[u8]) -> Result<u64> {
 /// `CLIENTS session index ...` is sent by the node of these sessions, each with the entry that
 /// served it. `MEMBER id index` is sent by the leader: the member has certainly not learned of the
 /// entries behind `index`, and its clients that still wait are passed over.
-fn give_back(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+fn requeue(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (what, rest) = (arguments[0], &arguments[1..]);
     let (pairs, []) = rest.as_chunks::<2>() else { return Err(CommandError::Syntax) };
     let mut numbers = Vec::new();
@@ -130,7 +130,7 @@ fn put_into_list(
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.return", -4,
         Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Flags::LOADING, Flags::LOGGED]),
-        Keys::NONE, give_back,
+        Keys::NONE, requeue,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
             "Returns elements that were taken for waiting clients which did not get them."))
         .notifies(&["lpush", "rpush", "zadd", "del"]).since(Level::SECOND_RELEASE),

@@ -7,7 +7,7 @@
 //! order, whatever node they are on. What one of them takes is gone for all nodes; the node that
 //! has the client sends the reply. Time-outs follow the clock of the log.
 //!
-//! A leader that does not hear of a node passes its clients over ([`Waiting::pass_over`]). What was
+//! A leader that does not hear of a node passes its clients over ([`BlockedClients::pass_over`]). What was
 //! taken for clients that certainly did not get it returns ([`super::handover`]).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,12 +87,12 @@ pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ERR too many clients wait for keys")]
-pub struct TooManyWait;
+pub struct TooManyBlocked;
 
 /// Invariant: `by_session`, `by_key`, `by_lock` and `deadlines` tell of the waiters in `waiters`,
 /// and of no others; each session has at most one.
 #[derive(Debug, Default)]
-pub struct Waiting {
+pub struct BlockedClients {
     /// By the order in which they came.
     waiters: BTreeMap<u64, Waiter>,
     next_number: u64,
@@ -140,14 +140,14 @@ impl Waiter {
     }
 }
 
-impl Waiting {
+impl BlockedClients {
     /// Adds a waiting client, in the place of what its session waited for before.
-    pub fn add(&mut self, keyspace: &mut Keyspace, waiter: Waiter) -> Result<(), TooManyWait> {
+    pub fn add(&mut self, keyspace: &mut Keyspace, waiter: Waiter) -> Result<(), TooManyBlocked> {
         self.drop_session(keyspace, waiter.session);
         self.handovers.forget_session(waiter.session);
         self.handovers.forget_returned(waiter.database, &waiter.keys);
         if self.bytes + waiter.bytes() > WAITING_BYTES_MAX {
-            return Err(TooManyWait);
+            return Err(TooManyBlocked);
         }
         let number = self.next_number;
         self.next_number += 1;
@@ -349,9 +349,9 @@ impl Waiting {
 
     /// Tells which commands have waited in vain since the last call.
     #[inline]
-    pub fn take_unserved(&mut self, mut tell: impl FnMut(CommandId, Unserved)) {
+    pub fn take_unserved(&mut self, mut report: impl FnMut(CommandId, Unserved)) {
         for (command, how) in self.unserved.drain(..) {
-            tell(command, how);
+            report(command, how);
         }
     }
 

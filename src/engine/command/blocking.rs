@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use super::Context;
 use super::options::is_word;
+use crate::engine::blocked::{Unserved, Waiter};
 use crate::engine::bytes::SmallBytes;
 use crate::engine::error::CommandError;
 use crate::engine::handover::{Elements, Taken};
 use crate::engine::keyspace::SessionId;
 use crate::engine::number::{integer, parse_float};
 use crate::engine::value::{Kind, Value};
-use crate::engine::waiting::{Unserved, Waiter};
 use crate::level::Feature;
 use crate::numbers::Millis;
 

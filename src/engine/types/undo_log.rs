@@ -12,14 +12,14 @@ const STEP_BYTES: usize = 96;
 type Step<T> = Box<dyn FnOnce(&mut T) + Send + Sync>;
 
 /// Steps that take changes of a `T` back. It is no part of the state, and a copy of it is off.
-pub struct Trail<T>(Option<Box<Steps<T>>>);
+pub struct UndoLog<T>(Option<Box<Steps<T>>>);
 
 struct Steps<T> {
     steps: Vec<Step<T>>,
     bytes: usize,
 }
 
-impl<T: 'static> Trail<T> {
+impl<T: 'static> UndoLog<T> {
     pub fn on() -> Self {
         Self(Some(Box::new(Steps { steps: Vec::new(), bytes: 0 })))
     }
@@ -40,13 +40,13 @@ impl<T: 'static> Trail<T> {
     /// Takes over the steps of a part of `T`, whose trail is off afterwards.
     pub fn adopt<P: 'static>(
         &mut self,
-        of_part: &mut Trail<P>,
+        of_part: &mut UndoLog<P>,
         part: impl FnOnce(&mut T) -> Option<&mut P> + Send + Sync + 'static,
     ) {
-        let trail = std::mem::take(of_part);
-        if trail.bytes() > 0 {
-            self.note(trail.bytes(), |whole| {
-                trail.walk_back(part(whole).expect("invariant: later changes are taken back"));
+        let undo_log = std::mem::take(of_part);
+        if undo_log.bytes() > 0 {
+            self.note(undo_log.bytes(), |whole| {
+                undo_log.walk_back(part(whole).expect("invariant: later changes are taken back"));
             });
         }
     }
@@ -70,23 +70,23 @@ impl<T> Steps<T> {
     }
 }
 
-impl<T> Default for Trail<T> {
+impl<T> Default for UndoLog<T> {
     fn default() -> Self {
         Self(None)
     }
 }
 
-impl<T> Clone for Trail<T> {
+impl<T> Clone for UndoLog<T> {
     fn clone(&self) -> Self {
         Self(None)
     }
 }
 
-impl<T> Hash for Trail<T> {
+impl<T> Hash for UndoLog<T> {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
-impl<T> fmt::Debug for Trail<T> {
+impl<T> fmt::Debug for UndoLog<T> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(if self.0.is_some() { "on" } else { "off" })
     }

@@ -1,7 +1,7 @@
 //! Elements that return: where to, in which order, and who gets them next.
 
 use crate::engine::Engine;
-use crate::engine::command::waiting::tests::{say_in, served};
+use crate::engine::command::blocking::tests::{say_in, served};
 use crate::engine::keyspace::SessionId;
 use crate::engine::reply::Protocol;
 use crate::engine::testing::{advance, engine};
