@@ -1,5 +1,4 @@
-//! A small blocking client: one request, one reply. It is meant for single questions to a node, not
-//! for load.
+//! A small blocking RESP client for occasional requests to a node. It is not built for throughput.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -43,7 +42,7 @@ pub enum Reply {
 pub enum ClientError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("a reply that was not understood: {0:?}")]
+    #[error("invalid RESP reply: '{0}'")]
     Protocol(String),
 }
 
@@ -53,7 +52,7 @@ impl Client {
         Self::connect_with(address, timeout, None, "")
     }
 
-    /// Like [`Client::connect`], with TLS to `host` if there is a dialler.
+    /// Like [`Client::connect`], but uses TLS with the server name `host` if `dialler` is given.
     #[doc(hidden)]
     pub fn connect_with(
         address: SocketAddr,
@@ -80,7 +79,7 @@ impl Client {
         Ok(())
     }
 
-    /// Returns the reply to the oldest request that has none yet.
+    /// Returns the reply to the oldest unanswered request.
     pub fn receive(&mut self) -> Result<Reply, ClientError> {
         self.reply()
     }
@@ -115,7 +114,7 @@ impl Client {
     fn line(&mut self) -> Result<String, ClientError> {
         let mut line = String::new();
         (&mut self.stream).take(REPLY_BYTES_MAX).read_line(&mut line)?;
-        // It may come to be shown: nothing for terminals to obey.
+        // The line may be printed, so strip terminal control characters.
         let shown = |text: &str| text.replace(char::is_control, " ");
         match line.strip_suffix("\r\n") {
             Some(text) => Ok(shown(text)),

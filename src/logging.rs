@@ -1,8 +1,8 @@
 //! The log: one line per record, `pid:role timestamp level message`, to stderr or to a file.
 //!
-//! Redis's four levels correspond to those of the `log` facade: warning is error and warn, notice
-//! is info, verbose is debug, and debug is trace. The caller writes a record at once, so no command
-//! may log.
+//! Redis's four levels map to those of the `log` facade: warning is error and warn, notice is info,
+//! verbose is debug, and debug is trace. Records are written synchronously, so commands must not
+//! log.
 
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
@@ -96,7 +96,8 @@ struct Sink {
 
 impl Log for Sink {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        // The runtime reports on its rings at every start. Only its warnings concern an operator.
+        // glommio logs details of its rings at every start. Only its warnings matter to an
+        // operator.
         !metadata.target().starts_with("glommio") || metadata.level() <= log::Level::Warn
     }
 
@@ -122,7 +123,7 @@ fn line(pid: u32, now: SystemTime, record: &Record<'_>) -> String {
     let role = char::from(ROLE.load(Ordering::Relaxed));
     let mut line = format!("{pid}:{role} {} ", timestamp(now));
     let level = Level::of(record.level()).name();
-    // Some of it may be what others have sent: no line breaks, and nothing for terminals to obey.
+    // Messages can contain remote input, so strip line breaks and terminal control characters.
     let message = record.args().to_string().replace(char::is_control, " ");
     writeln!(line, "{level} {message}").expect("invariant: a String takes every write");
     line

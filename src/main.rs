@@ -1,4 +1,4 @@
-//! Parses the command line, prepares and starts the node, and waits for its end.
+//! The `mayfly` binary: parses the command line and runs the chosen subcommand.
 
 use std::fmt::Display;
 use std::process::ExitCode;
@@ -11,8 +11,8 @@ use mayfly::node::{self, NodeError};
 use mayfly::signals::Signals;
 use mayfly::tls::authority;
 
-/// Keys and values are many allocations of all sizes. After they are freed, glibc's malloc would
-/// keep their memory.
+/// Keys and values are many allocations of all sizes, and glibc's malloc would not return their
+/// memory after they are freed.
 #[global_allocator]
 static ALLOCATOR: node::memory::Allocator = node::memory::ALLOCATOR;
 
@@ -24,50 +24,50 @@ fn main() -> ExitCode {
     match cli::parse(mayfly::config::command_line().iter().cloned()) {
         Ok(Command::Node(config)) => match run_node(*config) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(refusal) => refusal,
+            Err(code) => code,
         },
         Ok(Command::Local(config)) => match local::run(&config) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(error) => refuse(&error),
+            Err(error) => fail(&error),
         },
         Ok(Command::Certificates(order)) => match authority::write(&order) {
             Ok(()) => {
                 println!(
-                    "{} has ca, node and client, each as .crt and .key",
+                    "wrote the ca, node and client .crt and .key files to {}",
                     order.folder.display()
                 );
                 ExitCode::SUCCESS
             }
-            Err(error) => refuse(&error),
+            Err(error) => fail(&error),
         },
         Ok(Command::Status(config)) => mayfly::status::run(&config),
         Err(CliError::Answer(text)) => {
             print!("{text}");
             ExitCode::SUCCESS
         }
-        Err(error) => refuse(&error),
+        Err(error) => fail(&error),
     }
 }
 
 fn run_node(config: NodeConfig) -> Result<(), ExitCode> {
-    let signals = Signals::of_stop().map_err(|error| refuse(&error))?;
+    let signals = Signals::of_stop().map_err(|error| fail(&error))?;
     let prepared = match preflight::prepare(config) {
         Err(PreflightError::Stopped) => return Ok(()),
-        prepared => prepared.map_err(|error| refuse(&error))?,
+        prepared => prepared.map_err(|error| fail(&error))?,
     };
     node::run(prepared, &signals).map_err(|error| match error {
         NodeError::NotAdmitted(_) => {
-            refuse(&error);
+            fail(&error);
             ExitCode::from(NOT_ADMITTED)
         }
-        _ => refuse(&error),
+        _ => fail(&error),
     })?;
-    // The end of the process ends all executors. Tearing them down has known faults.
+    // Exit without tearing down the executors, because their teardown has known bugs.
     std::process::exit(0)
 }
 
-/// Prints an error as one line, which says what to do.
-fn refuse(error: &dyn Display) -> ExitCode {
+/// Prints an error to stderr and returns the failure exit code.
+fn fail(error: &dyn Display) -> ExitCode {
     eprintln!("mayfly: {error}");
     ExitCode::FAILURE
 }

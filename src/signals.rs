@@ -1,4 +1,4 @@
-//! Turns stop signals, and the end of children, into events for which the main thread waits.
+//! Turns stop signals and child exits into events that the main thread can wait for.
 //!
 //! The handlers set a flag and write a byte to a socket pair. The main thread sleeps in a read of
 //! the other end, so there is no polling.
@@ -14,7 +14,7 @@ use signal_hook::consts::{SIGCHLD, SIGINT, SIGKILL, SIGSEGV, SIGTERM};
 
 pub struct Signals {
     stop: Arc<AtomicBool>,
-    /// A SIGINT has come: probably a person at the terminal waits for the end.
+    /// Set by SIGINT, which usually means that someone at a terminal is waiting for the exit.
     interrupt: Arc<AtomicBool>,
     wake: UnixStream,
 }
@@ -27,8 +27,7 @@ impl Signals {
         Self::register(&[])
     }
 
-    /// Handles SIGINT, SIGTERM and the end of children. The precondition is that of
-    /// [`Self::of_stop`].
+    /// Handles SIGINT, SIGTERM and SIGCHLD. Has the same precondition as [`Self::of_stop`].
     pub fn of_stop_and_children() -> io::Result<Self> {
         Self::register(&[SIGCHLD])
     }
@@ -57,8 +56,8 @@ impl Signals {
         self.stop.store(false, Ordering::SeqCst);
     }
 
-    /// Whether the node must stop without waiting for others. That is so after a SIGINT, or if a
-    /// second request has come since [`Self::rearm`].
+    /// Whether the node must stop without waiting for other nodes: after a SIGINT, or after a
+    /// second request since [`Self::rearm`].
     pub fn is_urgent(&self) -> bool {
         self.interrupt.load(Ordering::SeqCst) || self.stop_requested()
     }
@@ -73,7 +72,7 @@ impl Signals {
 
     /// Sleeps until any signal arrives, for at most `longest`.
     pub fn wait(&self, longest: Duration) -> io::Result<()> {
-        // A time-out of zero would mean "for ever" to the socket.
+        // A zero timeout is not valid for a socket read.
         self.sleep(Some(longest.max(Duration::from_millis(1))))
     }
 
@@ -93,10 +92,11 @@ pub fn request_stop() -> io::Result<()> {
     signal_hook::low_level::raise(SIGTERM)
 }
 
-/// Ends this process by SIGKILL, as the OOM killer does, or else by SIGSEGV.
+/// Terminates this process with SIGKILL (like the OOM killer) if `kills` is set, otherwise with
+/// SIGSEGV.
 pub fn crash(kills: bool) -> ! {
-    // The runtime's own handler of SIGSEGV returns if no instruction has faulted. Should the signal
-    // fail, the abort crashes the process just as well.
+    // Rust's own SIGSEGV handler returns if no instruction faulted, so use the default handler. If
+    // the signal fails, the abort still crashes the process.
     let _ = signal_hook::low_level::emulate_default_handler(if kills { SIGKILL } else { SIGSEGV });
     std::process::abort()
 }

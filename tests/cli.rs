@@ -167,7 +167,7 @@ impl Drop for Killed {
 }
 
 #[test]
-fn a_node_tells_what_it_starts_with_and_stops_when_asked() {
+fn a_node_logs_its_configuration_and_stops_on_sigterm() {
     let port = free_ports(1);
     let line = format!(
         "ulimit -n 600; exec $MAYFLY node --port {port} --cores 1 --name left --system-check off"
@@ -209,19 +209,20 @@ fn a_node_whose_supervisor_is_gone_does_not_start() {
 }
 
 #[test]
-fn version_and_help_are_told() {
+fn version_and_help_are_printed() {
     let version = mayfly(&["--version"]);
     assert!(version.status.success());
-    let told = String::from_utf8(version.stdout).unwrap();
-    assert_eq!(told, format!("mayfly {}\n", mayfly::VERSION));
-    let behind = told.strip_prefix(concat!("mayfly ", env!("CARGO_PKG_VERSION"))).unwrap().trim();
-    let commit = behind.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
+    let printed = String::from_utf8(version.stdout).unwrap();
+    assert_eq!(printed, format!("mayfly {}\n", mayfly::VERSION));
+    let suffix =
+        printed.strip_prefix(concat!("mayfly ", env!("CARGO_PKG_VERSION"))).unwrap().trim();
+    let commit = suffix.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
     let is_commit = |text: &str| {
         let digits = text.strip_suffix("-dirty").unwrap_or(text);
         digits.len() >= 9 && digits.chars().all(|c| c.is_ascii_hexdigit())
     };
     // A source without its history has no commit.
-    assert!(behind.is_empty() || commit.is_some_and(is_commit), "{told}");
+    assert!(suffix.is_empty() || commit.is_some_and(is_commit), "{printed}");
     assert!(mayfly(&["node", "--help"]).status.success());
 }
 
@@ -265,9 +266,9 @@ impl Local {
     fn pid(&mut self, number: usize, port: u16) -> u32 {
         let line = self.lines.next().unwrap().unwrap();
         let words: Vec<_> = line.split(' ').collect();
-        let [node, told, "pid", pid, "port", told_port] = words[..] else { panic!("{line}") };
-        assert_eq!((node, told), ("node", number.to_string().as_str()));
-        assert_eq!(told_port, port.to_string());
+        let [node, printed, "pid", pid, "port", printed_port] = words[..] else { panic!("{line}") };
+        assert_eq!((node, printed), ("node", number.to_string().as_str()));
+        assert_eq!(printed_port, port.to_string());
         pid.parse().unwrap()
     }
 
@@ -321,9 +322,9 @@ fn a_node_that_cannot_start_ends_the_local_cluster() {
     let pids: Vec<_> = (1..=3).map(|number| local.pid(number, port + number as u16 - 1)).collect();
     assert!(!local.process.wait().unwrap().success());
     assert!(!pids.iter().any(|pid| is_alive(*pid)));
-    let mut told = String::new();
-    local.process.stderr.take().unwrap().read_to_string(&mut told).unwrap();
-    assert!(told.contains(&format!("mayfly: port {} is in use", port + 1)), "{told}");
-    assert!(told.contains("mayfly: node 2 (port"), "{told}");
-    assert!(told.contains("ended before the cluster was ready: exit status: 1"), "{told}");
+    let mut printed = String::new();
+    local.process.stderr.take().unwrap().read_to_string(&mut printed).unwrap();
+    assert!(printed.contains(&format!("mayfly: port {} is in use", port + 1)), "{printed}");
+    assert!(printed.contains("mayfly: node 2 (port"), "{printed}");
+    assert!(printed.contains("ended before the cluster was ready: exit status: 1"), "{printed}");
 }

@@ -1,4 +1,4 @@
-//! The ACL file: users and their rules, one a line.
+//! Reads the ACL file, which defines one user per line.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -15,13 +15,13 @@ pub type UserLines = Vec<(Vec<u8>, Vec<Vec<u8>>)>;
 pub enum FileError {
     #[error("{0}: {1}")]
     Unreadable(PathBuf, #[source] io::Error),
-    #[error("{0}: is too long for an ACL file")]
+    #[error("{0}: too large for an ACL file")]
     TooLong(PathBuf),
     #[error("{path}:{line}: {source}")]
     Line { path: PathBuf, line: usize, source: AclError },
 }
 
-/// Reads an ACL file, with one user a line.
+/// Reads and validates an ACL file.
 pub fn read_file(path: &Path) -> Result<UserLines, FileError> {
     let mut bytes = Vec::new();
     File::open(path)

@@ -1,8 +1,8 @@
-//! The addresses at which clients and peers reach a node.
+//! Computes the addresses that a node advertises to clients and peers.
 //!
-//! They differ from those that it listens on if a container publishes other ports, behind address
-//! translation, and if it listens on every address. `--announce-address` sets all of them. Redis
-//! Cluster's three options set the parts that it leaves open, and follow Redis's rule for the peer
+//! They differ from the listening addresses behind NAT, with published container ports, or when the
+//! node binds a wildcard address. `--announce-address` can set every part. Redis Cluster's three
+//! `cluster-announce-*` options fill in the parts that it omits, using Redis's rule for the peer
 //! port.
 
 use std::net::IpAddr;
@@ -11,33 +11,34 @@ use super::settings::Settings;
 use super::value::{self, Announced, HostPort};
 use super::{CLUSTER_PORT_OFFSET, ConfigError};
 
-/// The addresses by which others know a node.
+/// The advertised addresses of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reached {
+pub struct Advertised {
     pub client: HostPort,
     pub peer: HostPort,
 }
 
-/// The addresses of a node with these ports, whose first `bind` address is `first`.
-pub fn reached(
+/// The advertised addresses of a node that listens on these ports. `first` is its first `bind`
+/// address.
+pub fn advertised(
     settings: &Settings,
     first: IpAddr,
     port: u16,
     cluster_port: u16,
-) -> Result<Reached, ConfigError> {
-    let said = said(settings)?;
-    if said.host.is_empty() && first.is_unspecified() {
+) -> Result<Advertised, ConfigError> {
+    let configured = configured(settings)?;
+    if configured.host.is_empty() && first.is_unspecified() {
         return Err(ConfigError::AnnounceNeeded(first));
     }
-    let host = if said.host.is_empty() { first.to_string() } else { said.host };
-    let client = HostPort { host: host.clone(), port: said.port.unwrap_or(port) };
-    let peer = HostPort { host, port: said.cluster_port.unwrap_or(cluster_port) };
-    Ok(Reached { client, peer })
+    let host = if configured.host.is_empty() { first.to_string() } else { configured.host };
+    let client = HostPort { host: host.clone(), port: configured.port.unwrap_or(port) };
+    let peer = HostPort { host, port: configured.cluster_port.unwrap_or(cluster_port) };
+    Ok(Advertised { client, peer })
 }
 
-/// The announced address in the settings. The host is empty if none is set.
-fn said(settings: &Settings) -> Result<Announced, ConfigError> {
-    let mut said = match settings.text("announce-address") {
+/// The explicitly configured parts of the address. The host is empty if none is set.
+fn configured(settings: &Settings) -> Result<Announced, ConfigError> {
+    let mut configured = match settings.text("announce-address") {
         "" => Announced::default(),
         text => value::announce(text).map_err(|source| {
             let (option, value) = ("announce-address", text.to_owned());
@@ -50,25 +51,28 @@ fn said(settings: &Settings) -> Result<Announced, ConfigError> {
         port: port("cluster-announce-port"),
         cluster_port: port("cluster-announce-bus-port"),
     };
-    for (is_said_twice, option) in [
-        (!said.host.is_empty() && !redis.host.is_empty(), "cluster-announce-ip"),
-        (said.port.is_some() && redis.port.is_some(), "cluster-announce-port"),
-        (said.cluster_port.is_some() && redis.cluster_port.is_some(), "cluster-announce-bus-port"),
+    for (is_set_twice, option) in [
+        (!configured.host.is_empty() && !redis.host.is_empty(), "cluster-announce-ip"),
+        (configured.port.is_some() && redis.port.is_some(), "cluster-announce-port"),
+        (
+            configured.cluster_port.is_some() && redis.cluster_port.is_some(),
+            "cluster-announce-bus-port",
+        ),
     ] {
-        if is_said_twice {
+        if is_set_twice {
             return Err(ConfigError::AnnouncedTwice(option));
         }
     }
-    if said.host.is_empty() {
-        said.host = redis.host;
+    if configured.host.is_empty() {
+        configured.host = redis.host;
     }
-    said.port = said.port.or(redis.port);
-    said.cluster_port = said.cluster_port.or(redis.cluster_port);
-    if let (None, Some(port)) = (said.cluster_port, redis.port) {
+    configured.port = configured.port.or(redis.port);
+    configured.cluster_port = configured.cluster_port.or(redis.cluster_port);
+    if let (None, Some(port)) = (configured.cluster_port, redis.port) {
         let above = port.checked_add(CLUSTER_PORT_OFFSET);
-        said.cluster_port = Some(above.ok_or(ConfigError::ClusterPortOutOfRange(port))?);
+        configured.cluster_port = Some(above.ok_or(ConfigError::ClusterPortOutOfRange(port))?);
     }
-    Ok(said)
+    Ok(configured)
 }
 
 #[cfg(test)]
@@ -77,9 +81,8 @@ mod tests {
 
     use super::super::cli::{self, Command};
 
-    /// The addresses that clients and peers get for a node with these options, or why there are
-    /// none.
-    fn told(options: &str) -> Result<String, String> {
+    /// The advertised client and peer addresses for these options, or the error.
+    fn advertised(options: &str) -> Result<String, String> {
         let words = ["mayfly", "node"].into_iter().chain(options.split_whitespace());
         match cli::parse(words.map(OsString::from)) {
             Ok(Command::Node(node)) => Ok(format!("{} {}", node.client_address, node.peer_address)),
@@ -89,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn published_ports_are_told_in_place_of_the_bound_ones() {
+    fn published_ports_are_advertised_instead_of_the_bound_ones() {
         for (options, expected) in [
             ("", "127.0.0.1:5001 127.0.0.1:15001"),
             ("--announce-address h", "h:5001 h:15001"),
@@ -103,20 +106,20 @@ mod tests {
             ("--cluster-announce-port 7 --cluster-announce-bus-port 8", "127.0.0.1:7 127.0.0.1:8"),
             ("--announce-address ::1 --cluster-announce-bus-port 8", "[::1]:5001 [::1]:8"),
         ] {
-            assert_eq!(told(options).as_deref(), Ok(expected), "{options}");
+            assert_eq!(advertised(options).as_deref(), Ok(expected), "{options}");
         }
     }
 
     #[test]
-    fn what_is_said_twice_or_says_nothing_is_refused() {
+    fn conflicting_or_unusable_addresses_are_refused() {
         for (options, expected) in [
-            ("--bind *", "say where this node is reached by --announce-address"),
-            ("--announce-address h:7 --cluster-announce-port 7", "--cluster-announce-port say the"),
-            ("--announce-address h --cluster-announce-ip h", "--cluster-announce-ip say the same"),
+            ("--bind *", "set --announce-address to this node"),
+            ("--announce-address h:7 --cluster-announce-port 7", "-announce-port set the same"),
+            ("--announce-address h --cluster-announce-ip h", "--cluster-announce-ip set the same"),
             ("--cluster-announce-ip h:7", "--cluster-announce-ip 'h:7': 'h:7' is not an IP"),
-            ("--cluster-announce-port 60000", "port 60000 leaves no room for the peer port"),
+            ("--cluster-announce-port 60000", "port 60000 is too high for the default peer"),
         ] {
-            let error = told(options).unwrap_err();
+            let error = advertised(options).unwrap_err();
             assert!(error.contains(expected), "{options}: {error}");
         }
     }

@@ -10,9 +10,9 @@ pub(super) fn command() -> clap::Command {
     let option =
         |name, value_name, help| Arg::new(name).long(name).value_name(value_name).help(help);
     clap::Command::new("certificates")
-        .about("Make an authority, a certificate for all nodes and one for clients")
+        .about("Generate a CA, a certificate for the nodes and a certificate for clients")
         .arg(
-            option("out", "DIR", "Folder for ca, node and client, each as .crt and .key")
+            option("out", "DIR", "Write the ca, node and client .crt and .key files here")
                 .default_value("tls")
                 .value_parser(value_parser!(PathBuf)),
         )
@@ -20,17 +20,21 @@ pub(super) fn command() -> clap::Command {
             option(
                 "host",
                 "NAME",
-                "Name or address at which clients reach a node, besides localhost",
+                "Add this host name or IP address to the node certificate, besides localhost",
             )
             .action(ArgAction::Append)
             .value_delimiter(','),
         )
         .arg(
-            option("user", "NAME", "Common name of the client, for --tls-auth-clients-user CN")
-                .default_value("client"),
+            option(
+                "user",
+                "NAME",
+                "Set the client certificate's common name, for --tls-auth-clients-user CN",
+            )
+            .default_value("client"),
         )
         .arg(
-            option("days", "number", "Days for which the certificates are valid")
+            option("days", "number", "Make the certificates valid for this many days")
                 .default_value("825")
                 .value_parser(value_parser!(u16).range(1..)),
         )

@@ -1,4 +1,5 @@
-//! The command line. The table of directives provides most options; all others are defined here.
+//! The command line. Most options are generated from the directive table; the rest are defined
+//! here.
 
 use std::ffi::OsString;
 use std::net::Ipv4Addr;
@@ -35,7 +36,7 @@ pub struct LocalConfig {
     pub node_options: Vec<(&'static str, String)>,
 }
 
-/// Whether a node that ends by itself after the cluster is ready is started again.
+/// Whether to restart a node that exits after the cluster is ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Respawn {
     Never,
@@ -44,7 +45,7 @@ pub enum Respawn {
 
 #[derive(Debug, thiserror::Error)]
 pub enum CliError {
-    /// The complete text of the help or the version, which was asked for.
+    /// The output of `--help` or `--version`.
     #[error("{0}")]
     Answer(String),
     #[error("{message}; see '{help}'")]
@@ -53,7 +54,7 @@ pub enum CliError {
     Config(#[from] ConfigError),
 }
 
-/// More voters than this make each commit slower and protect no better.
+/// More voters would slow down commits without a useful gain in fault tolerance.
 const LOCAL_NODES_MAX: i64 = 9;
 
 /// Directives that `mayfly local` sets itself, a different value for each node.
@@ -76,8 +77,8 @@ const SET_BY_LOCAL: &[&str] = &[
     "cluster-port",
 ];
 
-/// Ports that `mayfly local` gives its first node, and counts up for the others.
-const COUNTED_UP: &[&str] = &["tls-port", "sentinel-port", "http-port"];
+/// Port options that `mayfly local` applies to its first node and increments for the others.
+const INCREMENTED: &[&str] = &["tls-port", "sentinel-port", "http-port"];
 
 pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Command, CliError> {
     let arguments: Vec<_> = arguments.collect();
@@ -88,7 +89,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Command, CliEr
         Some("status") => "mayfly status --help",
         _ => "mayfly --help",
     };
-    let matches = command().try_get_matches_from(arguments).map_err(|e| refusal(&e, help))?;
+    let matches = command().try_get_matches_from(arguments).map_err(|e| usage_error(&e, help))?;
     match matches.subcommand() {
         Some(("node", matches)) => Ok(Command::Node(Box::new(node(matches)?))),
         Some(("local", matches)) => Ok(Command::Local(Box::new(local(matches)?))),
@@ -98,7 +99,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Command, CliEr
     }
 }
 
-/// The whole command line. Man pages and shell completions are made from it, too.
+/// The definition of the command line, also used to generate man pages and shell completions.
 pub fn command() -> clap::Command {
     clap::Command::new("mayfly")
         .version(crate::VERSION)
@@ -115,19 +116,19 @@ fn all() -> impl Iterator<Item = (usize, &'static Directive)> {
     DIRECTIVES.iter().enumerate()
 }
 
-fn passed_on() -> impl Iterator<Item = (usize, &'static Directive)> {
+fn forwarded() -> impl Iterator<Item = (usize, &'static Directive)> {
     all().filter(|(_, directive)| !SET_BY_LOCAL.contains(&directive.name))
 }
 
 fn node_command() -> clap::Command {
     clap::Command::new("node")
         .about("Run one node of a cluster")
-        // If an option is repeated, the last one counts, as in Redis.
+        // If an option is repeated, the last value wins, as in Redis.
         .args_override_self(true)
         .long_about(
-            "Run one node of a cluster. Without --init, --join or --peers it waits for \
-             RAFT.CLUSTER INIT or RAFT.CLUSTER JOIN. Every option is also a directive of the file, \
-             'name value' a line; the command line wins.",
+            "Run one node of a cluster. Without --init, --join or --peers, the node waits for \
+             RAFT.CLUSTER INIT or RAFT.CLUSTER JOIN. Every option can also be set in the \
+             configuration file as a 'name value' line; the command line takes precedence.",
         )
         .after_help(
             "Examples:\n  mayfly node --port 5001 --init\n  mayfly node --port 5002 --join \
@@ -139,40 +140,40 @@ fn node_command() -> clap::Command {
             Arg::new("file")
                 .value_name("FILE")
                 .value_parser(value_parser!(PathBuf))
-                .help("Configuration file"),
+                .help("Read settings from this file, in redis.conf format"),
         )
         .arg(
             Arg::new("supervisor")
                 .long("supervisor")
                 .value_parser(value_parser!(u32))
                 .hide(true)
-                .help("Process that this node must not outlive"),
+                .help("Exit when the process with this id exits"),
         )
         .arg(
             Arg::new("rename-command")
                 .long("rename-command")
                 .value_names(["command", "name"])
                 .action(ArgAction::Append)
-                .help("Give a command another name on this node, or none (\"\"); may be repeated"),
+                .help("Rename a command on this node, or disable it with \"\"; can be repeated"),
         )
         .arg(
             Arg::new("preferred-http-port")
                 .long("preferred-http-port")
                 .value_parser(value_parser!(u16))
                 .hide(true)
-                .help("HTTP port that is replaced by any other if it is taken"),
+                .help("Serve HTTP on this port, or on any free port if it is in use"),
         )
         .args(all().map(option))
 }
 
 fn local_command() -> clap::Command {
     clap::Command::new("local")
-        .about("Run a whole cluster on this machine, one process for each node")
+        .about("Run a whole cluster on this machine, one process per node")
         .args_override_self(true)
         .long_about(
-            "Run a whole cluster on this machine, one process for each node, on consecutive ports \
-             of 127.0.0.1. Prints a line for each node and then 'ready'. SIGINT or SIGTERM stops \
-             all nodes. The options of 'mayfly node' are passed to each node.",
+            "Run a whole cluster on this machine, one process per node, on consecutive ports of \
+             127.0.0.1. Prints one line per node, then 'ready'. SIGINT or SIGTERM stops all nodes. \
+             Options of 'mayfly node' are passed to every node.",
         )
         .arg(
             Arg::new("nodes")
@@ -180,7 +181,7 @@ fn local_command() -> clap::Command {
                 .value_name("number")
                 .value_parser(value_parser!(u16).range(1..=LOCAL_NODES_MAX))
                 .default_value("3")
-                .help("Nodes of the cluster"),
+                .help("Start this many nodes"),
         )
         .arg(
             Arg::new("port")
@@ -188,15 +189,17 @@ fn local_command() -> clap::Command {
                 .value_name("number")
                 .value_parser(value_parser!(u16))
                 .default_value("5001")
-                .help("Client port of the first node; 0 is none, beside --tls-port"),
+                .help(
+                    "Use consecutive client ports starting at this one; 0 leaves only --tls-port",
+                ),
         )
         .arg(
             Arg::new("respawn")
                 .long("respawn")
                 .action(ArgAction::SetTrue)
-                .help("Restart a node that ends by itself"),
+                .help("Restart nodes that exit or crash"),
         )
-        .args(passed_on().map(option))
+        .args(forwarded().map(option))
 }
 
 fn option((_, directive): (usize, &'static Directive)) -> Arg {
@@ -215,29 +218,32 @@ fn option((_, directive): (usize, &'static Directive)) -> Arg {
         Kind::Addresses => arg.allow_hyphen_values(true),
         _ => arg,
     };
-    let help = match directive.default {
-        "" => directive.doc.to_owned(),
-        default => format!("{} [default: {default}]", directive.doc),
-    };
+    let mut help = directive.doc.to_owned();
+    let choices = directive.kind.choices().join(", ");
+    for (label, text) in [("default", directive.described_default()), ("values", &choices)] {
+        if !text.is_empty() {
+            help += &format!(" [{label}: {text}]");
+        }
+    }
     arg.action(ArgAction::Set)
         .allow_negative_numbers(true)
         .value_name(directive.kind.placeholder())
         .help(help)
 }
 
-/// The given values of these directives, with their index in the table.
+/// The command-line values of these directives, each with its index in the table.
 fn overrides(
     matches: &ArgMatches,
     directives: impl Iterator<Item = (usize, &'static Directive)>,
 ) -> Vec<(usize, String)> {
-    let said = directives.filter_map(|(index, directive)| {
+    let values = directives.filter_map(|(index, directive)| {
         if directive.kind == Kind::Flag {
             return matches.get_flag(directive.name).then(|| (index, "yes".to_owned()));
         }
         let words = matches.get_many::<String>(directive.name)?;
         Some((index, words.cloned().collect::<Vec<_>>().join(" ")))
     });
-    said.collect()
+    values.collect()
 }
 
 fn node(matches: &ArgMatches) -> Result<NodeConfig, ConfigError> {
@@ -258,18 +264,18 @@ fn local(matches: &ArgMatches) -> Result<LocalConfig, ConfigError> {
     let given =
         |name| *matches.get_one::<u16>(name).expect("invariant: both options have a default");
     let (count, first_port) = (given("nodes"), given("port"));
-    let mut passed = overrides(matches, passed_on());
+    let mut passed = overrides(matches, forwarded());
     let loglevel = directives::find("loglevel").expect("invariant: the table has loglevel");
     if passed.iter().all(|(index, _)| *index != loglevel) {
         passed.push((loglevel, "warning".to_owned()));
     }
     let bind = directives::find("bind").expect("invariant: the table has bind");
     if passed.iter().any(|(index, _)| *index == bind) {
-        // The nodes dial each other at this address, even if they listen on others too.
+        // The nodes connect to each other over loopback, even if they also listen elsewhere.
         let announce = directives::find("announce-address").expect("invariant: the table has it");
         passed.push((announce, Ipv4Addr::LOCALHOST.to_string()));
     }
-    let is_port = |(index, _): &mut (usize, _)| COUNTED_UP.contains(&DIRECTIVES[*index].name);
+    let is_port = |(index, _): &mut (usize, _)| INCREMENTED.contains(&DIRECTIVES[*index].name);
     let first_ports: Vec<_> = passed.extract_if(.., is_port).collect();
     let port = directives::find("port").expect("invariant: the table has port");
     let nodes = (0..count).map(|position| {
@@ -301,8 +307,7 @@ fn local(matches: &ArgMatches) -> Result<LocalConfig, ConfigError> {
     })
 }
 
-/// Consecutive ports, beginning with the first. A port of 0, or a text that is no number, stays as
-/// it is.
+/// The port of the node at `position`. Port 0 and non-numeric values are returned unchanged.
 fn port_of_node(first: &str, position: u16) -> String {
     match first.parse::<u32>() {
         Ok(port @ 1..) => port.saturating_add(u32::from(position)).to_string(),
@@ -311,7 +316,7 @@ fn port_of_node(first: &str, position: u16) -> String {
 }
 
 /// Reduces clap's error to one line.
-fn refusal(error: &clap::Error, help: &'static str) -> CliError {
+fn usage_error(error: &clap::Error, help: &'static str) -> CliError {
     let rendered = error.render().to_string();
     if !error.use_stderr() {
         return CliError::Answer(rendered);

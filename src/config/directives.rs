@@ -1,20 +1,22 @@
 //! The table of directives: the single source for the command line, the configuration file, CONFIG
 //! GET and CONFIG SET.
 //!
-//! Architecture invariant: a directive is in this table for one of four reasons. The node honours
-//! it. Or its value is a fact about this server that tools ask for ([`Kind::Constant`]). Or it
-//! tunes internals of Redis, with no effect that a client could see ([`super::housekeeping`]). Or
-//! guides for other servers use it, and there is nothing here that it could act on
-//! ([`super::foreign`]). A node that is given a directive without effect says so when it starts
-//! ([`Effect`]).
+//! Every directive falls into one of four groups:
+//!
+//! - The node implements it.
+//! - It has one fixed value that tools query ([`Kind::Constant`]).
+//! - It tunes Redis internals and has no client-visible effect ([`super::housekeeping`]).
+//! - It appears in guides for other servers and does not apply here ([`super::foreign`]).
+//!
+//! At startup, a node logs every configured directive that has no effect ([`Effect`]).
 
 use std::sync::LazyLock;
 
 use super::foreign::{FOREIGN, NO_DISK};
 use super::housekeeping::HOUSEKEEPING;
 use super::http::HTTP;
-use super::locks::LOCKS;
-use super::moving_in::MOVING_IN;
+use super::migration::MIGRATION;
+use super::tls::TLS;
 use super::value::Kind;
 use crate::engine::settings::{Setting, SettingId};
 use crate::limits::NET_CORES_MAX;
@@ -43,15 +45,15 @@ pub enum Change {
     ByCluster,
 }
 
-/// The effect of a value that is given before the node runs.
+/// What happens when a directive is set at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The node honours the value. A constant accepts only its own value.
+    /// The value takes effect. A constant accepts only its fixed value.
     Full,
-    /// The value has no effect here.
+    /// The value is accepted and ignored.
     None,
-    /// The value asks for something that this server does not do, and the user may rely on it. The
-    /// text says what there is instead.
+    /// The value requests unsupported behaviour that the user may depend on. The node logs a
+    /// warning with this explanation.
     Promise(&'static str),
 }
 
@@ -66,7 +68,7 @@ pub enum Section {
     Cores,
     Consensus,
     Log,
-    /// Not listed, because only the default is allowed, or no value has an effect.
+    /// Hidden from `--help`, because the directive is a constant or has no effect.
     Fixed,
 }
 
@@ -82,7 +84,7 @@ impl Section {
             Section::Network => "Network",
             Section::Tls => "TLS and secrets",
             Section::Limits => "Limits",
-            Section::Dataset => "Keys and values, alike on all nodes",
+            Section::Dataset => "Data (cluster-wide)",
             Section::Cores => "CPU cores and machine",
             Section::Consensus => "Consensus",
             Section::Log => "Log",
@@ -101,6 +103,19 @@ pub fn find(name: &str) -> Option<usize> {
 impl Directive {
     pub fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
         std::iter::once(self.name).chain(self.alias)
+    }
+
+    /// The default as `--help` and the manual describe it. For some directives, being unset means
+    /// something other than the value that CONFIG GET shows.
+    pub fn described_default(&self) -> &'static str {
+        match self.name {
+            "name" => "the advertised client address",
+            "announce-address" => "the first bind address and the listening ports",
+            "cluster-enabled" => "detected per client",
+            "sentinel-requirepass" => "the cluster's users apply",
+            "io-threads" => "depends on the number of CPUs",
+            _ => self.default,
+        }
     }
 
     pub(super) const fn at_start(
@@ -125,14 +140,14 @@ impl Directive {
         Self { name, alias: None, default, kind, change, section, effect: Effect::Full, doc }
     }
 
-    /// A directive with no effect that a client could see.
-    pub(super) const fn unseen(
+    /// A directive that is stored and shown by CONFIG GET, but has no effect.
+    pub(super) const fn without_effect(
         name: &'static str,
         default: &'static str,
         kind: Kind,
         doc: &'static str,
     ) -> Self {
-        Self::at_run_time(Section::Fixed, name, default, kind, doc).idle()
+        Self::at_run_time(Section::Fixed, name, default, kind, doc).ignored()
     }
 
     pub(super) const fn constant(name: &'static str, value: &'static str) -> Self {
@@ -144,7 +159,7 @@ impl Directive {
             change: Change::AtRunTime,
             section: Section::Fixed,
             effect: Effect::Full,
-            doc: "has this one value here",
+            doc: "Supports only its default value",
         }
     }
 
@@ -153,14 +168,14 @@ impl Directive {
         self
     }
 
-    /// Before the node runs, any value is accepted, and has no effect.
-    pub(super) const fn idle(mut self) -> Self {
+    /// Accepts and ignores any value at startup.
+    pub(super) const fn ignored(mut self) -> Self {
         self.effect = Effect::None;
         self
     }
 
-    /// Likewise, but with a warning that says what there is `instead`.
-    pub(super) const fn promising(mut self, instead: &'static str) -> Self {
+    /// Accepts any value at startup, but logs a warning with the explanation `instead`.
+    pub(super) const fn unsupported(mut self, instead: &'static str) -> Self {
         self.effect = Effect::Promise(instead);
         self
     }
@@ -184,7 +199,7 @@ pub(super) const fn milliseconds(min: i64) -> Kind {
 /// The log levels, from the most to the least verbose.
 pub const LOG_LEVELS: &[&str] = &["debug", "verbose", "notice", "warning"];
 
-/// What to do about findings on the machine's settings.
+/// What to do if the kernel settings differ from the recommended ones.
 pub const SYSTEM_CHECKS: &[&str] = &["warn", "enforce", "off"];
 
 /// The clients that may use DEBUG.
@@ -207,12 +222,12 @@ pub const LAYOUTS: &[&str] = &["auto", "folded", "split"];
 use Directive as D;
 use Section::{Cluster, Consensus, Cores, Dataset, Limits, Log, Network};
 
-/// All directives: first those of the node, then those of the cluster.
+/// All directives: the per-node ones first, then the cluster-wide ones.
 pub static DIRECTIVES: LazyLock<Vec<Directive>> = LazyLock::new(|| {
     let of_cluster = SettingId::ALL.iter().map(of_cluster);
     OWN.iter()
-        .chain(LOCKS)
-        .chain(MOVING_IN)
+        .chain(TLS)
+        .chain(MIGRATION)
         .chain(HTTP)
         .chain(HOUSEKEEPING)
         .chain(FOREIGN)
@@ -241,113 +256,116 @@ static OWN: &[Directive] = &[
         "init",
         "no",
         Kind::Flag,
-        "Create a new cluster with this node as its first member. If members of a living cluster \
-         dial this node as one of theirs within about a second, it joins them instead",
+        "Bootstrap a new cluster with this node as its first member. The node listens for about a \
+         second first: if a running cluster still counts it as a member, it rejoins that cluster \
+         instead",
     ),
     D::at_start(
         Cluster,
         "init-now",
         "no",
         Kind::Flag,
-        "Create a new cluster at once, even if a living cluster still has this node as a member",
+        "Bootstrap a new cluster immediately, even if a running cluster still counts this node as \
+         a member",
     ),
     D::at_start(
         Cluster,
         "join",
         "",
         Kind::Peers,
-        "Join the cluster of any of these nodes (their client ports); retried until admitted",
+        "Join an existing cluster through any of these nodes (client addresses), retrying until \
+         admitted",
     ),
     D::at_start(
         Cluster,
         "join-attempts",
         "0",
         number(0, INT_MAX),
-        "Exit with status 69 after asking all nodes of --join this many times in vain; 0 is no \
-         limit",
+        "Exit with status 69 after this many failed attempts to join, each of which tries every \
+         --join address; 0 retries forever",
     ),
     D::at_start(
         Cluster,
         "observer",
         "no",
         Kind::Flag,
-        "Join as an observer: serve clients like every other node, but never vote or count towards \
-         a majority",
+        "Join as an observer, which serves clients like any other node but never votes or counts \
+         towards a majority",
     ),
     D::at_start(
         Cluster,
         "peers",
         "",
         Kind::Peers,
-        "All nodes of the cluster (their client ports), including this one. It joins the cluster \
-         of the others, or founds one with them if all answer that they have none",
+        "List the client addresses of all nodes, including this one. The node joins their cluster, \
+         or bootstraps a new one with them if every node reports that it has none",
     ),
     D::at_start(
         Cluster,
         "cluster-config-file",
         "",
         Kind::Text,
-        "File with the list of --peers: a line 'name host:port' for each node. The names are slot \
-         names. The ports are all client ports, or all cluster ports that are as far above the \
-         client ports as this node's",
+        "Read the node list from this file instead of --peers, one 'name host:port' line per node. \
+         List either all client ports or all peer ports; with peer ports, every node must use the \
+         same offset from its client port",
     ),
     D::at_start(
         Cluster,
         "on-total-loss",
         "unanimous",
         Kind::OneOf(ON_TOTAL_LOSS),
-        "What listed nodes do when all of them have lost their data or start for the first time: \
-         found a new, empty cluster (unanimous), or wait for RAFT.CLUSTER INIT (manual)",
+        "Choose what happens when no node in --peers has any data, at first start or after all \
+         were lost: bootstrap an empty cluster (unanimous), or wait for RAFT.CLUSTER INIT (manual)",
     ),
     D::at_run_time(
         Cluster,
         "on-majority-loss",
         "manual",
         Kind::OneOf(ON_MAJORITY_LOSS),
-        "What a survivor does when a majority of the voters is lost: wait for RAFT.CLUSTER \
-         FORCE-RECOVER (manual), or go on with the data it has once new processes answer at the \
-         addresses of all lost voters (recover). Use recover only where no address ever moves to \
-         another machine",
+        "Choose what a surviving node does after a majority of the voters is lost: wait for \
+         RAFT.CLUSTER FORCE-RECOVER (manual), or continue with its own data once every lost voter \
+         has been restarted at the same address (recover). Use recover only if addresses never \
+         move between machines",
     ),
     D::at_run_time(
         Cluster,
         "leave-on-terminate",
         "no",
         Kind::YesNo,
-        "Leave the cluster when told to stop: for nodes that do not come back under their name",
+        "Leave the cluster on SIGTERM. Use this for nodes that will not come back under the same \
+         name",
     ),
     D::at_run_time(
         Cluster,
         "shutdown-timeout",
         "8",
         number(0, INT_MAX),
-        "Seconds for which a node that is told to stop serves on while too few others hold the \
-         data; Docker kills a container after 10",
+        "Delay a shutdown by up to this many seconds while too few other nodes hold the data. \
+         Docker kills a container after 10 seconds by default",
     ),
     D::at_run_time(
         Cluster,
         "silent-voter-timeout",
         "60s",
         milliseconds(0),
-        "Time after which a silent voter counts as dead: a new node takes its place, or it is \
-         removed if the cluster can lose more nodes without it; 0 is never",
+        "Treat a voter as dead after it has been unreachable for this long. A joining node then \
+         replaces it, or it is removed if that improves fault tolerance; 0 disables this",
     ),
     D::at_start(
         Cluster,
         "name",
         "",
         Kind::Text,
-        "Name of the slot, the place that this node takes in the cluster; keep it after a restart \
-         [default: the announced client address]",
+        "Identify this node by this name. A restarted node replaces the member with the same name, \
+         so keep it stable",
     ),
     D::at_start(
         Cluster,
         "announce-address",
         "",
         Kind::Announce,
-        "Address at which clients reach this node and, after an @, its port for peers, if it \
-         listens elsewhere, as with published ports of a container [default: the first bind \
-         address and the ports]",
+        "Advertise this address to clients and other nodes instead of the listening address, for \
+         example behind NAT or published container ports. The port after the @ is the peer port",
     )
     .alias("raft.addr"),
     D::at_start(
@@ -355,97 +373,120 @@ static OWN: &[Directive] = &[
         "cluster-announce-ip",
         "",
         Kind::Host,
-        "Host of announce-address, by its name in Redis Cluster",
+        "Set the host of announce-address (Redis Cluster's name for it)",
     ),
     D::at_start(
         Cluster,
         "cluster-announce-port",
         "0",
         number(0, 65535),
-        "Client port of announce-address; 0 is the port on which the node listens",
+        "Set the client port of announce-address; 0 advertises the listening port",
     ),
     D::at_start(
         Cluster,
         "cluster-announce-bus-port",
         "0",
         number(0, 65535),
-        "Peer port of announce-address; 0 is cluster-announce-port plus 10000, if that is given",
+        "Set the peer port of announce-address; 0 advertises cluster-announce-port + 10000 if that \
+         is set, and the listening peer port otherwise",
     ),
     D::at_start(
         Cluster,
         "cluster-enabled",
         "no",
         Kind::YesNo,
-        "What every client is told: that this is a node of Redis Cluster (yes), or a single server \
-         (no). Unless it is given, clients for clusters find one, and all others a single server",
+        "Present this node to every client as a Redis Cluster node (yes) or as a standalone server \
+         (no). If unset, cluster clients see a cluster, other clients see a standalone server, and \
+         CONFIG GET shows no",
     ),
-    D::at_start(Network, "port", "5001", number(0, 65535), "Client port; 0 leaves only --tls-port"),
-    D::at_start(Network, "unixsocket", "", Kind::Text, "Path of a Unix socket for clients"),
-    D::at_start(Network, "unixsocketperm", "0", Kind::Text, "Its permissions, such as 770"),
+    D::at_start(
+        Network,
+        "port",
+        "5001",
+        number(0, 65535),
+        "Listen for clients on this port; 0 disables it, leaving only --tls-port",
+    ),
+    D::at_start(
+        Network,
+        "unixsocket",
+        "",
+        Kind::Text,
+        "Also listen for clients on a Unix socket at this path",
+    ),
+    D::at_start(
+        Network,
+        "unixsocketperm",
+        "0",
+        Kind::Text,
+        "Set the permissions of the Unix socket, in octal, such as 770",
+    ),
     D::at_start(
         Network,
         "cluster-port",
         "0",
         number(0, 65535),
-        "Peer port; 0 is the client port plus 10000",
+        "Listen for other nodes on this port (the peer port); 0 uses the client port + 10000",
     ),
     D::at_start(
         Network,
         "sentinel-port",
         "0",
         number(0, 65535),
-        "Port at which clients of Redis Sentinel find the leader; 0 is none",
+        "Serve the Redis Sentinel protocol on this port, so that Sentinel clients can find the \
+         leader; 0 disables it",
     ),
     D::at_start(
         Network,
         "sentinel-master-name",
         "mymaster",
         Kind::Text,
-        "Name by which clients of Redis Sentinel ask for the leader",
+        "Report the leader to Sentinel clients under this master name",
     ),
     D::at_start(
         Network,
         "bind",
         "127.0.0.1",
         Kind::Addresses,
-        "IP addresses to listen on, separated by commas; * is every IPv4 address, a leading - \
-         marks one that may be absent",
+        "Listen on these comma-separated IP addresses; * means all IPv4 addresses, and a leading - \
+         skips an address that is not available",
     ),
     D::at_start(
         Network,
         "tcp-backlog",
         "511",
         number(1, INT_MAX),
-        "Connections that may wait to be accepted",
+        "Limit the number of connections waiting to be accepted",
     ),
     D::at_start(
         Network,
         "io",
         "auto",
         Kind::OneOf(Io::NAMES),
-        "Kernel interface for sockets: uring is faster, epoll works on every Linux, and auto is \
-         uring where the kernel has it and permits it",
+        "Select the kernel interface for sockets: uring is faster, epoll works everywhere, and \
+         auto uses io_uring if the kernel supports and permits it",
     ),
     D::at_run_time(
         Network,
         "tcp-keepalive",
         "300",
         number(0, INT_MAX),
-        "Seconds after which a silent client is probed; 0 is never",
+        "Send TCP keepalive probes to clients that have been idle for this many seconds; 0 \
+         disables them",
     ),
     D::at_run_time(
         Network,
         "timeout",
         "0",
         number(0, INT_MAX),
-        "Seconds after which an idle client is closed; 0 is never",
+        "Disconnect clients that have been idle for this many seconds; 0 disables the timeout",
     ),
     D::at_run_time(
         Network,
         "busy-reply-threshold",
         "5000",
         Kind::Milliseconds { min: 0, max: i64::MAX },
-        "Milliseconds of a script after which other clients get BUSY; 0 is never",
+        "Reply BUSY to other clients once a script has run for this many milliseconds; 0 never \
+         does",
     )
     .alias("lua-time-limit"),
     D::at_run_time(
@@ -453,46 +494,46 @@ static OWN: &[Directive] = &[
         "requirepass",
         "",
         Kind::Text,
-        "Password of the default user, which clients must give by AUTH; empty is none; CONFIG SET \
-         changes it for the whole cluster",
+        "Require this password for the default user. CONFIG SET changes it on all nodes",
     ),
     D::at_run_time(
         Network,
         "protected-mode",
         "no",
         Kind::YesNo,
-        "Serve only clients on this machine while the default user has no password; nodes of other \
-         machines cannot join then either",
+        "Accept only local connections while the default user has no password. This also keeps \
+         nodes on other machines from joining",
     ),
     D::at_start(
         Network,
         "aclfile",
         "",
         Kind::Text,
-        "File with one user per line. The first node of a cluster brings these users to it. The \
-         file is read at the start and by ACL LOAD, and never written",
+        "Load ACL users from this file, one per line, at startup and on ACL LOAD. A new cluster \
+         starts with the users of its first node. The file is never written",
     ),
     D::at_run_time(
         Network,
         "acl-pubsub-default",
         "resetchannels",
         Kind::OneOf(PUBSUB_DEFAULTS),
-        "Channels that new users may access; CONFIG SET changes it for the whole cluster",
+        "Give new ACL users access to all Pub/Sub channels (allchannels) or none (resetchannels). \
+         CONFIG SET changes it on all nodes",
     ),
     D::at_run_time(
         Network,
         "acllog-max-len",
         "128",
         number(0, INT_MAX),
-        "Denials by this node that ACL LOG keeps",
+        "Limit the number of entries in this node's ACL LOG",
     ),
     D::at_run_time(
         Cluster,
         "masteruser",
         "",
         Kind::Text,
-        "User as which this node logs in to other nodes and to the source of REPLICAOF; empty is \
-         the default user",
+        "Authenticate as this user to other nodes and to a REPLICAOF source, instead of as the \
+         default user",
     )
     .alias("raft.cluster-user"),
     D::at_run_time(
@@ -500,8 +541,8 @@ static OWN: &[Directive] = &[
         "masterauth",
         "",
         Kind::Text,
-        "Password with which this node logs in to other nodes and to the source of REPLICAOF; for \
-         other nodes, empty is that of requirepass",
+        "Authenticate with this password to other nodes and to a REPLICAOF source. If empty, \
+         requirepass is used for other nodes",
     )
     .alias("raft.cluster-password"),
     D::at_start(
@@ -509,121 +550,132 @@ static OWN: &[Directive] = &[
         "enable-debug-command",
         "no",
         Kind::OneOf(DEBUG_COMMAND),
-        "Who may use DEBUG: nobody, clients on this machine (local), or all (yes)",
+        "Allow the DEBUG command for no clients (no), local clients (local) or all clients (yes)",
     ),
     D::at_run_time(
         Limits,
         "maxclients",
         "10000",
         number(1, u32::MAX as i64),
-        "Clients connected at the same time",
+        "Limit the number of connected clients",
     ),
     D::at_run_time(
         Limits,
         "proto-max-bulk-len",
         "512mb",
         bytes(MB),
-        "Longest single argument of a command",
+        "Limit the size of a single command argument",
     ),
     D::at_run_time(
         Limits,
         "tracking-table-max-keys",
         "1000000",
         number(0, i64::MAX),
-        "Keys for which the node remembers the clients that use CLIENT TRACKING; 0 is no limit",
+        "Limit the number of keys tracked for CLIENT TRACKING; 0 means no limit",
     ),
     D::at_run_time(
         Limits,
         "client-query-buffer-limit",
         "1gb",
         bytes(MB),
-        "Received request bytes that are not run yet, at which a client is closed",
+        "Disconnect a client whose unprocessed input exceeds this size",
     ),
     D::at_run_time(
         Limits,
         "client-output-buffer-limit",
         "normal 0 0 0 replica 256mb 64mb 60 pubsub 32mb 8mb 60",
         Kind::OutputLimit,
-        "Unsent bytes at which a client is closed: one hard limit, or '<class> <hard> <soft> <soft \
-         seconds>' for the classes normal, pubsub (subscribers) and replica; 0 is no limit",
+        "Disconnect a client whose unsent replies exceed this size. Give one hard limit for normal \
+         clients, or '<class> <hard> <soft> <soft seconds>' for the class normal, pubsub or \
+         replica; 0 means no limit",
     ),
     D::at_run_time(
         Limits,
         "maxmemory-clients",
         "0",
         Kind::BytesOrShare,
-        "Bytes that the buffers of all clients may take, or their share of maxmemory, as in 5%. \
-         Above that, clients are closed that hold most; 0 is no limit while memory is left",
+        "Limit the total size of all client buffers, in bytes or as a percentage of maxmemory such \
+         as 5%. Above the limit, the clients with the largest buffers are disconnected; 0 applies \
+         a limit only when the node is low on memory",
     ),
     D::at_start(
         Limits,
         "memory-limit",
         "0",
         bytes(0),
-        "Memory that this node may use; 0 is that of its control group or machine. The defaults of \
-         other sizes depend on it, and near it writes get an error",
+        "Set how much memory this node may use; 0 uses the limit of its cgroup or machine. Default \
+         buffer sizes scale with it, and writes fail with OOM near the limit",
     ),
     D::at_run_time(
         Limits,
         "uncommitted-bytes-max",
         "64mb",
         bytes(MB),
-        "Bytes of accepted and not yet acknowledged writes at which a net role stops reading from \
-         its clients",
+        "Stop reading from the clients of a net role (a network thread) while this many bytes of \
+         their writes await acknowledgement",
     ),
     D::at_run_time(
         Limits,
         "no-leader-timeout",
         "5s",
         milliseconds(1),
-        "How long requests wait for a leader, or for its answer, before they get an error",
+        "Fail a request after it has waited this long for a leader, or for the leader's response",
     ),
     D::at_start(
         Cores,
         "layout",
         "auto",
         Kind::OneOf(LAYOUTS),
-        "folded: all roles on one core; split: each role on its own, unpinned where the CPUs are \
-         too few; auto: split from three CPUs on, if the quota covers them and they wake quickly",
+        "Assign the net, raft and apply roles to threads: all on one thread (folded), or one \
+         thread each (split), unpinned if there are too few CPUs. auto splits if the CPU quota \
+         covers at least three CPUs and they wake up quickly",
     ),
     D::at_start(
         Cores,
         "cores",
         "0",
         number(0, NET_CORES_MAX as i64 + 2),
-        "Maximum number of cores to use, each pinned to a CPU; 0 is as many as useful",
+        "Use at most this many threads for the roles, each pinned to a CPU; 0 chooses \
+         automatically",
     ),
     D::at_start(
         Cores,
         "raft-core",
         "",
         Kind::Cpus { count_max: 1 },
-        "CPU of the raft role; a CPU named for several roles runs them all",
+        "Pin the raft role (replication and elections) to this CPU. Roles pinned to the same CPU \
+         share a thread",
     ),
-    D::at_start(Cores, "apply-core", "", Kind::Cpus { count_max: 1 }, "CPU of the apply role"),
+    D::at_start(
+        Cores,
+        "apply-core",
+        "",
+        Kind::Cpus { count_max: 1 },
+        "Pin the apply role (command execution) to this CPU",
+    ),
     D::at_start(
         Cores,
         "net-cores",
         "",
         Kind::Cpus { count_max: NET_CORES_MAX },
-        "CPUs of the net roles, such as 0,2-4",
+        "Run one net role (client connections) on each of these CPUs, such as 0,2-4",
     ),
     D::at_start(
         Cores,
         "system-check",
         "warn",
         Kind::OneOf(SYSTEM_CHECKS),
-        "What to do if settings of the machine differ from tuning/settings.conf: log them (warn), \
-         or refuse to start (enforce); off skips the check",
+        "Compare the kernel settings with tuning/settings.conf at startup, and log differences \
+         (warn), refuse to start (enforce), or skip the check (off)",
     ),
     D::at_run_time(
         Consensus,
         "raft.election-timeout",
         "400",
         milliseconds(2),
-        "A follower that hears no leader for one to two times this long stands for election. If \
-         only raft.request-timeout is given, and leaves no room for the default, this is four \
-         times that",
+        "Start an election after hearing nothing from the leader for one to two times this long. \
+         Must be at least twice raft.request-timeout; if the default is too short for that, four \
+         times raft.request-timeout is used",
     )
     .alias("cluster-election-timeout"),
     D::at_run_time(
@@ -631,7 +683,7 @@ static OWN: &[Directive] = &[
         "raft.request-timeout",
         "50",
         milliseconds(1),
-        "Time between two heartbeats of a leader",
+        "Send leader heartbeats at this interval",
     )
     .alias("cluster-heartbeat-interval"),
     D::at_run_time(
@@ -639,8 +691,8 @@ static OWN: &[Directive] = &[
         "raft.quorum-reads",
         "yes",
         Kind::YesNo,
-        "Confirm reads with a majority; with no, they are answered at once from local data, which \
-         may be stale",
+        "Confirm reads with a majority, which makes them linearizable. With no, reads are served \
+         from local data and may be stale",
     )
     .alias("quorum-reads"),
     D::at_run_time(
@@ -648,22 +700,22 @@ static OWN: &[Directive] = &[
         "raft.log-max-cache-size",
         "256mb",
         bytes(MB),
-        "Bytes of log kept in memory before it is compacted",
+        "Compact the Raft log when it exceeds this size",
     ),
     D::at_run_time(
         Consensus,
         "raft.log-max-entries",
         "0",
         number(0, INT_MAX),
-        "Entries of the log kept in memory before it is compacted; 0 is as many as its bytes allow",
+        "Compact the Raft log when it exceeds this many entries; 0 limits only its size",
     ),
     D::at_run_time(
         Consensus,
         "raft.upgrade",
         "auto",
         Kind::OneOf(UPGRADE),
-        "What a leader does when all nodes run a newer program: have the cluster use what is new, \
-         or hold it at its level, so that the former program can still take over; the same on all \
+        "Enable a new version's features as soon as all nodes run it (auto), or keep the cluster \
+         at its current level so that you can still roll back (hold). Use the same value on all \
          nodes",
     ),
     D::at_run_time(
@@ -671,7 +723,7 @@ static OWN: &[Directive] = &[
         "raft.append-req-max-count",
         "64",
         number(1, INT_MAX),
-        "AppendEntries in flight to one peer",
+        "Limit the number of AppendEntries messages in flight to each follower",
     )
     .alias("raft.max-append-req-in-flight"),
     D::at_run_time(
@@ -679,92 +731,99 @@ static OWN: &[Directive] = &[
         "raft.append-req-max-size",
         "2mb",
         Kind::Bytes { min: 1024, max: INT_MAX },
-        "Bytes of entries in one AppendEntries",
+        "Limit the size of the entries in one AppendEntries message",
     ),
     D::at_run_time(
         Consensus,
         "raft.reconnect-interval",
         "100",
         milliseconds(1),
-        "Time before a lost peer is dialled again",
+        "Wait this long before reconnecting to another node",
     ),
     D::at_run_time(
         Log,
         "loglevel",
         "notice",
         Kind::OneOf(LOG_LEVELS),
-        "Lowest level that is logged",
+        "Log messages of this level and above",
     )
     .alias("raft.loglevel"),
-    D::at_start(Log, "logfile", "", Kind::Text, "File to log to; empty is stderr"),
+    D::at_start(Log, "logfile", "", Kind::Text, "Append the log to this file instead of stderr"),
     D::at_run_time(
         Log,
         "slowlog-log-slower-than",
         "10000",
         number(-1, i64::MAX),
-        "Microseconds of execution from which a command is logged in SLOWLOG; -1 is never",
+        "Record commands in SLOWLOG that run for at least this many microseconds; -1 disables it",
     )
     .alias("commandlog-execution-slower-than"),
-    D::at_run_time(Log, "slowlog-max-len", "128", number(0, i64::MAX), "Entries of SLOWLOG")
-        .alias("commandlog-slow-execution-max-len"),
+    D::at_run_time(
+        Log,
+        "slowlog-max-len",
+        "128",
+        number(0, i64::MAX),
+        "Limit the number of SLOWLOG entries",
+    )
+    .alias("commandlog-slow-execution-max-len"),
     D::at_run_time(
         Log,
         "commandlog-request-larger-than",
         "1048576",
         number(-1, i64::MAX),
-        "Bytes above which a request is logged in COMMANDLOG; -1 is never",
+        "Record requests larger than this many bytes in COMMANDLOG; -1 disables it",
     ),
     D::at_run_time(
         Log,
         "commandlog-large-request-max-len",
         "128",
         number(0, i64::MAX),
-        "Large requests that COMMANDLOG keeps",
+        "Limit the number of large requests in COMMANDLOG",
     ),
     D::at_run_time(
         Log,
         "commandlog-reply-larger-than",
         "1048576",
         number(-1, i64::MAX),
-        "Bytes above which a reply is logged in COMMANDLOG; -1 is never",
+        "Record replies larger than this many bytes in COMMANDLOG; -1 disables it",
     ),
     D::at_run_time(
         Log,
         "commandlog-large-reply-max-len",
         "128",
         number(0, i64::MAX),
-        "Large replies that COMMANDLOG keeps",
+        "Limit the number of large replies in COMMANDLOG",
     ),
     D::at_run_time(
         Log,
         "latency-monitor-threshold",
         "0",
         number(0, i64::MAX),
-        "Milliseconds from which LATENCY records an event as a spike; 0 is never",
+        "Record events that take at least this many milliseconds for the LATENCY command; 0 \
+         disables it",
     ),
     D::at_run_time(
         Log,
         "latency-tracking",
         "yes",
         Kind::YesNo,
-        "Keep distributions of how long commands run, for INFO latencystats and LATENCY HISTOGRAM",
+        "Keep per-command latency histograms for INFO latencystats and LATENCY HISTOGRAM",
     ),
     D::at_run_time(
         Log,
         "latency-tracking-info-percentiles",
         "50 99 99.9",
         Kind::Percentiles,
-        "Percentiles that INFO latencystats shows",
+        "Show these percentiles in INFO latencystats",
     ),
-    // The cluster assigns ids, which are log positions. RedisRaft's word for "automatic" is 0.
-    D::constant("raft.id", "0").promising("the cluster gives its members their ids"),
-    // A survivor cannot know what it lacks, so only an operator can make it go on.
+    // The cluster assigns member ids (log indexes). In RedisRaft, 0 means automatic.
+    D::constant("raft.id", "0").unsupported("the cluster assigns member ids automatically"),
+    // A survivor cannot know which writes it is missing, so by default it halts.
     D::constant("on-quorum-loss", "halt"),
     // Every node serves every command.
-    D::constant("raft.follower-proxy", "yes").alias("follower-proxy").idle(),
-    D::constant("save", "").promising(NO_DISK),
-    D::constant("appendonly", "no").promising(NO_DISK),
-    D::constant("daemonize", "no").promising("the node stays in the foreground"),
+    D::constant("raft.follower-proxy", "yes").alias("follower-proxy").ignored(),
+    D::constant("save", "").unsupported(NO_DISK),
+    D::constant("appendonly", "no").unsupported(NO_DISK),
+    D::constant("daemonize", "no").unsupported("the node always runs in the foreground"),
     D::constant("replicaof", "").alias("slaveof"),
-    D::constant("activedefrag", "no").idle(),
+    D::constant("activedefrag", "no").ignored(),
 ];

@@ -1,12 +1,11 @@
-//! Whether other machines can read and change the data without a password.
+//! Detects a node that other machines can use without a password.
 
 use super::value::BindAddress;
 use super::{NodeConfig, Start};
 use crate::engine::acl::{Acl, Seed};
 
 impl NodeConfig {
-    /// The warning that a node logs at its start if every machine that reaches it may do
-    /// everything.
+    /// The startup warning for a node that listens on a non-loopback address without a password.
     pub fn exposure(&self) -> Option<String> {
         let is_open = |address: &&BindAddress| !address.ip.is_loopback();
         let open: Vec<String> =
@@ -15,15 +14,15 @@ impl NodeConfig {
             return None;
         }
         Some(format!(
-            "no password is set: whoever reaches port {} of {} can read and change all data. Set \
-             requirepass, or listen only where every machine may do that",
+            "no password is set: anyone who can reach port {} on {} can read and change all data. \
+             Set requirepass, or bind only to a trusted network",
             self.port,
             open.join(", ")
         ))
     }
 
-    /// Whether the default user needs a password, or is off. A node that has one for the others of
-    /// its cluster will have the users of that cluster.
+    /// Whether the default user requires a password or is disabled. A joining node with
+    /// `masterauth` counts as protected, because it will adopt the users of its cluster.
     fn has_password(&self) -> bool {
         let joins = matches!(self.start, Start::Join(_) | Start::Listed { .. });
         if joins && !self.settings.text("masterauth").is_empty() {
@@ -64,7 +63,7 @@ mod tests {
         ] {
             let warning = warning(options).unwrap_or_else(|| panic!("{options}"));
             let named = if options.contains('*') { "0.0.0.0" } else { "10.0.0.1" };
-            assert!(warning.contains(&format!("port 5001 of {named} can read")), "{warning}");
+            assert!(warning.contains(&format!("port 5001 on {named} can read")), "{warning}");
         }
         for options in [
             "",

@@ -1,8 +1,8 @@
-//! Configuration files: one directive a line, `name value`, in the format of Redis.
+//! Parses configuration files in Redis's format: one `name value` directive per line.
 //!
-//! `#` starts a comment line, and quotes keep a value together. `include other.conf` reads another
-//! file at that place, and `include conf.d/*.conf` all that match, by name; a relative path starts
-//! from the folder of the including file. A later line overrides an earlier one.
+//! `#` starts a comment line, and values can be quoted. `include other.conf` reads another file in
+//! place, and `include conf.d/*.conf` reads all matching files in name order. Relative paths are
+//! resolved from the including file's directory. Later lines override earlier ones.
 
 use std::ffi::OsString;
 use std::fs;
@@ -17,52 +17,52 @@ use super::value::ValueError;
 use crate::engine::acl::{Acl, AclError};
 use crate::glob::{glob_match, is_glob};
 
-/// The deepest nesting of `include`, which also stops a file that includes itself.
+/// Maximum nesting of `include`. This also stops a file that includes itself.
 const INCLUDE_DEPTH_MAX: usize = 16;
 
-/// People write configuration files by hand, so a longer file is something else.
+/// Configuration files are written by hand, so a larger file is probably the wrong file.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// The directives whose values may have any bytes.
+/// Directives whose values may contain arbitrary bytes.
 const PASSWORDS: [&str; 3] = ["requirepass", "masterauth", "sentinel-requirepass"];
 
-/// The faults that are told at once. A file with more is probably something else.
-const FAULTS_MAX: usize = 20;
+/// Maximum number of errors reported. A file with more is probably not a configuration file.
+const ERRORS_MAX: usize = 20;
 
-/// What is wrong with a file, one line for each fault. Invariant: there is one.
+/// The errors in a configuration file, displayed one per line. Invariant: not empty.
 #[derive(Debug, thiserror::Error)]
-#[error("*** FATAL CONFIG FILE ERROR *** {}", told(.0))]
-pub struct FileError(Vec<Fault>);
+#[error("*** FATAL CONFIG FILE ERROR *** {}", lines(.0))]
+pub struct FileError(Vec<Located>);
 
 #[derive(Debug)]
-struct Fault {
+struct Located {
     path: PathBuf,
-    /// The line with the fault and its number, if the fault belongs to one line.
+    /// The number and text of the offending line, unless the error concerns the whole file.
     line: Option<(usize, String)>,
     problem: Problem,
 }
 
-fn told(faults: &[Fault]) -> String {
-    let told = faults.iter().map(|Fault { path, line, problem }| match line {
+fn lines(errors: &[Located]) -> String {
+    let lines = errors.iter().map(|Located { path, line, problem }| match line {
         Some((number, text)) => format!("{}:{number}: '{text}': {problem}", path.display()),
         None => format!("{}: {problem}", path.display()),
     });
-    told.collect::<Vec<_>>().join("\n")
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 #[derive(Debug, thiserror::Error)]
 enum Problem {
     #[error("cannot be read: {0}")]
     Unreadable(#[from] io::Error),
-    #[error("is too long for a configuration file")]
+    #[error("too large for a configuration file")]
     TooLong,
-    #[error("only a password may have control characters, or bytes that are not UTF-8 text")]
+    #[error("control characters and invalid UTF-8 are allowed only in passwords")]
     NotText,
     #[error("include is nested more than {INCLUDE_DEPTH_MAX} deep")]
     TooDeep,
     #[error("unbalanced quotes")]
     Quotes,
-    #[error("unknown directive '{0}'; 'mayfly node --help' lists what there is")]
+    #[error("unknown directive '{0}'; see 'mayfly node --help' for the supported ones")]
     Unknown(String),
     #[error("wrong number of arguments")]
     Arity,
@@ -74,25 +74,25 @@ enum Problem {
     Rename(#[from] RenameError),
 }
 
-/// Sets all directives of the file.
+/// Applies all directives in the file.
 pub fn read(path: &Path, settings: &mut Settings) -> Result<(), FileError> {
-    let mut reader = Reader { settings, faults: Vec::new() };
+    let mut reader = Reader { settings, errors: Vec::new() };
     reader.read_file(path, 0);
     reader.finish()
 }
 
-/// The text of a file, to be written back with changes.
+/// The text of a file, for CONFIG REWRITE to edit.
 pub fn text(path: &Path) -> Result<String, FileError> {
     let text = contents(path).map(|bytes| match decoded(&bytes) {
         text if text.contains('\n') => text,
         text => text.replace('\r', "\n"),
     });
-    text.map_err(|problem| FileError(vec![Fault { path: path.to_owned(), line: None, problem }]))
+    text.map_err(|problem| FileError(vec![Located { path: path.to_owned(), line: None, problem }]))
 }
 
 /// Like [`read`], as if `text` were the content of the file.
 pub fn read_as(path: &Path, text: &str, settings: &mut Settings) -> Result<(), FileError> {
-    let mut reader = Reader { settings, faults: Vec::new() };
+    let mut reader = Reader { settings, errors: Vec::new() };
     reader.read_lines(path, text, 0);
     reader.finish()
 }
@@ -108,25 +108,25 @@ pub fn directive_of(line: &str) -> Option<(usize, String)> {
 }
 
 /// Whether a line of a file defines a user.
-pub fn is_of_user(line: &str) -> bool {
+pub fn defines_user(line: &str) -> bool {
     line.split_whitespace().next().is_some_and(|name| name.eq_ignore_ascii_case("user"))
 }
 
-/// Goes on behind a fault, to tell all of them at once.
+/// Continues after an error, so that all errors are reported together.
 struct Reader<'a> {
     settings: &'a mut Settings,
-    faults: Vec<Fault>,
+    errors: Vec<Located>,
 }
 
 impl Reader<'_> {
     fn finish(self) -> Result<(), FileError> {
-        if self.faults.is_empty() { Ok(()) } else { Err(FileError(self.faults)) }
+        if self.errors.is_empty() { Ok(()) } else { Err(FileError(self.errors)) }
     }
 
-    /// A file that includes itself must not be read on behind the deepest place.
-    fn gives_up(&self) -> bool {
-        let is_too_deep = |fault: &Fault| matches!(fault.problem, Problem::TooDeep);
-        self.faults.len() >= FAULTS_MAX || self.faults.last().is_some_and(is_too_deep)
+    /// Whether to stop reading: after too many errors, or when a file includes itself.
+    fn must_stop(&self) -> bool {
+        let is_too_deep = |error: &Located| matches!(error.problem, Problem::TooDeep);
+        self.errors.len() >= ERRORS_MAX || self.errors.last().is_some_and(is_too_deep)
     }
 
     fn read_file(&mut self, path: &Path, depth: usize) {
@@ -137,25 +137,25 @@ impl Reader<'_> {
         match bytes {
             Ok(bytes) => self.read_lines(path, &decoded(&bytes), depth),
             Err(problem) => {
-                self.faults.push(Fault { path: path.to_owned(), line: None, problem });
+                self.errors.push(Located { path: path.to_owned(), line: None, problem });
             }
         }
     }
 
     fn read_lines(&mut self, path: &Path, text: &str, depth: usize) {
-        // Files of old Macs have no other line ends.
+        // Classic Mac OS files end lines with a bare CR.
         let end = if text.contains('\n') { '\n' } else { '\r' };
         for (position, line) in text.split(end).enumerate() {
             let line = line.trim_ascii();
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            if self.gives_up() {
+            if self.must_stop() {
                 return;
             }
             if let Err(problem) = self.read_line(path, line, depth) {
                 let line = Some((position + 1, line.to_owned()));
-                self.faults.push(Fault { path: path.to_owned(), line, problem });
+                self.errors.push(Located { path: path.to_owned(), line, problem });
             }
         }
     }
@@ -168,7 +168,7 @@ impl Reader<'_> {
             let [included] = values else { return Err(Problem::Arity) };
             let folder = path.parent().unwrap_or(Path::new(""));
             for file in matching(&folder.join(included)) {
-                if !self.gives_up() {
+                if !self.must_stop() {
                     self.read_file(&file, depth + 1);
                 }
             }
@@ -185,8 +185,8 @@ impl Reader<'_> {
     }
 }
 
-/// The files that `include` means, in the order of their names. The last part of the path may have
-/// wildcards. Then there may be none, and hidden files are left out.
+/// The files that an `include` path refers to, sorted by name. The last path component may be a
+/// glob, which skips hidden files and may match nothing.
 fn matching(path: &Path) -> Vec<PathBuf> {
     let pattern = path.file_name().unwrap_or_default().as_encoded_bytes();
     if !is_glob(pattern) || path.exists() {
@@ -218,14 +218,14 @@ fn user(values: &[String], settings: &mut Settings) -> Result<(), Problem> {
 }
 
 fn contents(path: &Path) -> Result<Vec<u8>, Problem> {
-    // A file that is not a plain one may report no length, or have no end.
+    // A device or pipe may report no length, or never end.
     let mut bytes = Vec::new();
     fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX { Err(Problem::TooLong) } else { Ok(bytes) }
 }
 
-/// The text of a file, also of one that an editor of Windows has written as UTF-16. Bytes that are
-/// no text are in the form of [`raw`].
+/// Decodes a file as UTF-8, or as UTF-16 if it has a byte order mark. Invalid bytes are escaped by
+/// [`raw`].
 fn decoded(bytes: &[u8]) -> String {
     let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
@@ -256,11 +256,11 @@ fn directive(name: &str, values: &[String], settings: &mut Settings) -> Result<(
     Ok(settings.preset(index, &value)?)
 }
 
-/// Splits a line at blanks, by Redis's rules. Double quotes keep a word together, and allow the
-/// escapes `\n`, `\r`, `\t`, `\a`, `\b`, `\xHH`, and `\` before any other byte. Within single
-/// quotes only `\'` is special. `None` if a quote is not closed, or is closed within a word.
+/// Splits a line at whitespace, by Redis's rules. Double quotes allow the escapes `\n`, `\r`, `\t`,
+/// `\a`, `\b`, `\xHH`, and `\` before any other byte. Within single quotes only `\'` is special.
+/// Returns `None` if a quote is unclosed or closes in the middle of an argument.
 ///
-/// Words may have any bytes, in the form of [`raw`].
+/// Arguments may contain arbitrary bytes, escaped by [`raw`].
 fn split_words(line: &str) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut rest = line.chars().peekable();
@@ -268,7 +268,7 @@ fn split_words(line: &str) -> Option<Vec<String>> {
         while rest.next_if(|c| is_blank(*c)).is_some() {}
         match rest.peek() {
             None => return Some(words),
-            // Escaped bytes may form a character together.
+            // Several escaped bytes may form one UTF-8 character.
             Some(_) => words.push(raw::text(&raw::bytes(&word(&mut rest)?))),
         }
     }
@@ -276,7 +276,7 @@ fn split_words(line: &str) -> Option<Vec<String>> {
 
 type Characters<'a> = std::iter::Peekable<std::str::Chars<'a>>;
 
-/// A word ends at a blank, or with a quoted part.
+/// An argument ends at whitespace or at a closing quote.
 fn word(rest: &mut Characters<'_>) -> Option<String> {
     let mut word = String::new();
     while let Some(c) = rest.next_if(|c| !is_blank(*c)) {
@@ -289,7 +289,7 @@ fn word(rest: &mut Characters<'_>) -> Option<String> {
     Some(word)
 }
 
-/// Other blanks of Unicode are part of a word.
+/// Non-ASCII whitespace does not separate arguments.
 fn is_blank(c: char) -> bool {
     c.is_ascii_whitespace() || c == '\x0b'
 }
@@ -315,7 +315,7 @@ fn escaped(rest: &mut Characters<'_>) -> Option<char> {
         'b' => '\x08',
         'x' if rest.clone().take(2).filter(char::is_ascii_hexdigit).count() == 2 => {
             let digits: String = rest.take(2).collect();
-            raw::stand_in(u8::from_str_radix(&digits, 16).ok()?)
+            raw::encode_byte(u8::from_str_radix(&digits, 16).ok()?)
         }
         c => c,
     })
@@ -395,13 +395,13 @@ mod tests {
             ("\nport x\n", ":2: 'port x': argument couldn't be parsed into an integer"),
             ("name \"a\n", ":1: 'name \"a': unbalanced quotes"),
             ("name \"a\"b\n", "unbalanced quotes"),
-            ("on-quorum-loss go\n", "this server knows only the value 'halt'"),
+            ("on-quorum-loss go\n", "only the value 'halt' is supported"),
             ("user a on\nuser a nope\n", ":2: 'user a nope': Duplicate user 'a' found"),
             ("user a on nope\n", "Error in ACL SETUSER modifier 'nope': Syntax error"),
             ("user\n", ":1: 'user': wrong number of arguments"),
             ("include missing.conf\n", "missing.conf: cannot be read"),
             ("include refused.conf\n", "nested more than 16 deep"),
-            ("include /dev/zero\n", "/dev/zero: is too long for a configuration file"),
+            ("include /dev/zero\n", "/dev/zero: too large for a configuration file"),
             ("requirepass a\"b\n", "unbalanced quotes"),
         ] {
             let message = refusal(&folder, text);
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn all_faults_are_told_at_once() {
+    fn all_errors_are_reported_together() {
         let folder = Folder::new("faults");
         folder.write("other.conf", "timeout 5\nhz x\n");
         let message = refusal(
@@ -426,7 +426,7 @@ mod tests {
         for (line, expected) in lines.iter().zip(expected) {
             assert!(line.contains(expected), "{message}");
         }
-        assert_eq!(refusal(&folder, &"nope 1\n".repeat(50)).lines().count(), FAULTS_MAX);
+        assert_eq!(refusal(&folder, &"nope 1\n".repeat(50)).lines().count(), ERRORS_MAX);
     }
 
     #[test]
@@ -466,7 +466,7 @@ mod tests {
         let path = folder.write("latin.conf", "");
         fs::write(&path, b"name caf\xe9\n").unwrap();
         let error = read(&path, &mut Settings::default()).unwrap_err().to_string();
-        assert!(error.contains("not UTF-8 text"), "{error}");
+        assert!(error.contains("invalid UTF-8"), "{error}");
     }
 
     #[test]

@@ -1,29 +1,28 @@
-//! Options of other servers, whose guides people follow to set up a node: RedisRaft, Prez, Redis
-//! and Redis Cluster.
+//! Options from the setup guides of other servers: RedisRaft, Prez, Redis and Redis Cluster.
 //!
-//! An option that exists here by another name is an alias in the table. The others have nothing
-//! here to act on: they are accepted and reported ([`super::remarks`]), so that a command line from
-//! such a guide starts a node. Options that protect a node are never among them, since the user
-//! relies on those.
+//! An option with an equivalent here is an alias in the directive table. The ones in this file do
+//! not apply to Mayfly. They are accepted and logged ([`super::ignored`]) so that a command line
+//! from such a guide still starts a node. Security options are never ignored, because users depend
+//! on them.
 
 use super::directives::{DIRECTIVES, Directive as D, Section, find, milliseconds, number};
 use super::housekeeping::{DOC, count, size, yes_no};
 use super::value::Kind;
 
 pub(super) const NO_DISK: &str =
-    "nothing is written to a disk: the data lives in the memory of the nodes";
+    "nothing is written to disk; data is kept only in the memory of the nodes";
 
-const ONE_CLUSTER: &str = "every node holds all keys";
+const NO_SHARDING: &str = "there is no sharding; every node holds all keys";
 
-const FOR_TESTS: &str = "faults for RedisRaft's tests are not to be had here";
+const NO_FAULT_INJECTION: &str = "RedisRaft's fault injection is not supported";
 
-/// An option that is set once, before the node runs.
+/// A path option, which can be set only at startup.
 const fn file(name: &'static str, default: &'static str) -> D {
-    D::at_start(Section::Fixed, name, default, Kind::Text, DOC).idle()
+    D::at_start(Section::Fixed, name, default, Kind::Text, DOC).ignored()
 }
 
 const fn interval(name: &'static str, default: &'static str) -> D {
-    D::unseen(name, default, milliseconds(1), DOC)
+    D::without_effect(name, default, milliseconds(1), DOC)
 }
 
 pub(super) static FOREIGN: &[D] = &[
@@ -32,9 +31,10 @@ pub(super) static FOREIGN: &[D] = &[
         "loadmodule",
         "",
         Kind::Module,
-        "Path of RedisRaft's module, which is built in, and its settings; there is no other module",
+        "Accept a RedisRaft command line: the arguments of its module are applied as raft.* \
+         settings. No module is ever loaded",
     )
-    .promising("no module can be loaded, and the commands of this one are unknown"),
+    .unsupported("modules are not supported, so this module's commands are unavailable"),
     // Files, with the names that Redis and RedisRaft use.
     file("dir", "."),
     file("dbfilename", "dump.rdb"),
@@ -43,8 +43,8 @@ pub(super) static FOREIGN: &[D] = &[
     file("raft.log-filename", "redisraft.db"),
     file("raft.snapshot-filename", "raft.snapshot"),
     size("raft.log-max-file-size", "128000000"),
-    D::constant("raft.log-fsync", "no").promising(NO_DISK),
-    // Timers of RedisRaft's nodes. Links and elections have their own ones here.
+    D::constant("raft.log-fsync", "no").unsupported(NO_DISK),
+    // RedisRaft's timers. Mayfly's peer connections and elections use their own.
     interval("raft.periodic-interval", "100"),
     interval("raft.connection-timeout", "3000"),
     interval("raft.join-timeout", "120000"),
@@ -54,39 +54,39 @@ pub(super) static FOREIGN: &[D] = &[
     count("raft.snapshot-req-max-count", "32", 1, i64::MAX),
     size("raft.snapshot-req-max-size", "65536"),
     count("raft.scan-size", "1000", 1, i64::MAX),
-    D::unseen("raft.ignored-commands", "", Kind::Text, DOC),
-    D::unseen("raft.trace", "off", Kind::Text, DOC),
+    D::without_effect("raft.ignored-commands", "", Kind::Text, DOC),
+    D::without_effect("raft.trace", "off", Kind::Text, DOC),
     // Every write goes through the log, and every read sees the result.
-    D::constant("raft.raftize-all-commands", "yes").promising("every write goes through the log"),
-    D::constant("raft.sharding", "no").promising(ONE_CLUSTER),
-    D::constant("raft.external-sharding", "no").promising(ONE_CLUSTER),
-    D::constant("raft.slot-config", "0:16383").promising(ONE_CLUSTER),
-    D::constant("raft.log-delay-apply", "0").promising(FOR_TESTS),
-    D::constant("raft.log-disable-apply", "no").promising(FOR_TESTS),
-    D::constant("raft.snapshot-delay", "0").promising(FOR_TESTS),
-    D::constant("raft.snapshot-fail", "no").promising(FOR_TESTS),
-    D::constant("raft.snapshot-disable", "no").promising(FOR_TESTS),
-    D::constant("raft.snapshot-disable-load", "no").promising(FOR_TESTS),
-    D::constant("raft.migration-debug", "none").promising(FOR_TESTS),
-    // An option of Redis Cluster that Prez's guide uses too. Here, `raft.election-timeout` decides
-    // when a node counts as gone.
+    D::constant("raft.raftize-all-commands", "yes").unsupported("every write goes through the log"),
+    D::constant("raft.sharding", "no").unsupported(NO_SHARDING),
+    D::constant("raft.external-sharding", "no").unsupported(NO_SHARDING),
+    D::constant("raft.slot-config", "0:16383").unsupported(NO_SHARDING),
+    D::constant("raft.log-delay-apply", "0").unsupported(NO_FAULT_INJECTION),
+    D::constant("raft.log-disable-apply", "no").unsupported(NO_FAULT_INJECTION),
+    D::constant("raft.snapshot-delay", "0").unsupported(NO_FAULT_INJECTION),
+    D::constant("raft.snapshot-fail", "no").unsupported(NO_FAULT_INJECTION),
+    D::constant("raft.snapshot-disable", "no").unsupported(NO_FAULT_INJECTION),
+    D::constant("raft.snapshot-disable-load", "no").unsupported(NO_FAULT_INJECTION),
+    D::constant("raft.migration-debug", "none").unsupported(NO_FAULT_INJECTION),
+    // A Redis Cluster option that Prez's guide also uses. Its counterpart here is
+    // `raft.election-timeout`.
     interval("cluster-node-timeout", "15000"),
-    // Options of Redis Cluster about slots, which are all on every node, and about replicas.
+    // Redis Cluster options for hash slots and replicas. Here every node holds all slots.
     yes_no("cluster-require-full-coverage", "yes"),
     yes_no("cluster-allow-reads-when-down", "no"),
     yes_no("cluster-allow-pubsubshard-when-down", "yes"),
     yes_no("cluster-allow-replica-migration", "yes"),
     yes_no("cluster-slot-stats-enabled", "no"),
-    D::unseen("cluster-migration-barrier", "1", number(0, i64::MAX), DOC),
-    D::unseen("cluster-replica-validity-factor", "10", number(0, i64::MAX), DOC)
+    D::without_effect("cluster-migration-barrier", "1", number(0, i64::MAX), DOC),
+    D::without_effect("cluster-replica-validity-factor", "10", number(0, i64::MAX), DOC)
         .alias("cluster-slave-validity-factor"),
     size("cluster-link-sendbuf-limit", "0"),
     D::constant("cluster-replica-no-failover", "no")
         .alias("cluster-slave-no-failover")
-        .promising("every voter can lead, and an observer never does"),
+        .unsupported("any voter can become leader; use --observer for a node that must not"),
 ];
 
-/// RedisRaft's older names of parameters, each with its present name. Both are without `raft.`.
+/// Old and current names of renamed RedisRaft parameters, without the `raft.` prefix.
 const RENAMED: &[(&str, &str)] = &[
     ("raft-interval", "periodic-interval"),
     ("raft-log-filename", "log-filename"),
@@ -96,8 +96,8 @@ const RENAMED: &[(&str, &str)] = &[
     ("raft-response-timeout", "response-timeout"),
 ];
 
-/// The parameters of RedisRaft's module, by their names in `loadmodule` and RAFT.CONFIG, each with
-/// the setting that it sets.
+/// RedisRaft's module parameters, as named in `loadmodule` and RAFT.CONFIG, each with the
+/// corresponding setting.
 pub fn module_parameters() -> impl Iterator<Item = (&'static str, &'static str)> {
     DIRECTIVES.iter().flat_map(D::names).filter_map(|setting| {
         let name = setting.strip_prefix("raft.")?;
@@ -109,14 +109,14 @@ pub fn module_parameters() -> impl Iterator<Item = (&'static str, &'static str)>
 /// The module that `loadmodule` names.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Module<'a> {
-    /// RedisRaft, with its arguments as directives of the table and their values.
+    /// RedisRaft, with its arguments as pairs of directive index and value.
     Raft(Vec<(usize, &'a str)>),
     Other,
 }
 
 /// Parses the path of a module and its arguments, `name=value` or `name value`.
 ///
-/// Returns the first argument that RedisRaft does not have as an error.
+/// The error is the first argument that is not a RedisRaft parameter.
 pub fn module(text: &str) -> Result<Module<'_>, &str> {
     let mut words = text.split_whitespace();
     let path = words.next().unwrap_or_default();

@@ -1,36 +1,35 @@
-//! Settings about the internal work of Redis: when it frees memory, how often it runs its timers,
-//! and how it treats files and replicas of a kind that does not exist here.
+//! Settings that tune Redis internals: lazy freeing, timers, persistence files and replication
+//! buffers.
 //!
-//! Configurations and tools set them, and a client could see no difference between their values
-//! except by asking for them. So each is accepted, kept and shown, has Redis's default, and changes
-//! nothing. A setting whose effect clients would see, and which is not implemented, is not in this
-//! list: it is a constant or unknown.
+//! Existing configuration files and tools set them, but their values have no client-visible effect.
+//! So each is accepted, has Redis's default and is shown by CONFIG GET, but is otherwise ignored.
+//! An unimplemented setting that clients would notice must be a constant or unknown instead.
 
 use super::directives::{Directive as D, bytes, number};
 use super::value::Kind;
 
 const INT_MAX: i64 = i32::MAX as i64;
 
-pub(super) const DOC: &str = "is accepted and shown, and changes nothing here";
+pub(super) const DOC: &str = "Accepted and shown by CONFIG GET, but has no effect";
 
 pub(super) const fn yes_no(name: &'static str, default: &'static str) -> D {
-    D::unseen(name, default, Kind::YesNo, DOC)
+    D::without_effect(name, default, Kind::YesNo, DOC)
 }
 
 const fn text(name: &'static str, default: &'static str) -> D {
-    D::unseen(name, default, Kind::Text, DOC)
+    D::without_effect(name, default, Kind::Text, DOC)
 }
 
 pub(super) const fn size(name: &'static str, default: &'static str) -> D {
-    D::unseen(name, default, bytes(0), DOC)
+    D::without_effect(name, default, bytes(0), DOC)
 }
 
 pub(super) const fn count(name: &'static str, default: &'static str, min: i64, max: i64) -> D {
-    D::unseen(name, default, number(min, max), DOC)
+    D::without_effect(name, default, number(min, max), DOC)
 }
 
 pub(super) static HOUSEKEEPING: &[D] = &[
-    // Memory is always freed at once, and that of large values and whole databases in small steps.
+    // Freeing is not configurable: large values and whole databases are freed incrementally.
     yes_no("lazyfree-lazy-eviction", "no"),
     yes_no("lazyfree-lazy-expire", "no"),
     yes_no("lazyfree-lazy-server-del", "no"),
@@ -46,8 +45,8 @@ pub(super) static HOUSEKEEPING: &[D] = &[
     // are trimmed to the exact entry, and a HyperLogLog is sparse up to 3000 bytes.
     count("list-compress-depth", "0", 0, INT_MAX),
     count("stream-node-max-entries", "100", 0, i64::MAX),
-    D::unseen("stream-node-max-bytes", "4096", bytes(0), DOC),
-    D::unseen("hll-sparse-max-bytes", "3000", bytes(0), DOC),
+    D::without_effect("stream-node-max-bytes", "4096", bytes(0), DOC),
+    D::without_effect("hll-sparse-max-bytes", "3000", bytes(0), DOC),
     // The allocator returns freed memory by itself.
     size("active-defrag-ignore-bytes", "100mb"),
     count("active-defrag-threshold-lower", "10", 0, 1000),
@@ -56,7 +55,7 @@ pub(super) static HOUSEKEEPING: &[D] = &[
     count("active-defrag-cycle-max", "25", 1, 99),
     count("active-defrag-max-scan-fields", "1000", 1, i64::MAX),
     yes_no("jemalloc-bg-thread", "yes"),
-    // Roles run on the cores that `layout` and its kin name.
+    // Threads are configured by `layout` and the related settings.
     yes_no("io-threads-do-reads", "no"),
     count("events-per-io-thread", "2", 0, INT_MAX),
     count("prefetch-batch-max-size", "16", 0, 128),
@@ -65,7 +64,7 @@ pub(super) static HOUSEKEEPING: &[D] = &[
     text("bio_cpulist", "").alias("bio-cpulist"),
     text("aof_rewrite_cpulist", "").alias("aof-rewrite-cpulist"),
     text("bgsave_cpulist", "").alias("bgsave-cpulist"),
-    // How Redis shows itself to its machine, and what it tells when it crashes.
+    // Redis's process title, logging and crash reports.
     yes_no("always-show-logo", "no"),
     yes_no("set-proc-title", "yes"),
     text("proc-title-template", "{title} {listen-addr} {server-mode}"),
@@ -77,9 +76,9 @@ pub(super) static HOUSEKEEPING: &[D] = &[
     text("ignore-warnings", ""),
     count("watchdog-period", "0", 0, INT_MAX),
     yes_no("disable-thp", "yes"),
-    D::constant("oom-score-adj-values", "0 200 800").idle(),
+    D::constant("oom-score-adj-values", "0 200 800").ignored(),
     // Text is compared byte by byte.
-    D::constant("locale-collate", "").promising("SORT ALPHA compares bytes"),
+    D::constant("locale-collate", "").unsupported("SORT ALPHA always compares bytes"),
     // No data is written to files.
     yes_no("rdb-del-sync-files", "no"),
     yes_no("aof-timestamp-enabled", "no"),
@@ -88,19 +87,19 @@ pub(super) static HOUSEKEEPING: &[D] = &[
     yes_no("rdbcompression", "yes"),
     yes_no("rdbchecksum", "yes"),
     yes_no("rdb-save-incremental-fsync", "yes"),
-    D::unseen("appendfsync", "everysec", Kind::OneOf(&["everysec", "always", "no"]), DOC),
+    D::without_effect("appendfsync", "everysec", Kind::OneOf(&["everysec", "always", "no"]), DOC),
     yes_no("no-appendfsync-on-rewrite", "no"),
     yes_no("aof-load-truncated", "yes"),
     yes_no("aof-use-rdb-preamble", "yes"),
     yes_no("aof-rewrite-incremental-fsync", "yes"),
     count("auto-aof-rewrite-percentage", "100", 0, INT_MAX),
-    D::unseen("auto-aof-rewrite-min-size", "64mb", bytes(0), DOC),
-    // Replicas follow by the log of consensus. No server follows a node in the way of Redis's
-    // replicas.
+    D::without_effect("auto-aof-rewrite-min-size", "64mb", bytes(0), DOC),
+    // Members replicate through the Raft log. A Redis or Valkey server can replicate from a node
+    // (`node::export`), but these settings do not affect that.
     yes_no("repl-diskless-sync", "yes"),
     count("repl-diskless-sync-delay", "5", 0, INT_MAX),
     count("repl-diskless-sync-max-replicas", "0", 0, INT_MAX),
-    D::unseen(
+    D::without_effect(
         "repl-diskless-load",
         "disabled",
         Kind::OneOf(&["disabled", "on-empty-db", "swapdb", "flush-before-load"]),
@@ -112,7 +111,7 @@ pub(super) static HOUSEKEEPING: &[D] = &[
     yes_no("replica-serve-stale-data", "yes").alias("slave-serve-stale-data"),
     yes_no("replica-ignore-maxmemory", "yes").alias("slave-ignore-maxmemory"),
     yes_no("replica-ignore-disk-write-errors", "no"),
-    D::unseen(
+    D::without_effect(
         "propagation-error-behavior",
         "ignore",
         Kind::OneOf(&["ignore", "panic", "panic-on-replicas"]),
@@ -120,7 +119,7 @@ pub(super) static HOUSEKEEPING: &[D] = &[
     ),
     D::constant("replica-priority", "100")
         .alias("slave-priority")
-        .promising("every voter can lead, and an observer never does"),
+        .unsupported("any voter can become leader; use --observer for a node that must not"),
     count("repl-ping-replica-period", "10", 1, INT_MAX).alias("repl-ping-slave-period"),
     yes_no("repl-disable-tcp-nodelay", "no"),
     yes_no("replica-lazy-flush", "no").alias("slave-lazy-flush"),
@@ -128,12 +127,13 @@ pub(super) static HOUSEKEEPING: &[D] = &[
     // A majority has every acknowledged write, whatever these settings say.
     D::constant("min-replicas-to-write", "0")
         .alias("min-slaves-to-write")
-        .promising("a majority of the voters has every write that is acknowledged"),
+        .unsupported("every acknowledged write is already on a majority of the voters"),
     // The payload of RESTORE is always checked.
-    D::constant("sanitize-dump-payload", "yes").idle(),
-    D::constant("enable-protected-configs", "no").idle(),
-    D::constant("enable-module-command", "no").promising("no module can be loaded"),
-    D::constant("pidfile", "").promising("the node writes no such file"),
-    D::constant("syslog-enabled", "no").promising("the node logs to logfile or to stderr"),
-    D::constant("oom-score-adj", "no").promising("who starts the node sets its score"),
+    D::constant("sanitize-dump-payload", "yes").ignored(),
+    D::constant("enable-protected-configs", "no").ignored(),
+    D::constant("enable-module-command", "no").unsupported("modules are not supported"),
+    D::constant("pidfile", "").unsupported("no pid file is written"),
+    D::constant("syslog-enabled", "no").unsupported("the log goes to logfile or stderr"),
+    D::constant("oom-score-adj", "no")
+        .unsupported("set the OOM score in the service manager instead"),
 ];

@@ -1,4 +1,4 @@
-//! The directives of the HTTP port, and their checked values.
+//! The HTTP directives and their validated values.
 
 use std::path::PathBuf;
 use std::{fs, io};
@@ -12,30 +12,31 @@ pub(super) static HTTP: &[D] = &[
         "http-port",
         "0",
         number(0, 65535),
-        "Port for the live page, /metrics, /info and the probes /livez, /readyz and /rollz; 0 is \
-         none. Unless it is given, the nodes of 'mayfly local' take their port + 20000",
+        "Serve the live page, /metrics, /info and the probes /livez, /readyz and /rollz on this \
+         port; 0 disables it. Under 'mayfly local' it defaults to the client port + 20000",
     ),
     D::at_start(
         Network,
         "http-bind",
         "127.0.0.1",
         Kind::Addresses,
-        "IP addresses of the HTTP port, written as for bind. Without an HTTP password, other \
-         machines get only the probes",
+        "Serve HTTP on these IP addresses (same syntax as bind). Without an HTTP password, other \
+         machines can reach only the probes",
     ),
     D::at_start(
         Network,
         "http-password",
         "",
         Kind::Text,
-        "Password of the HTTP port, sent as Basic with any user or as Bearer. The probes need none",
+        "Require this password for HTTP, as Basic authentication with any user name or as a Bearer \
+         token. The probes never need it",
     ),
     D::at_start(
         Network,
         "http-password-file",
         "",
         Kind::Text,
-        "File that holds the password of the HTTP port; read at the start",
+        "Read the HTTP password from this file at startup",
     ),
 ];
 
@@ -57,13 +58,13 @@ pub enum HttpPort {
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    #[error("--http-port {0} is another port of this node; choose another")]
+    #[error("--http-port {0} is also used by another listener of this node; choose another")]
     SamePort(u16),
-    #[error("--http-password and --http-password-file exclude each other")]
+    #[error("--http-password and --http-password-file cannot be combined")]
     PasswordTwice,
     #[error("--http-password-file {}: {source}", .path.display())]
     Unreadable { path: PathBuf, source: io::Error },
-    #[error("--http-password-file {} must hold one line, the password", .0.display())]
+    #[error("--http-password-file {} must contain the password on one line", .0.display())]
     NoPassword(PathBuf),
 }
 
@@ -96,17 +97,18 @@ fn read_password(path: PathBuf) -> Result<String, HttpError> {
 }
 
 impl NodeConfig {
-    /// Lets CONFIG GET and INFO show the HTTP port that the node has got.
+    /// Records the HTTP port that was actually bound, for CONFIG GET and INFO.
     pub fn show_http_port(&mut self, port: u16) {
         let index = directives::find("http-port").expect("invariant: the table has it");
         self.settings.preset(index, &port.to_string()).expect("invariant: every port is allowed");
     }
 }
 
-/// Distance of the HTTP port from the client port in a local cluster: twice that of the peer port.
+/// Offset of the HTTP port from the client port in a local cluster: twice the peer port's offset.
 const LOCAL_OFFSET: u16 = 20_000;
 
-/// Gives each node of a local cluster an HTTP port that keeps none of them from starting.
+/// Gives each node of a local cluster a preferred HTTP port, so that a port conflict cannot prevent
+/// it from starting.
 pub(super) fn prefer_ports(nodes: &mut [NodeConfig]) {
     let taken: Vec<u16> = nodes
         .iter()

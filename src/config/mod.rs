@@ -1,5 +1,5 @@
-//! The configuration of a node: the command line and a file become a [`NodeConfig`], in which
-//! everything is checked. No other module uses clap.
+//! Turns the command line and the configuration file into a validated [`NodeConfig`]. No other
+//! module uses clap.
 
 pub mod acl_file;
 mod announce;
@@ -8,15 +8,14 @@ pub mod cli;
 mod directives;
 mod exposure;
 mod file;
-mod fit;
 mod foreign;
 mod housekeeping;
 mod http;
-mod locks;
-mod moving_in;
+mod ignored;
+mod memory;
+mod migration;
 mod peers;
 pub mod raw;
-mod remarks;
 mod renames;
 mod rewrite;
 mod secrets;
@@ -24,6 +23,7 @@ mod settings;
 mod status;
 #[cfg(test)]
 mod stock;
+mod tls;
 mod value;
 
 use std::net::IpAddr;
@@ -34,7 +34,7 @@ use crate::raft::OnTotalLoss;
 use crate::tls::TlsError;
 
 use acl_file::UserLines;
-use announce::Reached;
+use announce::Advertised;
 use peers::{Own, PeerList};
 
 pub use directives::{Change, DIRECTIVES, Directive, Effect, Section, is_of_cluster};
@@ -52,11 +52,10 @@ pub use value::{
     percentiles,
 };
 
-/// Distance of the peer port from the client port, unless it is set. The same as in Redis Cluster.
+/// Default offset of the peer port from the client port, as in Redis Cluster.
 pub const CLUSTER_PORT_OFFSET: u16 = 10_000;
 
-/// Slot names appear in handshakes, in configuration entries and in INFO. This suffices for any
-/// host name with its port.
+/// Node names appear in handshakes, membership entries and INFO. This fits any `host:port`.
 pub const SLOT_NAME_BYTES_MAX: usize = 300;
 
 /// Everything that a node needs to know to start.
@@ -64,12 +63,12 @@ pub const SLOT_NAME_BYTES_MAX: usize = 300;
 pub struct NodeConfig {
     pub settings: Settings,
     pub bind: Vec<BindAddress>,
-    /// The port by which others know this node: one of the next two, each 0 if it is off.
+    /// The advertised client port: `plain_port` or `tls_port`. Each of those is 0 if disabled.
     pub port: u16,
     pub plain_port: u16,
     pub tls_port: u16,
     pub cluster_port: u16,
-    /// 0 without a discovery port.
+    /// 0 if the Sentinel port is disabled.
     pub sentinel_port: u16,
     pub http: HttpConfig,
     pub tcp_backlog: i32,
@@ -78,46 +77,46 @@ pub struct NodeConfig {
     pub client_address: String,
     /// `host:port` at which peers reach this node.
     pub peer_address: String,
-    /// The name of the slot in the cluster whose place this node takes.
+    /// The node name. A joining node replaces the member with the same name.
     pub slot_name: String,
     pub start: Start,
-    /// The users that this node brings to a cluster that has none yet.
+    /// The initial users, if this node's cluster has none yet.
     pub users: UserLines,
     /// The file that ACL LOAD reads; empty without one.
     pub acl_file: PathBuf,
-    /// This node joins as an observer. Invariant: then `start` founds no cluster.
+    /// This node joins as an observer. Invariant: `start` then does not bootstrap a cluster.
     pub observer: bool,
     pub placement: PlacementRequest,
     pub system_check: SystemCheck,
     /// Absolute path of the configuration file.
     pub config_file: Option<PathBuf>,
     pub log_file: Option<String>,
-    /// This process must end when that one does.
+    /// This process must exit when the process with this id does.
     pub supervisor: Option<u32>,
 }
 
-/// How a node gets its cluster.
+/// How a node bootstraps or joins its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Start {
     /// Waits for RAFT.CLUSTER INIT or JOIN.
     Uninitialised,
     Init,
-    /// Creates a cluster at once, without waiting for calls of a cluster that has this node as a
+    /// Bootstraps immediately, without first listening for a cluster that still has this node as a
     /// member.
     InitNow,
     /// Invariant: not empty, and at least one of them is another node.
     Join(Vec<HostPort>),
-    /// Joins the cluster of the other listed nodes, or founds it with them.
+    /// Joins the cluster of the other listed nodes, or bootstraps one with them.
     Listed {
         others: Vec<HostPort>,
         on_total_loss: OnTotalLoss,
     },
 }
 
-/// What to do about findings on the machine's settings.
+/// What to do if the kernel settings differ from the recommended ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SystemCheck {
-    /// Log and count them.
+    /// Log the differences and count them in INFO.
     Warn,
     /// Refuse to start.
     Enforce,
@@ -125,12 +124,12 @@ pub enum SystemCheck {
     Off,
 }
 
-/// The user's options about CPUs.
+/// The user's options for thread placement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlacementRequest {
     pub style: LayoutStyle,
     pub cores_max: Option<usize>,
-    /// The most net roles, where they are not placed by name.
+    /// Maximum number of net roles, unless `net_cores` places them explicitly.
     pub nets_max: Option<usize>,
     pub raft_core: Option<usize>,
     pub apply_core: Option<usize>,
@@ -154,13 +153,13 @@ pub enum ConfigError {
     File(#[from] FileError),
     #[error("{0}")]
     Conflict(#[from] Conflict),
-    #[error("--init and --join exclude each other: --init makes a new cluster")]
+    #[error("--init and --join cannot be combined: --init bootstraps a new cluster")]
     InitAndJoin,
-    #[error("--load goes with --init: the node that creates a cluster reads the file")]
+    #[error("--load requires --init: only the node that bootstraps a cluster loads the file")]
     LoadWithoutInit,
     #[error(transparent)]
     Rename(#[from] RenameError),
-    #[error("--observer goes with --join only: clusters are founded by voters")]
+    #[error("--observer can only be used with --join: an observer cannot bootstrap a cluster")]
     ObserverFounds,
     #[error(transparent)]
     Peers(#[from] PeersError),
@@ -168,35 +167,34 @@ pub enum ConfigError {
     Http(#[from] http::HttpError),
     #[error(transparent)]
     AclFile(#[from] acl_file::FileError),
-    #[error("--aclfile and 'user' in the configuration file exclude each other")]
+    #[error("--aclfile cannot be combined with 'user' lines in the configuration file")]
     UsersTwice,
     #[error("--name must not be longer than {SLOT_NAME_BYTES_MAX} bytes")]
     NameTooLong,
-    #[error("--join names only this node itself ({0}); name another node of the cluster")]
+    #[error("--join lists only this node ({0}); give the address of another cluster member")]
     JoinsItself(String),
-    #[error(
-        "port {0} leaves no room for the peer port (port + 10000); choose one by --cluster-port"
-    )]
+    #[error("port {0} is too high for the default peer port (port + 10000); set --cluster-port")]
     ClusterPortOutOfRange(u16),
     #[error("--port and --cluster-port are both {0}; choose another --cluster-port")]
     SamePort(u16),
-    #[error("--tls-port and another port are both {0}; for TLS alone, say --port 0")]
+    #[error("--tls-port {0} is also used by another listener; to accept only TLS, add --port 0")]
     SameTlsPort(u16),
-    #[error("--port 0 leaves no port for clients; name one, or a --tls-port")]
+    #[error("--port 0 disables the only client port; set --port or --tls-port")]
     NoPort,
     #[error(transparent)]
     Tls(#[from] TlsError),
-    #[error("--sentinel-port {0} is the client or the peer port; choose another")]
+    #[error("--sentinel-port {0} is already the client port or the peer port; choose another")]
     SameSentinelPort(u16),
     #[error(
-        "--bind {0} is no address that others can dial; say where this node is reached by \
-         --announce-address"
+        "other nodes and clients cannot connect to --bind {0}; set --announce-address to this \
+         node's reachable address"
     )]
     AnnounceNeeded(IpAddr),
-    #[error("--announce-address and --{0} say the same thing; leave one of them out")]
+    #[error("--announce-address and --{0} set the same value; remove one of them")]
     AnnouncedTwice(&'static str),
     #[error(
-        "the nodes of 'mayfly local' dial each other at 127.0.0.1: --bind must have it, or be *"
+        "--bind must include 127.0.0.1 or be *, because the nodes of 'mayfly local' connect to \
+         each other there"
     )]
     LocalBind,
 }
@@ -209,7 +207,7 @@ impl NodeConfig {
             file::read(path, &mut settings)?;
         }
         let is_module = |given: &&(usize, String)| DIRECTIVES[given.0].kind == Kind::Module;
-        // A setting that is given directly wins over the same one among a module's arguments.
+        // An explicit setting overrides the same setting among a module's arguments.
         let (modules, others): (Vec<_>, Vec<_>) = overrides.iter().partition(is_module);
         for (index, text) in modules.into_iter().chain(others) {
             settings.preset(*index, text).map_err(|source| ConfigError::Value {
@@ -218,7 +216,7 @@ impl NodeConfig {
                 source,
             })?;
         }
-        settings.follow_heartbeats();
+        settings.scale_election_timeout();
         let mut config = Self::from_settings(settings)?;
         // The path is only shown in INFO, so one that cannot be made absolute stays as it is.
         config.config_file =
@@ -232,10 +230,10 @@ impl NodeConfig {
         settings.load_keys()?;
         let bind = settings.addresses("bind").to_vec();
         let first = bind.first().expect("invariant: bind names at least one address").ip;
-        let reached = announce::reached(&settings, first, port, cluster_port)?;
-        let client_address = reached.client.to_string();
-        let peer_address = reached.peer.to_string();
-        let list = peer_list(&settings, &reached)?;
+        let advertised = announce::advertised(&settings, first, port, cluster_port)?;
+        let client_address = advertised.client.to_string();
+        let peer_address = advertised.peer.to_string();
+        let list = peer_list(&settings, &advertised)?;
         let own_name = list.as_ref().and_then(|list| list.own_name.clone());
         let slot_name = match (settings.text("name"), own_name) {
             (_, Some(listed)) => listed,
@@ -285,14 +283,14 @@ impl NodeConfig {
 }
 
 impl NodeConfig {
-    /// The path and the permissions of the Unix socket, if there is to be one.
+    /// The path and permissions of the Unix socket, if one is configured.
     pub fn unix_socket(&self) -> Option<(&Path, u32)> {
         let path = Some(self.settings.text("unixsocket")).filter(|path| !path.is_empty())?;
         Some((Path::new(path), self.settings.unix_mode()?))
     }
 }
 
-/// The announced port, and those for plain text, TLS, peers and discovery.
+/// The advertised, plaintext, TLS, peer and Sentinel ports.
 fn ports(settings: &Settings) -> Result<[u16; 5], ConfigError> {
     let names = ["port", "tls-port", "cluster-port", "sentinel-port"];
     let [plain, tls, cluster, sentinel]: [u16; 4] = names.map(|name| narrow(settings, name));
@@ -325,7 +323,7 @@ fn users(settings: &Settings, acl_file: &Path) -> Result<UserLines, ConfigError>
     }
 }
 
-/// Precondition: the table limits `name` to values that `T` can have.
+/// Precondition: the table limits `name` to values that fit in `T`.
 fn narrow<T: TryFrom<i64>>(settings: &Settings, name: &str) -> T {
     match T::try_from(settings.number(name)) {
         Ok(number) => number,
@@ -334,8 +332,8 @@ fn narrow<T: TryFrom<i64>>(settings: &Settings, name: &str) -> T {
 }
 
 /// The static list of nodes, if there is one.
-fn peer_list(settings: &Settings, reached: &Reached) -> Result<Option<PeerList>, PeersError> {
-    let Reached { client, peer } = reached;
+fn peer_list(settings: &Settings, advertised: &Advertised) -> Result<Option<PeerList>, PeersError> {
+    let Advertised { client, peer } = advertised;
     let own = Own { name: settings.text("name"), client, cluster_port: peer.port };
     let addresses = settings.peers("peers");
     match (settings.text("cluster-config-file"), addresses.is_empty()) {
@@ -398,7 +396,7 @@ fn placement(settings: &Settings) -> PlacementRequest {
     PlacementRequest {
         style,
         cores_max: (cores > 0).then_some(cores),
-        nets_max: settings.is_given("io-threads").then(|| narrow(settings, "io-threads")),
+        nets_max: settings.is_explicit("io-threads").then(|| narrow(settings, "io-threads")),
         raft_core: settings.cpus("raft-core").first().copied(),
         apply_core: settings.cpus("apply-core").first().copied(),
         net_cores: settings.cpus("net-cores").to_vec(),

@@ -1,10 +1,10 @@
 //! The static list of a cluster's nodes: `--peers`, or the file of `cluster-config-file`.
 //!
-//! The file is Prez's `nodes.conf`: a line `name host:port` for each node, and the same file for
-//! all of them. Prez's ports are cluster ports, but a file may have client ports as well. A node
-//! can tell by its own line, since it knows both of its ports. If the ports are cluster ports, the
-//! client ports of the others are assumed to be as far below them as this node's. Empty lines and
-//! lines that begin with `#` are skipped.
+//! The file has the format of Prez's `nodes.conf`: one `name host:port` line per node, identical on
+//! all nodes. Empty lines and lines starting with `#` are skipped. Prez lists peer ports, but
+//! client ports work too: a node finds out which by comparing its own line with its two ports. With
+//! peer ports, every node is assumed to have the same offset between its client port and its peer
+//! port.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use super::SLOT_NAME_BYTES_MAX;
 use super::value::HostPort;
 use crate::limits::MEMBERS_MAX;
 
-/// The nodes of a cluster, as listed for one of them.
+/// The node list, from the point of view of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerList {
     /// The name that the list gives to this node.
@@ -24,7 +24,7 @@ pub struct PeerList {
 
 /// The identity of this node, as far as it is known before the list is read.
 pub struct Own<'a> {
-    /// Empty if the node is to be found by its address.
+    /// Empty if the node must be looked up by address.
     pub name: &'a str,
     pub client: &'a HostPort,
     pub cluster_port: u16,
@@ -33,7 +33,7 @@ pub struct Own<'a> {
 /// Why the list of nodes cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum PeersError {
-    #[error("--peers, --cluster-config-file, --init and --join exclude each other")]
+    #[error("--peers, --cluster-config-file, --init and --join exclude each other; use only one")]
     Exclusive,
     #[error("--peers: {0}")]
     Option(ListError),
@@ -53,11 +53,9 @@ pub enum ListError {
     TooMany,
     #[error("this node, {0}, is not in the list")]
     NotListed(String),
-    #[error("{name} is listed at {listed}, but this node is reached at {own}")]
+    #[error("{name} is listed at {listed}, but this node's address is {own}")]
     Elsewhere { name: String, listed: HostPort, own: String },
-    #[error(
-        "{0}: no client port lies as far from this cluster port as this node's; name client ports"
-    )]
+    #[error("{0}: cannot derive a client port from this peer port; list client ports instead")]
     NoClusterPort(HostPort),
 }
 
@@ -196,15 +194,14 @@ mod tests {
                 "h:1",
                 2,
                 "a h:1\nb h:4",
-                "b is listed at h:4, but this node is reached at h:1 (cluster port 2)",
+                "b is listed at h:4, but this node's address is h:1 (cluster port 2)",
             ),
             (
                 "",
                 "h:1",
                 10001,
                 "a h:10001\nb h:4",
-                "h:4: no client port lies as far from this cluster port as this node's; name \
-                 client ports",
+                "h:4: cannot derive a client port from this peer port; list client ports instead",
             ),
         ] {
             let error = parse_as(name, client, cluster_port, text).unwrap_err();

@@ -1,19 +1,19 @@
-//! Any bytes as text. Settings are text without control characters, but a password in a file may
-//! have any bytes. Each byte that text cannot have stands as one of the last 256 characters of
-//! Unicode, which have no meaning of their own.
+//! Represents arbitrary bytes as text. Settings are strings without control characters, but a
+//! password in a file may contain any byte. Each such byte is mapped to one of the last 256 Unicode
+//! code points, which have no assigned meaning.
 
 const FIRST: u32 = 0x10_ff00;
 
-pub(super) fn stand_in(byte: u8) -> char {
+pub(super) fn encode_byte(byte: u8) -> char {
     char::from_u32(FIRST + u32::from(byte)).expect("invariant: Unicode ends 255 behind the first")
 }
 
-/// The byte that a character stands for, if any.
+/// The byte that a character encodes, if any.
 pub(super) fn byte_of(c: char) -> Option<u8> {
     u8::try_from(u32::from(c).checked_sub(FIRST)?).ok()
 }
 
-/// The text from which [`bytes`] makes these bytes again.
+/// Encodes bytes as text. [`bytes`] is the inverse.
 pub fn text(bytes: &[u8]) -> String {
     escaped(bytes, char::is_control)
 }
@@ -28,16 +28,16 @@ fn escaped(bytes: &[u8], is_hidden: fn(char) -> bool) -> String {
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
             match is_hidden(c) || byte_of(c).is_some() {
-                true => text.extend(c.encode_utf8(&mut [0; 4]).bytes().map(stand_in)),
+                true => text.extend(c.encode_utf8(&mut [0; 4]).bytes().map(encode_byte)),
                 false => text.push(c),
             }
         }
-        text.extend(chunk.invalid().iter().copied().map(stand_in));
+        text.extend(chunk.invalid().iter().copied().map(encode_byte));
     }
     text
 }
 
-/// The bytes that the text of a setting means.
+/// Decodes the text of a setting to bytes.
 pub fn bytes(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     for c in text.chars() {

@@ -1,29 +1,29 @@
-//! `rename-command`: the names by which the clients of one node call commands.
+//! `rename-command`: renames or disables commands for the clients of one node.
 //!
 //! The new names are secrets, so CONFIG GET does not show them, and they never reach the log.
 
 use crate::engine::command::{CommandSpec, lookup, spec};
 
-/// The commands that have lost their names.
+/// The renamed and disabled commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Renames(Vec<Rename>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rename {
-    /// The name in the table.
+    /// The original name, as in the command table.
     own: &'static str,
     /// Empty if clients cannot call the command.
     new: Vec<u8>,
 }
 
-/// With Redis's texts, where it has the case.
+/// Uses Redis's messages where Redis has the same error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RenameError {
     #[error("No such command in rename-command")]
     Unknown,
     #[error("Target command name already exists")]
     Taken,
-    #[error("nodes send '{0}' to each other, so it keeps its name; ACL rules can deny it")]
+    #[error("'{0}' cannot be renamed, because nodes send it to each other; use ACL rules instead")]
     Needed(&'static str),
 }
 
@@ -33,7 +33,7 @@ impl Renames {
         self.0.is_empty()
     }
 
-    /// Renames the command that is called `old` by now.
+    /// Renames the command that is currently called `old`.
     pub(super) fn rename(&mut self, old: &[u8], new: &[u8]) -> Result<(), RenameError> {
         let own = self.find(old).ok_or(RenameError::Unknown)?.name;
         if own == "auth" || own.starts_with("raft.") {
@@ -57,7 +57,7 @@ impl Renames {
         }
     }
 
-    /// All commands that have lost their names.
+    /// All renamed and disabled commands.
     pub fn commands(&self) -> impl Iterator<Item = &'static CommandSpec> {
         self.0.iter().filter_map(|rename| lookup(rename.own.as_bytes()).map(spec))
     }

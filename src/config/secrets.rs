@@ -1,4 +1,4 @@
-//! The directives whose values nobody else may see, and their removal from the list of processes.
+//! Identifies directives that hold secrets, and hides their values from the process list.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -16,7 +16,7 @@ pub fn is_secret(name: &[u8]) -> bool {
     })
 }
 
-/// The command line as it was given. The first call overwrites its secrets where `ps` reads them.
+/// The original command line. The first call overwrites the secrets in the copy that `ps` shows.
 ///
 /// Precondition: the first call comes before there is a second thread.
 pub fn command_line() -> &'static [OsString] {
@@ -32,9 +32,9 @@ pub fn command_line() -> &'static [OsString] {
     &GIVEN
 }
 
-/// The words with a star for each byte of a secret.
+/// The arguments, with each byte of a secret replaced by `*`.
 fn concealed(words: &[&[u8]]) -> Vec<Vec<u8>> {
-    // The number of words ahead that are values of a secret, unless an option comes first.
+    // How many of the next arguments are secret. A new option resets it.
     let mut values = 0;
     let conceal = |word: &&[u8]| {
         let mut shown = word.to_vec();

@@ -1,11 +1,11 @@
-//! The values of all directives of one node, and the typed views of them that the node works with.
+//! A node's current values for all directives, and typed views of them.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
 
 use super::directives::{Change, DIRECTIVES, Effect, find};
 use super::foreign::{self, Module};
-use super::remarks::Given;
+use super::ignored::Explicit;
 use super::renames::Renames;
 use super::value::{BindAddress, Conflict, HostPort, Kind, OutputLimits, Value, ValueError};
 use crate::engine::settings::{self, SettingValue};
@@ -15,26 +15,26 @@ use crate::limits::CLIENTS_MEMORY_MIN;
 use crate::logging::Level;
 use crate::tls::Locks;
 
-/// Settings that cannot change, but that CONFIG SET takes with their present value.
+/// Immutable settings that CONFIG SET still accepts if the value is unchanged.
 const CONFIRMABLE: &[&str] = &["databases", "supervised", "tls-port", "unixsocket"];
 
-/// One value for each directive of the table. Each is valid by itself, and all are valid together.
+/// One value per directive. Invariant: the values are valid, individually and in combination.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Invariant: as long as `DIRECTIVES`, in its order.
+    /// Invariant: same length and order as `DIRECTIVES`.
     pub(super) values: Vec<Value>,
-    /// The memory, in bytes, to which the defaults were fitted.
+    /// The memory size, in bytes, that the defaults were scaled to.
     pub(super) memory: u64,
     /// The name and the rules in each `user` line of the configuration file.
     pub(super) users: Vec<(Vec<u8>, Vec<Vec<u8>>)>,
-    /// The directives that were given before the node ran.
-    pub(super) given: Given,
+    /// The directives that were set explicitly at startup.
+    pub(super) explicit: Explicit,
     pub(super) renames: Renames,
-    /// The keys that follow from the directives about TLS. Clones of the settings share them.
+    /// The keys loaded from the TLS directives. Clones of the settings share them.
     pub locks: Locks,
 }
 
-/// Why CONFIG SET changes nothing, in Redis's words (without the `ERR`).
+/// Why CONFIG SET failed, with Redis's messages (without the `ERR`).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
     #[error("Unknown option or number of arguments for CONFIG SET - '{name}'")]
@@ -49,7 +49,7 @@ pub enum SettingError {
     Value { name: String, source: ValueError },
 }
 
-/// The settings that CONFIG SET can change, as plain values for the roles. Made anew after each
+/// The settings that CONFIG SET can change, as plain values for the roles. Rebuilt after each
 /// change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tunables {
@@ -58,7 +58,7 @@ pub struct Tunables {
     pub timeout: Option<Duration>,
     pub tcp_keepalive: Option<Duration>,
     pub requirepass: String,
-    /// The password of the discovery port; `None` if that has the users of the cluster.
+    /// The password of the Sentinel port; `None` if that port uses the cluster's users.
     pub sentinel_requirepass: Option<String>,
     pub renames: Renames,
     /// Only clients on this machine are served while the default user has no password.
@@ -80,13 +80,13 @@ pub struct Tunables {
     pub tracking_table_max_keys: usize,
     pub uncommitted_bytes_max: usize,
     pub no_leader_timeout: Duration,
-    /// How long a node that is told to stop waits until the cluster can spare it.
+    /// How long a stopping node waits until enough other nodes hold the data.
     pub shutdown_timeout: Duration,
-    /// A node that is told to stop leaves its cluster.
+    /// Leave the cluster on SIGTERM.
     pub leave_on_terminate: bool,
-    /// A voter that is silent for longer counts as dead; `None`: never.
+    /// A voter that is unreachable for longer is treated as dead; `None`: never.
     pub silent_voter_timeout: Option<Duration>,
-    /// A survivor goes on by itself once the others are known to be dead.
+    /// Recover from a lost majority automatically once the lost voters are known to be dead.
     pub recovers_by_itself: bool,
     /// The cluster stays at its level while this node leads.
     pub holds_level: bool,
@@ -123,7 +123,7 @@ impl Default for Settings {
             values: values.collect(),
             memory: u64::MAX,
             users: Vec::new(),
-            given: Given::default(),
+            explicit: Explicit::default(),
             renames: Renames::default(),
             locks: Locks::default(),
         }
@@ -131,7 +131,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// The value, as CONFIG GET writes it.
+    /// The value as CONFIG GET shows it.
     pub fn get(&self, name: &str) -> Option<String> {
         find(name).map(|index| self.values[index].to_string())
     }
@@ -149,7 +149,7 @@ impl Settings {
                         _ => name,
                     };
                     let shown = match value.to_string() {
-                        // A client that knew the secret could pass for a node.
+                        // A client that knew the secret could impersonate a node.
                         secret if name == "cluster-secret" && !secret.is_empty() => {
                             "(redacted)".to_owned()
                         }
@@ -167,8 +167,8 @@ impl Settings {
         self.set_all(&[(name, value)]).map(drop)
     }
 
-    /// Changes several directives of a running node: all of them or, on any error, none. Settings
-    /// of the cluster are only checked, and returned to be changed through the log.
+    /// Changes several directives of a running node atomically. Cluster-wide settings are only
+    /// validated, and are returned for the caller to propose.
     pub fn set_all<'a>(
         &mut self,
         changes: &[(&'a str, &'a str)],
@@ -200,13 +200,13 @@ impl Settings {
             let name = changes.first().map_or(String::new(), |(name, _)| (*name).to_owned());
             return Err(SettingError::Value { name, source: ValueError::Conflict(conflict) });
         }
-        changed.change_keys(&seen.iter().map(|it| DIRECTIVES[*it].name).collect::<Vec<_>>())?;
+        changed.reload_keys_for(&seen.iter().map(|it| DIRECTIVES[*it].name).collect::<Vec<_>>())?;
         *self = changed;
         Ok(of_cluster)
     }
 
-    /// Takes over the settings of the cluster, which is at this level. Returns the names of those
-    /// that were different here, with their former values.
+    /// Adopts the cluster-wide settings that exist at `level`. Returns the name, old value and new
+    /// value of each one that changed.
     pub fn adopt(
         &mut self,
         cluster: &settings::Settings,
@@ -227,8 +227,9 @@ impl Settings {
         changes
     }
 
-    /// The settings of the cluster that differ from the default. A node brings them to a cluster
-    /// that it founds, and those of a later level once the cluster has that.
+    /// This node's non-default values for the cluster-wide settings that exist at `level`. A new
+    /// cluster starts with its first leader's values; settings of later levels are proposed when
+    /// the cluster reaches them.
     pub fn brought(&self, level: ClusterLevel) -> Vec<(&'static str, String)> {
         let default = settings::Settings::default();
         let values = self.values.iter().filter_map(|value| match value {
@@ -242,13 +243,13 @@ impl Settings {
         values.collect()
     }
 
-    /// Sets a directive before the node runs, even if it cannot change later.
+    /// Sets a directive at startup, including one that is immutable at run time.
     ///
-    /// Precondition: `index` is one of the table's.
+    /// Precondition: `index` is a valid index into the table.
     pub fn preset(&mut self, index: usize, text: &str) -> Result<(), ValueError> {
         let directive = &DIRECTIVES[index];
         let is_known = directive.kind != Kind::Module || self.load_module(text)?;
-        let is_kept = match self.values[index].changed(directive.kind, text) {
+        let is_applied = match self.values[index].changed(directive.kind, text) {
             Ok(value) => {
                 self.values[index] = value;
                 is_known
@@ -256,12 +257,12 @@ impl Settings {
             Err(ValueError::Constant(_)) if directive.effect != Effect::Full => false,
             Err(error) => return Err(error),
         };
-        self.given.note(index, is_kept);
+        self.explicit.note(index, is_applied);
         Ok(())
     }
 
-    /// Takes over the arguments of RedisRaft's module, which are settings here. Returns whether it
-    /// is that module.
+    /// Applies the arguments of RedisRaft's module as settings. Returns whether `text` names that
+    /// module.
     fn load_module(&mut self, text: &str) -> Result<bool, ValueError> {
         match foreign::module(text) {
             Ok(Module::Raft(settings)) => {
@@ -275,26 +276,26 @@ impl Settings {
         }
     }
 
-    /// The value of `cluster-enabled` if it was given. By default it is shown as `no`, and what a
-    /// client is told depends on the client.
+    /// The value of `cluster-enabled` if it was set explicitly. Otherwise the mode depends on the
+    /// client, although CONFIG GET shows `no`.
     pub fn cluster_enabled(&self) -> Option<bool> {
-        self.is_given("cluster-enabled").then(|| self.boolean("cluster-enabled"))
+        self.is_explicit("cluster-enabled").then(|| self.boolean("cluster-enabled"))
     }
 
-    pub(super) fn is_given(&self, name: &str) -> bool {
-        self.given.contains(find(name).expect("invariant: the table has it"))
+    pub(super) fn is_explicit(&self, name: &str) -> bool {
+        self.explicit.contains(find(name).expect("invariant: the table has it"))
     }
 
-    /// The lines that the node logs about the given directives.
+    /// The startup log messages about directives that have no effect.
     pub fn remarks(&self) -> Vec<(log::Level, String)> {
-        self.given.remarks()
+        self.explicit.remarks()
     }
 
-    /// Adapts the election time-out to the heartbeats, if only these were set and leave no room for
-    /// the default. Guides for RedisRaft set only the heartbeats.
-    pub(super) fn follow_heartbeats(&mut self) {
+    /// Raises the default election timeout if the configured heartbeat interval is too long for it.
+    /// RedisRaft's guides set only the heartbeat interval.
+    pub(super) fn scale_election_timeout(&mut self) {
         let election = find("raft.election-timeout").expect("invariant: the table has it");
-        if self.check() == Err(Conflict::ElectionTimeout) && !self.given.contains(election) {
+        if self.check() == Err(Conflict::ElectionTimeout) && !self.explicit.contains(election) {
             let heartbeats = self.number("raft.request-timeout").saturating_mul(4);
             self.values[election] = Value::Number(heartbeats.min(i64::from(i32::MAX)));
         }
@@ -302,7 +303,7 @@ impl Settings {
 
     /// Lowers `maxclients` on a machine that does not allow as many clients.
     ///
-    /// Precondition: `clients` is above 0 and below the present value.
+    /// Precondition: `clients` is above 0 and below the current value.
     pub fn lower_maxclients(&mut self, clients: u64) {
         let index = find("maxclients").expect("invariant: the table has maxclients");
         let clients = i64::try_from(clients).expect("invariant: it is below a present i64");
@@ -310,7 +311,7 @@ impl Settings {
         self.values[index] = Value::Number(clients);
     }
 
-    /// Checks the relations between directives, which their own limits cannot express.
+    /// Checks the constraints that involve more than a single directive's range.
     pub fn check(&self) -> Result<(), Conflict> {
         if self.number("raft.election-timeout") < 2 * self.number("raft.request-timeout") {
             return Err(Conflict::ElectionTimeout);
@@ -334,7 +335,7 @@ impl Settings {
             tcp_keepalive: self.seconds("tcp-keepalive"),
             requirepass: self.text("requirepass").to_owned(),
             sentinel_requirepass: self
-                .is_given("sentinel-requirepass")
+                .is_explicit("sentinel-requirepass")
                 .then(|| self.text("sentinel-requirepass").to_owned()),
             renames: self.renames.clone(),
             protected_mode: self.boolean("protected-mode"),

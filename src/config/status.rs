@@ -27,10 +27,10 @@ pub(super) fn command() -> clap::Command {
     let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
     let option = |name: &'static str, value| Arg::new(name).long(name).value_name(value);
     clap::Command::new("status")
-        .about("Show the members of a cluster, its leader, lags, versions, memory and warnings")
+        .about("Show a cluster's members, leader, replication lag, versions, memory and warnings")
         .after_help(
-            "Exit status: 0 all is well, 1 the cluster serves and needs attention, 2 requests fail \
-             or data is in doubt, 3 no node can be asked.",
+            "Exit status: 0 healthy, 1 serving but needs attention, 2 requests are failing or data \
+             is at risk, 3 no node could be queried.",
         )
         .arg(
             Arg::new("address")
@@ -39,27 +39,34 @@ pub(super) fn command() -> clap::Command {
                 .value_delimiter(',')
                 .value_parser(address)
                 .default_value("127.0.0.1:5001")
-                .help("Client port of any node; of several, one that answers is enough"),
+                .help("Query the cluster through any of these nodes (client addresses)"),
         )
         .arg(flag("json").help("Print one line of JSON"))
-        .arg(flag("watch").help("Ask again every second, until interrupted"))
-        .arg(option("user", "name").help("User that may run INFO"))
-        .arg(option("pass", "password").short('a').help("Password [default: $REDISCLI_AUTH]"))
+        .arg(flag("watch").help("Refresh every second until interrupted"))
+        .arg(
+            option("user", "name")
+                .help("Authenticate as this user, who must be allowed to run INFO"),
+        )
+        .arg(
+            option("pass", "password")
+                .short('a')
+                .help("Authenticate with this password [default: $REDISCLI_AUTH]"),
+        )
         .arg(
             option("timeout", "seconds")
                 .short('t')
                 .value_parser(seconds)
                 .default_value("2")
-                .help("Longest wait for a node"),
+                .help("Wait at most this long for each node"),
         )
         .next_help_heading("TLS")
-        .arg(flag("tls").help("Connect with TLS; each option below implies it"))
-        .arg(option("cacert", "file").help("Authority to trust [default: those of the system]"))
-        .arg(option("cacertdir", "folder").help("Folder of authorities to trust"))
-        .arg(option("cert", "file").help("Certificate of this client"))
-        .arg(option("key", "file").help("Key of that certificate"))
-        .arg(option("sni", "name").help("Name that the certificates of the nodes must have"))
-        .arg(flag("insecure").help("Do not check the certificates of the nodes"))
+        .arg(flag("tls").help("Connect with TLS; implied by each of the options below"))
+        .arg(option("cacert", "file").help("Trust this CA certificate [default: system CAs]"))
+        .arg(option("cacertdir", "folder").help("Trust the CA certificates in this directory"))
+        .arg(option("cert", "file").help("Present this client certificate"))
+        .arg(option("key", "file").help("Read the private key for --cert from this file"))
+        .arg(option("sni", "name").help("Expect this host name in the nodes' certificates"))
+        .arg(flag("insecure").help("Do not verify the nodes' certificates"))
 }
 
 fn address(text: &str) -> Result<String, &'static str> {

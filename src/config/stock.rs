@@ -1,8 +1,8 @@
-//! The files that come with Redis 7 and Valkey 8 start a node.
+//! Tests that the stock configuration files of Redis 7 and Valkey 8 start a node.
 
 use super::NodeConfig;
 
-/// All settings in these files; those of Redis 7.0 as Debian has them.
+/// Every setting in those files. The Redis 7.0 values are Debian's.
 const LINES: &str = r#"
 bind 127.0.0.1 -::1
 protected-mode yes
@@ -83,7 +83,7 @@ dual-channel-replication-enabled no
 "#;
 
 #[test]
-fn stock_files_start_a_node_and_what_is_not_kept_is_told() {
+fn stock_files_start_a_node_and_ignored_settings_are_logged() {
     let path = std::env::temp_dir().join(format!("mayfly-stock-{}.conf", std::process::id()));
     std::fs::write(&path, LINES).unwrap();
     let config = NodeConfig::load(Some(&path), &[]);

@@ -41,7 +41,7 @@ fn at(host: &str, port: Option<u16>, cluster_port: Option<u16>) -> Result<Announ
 
 /// Settings without visible effect are accepted by Redis's rules.
 #[test]
-fn housekeeping_is_taken_and_told() {
+fn housekeeping_settings_are_accepted_and_shown() {
     let mut settings = Settings::default();
     let before = settings.tunables();
     for (name, value) in [
@@ -484,15 +484,15 @@ fn every_option_of_the_table_can_be_given() {
 #[test]
 fn options_that_exclude_each_other_are_refused() {
     for (line, expected) in [
-        ("node --init --join a:1", "--init and --join exclude each other"),
-        ("node --init --observer", "--observer goes with --join only"),
-        ("node --peers 127.0.0.1:5001 --observer", "--observer goes with --join only"),
+        ("node --init --join a:1", "--init and --join cannot be combined"),
+        ("node --init --observer", "can only be used with --join"),
+        ("node --peers 127.0.0.1:5001 --observer", "can only be used with --join"),
         ("node --peers 127.0.0.1:5001 --init", "--init and --join exclude each other"),
         ("node --peers 127.0.0.1:5001 --join a:1", "--init and --join exclude each other"),
         ("node --peers 127.0.0.1:5001 --cluster-config-file x", "exclude each other"),
         ("node --peers a:1", "--peers: this node, 127.0.0.1:5001, is not in the list"),
-        ("node --join 127.0.0.1:5001", "--join names only this node itself"),
-        ("node --port 60000", "choose one by --cluster-port"),
+        ("node --join 127.0.0.1:5001", "--join lists only this node"),
+        ("node --port 60000", "set --cluster-port"),
         ("node --cluster-port 5001", "--port and --cluster-port are both 5001"),
         ("node --bind 0.0.0.0", "--announce-address"),
         ("node --bind *", "--announce-address"),
@@ -510,8 +510,8 @@ fn wrong_options_are_refused_in_one_line_that_helps() {
         ("node --prot 5", "unexpected argument '--prot' found; did you mean '--port'?"),
         ("node --port", "'--port <number>'"),
         ("node --port 99999", "--port '99999': argument must be between 0 and 65535 inclusive"),
-        ("node --port 0", "--port 0 leaves no port for clients"),
-        ("node --tls-port 5001", "for TLS alone, say --port 0"),
+        ("node --port 0", "--port 0 disables the only client port"),
+        ("node --tls-port 5001", "to accept only TLS, add --port 0"),
         ("node --unixsocketperm 8", "an octal number up to 777"),
         ("node --timeout -1", "--timeout '-1': argument must be between 0 and"),
         ("node --tls-port 1", "tls-port and tls-cluster need tls-cert-file and tls-key-file"),
@@ -528,7 +528,7 @@ fn wrong_options_are_refused_in_one_line_that_helps() {
         ("local --observer", "unexpected argument '--observer' found"),
         ("local --maxclients 0", "--maxclients '0'"),
         ("local --port 65535", "--cluster-port"),
-        ("local --bind 192.0.2.1", "--bind must have it"),
+        ("local --bind 192.0.2.1", "--bind must include 127.0.0.1"),
     ] {
         let message = refusal(line);
         assert!(message.contains(expected), "{line}: {message}");
@@ -565,10 +565,15 @@ fn help_and_version_are_answers() {
         ("--version", "mayfly 0."),
         ("--help", "local"),
         ("node --help", "--uncommitted-bytes-max"),
+        ("node --help", "[default: detected per client]"),
+        ("node --help", "[values: unanimous, manual]"),
         ("local --help", "--respawn"),
     ] {
         match parse(line) {
-            Err(cli::CliError::Answer(text)) => assert!(text.contains(expected), "{text}"),
+            Err(cli::CliError::Answer(text)) => {
+                let unwrapped = text.split_whitespace().collect::<Vec<_>>().join(" ");
+                assert!(unwrapped.contains(expected), "{text}");
+            }
             other => panic!("{line}: {other:?}"),
         }
     }
@@ -582,17 +587,17 @@ fn clients_get_bytes_or_a_share_of_maxmemory() {
             let index = DIRECTIVES.iter().position(|it| it.name == name).unwrap();
             settings.preset(index, value).ok()?;
         }
-        let told = settings.get("maxmemory-clients").unwrap();
-        Some((told, settings.tunables().maxmemory_clients))
+        let shown = settings.get("maxmemory-clients").unwrap();
+        Some((shown, settings.tunables().maxmemory_clients))
     };
-    let told = |text: &str, bytes| Some((text.to_owned(), bytes));
-    assert_eq!(clients("1gb", "0"), told("0", None));
-    assert_eq!(clients("1gb", "0%"), told("0", None));
-    assert_eq!(clients("1gb", "3mb"), told("3145728", Some(3 << 20)));
-    assert_eq!(clients("1gb", "25%"), told("25%", Some(256 << 20)));
-    assert_eq!(clients("0", "25%"), told("25%", None));
-    // Less would leave nobody the room for a command.
-    assert_eq!(clients("1gb", "1"), told("1", Some(128 << 10)));
+    let shown = |text: &str, bytes| Some((text.to_owned(), bytes));
+    assert_eq!(clients("1gb", "0"), shown("0", None));
+    assert_eq!(clients("1gb", "0%"), shown("0", None));
+    assert_eq!(clients("1gb", "3mb"), shown("3145728", Some(3 << 20)));
+    assert_eq!(clients("1gb", "25%"), shown("25%", Some(256 << 20)));
+    assert_eq!(clients("0", "25%"), shown("25%", None));
+    // A lower limit would leave no room for a single command.
+    assert_eq!(clients("1gb", "1"), shown("1", Some(128 << 10)));
     for text in ["101%", "-1", "-1%", "x", "%", ""] {
         assert_eq!(clients("1gb", text), None, "{text}");
     }

@@ -1,6 +1,6 @@
-//! The kinds of values that a directive can have: how each is parsed and written.
+//! The value types of directives, and how each is parsed and formatted.
 //!
-//! Parsing a written value gives the same value again, on which CONFIG GET relies.
+//! CONFIG GET relies on every formatted value parsing back to the same value.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -29,7 +29,7 @@ pub enum Kind {
     },
     OneOf(&'static [&'static str]),
     Text,
-    /// CPU numbers and ranges, `0,2-4`; empty for "no choice".
+    /// CPU numbers and ranges, such as `0,2-4`; empty if unset.
     Cpus {
         count_max: usize,
     },
@@ -37,25 +37,25 @@ pub enum Kind {
     Addresses,
     /// Any number of `host:port`.
     Peers,
-    /// `host`, `host:port` or `host:port@cluster-port`; empty for "no choice".
+    /// `host`, `host:port` or `host:port@cluster-port`; empty if unset.
     Announce,
-    /// `host`; empty for "no choice".
+    /// `host`; empty if unset.
     Host,
     OutputLimit,
     /// Bytes, or a percentage of `maxmemory`.
     BytesOrShare,
     /// Numbers from 0 to 100, separated by spaces or commas; empty for none.
     Percentiles,
-    /// The only value that is true of this server. No other is accepted.
+    /// A fixed value. No other value is accepted.
     Constant(&'static str),
-    /// A setting of the cluster, the same on all nodes.
+    /// A cluster-wide setting.
     OfCluster(SettingId),
     /// The path of a module and its arguments.
     Module,
 }
 
 impl Kind {
-    /// Whether a line of a file may give several words, as for `bind`.
+    /// Whether a line in the file may have several arguments, like `bind`.
     pub fn takes_words(self) -> bool {
         matches!(
             self,
@@ -67,6 +67,18 @@ impl Kind {
                 | Kind::Constant(_)
                 | Kind::Module
         )
+    }
+
+    /// The accepted values, if they are a fixed list of words.
+    pub fn choices(self) -> &'static [&'static str] {
+        match self {
+            Kind::OneOf(choices) => choices,
+            Kind::OfCluster(id) => match id.setting().kind {
+                settings::Kind::OneOf(choices) => choices,
+                _ => &[],
+            },
+            _ => &[],
+        }
     }
 
     pub fn placeholder(self) -> &'static str {
@@ -90,16 +102,16 @@ impl Kind {
     }
 }
 
-/// Why a text is no value of its kind, in Redis's words where it has the case.
+/// Why a value is invalid. Uses Redis's messages where Redis has the same error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
-    #[error("argument must be CPU numbers such as 0,2-4, each named once and at most {CPU_MAX}")]
+    #[error("argument must be a list of distinct CPU numbers up to {CPU_MAX}, such as 0,2-4")]
     NotCpus,
-    #[error("at most {count_max} CPU can be named")]
+    #[error("too many CPUs; the maximum is {count_max}")]
     TooManyCpus { count_max: usize },
     #[error("'{0}' is not an IP address")]
     NotAnAddress(String),
-    #[error("at most {ADDRESSES_MAX} addresses can be named")]
+    #[error("too many addresses; the maximum is {ADDRESSES_MAX}")]
     TooManyAddresses,
     #[error("Address is invalid. It must be in the form of 10.0.0.3:8000")]
     NotHostPort,
@@ -113,13 +125,13 @@ pub enum ValueError {
     NotBytesOrShare,
     #[error("latency-tracking-info-percentiles parameters should sit between [0.0,100.0]")]
     NotPercentiles,
-    #[error("this server knows only the value '{0}'")]
+    #[error("only the value '{0}' is supported")]
     Constant(&'static str),
     #[error("RedisRaft has no parameter '{0}'")]
     ModuleParameter(String),
-    #[error("argument must not hold a control character")]
+    #[error("argument must not contain control characters")]
     ControlCharacter,
-    /// The highest number that the limit of open files allows.
+    /// Holds the highest number that the open-file limit allows.
     #[error(
         "The operating system is not able to handle the specified number of clients, try with {0}"
     )]
@@ -128,7 +140,7 @@ pub enum ValueError {
     Conflict(Conflict),
     #[error("Unable to update TLS configuration: {0}")]
     Tls(String),
-    /// An error of the kinds that settings of the cluster use, too.
+    /// An error shared with the cluster-wide settings.
     #[error(transparent)]
     Common(#[from] settings::ValueError),
 }
@@ -137,11 +149,11 @@ pub enum ValueError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Conflict {
     #[error(
-        "raft.election-timeout must be at least twice raft.request-timeout, or a busy leader loses \
-         its place between two heartbeats"
+        "raft.election-timeout must be at least twice raft.request-timeout, or followers may start \
+         an election between two heartbeats"
     )]
     ElectionTimeout,
-    #[error("raft.append-req-max-size must not be above raft.log-max-cache-size")]
+    #[error("raft.append-req-max-size must not exceed raft.log-max-cache-size")]
     AppendSize,
     #[error("unixsocketperm must be an octal number up to 777")]
     UnixMode,
@@ -197,12 +209,12 @@ impl fmt::Display for HostPort {
     }
 }
 
-/// Limits of the reply bytes queued for a client. 0 is "no limit", as in Redis.
+/// Limits on a client's queued reply bytes. 0 means no limit, as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutputLimit {
-    /// A client with more bytes is closed at once.
+    /// A client above this limit is disconnected immediately.
     pub hard: u64,
-    /// A client with more bytes for `soft_seconds` is closed too.
+    /// A client that stays above this limit for `soft_seconds` is disconnected.
     pub soft: u64,
     pub soft_seconds: u64,
 }
@@ -237,14 +249,14 @@ impl Default for OutputLimits {
 /// The kernel's own limit of CPU numbers in an affinity mask (`CPU_SETSIZE`).
 pub const CPU_MAX: usize = 1023;
 
-/// The longest host name of the DNS.
+/// The maximum length of a DNS name.
 const HOST_BYTES_MAX: usize = 253;
 
 /// Redis's limit of the addresses in `bind`.
 pub const ADDRESSES_MAX: usize = 16;
 
 impl Value {
-    /// Parses the value that replaces this one. Parts that the text does not name stay.
+    /// Parses a replacement for this value. Parts that `text` omits keep their current value.
     pub fn changed(&self, kind: Kind, text: &str) -> Result<Self, ValueError> {
         match self {
             Value::OutputLimit(limits) => output_limits(text, *limits).map(Value::OutputLimit),
@@ -346,7 +358,7 @@ fn number(kind: settings::Kind, text: &str) -> Result<Value, ValueError> {
     Ok(Value::Number(kind.parse(text)?))
 }
 
-/// The number of bytes, or of percent with their sign.
+/// Normalises a size to a number of bytes, or to a percentage with a `%` sign.
 fn bytes_or_share(text: &str) -> Result<String, ValueError> {
     let number = match text.strip_suffix('%') {
         Some(percent) => percent.parse().ok().filter(|percent| (0..=100).contains(percent)),
@@ -365,7 +377,7 @@ pub fn percentiles(text: &str) -> Result<Vec<f64>, ValueError> {
     words(text).map(percentile).collect()
 }
 
-/// Texts appear in INFO lines and in the tables of peers, so they must not have line breaks.
+/// Values appear in INFO lines and membership tables, so they must not contain line breaks.
 fn plain_text(text: &str) -> Result<Value, ValueError> {
     if text.chars().any(char::is_control) {
         return Err(ValueError::ControlCharacter);

@@ -1,80 +1,81 @@
-//! Levels let nodes of different releases form one cluster.
+//! Levels let nodes of different versions run in one cluster.
 //!
-//! A [`Level`] is a number, and each [`Feature`] comes with one. The meaning of a released level
-//! never changes. There are two kinds of levels:
+//! A [`Level`] is a number, and each [`Feature`] belongs to one. The meaning of a released level
+//! never changes. Levels apply in two places:
 //!
-//! - **The level of a link** decides what may be sent over it. Each side states in its hello the
-//!   highest level that it supports. The lower of the two counts.
-//! - **The level of the cluster** decides what an entry of the log does to the state, and which
-//!   form entries and snapshots have. It is replicated: all nodes raise it at the same entry.
+//! - **The link level** decides what may be sent over a peer connection. Each side states its
+//!   highest supported level in its hello, and the lower of the two applies.
+//! - **The cluster level** decides what a log entry does to the state, and the format of entries
+//!   and snapshots. It is replicated: all nodes raise it at the same entry.
 //!
-//! # The table
+//! # Levels and versions
 //!
-//! | level | release | links | cluster |
+//! Level N is version 0.N.x of the binary, the Helm chart and the Debian package. Levels 1 to 3
+//! predate this rule and were all released as 0.1.0.
+//!
+//! | level | version | links | cluster |
 //! |---|---|---|---|
-//! | 1 | the first, 31b838e | everything that has no row of its own | the same |
-//! | 2 | the second | trials, pulses, detours, stand-ins, findings | checks, commands, scripts |
-//! | 2 | the second | attachments ahead of their batches | attachments, locks, returns |
-//! | 3 | the third | | newer payloads, `databases`, commands hidden from or told to scripts |
-//! | 3 | the third | | scripts that are undone or killed, short logs |
-//! | 4 | the fourth | | the rear guard, quarantined requests |
-//! | 4 | the fourth | | metered work inside Lua, `next` without sorting, one NaN |
-//! | 4 | the fourth | | memory budgets, the memory ceiling, the count of panics |
-//! | 4 | the fourth | | safe lock renewals, snapshots of linear size, bounded users |
-//! | 4 | the fourth | | work limits for commands, transactions and scripts |
+//! | 1 | 0.1.0 (31b838e) | everything not listed below | everything not listed below |
+//! | 2 | 0.1.0 (a35579b) | path probes, keepalives, relays | consistency checks, new commands |
+//! | | | check results, pre-replication | attachments, locks, returned elements, longer scripts |
+//! | 3 | 0.1.0 (f69f498) | | newer RDB payloads, `databases`, commands visible to scripts |
+//! | | | | script rollback and SCRIPT KILL, early log compaction |
+//! | 4 | 0.4.x | | followers apply after the leader, quarantined requests |
+//! | | | | metered work inside Lua, `next` without sorting, one NaN |
+//! | | | | memory budgets, the memory ceiling, the count of panics |
+//! | | | | safe lock renewals, snapshots of linear size, bounded users |
+//! | | | | work limits for commands, transactions and scripts |
 //!
 //! # What needs a level
 //!
-//! - Everything that two nodes must understand alike: numbers and options of commands, marks of
-//!   batches, layouts of frames and snapshots, settings, users, texts that one node reads of
-//!   another.
-//! - Every change of what an entry does to the state, even if it repairs a fault.
+//! - Anything that two nodes must interpret identically: command ids and options, batch flags,
+//!   frame and snapshot layouts, settings, users, and texts that one node parses from another.
+//! - Any change to what an entry does to the state, even a bug fix. This includes any reply that a
+//!   script can see and store.
 //!
-//! Replies, time-outs and layouts in memory need none. A node refuses marks, groups, fields,
-//! formats and settings that it does not know. It never ignores them.
+//! Other replies, timeouts and in-memory layouts need no level. A node rejects flags, groups,
+//! fields, formats and settings that it does not know; it never ignores them.
 //!
-//! # How to add a feature
+//! # Adding a feature
 //!
-//! 1. Add a [`Feature`] and its level. Use [`Level::HIGHEST`] if no release has that level yet
-//!    (`tests/upgrade/released.txt` lists the releases), else raise it by one. A command has its
-//!    level in the table of commands, and is refused below it ([`Level::refuse`]).
-//! 2. Ask [`Level::has`] wherever the feature matters, and keep the old behaviour beside it. In the
-//!    engine, ask `Engine::level`.
-//! 3. Add a row to the table above, and a section for the level to `tests/formats`. Sections of
+//! 1. Add a [`Feature`] and its level. Use [`Level::HIGHEST`] if that level is still unreleased
+//!    (`tests/upgrade/released.txt` lists the releases). Otherwise increment it, along with the
+//!    minor version in `Cargo.toml` and the chart. A command's level is in the command table, and
+//!    the command is refused below it ([`Level::refuse`]).
+//! 2. Check [`Level::has`] wherever the feature matters, and keep the old behaviour for lower
+//!    levels. In the engine, use `Engine::level`.
+//! 3. Add a row to the table above, and a section for the level to `tests/formats`. The sections of
 //!    earlier levels must not change.
 //!
-//! # How the level of the cluster rises
+//! # Raising the cluster level
 //!
-//! A new cluster begins at level 1, because nodes of the first release may be among its founders.
-//! The leader looks at each tick whether all other members support more ([`next`]). If so, and if
-//! `raft.upgrade` is `auto`, it puts the highest common level into the log
-//! ([`Raft::announce`](crate::raft::Raft::announce)). The level never falls.
+//! A new cluster starts at level 1, because first-release nodes may take part in its bootstrap. On
+//! each tick the leader checks whether all other members support a higher level ([`next`]). If so,
+//! and if `raft.upgrade` is `auto`, it appends the highest common level to the log
+//! ([`Raft::announce`](crate::raft::Raft::announce)). The level never decreases.
 //!
-//! **No member ever supports less than the level of its cluster.** This holds for each log at each
-//! entry, whichever leaders appended the entries:
+//! **Every member supports the level of its cluster.** This holds at every entry of every log,
+//! whichever leaders appended the entries:
 //!
-//! - A leader admits a process only if that supports the last level in the log, committed or not
-//!   ([`Level::refuse_member`]). So a process that is admitted behind a raise supports the new
-//!   level.
-//! - A leader raises the level only if it has a link to every member of the last configuration in
-//!   the log, committed or not, and all of them support the new level. A process that was just
-//!   admitted has no link yet, and so delays the raise.
-//! - The raft role does both, one after the other, on the same log. So no admission can slip in
-//!   between the look at the members and the raise.
-//! - A new leader follows its own log from the first moment, including uncommitted entries. If it
-//!   lacks the raise of its predecessor, that entry was not committed and is dropped everywhere. No
-//!   node has applied it.
-//! - The level that a process supports never changes. Another program is another process, and so
-//!   another member.
-//! - A member that is removed may still receive entries behind its removal. It serves nobody by
-//!   then.
+//! - A leader admits a node only if the node supports the last level in the log, committed or not
+//!   ([`Level::refuse_member`]). So a node admitted after a raise supports the new level.
+//! - A leader raises the level only if it is connected to every member of the last configuration in
+//!   the log, committed or not, and all of them support the new level. A node that was just
+//!   admitted is not connected yet, so it delays the raise.
+//! - The raft role does both sequentially on the same log, so no node can be admitted between the
+//!   check and the raise.
+//! - A new leader uses its whole log immediately, including uncommitted entries. If it lacks its
+//!   predecessor's raise, that entry was never committed or applied, and is dropped everywhere.
+//! - The level that a member supports never changes, because a new binary means a new process and
+//!   therefore a new member.
+//! - A removed member may still receive entries after its removal, but no longer serves clients.
 //!
-//! A node uses a feature only after it has applied the entry that raised the level. So everything
-//! that needs the feature is behind that entry in every log.
+//! A node uses a feature only after applying the entry that raised the level, so everything that
+//! needs the feature comes after that entry in every log.
 //!
-//! A node that has just left may return with its old program. The level waits for it for
-//! [`LEVEL_WAIT_MS`](crate::limits::LEVEL_WAIT_MS). `raft.upgrade hold` keeps the way back open for
-//! longer.
+//! A node that has just left may return with its old binary, so the raise waits for
+//! [`LEVEL_WAIT_MS`](crate::limits::LEVEL_WAIT_MS). `raft.upgrade hold` keeps a rollback possible
+//! for longer.
 //!
 //! PURE.
 
@@ -88,38 +89,38 @@ use crate::numbers::{Seq, Stream};
 
 pub use rise::{Obstacle, Party, next};
 
-/// The number of a level. It includes all features of lower levels.
+/// A level, which includes all features of lower levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Level(u32);
 
 /// A feature that not every release has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
-    /// Links between nodes are tested with frames of any size, carry pulses, and relay frames
-    /// between two members that do not reach each other.
+    /// Peer links carry keepalives and path probes of any size, and relay frames between two
+    /// members that cannot reach each other.
     Detours,
-    /// Nodes compare parts of their state.
+    /// Nodes run consistency checks on parts of their state.
     Checks,
-    /// A thread beside a busy core tells the other members that the node lives.
+    /// A keepalive thread tells the other members that a busy node is still alive.
     StandIns,
-    /// Elements that were taken for waiting clients return if the clients certainly did not get
+    /// Elements popped for blocked clients are put back if the clients certainly did not receive
     /// them.
     Returns,
-    /// Long arguments are handed from node to node in pieces, ahead of the entries that name them.
+    /// Large arguments are pre-replicated in chunks, ahead of the entries that refer to them.
     Attachments,
-    /// Scripts run as long as in Redis, and are told of the server.
+    /// Scripts can run as long as in Redis, and can call INFO and similar commands.
     FreeScripts,
-    /// Payloads of Redis 8.6 and Valkey 9.2 and later are read, and an import ends in the entry in
+    /// Payloads of Redis 8.6, Valkey 9.2 and later can be read, and an import stops at the entry in
     /// which one of its commands fails.
     NewerSources,
-    /// The user of a script may come with commands that the script must not call.
+    /// A script's entry can list renamed commands that the script must not call.
     HiddenCommands,
-    /// Scripts get every answer of COMMAND, and MEMORY DOCTOR and the RESET of logs.
+    /// Scripts can call all of COMMAND, MEMORY DOCTOR, and SLOWLOG or COMMANDLOG RESET.
     DescribedCommands,
-    /// A script that a limit ends is undone, one that only reads may be killed, and instructions of
-    /// Lua count less. No write depends on the tables or the counts of uses of one node.
+    /// A script that hits a limit is rolled back, a read-only script can be killed, and Lua
+    /// instructions cost less. No write depends on one node's hash table layout or access counters.
     WholeScripts,
-    /// Members drop the entries that all of them have.
+    /// Members compact away the entries that all of them have.
     ShortLogs,
     /// Followers apply an entry after the leader has survived it. Recovery skips a request that
     /// crashes nodes, and quarantines it.
@@ -133,29 +134,31 @@ pub enum Feature {
     SafeRenewals,
     /// A snapshot repeats no key and no long producer name, and splits long items across chunks.
     LinearSnapshots,
-    /// The users of a cluster have a bound, and nodes compare their rules exactly.
+    /// The total size of ACL users is limited, and consistency checks compare their rules exactly.
     BoundedUsers,
-    /// Scripts pay for the work of their commands, and requests that take too much are refused.
+    /// Scripts are charged for the work of their commands, and requests over the work limit are
+    /// refused.
     WorkLimits,
 }
 
-/// The stream of announcements that carries the level of the cluster.
+/// The announcement channel for the cluster level.
 pub const LEVELS: Stream = 0;
 
-/// The stream of announcements that has all nodes check a part of their state.
+/// The announcement channel that starts consistency checks.
 pub const CHECKS: Stream = 1;
 
-/// The stream of announcements that carries [`Feature::Returns`] for the clients of a member.
+/// The announcement channel that puts back the elements popped for a member's blocked clients
+/// ([`Feature::Returns`]).
 pub const RETURNS: Stream = 2;
 
-/// The stream of announcements that carries the index up to which all members have the log.
+/// The announcement channel for the highest index that all members have.
 pub const RECEIVED: Stream = 3;
 
-/// The stream of announcements that carries the requests which a recovery has quarantined.
+/// The announcement channel for the requests that a recovery has quarantined.
 pub const QUARANTINED: Stream = 8;
 
 impl Level {
-    /// The level of the first release, which does not know levels.
+    /// The level of the first release, which predates levels.
     pub const FIRST: Self = Self(1);
 
     /// The level of the second release, and the lowest that a cluster is raised to.
@@ -179,7 +182,7 @@ impl Level {
         (Self::FIRST.0..=Self::HIGHEST.0).map(Self)
     }
 
-    /// Reads the level in a hello. The first release has a zero in its place.
+    /// Reads the level in a hello. The first release sends zero in this field.
     pub fn from_hello(word: u32) -> Self {
         Self(word).max(Self::FIRST)
     }
@@ -203,18 +206,18 @@ impl Level {
         feature.level() <= self
     }
 
-    /// The refusal of a process that supports only `theirs`, if a cluster of this level refuses it.
+    /// The error for a joining node that supports only level `theirs`, if that is too low for this
+    /// cluster level.
     pub fn refuse_member(self, theirs: Self) -> Option<String> {
         (theirs < self).then(|| {
             format!(
-                "this cluster was upgraded to level {self}, and the program of this node supports \
-                 level {theirs} at most: start it with a newer release"
+                "this cluster was upgraded to level {self}, but this node only supports level \
+                 {theirs}: start it with a newer release"
             )
         })
     }
 
-    /// The refusal of `what`, which came with the level `since`, if a cluster of this level does
-    /// not have it yet.
+    /// The error for `what`, which requires level `since`, if this cluster level is too low.
     pub fn refuse(self, since: Self, what: &str) -> Option<String> {
         (self < since).then(|| {
             format!(
@@ -226,7 +229,7 @@ impl Level {
 }
 
 impl Feature {
-    /// The level with which the feature came.
+    /// The level that introduced the feature.
     const fn level(self) -> Level {
         match self {
             Self::Detours | Self::StandIns | Self::Checks | Self::Returns => Level(2),

@@ -1,20 +1,20 @@
-//! Decides whether the level of a cluster may rise.
+//! Decides whether the cluster level can be raised.
 
 use std::fmt;
 
 use super::Level;
 use crate::numbers::MemberId;
 
-/// The level of another node, as the deciding one knows it.
+/// What the leader knows about another node's level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Party {
     /// A member with the level of its link; `None` without a link.
     Member(MemberId, Option<Level>),
-    /// A member that has just left. It may return with the same program.
+    /// A member that left recently and may return with the same binary.
     Former { slot: String, level: Level },
 }
 
-/// The reason why the level does not rise.
+/// Why the level cannot be raised.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// `raft.upgrade hold`
@@ -27,8 +27,8 @@ pub enum Obstacle {
     },
 }
 
-/// The level that the cluster may rise to: the highest that all nodes support. `Ok(None)` if the
-/// cluster has the highest level of this program already.
+/// The highest level that all nodes support. `Ok(None)` if the cluster is already at this binary's
+/// highest level.
 pub fn next(now: Level, others: &[Party], is_held: bool) -> Result<Option<Level>, Obstacle> {
     if now >= Level::HIGHEST {
         return Ok(None);
@@ -57,10 +57,10 @@ impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Setting => write!(f, "raft.upgrade is hold"),
-            Self::Silent(id) => write!(f, "there is no link to member {id}"),
-            Self::Older(id, level) => write!(f, "member {id} supports level {level} at most"),
+            Self::Silent(id) => write!(f, "member {id} is not connected"),
+            Self::Older(id, level) => write!(f, "member {id} only supports level {level}"),
             Self::Former { slot, level } => {
-                write!(f, "{slot} has just left with level {level} and may return")
+                write!(f, "node {slot} (level {level}) left recently and may return")
             }
         }
     }

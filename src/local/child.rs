@@ -1,4 +1,4 @@
-//! The process of one node.
+//! The child process of one node.
 
 use std::ffi::OsString;
 use std::io;
@@ -15,9 +15,8 @@ pub struct Child {
 }
 
 impl Child {
-    /// Starts this same program as a node. Its log goes to our stderr. It gets a process group of
-    /// its own, so that an interrupt from the terminal reaches only the supervisor, which stops the
-    /// nodes.
+    /// Starts this binary as a node that logs to our stderr. It gets its own process group, so that
+    /// Ctrl-C reaches only the supervisor, which then stops the nodes.
     pub fn spawn(arguments: Vec<OsString>) -> io::Result<Self> {
         let process = Command::new(sys::own_program())
             .args(arguments)
@@ -36,8 +35,8 @@ impl Child {
         self.since.elapsed()
     }
 
-    /// Asks the process to stop without waiting for other nodes, which stop too. Does no harm if it
-    /// has ended.
+    /// Asks the process to stop without waiting for the other nodes, which are stopping too.
+    /// Harmless if it has already exited.
     ///
     /// Precondition: `try_wait` has not yet returned its status.
     pub fn interrupt(&self) -> io::Result<()> {
@@ -51,7 +50,7 @@ impl Child {
 
 impl Drop for Child {
     fn drop(&mut self) {
-        // Neither can fail for our own child, running or ended, and nobody could be told.
+        // Neither call can fail for our own child, whether it is running or has exited.
         let _killed = self.process.kill();
         let _reaped = self.process.wait();
     }

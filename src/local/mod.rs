@@ -1,8 +1,8 @@
 //! `mayfly local`: a whole cluster on this machine, with one child process for each node.
 //!
-//! The supervisor starts the nodes, reports when the cluster is ready, restarts nodes if it is
-//! asked to, and stops all of them when it is stopped. It knows the nodes only by their process and
-//! their client port. No node outlives it: children are stopped on every way out of [`run`], and
+//! The supervisor starts the nodes, reports when the cluster is ready, optionally restarts nodes,
+//! and stops all of them on a signal. It interacts with a node only through its process and its
+//! client port. No node outlives the supervisor: every return from [`run`] stops the children, and
 //! the kernel kills them if the supervisor is killed (`--supervisor`).
 
 mod child;
@@ -23,31 +23,31 @@ use crate::node::waking::within_quota;
 use crate::signals::Signals;
 use crate::sys;
 
-/// How long nodes have to stop by themselves.
+/// How long nodes have to shut down before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The pause between two questions whether the cluster is ready.
+/// The interval between readiness checks.
 const READY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// While the cluster is not ready, the reason is printed each time that this has passed.
+/// How often to print why the cluster is not ready yet.
 const READY_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The pause before a node that keeps ending is started again. It doubles each time, from the first
-/// value to the last. It is reset once a node has lived for as long as the last.
+/// Exponential backoff for restarting a node, from the first value to the last. It resets once a
+/// node has stayed up for as long as the last value.
 const BACK_OFF_FIRST: Duration = Duration::from_millis(100);
 const BACK_OFF_LAST: Duration = Duration::from_secs(5);
 
-/// From this number of CPUs per node on, each node gets its own CPUs.
+/// With at least this many CPUs per node, each node gets dedicated CPUs.
 const CPUS_PER_NODE_MIN: usize = 3;
 
-/// The most net roles of one node in a local cluster.
+/// Maximum number of net roles per node.
 const NET_CPUS_MAX: usize = 8;
 
 #[derive(Debug, thiserror::Error)]
 pub enum LocalError {
     #[error("node {number} (port {port}) ended before the cluster was ready: {status}")]
     EndedEarly { number: usize, port: u16, status: ExitStatus },
-    #[error("every node has ended, and the data with them")]
+    #[error("all nodes have exited; the data is lost")]
     AllEnded,
     #[error("cannot start a node: {0}")]
     Spawn(io::Error),
@@ -61,15 +61,15 @@ pub enum LocalError {
 /// thread that starts them.
 pub fn run(config: &LocalConfig) -> Result<(), LocalError> {
     let mut supervisor = Supervisor::new(config)?;
-    // The nodes log only warnings and errors, and would all repeat this one.
+    // Print this once here, because the nodes log only warnings and errors.
     if let Some(why) = preflight::epoll_instead(config.nodes[0].io) {
         eprintln!("mayfly: {why}");
     }
     supervisor.start_all()?;
     let outcome = match supervisor.await_ready()? {
         Progress::Ready => {
-            supervisor.tell_pages();
-            say("ready");
+            supervisor.print_page_urls();
+            print_line("ready");
             supervisor.supervise()
         }
         Progress::Stopped => Ok(()),
@@ -94,7 +94,7 @@ struct Node {
     /// Counted from 1.
     number: usize,
     port: u16,
-    /// The HTTP port that its first process has got.
+    /// The HTTP port that the node's first process bound.
     http_port: Option<u16>,
     state: State,
     back_off: Duration,
@@ -102,9 +102,9 @@ struct Node {
 
 enum State {
     Running(Child),
-    /// The node is to be started again at this time.
+    /// The node will be restarted at this time.
     Due(Instant),
-    Ended,
+    Exited,
 }
 
 impl<'a> Supervisor<'a> {
@@ -119,7 +119,7 @@ impl<'a> Supervisor<'a> {
         for (position, node) in self.config.nodes.iter().enumerate() {
             let number = position + 1;
             let child = self.spawn(position, first_start(self.config, position))?;
-            say(&format!("node {number} pid {} port {}", child.pid(), node.port));
+            print_line(&format!("node {number} pid {} port {}", child.pid(), node.port));
             self.nodes.push(Node {
                 number,
                 port: node.port,
@@ -155,8 +155,8 @@ impl<'a> Supervisor<'a> {
                     position += 1;
                 }
                 Err(reason) => {
-                    // All nodes must be ready one after another in the same round, and not each at
-                    // a time of its own.
+                    // The check restarts from the first node, because all nodes must be ready in
+                    // the same round.
                     if Instant::now() >= report_at {
                         let Node { number, port, .. } = self.nodes[position];
                         eprintln!(
@@ -172,9 +172,9 @@ impl<'a> Supervisor<'a> {
         Ok(Progress::Ready)
     }
 
-    /// Writes to stderr, since programs rely on every line of stdout. The last node is named first:
-    /// the first one leads, and whoever tries a failover kills it with its page.
-    fn tell_pages(&self) {
+    /// Prints the live page URLs to stderr, because programs parse stdout. The last node comes
+    /// first: the first node is the leader, so a failover test would kill its page.
+    fn print_page_urls(&self) {
         let ip = match self.config.nodes[0].http.bind[0].ip {
             IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
             IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
@@ -192,7 +192,7 @@ impl<'a> Supervisor<'a> {
     fn supervise(&mut self) -> Result<(), LocalError> {
         while !self.signals.stop_requested() {
             self.reap_all()?;
-            // Nodes that are started again must join one that still runs.
+            // A restarted node needs a running node to join.
             if !self.nodes.iter().any(|node| matches!(node.state, State::Running(_))) {
                 return Err(LocalError::AllEnded);
             }
@@ -210,7 +210,7 @@ impl<'a> Supervisor<'a> {
             let (pid, age) = (child.pid(), child.age());
             let Some(status) = node.reap()? else { continue };
             eprintln!(
-                "mayfly: node {} (pid {pid}, port {}) ended: {status}",
+                "mayfly: node {} (pid {pid}, port {}) exited: {status}",
                 node.number, node.port
             );
             if self.config.respawn == Respawn::Always {
@@ -235,7 +235,12 @@ impl<'a> Supervisor<'a> {
             }
             let child = self.spawn(position, join_others(self.config, position))?;
             let node = &mut self.nodes[position];
-            say(&format!("node {} pid {} port {} respawned", node.number, child.pid(), node.port));
+            print_line(&format!(
+                "node {} pid {} port {} respawned",
+                node.number,
+                child.pid(),
+                node.port
+            ));
             node.state = State::Running(child);
         }
         Ok(next)
@@ -276,7 +281,7 @@ impl Node {
         let State::Running(child) = &mut self.state else { return Ok(None) };
         let status = child.try_wait().map_err(failed("wait for a node"))?;
         if status.is_some() {
-            self.state = State::Ended;
+            self.state = State::Exited;
         }
         Ok(status)
     }
@@ -286,19 +291,19 @@ fn failed(call: &'static str) -> impl FnOnce(io::Error) -> LocalError {
     move |source| LocalError::SystemCall { call, source }
 }
 
-/// Prints a line at once. The cluster goes on even if nobody reads the output any more.
-fn say(line: &str) {
+/// Prints and flushes a line. The cluster keeps running if stdout is closed.
+fn print_line(line: &str) {
     let mut out = io::stdout().lock();
     let _written = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
-/// The first node creates the cluster, and the others join it. None of them can be a member of
-/// another cluster, since they all begin now.
+/// The first node bootstraps the cluster and the others join it. `--init-now` is safe because all
+/// nodes are new.
 fn first_start(config: &LocalConfig, position: usize) -> String {
     if position == 0 { "--init-now".to_owned() } else { join_others(config, position) }
 }
 
-/// Names all other nodes, since any of them may have ended.
+/// Lists all other nodes, because any of them may have exited.
 fn join_others(config: &LocalConfig, position: usize) -> String {
     let others = config.nodes.iter().enumerate().filter(|(other, _)| *other != position);
     let addresses: Vec<_> = others.map(|(_, node)| node.client_address.as_str()).collect();
@@ -336,7 +341,7 @@ fn arguments(
     arguments.into_iter().map(OsString::from).collect()
 }
 
-/// The CPUs of one node: its own ones, if there are enough.
+/// The placement options for one node: dedicated CPUs if there are enough.
 fn placement(cpus: &[usize], nodes: usize, position: usize) -> Vec<String> {
     let share = cpus.len() / nodes;
     if share < CPUS_PER_NODE_MIN {

@@ -1,4 +1,4 @@
-//! Whether a node takes part in the cluster and answers clients.
+//! Checks whether a node has joined the cluster and serves clients.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use crate::config::NodeConfig;
 use crate::node::contact;
 use crate::node::overview::Info;
 
-/// The longest wait for one reply. The supervisor does nothing else meanwhile.
+/// The timeout for one reply. The supervisor is blocked while it waits.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Why a node is not ready yet.
@@ -16,14 +16,21 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(250);
 pub enum NotReady {
     #[error("{0}")]
     Client(#[from] ClientError),
-    #[error("it answers {0:?}")]
+    #[error("{}", unexpected(.0))]
     Refused(Reply),
     #[error("its {field} is {}", .found.as_deref().unwrap_or("missing"))]
     Field { field: &'static str, found: Option<String> },
 }
 
-/// Checks that a node is up, knows a leader and counts `voters` voters, and that it answers a
-/// linearizable read, for which a leader must have committed an entry. Returns its HTTP port.
+fn unexpected(reply: &Reply) -> String {
+    match reply {
+        Reply::Error(text) => format!("it replied '{text}'"),
+        _ => "it sent an unexpected reply".to_owned(),
+    }
+}
+
+/// Checks that a node is up, knows a leader, sees `voters` voters, and answers a linearizable read,
+/// which requires that the leader has committed an entry. Returns the node's HTTP port.
 pub fn check(node: &NodeConfig, voters: usize) -> Result<Option<u16>, NotReady> {
     let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), node.port);
     let client =
@@ -49,7 +56,7 @@ fn check_by(mut client: Client, password: &str, voters: usize) -> Result<Option<
     let http_port = Info::parse(&info).text("health_http_port").parse().ok().filter(|it| *it != 0);
     match client.call(&["GET", "ready"])? {
         Reply::Bulk(_) | Reply::Nil => Ok(http_port),
-        // The key may exist with any type, and this error shows that it was read, too.
+        // The key may exist with another type. This error also proves that the read ran.
         Reply::Error(text) if text.starts_with("WRONGTYPE") => Ok(http_port),
         refused => Err(NotReady::Refused(refused)),
     }
@@ -114,10 +121,10 @@ mod tests {
             (vec![info("up", "-1", "3")], "its raft_leader_id is -1"),
             (vec![info("up", "1", "2")], "its raft_num_voting_nodes is 2"),
             (vec!["$0\r\n\r\n".to_owned()], "its raft_state is missing"),
-            (vec!["-ERR no\r\n".to_owned()], "it answers Error(\"ERR no\")"),
+            (vec!["-ERR no\r\n".to_owned()], "it replied 'ERR no'"),
             (
                 vec![info("up", "1", "3"), "-CLUSTERDOWN No raft leader\r\n".to_owned()],
-                "it answers Error(\"CLUSTERDOWN No raft leader\")",
+                "it replied 'CLUSTERDOWN No raft leader'",
             ),
         ] {
             let replies: Vec<_> = replies.iter().map(String::as_str).collect();

@@ -1,4 +1,4 @@
-//! `mayfly status`: asks the nodes of a cluster at their client ports, and prints the overview.
+//! `mayfly status`: queries the nodes of a cluster on their client ports and prints an overview.
 
 mod table;
 
@@ -14,7 +14,7 @@ use crate::net::resolve::look_up;
 use crate::node::contact::{Credentials, Unreachable};
 use crate::node::overview::{Dial, Json, Overview, Survey};
 
-/// The exit code of a monitoring plugin that cannot tell.
+/// The UNKNOWN exit code of a monitoring plugin.
 const UNKNOWN: u8 = 3;
 
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
@@ -22,14 +22,14 @@ const WATCH_PAUSE: Duration = Duration::from_secs(1);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 pub fn run(config: &StatusConfig) -> ExitCode {
-    let mut asker = Asker::new(config);
-    let (before, behind) = match config.watch && !config.json {
+    let mut poller = Poller::new(config);
+    let (before, after) = match config.watch && !config.json {
         true if io::stdout().is_terminal() => (CLEAR_SCREEN, ""),
         true => ("", "\n"),
         false => ("", ""),
     };
     loop {
-        let overview = asker.overview();
+        let overview = poller.overview();
         let text = match (&overview, config.json) {
             (Ok(overview), false) => table::text(overview),
             (Ok(overview), true) => overview.to_json().line(),
@@ -38,7 +38,7 @@ pub fn run(config: &StatusConfig) -> ExitCode {
                 Json::object([("health", "unknown".into()), ("error", why.as_str().into())]).line()
             }
         };
-        let is_read = io::stdout().write_all([before, &text, behind].concat().as_bytes()).is_ok();
+        let is_read = io::stdout().write_all([before, &text, after].concat().as_bytes()).is_ok();
         if !(config.watch && is_read) {
             return ExitCode::from(overview.map_or(UNKNOWN, |overview| overview.health() as u8));
         }
@@ -46,31 +46,33 @@ pub fn run(config: &StatusConfig) -> ExitCode {
     }
 }
 
-struct Asker<'a> {
+struct Poller<'a> {
     given: &'a [String],
-    /// The members of the last overview, so that a watch outlives the nodes that it was given.
+    /// The members in the last overview, so that `--watch` keeps working after the initial nodes
+    /// are gone.
     learned: Vec<String>,
-    entrances: Survey,
+    seeds: Survey,
     members: Survey,
 }
 
-impl<'a> Asker<'a> {
+impl<'a> Poller<'a> {
     fn new(config: &'a StatusConfig) -> Self {
         let copy = config.clone();
         let dial: Dial = Arc::new(move |address| dial(address, &copy));
         Self {
             given: &config.addresses,
             learned: Vec::new(),
-            entrances: Survey::new(Arc::clone(&dial), config.timeout),
+            seeds: Survey::new(Arc::clone(&dial), config.timeout),
             members: Survey::new(dial, config.timeout),
         }
     }
 
     fn overview(&mut self) -> Result<Overview, String> {
         let addresses = [self.given, &self.learned].concat();
-        let answers = self.entrances.ask(&addresses);
+        let answers = self.seeds.ask(&addresses);
         let infos = addresses.iter().filter_map(|at| Some((at, answers[at].as_ref().ok()?)));
-        // A node that has just started knows less than one that serves, or than a survivor.
+        // Prefer a serving node or a surviving voter, which knows more than a node that has just
+        // started.
         let best = infos.min_by_key(|(_, info)| {
             (info.text("raft_state") != "up", info.text("raft_is_voting") != "yes")
         });
@@ -88,7 +90,7 @@ impl<'a> Asker<'a> {
     }
 }
 
-/// Connects as a client does: this program has none of the proofs of a node.
+/// Connects as an ordinary client, without peer authentication.
 fn dial(address: &str, config: &StatusConfig) -> Result<Client, Unreachable> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let connect = |found| Client::connect_with(found, config.timeout, config.tls.as_ref(), host);
@@ -100,7 +102,7 @@ fn dial(address: &str, config: &StatusConfig) -> Result<Client, Unreachable> {
     let (user, password) = (config.user.clone(), config.password.clone());
     let login = Credentials { user, password, ..Credentials::default() };
     if let Some(command) = login.command() {
-        // The reply to INFO tells whether a refusal matters.
+        // A failed AUTH is ignored: the reply to INFO shows whether it matters.
         client.call(&command)?;
     }
     Ok(client)

@@ -1,4 +1,5 @@
-//! An overview as text. The first line stands alone, for monitors that show no more.
+//! Formats an overview as text. The first line is a complete summary, for monitors that show only
+//! one line.
 
 use crate::node::overview::{Member, Overview};
 
@@ -20,7 +21,7 @@ const HEADINGS: [&str; 11] = [
 const FIRST_NUMBER: usize = 5;
 
 pub fn text(overview: &Overview) -> String {
-    let mut text = [headline(overview), members(overview), answers(overview)].join("\n");
+    let mut text = [headline(overview), members(overview), summary(overview)].join("\n");
     for warning in overview.warnings() {
         text += &format!("\n{}: {}\n  {}\n", warning.severity.name(), warning.text, warning.advice);
     }
@@ -30,12 +31,12 @@ pub fn text(overview: &Overview) -> String {
 fn headline(overview: &Overview) -> String {
     let up = overview.members.iter().filter(|member| member.state() == "up").count();
     format!(
-        "{}: {} leads, {up} of {} members up, term {}, level {}, keys {}\n",
+        "{}: {}, {up} of {} members up, term {}, level {}, keys {}\n",
         overview.health().name().to_uppercase(),
-        overview.leader().map_or("nobody", Member::name),
+        overview.leader().map_or("no leader".to_owned(), |it| format!("leader {}", it.name())),
         overview.members.len(),
         overview.view.text("raft_current_term"),
-        // The first release does not tell its level.
+        // The first release does not report its level.
         overview.view.get("raft_level").unwrap_or("1"),
         overview.keys(),
     )
@@ -76,7 +77,7 @@ fn row(member: &Member) -> [String; HEADINGS.len()] {
     cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned()))
 }
 
-fn answers(overview: &Overview) -> String {
+fn summary(overview: &Overview) -> String {
     let restart = overview.restart_obstacle().map_or("yes".to_owned(), |why| format!("no ({why})"));
     let gone: Vec<_> =
         overview.voters_gone().map(|it| format!("{} ({})", it.id, it.address)).collect();

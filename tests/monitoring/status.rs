@@ -53,7 +53,7 @@ fn the_exit_code_and_the_advice_follow_the_cluster() {
     });
 
     cluster.nodes[1].kill();
-    await_status(&third, 2, &["CRITICAL: nobody leads", "FORCE-RECOVER"]);
+    await_status(&third, 2, &["CRITICAL: no leader", "FORCE-RECOVER"]);
 }
 
 #[test]

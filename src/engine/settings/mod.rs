@@ -60,51 +60,53 @@ const TTL_MAX_MS: i64 = 1 << 45;
 
 settings! {
     Maxmemory: "maxmemory", "0", Kind::Bytes { min: 0, max: i64::MAX },
-        "Bytes that keys and values may count at most (see mem_logical in INFO); 0 is no limit";
+        "Limit the size of all keys and values (mem_logical in INFO); 0 means no limit";
     MaxmemoryPolicy: "maxmemory-policy", "noeviction", Kind::OneOf(Policy::NAMES),
-        "Keys that are evicted when maxmemory is reached: the least recently (lru) or least often \
-         (lfu) used, any (random), or the first to expire (ttl); of all keys, or only of those \
-         that expire (volatile)";
+        "Choose which keys to evict at maxmemory: the least recently used (lru), the least \
+         frequently used (lfu), random keys, or those expiring soonest (ttl). The volatile \
+         policies evict only keys with a TTL";
     MaxmemorySamples: "maxmemory-samples", "5", Kind::Number { min: 1, max: 64 },
-        "Keys that are sampled for each one that is evicted";
+        "Sample this many keys for each eviction";
     LfuLogFactor: "lfu-log-factor", "10", Kind::Number { min: 0, max: INT_MAX },
-        "How slowly the count of the uses of a key grows";
+        "Slow down the LFU access counter: higher values need more accesses per increment";
     LfuDecayTime: "lfu-decay-time", "1", Kind::Number { min: 0, max: INT_MAX },
-        "Minutes without a use after which the count of uses falls by one; 0 is never";
+        "Decrement a key's LFU access counter after this many idle minutes; 0 never does";
     DefaultTtl: "default-ttl", "0", Kind::Milliseconds { min: 0, max: TTL_MAX_MS },
-        "Time to live of a key that is written without one; 0 is for ever";
+        "Give this TTL to keys that are written without one; 0 disables it";
     MaxTtl: "max-ttl", "0", Kind::Milliseconds { min: 0, max: TTL_MAX_MS },
-        "Longest time to live of a key, whatever it is given; 0 is no bound";
+        "Cap the TTL of every key at this value; 0 means no limit";
     NotifyKeyspaceEvents: "notify-keyspace-events", "", Kind::Events,
-        "Events on keys that are published as messages: Redis's letters for channels and classes";
+        "Publish keyspace notifications for these event classes (Redis's letters, such as KEA)";
     HashMaxListpackEntries: "hash-max-listpack-entries", "128", COUNT_BOUND,
-        "Most fields of a hash in its small form; never more than 128";
+        "Keep hashes with up to this many fields in the compact encoding; capped at 128";
     HashMaxListpackValue: "hash-max-listpack-value", "64", SIZE_BOUND,
-        "Most bytes of a field or value in a small hash; never more than 64";
+        "Keep hashes in the compact encoding while no field or value exceeds this size; capped at \
+         64";
     ListMaxListpackSize: "list-max-listpack-size", "-2",
         Kind::Number { min: INT_MIN, max: INT_MAX },
-        "Largest list that OBJECT ENCODING calls small: in elements, or, from -1 to -5, in sizes \
-         from 4 to 64 KiB";
+        "Report lists up to this size as listpack in OBJECT ENCODING: a number of elements, or -1 \
+         to -5 for 4 to 64 KiB";
     SetMaxIntsetEntries: "set-max-intset-entries", "512", COUNT_BOUND,
-        "Most members of a set of integers in its small form; never more than 512";
+        "Keep sets of up to this many integers in the compact encoding; capped at 512";
     SetMaxListpackEntries: "set-max-listpack-entries", "128", COUNT_BOUND,
-        "Most members of any other set in its small form; never more than 128";
+        "Keep non-integer sets with up to this many members in the compact encoding; capped at 128";
     SetMaxListpackValue: "set-max-listpack-value", "64", SIZE_BOUND,
-        "Most bytes of a member in a small set; never more than 64";
+        "Keep sets in the compact encoding while no member exceeds this size; capped at 64";
     ZsetMaxListpackEntries: "zset-max-listpack-entries", "128", COUNT_BOUND,
-        "Most members of a sorted set in its small form; never more than 128";
+        "Keep sorted sets with up to this many members in the compact encoding; capped at 128";
     ZsetMaxListpackValue: "zset-max-listpack-value", "64", SIZE_BOUND,
-        "Most bytes of a member in a small sorted set; never more than 64";
+        "Keep sorted sets in the compact encoding while no member exceeds this size; capped at 64";
     ReplicaReadOnly: "replica-read-only", "yes", Kind::YesNo,
-        "Refuse client writes while the cluster follows a Redis (REPLICAOF)";
+        "Reject client writes while the cluster replicates from a Redis server (REPLICAOF)";
     ReplTimeout: "repl-timeout", "60", Kind::Number { min: 1, max: INT_MAX },
-        "Seconds without data from the Redis that is followed after which it is called again";
+        "Reconnect to the REPLICAOF source after this many seconds without data";
     ScriptMaxInstructions: "script-max-instructions", "100000000",
         Kind::Number { min: 1_000_000, max: i64::MAX },
-        "Steps after which a script ends with an error and is undone, on all nodes alike. Ten \
-         instructions of Lua are a step, a command is 10 or more; the default takes some seconds";
+        "Stop and roll back a script after this many steps. Ten Lua instructions are one step, and \
+         a command is at least 10; the default allows several seconds";
     Databases: "databases", "16", Kind::Number { min: 1, max: DATABASES_MAX as i64 },
-        "Databases that clients can select. The first leader of a cluster decides, for good";
+        "Set the number of databases. The value of the cluster's first leader applies and cannot \
+         be changed later";
 }
 
 const COUNT: usize = SettingId::ALL.len();

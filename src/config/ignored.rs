@@ -1,62 +1,64 @@
-//! What a node reports at its start about options without effect.
+//! Startup log messages about configured options that have no effect.
 //!
-//! All options that merely have nothing to act on share one line. An option whose effect the user
-//! may rely on gets a warning of its own, which says what there is instead.
+//! Harmless options are listed together in one line. Each option whose effect the user may depend
+//! on gets its own warning with an explanation.
 
 use std::collections::BTreeMap;
 
 use super::directives::{DIRECTIVES, Effect};
 use super::value::Kind;
 
-/// The directives that were given before the node ran, by their index in the table, and whether
-/// each has the requested value.
+/// The directives that were set explicitly at startup, by table index, and whether each took the
+/// requested value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Given(BTreeMap<usize, bool>);
+pub struct Explicit(BTreeMap<usize, bool>);
 
-impl Given {
-    /// Records a directive. If it is given again, the last time counts.
-    pub(super) fn note(&mut self, index: usize, is_kept: bool) {
-        self.0.insert(index, is_kept);
+impl Explicit {
+    /// Records a directive. If it is repeated, the last occurrence wins.
+    pub(super) fn note(&mut self, index: usize, is_applied: bool) {
+        self.0.insert(index, is_applied);
     }
 
     pub fn contains(&self, index: usize) -> bool {
         self.0.contains_key(&index)
     }
 
-    /// The names of given directives that have no effect.
-    fn idle(&self) -> Vec<&'static str> {
-        let idle = self.0.iter().filter(|(index, is_kept)| {
+    /// The names of explicit directives that have no effect.
+    fn ignored(&self) -> Vec<&'static str> {
+        let ignored = self.0.iter().filter(|(index, is_applied)| {
             let directive = &DIRECTIVES[**index];
-            // A user who asks for the only possible value has it.
-            let is_true = **is_kept && matches!(directive.kind, Kind::Constant(_));
+            // Setting a constant to its fixed value needs no message.
+            let is_true = **is_applied && matches!(directive.kind, Kind::Constant(_));
             directive.effect == Effect::None && !is_true
         });
-        idle.map(|(index, _)| DIRECTIVES[*index].name).collect()
+        ignored.map(|(index, _)| DIRECTIVES[*index].name).collect()
     }
 
-    /// The names of given directives that are not honoured, each with what there is instead.
-    fn broken(&self) -> Vec<(&'static str, &'static str)> {
-        let broken = self.0.iter().filter_map(|(index, is_kept)| {
+    /// The names of explicit directives that request unsupported behaviour, each with its
+    /// explanation.
+    fn unsupported(&self) -> Vec<(&'static str, &'static str)> {
+        let unsupported = self.0.iter().filter_map(|(index, is_applied)| {
             let directive = &DIRECTIVES[*index];
             match directive.effect {
-                Effect::Promise(instead) if !is_kept => Some((directive.name, instead)),
+                Effect::Promise(instead) if !is_applied => Some((directive.name, instead)),
                 _ => None,
             }
         });
-        broken.collect()
+        unsupported.collect()
     }
 
     /// The lines for the log.
     pub fn remarks(&self) -> Vec<(log::Level, String)> {
-        let idle = self.idle();
-        let summary = (!idle.is_empty()).then(|| {
-            let names = idle.join(", ");
-            (log::Level::Info, format!("accepted, but without effect on this server: {names}"))
+        let ignored = self.ignored();
+        let summary = (!ignored.is_empty()).then(|| {
+            let names = ignored.join(", ");
+            (log::Level::Info, format!("these settings have no effect in Mayfly: {names}"))
         });
-        let broken = self.broken().into_iter().map(|(name, instead)| {
-            (log::Level::Warn, format!("{name} is not kept as it was asked for: {instead}"))
-        });
-        summary.into_iter().chain(broken).collect()
+        let unsupported = self
+            .unsupported()
+            .into_iter()
+            .map(|(name, instead)| (log::Level::Warn, format!("{name} is ignored: {instead}")));
+        summary.into_iter().chain(unsupported).collect()
     }
 }
 
@@ -81,12 +83,12 @@ mod tests {
     }
 
     #[test]
-    fn what_has_nothing_to_act_on_is_told_in_one_line() {
-        let idle = "INFO accepted, but without effect on this server: ";
+    fn options_without_effect_are_logged_in_one_line() {
+        let ignored = "INFO these settings have no effect in Mayfly: ";
         for (options, expected) in [
             ("--port 7 --timeout 5 --loglevel debug", ""),
             ("--dbfilename a.rdb --dir /x --hz 10", "hz, dir, dbfilename"),
-            // Options that ask for what is true anyway are not mentioned.
+            // Options that match the actual behaviour are not mentioned.
             ("--appendonly no --raft.follower-proxy yes --raft.log-fsync no --databases 16", ""),
             ("--raft.follower-proxy no", "raft.follower-proxy"),
             (
@@ -94,24 +96,24 @@ mod tests {
                 "raft.log-filename",
             ),
         ] {
-            let expected = Some(format!("{idle}{expected}")).filter(|_| !expected.is_empty());
+            let expected = Some(format!("{ignored}{expected}")).filter(|_| !expected.is_empty());
             assert_eq!(remarks(options), Vec::from_iter(expected), "{options}");
         }
     }
 
     #[test]
-    fn what_is_not_kept_is_told_with_what_there_is_instead() {
+    fn unsupported_options_get_a_warning_with_an_explanation() {
         for (options, expected) in [
-            ("--appendonly yes", "appendonly is not kept as it was asked for: nothing is written"),
-            ("--raft.id 7", "raft.id is not kept as it was asked for: the cluster gives"),
-            ("--loadmodule /x/search.so a b", "loadmodule is not kept as it was asked for: no mod"),
+            ("--appendonly yes", "appendonly is ignored: nothing is written"),
+            ("--raft.id 7", "raft.id is ignored: the cluster assigns"),
+            ("--loadmodule /x/search.so a b", "loadmodule is ignored: modules are not"),
         ] {
             let [remark] = &remarks(options)[..] else {
                 panic!("{options}: {:?}", remarks(options))
             };
             assert!(remark.starts_with(&format!("WARN {expected}")), "{options}: {remark}");
         }
-        assert!(remarks("--appendonly yes --appendonly no").is_empty(), "the last word counts");
+        assert!(remarks("--appendonly yes --appendonly no").is_empty(), "the last value wins");
     }
 
     #[test]
@@ -134,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn elections_follow_heartbeats_that_leave_them_no_room() {
+    fn a_long_heartbeat_interval_raises_the_default_election_timeout() {
         let election = |options| node(options).settings.tunables().election_timeout.as_millis();
         assert_eq!(election("--raft.request-timeout 200"), 400);
         assert_eq!(election("--raft.request-timeout 250"), 1000);

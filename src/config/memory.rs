@@ -1,5 +1,4 @@
-//! Fits defaults to the memory of the node: buffers must not take the memory that the data needs.
-//! On a large machine, the defaults of the table apply.
+//! Scales default buffer sizes down on nodes with little memory, to leave room for the data.
 
 use super::directives::find;
 use super::settings::Settings;
@@ -8,23 +7,23 @@ use crate::limits::{
     LOG_MEMORY_SHARE, OUTPUT_MEMORY_SHARE, QUERY_MEMORY_SHARE, UNCOMMITTED_MEMORY_SHARE,
 };
 
-/// Settings of sizes, each with its largest share of the memory, as a divisor.
-const FITTED: [(&str, u64); 3] = [
+/// Size settings, each with the divisor that caps it relative to the node's memory.
+const SCALED: [(&str, u64); 3] = [
     ("raft.log-max-cache-size", LOG_MEMORY_SHARE),
     ("uncommitted-bytes-max", UNCOMMITTED_MEMORY_SHARE),
     ("client-query-buffer-limit", QUERY_MEMORY_SHARE),
 ];
 
-const LEAST_BYTES: i64 = 1 << 20;
+const BYTES_MIN: i64 = 1 << 20;
 
 impl Settings {
-    /// Lowers the defaults for a node with this much memory. Values that were set stay.
+    /// Lowers the defaults for a node with this much memory. Explicit values are not changed.
     pub fn fit_memory(&mut self, memory: u64) {
         self.memory = memory;
-        let part = |share: u64| i64::try_from(memory / share).unwrap_or(i64::MAX).max(LEAST_BYTES);
-        for (name, share) in FITTED {
+        let part = |share: u64| i64::try_from(memory / share).unwrap_or(i64::MAX).max(BYTES_MIN);
+        for (name, share) in SCALED {
             let index = find(name).expect("invariant: the table has what is fitted");
-            if !self.given.contains(index)
+            if !self.explicit.contains(index)
                 && let Value::Number(bytes) = &mut self.values[index]
             {
                 *bytes = part(share).min(*bytes);
@@ -33,13 +32,13 @@ impl Settings {
         // An append request must fit into the log.
         let index = find("raft.append-req-max-size").expect("invariant: the table has it");
         let log_bytes = self.number("raft.log-max-cache-size");
-        if !self.given.contains(index)
+        if !self.explicit.contains(index)
             && let Value::Number(bytes) = &mut self.values[index]
         {
             *bytes = log_bytes.min(*bytes);
         }
         let index = find("client-output-buffer-limit").expect("invariant: the table has it");
-        if !self.given.contains(index)
+        if !self.explicit.contains(index)
             && let Value::OutputLimit(OutputLimits { pubsub, .. }) = &mut self.values[index]
         {
             let hard = part(OUTPUT_MEMORY_SHARE) as u64;
@@ -59,9 +58,9 @@ mod tests {
     use super::*;
 
     /// The settings of a node with this many megabytes and these options.
-    fn fitted(megabytes: u64, said: &[(&str, &str)]) -> Settings {
+    fn fitted(megabytes: u64, options: &[(&str, &str)]) -> Settings {
         let mut settings = Settings::default();
-        for (name, value) in said {
+        for (name, value) in options {
             settings.preset(find(name).unwrap(), value).unwrap();
         }
         settings.fit_memory(megabytes << 20);

@@ -1,4 +1,4 @@
-//! The directives about TLS and the secret of a cluster, and the keys that follow from them.
+//! The directives for TLS and the cluster secret, and loading the keys that they name.
 
 use std::env;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use super::settings::{SettingError, Settings};
 use super::value::{Kind, ValueError};
 use crate::tls::{ClientAuth, Identity, Keys, Options, TlsError, UserField};
 
-/// Gives the secret where neither `cluster-secret` nor `cluster-secret-file` does.
+/// Supplies the secret if neither `cluster-secret` nor `cluster-secret-file` is set.
 const SECRET_VARIABLE: &str = "MAYFLY_CLUSTER_SECRET";
 
 const INT_MAX: i64 = i32::MAX as i64;
@@ -23,104 +23,121 @@ const fn switch(name: &'static str, default: &'static str, doc: &'static str) ->
     D::at_run_time(Tls, name, default, Kind::YesNo, doc)
 }
 
-pub(super) static LOCKS: &[D] = &[
+pub(super) static TLS: &[D] = &[
     D::at_start(
         Tls,
         "tls-port",
         "0",
         number(0, 65535),
-        "Client port with TLS; 0 is none. With --port 0 it is the only one",
+        "Listen for TLS clients on this port; 0 disables it. Add --port 0 to accept only TLS",
     ),
-    text("tls-cert-file", "Certificate of this node with its chain, in PEM form"),
-    text("tls-key-file", "Key of that certificate"),
-    text("tls-key-file-pass", "Password of that key"),
-    text("tls-client-cert-file", "Another certificate for REPLICAOF and MIGRATE"),
-    text("tls-client-key-file", "Key of that certificate"),
-    text("tls-client-key-file-pass", "Password of that key"),
-    text("tls-ca-cert-file", "Trusted authorities, and their lists of revoked certificates"),
-    text("tls-ca-cert-dir", "Folder of such files"),
+    text("tls-cert-file", "Present this certificate and its chain (PEM)"),
+    text("tls-key-file", "Read the private key for tls-cert-file from this file"),
+    text("tls-key-file-pass", "Decrypt tls-key-file with this passphrase"),
+    text(
+        "tls-client-cert-file",
+        "Present this certificate instead of tls-cert-file when connecting out for REPLICAOF and \
+         MIGRATE",
+    ),
+    text("tls-client-key-file", "Read the private key for tls-client-cert-file from this file"),
+    text("tls-client-key-file-pass", "Decrypt tls-client-key-file with this passphrase"),
+    text(
+        "tls-ca-cert-file",
+        "Trust the CA certificates in this file, and apply its revocation lists",
+    ),
+    text(
+        "tls-ca-cert-dir",
+        "Trust the CA certificates in this directory, and apply its revocation lists",
+    ),
     D::at_run_time(
         Tls,
         "tls-auth-clients",
         "yes",
         Kind::OneOf(&["yes", "no", "optional"]),
-        "Whether clients must show a certificate",
+        "Require TLS clients to present a certificate; optional verifies one only if it is \
+         presented",
     ),
     D::at_run_time(
         Tls,
         "tls-auth-clients-user",
         "off",
         Kind::OneOf(&["off", "CN", "URI"]),
-        "Field of a client's certificate that names its ACL user",
+        "Authenticate a TLS client as the ACL user named in this field of its certificate",
     ),
-    text("tls-protocols", "TLSv1.2, TLSv1.3 or both; empty is both"),
-    text("tls-ciphersuites", "Cipher suites of TLS 1.3, with colons between them"),
+    text(
+        "tls-protocols",
+        "Allow only these TLS versions: TLSv1.2, TLSv1.3 or both; empty allows both",
+    ),
+    text("tls-ciphersuites", "Allow only these TLS 1.3 cipher suites, separated by colons"),
     switch(
         "tls-prefer-server-ciphers",
         "no",
-        "Choose a suite by this node's order, not the client's",
+        "Choose the cipher suite by the server's order of preference instead of the client's",
     ),
-    switch("tls-session-caching", "yes", "Let clients resume sessions"),
+    switch("tls-session-caching", "yes", "Allow clients to resume TLS sessions"),
     D::at_run_time(
         Tls,
         "tls-session-cache-size",
         "20480",
         number(0, INT_MAX),
-        "Sessions kept for that; 0 is the most, 131072",
+        "Limit the number of cached TLS sessions; 0 uses the maximum, 131072",
     ),
     D::at_run_time(
         Tls,
         "tls-auto-reload-interval",
         "0",
         number(0, INT_MAX),
-        "Seconds between two readings of these files; 0 leaves it to SIGHUP and CONFIG SET",
+        "Reload certificate, key and secret files at this interval in seconds; 0 reloads only on \
+         SIGHUP and CONFIG SET",
     ),
-    switch("tls-replication", "no", "Speak TLS to the source of REPLICAOF"),
+    switch("tls-replication", "no", "Use TLS to connect to a REPLICAOF source"),
     switch(
         "tls-verify-names",
         "no",
-        "The server of REPLICAOF or MIGRATE must have the dialled name in its certificate",
+        "Verify that the certificate of a REPLICAOF source or MIGRATE target matches its host name",
     ),
     switch(
         "tls-cluster",
         "no",
-        "Nodes encrypt all that they send each other, and prove themselves by their certificates",
+        "Encrypt all traffic between nodes with TLS, and authenticate nodes by their certificates",
     )
     .alias("raft.tls-enabled"),
-    text("tls-cluster-name", "Host name that the certificate of every node must have"),
+    text("tls-cluster-name", "Accept only nodes whose certificate is valid for this host name"),
     text(
         "cluster-secret",
-        "Secret by which nodes prove themselves and encrypt, in place of certificates; also from \
-         MAYFLY_CLUSTER_SECRET. Of several, the first is proven and all are accepted",
+        "Authenticate nodes and encrypt their traffic with this shared secret instead of \
+         certificates; also read from MAYFLY_CLUSTER_SECRET. To rotate, list several: the node \
+         uses the first and accepts all",
     ),
-    text("cluster-secret-file", "File with such secrets, one a line"),
+    text("cluster-secret-file", "Read the cluster secrets from this file, one per line"),
     D::at_run_time(
         Tls,
         "cluster-auth",
         "required",
         Kind::OneOf(&["required", "optional"]),
-        "With optional, a node with tls-cluster or a secret still talks to nodes without",
+        "Reject unauthenticated nodes (required), or still accept them (optional) while you roll \
+         out tls-cluster or a cluster secret",
     ),
-    D::unseen("tls-ciphers", "", Kind::Text, DOC)
-        .promising("TLS 1.2 always has ECDHE with AES-GCM or ChaCha20-Poly1305 here, and no other"),
-    D::unseen("tls-dh-params-file", "", Kind::Text, DOC),
+    D::without_effect("tls-ciphers", "", Kind::Text, DOC)
+        .unsupported("TLS 1.2 always uses ECDHE with AES-GCM or ChaCha20-Poly1305"),
+    D::without_effect("tls-dh-params-file", "", Kind::Text, DOC),
     count("tls-session-cache-timeout", "300", 0, INT_MAX),
 ];
 
-/// The cache takes its table at once, about 100 bytes for each session.
+/// The cache preallocates its table, about 100 bytes per session.
 const CACHED_SESSIONS_MAX: usize = 1 << 17;
 
 impl Settings {
-    /// Reads the files that the directives name, and puts their keys in force.
+    /// Reads the configured key files and activates the keys.
     pub(super) fn load_keys(&self) -> Result<(), TlsError> {
-        Keys::load(self.lock_options()).map(|keys| self.locks.replace(keys))
+        Keys::load(self.tls_options()).map(|keys| self.locks.replace(keys))
     }
 
-    /// Does so if CONFIG SET names any of these directives, even with the value that it has.
-    pub(super) fn change_keys(&self, names: &[&str]) -> Result<(), SettingError> {
-        let is_of_locks = |name: &&&str| LOCKS.iter().any(|it| it.name == **name);
-        let Some(name) = names.iter().find(is_of_locks) else { return Ok(()) };
-        // The address of a node is fixed at its start.
+    /// Reloads the keys if CONFIG SET names any of these directives, even with an unchanged value.
+    pub(super) fn reload_keys_for(&self, names: &[&str]) -> Result<(), SettingError> {
+        let is_tls = |name: &&&str| TLS.iter().any(|it| it.name == **name);
+        let Some(name) = names.iter().find(is_tls) else { return Ok(()) };
+        // The advertised address cannot change at run time.
         if self.locks.keys().options.announces_tls != self.announces_tls() {
             return Err(SettingError::Immutable { name: "tls-cluster".to_owned() });
         }
@@ -130,12 +147,12 @@ impl Settings {
         })
     }
 
-    /// Whether others know this node by its port for TLS. The rule is that of Redis Cluster.
+    /// Whether this node advertises its TLS port. The rule is the same as in Redis Cluster.
     pub(super) fn announces_tls(&self) -> bool {
         self.number("tls-port") != 0 && (self.number("port") == 0 || self.boolean("tls-cluster"))
     }
 
-    fn lock_options(&self) -> Options {
+    fn tls_options(&self) -> Options {
         let path =
             |name: &str| Some(self.text(name)).filter(|it| !it.is_empty()).map(PathBuf::from);
         let identity = |prefix: &str| {

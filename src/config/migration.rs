@@ -1,0 +1,47 @@
+//! Directives for replacing a Redis server and its Sentinels: loading its RDB file, and behaving as
+//! its clients and service manager expect.
+
+use super::directives::Section::{Cluster, Cores, Network};
+use super::directives::{Directive as D, number};
+use super::value::Kind;
+
+pub(super) static MIGRATION: &[D] = &[
+    D::at_start(
+        Cluster,
+        "load",
+        "",
+        Kind::Text,
+        "Load this RDB file into the new cluster; requires --init. The file is ignored if the node \
+         rejoins a running cluster instead",
+    ),
+    D::at_start(
+        Network,
+        "sentinel-requirepass",
+        "",
+        Kind::Text,
+        "Require this password on the Sentinel port; \"\" allows queries without authentication",
+    ),
+    D::at_start(
+        Network,
+        "follower-role",
+        "master",
+        Kind::OneOf(&["master", "replica"]),
+        "Set the role that followers report: master for clients that write to any node, or replica \
+         for Sentinel clients that require one. Followers accept writes either way",
+    ),
+    D::at_start(
+        Cores,
+        "io-threads",
+        "1",
+        number(1, 128),
+        "Run at most this many net roles (network threads) in the split layout",
+    ),
+    D::at_start(
+        Cores,
+        "supervised",
+        "no",
+        Kind::OneOf(&["no", "systemd", "auto", "upstart"]),
+        "Notify systemd when the node is ready (Type=notify): always (systemd), or if \
+         NOTIFY_SOCKET is set (auto)",
+    ),
+];
