@@ -23,6 +23,7 @@ pub mod prefetch;
 pub mod pubsub;
 pub mod quarantine;
 pub mod rdb;
+mod replicated;
 pub mod reply;
 pub mod resume;
 mod rollback;
@@ -44,5 +45,6 @@ mod work;
 pub use compat::{ahead, random, waiting, witness};
 
 pub use keyspace::WARM_RUN;
+pub use replicated::Replicated;
 pub use run::{Engine, Panics, Ran};
 pub use stats::{CommandStats, EngineStats, count_error};

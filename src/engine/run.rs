@@ -7,6 +7,7 @@ mod transaction;
 mod unit;
 
 use std::borrow::Cow;
+use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -17,21 +18,22 @@ use super::batch::{Command, Commands};
 use super::blocked::{BlockedClients, Served};
 use super::ceiling::Ceiling;
 use super::command::{
-    CommandId, Context, Handler, cost, is_heavy, keys_of, resolve, spec, stat_count, stat_slot,
+    CommandId, Context, Crash, Handler, cost, is_heavy, keys_of, resolve, spec, stat_count,
+    stat_slot,
 };
 use super::effects::{self, Cause};
 use super::error::CommandError;
 use super::import::Import;
-use super::keyspace::{Keyspace, SessionId, digest_of};
+use super::keyspace::{Keyspace, SessionId};
 use super::locks::Locks;
 use super::notifications::publish_events;
 use super::prefetch::Prefetched;
 use super::pubsub::{Subscriber, Subscribers};
-use super::quarantine::Quarantine;
 use super::random::Random;
+use super::replicated::Replicated;
 use super::reply::{Reply, ReplyBound};
 use super::rollback::{Checkpoints, Failure};
-use super::script::{Runtime, Scripts};
+use super::script::Runtime;
 use super::script_log::ScriptLog;
 use super::settings::Settings;
 use super::stats::{CommandStats, EngineStats};
@@ -44,46 +46,66 @@ use crate::numbers::{MemberId, Millis};
 /// A reply buffer of up to this size is reused between batches whose replies nobody wants.
 const UNWANTED_REPLY_BYTES_MAX: usize = 64 << 10;
 
-/// The replicated state, and the counts of the work on it that INFO shows.
+/// The state machine of one node: the [`Replicated`] state, to which it dereferences, and the
+/// node-local state around it.
+///
+/// Invariant: only `replicated` and `current` influence how an entry changes `replicated`. All
+/// other fields are node-local: they differ between nodes, are in no digest or snapshot, and
+/// survive [`Engine::replace_state`].
 pub struct Engine {
-    pub keyspace: Keyspace,
-    /// The string of RAFT.WRITE.
-    register: Vec<u8>,
-    stats: EngineStats,
-    waiting: BlockedClients,
-    locks: Locks,
-    pub scripts: Scripts,
-    pub quarantine: Quarantine,
-    /// Compiled scripts; no part of the state.
+    replicated: Replicated,
+    current: CurrentEntry,
+    /// Lua states and compiled scripts.
     pub runtime: Runtime,
-    /// Shared with the roles that check commands: a new `Arc` tells them that it has changed.
-    acl: Arc<Acl>,
-    /// The clients of this node that subscribe. No part of the state, as the counts are not.
+    /// This node's pub/sub clients.
     pub subscribers: Subscribers,
-    /// The clients of this node that keep copies of what they read. No part of the state.
+    /// This node's clients that use CLIENT TRACKING.
     pub tracking: Tracking,
-    /// The commands that scripts of this node's clients run or are denied. No part of the state.
+    /// The commands that scripts of this node's clients ran or were denied, for MONITOR and ACL
+    /// LOG.
     pub witness: ScriptLog,
-    /// The member whose clients sent the current batch.
+    pub panics: Panics,
+    /// Kills the process for DEBUG CRASH-IN-APPLY. The node supplies it, since the engine is pure.
+    pub crash: fn(Crash),
+    local: Local,
+}
+
+/// Working state of the entry that is running. It derives from the entry, so all nodes agree on it.
+#[derive(Default)]
+struct CurrentEntry {
+    /// The member whose clients sent the batch.
     origin: MemberId,
-    settings: Settings,
-    /// The settings have changed since the last call of [`Engine::take_settings_change`].
-    settings_changed: bool,
-    /// The server that the cluster follows, if any, and how far it has followed it.
-    import: Import,
-    /// The import has changed since the last call of [`Engine::take_import_change`].
-    import_changed: bool,
-    /// The level whose rules apply to entries.
-    level: Level,
-    /// Ends the process for DEBUG CRASH-IN-APPLY. Set by the node, since the engine is pure.
-    pub crash: fn(super::command::Crash),
     checkpoints: Checkpoints,
     incident: Option<Incident>,
-    pub panics: Panics,
-    /// The bound of the replies that the engine buffers itself. No part of the state.
-    reply_bound: ReplyBound,
-    /// This node, once one of its clients has sent a batch. No part of the state.
+}
+
+/// The node-local state that only the engine accesses.
+struct Local {
+    stats: EngineStats,
+    /// This node's id, known once one of its clients has sent a batch.
     member: MemberId,
+    /// Limits the replies that the engine buffers itself.
+    reply_bound: ReplyBound,
+    /// Cleared by [`Engine::take_settings_change`].
+    settings_changed: bool,
+    /// Cleared by [`Engine::take_import_change`].
+    import_changed: bool,
+}
+
+impl Deref for Engine {
+    type Target = Replicated;
+
+    #[inline]
+    fn deref(&self) -> &Replicated {
+        &self.replicated
+    }
+}
+
+impl DerefMut for Engine {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut Replicated {
+        &mut self.replicated
+    }
 }
 
 /// An event in a command that also ends the script that has called it.
@@ -105,30 +127,21 @@ impl Engine {
     /// `hash_seed` must be the same on all nodes of a cluster: it decides the order of SCAN.
     pub fn new(hash_seed: u64) -> Self {
         let mut engine = Self {
-            keyspace: Keyspace::new(hash_seed),
-            register: Vec::new(),
-            stats: EngineStats::default(),
-            waiting: BlockedClients::default(),
-            locks: Locks::default(),
-            scripts: Scripts::default(),
-            quarantine: Quarantine::default(),
+            replicated: Replicated::new(hash_seed),
+            current: CurrentEntry::default(),
             runtime: Runtime::default(),
-            acl: Arc::default(),
             subscribers: Subscribers::default(),
             tracking: Tracking::default(),
             witness: ScriptLog::default(),
-            origin: MemberId::NONE,
-            settings: Settings::default(),
-            settings_changed: false,
-            import: Import::default(),
-            import_changed: false,
-            level: Level::FIRST,
-            crash: |_| {},
-            checkpoints: Checkpoints::default(),
-            incident: None,
             panics: Panics::default(),
-            reply_bound: ReplyBound::None,
-            member: MemberId::NONE,
+            crash: |_| {},
+            local: Local {
+                stats: EngineStats::default(),
+                member: MemberId::NONE,
+                reply_bound: ReplyBound::None,
+                settings_changed: false,
+                import_changed: false,
+            },
         };
         engine.reset_stats();
         engine
@@ -138,233 +151,188 @@ impl Engine {
     /// depends on the level asks for it here.
     #[inline]
     pub fn level(&self) -> Level {
-        self.level
+        self.replicated.level
     }
 
     /// Called at the entry that raises the level, and after [`Engine::replace_state`], since a
     /// loaded state does not know its level.
     pub fn set_level(&mut self, level: Level) {
-        self.level = level;
+        self.replicated.level = level;
     }
 
     /// Bounds the replies to blocked clients. With a bound, only those of this node get one.
     pub fn set_reply_bound(&mut self, bound: ReplyBound) {
-        self.reply_bound = bound;
+        self.local.reply_bound = bound;
     }
 
     /// The users of the cluster.
     #[inline]
     pub fn acl(&self) -> &Arc<Acl> {
-        &self.acl
+        &self.replicated.acl
     }
 
     pub fn set_acl(&mut self, acl: Acl) {
-        self.acl = Arc::new(acl);
+        self.replicated.acl = Arc::new(acl);
     }
 
     pub fn register(&self) -> &[u8] {
-        &self.register
+        &self.replicated.register
     }
 
     pub fn set_register(&mut self, bytes: &[u8]) {
-        self.register = bytes.to_vec();
+        self.replicated.register = bytes.to_vec();
     }
 
     pub fn settings(&self) -> &Settings {
-        &self.settings
+        &self.replicated.settings
     }
 
     /// Replaces the settings by those of another node.
     pub fn set_settings(&mut self, settings: Settings) {
-        self.keyspace.follow_settings(&settings);
-        self.settings = settings;
-        self.settings_changed = true;
-        self.set_import(self.import.clone());
+        self.replicated.keyspace.follow_settings(&settings);
+        self.replicated.settings = settings;
+        self.local.settings_changed = true;
+        self.set_import(self.replicated.import.clone());
     }
 
     /// The server that the cluster follows, if any, and how far it has followed it.
     pub fn import(&self) -> &Import {
-        &self.import
+        &self.replicated.import
     }
 
     /// Replaces the import by that of another node.
     pub fn set_import(&mut self, import: Import) {
-        self.import = import;
-        self.import_changed = true;
-        let is_read_only = self.import.is_active() && self.settings.replica_read_only();
-        self.keyspace.set_read_only(is_read_only);
-        self.keyspace.set_importing(self.import.is_active());
+        self.replicated.import = import;
+        self.local.import_changed = true;
+        let is_read_only =
+            self.replicated.import.is_active() && self.replicated.settings.replica_read_only();
+        self.replicated.keyspace.set_read_only(is_read_only);
+        self.replicated.keyspace.set_importing(self.replicated.import.is_active());
     }
 
     /// The import if it has changed since the last call.
     pub fn take_import_change(&mut self) -> Option<&Import> {
-        std::mem::take(&mut self.import_changed).then_some(&self.import)
+        std::mem::take(&mut self.local.import_changed).then_some(&self.replicated.import)
     }
 
     /// Whether settings or import have changed.
     #[inline]
     pub fn has_news_for_node(&self) -> bool {
-        self.settings_changed | self.import_changed
+        self.local.settings_changed | self.local.import_changed
     }
 
     /// Whether [`Engine::take_settings_change`] will return settings.
     #[inline]
     pub fn has_settings_change(&self) -> bool {
-        self.settings_changed
+        self.local.settings_changed
     }
 
     /// The settings if they have changed since the last call.
     pub fn take_settings_change(&mut self) -> Option<&Settings> {
-        std::mem::take(&mut self.settings_changed).then_some(&self.settings)
+        std::mem::take(&mut self.local.settings_changed).then_some(&self.replicated.settings)
     }
 
     /// Goes on from the state of `loaded`. The counts, the subscribers and the tracking clients of
     /// this node stay.
     pub fn replace_state(&mut self, loaded: Self) {
-        let former = std::mem::replace(&mut self.keyspace, loaded.keyspace);
-        self.keyspace.succeed(former);
-        // Nobody knows which keys differ between the two states.
+        let old = std::mem::replace(&mut self.replicated, loaded.replicated);
+        self.replicated.keyspace.succeed(old.keyspace);
+        // Any key may differ between the two states.
         self.tracking.drop_all();
-        self.keyspace.gather_changes(self.tracking.is_active());
-        self.register = loaded.register;
-        self.waiting = loaded.waiting;
-        self.locks = loaded.locks;
-        self.scripts = loaded.scripts;
-        self.quarantine = loaded.quarantine;
-        self.import = loaded.import;
-        self.set_settings(loaded.settings);
-        self.acl = loaded.acl;
-        self.level = loaded.level;
-        self.panics.in_writes = loaded.panics.in_writes;
+        self.replicated.keyspace.gather_changes(self.tracking.is_active());
+        self.set_settings(self.replicated.settings.clone());
     }
 
     /// A digest of the whole replicated state: equal on nodes that have applied the same entries,
     /// and different for different states, but for chance. Walks over all keys and values.
     pub fn digest(&self) -> u128 {
-        self.keyspace.digest().wrapping_add(self.digest_beside_keys())
+        self.replicated.keyspace.digest().wrapping_add(self.digest_beside_keys())
     }
 
     /// The part of [`Engine::digest`] beside keys: clock, hash seed, register, settings, scripts,
     /// watched keys, waiting clients and what was handed to them, locks, users and import.
     pub fn digest_beside_keys(&self) -> u128 {
-        let handovers = &self.waiting.handovers;
-        let of_handovers = match handovers.is_empty() {
-            true => 0,
-            false => digest_of(&handovers.all().collect::<Vec<_>>()),
-        };
-        let keyspace = &self.keyspace;
-        let of_keyspace = (
-            keyspace.clock_ms(),
-            keyspace.hash_seed(),
-            keyspace.watching(),
-            keyspace.has_active_expire(),
-        );
-        let of_waiting = (self.waiting.waiters(), self.waiting.next_number());
-        let acl = &*self.acl;
-        let of_users = (acl.to_digested(), acl.numbers(), acl.next_number(), acl.is_seeded());
-        let of_locks = match self.locks.last_token() {
-            0 => 0,
-            last_token => digest_of(&(last_token, self.locks.grants())),
-        };
-        let of_rest = digest_of(&(
-            of_keyspace,
-            &self.register,
-            of_waiting,
-            &self.settings,
-            of_users,
-            &self.scripts,
-            &self.import,
-        ));
-        let of_crashes = if self.quarantine.is_active() { digest_of(&self.quarantine) } else { 0 };
-        let others = [of_locks, of_handovers, of_crashes, self.digest_of_safety()];
-        others.into_iter().fold(of_rest, u128::wrapping_add)
-    }
-
-    /// The digest of the memory ceiling and the count of panics. It is 0 below level 4, as on nodes
-    /// that have neither.
-    pub(super) fn digest_of_safety(&self) -> u128 {
-        let (reports, panics) = (self.keyspace.ceiling().reports(), self.panics.in_writes);
-        if reports.is_empty() && panics == 0 { 0 } else { digest_of(&(reports, panics)) }
+        self.replicated.digest_without_keys()
     }
 
     pub fn stats(&self) -> &EngineStats {
-        &self.stats
+        &self.local.stats
     }
 
     pub fn reset_stats(&mut self) {
         let commands = vec![CommandStats::default(); stat_count()];
         let histograms = vec![None; stat_count()];
-        let timing = std::mem::take(&mut self.stats.timing);
-        self.stats = EngineStats { commands, histograms, timing, ..EngineStats::default() };
-        self.keyspace.reset_stats();
+        let timing = std::mem::take(&mut self.local.stats.timing);
+        self.local.stats = EngineStats { commands, histograms, timing, ..EngineStats::default() };
+        self.replicated.keyspace.reset_stats();
     }
 
     /// Sets the clock that commands are timed by, in nanoseconds. The state does not depend on it.
     pub fn set_stopwatch(&mut self, clock: fn() -> u64) {
-        self.stats.timing.set_clock(clock);
+        self.local.stats.timing.set_clock(clock);
     }
 
     /// Begins to time commands that follow each other with nothing in between, until
     /// [`Engine::end_timing`]. With `is_own` they are from clients of this node, and those over the
     /// thresholds are noted.
     pub fn begin_timing(&mut self, is_own: bool, thresholds: Thresholds) {
-        self.stats.begin_timing(is_own, thresholds);
+        self.local.stats.begin_timing(is_own, thresholds);
     }
 
     pub fn end_timing(&mut self) {
-        self.stats.end_timing();
+        self.local.stats.end_timing();
     }
 
     /// Counts an error that was replied in place of running a command.
     pub fn count_error(&mut self, text: &str) {
-        self.stats.count_error(text);
+        self.local.stats.count_error(text);
     }
 
     #[inline]
     pub fn has_notable(&self) -> bool {
-        self.stats.timing.has_notable()
+        self.local.stats.timing.has_notable()
     }
 
     /// The commands that were over the thresholds since the last call.
     #[inline]
     pub fn take_notable(&mut self) -> Vec<Notable> {
-        self.stats.timing.take_notable()
+        self.local.stats.timing.take_notable()
     }
 
     /// Begins the log entry `index`, which the leader appended at `at_ms`. All commands that are
     /// run from here on belong to it.
     pub fn begin_entry(&mut self, index: u64, at_ms: Millis) {
-        self.keyspace.begin(index, at_ms);
+        self.replicated.keyspace.begin(index, at_ms);
     }
 
     /// Begins a batch that was sent by clients of `origin`.
     pub fn begin_batch(&mut self, origin: MemberId) {
-        self.origin = origin;
+        self.current.origin = origin;
     }
 
     /// Drops the watched keys and the waits of clients whose members are not in the cluster any
     /// more.
     pub fn keep_members(&mut self, is_member: impl Fn(MemberId) -> bool) {
-        self.keyspace.keep_watches_of(&is_member);
-        self.waiting.keep_members(&mut self.keyspace, &is_member);
-        let mut reports = self.keyspace.ceiling().reports().clone();
+        self.replicated.keyspace.keep_watches_of(&is_member);
+        self.replicated.waiting.keep_members(&mut self.replicated.keyspace, &is_member);
+        let mut reports = self.replicated.keyspace.ceiling().reports().clone();
         reports.retain(|member, _| is_member(*member));
-        self.keyspace.set_ceiling(Ceiling::from_reports(reports));
-        self.locks.keep_members(is_member);
+        self.replicated.keyspace.set_ceiling(Ceiling::from_reports(reports));
+        self.replicated.locks.keep_members(is_member);
         // Passes on events, should any of this have caused some.
-        spread_news(&mut self.keyspace, &mut self.subscribers, &mut self.tracking);
+        spread_news(&mut self.replicated.keyspace, &mut self.subscribers, &mut self.tracking);
     }
 
     /// A client of this node begins or ends tracking the keys that it reads.
     pub fn track(&mut self, change: tracking::Change) {
         self.tracking.apply(change);
-        self.keyspace.gather_changes(self.tracking.is_active());
+        self.replicated.keyspace.gather_changes(self.tracking.is_active());
     }
 
     /// The current batch was sent by clients of this node.
     pub fn begin_own_batch(&mut self) {
-        self.member = self.origin;
-        self.tracking.set_member(self.origin);
+        self.local.member = self.current.origin;
+        self.tracking.set_member(self.current.origin);
     }
 
     /// Until [`Engine::end_client`] the commands are those of this client of this node, in the
@@ -372,44 +340,47 @@ impl Engine {
     /// Only needed while some client tracks.
     pub fn begin_client(&mut self, client: Subscriber, remembers: bool) {
         self.tracking.begin(client, remembers);
-        self.keyspace.set_always_news(self.tracking.remembers());
+        self.replicated.keyspace.set_always_news(self.tracking.remembers());
     }
 
     /// Ends what [`Engine::begin_client`] has begun.
     pub fn end_client(&mut self) {
         self.tracking.end();
-        self.keyspace.set_always_news(false);
+        self.replicated.keyspace.set_always_news(false);
     }
 
     /// When the next key or wait is due.
     pub fn next_deadline(&self) -> Option<Millis> {
-        let deadlines = [self.keyspace.next_deadline(), self.waiting.next_deadline()];
+        let deadlines =
+            [self.replicated.keyspace.next_deadline(), self.replicated.waiting.next_deadline()];
         deadlines.into_iter().flatten().min()
     }
 
     pub fn waiting(&self) -> &BlockedClients {
-        &self.waiting
+        &self.replicated.waiting
     }
 
     /// The waiting clients, with the keyspace, which knows the keys that they wait for.
     pub fn waiting_mut(&mut self) -> (&mut BlockedClients, &mut Keyspace) {
-        (&mut self.waiting, &mut self.keyspace)
+        (&mut self.replicated.waiting, &mut self.replicated.keyspace)
     }
 
     pub fn locks(&self) -> &Locks {
-        &self.locks
+        &self.replicated.locks
     }
 
     /// The locks, with the keyspace, which knows their keys.
     pub fn locks_mut(&mut self) -> (&mut Locks, &mut Keyspace) {
-        (&mut self.locks, &mut self.keyspace)
+        (&mut self.replicated.locks, &mut self.replicated.keyspace)
     }
 
     /// The replies to waiting clients since the last call.
     #[inline]
     pub fn take_served(&mut self) -> Vec<Served> {
-        self.waiting.take_unserved(|command, how| self.stats.count_unserved(command, how));
-        self.waiting.take_served()
+        self.replicated
+            .waiting
+            .take_unserved(|command, how| self.local.stats.count_unserved(command, how));
+        self.replicated.waiting.take_served()
     }
 
     /// Reads what the next commands will read, so that their cache misses overlap instead of adding
@@ -418,8 +389,8 @@ impl Engine {
     /// [`WARM_RUN`]: super::keyspace::WARM_RUN
     #[inline]
     pub fn warm(&self, commands: &Commands<'_>) {
-        if commands.may_be_several() && !self.keyspace.fits_cache() {
-            self.keyspace.warm(commands.first_arguments());
+        if commands.may_be_several() && !self.replicated.keyspace.fits_cache() {
+            self.replicated.keyspace.warm(commands.first_arguments());
         }
     }
 
@@ -432,8 +403,9 @@ impl Engine {
         now_ms: Millis,
         random: &mut Random,
     ) {
-        self.keyspace.settle();
-        let refuses_some = self.keyspace.refuses_some() | self.quarantine.is_active();
+        self.replicated.keyspace.settle();
+        let refuses_some =
+            self.replicated.keyspace.refuses_some() | self.replicated.quarantine.is_active();
         let mut context = self.context(reply, now_ms, random);
         if !(refuses_some && context.refuses(command, &mut Commands::default())) {
             context.run(command);
@@ -453,8 +425,9 @@ impl Engine {
     ) -> Option<Ran> {
         let mut command = Command::blank();
         commands.read_into(&mut command)?;
-        self.keyspace.settle();
-        let refuses_some = self.keyspace.refuses_some() | self.quarantine.is_active();
+        self.replicated.keyspace.settle();
+        let refuses_some =
+            self.replicated.keyspace.refuses_some() | self.replicated.quarantine.is_active();
         let mut context = self.context(reply, now_ms, random);
         match command.group {
             _ if refuses_some && context.refuses(&command, commands) => {}
@@ -466,7 +439,7 @@ impl Engine {
             }
         }
         let waiting = context.session.filter(|_| context.waits);
-        if self.keyspace.has_ready() {
+        if self.replicated.keyspace.has_ready() {
             self.serve(now_ms, random);
         }
         Some(waiting.map_or(Ran::Replied, Ran::Waits))
@@ -480,13 +453,13 @@ impl Engine {
         random: &'a mut Random,
     ) -> Context<'a> {
         Context {
-            keyspace: &mut self.keyspace,
+            keyspace: &mut self.replicated.keyspace,
             database: 0,
             reply,
             random,
-            register: &mut self.register,
+            register: &mut self.replicated.register,
             now_ms,
-            level: self.level,
+            level: self.replicated.level,
             session: None,
             caller: None,
             command: CommandId(0),
@@ -497,33 +470,38 @@ impl Engine {
             waits: false,
             next_try_ms: None,
             taken: None,
-            waiting: &mut self.waiting,
+            waiting: &mut self.replicated.waiting,
             waiter: None,
-            locks: &mut self.locks,
-            acl: &mut self.acl,
+            locks: &mut self.replicated.locks,
+            acl: &mut self.replicated.acl,
             subscribers: &mut self.subscribers,
             tracking: &mut self.tracking,
             witness: &mut self.witness,
-            stats: &mut self.stats,
-            scripts: &mut self.scripts,
+            stats: &mut self.local.stats,
+            scripts: &mut self.replicated.scripts,
             runtime: &mut self.runtime,
-            origin: self.origin,
-            settings: &mut self.settings,
-            settings_changed: &mut self.settings_changed,
-            import: &mut self.import,
-            import_changed: &mut self.import_changed,
-            quarantine: &mut self.quarantine,
+            origin: self.current.origin,
+            settings: &mut self.replicated.settings,
+            settings_changed: &mut self.local.settings_changed,
+            import: &mut self.replicated.import,
+            import_changed: &mut self.local.import_changed,
+            quarantine: &mut self.replicated.quarantine,
             crash: &self.crash,
-            checkpoints: &mut self.checkpoints,
-            incident: &mut self.incident,
+            checkpoints: &mut self.current.checkpoints,
+            incident: &mut self.current.incident,
             panics: &mut self.panics,
+            write_panics: &mut self.replicated.write_panics,
         }
     }
 
     /// The bound of replies that no client of this node gets. They are built only for Redis
     /// replicas, since some effects are derived from them.
     fn unwanted_reply_bound(&mut self) -> ReplyBound {
-        if self.keyspace.effects().is_some() { self.reply_bound } else { ReplyBound::Discard }
+        if self.replicated.keyspace.effects().is_some() {
+            self.local.reply_bound
+        } else {
+            ReplyBound::Discard
+        }
     }
 
     /// Runs a batch whose replies no client of this node gets. `reply` is scratch space.

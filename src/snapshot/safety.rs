@@ -16,10 +16,9 @@ pub(super) struct SafetySection {
 }
 
 /// `None` if there is nothing to write, which is always so below level 4.
-pub(super) fn section(engine: &Engine) -> Option<SafetySection> {
-    let reports = engine.keyspace.ceiling().reports().iter();
+pub(super) fn section(ceiling: &Ceiling, panics: u64) -> Option<SafetySection> {
+    let reports = ceiling.reports().iter();
     let reports: Vec<_> = reports.map(|(id, it)| (id.0, it.limit_bytes, it.is_short)).collect();
-    let panics = engine.panics.in_writes;
     (!reports.is_empty() || panics > 0).then_some(SafetySection { reports, panics })
 }
 
@@ -35,7 +34,7 @@ pub(super) fn restore(
         (MemberId(it.0.to_native()), MemoryReport { limit_bytes: it.1.to_native(), is_short: it.2 })
     });
     engine.keyspace.set_ceiling(Ceiling::from_reports(reports.collect()));
-    engine.panics.in_writes = panics;
+    engine.write_panics = panics;
     Ok(())
 }
 
@@ -52,7 +51,7 @@ mod tests {
         let before = engine.digest();
         engine.begin_batch(MemberId(2));
         check(&mut engine, "RAFT.SETTING MEMORY 1000000000 1", "+OK\r\n");
-        engine.panics.in_writes = 2;
+        engine.write_panics = 2;
         let mut reader = Reader::default();
         for chunk in write(&mut engine, Index(1)) {
             reader.read(chunk.as_slice()).unwrap();

@@ -2,11 +2,11 @@
 
 use std::mem;
 
-use crate::engine::Engine;
 use crate::engine::bytes::SmallBytes;
 use crate::engine::keyspace::{SessionId, Visit, WalkProgress, Watching};
 use crate::engine::reply::Protocol;
 use crate::engine::waiting::Waiter;
+use crate::engine::{Engine, Replicated};
 use crate::level::Feature;
 use crate::numbers::Index;
 use crate::raft::types::Payload;
@@ -55,41 +55,53 @@ pub struct Writer {
 impl Writer {
     /// Precondition: `engine` is between two entries, the last of which is `applied_index`.
     pub fn begin(engine: &mut Engine, applied_index: Index) -> Self {
-        let keyspace = &mut engine.keyspace;
+        let Replicated {
+            keyspace,
+            scripts,
+            quarantine,
+            register,
+            waiting,
+            locks,
+            acl,
+            settings,
+            import,
+            write_panics,
+            level,
+        } = &mut **engine;
         keyspace.begin_walk();
         let keys_total = keyspace.numbers().map(|database| keyspace.len(database) as u64).sum();
         let head = EngineHead {
             hash_seed: keyspace.hash_seed(),
             clock_ms: keyspace.clock_ms(),
             applied_index: applied_index.0,
-            register: engine.register().to_vec(),
-            has_active_expire: engine.keyspace.has_active_expire(),
-            watching: engine.keyspace.watching().iter().map(watch_record).collect(),
-            waiting: engine.waiting().waiters().iter().map(wait_record).collect(),
-            next_wait: engine.waiting().next_number(),
-            settings: settings::write(engine.settings(), engine.level()),
-            users: UsersRecord::of(engine.acl()),
-            import: Box::new(import::write(engine.import())),
+            register: register.clone(),
+            has_active_expire: keyspace.has_active_expire(),
+            watching: keyspace.watching().iter().map(watch_record).collect(),
+            waiting: waiting.waiters().iter().map(wait_record).collect(),
+            next_wait: waiting.next_number(),
+            settings: settings::write(settings, *level),
+            users: UsersRecord::of(acl),
+            import: Box::new(import::write(import)),
         };
-        let is_linear = engine.level().has(Feature::LinearSnapshots);
+        let is_linear = level.has(Feature::LinearSnapshots);
         let mut output = Output { is_linear, ..Output::default() };
         output.push(Content::Engine(head));
-        for section in scripts::sections(&engine.scripts) {
+        for section in scripts::sections(scripts) {
             output.push(Content::Scripts(section));
         }
-        for section in libraries::sections(&engine.scripts.libraries) {
+        for section in libraries::sections(&scripts.libraries) {
             output.push(Content::Libraries(section));
         }
-        for section in handovers::sections(&engine.waiting().handovers) {
+        for section in handovers::sections(&waiting.handovers) {
             output.push(Content::Handovers(section));
         }
-        if let Some(section) = quarantine::section(&engine.quarantine) {
+        if let Some(section) = quarantine::section(quarantine) {
             output.push(Content::Quarantine(section));
         }
-        for section in locks::sections(engine.locks()) {
+        for section in locks::sections(locks) {
             output.push(Content::Locks(section));
         }
-        if let Some(section) = safety::section(engine) {
+        if let Some(section) = safety::section(keyspace.ceiling(), *write_panics) {
             output.push(Content::Safety(section));
         }
         Self { output, unfinished: None, keys: 0, keys_total }

@@ -324,7 +324,7 @@ fn samples_of_safety(samples: &mut Samples) {
     crashed.quarantine.add(Request::of(&commands.next().unwrap(), &commands));
     samples.payload("level 4: snapshot: quarantine", &write(&mut crashed, Index(1))[1]);
     run(&mut crashed, 2, None, "RAFT.SETTING MEMORY 1073741824 1");
-    crashed.panics.in_writes = 3;
+    crashed.write_panics = 3;
     samples
         .payload("level 4: snapshot: memory reports and panics", &write(&mut crashed, Index(2))[2]);
 }

@@ -318,6 +318,7 @@ pub struct Context<'a> {
     /// Set by a command, for the script that may have called it.
     pub(in crate::engine) incident: &'a mut Option<Incident>,
     pub(in crate::engine) panics: &'a mut Panics,
+    pub(in crate::engine) write_panics: &'a mut u64,
 }
 
 impl Context<'_> {

@@ -25,8 +25,6 @@ const SHOWN_BYTES_MAX: usize = 200;
 /// The panics that were caught.
 #[derive(Debug, Default)]
 pub struct Panics {
-    /// In writes, since the cluster was bootstrapped: replicated state.
-    pub in_writes: u64,
     /// In any command, since this node started.
     pub on_this_node: u64,
     unlogged: Vec<String>,
@@ -94,7 +92,7 @@ impl Context<'_> {
 
     pub(in crate::engine) fn count_panic_in_write(&mut self) {
         if self.level.has(Feature::Budgets) {
-            self.panics.in_writes += 1;
+            *self.write_panics += 1;
         }
     }
 }

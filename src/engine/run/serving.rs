@@ -14,26 +14,26 @@ impl Engine {
     /// Removes keys and ends waits that are due, the earliest first, and about `limit` of each at
     /// most.
     pub fn expire_due(&mut self, limit: usize) {
-        self.keyspace.expire_due(limit);
-        if self.keyspace.has_news() {
-            spread_news(&mut self.keyspace, &mut self.subscribers, &mut self.tracking);
+        self.replicated.keyspace.expire_due(limit);
+        if self.replicated.keyspace.has_news() {
+            spread_news(&mut self.replicated.keyspace, &mut self.subscribers, &mut self.tracking);
         }
-        let now_ms = self.keyspace.clock_ms();
-        self.waiting.handovers.forget_old(now_ms);
+        let now_ms = self.replicated.keyspace.clock_ms();
+        self.replicated.waiting.handovers.forget_old(now_ms);
         // No command that can wait uses random numbers.
         let mut random = Random::new(0);
         for _ in 0..limit {
-            match self.waiting.time_out_next(&mut self.keyspace, now_ms) {
+            match self.replicated.waiting.time_out_next(&mut self.replicated.keyspace, now_ms) {
                 None => break,
                 Some(Due::Ended) => {}
                 Some(Due::Again(number)) => {
-                    if let Some(waiter) = self.waiting.get(number).cloned() {
+                    if let Some(waiter) = self.replicated.waiting.get(number).cloned() {
                         self.run_again(number, &waiter, now_ms, &mut random);
                     }
                 }
             }
         }
-        if self.keyspace.has_ready() {
+        if self.replicated.keyspace.has_ready() {
             self.serve(now_ms, &mut random);
         }
     }
@@ -42,10 +42,10 @@ impl Engine {
     /// came. That may change the keys of other clients.
     #[cold]
     pub(super) fn serve(&mut self, now_ms: Millis, random: &mut Random) {
-        while self.keyspace.has_ready() {
-            for place in self.keyspace.take_ready() {
+        while self.replicated.keyspace.has_ready() {
+            for place in self.replicated.keyspace.take_ready() {
                 self.serve_waiters_of(&place, now_ms, random);
-                self.locks.review(&mut self.keyspace, &place);
+                self.replicated.locks.review(&mut self.replicated.keyspace, &place);
                 self.hand_over(&place, now_ms, random);
             }
         }
@@ -54,17 +54,18 @@ impl Engine {
     fn serve_waiters_of(&mut self, place: &Place, now_ms: Millis, random: &mut Random) {
         let (database, key) = place;
         let mut from = 0;
-        while let Some(number) = self.waiting.next_of_key(place, from) {
+        while let Some(number) = self.replicated.waiting.next_of_key(place, from) {
             from = number + 1;
             // Another key may have served the client already.
-            let waiter = self.waiting.get(number).filter(|waiter| self.is_served_by(waiter, key));
+            let waiter =
+                self.replicated.waiting.get(number).filter(|waiter| self.is_served_by(waiter, key));
             if let Some(waiter) = waiter.cloned() {
                 self.run_again(number, &waiter, now_ms, random);
             }
             // The key is gone, so the clients that still wait for it, perhaps many, need not be
             // tried.
-            let is_gone = self.keyspace.peek(*database, key).is_none();
-            if is_gone && !self.waiting.has_group_readers() {
+            let is_gone = self.replicated.keyspace.peek(*database, key).is_none();
+            if is_gone && !self.replicated.waiting.has_group_readers() {
                 return;
             }
         }
@@ -72,9 +73,9 @@ impl Engine {
 
     /// Gives a lock that is free to the client that has waited longest.
     fn hand_over(&mut self, place: &Place, now_ms: Millis, random: &mut Random) {
-        while let Some(number) = self.waiting.next_for_lock(place)
-            && self.keyspace.peek(place.0, &place.1).is_none()
-            && let Some(waiter) = self.waiting.get(number).cloned()
+        while let Some(number) = self.replicated.waiting.next_for_lock(place)
+            && self.replicated.keyspace.peek(place.0, &place.1).is_none()
+            && let Some(waiter) = self.replicated.waiting.get(number).cloned()
         {
             self.run_again(number, &waiter, now_ms, random);
         }
@@ -83,16 +84,16 @@ impl Engine {
     /// Runs the command of a waiting client. The client goes on waiting if there is no reply yet.
     fn run_again(&mut self, number: u64, waiter: &Waiter, now_ms: Millis, random: &mut Random) {
         let outer = self.tracking.begin_for_waiter(waiter.session);
-        self.keyspace.set_always_news(self.tracking.remembers());
-        let ready_before = self.keyspace.ready_len();
-        let is_wanted =
-            waiter.session.member == self.member || matches!(self.reply_bound, ReplyBound::None);
+        self.replicated.keyspace.set_always_news(self.tracking.remembers());
+        let ready_before = self.replicated.keyspace.ready_len();
+        let is_wanted = waiter.session.member == self.local.member
+            || matches!(self.local.reply_bound, ReplyBound::None);
         let mut reply = Reply::new(waiter.protocol);
         if !is_wanted {
             reply.set_bound(self.unwanted_reply_bound());
         } else if matches!(spec(waiter.command).awaits, Some(Awaited::Stream | Awaited::Group)) {
             // One entry goes to any number of readers, while a popped element goes to one.
-            reply.set_bound_after(self.reply_bound, BLOCKED_REPLY_UNCHECKED_BYTES);
+            reply.set_bound_after(self.local.reply_bound, BLOCKED_REPLY_UNCHECKED_BYTES);
         }
         let mut context = self.context(&mut reply, now_ms, random);
         context.is_retry = true;
@@ -110,27 +111,32 @@ impl Engine {
             reply = Reply::default();
         }
         self.tracking.go_on(outer);
-        self.keyspace.set_always_news(self.tracking.remembers());
+        self.replicated.keyspace.set_always_news(self.tracking.remembers());
         if waits {
             // The keys that this attempt marked as ready would have it tried again for ever.
-            self.keyspace.truncate_ready(ready_before);
+            self.replicated.keyspace.truncate_ready(ready_before);
             if let Some(next_try_ms) = next_try_ms {
-                self.waiting.put_off(number, next_try_ms);
+                self.replicated.waiting.put_off(number, next_try_ms);
             }
         } else {
-            let ended = self.waiting.remove(&mut self.keyspace, number);
+            let ended = self.replicated.waiting.remove(&mut self.replicated.keyspace, number);
             match ended.zip(taken) {
                 Some((ended, taken)) => {
-                    self.waiting.note_handed_over(&self.keyspace, ended, taken, reply);
+                    self.replicated.waiting.note_handed_over(
+                        &self.replicated.keyspace,
+                        ended,
+                        taken,
+                        reply,
+                    );
                 }
-                None => self.waiting.note_served(waiter.session, reply),
+                None => self.replicated.waiting.note_served(waiter.session, reply),
             }
         }
     }
 
     /// Whether the key may now hold something for the client.
     fn is_served_by(&self, waiter: &Waiter, key: &[u8]) -> bool {
-        let entry = self.keyspace.peek(waiter.database, key);
+        let entry = self.replicated.keyspace.peek(waiter.database, key);
         let awaited = spec(waiter.command).awaits;
         awaited.is_some_and(|awaited| awaited.may_be(entry.map(|entry| &entry.value)))
     }

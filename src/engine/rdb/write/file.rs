@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 
 use super::{Position, Writer};
-use crate::engine::Engine;
 use crate::engine::keyspace::{Entry, Keyspace, Visit, WalkProgress};
 use crate::engine::rdb::file::opcode;
 use crate::engine::rdb::{VERSION, VERSION_EXPIRING, VERSION_VALKEY, crc64, kind};
 use crate::engine::value::Value;
+use crate::engine::{Engine, Replicated};
 use crate::shared_bytes::SharedBytes;
 
 /// The form in which a reader takes the deadlines of the fields of hashes.
@@ -40,7 +40,7 @@ impl FileWriter {
     /// Begins a file with the libraries of functions, and with the keys if they are wanted. It has
     /// the oldest version that can hold them. Precondition: `engine` is between two entries.
     pub fn begin(engine: &mut Engine, form: FieldDeadlines, with_keys: bool) -> Self {
-        let keyspace = &mut engine.keyspace;
+        let Replicated { keyspace, scripts, .. } = &mut **engine;
         let expires = with_keys && keyspace.has_field_deadlines();
         let magic = match form {
             FieldDeadlines::Redis if expires => format!("REDIS{VERSION_EXPIRING:04}"),
@@ -52,7 +52,7 @@ impl FileWriter {
         out.byte(opcode::AUX);
         out.string(b"ctime");
         out.string((keyspace.clock_ms() / 1000).to_string().as_bytes());
-        for library in engine.scripts.libraries.iter() {
+        for library in scripts.libraries.iter() {
             out.byte(opcode::FUNCTION);
             out.string(&library.code);
         }

@@ -29,7 +29,7 @@ fn a_panic_is_an_error_that_is_logged_and_shows_in_the_next_check() {
     assert_eq!(engine.keyspace.digest(), twin.keyspace.digest());
     let part = Part::after(0, 0);
     assert_ne!(engine.digest_of_part(part), twin.digest_of_part(part));
-    assert_eq!((engine.panics.in_writes, engine.panics.on_this_node), (1, 1));
+    assert_eq!((engine.write_panics, engine.panics.on_this_node), (1, 1));
     let lines = engine.panics.take_unlogged();
     assert!(lines[0].starts_with("caught a panic in LMOVE 'empty' at index 1: invariant"));
 }

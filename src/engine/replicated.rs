@@ -1,0 +1,110 @@
+//! The part of an [`Engine`](super::Engine) that is identical on all nodes after the same entry.
+//!
+//! The digest and the snapshot writer destructure [`Replicated`] without `..`, so a new field does
+//! not compile until both handle it.
+
+use std::sync::Arc;
+
+use super::acl::Acl;
+use super::blocked::BlockedClients;
+use super::import::Import;
+use super::keyspace::{Keyspace, digest_of};
+use super::locks::Locks;
+use super::quarantine::Quarantine;
+use super::script::Scripts;
+use super::settings::Settings;
+use crate::level::Level;
+
+/// The replicated state. The changes that an entry makes depend only on this and on the entry.
+pub struct Replicated {
+    /// Also holds node-local bookkeeping that has to live next to the keys: access times, hit
+    /// counters, the snapshot iterator and the buffer for Redis replicas. Its digest omits those.
+    pub keyspace: Keyspace,
+    pub scripts: Scripts,
+    pub quarantine: Quarantine,
+    /// The value of RAFT.WRITE and RAFT.READ.
+    pub(crate) register: Vec<u8>,
+    /// The blocked clients of all nodes.
+    pub(crate) waiting: BlockedClients,
+    pub(crate) locks: Locks,
+    /// Shared with the net roles, which check permissions. Every change makes a new `Arc`.
+    pub(crate) acl: Arc<Acl>,
+    /// Change with [`Engine::set_settings`](super::Engine::set_settings).
+    pub(crate) settings: Settings,
+    /// The Redis server that the cluster replicates from, if any, and the position reached. Change
+    /// with [`Engine::set_import`](super::Engine::set_import).
+    pub(crate) import: Import,
+    /// Panics caught in write commands since the cluster was bootstrapped.
+    pub write_panics: u64,
+    /// The feature level under which entries run. It belongs to Raft's state, which is where
+    /// snapshots store it.
+    pub(crate) level: Level,
+}
+
+impl Replicated {
+    pub(super) fn new(hash_seed: u64) -> Self {
+        Self {
+            keyspace: Keyspace::new(hash_seed),
+            scripts: Scripts::default(),
+            quarantine: Quarantine::default(),
+            register: Vec::new(),
+            waiting: BlockedClients::default(),
+            locks: Locks::default(),
+            acl: Arc::default(),
+            settings: Settings::default(),
+            import: Import::default(),
+            write_panics: 0,
+            level: Level::FIRST,
+        }
+    }
+
+    /// The digest of everything except keys and values. State that an older release lacks adds 0
+    /// while it is unused, so that nodes of different releases agree.
+    pub(super) fn digest_without_keys(&self) -> u128 {
+        let Self {
+            keyspace,
+            scripts,
+            quarantine,
+            register,
+            waiting,
+            locks,
+            acl,
+            settings,
+            import,
+            write_panics,
+            level: _,
+        } = self;
+        let of_keyspace = (
+            keyspace.clock_ms(),
+            keyspace.hash_seed(),
+            keyspace.watching(),
+            keyspace.has_active_expire(),
+        );
+        let of_waiting = (waiting.waiters(), waiting.next_number());
+        let of_users = (acl.to_digested(), acl.numbers(), acl.next_number(), acl.is_seeded());
+        let base =
+            digest_of(&(of_keyspace, register, of_waiting, settings, of_users, scripts, import));
+        let of_locks = match locks.last_token() {
+            0 => 0,
+            last_token => digest_of(&(last_token, locks.grants())),
+        };
+        let of_handovers = match waiting.handovers.is_empty() {
+            true => 0,
+            false => digest_of(&waiting.handovers.all().collect::<Vec<_>>()),
+        };
+        let of_quarantine = if quarantine.is_active() { digest_of(quarantine) } else { 0 };
+        [of_locks, of_handovers, of_quarantine, digest_of_safety(keyspace, *write_panics)]
+            .into_iter()
+            .fold(base, u128::wrapping_add)
+    }
+
+    /// The digest of the voters' memory reports and the panic count. It is 0 below level 4.
+    pub(super) fn digest_of_safety(&self) -> u128 {
+        digest_of_safety(&self.keyspace, self.write_panics)
+    }
+}
+
+fn digest_of_safety(keyspace: &Keyspace, write_panics: u64) -> u128 {
+    let reports = keyspace.ceiling().reports();
+    if reports.is_empty() && write_panics == 0 { 0 } else { digest_of(&(reports, write_panics)) }
+}
