@@ -24,9 +24,9 @@
 //!
 //! 1. The ring of a net role delivers the bytes. [`net::resp`] finds the words in place, and the
 //!    table of [`engine::command`] says that SET is a write. Its arguments are appended to the
-//!    [`engine::batch::Batch`] of the pass (`node::front`).
+//!    [`engine::batch::Batch`] of the pass (`node::net_role`).
 //! 2. At the end of the pass the batch is archived, once. The net role tells apply which replies it
-//!    needs ([`node::mailbox::Pending`]), and gives the archive to the raft role.
+//!    needs ([`node::runtime::mailbox::Pending`]), and gives the archive to the raft role.
 //! 3. [`raft`] gives the archive the next sequence number of its stream. The leader appends it; a
 //!    follower forwards it. [`net::frame`] sends it from the buffer in which it was made. A
 //!    receiver checks it once, and keeps it in the buffer of the frame.
@@ -115,7 +115,7 @@
 //! # What a node reports of its work
 //!
 //! SLOWLOG, COMMANDLOG, LATENCY, MONITOR and the counts of INFO belong to each node, and CLIENT
-//! PAUSE holds back only the commands of its own clients (`node::observe`). None of it is
+//! PAUSE holds back only the commands of its own clients (`node::stats`). None of it is
 //! replicated.
 //!
 //! - The time of a command is that of its execution when it is applied, on the node whose client
@@ -147,7 +147,7 @@
 //!    (`script-max-instructions`, [`limits::SCRIPT_MEMORY_MAX`]). So all nodes end it at the same
 //!    place, with the same error. Each of them then takes its changes back. A command counts by its
 //!    work, which follows from its arguments and the sizes of its keys (`engine::work`).
-//! 4. While a script runs for long, clients get `BUSY` (`node::long_script`).
+//! 4. While a script runs for long, clients get `BUSY` (`node::runtime::long_script`).
 //! 5. A library is run anew for each FCALL, since a node that joins has no Lua states of others. In
 //!    Redis a library's local variables outlive a call; here they do not. Compiled code is kept.
 //!
@@ -272,11 +272,11 @@
 //! - `--init`, `--join` and RAFT.CLUSTER INIT leave the decision to the operator, but no node
 //!   founds a cluster in the place of a member of a living one. Members dial the address of a lost
 //!   member, within a second, or within 5.5 s if they were refused there. So a node without a
-//!   cluster listens first (`node::callers`), for a time that depends on traces of a predecessor in
-//!   the kernel (`node::traces`). If it is called, it asks the caller's cluster for admission, and
+//!   cluster listens first (`node::bootstrap::inbound_peers`), for a time that depends on traces of a predecessor in
+//!   the kernel (`node::host::predecessor`). If it is called, it asks the caller's cluster for admission, and
 //!   waits if it cannot ask. RAFT.CLUSTER INIT NOW and `--init-now` do not listen.
 //! - With `--peers` or `cluster-config-file`, a node knows the others, and asks all of them
-//!   (`node::discovery`). If one is in a cluster, it asks for admission there, and waits if no
+//!   (`node::bootstrap::discovery`). If one is in a cluster, it asks for admission there, and waits if no
 //!   member can admit it. If all are fresh and have seen the same processes, the node with the
 //!   first slot name in sort order draws a cluster id. All of them found that cluster as voters,
 //!   each with the same first entries ([`raft::Raft::found`]). While one is silent, nothing
@@ -292,7 +292,7 @@
 //!   any more. It says so to the fresh nodes, which wait for it. Restart it too, or go on with its
 //!   data by RAFT.CLUSTER FORCE-RECOVER.
 //!
-//! A node that is told to stop asks the leader first (`node::stopping`). While too few of the
+//! A node that is told to stop asks the leader first (`node::lifecycle::shutdown`). While too few of the
 //! others have the data, it serves on, for `shutdown-timeout` at most. After that it leaves the
 //! cluster, if the cluster can go on without it. All members are told that it ends, and give its
 //! place at once to its successor, or to a new node with another name. With `leave-on-terminate`,
@@ -311,7 +311,7 @@
 //! for that of another cluster.
 //!
 //! With `on-majority-loss recover` the survivor does this by itself, once processes without a
-//! cluster answer at the addresses of all lost voters (`node::witnesses`). INFO counts it.
+//! cluster answer at the addresses of all lost voters (`node::recovery::liveness_probe`). INFO counts it.
 //!
 //! # Life of a request that crashes nodes
 //!
@@ -319,7 +319,7 @@
 //!    A fatal entry takes one leader after the other until the quorum is lost. The remaining voters
 //!    have every acknowledged write. This needs no extra message and no designated voter.
 //! 2. Before a survivor recovers, a forked copy of it applies the rest of the log
-//!    (`node::apply::dry_run`). If the copy crashes, recovery drops the writes from that entry on,
+//!    (`node::apply_role::dry_run`). If the copy crashes, recovery drops the writes from that entry on,
 //!    none of which was acknowledged.
 //! 3. The request in which the copy crashed is refused from then on ([`engine::quarantine`]), and
 //!    all writes are refused until a second voter has joined.
@@ -351,7 +351,7 @@
 //! # Life of a node that is busy
 //!
 //! 1. On small machines one core does everything, so a command that takes long keeps its node from
-//!    saying anything. A thread beside that core (`node::stand_in`) looks how long ago the core
+//!    saying anything. A thread beside that core (`node::raft_role::keepalive`) looks how long ago the core
 //!    began a pass, and tells the other members that the node is busy, over links of its own
 //!    ([`net::peer`]). While the core comes around it says nothing.
 //! 2. They take the node for alive, and for nothing more ([`raft`]): a leader stays, a voter counts
@@ -408,12 +408,12 @@
 //! eighth of the log's budget (`raft::flow`).
 //!
 //! **Fewer messages.** Under many small writes, a voter that no quorum waits for gets its entries
-//! once a millisecond (`node::driver::sparing`). A net role does not hold a pass back while an
+//! once a millisecond (`node::raft_role::coalescing`). A net role does not hold a pass back while an
 //! earlier one is under way: that saves no wake-ups, and makes reads slower.
 //!
 //! **A short log.** A log that grows to its budget under load costs a tenth of the CPU time, for
 //! pages that the kernel clears. So members drop what all of them have
-//! (`node::driver::shortening`), and the budget is used only for a member that is away.
+//! (`node::raft_role::compaction`), and the budget is used only for a member that is away.
 //!
 //! **WATCH.** If only the session's node remembered versions, it would miss a key that was deleted
 //! and created again, and a second change within one entry. So watches are replicated state, and a

@@ -506,6 +506,9 @@ pub const EVICT_AHEAD_BYTES: usize = 32 << 10;
 /// cluster has the limit.
 pub const SCRIPT_INSTRUCTIONS_MAX_AT_FIRST: u64 = 50_000_000;
 
+/// The name of that limit in the first release.
+pub use self::SCRIPT_INSTRUCTIONS_MAX_AT_FIRST as SCRIPT_INSTRUCTIONS_MAX;
+
 /// The part of these instructions that a script may take in the kept Lua state. After that, it
 /// begins anew in a fresh one.
 pub const SCRIPT_INSTRUCTIONS_ALLOTTED: u64 = SCRIPT_INSTRUCTIONS_MAX_AT_FIRST / 4;

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use mayfly::config::NodeConfig;
 use mayfly::config::cli::{self, CliError, Command};
 use mayfly::local;
-use mayfly::node::preflight::{self, PreflightError};
+use mayfly::node::lifecycle::preflight::{self, PreflightError};
 use mayfly::node::{self, NodeError};
 use mayfly::signals::Signals;
 use mayfly::tls::authority;

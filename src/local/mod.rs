@@ -18,8 +18,8 @@ use child::Child;
 
 use crate::config::cli::{LocalConfig, Respawn};
 use crate::config::{HttpPort, PlacementRequest};
-use crate::node::preflight;
-use crate::node::waking::within_quota;
+use crate::node::host::cpu::within_quota;
+use crate::node::lifecycle::preflight;
 use crate::signals::Signals;
 use crate::sys;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::client::{Client, ClientError, Reply};
 use crate::config::NodeConfig;
-use crate::node::contact;
 use crate::node::overview::Info;
+use crate::node::runtime::contact;
 
 /// The timeout for one reply. The supervisor is blocked while it waits.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(250);

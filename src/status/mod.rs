@@ -11,8 +11,8 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::config::StatusConfig;
 use crate::net::resolve::look_up;
-use crate::node::contact::{Credentials, Unreachable};
 use crate::node::overview::{Dial, Json, Overview, Survey};
+use crate::node::runtime::contact::{Credentials, Unreachable};
 
 /// The UNKNOWN exit code of a monitoring plugin.
 const UNKNOWN: u8 = 3;

@@ -5,14 +5,14 @@ use std::hash::{BuildHasher, RandomState};
 use sha1::{Digest, Sha1};
 
 use super::replica::{Link, OVER_LIMIT, Phase, Replica};
-use super::{FromReplica, Request};
 use crate::config::OutputLimit;
 use crate::engine::Engine;
 use crate::engine::keyspace::Keyspace;
 use crate::limits::{
     REPLICA_WINDOW_BYTES, REPLICAS_MAX, SNAPSHOT_DISPLACED_BYTES, SNAPSHOT_DISPLACED_SHARE,
 };
-use crate::node::mailbox::{ClientHandle, Mailbox, ToNet};
+use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
+use crate::node::runtime::payloads::transfer::{FromReplica, Request};
 use crate::numbers::Millis;
 
 /// The id of each stream begins with "mayfly" in hexadecimal digits.

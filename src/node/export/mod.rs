@@ -11,51 +11,16 @@
 //!
 //! A replica that would miss anything is closed, and asks for a new snapshot.
 
+pub use super::compat::export::*;
+
 mod backlog;
 mod feeds;
+pub mod migrate;
 mod replica;
 #[cfg(test)]
 mod tests;
 
 pub use feeds::Feeds;
-
-use crate::engine::rdb::FieldDeadlines;
-use crate::shared_bytes::SharedBytes;
-
-/// The wishes and abilities that a client has stated by REPLCONF, SYNC and PSYNC.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Request {
-    /// The address at which the replica serves, for INFO and the log.
-    pub host: String,
-    pub port: u16,
-    /// The client takes a snapshot that ends with a mark. Others need its length first.
-    pub takes_mark: bool,
-    pub field_deadlines: FieldDeadlines,
-    pub only_snapshot: bool,
-    pub only_functions: bool,
-    /// The arguments of PSYNC: the id of a stream, and the number of the next byte, from 1.
-    pub position: Option<(Vec<u8>, i64)>,
-}
-
-/// Messages of a net role to apply about one client.
-#[derive(Debug)]
-pub enum FromReplica {
-    Asks(Box<Request>),
-    /// The kernel has taken this many more bytes.
-    Drained(usize),
-    /// REPLCONF ACK
-    Reached(u64),
-    Closed,
-}
-
-/// Messages of apply to a net role about one client.
-#[derive(Debug)]
-pub enum ToReplica {
-    Send(SharedBytes),
-    /// Close the connection once all is sent.
-    Finish,
-    Close,
-}
 
 /// The error for a request that cannot be served now. At any code but this one and LOADING, a
 /// redis-server forgets its position and tries SYNC.

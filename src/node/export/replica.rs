@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::backlog::Backlog;
-use super::{Request, ToReplica, refusal};
+use super::refusal;
 use crate::config::OutputLimit;
 use crate::engine::Engine;
 use crate::engine::effects::Recorded;
@@ -13,7 +13,8 @@ use crate::limits::{
     REPLICA_KEPT_BYTES, REPLICA_PATIENCE_MS, REPLICA_PING_MS, REPLICA_WINDOW_BYTES,
     SNAPSHOT_PIECE_BYTES,
 };
-use crate::node::mailbox::{ClientHandle, Mailbox, ToNet};
+use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
+use crate::node::runtime::payloads::transfer::{Request, ToReplica};
 use crate::numbers::Millis;
 use crate::shared_bytes::SharedBytes;
 

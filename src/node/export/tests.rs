@@ -1,4 +1,4 @@
-use super::{Feeds, FromReplica, Request, ToReplica};
+use super::Feeds;
 use crate::config::OutputLimit;
 use crate::engine::Engine;
 use crate::engine::reply::Protocol;
@@ -7,7 +7,8 @@ use crate::limits::{
     REPLICA_PATIENCE_MS, REPLICA_PING_MS, REPLICA_WINDOW_BYTES, REPLICAS_MAX, SNAPSHOT_PIECE_BYTES,
 };
 use crate::net::ring::Connection;
-use crate::node::mailbox::{ClientHandle, Mailbox, ToNet};
+use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
+use crate::node::runtime::payloads::transfer::{FromReplica, Request, ToReplica};
 
 struct Bench {
     engine: Engine,

@@ -4,8 +4,9 @@ use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::level::Level;
-use crate::node::report::RaftReport;
-use crate::node::shared::{NodeState, Shared};
+use crate::node::runtime::shared::Shared;
+use crate::node::runtime::state::NodeState;
+use crate::node::stats::report::RaftReport;
 use crate::numbers::Term;
 use crate::raft::types::Member;
 
@@ -59,8 +60,8 @@ impl Seen {
             raft,
             state: shared.state(),
             level: shared.level(),
-            clock_jumps: shared.clock_jumps.load(Relaxed),
-            is_short_of_memory: shared.is_short_of_memory.load(Relaxed),
+            clock_jumps: shared.raft.clock_jumps.load(Relaxed),
+            is_short_of_memory: shared.raft.is_short_of_memory.load(Relaxed),
         }
     }
 

@@ -8,13 +8,14 @@ use tokio::time::timeout;
 
 use crate::engine::acl::Acl;
 use crate::net::ring::Doorbell;
-use crate::node::clock::Clock;
-use crate::node::observe::sampling::{EngineSample, Sampling};
+use crate::node::host::clock::Clock;
+use crate::node::host::process;
 use crate::node::overview::Info;
-use crate::node::report::{EngineReport, RaftReport};
-use crate::node::session::{self, NodeView, proc};
-use crate::node::settings::SharedSettings;
-use crate::node::shared::Shared;
+use crate::node::runtime::settings::SharedSettings;
+use crate::node::runtime::shared::Shared;
+use crate::node::session::{self, NodeView};
+use crate::node::stats::report::{EngineReport, RaftReport};
+use crate::node::stats::sampling::{EngineSample, Sampling};
 use crate::raft::Now;
 
 /// The longest wait for the cores. Prometheus gives a scrape 10 s by default.
@@ -64,7 +65,7 @@ impl Source {
         let raft = self.sampling().raft.last().clone();
         let sample = self.sampling().engine.last().clone();
         let EngineSample { report: mut engine, users, thread_stat } = sample;
-        engine.thread_cpu = thread_stat.map(|it| proc::cpu_seconds_at(&it)).unwrap_or_default();
+        engine.thread_cpu = thread_stat.map(|it| process::cpu_seconds_at(&it)).unwrap_or_default();
         let users = users.filter(|users| users.is_seeded()).unwrap_or_else(|| self.own_users());
         Figures { source: self, raft, engine, users, is_fresh }
     }

@@ -1,7 +1,7 @@
 //! The HTTP port: probes, metrics, INFO as JSON and the live page. No request changes anything.
 //!
 //! One thread beside the cores runs hyper. It gets the figures of its own node through
-//! [`super::observe::sampling`], and asks other nodes at their client ports, only while a page is
+//! [`crate::node::stats::sampling`], and asks other nodes at their client ports, only while a page is
 //! open. This file owns the sockets and their limits.
 
 mod door;
@@ -28,8 +28,8 @@ use tokio::task::JoinHandle;
 
 pub use self::figures::Source;
 use self::routes::Site;
-use super::preflight::{PortRole, PreflightError, listen_all};
 use crate::config::{HttpConfig, HttpPort, NodeConfig};
+use crate::node::lifecycle::preflight::{PortRole, PreflightError, listen_all};
 
 /// Connections at each address. One more closes the oldest, so that idle ones cannot keep a probe
 /// out, for which a supervisor would kill the node.

@@ -7,7 +7,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::figures::Source;
 use crate::limits::{BUSY_MS_MAX, TICK_MS};
-use crate::node::ready::{self, Obstacle, Ready};
+use crate::node::lifecycle::readiness::{self, Obstacle};
+use crate::node::runtime::payloads::membership::Ready;
 
 /// A kubelet waits one second by default.
 const PATIENCE: Duration = Duration::from_millis(800);
@@ -30,11 +31,11 @@ pub fn lives(source: &Source) -> Result<(), String> {
 pub async fn is_ready(source: &Source, goal: Ready) -> Result<(), String> {
     let deadline = Instant::now() + PATIENCE;
     let raft = timeout_at(deadline, source.raft()).await.map_err(|_| "the node is busy")?;
-    if let Some(obstacle) = ready::obstacle_of_node(goal, source.shared.state(), &raft) {
+    if let Some(obstacle) = readiness::obstacle_of_node(goal, source.shared.state(), &raft) {
         return Err(obstacle);
     }
     // Under load, apply is always a little behind. So the aim stays where it was at the question.
-    while source.shared.applied_index.load(Ordering::Acquire) < raft.committed().0 {
+    while source.shared.apply.applied_index.load(Ordering::Acquire) < raft.committed().0 {
         if Instant::now() >= deadline {
             return Err(Obstacle::Behind.to_string());
         }

@@ -11,10 +11,10 @@ use tokio::sync::Mutex;
 use super::door::{Door, Refusal};
 use super::figures::{Figures, Source};
 use super::{metrics, probes};
-use crate::node::contact::{Credentials, contact};
 use crate::node::overview::{Overview, SECTIONS, Survey};
-use crate::node::ready::Ready;
-use crate::node::settings::Live;
+use crate::node::runtime::contact::{Credentials, contact};
+use crate::node::runtime::payloads::membership::Ready;
+use crate::node::runtime::settings::Live;
 
 const PAGE: &str = concat!(
     include_str!("page/page.html"),

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use super::events::{self, Seen};
 use super::figures::Source;
-use crate::node::observe::durations::Distribution;
+use crate::node::host::process;
 use crate::node::overview::COLUMNS;
-use crate::node::session::proc;
+use crate::node::stats::durations::Distribution;
 use crate::numbers::Millis;
 
 const PAUSE: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ impl Totals {
             Some(commands * 1000 / (self.at_ms - earlier.at_ms).max(1)),
             self.commits.since(&earlier.commits).quantile(0.99),
             self.reads.since(&earlier.reads).quantile(0.99),
-            Some(proc::memory().resident),
+            Some(process::memory().resident),
         ];
         let values = values.map(|value| value.map_or("-".to_owned(), |it| it.to_string()));
         format!("{} {}", self.at_ms, values.join(" "))

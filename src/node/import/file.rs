@@ -12,11 +12,13 @@ use std::thread;
 
 use super::propose::{Idle, Proposer, Tend, tell};
 use super::session::SessionError;
-use super::{LOOK, Loading, load};
+use super::{LOOK, load};
 use crate::engine::import::Import;
 use crate::engine::rdb::file::Feed;
-use crate::node::mailbox::ToNet;
-use crate::node::shared::{Ending, NodeState, Shared};
+use crate::node::runtime::importing::Loading;
+use crate::node::runtime::mailbox::ToNet;
+use crate::node::runtime::shared::{Ending, Shared};
+use crate::node::runtime::state::NodeState;
 
 /// Begins to load the file, on a thread of its own.
 ///
@@ -49,7 +51,7 @@ fn run(shared: &Arc<Shared>, path: &str) {
 }
 
 fn attempt(shared: &Arc<Shared>, path: &str) -> Result<(), SessionError> {
-    if !shared.settings_founded.load(Ordering::Acquire) {
+    if !shared.apply.has_cluster_settings.load(Ordering::Acquire) {
         return Err(SessionError::Over);
     }
     // The number of databases comes with a second offer, which must be ahead of the keys.

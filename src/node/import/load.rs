@@ -12,7 +12,7 @@ use crate::engine::import::{Phase, Reached};
 use crate::engine::keyspace::database_among;
 use crate::engine::rdb::file::{Feed, FileError, FileReader, Item, Part};
 use crate::limits::{IMPORT_UNIT_BYTES, IMPORT_UNIT_COMMANDS};
-use crate::node::shared::Shared;
+use crate::node::runtime::shared::Shared;
 
 /// Length of the mark that ends a snapshot whose size the source does not know in advance.
 const MARK_BYTES: usize = 40;

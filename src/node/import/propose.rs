@@ -11,14 +11,9 @@ use crate::engine::command::{CommandId, lookup};
 use crate::engine::import::{Import, Reached, Unit};
 use crate::level::Level;
 use crate::limits::{IMPORT_WINDOW_BYTES, IMPORT_WINDOW_COMMANDS, TRANSACTION_BYTES_MAX};
-use crate::node::mailbox::{Mailbox, ToNet};
-use crate::node::shared::random_id;
-
-/// Commands that a net role puts into the log. Each is a whole unit.
-pub struct Units {
-    pub batch: Batch,
-    pub count: u32,
-}
+use crate::node::runtime::mailbox::{Mailbox, ToNet};
+use crate::node::runtime::payloads::transfer::Units;
+use crate::node::runtime::shared::random_id;
 
 /// The proposals of one session.
 pub struct Proposer {
@@ -112,7 +107,7 @@ impl Proposer {
             let is_over = known.given_up != self.given_up
                 || known.import.epoch() != epoch
                 || !known.import.is_active()
-                || !self.shared.leads.load(Ordering::Acquire);
+                || !self.shared.raft.leads.load(Ordering::Acquire);
             if is_over {
                 return Err(SessionError::Over);
             }
@@ -144,7 +139,7 @@ impl Proposer {
         }
         let is_on = known.import.session() == self.session
             && known.given_up == self.given_up
-            && self.shared.leads.load(Ordering::Acquire);
+            && self.shared.raft.leads.load(Ordering::Acquire);
         if is_on { Ok(known.import.clone()) } else { Err(SessionError::Over) }
     }
 

@@ -9,8 +9,8 @@ use super::propose::{Idle, Proposer};
 use super::{load, stream};
 use crate::engine::batch::Batch;
 use crate::engine::import::{Phase, Reached, Source};
-use crate::node::settings::SharedSettings;
-use crate::node::shared::Shared;
+use crate::node::runtime::settings::SharedSettings;
+use crate::node::runtime::shared::Shared;
 
 /// Why a session has ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

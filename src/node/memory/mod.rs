@@ -12,11 +12,11 @@ pub use pressure::Pressure;
 pub use process::{ALLOCATOR, Allocator};
 pub(super) use process::{REPLY_BOUND, set_process_limit, with_bounded_reply};
 
-use super::placement::Layout;
 use crate::config::{Settings, Tunables};
 use crate::limits::{
     EVICTION_SLACK_BYTES, NODE_BYTES, RING_BYTES, SNAPSHOT_DISPLACED_BYTES, SNAPSHOT_WINDOW_BYTES,
 };
+use crate::node::host::placement::Layout;
 
 /// The memory of a node, and the number of roles that each take a part of it.
 #[derive(Clone, Copy, Debug)]

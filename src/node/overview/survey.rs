@@ -12,7 +12,7 @@ use flume::{Receiver, RecvTimeoutError, Sender};
 
 use super::info::Info;
 use crate::client::{Client, Reply};
-use crate::node::contact::Unreachable;
+use crate::node::runtime::contact::Unreachable;
 
 /// The sections of INFO from which an overview is made.
 pub const SECTIONS: &[&str] =

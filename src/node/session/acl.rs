@@ -7,14 +7,14 @@ use super::{
     Arguments, Buffers, NodeView, Outcome, Session, failure, help, is_word, subcommand,
     unknown_subcommand,
 };
+use crate::config::acl_file::read_file;
 use crate::engine::acl::{Acl, Denial, Denied, full_name};
 use crate::engine::command::{CommandId, NodeCommand, resolve, spec};
 use crate::engine::error::CommandError;
 use crate::engine::number::integer;
 use crate::engine::reply::Reply;
 use crate::engine::script_log::ScriptDenial;
-use crate::node::shared::fill_randomly;
-use crate::node::users::read_file;
+use crate::node::runtime::shared::fill_randomly;
 
 /// The default and the maximum number of bits of a password from ACL GENPASS.
 const PASSWORD_BITS: i64 = 256;

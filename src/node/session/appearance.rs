@@ -27,7 +27,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::{Arguments, NodeView, Session, is_word};
 use crate::engine::command::{NodeCommand, lookup, resolve, spec};
 use crate::engine::error::CommandError;
-use crate::node::report::RaftReport;
+use crate::node::stats::report::RaftReport;
 use crate::raft::types::Member;
 
 /// Libraries that ask CLUSTER to find out whether there is one, by the names that they give. That
@@ -56,7 +56,7 @@ fn has_replicas(view: &NodeView<'_>) -> bool {
 
 /// The role in HELLO. Clients look there for a node that takes writes, which every node does.
 pub fn role(view: &NodeView<'_>) -> &'static str {
-    let follows = has_replicas(view) && !view.shared.leads.load(Relaxed);
+    let follows = has_replicas(view) && !view.shared.raft.leads.load(Relaxed);
     if follows { "replica" } else { "master" }
 }
 

@@ -11,8 +11,8 @@ use crate::engine::error::CommandError;
 use crate::engine::number::parse_integer;
 use crate::engine::pubsub::Topic;
 use crate::engine::reply::{Protocol, Reply};
-use crate::node::mailbox::{ClientClass, KillFilter, KillReply, Survey};
-use crate::node::observe::pause::Paused;
+use crate::node::runtime::mailbox::{ClientClass, KillFilter, KillReply, Survey};
+use crate::node::runtime::pause::Paused;
 use crate::numbers::Millis;
 
 /// Sizes of a client's buffers, in bytes.
@@ -63,7 +63,7 @@ pub fn run(
             reply.ok();
         }
         ("unpause", _) => {
-            view.shared.observed.pause.end();
+            view.shared.pause.end();
             reply.ok();
         }
         ("reply", [mode]) => change_replies(mode, session, reply)?,
@@ -136,7 +136,7 @@ fn pause(timeout: &[u8], mode: &[&[u8]], view: &NodeView<'_>) -> Result<(), Comm
         None => return Err(CommandError::text("ERR timeout is not an integer or out of range")),
     };
     let until_ms = view.now_ms.saturating_add(timeout_ms);
-    view.shared.observed.pause.begin(until_ms, paused, view.now_ms);
+    view.shared.pause.begin(until_ms, paused, view.now_ms);
     Ok(())
 }
 

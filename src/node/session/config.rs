@@ -11,8 +11,8 @@ use crate::config::{SettingError, ValueError, is_of_cluster, raw};
 use crate::engine::command::NodeCommand;
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
-use crate::node::mailbox::AdminCommand;
-use crate::node::preflight;
+use crate::node::lifecycle::preflight;
+use crate::node::runtime::mailbox::AdminCommand;
 
 pub fn run(
     words: Arguments<'_, '_>,

@@ -14,7 +14,8 @@ use crate::engine::error::CommandError;
 use crate::engine::keyspace::database_among;
 use crate::engine::number::parse_integer;
 use crate::engine::reply::{Protocol, Reply};
-use crate::node::shared::{NodeState, Shared};
+use crate::node::runtime::shared::Shared;
+use crate::node::runtime::state::NodeState;
 
 const WRONG_PASSWORD: CommandError =
     CommandError::text("WRONGPASS invalid username-password pair or user is disabled.");
@@ -250,8 +251,8 @@ pub fn shutdown(
         return Err(CommandError::text("ERR Errors trying to SHUTDOWN. Check logs."));
     }
     // A second SHUTDOWN may add NOW or LEAVE, but cannot take them back.
-    view.shared.stop_now.fetch_or(has("NOW"), Ordering::Relaxed);
-    view.shared.stop_leaves.fetch_or(has("LEAVE"), Ordering::Relaxed);
+    view.shared.exit.stop_now.fetch_or(has("NOW"), Ordering::Relaxed);
+    view.shared.exit.stop_leaves.fetch_or(has("LEAVE"), Ordering::Relaxed);
     Ok(Outcome::Shutdown)
 }
 

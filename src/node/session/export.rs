@@ -8,7 +8,8 @@ use crate::engine::error::CommandError;
 use crate::engine::number::{integer, parse_integer};
 use crate::engine::rdb::FieldDeadlines;
 use crate::engine::reply::Reply;
-use crate::node::export::{Request, refusal};
+use crate::node::export::refusal;
+use crate::node::runtime::payloads::transfer::Request;
 
 /// The longest name of a host.
 const HOST_BYTES_MAX: usize = 255;

@@ -4,7 +4,7 @@
 use super::{Arguments, Outcome, admin, is_word};
 use crate::engine::error::CommandError;
 use crate::engine::number::integer;
-use crate::node::mailbox::{AdminCommand, FailoverTarget};
+use crate::node::runtime::mailbox::{AdminCommand, FailoverTarget};
 use crate::numbers::Millis;
 
 /// FAILOVER `[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]`

@@ -3,9 +3,10 @@
 
 use super::cluster::host_and_port;
 use super::{NodeView, info::Fields};
-use crate::node::ready::{self, Ready};
-use crate::node::report::{EngineReport, RaftReport};
-use crate::node::shared::NodeState;
+use crate::node::lifecycle::readiness::{self};
+use crate::node::runtime::payloads::membership::Ready;
+use crate::node::runtime::state::NodeState;
+use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::raft::types::Member;
 
 pub fn fields(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> Fields {
@@ -42,7 +43,7 @@ fn memory_needed(engine: &EngineReport, view: &NodeView<'_>) -> String {
 fn restart_obstacle(raft: &RaftReport, state: NodeState) -> Option<String> {
     let is_alone = raft.status.as_ref().is_some_and(|it| it.configuration.voters.len() == 1);
     let alone = || is_alone.then(|| "the data ends with the only voter".to_owned());
-    ready::obstacle_of_node(Ready::Roll, state, raft).or_else(alone)
+    readiness::obstacle_of_node(Ready::Roll, state, raft).or_else(alone)
 }
 
 /// The entries that this node has yet to apply and, on a leader, that the others have yet to get.

@@ -9,17 +9,19 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::cluster::{host_and_port, replicas};
 use super::{
-    Arguments, NodeView, REDIS_VERSION, ReportUse, appearance, health, proc, recovery, replication,
+    Arguments, NodeView, REDIS_VERSION, ReportUse, appearance, health, recovery, replication,
     run_id, statistics,
 };
 use crate::level::Level;
 use crate::limits::TICK_MS;
+use crate::node::host::process;
+use crate::node::lifecycle::readiness::{self};
+use crate::node::lifecycle::systemd;
 use crate::node::memory::Memory;
-use crate::node::observe::counts::Counted;
-use crate::node::ready::{self, Ready};
-use crate::node::report::{DatabaseReport, EngineReport, RaftReport};
-use crate::node::shared::NodeState;
-use crate::node::supervised;
+use crate::node::runtime::payloads::membership::Ready;
+use crate::node::runtime::state::NodeState;
+use crate::node::stats::counts::Counted;
+use crate::node::stats::report::{DatabaseReport, EngineReport, RaftReport};
 use crate::numbers::{MemberId, Millis};
 use crate::raft::types::Member;
 use crate::raft::{PeerStatus, ProgressState, RoleKind, Status};
@@ -151,12 +153,12 @@ fn server(sources: &Sources<'_>) -> Fields {
         ("server_name", "mayfly".to_owned()),
         ("mayfly_version", VERSION.to_owned()),
         ("redis_mode", appearance::mode(sources.view).to_owned()),
-        ("os", proc::operating_system()),
+        ("os", process::operating_system()),
         ("arch_bits", usize::BITS.to_string()),
         ("monotonic_clock", "POSIX clock_gettime".to_owned()),
         ("multiplexing_api", shared.interface.name().to_owned()),
         ("process_id", std::process::id().to_string()),
-        ("process_supervised", supervised::name(settings).to_owned()),
+        ("process_supervised", systemd::name(settings).to_owned()),
         ("run_id", run_id(shared.boot)),
         ("tcp_port", shared.port.to_string()),
         ("server_time_usec", (unix_ms * 1000).to_string()),
@@ -201,7 +203,7 @@ fn clients(sources: &Sources<'_>) -> Fields {
 /// the size of keys and values, the same on all nodes.
 fn memory(sources: &Sources<'_>) -> Fields {
     let settings = sources.view.settings;
-    let memory = proc::memory();
+    let memory = process::memory();
     let bytes_max: u64 = settings.get("maxmemory").parse().unwrap_or(0);
     let scripts = &sources.engine.scripts;
     let dataset = sources.engine.memory as u64;
@@ -267,7 +269,7 @@ fn memory_reach(sources: &Sources<'_>) -> Fields {
         ("mem_limit", limit.bytes.to_string()),
         ("mem_limit_source", limit.source.name().to_owned()),
         ("mem_ceiling", sources.engine.memory_ceiling.to_string()),
-        ("mem_is_short", yes_or_no(shared.is_short_of_memory.load(Relaxed)).to_owned()),
+        ("mem_is_short", yes_or_no(shared.raft.is_short_of_memory.load(Relaxed)).to_owned()),
         ("mem_reach", reach.sum().to_string()),
         ("mem_reach_data", reach.data.to_string()),
         ("mem_reach_log", reach.log.to_string()),
@@ -460,7 +462,7 @@ fn seconds_since(then_ms: Millis, now_ms: Millis) -> i64 {
 }
 
 fn cpu(sources: &Sources<'_>) -> Fields {
-    let (cpu, thread) = (proc::cpu_seconds(), sources.engine.thread_cpu);
+    let (cpu, thread) = (process::cpu_seconds(), sources.engine.thread_cpu);
     let seconds = [
         ("used_cpu_sys", cpu.system),
         ("used_cpu_user", cpu.user),
@@ -567,8 +569,8 @@ fn general(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> Fie
         ("level_max", &Level::HIGHEST.to_string()),
         ("level_held_by", raft.level_held_by.as_deref().unwrap_or_default()),
         ("wrong_members", &raft.wrong_members),
-        ("clock_offset_ms", &view.shared.clock_offset_ms.load(Relaxed).to_string()),
-        ("clock_jumps", &view.shared.clock_jumps.load(Relaxed).to_string()),
+        ("clock_offset_ms", &view.shared.raft.clock_offset_ms.load(Relaxed).to_string()),
+        ("clock_jumps", &view.shared.raft.clock_jumps.load(Relaxed).to_string()),
     ]));
     all.extend(readiness(raft, engine));
     all.extend(recovery::fields(raft, view.shared));
@@ -585,9 +587,9 @@ fn readiness(raft: &RaftReport, engine: &EngineReport) -> Fields {
         status.leader_id.is_some() && engine.applied_index >= committed
     });
     let reaches_all =
-        status.is_some_and(|status| ready::disconnected_voter(status, &raft.links).is_none());
+        status.is_some_and(|status| readiness::disconnected_voter(status, &raft.links).is_none());
     let is_ready = |goal| {
-        let obstacle = status.map(|status| ready::obstacle(goal, status, &raft.links));
+        let obstacle = status.map(|status| readiness::obstacle(goal, status, &raft.links));
         obstacle == Some(None) && is_caught_up
     };
     fields([

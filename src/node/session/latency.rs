@@ -9,11 +9,11 @@ use super::{
 use crate::engine::command::NodeCommand;
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
-use crate::node::clock::unix_seconds;
-use crate::node::observe::latency::{
+use crate::node::host::clock::unix_seconds;
+use crate::node::stats::latency::{
     COMMAND, EVICTION_CYCLE, EXPIRE_CYCLE, Event, FAST_COMMAND, RAFT_COMMIT, SNAPSHOT_INSTALL,
 };
-use crate::node::report::EngineReport;
+use crate::node::stats::report::EngineReport;
 
 pub fn run(
     words: Arguments<'_, '_>,

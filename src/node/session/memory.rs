@@ -1,13 +1,13 @@
 //! MEMORY, except USAGE: the memory of the process, as the kernel reports it.
 
 use super::{
-    Arguments, NodeView, Outcome, ReportUse, Session, help, proc, report, subcommand,
-    unknown_subcommand,
+    Arguments, NodeView, Outcome, ReportUse, Session, help, report, subcommand, unknown_subcommand,
 };
 use crate::engine::command::NodeCommand;
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
-use crate::node::report::{EngineReport, RaftReport};
+use crate::node::host::process;
+use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::sys;
 
 pub fn run(
@@ -32,7 +32,7 @@ pub fn run(
 
 /// MEMORY STATS. Fields about Redis's own allocator, buffers and tables are left out.
 pub fn stats(raft: &RaftReport, engine: &EngineReport, reply: &mut Reply) {
-    let memory = proc::memory();
+    let memory = process::memory();
     let keys: usize = engine.databases.iter().map(|database| database.keys).sum();
     let log_bytes = raft.status.as_ref().map_or(0, |status| status.log_bytes);
     let data = memory.resident.saturating_sub(log_bytes as u64);
@@ -58,13 +58,13 @@ const SMALL_BYTES: u64 = 64 << 20;
 
 /// MEMORY DOCTOR
 pub fn doctor(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
-    let memory = proc::memory();
+    let memory = process::memory();
     let log_bytes = raft.status.as_ref().map_or(0, |status| status.log_bytes) as u64;
     let findings = &view.shared.findings;
     reply.verbatim(&diagnosis(memory, log_bytes, findings));
 }
 
-fn diagnosis(memory: proc::Memory, log_bytes: u64, findings: &[&'static str]) -> String {
+fn diagnosis(memory: process::Memory, log_bytes: u64, findings: &[&'static str]) -> String {
     let mut text = String::new();
     let mut add = |line: String| text += &format!(" * {line}\n");
     if memory.resident > SMALL_BYTES {
@@ -115,13 +115,13 @@ mod tests {
     #[test]
     fn the_doctor_names_what_is_wrong_and_nothing_else() {
         let memory =
-            |resident, resident_peak| proc::Memory { resident, resident_peak, system: 1 << 40 };
+            |resident, resident_peak| process::Memory { resident, resident_peak, system: 1 << 40 };
         let healthy = diagnosis(memory(1 << 30, 1 << 30), 1 << 20, &[]);
         assert_eq!(healthy, "No trouble was found with the memory of this node.\n");
         assert_eq!(diagnosis(memory(1 << 20, 1 << 30), 1 << 20, &[]), healthy, "too small to tell");
         let text = diagnosis(memory(1 << 30, 1 << 32), 1 << 29 | 1, &["swap"]);
         assert_eq!(text.lines().count(), 4, "{text}");
-        let full = proc::Memory { resident: 1 << 30, resident_peak: 1 << 30, system: 1 << 30 };
+        let full = process::Memory { resident: 1 << 30, resident_peak: 1 << 30, system: 1 << 30 };
         assert!(diagnosis(full, 0, &[]).contains("Nearly all memory"));
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::{Arguments, Outcome, Wait, is_word};
 use crate::engine::error::CommandError;
 use crate::engine::number::integer;
-use crate::node::join::Credentials;
-use crate::node::migrate::{Migration, Stage, Target};
+use crate::node::export::migrate::{Migration, Stage, Target};
+use crate::node::runtime::contact::Credentials;
 
 /// The time-out that Redis uses in place of 0 or less.
 const TIMEOUT_MS: i64 = 1000;

@@ -20,7 +20,6 @@ mod info;
 mod latency;
 mod memory;
 mod migrate;
-pub mod proc;
 mod pubsub;
 mod raft;
 mod recovery;
@@ -38,6 +37,7 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+pub use super::compat::session::*;
 use crate::engine::acl::{Acl, User};
 use crate::engine::batch::Sender;
 use crate::engine::command::{
@@ -48,12 +48,12 @@ use crate::engine::pubsub::Question;
 use crate::engine::reply::{Protocol, Reply};
 use crate::numbers::{Boot, Millis};
 
-use super::export::Request;
-use super::mailbox::{AdminCommand, Survey};
-use super::migrate::Migration;
-use super::report::{EngineReport, RaftReport};
-use super::settings::SharedSettings;
-use super::shared::Shared;
+use crate::node::export::migrate::Migration;
+use crate::node::runtime::mailbox::{AdminCommand, Survey};
+use crate::node::runtime::payloads::transfer::Request;
+use crate::node::runtime::settings::SharedSettings;
+use crate::node::runtime::shared::Shared;
+use crate::node::stats::report::{EngineReport, RaftReport};
 
 pub use acl::{check, check_again, deny_login, deny_script};
 pub use appearance::{note_config, refusal as refusal_of_cluster};

@@ -16,10 +16,10 @@ use crate::engine::reply::Reply;
 use crate::glob::glob_match_nocase;
 use crate::level::Level;
 use crate::net::ring::Failure;
-use crate::node::admin::ADDED_BY_JOIN_TEXT;
-use crate::node::mailbox::AdminCommand;
-use crate::node::ready::Ready;
-use crate::node::report::{EngineReport, RaftReport};
+use crate::node::raft_role::admin::ADDED_BY_JOIN_TEXT;
+use crate::node::runtime::mailbox::AdminCommand;
+use crate::node::runtime::payloads::membership::Ready;
+use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Term};
 use crate::raft::LogId;
 use crate::raft::types::Applicant;
@@ -225,7 +225,7 @@ pub fn transfer_leader(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandE
 
 /// RAFT.NODESHUTDOWN id: hands leadership over and stops this node, if the id is its own.
 pub fn node_shutdown(id: &[u8], view: &NodeView<'_>) -> Result<Outcome, CommandError> {
-    let own = view.shared.member.load(Ordering::Relaxed);
+    let own = view.shared.raft.member.load(Ordering::Relaxed);
     match parse_integer(id).and_then(|id| u64::try_from(id).ok()) {
         Some(id) if id == own && id != 0 => Ok(Outcome::Shutdown),
         _ => Err(CommandError::text("invalid node id")),

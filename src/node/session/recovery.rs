@@ -4,12 +4,12 @@
 use std::sync::atomic::Ordering;
 
 use crate::engine::quarantine::Quarantine;
-use crate::node::report::{LostSlot, RaftReport};
-use crate::node::shared::Shared;
+use crate::node::runtime::shared::Shared;
+use crate::node::stats::report::{LostSlot, RaftReport};
 
 /// Few fields, if the cluster serves.
 pub fn fields(raft: &RaftReport, shared: &Shared) -> Vec<(String, String)> {
-    let survived = shared.survived_losses.load(Ordering::Relaxed).to_string();
+    let survived = shared.raft.survived_losses.load(Ordering::Relaxed).to_string();
     let mut all = vec![("majority_losses_survived".to_owned(), survived)];
     if let Some(waiting) = &raft.waiting {
         all.push(("waiting_for".to_owned(), waiting.clone()));

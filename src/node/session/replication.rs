@@ -59,7 +59,7 @@ pub fn fields(view: &NodeView<'_>) -> Fields {
     let Some(source) = import.source() else { return Fields::new() };
     let (reached, progress) = (import.reached(), import.progress());
     let transfer = &view.shared.importing.transfer;
-    let leads = view.shared.leads.load(Relaxed);
+    let leads = view.shared.raft.leads.load(Relaxed);
     // Only the leader has the connection.
     let idle = transfer.idle_seconds(view.shared.started).filter(|_| leads && progress.is_linked);
     let is_loading = progress.is_linked && reached.phase == Phase::Loading;

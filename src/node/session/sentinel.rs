@@ -22,8 +22,8 @@ use crate::engine::acl::{Acl, DEFAULT_USER};
 use crate::engine::command::{Flags, Handler, NodeCommand, lookup, resolve, spec};
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
-use crate::node::mailbox::AdminCommand;
-use crate::node::report::RaftReport;
+use crate::node::runtime::mailbox::AdminCommand;
+use crate::node::stats::report::RaftReport;
 
 /// The report that a client of the discovery port asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]

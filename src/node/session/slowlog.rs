@@ -7,7 +7,7 @@ use crate::engine::command::NodeCommand;
 use crate::engine::error::CommandError;
 use crate::engine::number::parse_integer;
 use crate::engine::reply::Reply;
-use crate::node::observe::commandlog::{LogEntry, LogKind};
+use crate::node::stats::commandlog::{LogEntry, LogKind};
 
 /// The number of entries that SLOWLOG GET shows by default.
 const GET_DEFAULT: usize = 10;

@@ -7,8 +7,8 @@ use super::{NodeView, info::Fields};
 use crate::config::percentiles;
 use crate::engine::command::stat_name;
 use crate::engine::histogram::Histogram;
-use crate::node::observe::counts::{Counted, add_histograms};
-use crate::node::report::EngineReport;
+use crate::node::stats::counts::{Counted, add_histograms};
+use crate::node::stats::report::EngineReport;
 
 /// The sums of all counts on this node.
 pub fn counted(engine: &EngineReport, view: &NodeView<'_>) -> Counted {

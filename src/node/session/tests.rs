@@ -18,7 +18,7 @@ use super::*;
 use crate::config::Settings;
 use crate::engine::command::{Handler, SessionCommand};
 use crate::net::peer::PeerReport;
-use crate::node::shared::NodeState;
+use crate::node::runtime::state::NodeState;
 use crate::numbers::{Index, MemberId, Term};
 use crate::raft::types::{Configuration, Member};
 use crate::raft::{LogId, PeerStatus, ProgressState, RoleKind, Status};

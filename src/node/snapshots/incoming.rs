@@ -11,7 +11,7 @@ use crate::raft::types::Payload;
 use crate::snapshot::{SnapshotError, read_consensus};
 
 #[doc(hidden)]
-pub use self::IncomingSnapshot as Incoming;
+pub use crate::node::compat::incoming::Incoming;
 
 #[derive(Default)]
 pub struct IncomingSnapshot {

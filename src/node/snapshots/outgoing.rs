@@ -31,10 +31,10 @@ use crate::raft::types::Payload;
 use crate::raft::{ProgressState, Raft, SnapshotState};
 use crate::snapshot;
 
-use crate::node::mailbox::MakingOrder;
+use crate::node::runtime::mailbox::MakingOrder;
 
 #[doc(hidden)]
-pub use self::OutgoingSnapshots as Outgoing;
+pub use crate::node::compat::outgoing::Outgoing;
 
 #[derive(Default)]
 pub struct OutgoingSnapshots {

@@ -4,11 +4,12 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::exposition::Exposition;
 use crate::node::http::figures::Figures;
-use crate::node::observe::durations::{BOUNDS, Durations};
+use crate::node::lifecycle::readiness::{self};
 use crate::node::overview::{Info, part};
-use crate::node::ready::{self, Ready};
-use crate::node::report::RaftReport;
-use crate::node::shared::NodeState;
+use crate::node::runtime::payloads::membership::Ready;
+use crate::node::runtime::state::NodeState;
+use crate::node::stats::durations::{BOUNDS, Durations};
+use crate::node::stats::report::RaftReport;
 use crate::numbers::MemberId;
 
 pub fn write(out: &mut Exposition, figures: &Figures<'_>, info: &Info) {
@@ -29,7 +30,7 @@ pub fn write(out: &mut Exposition, figures: &Figures<'_>, info: &Info) {
     out.family("mayfly_apply_lag_entries", "Committed entries that this node has yet to apply.")
         .value(raft.committed().0.saturating_sub(engine.applied_index.0));
     out.family("mayfly_clock_offset_seconds", "Lead of the cluster's clock over this machine's.")
-        .value(shared.clock_offset_ms.load(Relaxed) as f64 / 1e3);
+        .value(shared.raft.clock_offset_ms.load(Relaxed) as f64 / 1e3);
     out.family(
         "mayfly_memory_needed_bytes",
         "Memory for the present data, a full log and buffers.",
@@ -51,7 +52,7 @@ pub fn write(out: &mut Exposition, figures: &Figures<'_>, info: &Info) {
 
 fn standing(out: &mut Exposition, raft: &RaftReport, state: NodeState, info: &Info) {
     let has_leader = raft.status.as_ref().is_some_and(|status| status.leader_id.is_some());
-    let serves = ready::obstacle_of_node(Ready::Serves, state, raft).is_none();
+    let serves = readiness::obstacle_of_node(Ready::Serves, state, raft).is_none();
     let may_restart = info.text("health_may_restart") == "yes";
     for (name, help, is_so) in [
         ("mayfly_has_leader", "1 if this node knows a leader.", has_leader),

@@ -5,11 +5,11 @@ use crate::engine::CommandStats;
 use crate::engine::command::stat_name;
 use crate::engine::keyspace::DATABASES_DEFAULT;
 use crate::node::http::figures::Figures;
-use crate::node::observe::commandlog::LogKind;
-use crate::node::observe::counts::Counted;
 use crate::node::overview::Info;
-use crate::node::report::DatabaseReport;
 use crate::node::session;
+use crate::node::stats::commandlog::LogKind;
+use crate::node::stats::counts::Counted;
+use crate::node::stats::report::DatabaseReport;
 
 /// The bounds of LATENCY HISTOGRAM up to a second, in microseconds.
 const BOUNDS: [u64; 21] = [

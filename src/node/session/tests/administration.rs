@@ -2,7 +2,7 @@
 //! that have no meaning here.
 
 use super::*;
-use crate::node::mailbox::FailoverTarget;
+use crate::node::runtime::mailbox::FailoverTarget;
 
 fn waits_for(command: AdminCommand) -> String {
     format!("{:?}", Outcome::Wait(Wait::Admin(command)))
@@ -109,7 +109,7 @@ fn what_is_true_of_them_is_told() {
 fn only_the_node_that_is_named_is_stopped() {
     let mut bench = Bench::new();
     bench.check(&[("RAFT.NODESHUTDOWN 0", "-invalid node id|")]);
-    bench.shared.member.store(7, std::sync::atomic::Ordering::Relaxed);
+    bench.shared.raft.member.store(7, std::sync::atomic::Ordering::Relaxed);
     bench.check(&[
         ("RAFT.NODESHUTDOWN 7", "Shutdown"),
         ("RAFT.NODESHUTDOWN 8", "-invalid node id|"),

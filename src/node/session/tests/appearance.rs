@@ -124,7 +124,7 @@ fn hello_info_and_role_agree_with_cluster() {
         assert!(told.contains(&format!("|{follows}|")), "{told}");
         let told = bench.report("ROLE", &leader(), &EngineReport::default());
         assert!(told.starts_with("*3|$6|master|"), "{told}");
-        bench.shared.leads.store(true, std::sync::atomic::Ordering::Relaxed);
+        bench.shared.raft.leads.store(true, std::sync::atomic::Ordering::Relaxed);
         assert!(bench.say("HELLO").contains("|role|$6|master|"));
     }
 }

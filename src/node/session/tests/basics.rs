@@ -4,8 +4,8 @@ use super::views::field;
 use super::*;
 use crate::engine::command::{CommandSpec, table};
 use crate::level::Level;
-use crate::node::mailbox::{ClientClass, KillFilter};
-use crate::node::ready::Ready;
+use crate::node::runtime::mailbox::{ClientClass, KillFilter};
+use crate::node::runtime::payloads::membership::Ready;
 use crate::raft::types::Applicant;
 
 #[test]
@@ -581,7 +581,7 @@ fn only_a_node_with_data_or_without_any_need_of_it_says_pong() {
         bench.check(&[("PING", expected)]);
     }
     // A probe may start further nodes only once this one answers PONG.
-    bench.shared.waits_for_others.store(true, std::sync::atomic::Ordering::Relaxed);
+    bench.shared.raft.waits_for_others.store(true, std::sync::atomic::Ordering::Relaxed);
     for state in [NodeState::Uninitialized, NodeState::Joining] {
         bench.shared.set_state(state);
         bench.check(&[("PING", "+PONG|")]);

@@ -3,9 +3,9 @@
 use super::*;
 use crate::engine::command::stat_slot;
 use crate::engine::histogram::Histogram;
-use crate::node::observe::commandlog::{LogEntry, LogKind};
-use crate::node::observe::latency::COMMAND;
-use crate::node::observe::pause::Paused;
+use crate::node::runtime::pause::Paused;
+use crate::node::stats::commandlog::{LogEntry, LogKind};
+use crate::node::stats::latency::COMMAND;
 
 fn bench() -> Bench {
     let bench = Bench::new();
@@ -163,7 +163,7 @@ fn pauses_and_replies_are_checked_in_the_words_of_redis() {
         ("CLIENT PAUSE 1 ALL ALL", "-ERR syntax error|"),
         ("CLIENT PAUSE 9000 write", "+OK|"),
     ]);
-    let at = |bench: &Bench, ms: u64| bench.shared.observed.pause.at(ms);
+    let at = |bench: &Bench, ms: u64| bench.shared.pause.at(ms);
     assert_eq!((at(&bench, 9999), at(&bench, 10_000)), (Some(Paused::Writes), None));
     bench.check(&[("CLIENT UNPAUSE", "+OK|"), ("CLIENT REPLY maybe", "-ERR syntax error|")]);
     assert_eq!(at(&bench, 1000), None);

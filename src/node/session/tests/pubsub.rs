@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::pubsub::Topic;
-use crate::node::mailbox::ClientClass;
+use crate::node::runtime::mailbox::ClientClass;
 use crate::node::session::pubsub::SubscriptionChange;
 
 #[test]

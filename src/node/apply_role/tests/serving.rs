@@ -1,0 +1,68 @@
+//! When clients that have waited are answered.
+
+use super::*;
+use crate::engine::batch::Caller;
+use crate::engine::keyspace::SessionId;
+use crate::engine::waiting::WaitEnd;
+use crate::node::runtime::mailbox::ClientHandle;
+use crate::numbers::MemberId;
+
+/// Two clients wait for lists of their own, and the first list gets an element by entry 4.
+fn with_waiting_clients() -> Bench {
+    let mut bench = Bench::new();
+    // The first entry founds a cluster of the first level.
+    bench.send(tick(1));
+    bench.role.engine.set_level(Level::HIGHEST);
+    let member = MemberId(9);
+    // The clients are to count as those of this node.
+    bench.role.engine.begin_batch(member);
+    bench.role.engine.begin_own_batch();
+    for (number, key) in [(1, b"a"), (2, b"b")] {
+        let mut batch = Batch::default();
+        let caller = Caller { session: number, protocol: Protocol::Resp2 };
+        batch.push_for(caller, id("blpop"), 0, &[key, b"0"]);
+        bench.send(theirs(number + 1, &batch));
+        let client = ClientHandle { stream: 0, connection: bench.connection };
+        bench.role.waiters.insert(SessionId { member, number }, client);
+    }
+    bench.send(write(4, "rpush", &[b"a", b"x"]));
+    assert_eq!(bench.ends(), [], "the element may still be taken back");
+    bench
+}
+
+impl Bench {
+    /// The sessions whose waits have ended since the last call, with their replies.
+    fn ends(&self) -> Vec<(u64, String)> {
+        let served = self.to_net.try_iter().filter_map(|message| match message {
+            ToNet::Served(served) => Some(served),
+            _ => None,
+        });
+        let reply = |served: Served| match served.end {
+            WaitEnd::Reply(reply) | WaitEnd::Elements { reply, .. } => {
+                (served.session.number, String::from_utf8(reply).unwrap().replace("\r\n", "|"))
+            }
+            WaitEnd::Again(_) => panic!("nobody waits anew"),
+        };
+        let mut ends: Vec<_> = served.flatten().map(|(_, served)| reply(served)).collect();
+        ends.sort_unstable();
+        ends
+    }
+}
+
+#[test]
+fn elements_are_handed_over_once_their_entry_is_settled() {
+    let mut bench = with_waiting_clients();
+    bench.send(ToApply::Run(Box::new(Run { settled: Index(3), ..Run::default() })));
+    assert_eq!(bench.ends(), []);
+    // No further entry has to come.
+    bench.send(ToApply::Run(Box::new(Run { settled: Index(4), ..Run::default() })));
+    assert_eq!(bench.ends(), [(1, "*2|$1|a|$1|x|".to_owned())]);
+}
+
+#[test]
+fn all_who_wait_at_a_removed_node_are_answered() {
+    let mut bench = with_waiting_clients();
+    bench.send(ToApply::Removed);
+    let refusal = format!("-{REMOVED}|");
+    assert_eq!(bench.ends(), [(1, refusal.clone()), (2, refusal)]);
+}

@@ -1,0 +1,185 @@
+//! The paths at which earlier releases had the public items of `node`. New code does not use them.
+//!
+//! `node` re-exports these modules. Where it has a folder of the same name, that folder re-exports
+//! the module's content instead. `tests/released_paths.rs` checks that no path is missing.
+
+pub mod admin {
+    pub use crate::node::raft_role::admin::{
+        ADDED_BY_JOIN_TEXT, Admin, Answers, Awaited, Refusal, SLOT_ALIVE, Started, start,
+    };
+}
+
+pub mod apply {
+    pub use crate::node::apply_role::ApplyRole;
+}
+
+pub mod clock {
+    pub use crate::node::host::clock::{Clock, Machine, nanoseconds, unix_seconds};
+}
+
+pub mod contact {
+    pub use crate::node::runtime::contact::{Credentials, Unreachable, ask, connect, contact};
+}
+
+pub mod core {
+    pub use crate::node::cores::event_loop::Core;
+}
+
+pub mod discovery {
+    pub use crate::node::bootstrap::discovery::{Identity, identity, understand, write_state};
+    pub use crate::node::bootstrap::search::Search;
+}
+
+pub mod driver {
+    pub use crate::node::raft_role::RaftRole;
+}
+
+pub mod export {
+    pub use crate::node::runtime::payloads::transfer::{FromReplica, Request, ToReplica};
+}
+
+pub mod front {
+    pub use crate::node::net_role::{Mailboxes, NetRole};
+}
+
+pub mod import {
+    pub use crate::node::runtime::importing::{Importing, Transfer};
+    pub use crate::node::runtime::payloads::transfer::Units;
+}
+
+pub mod incoming {
+    pub use crate::node::snapshots::incoming::{
+        Arrived, IncomingSnapshot as Incoming, IncomingSnapshot,
+    };
+}
+
+pub mod join {
+    pub use crate::node::bootstrap::join::{JoinPlan, JoinRequest, ask_once, start};
+    pub use crate::node::runtime::contact::{Credentials, try_contact as connect};
+}
+
+pub mod mailbox {
+    pub use crate::node::runtime::mailbox::{
+        AdminCommand, Admission, ClientClass, ClientHandle, Ended, FailoverTarget, HeldLocks,
+        Invalidations, JoinError, KillFilter, KillReply, Listed, Mailbox, MakingNews, MakingOrder,
+        Pending, Queued, Replies, ReportRequest, Run, Segment, SnapshotProgress, Source, Step,
+        Survey, ToApply, ToNet, ToRaft, Undelivered, Undone, Wants,
+    };
+}
+
+pub mod member {
+    pub use crate::node::raft_role::member::{LogBudget, MemberState};
+}
+
+pub mod migrate {
+    pub use crate::node::export::migrate::{Dumped, Migration, Stage, Target, dumped, start};
+    pub use crate::node::runtime::payloads::transfer::{SendError, Sent};
+}
+
+pub mod observe {
+    pub use crate::node::stats::Observed;
+    pub mod commandlog {
+        pub use crate::node::stats::commandlog::{CommandLog, LogEntry, LogKind};
+    }
+    pub mod counts {
+        pub use crate::node::stats::counts::{BufferSizes, Counted, NetCounts, add_histograms};
+    }
+    pub mod durations {
+        pub use crate::node::stats::durations::{BOUNDS, Distribution, Durations};
+    }
+    pub mod latency {
+        pub use crate::node::stats::latency::{
+            COMMAND, EVICTION_CYCLE, EXPIRE_CYCLE, Event, FAST_COMMAND, Latency, RAFT_COMMIT,
+            SNAPSHOT_INSTALL, Sample,
+        };
+    }
+    pub mod monitor {
+        pub use crate::node::stats::monitor::{Lines, Monitoring, SCRIPT, write_line};
+    }
+    pub mod pause {
+        pub use crate::node::runtime::pause::{Pause, Paused};
+    }
+    pub mod rates {
+        pub use crate::node::stats::rates::{PerSecond, Rates, SAMPLE_MS, Sums};
+    }
+    pub mod sampling {
+        pub use crate::node::stats::sampling::{EngineSample, Sampling, Slot};
+    }
+    pub mod words {
+        pub use crate::node::stats::redaction::{quote, shown};
+    }
+}
+
+pub mod outgoing {
+    pub use crate::node::snapshots::outgoing::{
+        Newest, OutgoingSnapshots as Outgoing, OutgoingSnapshots, Pin,
+    };
+}
+
+pub mod placement {
+    pub use crate::limits::NET_CORES_MAX;
+    pub use crate::node::host::placement::{CorePlan, Layout, PlacementError, Roles, plan};
+}
+
+pub mod preflight {
+    pub use crate::node::lifecycle::preflight::{
+        Listeners, PortRole, PreflightError, Prepared, allow_clients, epoll_instead, prepare,
+        through_epoll,
+    };
+}
+
+pub mod ready {
+    pub use crate::node::lifecycle::readiness::{
+        Obstacle, READY_STREAM, Readiness, disconnected_voter, obstacle, obstacle_of_node,
+    };
+    pub use crate::node::runtime::payloads::membership::Ready;
+}
+
+pub mod refusals {
+    pub use crate::node::runtime::rejection_log::Refusals;
+}
+
+pub mod report {
+    pub use crate::node::stats::report::{
+        DatabaseReport, EngineReport, LostQuorum, LostSlot, RaftReport, ScriptReport,
+        SnapshotReport,
+    };
+}
+
+pub mod search {
+    pub use crate::node::bootstrap::search::{Goal, News, Search};
+}
+
+pub mod session {
+    pub mod proc {
+        pub use crate::node::host::process::{
+            CpuSeconds, Memory, cpu_seconds, cpu_seconds_at, memory, operating_system,
+            thread_cpu_seconds, thread_stat,
+        };
+    }
+}
+
+pub mod settings {
+    pub use crate::node::runtime::settings::{Live, SharedSettings};
+}
+
+pub mod shared {
+    pub use crate::node::runtime::shared::{Ending, Shared, fill_randomly, random_id};
+    pub use crate::node::runtime::state::{NodeState, REMOVED};
+    pub use crate::node::runtime::status::ClientCounters;
+}
+
+pub mod stopping {
+    pub use crate::node::runtime::payloads::membership::{Permission, Standing};
+}
+
+pub mod system_check {
+    pub use crate::node::host::system_check::{Finding, findings};
+}
+
+pub mod users {
+    pub use crate::config::acl_file::{FileError, UserLines, read_file};
+    pub use crate::node::runtime::users::{AclLog, DenialCounters, OwnUsers};
+}
+
+pub use self::discovery as peers;

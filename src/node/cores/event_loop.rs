@@ -1,0 +1,243 @@
+//! One core: a thread, a ring with all its sockets, and the roles placed on it.
+//!
+//! One task drives them, pass by pass: it hands the events of the ring to the roles, each role
+//! takes its turn, and all output leaves with the next entry into the kernel.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use crate::limits::{LOOK_AROUND_MICROS, TICK_MS, TURNS_PER_PASS};
+use crate::net::ring::{CloseReason, Connection, Event, Failure, Listener, OwnedRing, Ring};
+use crate::raft::Now;
+use crate::sys;
+
+use crate::node::apply_role::ApplyRole;
+use crate::node::host::clock::Clock;
+use crate::node::net_role::NetRole;
+use crate::node::raft_role::RaftRole;
+use crate::node::runtime::shared::Shared;
+use crate::node::runtime::state::NodeState;
+
+/// All of a core but the apply role, which may run passes of the others from within a script.
+pub struct Core {
+    pub ring: OwnedRing,
+    pub clock: Clock,
+    /// When the latest pass began.
+    pub now: Now,
+    /// The core has a CPU of its own, and gets work from other cores.
+    pub looks_around: bool,
+    pub shared: Arc<Shared>,
+    pub net: Option<NetRole>,
+    pub raft: Option<RaftRole>,
+    /// The last value of [`Shared::memory_returns`] that this core has acted on.
+    pub memory_returns: u64,
+    /// Accept clients. On one core only.
+    pub client_listeners: Vec<Listener>,
+    /// Accept clients of the discovery port. On the same core.
+    pub sentinel_listeners: Vec<Listener>,
+    /// Accept peers. On the core of the raft role.
+    pub peer_listeners: Vec<Listener>,
+}
+
+impl Core {
+    /// Runs until the process ends. Nothing here awaits: a core sleeps in its own ring, and every
+    /// event, every doorbell and the next tick wake it (for the reasons see "glommio" in the crate
+    /// documentation).
+    pub fn run(self, mut apply: Option<ApplyRole>) {
+        let core = Rc::new(RefCell::new(self));
+        if let Some(apply) = &apply {
+            let core = Rc::clone(&core);
+            apply.during_long_scripts(move || _ = Self::pass(&core, None));
+        }
+        let mut worked_at = None;
+        loop {
+            if Self::pass(&core, apply.as_mut())
+                || apply.as_mut().is_some_and(ApplyRole::use_idle_time)
+            {
+                worked_at = core.borrow().looks_around.then(Instant::now);
+            } else if worked_at
+                .is_some_and(|at| at.elapsed().as_micros() < LOOK_AROUND_MICROS.into())
+            {
+                // Another process may be pinned to the same CPU.
+                std::thread::yield_now();
+            } else if let Err(error) = core.borrow_mut().sleep() {
+                refused_by_kernel(&error);
+            }
+        }
+    }
+
+    fn sleep(&mut self) -> std::io::Result<()> {
+        let longest_ms = self.raft.as_ref().map_or(TICK_MS, RaftRole::sleep_ms_max);
+        self.ring.wait(Duration::from_millis(longest_ms))
+    }
+
+    /// One pass; returns whether there was anything to do.
+    fn pass(core: &RefCell<Self>, mut apply: Option<&mut ApplyRole>) -> bool {
+        let mut worked = core.borrow_mut().take_events();
+        if let Some(apply) = &mut apply {
+            apply.set_now(core.borrow().now);
+        }
+        for _ in 0..TURNS_PER_PASS {
+            let others_worked = core.borrow_mut().turns();
+            if !(others_worked | apply.as_mut().is_some_and(|apply| apply.turn())) {
+                break;
+            }
+            worked = true;
+        }
+        worked
+    }
+
+    /// Hands the events of the ring to the roles; returns whether there were any.
+    fn take_events(&mut self) -> bool {
+        let now = self.clock.now();
+        self.now = now;
+        if let Some(net) = &mut self.net {
+            net.set_now(now);
+        }
+        let mut events = 0;
+        let Self { ring, net, raft, client_listeners, sentinel_listeners, peer_listeners, .. } =
+            self;
+        let shared = &*self.shared;
+        let mut owners =
+            Owners { net, raft, shared, client_listeners, sentinel_listeners, peer_listeners, now };
+        let passed = ring.pass(|ring, event| {
+            // Output that was sent is no sign that there is more to do.
+            events += usize::from(!matches!(event, Event::Drained { .. }));
+            owners.on_event(ring, event);
+        });
+        if let Err(error) = passed {
+            refused_by_kernel(&error);
+        }
+        self.stop_listening_if_stopping();
+        self.give_memory_back_if_asked();
+        events > 0
+    }
+
+    /// Returns freed memory to the system. Each thread has to do this for itself.
+    fn give_memory_back_if_asked(&mut self) {
+        let asked = self.shared.raft.memory_returns.load(Ordering::Relaxed);
+        if std::mem::replace(&mut self.memory_returns, asked) != asked {
+            sys::give_memory_back();
+        }
+    }
+
+    /// Closes the listeners of a node that stops, so that its ports are free at once: after the end
+    /// of the process, the kernel takes its time to dismantle a ring and its sockets.
+    fn stop_listening_if_stopping(&mut self) {
+        if matches!(self.shared.state(), NodeState::Stopped | NodeState::Wrong) {
+            let clients = self.client_listeners.drain(..).chain(self.sentinel_listeners.drain(..));
+            let listeners = clients.chain(self.peer_listeners.drain(..));
+            for listener in listeners {
+                self.ring.stop_listening(listener);
+            }
+        }
+    }
+
+    fn turns(&mut self) -> bool {
+        let mut worked = false;
+        if let Some(net) = &mut self.net {
+            worked |= net.turn(&mut self.ring);
+        }
+        if let Some(raft) = &mut self.raft {
+            worked |= raft.turn(&mut self.ring, self.now);
+        }
+        worked
+    }
+}
+
+/// Ends the process: without its ring a core serves no client, and the cluster goes on without this
+/// node.
+fn refused_by_kernel(error: &std::io::Error) -> ! {
+    log::error!("the kernel refuses the sockets of a core: {error}");
+    std::process::abort()
+}
+
+/// The roles that get the events of a ring.
+struct Owners<'a> {
+    net: &'a mut Option<NetRole>,
+    raft: &'a mut Option<RaftRole>,
+    shared: &'a Shared,
+    client_listeners: &'a [Listener],
+    sentinel_listeners: &'a [Listener],
+    peer_listeners: &'a [Listener],
+    now: Now,
+}
+
+impl Owners<'_> {
+    fn on_event(&mut self, ring: &mut Ring, event: Event<'_>) {
+        let now_ms = self.now.monotonic_ms;
+        match event {
+            Event::Accepted { listener, socket, .. } => self.on_accepted(ring, listener, socket),
+            Event::Received { connection, bytes } => match self.client_of(connection) {
+                Some(net) => net.on_received(ring, connection, bytes),
+                None => {
+                    if let Some(raft) = self.raft {
+                        raft.on_peer_received(ring, connection, bytes, now_ms);
+                    }
+                }
+            },
+            Event::Ended { connection } => match self.client_of(connection) {
+                Some(net) => net.on_ended(ring, connection),
+                None => ring.close(connection),
+            },
+            Event::Drained { connection } => {
+                if let Some(net) = self.client_of(connection) {
+                    net.on_drained(ring, connection);
+                }
+            }
+            Event::Connected { connection } => match self.raft.as_mut().and_then(RaftRole::links) {
+                Some(links) => links.on_connected(ring, connection),
+                None => ring.close(connection),
+            },
+            Event::ConnectFailed { connection, .. } | Event::Closed { connection, .. } => {
+                if let Event::Closed { reason: CloseReason::Failed(error), .. } = &event
+                    && let Some(failure) = error.get_ref().and_then(|error| error.downcast_ref())
+                {
+                    self.on_refused(connection, failure);
+                }
+                match self.client_of(connection) {
+                    Some(net) => net.on_closed(connection),
+                    None => {
+                        if let Some(raft) = self.raft {
+                            raft.on_peer_closed(connection, now_ms);
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Handles a connection that TLS has ended, ahead of its end.
+    fn on_refused(&mut self, connection: Connection, failure: &Failure) {
+        self.shared.refusals.log(failure, self.now.monotonic_ms);
+        if failure.port.is_some() {
+            self.shared.clients.rejected.fetch_add(1, Ordering::Relaxed);
+        }
+        if let Some(raft) = self.raft {
+            raft.on_peer_unproven(connection, failure);
+        }
+    }
+
+    fn on_accepted(&mut self, ring: &mut Ring, listener: Listener, socket: socket2::Socket) {
+        if self.client_listeners.contains(&listener) {
+            if let Some(net) = self.net {
+                net.on_accepted(ring, socket);
+            }
+        } else if self.sentinel_listeners.contains(&listener) {
+            if let Some(net) = self.net {
+                net.on_sentinel_accepted(ring, socket);
+            }
+        } else if self.peer_listeners.contains(&listener)
+            && let Some(raft) = self.raft
+        {
+            raft.on_peer_accepted(ring, socket, self.now.monotonic_ms);
+        }
+    }
+
+    fn client_of(&mut self, connection: Connection) -> Option<&mut NetRole> {
+        self.net.as_mut().filter(|net| net.owns(connection))
+    }
+}

@@ -1,0 +1,185 @@
+//! Starts one thread per core, each with its own ring and the roles that the layout gives it.
+
+pub mod event_loop;
+mod wiring;
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement};
+
+use self::wiring::{Channels, Wiring, assemble};
+use crate::config::{NodeConfig, Start};
+use crate::limits::{CORE_STACK_BYTES, EXECUTOR_RING_DEPTH, RING_DEPTH};
+use crate::net::ring::{BufferShape, Doorbell, Interface, Ring, Shakers};
+use crate::node::host::clock::Clock;
+use crate::node::host::placement::{CorePlan, Layout};
+use crate::node::lifecycle::error::NodeError;
+use crate::node::lifecycle::preflight::Listeners;
+use crate::node::lifecycle::restart::is_restarted;
+use crate::node::memory::Memory;
+use crate::node::runtime::settings::SharedSettings;
+use crate::node::runtime::shared::{Shared, random_id};
+use crate::node::runtime::state::NodeState;
+use crate::node::runtime::users::OwnUsers;
+use crate::sys;
+
+/// Everything that a core is built from.
+#[derive(Clone)]
+pub(super) struct Plan {
+    pub shared: Arc<Shared>,
+    pub settings: Arc<SharedSettings>,
+    pub clock: Clock,
+    start: Start,
+    layout: Arc<Layout>,
+}
+
+impl Plan {
+    pub fn new(
+        config: &NodeConfig,
+        layout: Layout,
+        interface: Interface,
+        findings: Vec<&'static str>,
+        may_succeed: bool,
+    ) -> Self {
+        let may_succeed = may_succeed || is_restarted();
+        let shared = Shared::new(
+            config.slot_name.clone(),
+            random_id(),
+            config.client_address.clone(),
+            config.peer_address.clone(),
+            config.port,
+            layout.to_string(),
+        );
+        let users = OwnUsers::new(config.users.clone(), config.acl_file.clone());
+        let shared = shared.observing(config.observer).with_users(users).through(interface);
+        let memory = Memory::find(&config.settings, &layout);
+        let shared = shared.succeeding(may_succeed).on_machine(findings, memory);
+        // Clients may come before the raft role has begun its search for a cluster.
+        if !matches!(config.start, Start::Uninitialised) {
+            shared.set_state(NodeState::Joining);
+        }
+        Self {
+            shared: Arc::new(shared),
+            settings: Arc::new(SharedSettings::new(
+                config.settings.clone(),
+                config.config_file.clone(),
+            )),
+            start: config.start.clone(),
+            clock: Clock::start(),
+            layout: Arc::new(layout),
+        }
+    }
+}
+
+/// Cores whose threads have their rings and are waiting for their roles.
+pub(super) struct Cores {
+    layout: Arc<Layout>,
+    starting: Vec<Starting>,
+    doorbells: Vec<Doorbell>,
+}
+
+/// The channels to a core's thread during startup.
+struct Starting {
+    doorbell: flume::Receiver<Result<Doorbell, NodeError>>,
+    wiring: flume::Sender<Wiring>,
+}
+
+impl Cores {
+    /// Starts the threads of all cores and waits until each has its ring. If one fails, all exit.
+    pub fn start(plan: &Plan) -> Result<Self, NodeError> {
+        let mut starting = Vec::new();
+        for (number, core) in plan.layout.cores.iter().enumerate() {
+            starting.push(start_core(number, *core, plan.clone())?);
+        }
+        let mut doorbells = Vec::new();
+        for core in &starting {
+            doorbells.push(core.doorbell.recv().map_err(|_| NodeError::CoreEnded)??);
+        }
+        Ok(Self { layout: Arc::clone(&plan.layout), starting, doorbells })
+    }
+
+    /// Hands each core its mailboxes and listeners, which starts its event loop.
+    pub fn run(self, mut listeners: Listeners) -> Result<Arc<Channels>, NodeError> {
+        let channels = Arc::new(Channels::new(Arc::clone(&self.layout), self.doorbells));
+        let handshake_workers = Shakers::start().map_err(NodeError::Thread)?;
+        for (core, starting) in self.layout.cores.iter().zip(self.starting) {
+            let mut own = Listeners::default();
+            if core.roles.net == Some(0) {
+                own.clients = std::mem::take(&mut listeners.clients);
+                own.sentinels = std::mem::take(&mut listeners.sentinels);
+            }
+            if core.roles.raft {
+                own.peers = std::mem::take(&mut listeners.peers);
+            }
+            let wiring = Wiring {
+                channels: Arc::clone(&channels),
+                listeners: own,
+                handshake_workers: handshake_workers.clone(),
+            };
+            starting.wiring.send(wiring).map_err(|_| NodeError::CoreEnded)?;
+        }
+        Ok(channels)
+    }
+}
+
+/// Effectively disables preemption: a core has a single task, which never yields. A short timer
+/// would also be dangerous, because glommio 0.9 parks forever if it fires before the first task has
+/// run.
+const NO_PREEMPTION: Duration = Duration::from_secs(3600);
+
+fn executor(number: usize) -> Result<LocalExecutor, GlommioError<()>> {
+    // The thread is already pinned, if it is to be.
+    LocalExecutorBuilder::new(Placement::Unbound)
+        .name(&format!("core-{number}"))
+        .ring_depth(EXECUTOR_RING_DEPTH)
+        .io_memory(0)
+        .preempt_timer(NO_PREEMPTION)
+        .make()
+}
+
+/// Starts the thread of a core: first its ring, then its roles once all cores are ready. With
+/// epoll, and where glommio cannot start, it is a plain thread.
+fn start_core(number: usize, core: CorePlan, plan: Plan) -> Result<Starting, NodeError> {
+    let (doorbell_sender, doorbell) = flume::bounded(1);
+    let (wiring, wiring_receiver) = flume::bounded(1);
+    let interface = plan.shared.interface;
+    let body = move || {
+        if let Some(cpu) = core.cpu
+            && let Err(error) = sys::run_on(&[cpu])
+        {
+            log::warn!("core {number} cannot be pinned to CPU {cpu}: {error}");
+        }
+        let ring = match Ring::through(interface, RING_DEPTH, BufferShape::default()) {
+            Ok(ring) => ring,
+            Err(error) => {
+                // The main thread is waiting for this, so the send cannot fail.
+                let _ = doorbell_sender.send(Err(error.into()));
+                return;
+            }
+        };
+        // The receiver waits for this before anything else can happen.
+        let _ = doorbell_sender.send(Ok(ring.doorbell()));
+        // Another core has failed if there is no wiring.
+        let Ok(wiring) = wiring_receiver.recv() else { return };
+        let live = move || {
+            let (core, apply) = assemble(number, core, plan, ring, wiring);
+            core.run(apply);
+        };
+        match interface {
+            Interface::Epoll => live(),
+            Interface::Uring => match executor(number) {
+                Ok(executor) => executor.run(async move { live() }),
+                Err(error) => {
+                    log::info!("core {number} is a plain thread: {error}");
+                    live();
+                }
+            },
+        }
+    };
+    let builder = thread::Builder::new();
+    let builder = builder.name(format!("core-{number}")).stack_size(CORE_STACK_BYTES);
+    builder.spawn(body).map_err(NodeError::Thread)?;
+    Ok(Starting { doorbell, wiring })
+}

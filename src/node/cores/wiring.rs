@@ -1,0 +1,163 @@
+//! The mailboxes between the roles, and the construction of the roles that a core runs.
+
+use std::sync::Arc;
+
+use socket2::Socket;
+
+use super::Plan;
+use super::event_loop::Core;
+use crate::config::Start;
+use crate::net::ring::{Doorbell, OwnedRing, Shakers};
+use crate::node::apply_role::ApplyRole;
+use crate::node::bootstrap::join::JoinPlan;
+use crate::node::bootstrap::search::Goal;
+use crate::node::host::placement::{CorePlan, Layout, Roles};
+use crate::node::lifecycle::preflight::Listeners;
+use crate::node::lifecycle::restart::is_restarted;
+use crate::node::net_role::{Mailboxes, NetRole};
+use crate::node::raft_role::RaftRole;
+use crate::node::runtime::mailbox::{Mailbox, ToApply, ToNet, ToRaft};
+use crate::node::runtime::settings::{Live, SharedSettings};
+use crate::node::runtime::shared::random_id;
+use crate::raft::Alone;
+
+/// Both ends of every role's channel.
+pub struct Channels {
+    raft: (flume::Sender<ToRaft>, flume::Receiver<ToRaft>),
+    apply: (flume::Sender<ToApply>, flume::Receiver<ToApply>),
+    /// Indexed by net role.
+    nets: Vec<(flume::Sender<ToNet>, flume::Receiver<ToNet>)>,
+    /// Indexed by core.
+    doorbells: Vec<Doorbell>,
+    layout: Arc<Layout>,
+}
+
+/// What a core receives once all cores are ready.
+pub(super) struct Wiring {
+    pub channels: Arc<Channels>,
+    pub listeners: Listeners,
+    pub handshake_workers: Shakers,
+}
+
+impl Channels {
+    pub(super) fn new(layout: Arc<Layout>, doorbells: Vec<Doorbell>) -> Self {
+        Self {
+            raft: flume::unbounded(),
+            apply: flume::unbounded(),
+            nets: (0..layout.net_count()).map(|_| flume::unbounded()).collect(),
+            doorbells,
+            layout,
+        }
+    }
+
+    /// The mailboxes of all roles, for a sender on the core `from` or on another thread.
+    pub fn mailboxes(&self, from: Option<usize>) -> Mailboxes {
+        let nets = self.nets.iter().enumerate().map(|(number, (sender, _))| {
+            self.mailbox(sender, from, |roles| roles.net.map(usize::from) == Some(number))
+        });
+        Mailboxes {
+            raft: self.mailbox(&self.raft.0, from, |roles| roles.raft),
+            apply: self.mailbox(&self.apply.0, from, |roles| roles.apply),
+            nets: nets.collect(),
+        }
+    }
+
+    /// The doorbells of the cores that run the raft and apply roles.
+    pub fn reporting_doorbells(&self) -> Vec<Doorbell> {
+        let cores = self.layout.cores.iter().zip(&self.doorbells);
+        let reporting = cores.filter(|(core, _)| core.roles.raft || core.roles.apply);
+        reporting.map(|(_, doorbell)| doorbell.clone()).collect()
+    }
+
+    fn mailbox<T>(
+        &self,
+        sender: &flume::Sender<T>,
+        from: Option<usize>,
+        has_role: impl Fn(&Roles) -> bool,
+    ) -> Mailbox<T> {
+        let core = self.layout.cores.iter().position(|core| has_role(&core.roles));
+        let core = core.expect("invariant: every role is placed");
+        let doorbell = (from != Some(core)).then(|| self.doorbells[core].clone());
+        Mailbox::new(sender.clone(), doorbell)
+    }
+}
+
+/// Begins the search for a cluster that the options ask for.
+fn begin(role: &mut RaftRole, start: Start, settings: &SharedSettings) {
+    match start {
+        Start::Uninitialised => role.look_for_cluster(Goal::Alone(Alone::Waits)),
+        Start::InitNow if !is_restarted() => role.bootstrap(random_id()),
+        Start::Init | Start::InitNow => role.look_for_cluster(Goal::Alone(Alone::Founds)),
+        Start::Join(addresses) => {
+            let addresses = addresses.iter().map(ToString::to_string).collect();
+            let rounds_max = settings.get("join-attempts").parse().unwrap_or(0);
+            role.join(addresses, JoinPlan::UntilAdmitted { rounds_max });
+        }
+        Start::Listed { others, on_total_loss: policy } => {
+            let others = others.iter().map(ToString::to_string).collect();
+            role.look_for_cluster(Goal::Listed { others, policy });
+        }
+    }
+}
+
+/// Builds the roles of a core on its ring.
+pub(super) fn assemble(
+    number: usize,
+    core: CorePlan,
+    plan: Plan,
+    mut ring: OwnedRing,
+    wiring: Wiring,
+) -> (Core, Option<ApplyRole>) {
+    let Wiring { channels, listeners, handshake_workers } = wiring;
+    let Plan { shared, settings, start, clock, layout } = plan;
+    ring.shake_on(handshake_workers);
+    let Mailboxes { raft: to_raft, apply: to_apply, nets: to_nets } =
+        channels.mailboxes(Some(number));
+    let net = core.roles.net.map(|stream| {
+        NetRole::new(
+            stream,
+            channels.nets[usize::from(stream)].1.clone(),
+            Mailboxes { raft: to_raft.clone(), apply: to_apply.clone(), nets: to_nets.clone() },
+            Arc::clone(&shared),
+            Live::new(Arc::clone(&settings)),
+            clock.now(),
+        )
+    });
+    let raft = core.roles.raft.then(|| {
+        let mut role = RaftRole::new(
+            Live::new(Arc::clone(&settings)),
+            channels.raft.1.clone(),
+            to_raft.clone(),
+            to_apply.clone(),
+            to_nets.clone(),
+            Arc::clone(&shared),
+            clock.now(),
+        );
+        begin(&mut role, start, &settings);
+        role
+    });
+    let apply = core.roles.apply.then(|| {
+        shared.importing.set_net(channels.mailboxes(None).nets.swap_remove(0));
+        let inbox = channels.apply.1.clone();
+        ApplyRole::new(inbox, to_nets, to_raft, Arc::clone(&shared), settings)
+    });
+    let listen = |sockets: Vec<Socket>| -> Vec<_> {
+        sockets.into_iter().map(|socket| ring.listen(socket)).collect()
+    };
+    let [client_listeners, sentinel_listeners, peer_listeners] =
+        [listeners.clients, listeners.sentinels, listeners.peers].map(listen);
+    let core = Core {
+        ring,
+        now: clock.now(),
+        looks_around: core.cpu.is_some() && layout.cores.len() > 1,
+        clock,
+        shared,
+        net,
+        raft,
+        memory_returns: 0,
+        client_listeners,
+        sentinel_listeners,
+        peer_listeners,
+    };
+    (core, apply)
+}

@@ -1,0 +1,212 @@
+//! Sends keys to another server that speaks Redis's protocol, on a thread of its own, since it
+//! blocks.
+//!
+//! MIGRATE has three steps. The keys are read at a read index. They are sent by RESTORE. Then those
+//! that the other server has taken are removed through the log, unless they have changed since they
+//! were read. So no change is lost, and at no time is a key on neither side. A key that has changed
+//! stays, and the other server has its former value.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::client::{Client, ClientError, Reply};
+use crate::engine::command::migrate::DUMPED_WORDS;
+use crate::engine::number::parse_integer;
+use crate::engine::rdb::for_valkey;
+use crate::net::resolve::resolve;
+use crate::net::resp::{Authentication, Limits, ParseState, Parsed, Words, parse};
+use crate::net::ring::Connection;
+use crate::node::runtime::payloads::transfer::{SendError, Sent};
+
+use crate::node::runtime::contact::Credentials;
+use crate::node::runtime::mailbox::{Mailbox, ToNet};
+
+/// A MIGRATE command and its progress.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Migration {
+    pub target: Target,
+    pub keys: Vec<Vec<u8>>,
+    /// COPY: the keys stay here too.
+    pub copies: bool,
+    /// REPLACE: the target's own keys of the same names are overwritten.
+    pub replaces: bool,
+    pub stage: Stage,
+}
+
+/// The server that gets the keys, as the client names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    pub host: String,
+    pub port: String,
+    pub credentials: Credentials,
+    pub database: i64,
+    /// Limit of the connection attempt, and of each wait for the target.
+    pub timeout: Duration,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// The engine reads the values.
+    Reading,
+    /// A thread sends the values.
+    Sending,
+    /// The keys that the target has taken are removed here. `failure` is reported to the client.
+    Releasing { failure: Option<String> },
+}
+
+/// A key to be sent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Dumped {
+    pub key: Vec<u8>,
+    /// The version of the entry, in decimal digits.
+    pub version: Vec<u8>,
+    /// Time to live; 0 is no limit.
+    pub ttl_ms: u64,
+    pub payload: Vec<u8>,
+}
+
+impl Sent {
+    /// Notes the answer of the target. Only the first refusal is reported.
+    fn note(&mut self, value: &Dumped, refusal: Option<String>) {
+        match refusal {
+            None => self.taken.push((value.key.clone(), value.version.clone())),
+            Some(text) => _ = self.failure.get_or_insert(SendError::Refused(text)),
+        }
+    }
+}
+
+/// Keys sent before their replies are read. The bound spares the target from buffering many
+/// replies.
+const UNANSWERED_MAX: usize = 64;
+
+/// Parses the keys that the engine has read. Precondition: `reply` answers RAFT.DUMP.
+pub fn dumped(reply: &[u8]) -> Vec<Dumped> {
+    let limits = Limits {
+        words_max: i64::MAX,
+        bulk_bytes_max: i64::MAX,
+        authentication: Authentication::Done,
+    };
+    let mut words = Words::default();
+    match parse(reply, &limits, &mut ParseState::default(), &mut words) {
+        Ok(Parsed::Request { .. }) => {}
+        Ok(Parsed::Empty { .. }) => return Vec::new(),
+        other => unreachable!("invariant: the engine tells bulk strings, not {other:?}"),
+    }
+    let words = words.slices(reply);
+    let (values, _) = words.as_chunks::<DUMPED_WORDS>();
+    let value = |[key, version, ttl_ms, payload]: &[&[u8]; DUMPED_WORDS]| Dumped {
+        key: key.to_vec(),
+        version: version.to_vec(),
+        ttl_ms: parse_integer(ttl_ms).map_or(0, i64::unsigned_abs),
+        payload: payload.to_vec(),
+    };
+    values.iter().map(value).collect()
+}
+
+/// Sends the values on a thread of its own, which answers by [`ToNet::Migrated`].
+///
+/// # Errors
+/// The thread cannot be started.
+pub fn start(
+    target: Target,
+    replaces: bool,
+    values: Vec<Dumped>,
+    connection: Connection,
+    net: Mailbox<ToNet>,
+) -> std::io::Result<()> {
+    let work = move || {
+        let sent = send(&target, replaces, &values);
+        net.send(ToNet::Migrated { connection, sent });
+    };
+    thread::Builder::new().name("migrate".to_owned()).spawn(work).map(drop)
+}
+
+fn send(target: &Target, replaces: bool, values: &[Dumped]) -> Sent {
+    let mut sent = Sent::default();
+    if let Err(failure) = try_send(target, replaces, values, &mut sent) {
+        sent.failure = Some(failure);
+    }
+    sent
+}
+
+/// Sends the values. Keys that were taken before an error are in `sent`, too.
+fn try_send(
+    target: &Target,
+    replaces: bool,
+    values: &[Dumped],
+    sent: &mut Sent,
+) -> Result<(), SendError> {
+    let began = Instant::now();
+    let mut client = connect(target)?;
+    if let Some(command) = target.credentials.command() {
+        ask(&mut client, &command)?;
+    }
+    ask(&mut client, &["SELECT", &target.database.to_string()])?;
+    let restore = |client: &mut Client, Dumped { key, ttl_ms, .. }: &Dumped, payload: &[u8]| {
+        let passed_ms = began.elapsed().as_millis() as u64;
+        let ttl_ms = if *ttl_ms == 0 { 0 } else { ttl_ms.saturating_sub(passed_ms).max(1) };
+        let ttl = ttl_ms.to_string();
+        let mut words: Vec<&[u8]> = vec![b"RESTORE", key, ttl.as_bytes(), payload];
+        if replaces {
+            words.push(b"REPLACE");
+        }
+        client.send(&words).map_err(|_| SendError::Write)
+    };
+    for values in values.chunks(UNANSWERED_MAX) {
+        for value in values {
+            restore(&mut client, value, &value.payload)?;
+        }
+        // Valkey calls itself Redis to its clients, so only a refusal shows that it may be one.
+        let mut again = Vec::new();
+        for value in values {
+            let refusal = refused(client.receive())?;
+            let is_of_form = refusal.as_ref().is_some_and(|text| text.starts_with("ERR "));
+            match is_of_form.then(|| for_valkey(&value.payload)).flatten() {
+                Some(payload) => again.push((value, payload)),
+                None => sent.note(value, refusal),
+            }
+        }
+        for (value, payload) in again {
+            restore(&mut client, value, &payload)?;
+            sent.note(value, refused(client.receive())?);
+        }
+    }
+    Ok(())
+}
+
+fn connect(target: &Target) -> Result<Client, SendError> {
+    let Target { host, port, timeout, .. } = target;
+    let address = match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    };
+    let resolved = resolve(&address);
+    if resolved.is_empty() {
+        return Err(SendError::Connect);
+    }
+    let keys = target.credentials.locks.keys();
+    let connect = |address| Client::connect_with(address, *timeout, keys.for_migration(), host);
+    let mut clients = resolved.into_iter().filter_map(|address| connect(address).ok());
+    clients.next().ok_or(SendError::Write)
+}
+
+fn ask(client: &mut Client, words: &[&str]) -> Result<(), SendError> {
+    let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
+    client.send(&words).map_err(|_| SendError::Write)?;
+    match refused(client.receive())? {
+        None => Ok(()),
+        Some(text) => Err(SendError::Refused(text)),
+    }
+}
+
+/// The error text with which the target refuses, if it does.
+fn refused(reply: Result<Reply, ClientError>) -> Result<Option<String>, SendError> {
+    match reply {
+        Ok(Reply::Error(text)) => Ok(Some(text)),
+        Ok(_) => Ok(None),
+        Err(_) => Err(SendError::Read),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,9 @@
+//! What a node learns from the machine that it runs on: clocks, CPUs, kernel settings, and the
+//! resource usage of its process. Imports nothing else of `node`.
+
+pub mod clock;
+pub mod cpu;
+pub mod placement;
+pub mod predecessor;
+pub mod process;
+pub mod system_check;

@@ -1,0 +1,10 @@
+//! The life of a node's process: startup checks, readiness, TLS reload and shutdown.
+
+pub mod error;
+pub mod ports;
+pub mod preflight;
+pub mod readiness;
+pub mod restart;
+pub mod shutdown;
+pub mod systemd;
+pub mod tls_reload;

@@ -1,0 +1,91 @@
+//! Waits for a port that is still taken: a node tries for a while before it gives up.
+//!
+//! The kernel frees the ports of a killed node only once it has reclaimed its memory, which can
+//! take seconds. And a port in the range of outgoing connections may be the local end of one, which
+//! the kernel keeps for a minute after the connection has ended.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use super::preflight::PreflightError;
+use crate::signals::Signals;
+
+/// How long to wait for a port on which a process listens.
+const LISTENED_PATIENCE: Duration = Duration::from_secs(5);
+
+/// How long to wait for a port that is the end of a connection: TIME_WAIT of the kernel, and some
+/// more.
+const CONNECTED_PATIENCE: Duration = Duration::from_secs(65);
+
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Calls `listen` again while the port is in use and may still become free.
+///
+/// Precondition: this is the only thread.
+pub fn listen_patiently<T>(
+    mut listen: impl FnMut() -> Result<T, PreflightError>,
+) -> Result<T, PreflightError> {
+    let mut result = listen();
+    let Err(PreflightError::PortInUse { role, port }) = &result else { return result };
+    let patience = if is_listened_on(*port) { LISTENED_PATIENCE } else { CONNECTED_PATIENCE };
+    let (name, seconds) = (role.name(), patience.as_secs());
+    log::warn!("{name} {port} is in use; trying again for {seconds} s");
+    let failed = |source| PreflightError::SystemCall { call: "wait for signals", source };
+    let signals = Signals::of_stop().map_err(failed)?;
+    let deadline = Instant::now() + patience;
+    while matches!(result, Err(PreflightError::PortInUse { .. })) && Instant::now() < deadline {
+        signals.wait(PAUSE).map_err(failed)?;
+        if signals.stop_requested() {
+            return Err(PreflightError::Stopped);
+        }
+        result = listen();
+    }
+    result
+}
+
+/// Whether a server has the port, and not a connection, as far as the kernel tells.
+fn is_listened_on(port: u16) -> bool {
+    let lists = ["/proc/net/tcp", "/proc/net/tcp6"].map(fs::read_to_string);
+    let is_hidden = lists.iter().all(Result::is_err);
+    is_hidden || lists.iter().flatten().any(|list| lists_listener(list, port))
+}
+
+/// A line is `number: address:port address:port state ...` in hexadecimal digits.
+fn lists_listener(list: &str, port: u16) -> bool {
+    const LISTEN: &str = "0A";
+    let end = format!(":{port:04X}");
+    list.lines().any(|line| {
+        let words: Vec<&str> = line.split_whitespace().take(4).collect();
+        matches!(words[..], [_, local, _, LISTEN] if local.ends_with(&end))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::node::lifecycle::preflight::PortRole;
+
+    fn in_use() -> PreflightError {
+        PreflightError::PortInUse { role: PortRole::Client, port: 1 }
+    }
+
+    #[test]
+    fn who_has_a_port_is_known() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        assert!(is_listened_on(address.port()));
+        let connection = TcpStream::connect(address).unwrap();
+        assert!(!is_listened_on(connection.local_addr().unwrap().port()));
+    }
+
+    #[test]
+    fn only_a_port_in_use_is_tried_again() {
+        let mut results = vec![Ok(7), Err(in_use()), Err(in_use())];
+        assert_eq!(listen_patiently(|| results.pop().unwrap()).unwrap(), 7);
+        let mut results = vec![Ok(7), Err(PreflightError::NoAddress)];
+        let result = listen_patiently(|| results.pop().unwrap());
+        assert!(matches!(result, Err(PreflightError::NoAddress)));
+    }
+}

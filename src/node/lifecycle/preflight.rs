@@ -1,0 +1,442 @@
+//! Checks of the machine before the first thread starts, with advice where they fail.
+//!
+//! Whatever must stop a node stops it here, with one clear line: files, CPUs, addresses. A node
+//! starts without what it can do without, and a line of the log says what is missing and what that
+//! costs. The listening sockets opened here are handed to the node, so no other process can take a
+//! port in between.
+
+use std::fmt::Display;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::process::parent_id;
+use std::thread;
+use std::time::Duration;
+
+use socket2::Socket;
+
+use super::ports::listen_patiently;
+use crate::config::{BindAddress, NodeConfig, PlacementRequest, Presence, SystemCheck};
+use crate::logging;
+use crate::net::ring::{self, Interface, Io, NoUring};
+use crate::net::{socket, unix};
+use crate::node::host::cpu;
+use crate::node::host::placement::{self, Layout, PlacementError};
+use crate::node::host::predecessor;
+use crate::node::host::system_check::{self, Finding};
+use crate::node::memory::{Memory, MemoryError};
+use crate::sys::{self, Limit, Resource};
+
+/// Files a node needs besides one for each client: standard streams, listeners, rings and event
+/// counters of up to 66 cores, links to peers.
+const FILES_RESERVED: u64 = 512;
+
+/// Locked memory that the runtime (glommio) of cores with an io_uring needs.
+const LOCKED_BYTES_WANTED: u64 = 512 << 10;
+
+/// How often a node checks whether its supervisor lives, where the kernel does not report its end.
+const SUPERVISOR_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A node that has passed all checks. Only a bug or a fault of the machine can keep it from
+/// starting.
+#[derive(Debug)]
+pub struct Prepared {
+    pub config: NodeConfig,
+    pub layout: Layout,
+    pub listeners: Listeners,
+    /// Empty without an HTTP port.
+    pub http: Vec<Socket>,
+    /// The interface to the sockets of all its cores.
+    pub interface: Interface,
+    /// Names of the machine's settings that are not as recommended.
+    pub findings: Vec<&'static str>,
+    /// Another process has served at the ports of this node lately. This one may take its place.
+    pub may_succeed: bool,
+}
+
+/// Listening sockets, blocking and close-on-exec; one for each address of `bind`.
+#[derive(Debug, Default)]
+pub struct Listeners {
+    pub clients: Vec<Socket>,
+    /// Empty without a discovery port.
+    pub sentinels: Vec<Socket>,
+    pub peers: Vec<Socket>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum PreflightError {
+    #[error("the process {0} that started this node is gone")]
+    Orphan(u32),
+    #[error("cannot {call}: {source}")]
+    SystemCall { call: &'static str, source: io::Error },
+    #[error(
+        "only {limit} open files are allowed (ulimit -n), too few for even one client; allow at \
+         least {}", FILES_RESERVED + 1
+    )]
+    OpenFiles { limit: u64 },
+    #[error(transparent)]
+    Ring(#[from] NoUring),
+    #[error(transparent)]
+    Placement(#[from] PlacementError),
+    #[error(transparent)]
+    Memory(#[from] MemoryError),
+    #[error("{role} {port} is in use; choose another with {option}", role = .role.name(),
+        option = .role.option())]
+    PortInUse { role: PortRole, port: u16 },
+    #[error("a stop was asked for before the ports were free")]
+    Stopped,
+    #[error("{ip} is no address of this machine; choose another with --bind")]
+    NoSuchAddress { ip: IpAddr },
+    #[error("{role} {port} is reserved for root; choose one above 1023 with {option}",
+        role = .role.name(), option = .role.option())]
+    PortReserved { role: PortRole, port: u16 },
+    #[error("cannot listen on {address}: {source}")]
+    Listen { address: SocketAddr, source: io::Error },
+    #[error("cannot listen on {path} (--unixsocket): {source}")]
+    UnixSocket { path: String, source: io::Error },
+    #[error("no address of --bind is one of this machine's")]
+    NoAddress,
+    #[error("--http-bind names an address that this machine does not have")]
+    NoHttpAddress,
+    #[error("--system-check enforce: {}", .0.iter().map(Finding::to_string).collect::<Vec<_>>()
+        .join("; "))]
+    System(Vec<Finding>),
+    #[error("cannot log to {path}: {source}")]
+    LogFile { path: String, source: io::Error },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PortRole {
+    Client,
+    Tls,
+    Sentinel,
+    Peer,
+    Http,
+}
+
+impl PortRole {
+    pub fn name(self) -> &'static str {
+        match self {
+            PortRole::Client => "port",
+            PortRole::Tls => "TLS port",
+            PortRole::Sentinel => "sentinel port",
+            PortRole::Peer => "cluster port",
+            PortRole::Http => "HTTP port",
+        }
+    }
+
+    fn option(self) -> &'static str {
+        match self {
+            PortRole::Client => "--port",
+            PortRole::Tls => "--tls-port",
+            PortRole::Sentinel => "--sentinel-port",
+            PortRole::Peer => "--cluster-port",
+            PortRole::Http => "--http-port",
+        }
+    }
+}
+
+/// Checks the machine, raises limits, opens the ports and starts the log.
+///
+/// Precondition: this is the only thread.
+pub fn prepare(mut config: NodeConfig) -> Result<Prepared, PreflightError> {
+    start_log(&config)?;
+    if let Some(supervisor) = config.supervisor {
+        tie_to(supervisor)?;
+    }
+    let layout = plan_layout(&config)?;
+    // The runtime has other means, which are slower.
+    if let Err(error) = sys::register_membarrier() {
+        log::debug!("membarrier cannot be registered: {error}");
+    }
+    sys::keep_freed_memory();
+    fit_memory(&mut config, &layout)?;
+    allow_locked_memory();
+    allow_files(&mut config)?;
+    let interface = config.io.choose()?;
+    if let Some(why) = epoll_instead(config.io) {
+        log::info!("{why}");
+    }
+    let may_succeed = predecessor::are_left(&[config.port, config.cluster_port]);
+    let listeners = listen_patiently(|| listen(&config))?;
+    let http = listen_patiently(|| crate::node::http::listen(&mut config))?;
+    let findings = check_system(config.system_check)?;
+    Ok(Prepared { config, layout, listeners, http, interface, findings, may_succeed })
+}
+
+/// Places the roles on the CPUs that this process may use. Cores are not pinned where the machine
+/// does not permit it.
+fn plan_layout(config: &NodeConfig) -> Result<Layout, PreflightError> {
+    let available = sys::available_cpus();
+    let cpus = match &available {
+        Ok(cpus) => cpus.clone(),
+        Err(_) => (0..thread::available_parallelism().map_or(1, usize::from)).collect(),
+    };
+    let PlacementRequest { nets_max, .. } = config.placement;
+    let is_chosen = config.placement != PlacementRequest { nets_max, ..Default::default() };
+    let useful = match cpu::within_quota(&cpus) {
+        _ if is_chosen => &cpus[..],
+        &[one, other, _, ..] if cpu::is_slow([one, other]) => &cpus[..1],
+        within_quota => within_quota,
+    };
+    let mut layout = placement::plan(useful, &config.placement)?;
+    if layout.cores.iter().all(|core| core.cpu.is_none()) {
+        return Ok(layout);
+    }
+    // Setting the affinity to what it is already changes nothing, and shows whether it may be set.
+    if let Err(error) = available.and_then(|cpus| sys::run_on(&cpus)) {
+        log::warn!(
+            "this process may not choose its CPUs ({error}): no core is pinned, and replies can \
+             take longer"
+        );
+        layout.cores.iter_mut().for_each(|core| core.cpu = None);
+    }
+    Ok(layout)
+}
+
+/// The reason why sockets go through epoll although an io_uring was preferred, and what it costs.
+pub fn epoll_instead(io: Io) -> Option<String> {
+    let reason = ring::probe().err().filter(|_| io == Io::Auto)?;
+    Some(through_epoll(&reason))
+}
+
+/// The same text for a given reason.
+pub fn through_epoll(reason: &dyn Display) -> String {
+    format!("{reason}. Sockets go through epoll, which takes more CPU time for each request")
+}
+
+/// Compares the machine's settings with those of `tuning/settings.conf`. A difference is a warning
+/// if the setting is required there, and only information if it is recommended.
+fn check_system(strictness: SystemCheck) -> Result<Vec<&'static str>, PreflightError> {
+    if strictness == SystemCheck::Off {
+        return Ok(Vec::new());
+    }
+    let findings = system_check::findings();
+    if strictness == SystemCheck::Enforce && !findings.is_empty() {
+        return Err(PreflightError::System(findings));
+    }
+    for finding in &findings {
+        let level = if finding.is_required { log::Level::Warn } else { log::Level::Info };
+        log::log!(level, "system check: {finding}");
+    }
+    let mut names: Vec<_> = findings.iter().map(|finding| finding.name).collect();
+    names.dedup();
+    Ok(names)
+}
+
+fn failed(call: &'static str) -> impl FnOnce(io::Error) -> PreflightError {
+    move |source| PreflightError::SystemCall { call, source }
+}
+
+fn tie_to(supervisor: u32) -> Result<(), PreflightError> {
+    if let Err(error) = sys::die_with_parent() {
+        log::info!(
+            "the kernel does not report the end of the supervisor ({error}): the node checks for \
+             it"
+        );
+        let watch = move || {
+            while parent_id() == supervisor {
+                thread::sleep(SUPERVISOR_INTERVAL);
+            }
+            std::process::exit(1)
+        };
+        let thread = thread::Builder::new().name("supervisor".to_owned()).spawn(watch);
+        thread.map_err(failed("follow the end of the supervisor"))?;
+    }
+    // The parent may have ended before the call above took effect.
+    if parent_id() != supervisor {
+        return Err(PreflightError::Orphan(supervisor));
+    }
+    Ok(())
+}
+
+fn start_log(config: &NodeConfig) -> Result<(), PreflightError> {
+    let file = config.log_file.as_deref();
+    logging::start(config.settings.tunables().loglevel, file).map_err(|source| {
+        PreflightError::LogFile { path: file.unwrap_or("stderr").to_owned(), source }
+    })
+}
+
+/// Fits the defaults into the available memory, and warns where explicit settings do not fit.
+fn fit_memory(config: &mut NodeConfig, layout: &Layout) -> Result<(), MemoryError> {
+    let memory = Memory::find(&config.settings, layout);
+    config.settings.fit_memory(memory.limit.bytes);
+    let bytes_of = |name: &str| {
+        let value = config.settings.get(name).expect("invariant: the table has sizes");
+        value.parse().expect("invariant: sizes are numbers")
+    };
+    if let Some(warning) = memory.check(&memory.reach(bytes_of))? {
+        log::warn!("{warning}");
+    }
+    Ok(())
+}
+
+/// Raises the limit of locked memory as far as the machine permits. A core that still lacks some
+/// runs without the runtime.
+fn allow_locked_memory() {
+    let resource = Resource::LockedMemory;
+    let Ok(limit) = sys::limit(resource) else { return };
+    // A privileged process may raise the hard limit too.
+    let wanted = [limit.hard.max(LOCKED_BYTES_WANTED), limit.hard];
+    let _is_raised = wanted
+        .iter()
+        .any(|hard| sys::set_limit(resource, Limit { soft: *hard, hard: *hard }).is_ok());
+}
+
+/// Makes room for `maxclients`; where the machine has less, lowers `maxclients` and says so.
+fn allow_files(config: &mut NodeConfig) -> Result<(), PreflightError> {
+    let wanted = config.settings.tunables().maxclients as u64;
+    let allowed = allow_clients(wanted)?;
+    if let Err(error) =
+        sys::reserve_files((allowed + FILES_RESERVED).try_into().unwrap_or(u16::MAX))
+    {
+        log::debug!("the table of open files grows with the clients: {error}");
+    }
+    if allowed < wanted {
+        config.settings.lower_maxclients(allowed);
+        log::warn!(
+            "maxclients is lowered from {wanted} to {allowed}, all that the limit of open files \
+             allows; raise it (ulimit -n) to {} to have them",
+            wanted + FILES_RESERVED
+        );
+    }
+    Ok(())
+}
+
+/// Raises the limit of open files as far as `wanted` clients need it and the machine permits;
+/// returns how many of them may connect. Used for `maxclients`, at the start and when it changes.
+pub fn allow_clients(wanted: u64) -> Result<u64, PreflightError> {
+    let resource = Resource::OpenFiles;
+    let needed = wanted.saturating_add(FILES_RESERVED);
+    // If the limit cannot be read, it shows when clients come: those above it have to wait.
+    let Ok(limit) = sys::limit(resource) else { return Ok(wanted) };
+    if limit.soft >= needed {
+        return Ok(wanted);
+    }
+    // A privileged process may raise the hard limit too.
+    let raised = [needed, limit.hard.min(needed)].into_iter().find(|soft| {
+        let raised = Limit { soft: *soft, hard: limit.hard.max(*soft) };
+        sys::set_limit(resource, raised).is_ok()
+    });
+    let allowed = raised.unwrap_or(limit.soft);
+    let clients = clients_for(allowed).ok_or(PreflightError::OpenFiles { limit: allowed })?;
+    Ok(clients.min(wanted))
+}
+
+/// How many clients a limit of open files allows; `None` if it allows none.
+fn clients_for(files: u64) -> Option<u64> {
+    files.checked_sub(FILES_RESERVED).filter(|clients| *clients > 0)
+}
+
+fn listen(config: &NodeConfig) -> Result<Listeners, PreflightError> {
+    let backlog = config.tcp_backlog;
+    let mut clients = Vec::new();
+    for (role, port) in [(PortRole::Client, config.plain_port), (PortRole::Tls, config.tls_port)] {
+        if port != 0 {
+            clients.extend(listen_all(&config.bind, role, port, backlog)?);
+        }
+    }
+    if let Some((path, mode)) = config.unix_socket() {
+        let failed =
+            |source| PreflightError::UnixSocket { path: path.display().to_string(), source };
+        clients.push(unix::listen(path, mode, backlog).map_err(failed)?);
+    }
+    Ok(Listeners {
+        clients,
+        sentinels: match config.sentinel_port {
+            0 => Vec::new(),
+            port => listen_all(&config.bind, PortRole::Sentinel, port, backlog)?,
+        },
+        peers: listen_all(&config.bind, PortRole::Peer, config.cluster_port, backlog)?,
+    })
+}
+
+pub(in crate::node) fn listen_all(
+    bind: &[BindAddress],
+    role: PortRole,
+    port: u16,
+    backlog: i32,
+) -> Result<Vec<Socket>, PreflightError> {
+    let mut listeners = Vec::with_capacity(bind.len());
+    for BindAddress { ip, presence } in bind {
+        let address = SocketAddr::new(*ip, port);
+        match listen_on(address, role, backlog) {
+            Ok(listener) => listeners.push(listener),
+            Err(error) if *presence == Presence::Optional && is_absent(&error) => {}
+            Err(error) => return Err(listen_refusal(role, address, error)),
+        }
+    }
+    if listeners.is_empty() { Err(PreflightError::NoAddress) } else { Ok(listeners) }
+}
+
+/// SO_REUSEADDR lets a node start while connections of its predecessor time out, and still finds
+/// a live listener. SO_REUSEPORT would not find one: two nodes would share the port in silence.
+fn listen_on(address: SocketAddr, role: PortRole, backlog: i32) -> io::Result<Socket> {
+    let socket = socket::listen_socket(address, backlog)?;
+    if role == PortRole::Peer {
+        socket::set_peer_options(&socket)?;
+    }
+    Ok(socket)
+}
+
+fn is_absent(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EADDRNOTAVAIL | libc::EAFNOSUPPORT))
+}
+
+fn listen_refusal(role: PortRole, address: SocketAddr, source: io::Error) -> PreflightError {
+    let port = address.port();
+    match source.kind() {
+        io::ErrorKind::AddrInUse => PreflightError::PortInUse { role, port },
+        io::ErrorKind::AddrNotAvailable => PreflightError::NoSuchAddress { ip: address.ip() },
+        io::ErrorKind::PermissionDenied => PreflightError::PortReserved { role, port },
+        _ => PreflightError::Listen { address, source },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_listening_port_is_found_and_named_by_its_option() {
+        let localhost = IpAddr::from([127, 0, 0, 1]);
+        let bind = [BindAddress { ip: localhost, presence: Presence::Required }];
+        let taken = TcpListener::bind((localhost, 0)).unwrap();
+        let port = taken.local_addr().unwrap().port();
+        for (role, expected) in [
+            (PortRole::Client, format!("port {port} is in use; choose another with --port")),
+            (
+                PortRole::Peer,
+                format!("cluster port {port} is in use; choose another with --cluster-port"),
+            ),
+        ] {
+            let refusal = listen_all(&bind, role, port, 1).unwrap_err();
+            assert_eq!(refusal.to_string(), expected);
+        }
+        // Not on the port just freed: it may be given to any new connection meanwhile.
+        listen_all(&bind, PortRole::Client, 0, 1).unwrap();
+    }
+
+    #[test]
+    fn a_foreign_address_is_refused_unless_it_may_be_absent() {
+        // 192.0.2.0/24 is reserved for documentation, so no machine has this address.
+        let foreign = IpAddr::from([192, 0, 2, 1]);
+        let required = BindAddress { ip: foreign, presence: Presence::Required };
+        let optional = BindAddress { ip: foreign, presence: Presence::Optional };
+        let local = BindAddress { ip: IpAddr::from([127, 0, 0, 1]), presence: Presence::Required };
+        let refusal = listen_all(&[local, required], PortRole::Client, 0, 1).unwrap_err();
+        assert!(matches!(refusal, PreflightError::NoSuchAddress { ip } if ip == foreign));
+        let listeners = listen_all(&[local, optional], PortRole::Client, 0, 1).unwrap();
+        assert_eq!(listeners.len(), 1);
+        let refusal = listen_all(&[optional], PortRole::Client, 0, 1).unwrap_err();
+        assert!(matches!(refusal, PreflightError::NoAddress));
+    }
+
+    #[test]
+    fn clients_are_what_the_reserve_leaves_of_the_files() {
+        assert_eq!(clients_for(FILES_RESERVED + 3), Some(3));
+        assert_eq!(clients_for(FILES_RESERVED), None);
+        assert_eq!(clients_for(10), None);
+    }
+}

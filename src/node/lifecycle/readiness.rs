@@ -1,0 +1,407 @@
+//! RAFT.WAIT_READY: whether this node serves, or is ready for another node to be restarted; and the
+//! clients that wait for that.
+//!
+//! A voter or an observer serves if it knows a leader and has applied everything that was committed
+//! when it was asked. A read index proves the latter, so it covers every write that any node had
+//! acknowledged by then. Another node may be restarted if, in addition, the configuration is
+//! committed and not joint, and a majority of the voters would still be linked to this node. So of
+//! three voters all are needed; of five one may be away for long.
+
+use thiserror::Error;
+
+use crate::limits::READY_WAITERS_MAX;
+use crate::net::peer::PeerReport;
+use crate::node::runtime::payloads::membership::Ready;
+use crate::numbers::{Index, MemberId, Millis, Stream, Ticket};
+use crate::raft::{GivenUp, ReadReady, Status};
+
+use crate::node::raft_role::admin::{Admin, Answers};
+use crate::node::runtime::state::NodeState;
+use crate::node::stats::report::RaftReport;
+
+/// The stream of the reads that [`Readiness`] sends. No net role has this number.
+pub const READY_STREAM: Stream = Stream::MAX;
+
+/// Why a node is not ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum Obstacle {
+    #[error("the node belongs to no cluster")]
+    NoCluster,
+    #[error("the node is not a voter")]
+    NotVoter,
+    #[error("a configuration change is in progress")]
+    ChangeInProgress,
+    #[error("the node knows no leader")]
+    NoLeader,
+    #[error("voter {0} is not connected")]
+    Disconnected(MemberId),
+    #[error("the node has not applied all that is committed")]
+    Behind,
+}
+
+/// The obstacle that keeps a member from being ready, as far as it can tell without asking the
+/// leader.
+pub fn obstacle(goal: Ready, status: &Status, links: &[PeerReport]) -> Option<Obstacle> {
+    let configuration = &status.configuration;
+    let is_observer = configuration.member(status.id).is_some_and(|member| member.observer);
+    if !configuration.is_voter(status.id) && !is_observer {
+        return Some(Obstacle::NotVoter);
+    }
+    let is_changing = configuration.is_joint() || status.configuration_index > status.commit_index;
+    match (goal, status.leader_id) {
+        (Ready::Roll, _) if is_changing => Some(Obstacle::ChangeInProgress),
+        (_, None) => Some(Obstacle::NoLeader),
+        (Ready::Serves, Some(_)) => None,
+        (Ready::Roll, Some(_)) => missed_voter(status, links).map(Obstacle::Disconnected),
+    }
+}
+
+/// The same in words, for a node in any state.
+pub fn obstacle_of_node(goal: Ready, state: NodeState, raft: &RaftReport) -> Option<String> {
+    match (&raft.status, state) {
+        (None, _) => Some(Obstacle::NoCluster.to_string()),
+        (Some(status), NodeState::Up) => {
+            obstacle(goal, status, &raft.links).map(|it| it.to_string())
+        }
+        (Some(_), NodeState::QuorumLost) => Some("the majority is lost".to_owned()),
+        (Some(_), state) => Some(format!("the node is {}", state.name())),
+    }
+}
+
+/// An unlinked voter, if so many are unlinked that no other one may be stopped: a majority must be
+/// left.
+fn missed_voter(status: &Status, links: &[PeerReport]) -> Option<MemberId> {
+    let voters = &status.configuration.voters;
+    let is_missed = |id: &&MemberId| **id != status.id && !is_linked(**id, links);
+    let missed = voters.iter().filter(is_missed).count();
+    let is_majority_left = voters.len() - missed > voters.len() / 2 + 1;
+    if is_majority_left { None } else { disconnected_voter(status, links) }
+}
+
+fn is_linked(id: MemberId, links: &[PeerReport]) -> bool {
+    links.iter().any(|link| link.id == id && link.state == "connected" && !link.is_silent)
+}
+
+/// A voter to which this member has no link.
+pub fn disconnected_voter(status: &Status, links: &[PeerReport]) -> Option<MemberId> {
+    let mut voters = status.configuration.voters.iter().copied();
+    voters.find(|id| *id != status.id && !is_linked(*id, links))
+}
+
+/// The clients that wait for the node to be ready.
+#[derive(Default)]
+pub struct Readiness {
+    /// At most [`READY_WAITERS_MAX`].
+    waiters: Vec<Waiter>,
+    last_ticket: Ticket,
+    /// Reads on which consensus has not decided yet.
+    pending: usize,
+}
+
+struct Waiter {
+    admin: Admin,
+    goal: Ready,
+    deadline_ms: Millis,
+    /// The read that was submitted once there was no obstacle.
+    ticket: Option<Ticket>,
+    /// The read index, which must be applied.
+    index: Option<Index>,
+}
+
+impl Readiness {
+    pub fn is_awaited(&self) -> bool {
+        !self.waiters.is_empty()
+    }
+
+    pub fn await_ready(
+        &mut self,
+        admin: Admin,
+        goal: Ready,
+        deadline_ms: Millis,
+        answers: &Answers,
+    ) {
+        if self.waiters.len() >= READY_WAITERS_MAX {
+            return answers.error(admin, "ERR too many clients wait for this node to be ready");
+        }
+        self.waiters.push(Waiter { admin, goal, deadline_ms, ticket: None, index: None });
+    }
+
+    /// Answers the clients whose wait is over; returns the reads to submit.
+    pub fn advance(
+        &mut self,
+        obstacle: impl Fn(Ready) -> Option<Obstacle>,
+        applied_index: Index,
+        now_ms: Millis,
+        answers: &Answers,
+    ) -> Vec<Ticket> {
+        let Self { waiters, last_ticket, pending } = self;
+        let mut reads = Vec::new();
+        waiters.retain_mut(|waiter| {
+            let obstacle = obstacle(waiter.goal);
+            if obstacle.is_none() {
+                if waiter.index.is_some_and(|index| index <= applied_index) {
+                    answers.ok(waiter.admin);
+                    return false;
+                }
+                if waiter.ticket.is_none() {
+                    *last_ticket = last_ticket.next();
+                    *pending += 1;
+                    waiter.ticket = Some(*last_ticket);
+                    reads.push(*last_ticket);
+                }
+            }
+            if now_ms < waiter.deadline_ms {
+                return true;
+            }
+            let reason = obstacle.unwrap_or(Obstacle::Behind);
+            answers.error(waiter.admin, &format!("TIMEOUT not ready: {reason}"));
+            false
+        });
+        reads
+    }
+
+    /// Takes the decisions of consensus on this stream's reads out of the output.
+    pub fn take_reads(&mut self, reads: &mut Vec<ReadReady>, given_up: &mut Vec<GivenUp>) {
+        if self.pending == 0 {
+            return;
+        }
+        let Self { waiters, pending, .. } = self;
+        reads.retain(|read| {
+            if read.stream != READY_STREAM {
+                return true;
+            }
+            *pending -= 1;
+            if let Some(waiter) = waiters.iter_mut().find(|it| it.ticket == Some(read.ticket)) {
+                waiter.index = Some(read.index);
+            }
+            false
+        });
+        given_up.retain(|given_up| {
+            if given_up.stream != READY_STREAM {
+                return true;
+            }
+            *pending -= 1;
+            if let Some(waiter) = waiters.iter_mut().find(|it| it.ticket == Some(given_up.ticket)) {
+                waiter.ticket = None;
+            }
+            false
+        });
+    }
+
+    /// Answers all clients: a node that stops will not become ready.
+    pub fn stop(&mut self, answers: &Answers) {
+        for waiter in self.waiters.drain(..) {
+            answers.error(waiter.admin, "ERR the node stops");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use socket2::{Domain, Type};
+
+    use super::*;
+    use crate::engine::reply::Protocol;
+    use crate::net::ring::{Connection, Ring};
+    use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
+    use crate::numbers::Term;
+    use crate::raft::types::Configuration;
+    use crate::raft::{GiveUpReason, RoleKind};
+
+    fn status() -> Status {
+        let configuration = Configuration {
+            voters: vec![MemberId(1), MemberId(2), MemberId(3)],
+            voters_outgoing: Vec::new(),
+            learners: vec![MemberId(4)],
+            members: Vec::new(),
+        };
+        Status {
+            id: MemberId(2),
+            role: RoleKind::Follower,
+            term: Term(5),
+            leader_id: Some(MemberId(1)),
+            voted_for: None,
+            commit_index: Index(90),
+            handed_out_index: Index(90),
+            first_index: Index(11),
+            last_index: Index(100),
+            log_bytes: 4096,
+            configuration: Arc::new(configuration),
+            configuration_index: Index(60),
+            peers: Vec::new(),
+            transfer_target: None,
+            pending_reads: 0,
+            unconfirmed_requests: 0,
+            outstanding_batches: 0,
+        }
+    }
+
+    fn link(id: u64, state: &'static str) -> PeerReport {
+        let id = MemberId(id);
+        PeerReport {
+            id,
+            state,
+            connections: 1,
+            errors: 0,
+            connected_at_ms: None,
+            level: None,
+            via: None,
+            is_silent: false,
+        }
+    }
+
+    fn links() -> Vec<PeerReport> {
+        vec![link(1, "connected"), link(3, "connected"), link(4, "disconnected")]
+    }
+
+    #[test]
+    fn a_linked_voter_of_a_settled_configuration_has_no_obstacle() {
+        let roll = |status: &Status, links: &[PeerReport]| obstacle(Ready::Roll, status, links);
+        assert_eq!(roll(&status(), &links()), None, "learners are not needed");
+        let with = |change: fn(&mut Status, &mut Configuration)| {
+            let mut status = status();
+            let mut configuration = Configuration::clone(&status.configuration);
+            change(&mut status, &mut configuration);
+            status.configuration = Arc::new(configuration);
+            roll(&status, &links())
+        };
+        let learner = with(|status, _| status.id = MemberId(4));
+        assert_eq!(learner, Some(Obstacle::NotVoter));
+        let joint = with(|_, configuration| configuration.voters_outgoing = vec![MemberId(1)]);
+        assert_eq!(joint, Some(Obstacle::ChangeInProgress));
+        let uncommitted = with(|status, _| status.configuration_index = Index(91));
+        assert_eq!(uncommitted, Some(Obstacle::ChangeInProgress));
+        let leaderless = with(|status, _| status.leader_id = None);
+        assert_eq!(leaderless, Some(Obstacle::NoLeader));
+        let lonely = roll(&status(), &[link(1, "connected"), link(3, "connecting")]);
+        assert_eq!(lonely, Some(Obstacle::Disconnected(MemberId(3))));
+    }
+
+    /// A cluster of `voters` voters, of which this node is the first and the last `missed` are not
+    /// linked.
+    fn with_missed(voters: u64, missed: u64) -> (Status, Vec<PeerReport>) {
+        let ids = (1..=voters).map(MemberId).collect();
+        let configuration = Configuration { voters: ids, ..Configuration::default() };
+        let status = Status { id: MemberId(1), configuration: Arc::new(configuration), ..status() };
+        (status, (2..=voters - missed).map(|id| link(id, "connected")).collect())
+    }
+
+    #[test]
+    fn another_one_may_be_stopped_while_a_majority_is_left_without_it() {
+        for (voters, missed_max) in [(1, 0), (2, 0), (3, 0), (4, 0), (5, 1), (7, 2), (9, 3)] {
+            let (status, links) = with_missed(voters, missed_max);
+            assert_eq!(obstacle(Ready::Roll, &status, &links), None, "{voters}");
+            if voters > 1 {
+                let (status, links) = with_missed(voters, missed_max + 1);
+                let missed = Obstacle::Disconnected(MemberId(voters - missed_max));
+                assert_eq!(obstacle(Ready::Roll, &status, &links), Some(missed), "{voters}");
+                assert_eq!(obstacle(Ready::Serves, &status, &links), None, "it has a leader");
+            }
+        }
+        let leaderless = Status { leader_id: None, ..status() };
+        let obstacle = obstacle(Ready::Serves, &leaderless, &links());
+        assert_eq!(obstacle, Some(Obstacle::NoLeader));
+    }
+
+    struct Bench {
+        readiness: Readiness,
+        answers: Answers,
+        replies: flume::Receiver<ToNet>,
+        connection: Connection,
+    }
+
+    impl Bench {
+        fn new() -> Self {
+            let (sender, replies) = flume::unbounded();
+            let answers = Answers::new(vec![Mailbox::new(sender, None)]);
+            let (socket, _) = socket2::Socket::pair(Domain::UNIX, Type::STREAM, None).unwrap();
+            let connection = Ring::new(8).unwrap().adopt(socket);
+            Self { readiness: Readiness::default(), answers, replies, connection }
+        }
+
+        fn wait(&mut self, deadline_ms: Millis) {
+            let client = ClientHandle { stream: 0, connection: self.connection };
+            let admin = Admin { client, protocol: Protocol::Resp2 };
+            self.readiness.await_ready(admin, Ready::Roll, deadline_ms, &self.answers);
+        }
+
+        fn advance(
+            &mut self,
+            obstacle: Option<Obstacle>,
+            applied: u64,
+            now: Millis,
+        ) -> Vec<Ticket> {
+            self.readiness.advance(|_| obstacle, Index(applied), now, &self.answers)
+        }
+
+        fn confirm(&mut self, ticket: Ticket, index: u64) {
+            let other = ReadReady { stream: 0, ticket, index: Index(index), at_ms: 0 };
+            let mut reads = vec![other, ReadReady { stream: READY_STREAM, ..other }];
+            self.readiness.take_reads(&mut reads, &mut Vec::new());
+            assert_eq!(reads, [other], "the reads of clients are theirs");
+        }
+
+        fn replies(&self) -> Vec<String> {
+            let text = |message| match message {
+                ToNet::Answer { reply, .. } => String::from_utf8(reply).unwrap(),
+                _ => panic!("not an answer"),
+            };
+            self.replies.try_iter().map(text).collect()
+        }
+    }
+
+    #[test]
+    fn who_waits_is_answered_when_what_was_committed_is_applied() {
+        let mut bench = Bench::new();
+        bench.wait(1000);
+        assert!(bench.advance(Some(Obstacle::NotVoter), 50, 10).is_empty(), "too early to ask");
+        let asked = bench.advance(None, 50, 20);
+        assert_eq!(asked, [Ticket(1)]);
+        assert!(bench.advance(None, 50, 30).is_empty(), "asked once");
+        bench.confirm(asked[0], 60);
+        bench.advance(None, 59, 40);
+        assert!(bench.replies().is_empty());
+        bench.advance(None, 60, 50);
+        assert_eq!(bench.replies(), ["+OK\r\n"]);
+        assert!(!bench.readiness.is_awaited());
+    }
+
+    #[test]
+    fn a_read_that_is_given_up_is_asked_again() {
+        let mut bench = Bench::new();
+        bench.wait(1000);
+        let ticket = bench.advance(None, 50, 20)[0];
+        let reason = GiveUpReason::NeverSent;
+        let mut given_up = vec![GivenUp { stream: READY_STREAM, ticket, reason }];
+        bench.readiness.take_reads(&mut Vec::new(), &mut given_up);
+        assert!(given_up.is_empty());
+        assert_eq!(bench.advance(None, 50, 30), [Ticket(2)]);
+    }
+
+    #[test]
+    fn a_wait_that_ends_in_vain_tells_why_and_its_read_goes_to_nobody() {
+        let mut bench = Bench::new();
+        bench.wait(100);
+        let ticket = bench.advance(None, 50, 20)[0];
+        bench.advance(Some(Obstacle::Disconnected(MemberId(3))), 50, 99);
+        assert!(bench.replies().is_empty());
+        bench.advance(Some(Obstacle::Disconnected(MemberId(3))), 50, 100);
+        assert_eq!(bench.replies(), ["-TIMEOUT not ready: voter 3 is not connected\r\n"]);
+        bench.confirm(ticket, 60);
+        assert_eq!(bench.readiness.pending, 0);
+    }
+
+    #[test]
+    fn waiters_are_bounded_and_a_stop_answers_them() {
+        let mut bench = Bench::new();
+        for _ in 0..=READY_WAITERS_MAX {
+            bench.wait(100);
+        }
+        let full = "-ERR too many clients wait for this node to be ready\r\n";
+        assert_eq!(bench.replies(), [full]);
+        bench.readiness.stop(&bench.answers);
+        assert_eq!(bench.replies(), vec!["-ERR the node stops\r\n"; READY_WAITERS_MAX]);
+    }
+}

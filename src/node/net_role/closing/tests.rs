@@ -1,0 +1,136 @@
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::engine::keyspace::SessionId;
+use crate::engine::waiting::{Served, WaitEnd};
+use crate::level::Level;
+use crate::node::net_role::tests::Bench;
+use crate::node::runtime::mailbox::HeldLocks::{self, End, EndUnanswered, Stay};
+use crate::node::runtime::mailbox::{Pending, Replies, Segment, ToApply};
+use crate::numbers::MemberId;
+
+const LOCK: &[u8] = b"LOCK l me 60000 WAIT 0\r\n";
+const TOKEN: &str = ":7\r\n";
+/// In place of a reply: the command blocks.
+const BLOCKS: &str = "";
+
+impl Bench {
+    /// The pass that the role submits in its next turn.
+    fn submitted(&mut self) -> Pending {
+        self.role.turn(&mut self.ring);
+        let pass = self.to_apply.try_iter().find_map(|message| match message {
+            ToApply::Pending(pending) => Some(*pending),
+            _ => None,
+        });
+        pass.expect("a pass")
+    }
+
+    /// Answers a pass that has at most one command of the client.
+    fn commit(&mut self, pending: Pending, reply: &str) {
+        let (connection, waits) = (self.connection, reply == BLOCKS);
+        let segment =
+            Segment { connection, steps: u32::from(!waits), len: reply.len(), cut: false, waits };
+        let is_asked = pending.steps.iter().any(|step| step.connection == connection);
+        let segments = is_asked.then_some(segment).into_iter().collect();
+        let (bytes, lent, undone) = (reply.into(), Vec::new(), Vec::new());
+        let replies = Replies { given_up: false, bytes, lent, segments, undone, pending };
+        self.role.deliver(&mut self.ring, replies);
+    }
+
+    fn call(&mut self, command: &[u8], reply: &str) {
+        self.receive(command);
+        let pass = self.submitted();
+        self.commit(pass, reply);
+    }
+
+    fn grant(&mut self) {
+        let session = SessionId { member: MemberId(1), number: 1 };
+        let end = WaitEnd::Elements { reply: TOKEN.into(), index: 5 };
+        self.role.serve(&mut self.ring, self.connection, Served { session, end });
+    }
+
+    fn is_drained(&mut self) -> bool {
+        self.role.turn(&mut self.ring);
+        self.role.shared.net.drained_nets.load(Relaxed) == 1
+    }
+}
+
+fn locks(pass: &Pending) -> Vec<HeldLocks> {
+    pass.ended.iter().map(|ended| ended.locks).collect()
+}
+
+#[test]
+fn a_stopping_node_frees_no_lock_whose_token_it_sends() {
+    let mut bench = Bench::new();
+    bench.call(LOCK, BLOCKS);
+    bench.role.stop(&mut bench.ring);
+    assert_eq!(locks(&bench.submitted()), [Stay]);
+    bench.grant();
+    bench.role.on_closed(bench.connection);
+    assert_eq!(locks(&bench.submitted()), [End]);
+}
+
+#[test]
+fn only_a_blocked_lock_command_counts_as_unanswered() {
+    for (blocked, expected) in [(LOCK, EndUnanswered), (b"BLPOP queue 0\r\n", End)] {
+        let mut bench = Bench::new();
+        bench.call(LOCK, TOKEN);
+        bench.call(blocked, BLOCKS);
+        bench.role.on_closed(bench.connection);
+        assert_eq!(locks(&bench.submitted()), [expected]);
+    }
+}
+
+#[test]
+fn a_lock_command_in_flight_is_settled_by_its_outcome() {
+    for (level, reply, expected) in [
+        (Level::HIGHEST, TOKEN, EndUnanswered),
+        (Level::HIGHEST, BLOCKS, EndUnanswered),
+        (Level::HIGHEST, "$-1\r\n", End),
+        (Level::HIGHEST, "-OOM command not allowed\r\n", End),
+        (Level::HIGHEST, ":1\r\n-TIMEOUT not committed yet\r\n", End),
+        // This token may be that of a renewal, which the engine would free.
+        (Level::THIRD_RELEASE, TOKEN, End),
+        (Level::THIRD_RELEASE, BLOCKS, EndUnanswered),
+    ] {
+        let mut bench = Bench::new();
+        bench.role.shared.apply.set_level(level);
+        bench.call(LOCK, TOKEN);
+        bench.receive(LOCK);
+        let in_flight = bench.submitted();
+        bench.role.on_closed(bench.connection);
+        assert_eq!(locks(&bench.submitted()), [Stay]);
+        bench.commit(in_flight, reply);
+        assert_eq!(locks(&bench.submitted()), [expected], "{reply:?} at level {level}");
+    }
+}
+
+#[test]
+fn a_stopping_node_waits_until_its_locks_are_released() {
+    let mut bench = Bench::new();
+    bench.call(b"LOCK l me 60000 ONCLOSE\r\n", TOKEN);
+    bench.role.stop(&mut bench.ring);
+    assert!(!bench.is_drained());
+    bench.role.on_closed(bench.connection);
+    let release = bench.submitted();
+    assert_eq!(locks(&release), [End]);
+    assert!(!bench.is_drained());
+    bench.commit(release, TOKEN);
+    assert!(bench.is_drained());
+}
+
+#[test]
+fn a_stopping_node_waits_until_undelivered_elements_have_returned() {
+    let mut bench = Bench::new();
+    bench.call(b"BLPOP queue 0\r\n", BLOCKS);
+    bench.role.on_closed(bench.connection);
+    bench.role.stop(&mut bench.ring);
+    let reset = bench.submitted();
+    bench.commit(reset, TOKEN);
+    assert!(!bench.is_drained(), "apply may still hold an element for the client");
+    bench.grant();
+    let returning = bench.submitted();
+    assert_eq!(returning.returned.len(), 1);
+    assert!(!bench.is_drained());
+    bench.commit(returning, TOKEN);
+    assert!(bench.is_drained());
+}

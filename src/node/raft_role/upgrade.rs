@@ -1,0 +1,164 @@
+//! Raises the level of the cluster while this node leads. [`crate::level`] describes the rules.
+
+use super::RaftRole;
+use crate::level::{self, LEVELS, Level, Obstacle, Party};
+use crate::limits::{LEVEL_TOLD_MS, LEVEL_WAIT_MS};
+use crate::net::peer::PeerReport;
+use crate::node::raft_role::admin::Refusal;
+use crate::numbers::{MemberId, Millis};
+use crate::raft::types::{Configuration, Member};
+
+/// State that is needed while the cluster is below the highest level of this program.
+#[derive(Default)]
+pub(super) struct Upgrade {
+    /// Present members and those that have just left, as far as their levels are known.
+    seen: Vec<Seen>,
+    obstacle: Option<Standstill>,
+    /// The slot of the last process that was refused because of its level.
+    refused: String,
+}
+
+struct Seen {
+    id: MemberId,
+    slot: String,
+    level: Level,
+    /// The time at which it was last seen in the configuration.
+    at_ms: Millis,
+}
+
+struct Standstill {
+    why: Obstacle,
+    since_ms: Millis,
+    is_told: bool,
+}
+
+impl Upgrade {
+    /// The reason why the level does not rise, as far as this node knows.
+    pub(super) fn held_by(&self) -> Option<String> {
+        self.obstacle.as_ref().map(|it| it.why.to_string())
+    }
+
+    /// Logs the refusal of a process that is too old. It asks several times a second, so it is
+    /// logged once.
+    pub(super) fn note_refusal(&mut self, refusal: &Refusal) {
+        if let Refusal::Level { slot, text } = refusal
+            && self.refused != *slot
+        {
+            log::warn!("{slot} is not admitted: {text}");
+            self.refused.clone_from(slot);
+        }
+    }
+
+    /// All nodes whose levels count, except `own`.
+    fn others(
+        &mut self,
+        configuration: &Configuration,
+        (own, links): (MemberId, &[PeerReport]),
+        now_ms: Millis,
+    ) -> Vec<Party> {
+        let level = |id| links.iter().find(|link| link.id == id).and_then(|link| link.level);
+        let members = || configuration.members.iter().filter(|member| member.id != own);
+        for Member { id, slot, .. } in members() {
+            match (self.seen.iter_mut().find(|seen| seen.id == *id), level(*id)) {
+                (Some(seen), _) => seen.at_ms = now_ms,
+                (None, Some(level)) => {
+                    self.seen.push(Seen { id: *id, slot: slot.clone(), level, at_ms: now_ms });
+                }
+                (None, None) => {}
+            }
+        }
+        let has_successor =
+            |slot: &String| configuration.members.iter().any(|member| member.slot == *slot);
+        let is_member = |id| configuration.member(id).is_some();
+        self.seen.retain(|seen| {
+            is_member(seen.id)
+                || !has_successor(&seen.slot) && now_ms.saturating_sub(seen.at_ms) < LEVEL_WAIT_MS
+        });
+        let former = self.seen.iter().filter(|seen| !is_member(seen.id));
+        let former = former.map(|it| Party::Former { slot: it.slot.clone(), level: it.level });
+        members().map(|member| Party::Member(member.id, level(member.id))).chain(former).collect()
+    }
+
+    fn note(&mut self, why: Option<Obstacle>, (level, now_ms): (Level, Millis)) {
+        let Some(why) = why else { return self.obstacle = None };
+        match &mut self.obstacle {
+            Some(known) if known.why == why => {
+                // Nodes that have just started need a moment to find each other.
+                if !known.is_told && now_ms.saturating_sub(known.since_ms) >= LEVEL_TOLD_MS {
+                    known.is_told = true;
+                    let highest = Level::HIGHEST;
+                    log::info!("the cluster stays at level {level} of {highest}: {why}");
+                }
+            }
+            _ => self.obstacle = Some(Standstill { why, since_ms: now_ms, is_told: false }),
+        }
+    }
+}
+
+impl RaftRole {
+    /// Raises the level of the cluster if all members support a higher one. Called once per tick.
+    pub(super) fn look_at_level(&mut self) {
+        let now_ms = self.now.monotonic_ms;
+        let Some(member) = &mut self.member else { return };
+        let level = Level::announced(member.raft.announced(LEVELS));
+        if level >= Level::HIGHEST {
+            if self.upgrade.obstacle.is_some() || !self.upgrade.seen.is_empty() {
+                self.upgrade.obstacle = None;
+                self.upgrade.seen.clear();
+            }
+            return;
+        }
+        let (own, links) = (member.raft.id(), member.links.report());
+        let others = self.upgrade.others(member.raft.configuration(), (own, &links), now_ms);
+        let next = level::next(level, &others, self.live.holds_level);
+        if let Ok(Some(next)) = next
+            && member.raft.announce(LEVELS, next.to_announce())
+        {
+            log::info!("raising the cluster from level {level} to {next}: all members support it");
+        }
+        self.upgrade.note(next.err(), (level, now_ms));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn configuration(members: &[(u64, &str)]) -> Configuration {
+        let member = |(id, slot): &(u64, &str)| Member {
+            id: MemberId(*id),
+            slot: (*slot).to_owned(),
+            boot: u128::from(*id),
+            client_address: String::new(),
+            peer_address: String::new(),
+            observer: false,
+        };
+        Configuration { members: members.iter().map(member).collect(), ..Default::default() }
+    }
+
+    fn link(id: u64, level: Option<Level>) -> PeerReport {
+        let (id, state) = (MemberId(id), "connected");
+        let (connections, errors, connected_at_ms, via) = (1, 0, None, None);
+        PeerReport { id, state, connections, errors, connected_at_ms, level, via, is_silent: false }
+    }
+
+    #[test]
+    fn who_has_left_counts_until_its_slot_is_taken_or_some_time_has_passed() {
+        let mut upgrade = Upgrade::default();
+        let own = MemberId(1);
+        let mut others = |members: &[(u64, &str)], links: &[PeerReport], now_ms| {
+            upgrade.others(&configuration(members), (own, links), now_ms)
+        };
+        let old = Some(Level::FIRST);
+        let members = [(1, "a"), (2, "b"), (3, "c")];
+        let both = [link(2, old), link(3, None)];
+        let expected = [Party::Member(MemberId(2), old), Party::Member(MemberId(3), None)];
+        assert_eq!(others(&members, &both, 0), expected);
+        let former = Party::Former { slot: "b".to_owned(), level: Level::FIRST };
+        assert_eq!(others(&[(1, "a")], &[], LEVEL_WAIT_MS - 1), [former]);
+        assert_eq!(others(&[(1, "a")], &[], LEVEL_WAIT_MS), []);
+        others(&members, &both, LEVEL_WAIT_MS);
+        let new = [Party::Member(MemberId(4), None)];
+        assert_eq!(others(&[(1, "a"), (4, "b")], &[], LEVEL_WAIT_MS + 1), new);
+    }
+}

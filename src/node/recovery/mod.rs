@@ -1,0 +1,3 @@
+//! Recovery after the loss of a majority.
+
+pub mod liveness_probe;

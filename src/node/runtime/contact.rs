@@ -1,0 +1,201 @@
+//! Talks to another node at its client port, and says why that fails in words that help an
+//! operator. The calls block.
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::client::{Client, ClientError, Reply};
+use crate::config::{Tunables, raw};
+use crate::net::resolve::look_up;
+use crate::tls::{Keys, Locks};
+
+/// The user as which a node asks others, and the keys with which it calls them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Credentials {
+    /// Empty for the default user.
+    pub user: String,
+    /// Empty if no password is needed.
+    pub password: String,
+    pub locks: Locks,
+}
+
+impl Credentials {
+    /// The credentials that the settings of the node give.
+    pub fn of(settings: &Tunables) -> Self {
+        let Tunables { masteruser, masterauth, requirepass, locks, .. } = settings;
+        let password = if masterauth.is_empty() { requirepass } else { masterauth };
+        Self { user: masteruser.clone(), password: password.clone(), locks: locks.clone() }
+    }
+
+    /// The AUTH command, if one is needed.
+    pub fn command(&self) -> Option<Vec<&str>> {
+        match (self.user.as_str(), self.password.as_str()) {
+            ("", "") => None,
+            ("", password) => Some(vec!["AUTH", password]),
+            (user, password) => Some(vec!["AUTH", user, password]),
+        }
+    }
+}
+
+/// Why no node can be talked to at an address.
+#[derive(Debug, thiserror::Error)]
+pub enum Unreachable {
+    #[error("this name cannot be looked up: {0}")]
+    Name(io::Error),
+    #[error("nobody listens there")]
+    Absent,
+    #[error("no answer in time")]
+    Silent,
+    #[error("it closes the connection; name the port of its clients")]
+    Closed,
+    #[error("it speaks another protocol; name the port of its clients")]
+    Foreign,
+    #[error("{0}")]
+    Other(io::Error),
+}
+
+impl From<ClientError> for Unreachable {
+    fn from(error: ClientError) -> Self {
+        use ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
+        match error {
+            ClientError::Protocol(_) => Self::Foreign,
+            ClientError::Io(error) => match error.kind() {
+                ConnectionRefused => Self::Absent,
+                ErrorKind::TimedOut | ErrorKind::WouldBlock => Self::Silent,
+                BrokenPipe | ConnectionReset | UnexpectedEof => Self::Closed,
+                _ => Self::Other(error),
+            },
+        }
+    }
+}
+
+impl Unreachable {
+    /// Whether this proves that no process runs there. A broken path does not.
+    pub fn is_absence(&self) -> bool {
+        match self {
+            Self::Absent => true,
+            // glibc's text when the name server does not answer; the error has no code.
+            Self::Name(error) => !error.to_string().contains("Temporary failure"),
+            _ => false,
+        }
+    }
+}
+
+/// Connects to the first address of a name that accepts, and authenticates if need be. `timeout`
+/// bounds each attempt, and later each request.
+pub fn contact(
+    address: &str,
+    credentials: &Credentials,
+    timeout: Duration,
+) -> Result<Client, Unreachable> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let mut failure = Unreachable::Absent;
+    for found in look_up(address).map_err(Unreachable::Name)? {
+        match open(found, host, credentials, timeout) {
+            Ok(client) => return Ok(client),
+            Err(error) => failure = error.into(),
+        }
+    }
+    Err(failure)
+}
+
+/// Connects to the announced port of a node, with a proof if there is one. Where proofs are
+/// optional, a connection without follows on one that has failed.
+pub fn connect(
+    address: SocketAddr,
+    host: &str,
+    keys: &Keys,
+    timeout: Duration,
+) -> Result<Client, ClientError> {
+    if let Some(dialler) = keys.for_nodes() {
+        let proven = Client::connect_with(address, timeout, Some(dialler), host);
+        if proven.is_ok() || keys.demands_proof() {
+            return proven;
+        }
+    }
+    Client::connect_with(address, timeout, keys.for_unproven().map_err(io::Error::other)?, host)
+}
+
+fn open(
+    address: SocketAddr,
+    host: &str,
+    credentials: &Credentials,
+    timeout: Duration,
+) -> Result<Client, ClientError> {
+    let mut client = connect(address, host, &credentials.locks.keys(), timeout)?;
+    if let Some(command) = credentials.command() {
+        // A server that needs no password answers with an error and serves the next requests all
+        // the same.
+        let words: Vec<Vec<u8>> = command.into_iter().map(raw::bytes).collect();
+        client.send(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
+        client.receive()?;
+    }
+    Ok(client)
+}
+
+/// Sends one request to the node at an address; returns its reply.
+pub fn ask(
+    address: &str,
+    credentials: &Credentials,
+    timeout: Duration,
+    words: &[&str],
+) -> Result<Reply, Unreachable> {
+    Ok(contact(address, credentials, timeout)?.call(words)?)
+}
+
+/// Connects to a node; `None` if that fails. `timeout` bounds each attempt, and later each request.
+pub fn try_contact(address: &str, credentials: &Credentials, timeout: Duration) -> Option<Client> {
+    let unreachable = |error: &Unreachable| log::debug!("cannot reach {address}: {error}");
+    contact(address, credentials, timeout).inspect_err(unreachable).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+    use std::thread;
+
+    use super::*;
+
+    /// The outcome of asking a server that sends these bytes and closes the connection.
+    fn heard(bytes: &'static [u8]) -> Result<Reply, Unreachable> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let server = thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let mut request = [0; 256];
+            assert!(stream.read(&mut request).unwrap() > 0);
+            stream.write_all(bytes).unwrap();
+        });
+        let answer = ask(&address, &Credentials::default(), Duration::from_secs(10), &["PING"]);
+        server.join().unwrap();
+        answer
+    }
+
+    #[test]
+    fn what_is_at_an_address_is_told_in_words_that_help() {
+        assert_eq!(heard(b"+PONG\r\n").unwrap(), Reply::Simple("PONG".to_owned()));
+        let foreign = heard(b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap_err();
+        assert!(matches!(foreign, Unreachable::Foreign), "{foreign}");
+        let closed = heard(b"").unwrap_err();
+        assert!(matches!(closed, Unreachable::Closed), "{closed}");
+        // Bound but not listening, so that no other process can take the port.
+        let silent = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
+        let silent = silent.unwrap();
+        silent.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+        let address = silent.local_addr().unwrap().as_socket().unwrap().to_string();
+        let absent = contact(&address, &Credentials::default(), Duration::from_secs(10));
+        let Err(absent) = absent else { panic!("somebody listens") };
+        assert!(absent.is_absence());
+        assert_eq!(absent.to_string(), "nobody listens there");
+    }
+
+    #[test]
+    fn only_a_name_server_that_answers_shows_that_there_is_no_such_name() {
+        let name = |text: &str| Unreachable::Name(io::Error::other(text.to_owned()));
+        assert!(name("Name or service not known").is_absence());
+        assert!(!name("Temporary failure in name resolution").is_absence());
+        assert!(!Unreachable::Silent.is_absence());
+    }
+}

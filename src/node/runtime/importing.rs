@@ -1,0 +1,127 @@
+//! The state that the roles share with the thread that [imports](crate::node::import) from Redis.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use super::mailbox::{Mailbox, ToNet};
+use crate::engine::import::Import;
+
+/// The state that the roles of the node share with the import thread.
+#[derive(Default)]
+pub struct Importing {
+    pub(in crate::node) known: Mutex<Known>,
+    /// Notified when `known` changes.
+    pub(in crate::node) news: Condvar,
+    /// Client writes are refused. Read for each write.
+    pub(in crate::node) refuses_writes: AtomicBool,
+    /// Client addresses of the members: a node must not follow its own cluster.
+    members: Mutex<Vec<String>>,
+    /// The net role that puts units into the log.
+    pub(in crate::node) net: OnceLock<Mailbox<ToNet>>,
+    pub transfer: Transfer,
+}
+
+#[derive(Default)]
+pub(in crate::node) struct Known {
+    /// The import as this node has applied it.
+    pub(in crate::node) import: Import,
+    /// Incremented when units are given up.
+    pub(in crate::node) given_up: u64,
+    /// The import thread exists.
+    pub(in crate::node) is_running: bool,
+    pub(in crate::node) loading: Loading,
+    /// How many databases the cluster has.
+    pub(in crate::node) databases: usize,
+}
+
+/// The progress of `--load`.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::node) enum Loading {
+    #[default]
+    No,
+    UnderWay,
+    Done,
+}
+
+/// Counts what the session of this node has received, for INFO.
+#[derive(Default)]
+pub struct Transfer {
+    /// Time of the last input, in milliseconds since the start of the node, plus 1; 0 without any.
+    last_io_ms: AtomicU64,
+    /// Bytes read of the source's snapshot, and its size; 0 if the source does not tell that.
+    pub read_bytes: AtomicU64,
+    pub total_bytes: AtomicU64,
+}
+
+impl Transfer {
+    pub(in crate::node) fn note_io(&self, started: Instant) {
+        let ms = started.elapsed().as_millis() as u64;
+        self.last_io_ms.store(ms + 1, Ordering::Relaxed);
+    }
+
+    /// Seconds since the last input from the source.
+    pub fn idle_seconds(&self, started: Instant) -> Option<u64> {
+        let at_ms = self.last_io_ms.load(Ordering::Relaxed).checked_sub(1)?;
+        Some((started.elapsed().as_millis() as u64).saturating_sub(at_ms) / 1000)
+    }
+}
+
+impl Importing {
+    /// Sets the net role that puts units into the log. Its doorbell may be rung by any thread.
+    pub fn set_net(&self, net: Mailbox<ToNet>) {
+        // It fails only if the net role is set already.
+        let _ = self.net.set(net);
+    }
+
+    /// Whether client writes are refused, as far as this node has applied the log.
+    #[inline]
+    pub fn refuses_writes(&self) -> bool {
+        self.refuses_writes.load(Ordering::Relaxed)
+    }
+
+    /// Whether the file of `--load` is being read.
+    pub fn is_loading(&self) -> bool {
+        self.lock().loading == Loading::UnderWay
+    }
+
+    /// Whether this node has read such a file, and applied all of it.
+    pub fn has_loaded(&self) -> bool {
+        self.lock().loading == Loading::Done
+    }
+
+    /// The import as this node has applied it.
+    pub fn state(&self) -> Import {
+        self.lock().import.clone()
+    }
+
+    /// Ends the session whose units were given up.
+    pub fn note_given_up(&self) {
+        self.lock().given_up += 1;
+        self.news.notify_all();
+    }
+
+    /// Sets the client addresses of the cluster's members.
+    pub fn set_members(&self, addresses: Vec<String>) {
+        *self.members.lock().unwrap_or_else(PoisonError::into_inner) = addresses;
+    }
+
+    pub fn is_member(&self, address: &str) -> bool {
+        let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        members.iter().any(|member| member == address)
+    }
+
+    pub(in crate::node) fn lock(&self) -> MutexGuard<'_, Known> {
+        // Each change is complete, so the state is sound even if a thread died holding the lock.
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(in crate::node) fn wait<'a>(
+        &'a self,
+        known: MutexGuard<'a, Known>,
+        longest: Duration,
+    ) -> MutexGuard<'a, Known> {
+        let waited = self.news.wait_timeout(known, longest);
+        waited.unwrap_or_else(PoisonError::into_inner).0
+    }
+}

@@ -1,0 +1,18 @@
+//! What the roles of a node have in common: mailboxes, settings and shared status. Imports no role
+//! and no feature that runs on one.
+
+pub mod contact;
+pub mod importing;
+pub mod keepalive;
+pub mod long_script;
+pub mod mailbox;
+pub mod panics;
+pub mod pause;
+pub mod payloads;
+pub mod rejection_log;
+pub mod sentinels;
+pub mod settings;
+pub mod shared;
+pub mod state;
+pub mod status;
+pub mod users;

@@ -1,0 +1,69 @@
+//! CLIENT PAUSE: which commands of its clients the node holds back, and until when.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use crate::node::stats::lock;
+use crate::numbers::Millis;
+
+/// Which commands are held back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Paused {
+    /// Commands that may change anything.
+    Writes,
+    All,
+}
+
+#[derive(Debug, Default)]
+pub struct Pause {
+    /// The end of the pause on the monotonic clock; 0 without one. All net roles read it once a
+    /// pass.
+    until_ms: AtomicU64,
+    what: Mutex<Option<Paused>>,
+}
+
+impl Pause {
+    /// Begins a pause. As in Redis, it neither shortens one under way nor limits it to writes.
+    pub fn begin(&self, until_ms: Millis, paused: Paused, now_ms: Millis) {
+        let mut what = lock(&self.what);
+        let present = what.filter(|_| self.until_ms.load(Relaxed) > now_ms);
+        let stays = present.filter(|present| *present == Paused::All);
+        *what = Some(stays.unwrap_or(paused));
+        self.until_ms.fetch_max(until_ms, Relaxed);
+    }
+
+    pub fn end(&self) {
+        let mut what = lock(&self.what);
+        *what = None;
+        self.until_ms.store(0, Relaxed);
+    }
+
+    #[inline]
+    pub fn at(&self, now_ms: Millis) -> Option<Paused> {
+        if self.until_ms.load(Relaxed) <= now_ms {
+            return None;
+        }
+        *lock(&self.what)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_ends_by_itself_and_is_never_weakened() {
+        let pause = Pause::default();
+        assert_eq!(pause.at(5), None);
+        pause.begin(100, Paused::Writes, 5);
+        assert_eq!((pause.at(99), pause.at(100)), (Some(Paused::Writes), None));
+        pause.begin(50, Paused::All, 6);
+        assert_eq!(pause.at(99), Some(Paused::All));
+        pause.begin(200, Paused::Writes, 7);
+        assert_eq!(pause.at(199), Some(Paused::All));
+        pause.begin(300, Paused::Writes, 250);
+        assert_eq!(pause.at(299), Some(Paused::Writes));
+        pause.end();
+        assert_eq!(pause.at(8), None);
+    }
+}

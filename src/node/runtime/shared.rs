@@ -1,0 +1,255 @@
+//! State that all roles of a node may read: the identity of the node, and numbers that one role
+//! publishes for the others. Commands take no lock on it.
+
+use std::fs::File;
+use std::io::Read;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use super::pause::Pause;
+use super::state::{BEGINS_ANEW, NodeState};
+use super::status::{ApplyStatus, ClientCounters, ExitRequest, NetStatus, RaftStatus};
+use crate::level::Level;
+use crate::net::ring::Interface;
+use crate::node::memory::Memory;
+use crate::node::stats::Observed;
+use crate::numbers::{Boot, Millis};
+use crate::raft::FreshNode;
+use crate::signals::request_stop;
+use crate::sys;
+
+use super::long_script::LongScript;
+use super::rejection_log::Refusals;
+use super::sentinels::Sentinels;
+use super::users::OwnUsers;
+use crate::node::runtime::importing::Importing;
+use crate::node::runtime::keepalive::Keepalive;
+
+pub struct Shared {
+    /// The stable name whose place in the cluster this process takes.
+    pub slot: String,
+    pub boot: Boot,
+    /// This node takes part in its cluster as an observer.
+    pub observer: bool,
+    /// Another process has served at its ports lately. This one may take its place.
+    pub may_succeed: bool,
+    /// `host:port` at which clients and peers reach this node.
+    pub client_address: String,
+    pub peer_address: String,
+    pub port: u16,
+    /// One line that says which CPU runs which role.
+    pub layout: String,
+    /// The interface to the sockets of all its cores.
+    pub interface: Interface,
+    /// Names of the machine's settings that are not as recommended.
+    pub findings: Vec<&'static str>,
+    pub started: Instant,
+    /// The time of `started` since the Unix epoch, by the clock of the machine.
+    pub started_unix_ms: Millis,
+    pub raft: RaftStatus,
+    pub apply: ApplyStatus,
+    pub net: NetStatus,
+    pub exit: ExitRequest,
+    state: AtomicU8,
+    /// Why the cluster does not admit this process yet. Written by the thread that joins, read for
+    /// INFO.
+    join_refusal: Mutex<String>,
+    /// What the process does once the node has stopped by itself.
+    ending: Mutex<Option<Ending>>,
+    /// The memory limit of the process, and its division.
+    pub memory: Memory,
+    pub clients: ClientCounters,
+    pub observed: Observed,
+    pub pause: Pause,
+    pub users: OwnUsers,
+    pub importing: Importing,
+    pub sentinels: Sentinels,
+    pub keepalive: Keepalive,
+    pub long_script: LongScript,
+    pub refusals: Refusals,
+}
+
+/// What the process does after its node has stopped by itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// It starts anew with the same program and options, as a process without a past.
+    Anew,
+    /// It exits because no cluster admits it, for this reason.
+    NotAdmitted(String),
+    /// It exits because it cannot read the file of `--load`, for this reason.
+    NotLoaded(String),
+}
+
+impl Shared {
+    pub fn new(
+        slot: String,
+        boot: Boot,
+        client_address: String,
+        peer_address: String,
+        port: u16,
+        layout: String,
+    ) -> Self {
+        Self {
+            slot,
+            boot,
+            observer: false,
+            may_succeed: false,
+            client_address,
+            peer_address,
+            port,
+            layout,
+            interface: Interface::Uring,
+            findings: Vec::new(),
+            started: Instant::now(),
+            started_unix_ms: SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .map_or(0, |since| since.as_millis() as Millis),
+            raft: RaftStatus::default(),
+            apply: ApplyStatus::default(),
+            net: NetStatus::default(),
+            exit: ExitRequest::default(),
+            state: AtomicU8::new(0),
+            join_refusal: Mutex::default(),
+            ending: Mutex::default(),
+            memory: Memory::default(),
+            clients: ClientCounters::default(),
+            pause: Pause::default(),
+            observed: Observed::default(),
+            users: OwnUsers::default(),
+            importing: Importing::default(),
+            sentinels: Sentinels::default(),
+            long_script: LongScript::default(),
+            keepalive: Keepalive::default(),
+            refusals: Refusals::default(),
+        }
+    }
+
+    /// Sets whether this node is an observer.
+    pub fn observing(mut self, observer: bool) -> Self {
+        self.observer = observer;
+        self
+    }
+
+    /// Sets whether another process has served at its ports lately.
+    pub fn succeeding(mut self, may_succeed: bool) -> Self {
+        self.may_succeed = may_succeed;
+        self
+    }
+
+    /// Sets the users of the configuration.
+    pub fn with_users(mut self, users: OwnUsers) -> Self {
+        self.users = users;
+        self
+    }
+
+    /// Sets the interface to the sockets.
+    pub fn through(mut self, interface: Interface) -> Self {
+        self.interface = interface;
+        self
+    }
+
+    /// Sets the findings about the machine, and its memory.
+    pub fn on_machine(mut self, findings: Vec<&'static str>, memory: Memory) -> Self {
+        (self.findings, self.memory) = (findings, memory);
+        self
+    }
+
+    /// Why the cluster does not admit this process yet; empty if it does, or does not answer.
+    pub fn join_refusal(&self) -> String {
+        self.join_refusal.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub fn set_join_refusal(&self, reason: &str) {
+        *self.join_refusal.lock().unwrap_or_else(PoisonError::into_inner) = reason.to_owned();
+    }
+
+    /// The error that PING gets in place of PONG, with a code that the usual probes of Redis know:
+    /// they send the node no clients, and do not kill it.
+    pub fn ping_refusal(&self) -> Option<&'static str> {
+        match self.state() {
+            NodeState::Uninitialized | NodeState::Joining
+                if !self.raft.waits_for_others.load(Ordering::Relaxed) =>
+            {
+                Some("LOADING No Raft Cluster (joining now)")
+            }
+            NodeState::Wrong => Some(BEGINS_ANEW),
+            NodeState::Removed => Some("MASTERDOWN this node has been removed from its cluster"),
+            // PONG also from a survivor of a lost quorum, since a probe must not kill it.
+            _ => None,
+        }
+    }
+
+    /// The level of the cluster at the last applied entry.
+    #[inline]
+    pub fn level(&self) -> Level {
+        self.apply.level()
+    }
+
+    /// Stops the node, and sets what the process does then.
+    pub fn end(&self, ending: Ending) {
+        *self.ending.lock().unwrap_or_else(PoisonError::into_inner) = Some(ending);
+        if let Err(error) = request_stop() {
+            log::error!("cannot stop: {error}");
+        }
+    }
+
+    /// Takes what [`Self::end`] has set. A process that was also told to stop does not start again.
+    pub fn take_ending(&self, is_told_to_stop: bool) -> Option<Ending> {
+        let ending = self.ending.lock().unwrap_or_else(PoisonError::into_inner).take();
+        ending.filter(|ending| !is_told_to_stop || *ending != Ending::Anew)
+    }
+
+    /// This process as the other nodes of a list see it.
+    pub fn fresh_node(&self) -> FreshNode {
+        FreshNode {
+            slot: self.slot.clone(),
+            boot: self.boot,
+            client_address: self.client_address.clone(),
+            peer_address: self.peer_address.clone(),
+        }
+    }
+
+    pub fn state(&self) -> NodeState {
+        NodeState::ALL[usize::from(self.state.load(Ordering::Acquire))]
+    }
+
+    pub fn set_state(&self, state: NodeState) {
+        let next = |former: u8| (former != NodeState::Wrong as u8).then_some(state as u8);
+        let former = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, next);
+        if former.is_ok_and(|former| former != state as u8) {
+            log::info!("state is now {}", state.name());
+        }
+    }
+}
+
+/// A random number from the operating system, for a boot or a cluster id.
+pub fn random_id() -> u128 {
+    let mut bytes = [0; 16];
+    fill_randomly(&mut bytes);
+    u128::from_ne_bytes(bytes)
+}
+
+/// Fills `bytes` with randomness of the operating system.
+pub fn fill_randomly(bytes: &mut [u8]) {
+    let from_file =
+        |bytes: &mut [u8]| File::open("/dev/urandom").and_then(|mut file| file.read_exact(bytes));
+    sys::fill_randomly(bytes)
+        .or_else(|_| from_file(bytes))
+        .expect("invariant: Linux has the call or /dev/urandom");
+}
+
+#[test]
+fn who_is_told_to_stop_does_not_start_again() {
+    let text = String::new;
+    let shared = Shared::new(text(), 1, text(), text(), 1, text());
+    let refused = Ending::NotAdmitted("too old".to_owned());
+    for (ending, is_told_to_stop, expected) in [
+        (Ending::Anew, false, Some(Ending::Anew)),
+        (Ending::Anew, true, None),
+        (refused.clone(), true, Some(refused)),
+    ] {
+        *shared.ending.lock().unwrap() = Some(ending);
+        assert_eq!(shared.take_ending(is_told_to_stop), expected);
+    }
+}

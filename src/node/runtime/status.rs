@@ -1,0 +1,188 @@
+//! Values that one role publishes for the others, in one struct per writer. Any thread may read
+//! them, without a lock.
+//!
+//! Each struct is aligned to a cache line, so that writers on different cores do not contend.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+
+use crate::engine::ceiling::MemoryReport;
+use crate::level::Level;
+
+/// Written by the raft role.
+#[repr(align(64))]
+pub struct RaftStatus {
+    /// This node's member id; 0 until it has one.
+    pub member: AtomicU64,
+    pub leads: AtomicBool,
+    /// This node has no cluster, and no node that it can reach has data.
+    pub waits_for_others: AtomicBool,
+    /// Asks the apply role for a wake-up when [`ApplyStatus::survived_index`] advances. The apply
+    /// role clears the flag when it sends one.
+    pub is_survival_awaited: AtomicBool,
+    /// The log clock.
+    pub log_ms: AtomicU64,
+    /// How far the log clock is ahead of this machine's wall clock.
+    pub clock_offset_ms: AtomicI64,
+    /// How often this machine's wall clock has jumped.
+    pub clock_jumps: AtomicU64,
+    /// The process is close to its memory limit, so the net roles refuse commands that may grow it.
+    pub is_short_of_memory: AtomicBool,
+    /// Bytes left below the memory limit, as last measured.
+    pub memory_headroom: AtomicUsize,
+    /// Incremented to make all cores return freed memory to the operating system.
+    pub memory_returns: AtomicU64,
+    /// How often this node has recovered automatically from the loss of a majority.
+    pub survived_losses: AtomicU64,
+}
+
+impl Default for RaftStatus {
+    fn default() -> Self {
+        Self {
+            member: AtomicU64::new(0),
+            leads: AtomicBool::new(false),
+            waits_for_others: AtomicBool::new(false),
+            is_survival_awaited: AtomicBool::new(false),
+            log_ms: AtomicU64::new(0),
+            clock_offset_ms: AtomicI64::new(0),
+            clock_jumps: AtomicU64::new(0),
+            is_short_of_memory: AtomicBool::new(false),
+            memory_headroom: AtomicUsize::new(usize::MAX),
+            memory_returns: AtomicU64::new(0),
+            survived_losses: AtomicU64::new(0),
+        }
+    }
+}
+
+/// Written by the apply role.
+#[repr(align(64))]
+pub struct ApplyStatus {
+    pub applied_index: AtomicU64,
+    /// Like `applied_index`, but published after every run, because followers wait for it.
+    pub survived_index: AtomicU64,
+    /// The earliest expiry time, in Unix milliseconds; `u64::MAX` if there is none. The leader
+    /// appends an entry that advances the log clock past it.
+    pub next_deadline_ms: AtomicU64,
+    /// The bytes that count towards `maxmemory`.
+    pub data_bytes: AtomicUsize,
+    /// Flushed keys are still being freed.
+    pub is_freeing: AtomicBool,
+    /// Commands that may need more memory are refused.
+    pub denies_growth: AtomicBool,
+    /// The cluster-wide settings are initialised, so a leader does not propose its own.
+    pub has_cluster_settings: AtomicBool,
+    level: AtomicU32,
+    /// The limit shifted left by one, with the lowest bit set if memory is short; 0 for no report.
+    memory_report: AtomicU64,
+}
+
+impl Default for ApplyStatus {
+    fn default() -> Self {
+        Self {
+            applied_index: AtomicU64::new(0),
+            survived_index: AtomicU64::new(0),
+            next_deadline_ms: AtomicU64::new(u64::MAX),
+            data_bytes: AtomicUsize::new(0),
+            is_freeing: AtomicBool::new(false),
+            denies_growth: AtomicBool::new(false),
+            has_cluster_settings: AtomicBool::new(false),
+            level: AtomicU32::new(Level::FIRST.to_hello()),
+            memory_report: AtomicU64::new(0),
+        }
+    }
+}
+
+impl ApplyStatus {
+    /// The level of the cluster at the last applied entry.
+    #[inline]
+    pub fn level(&self) -> Level {
+        Level::from_hello(self.level.load(Ordering::Acquire))
+    }
+
+    pub fn set_level(&self, level: Level) {
+        self.level.store(level.to_hello(), Ordering::Release);
+    }
+
+    /// This member's memory report at the last applied entry.
+    pub fn memory_report(&self) -> Option<MemoryReport> {
+        let word = self.memory_report.load(Ordering::Acquire);
+        (word != 0).then_some(MemoryReport { limit_bytes: word >> 1, is_short: word & 1 == 1 })
+    }
+
+    pub fn set_memory_report(&self, report: Option<MemoryReport>) {
+        let word = report.map_or(0, |it| it.limit_bytes << 1 | u64::from(it.is_short));
+        self.memory_report.store(word, Ordering::Release);
+    }
+}
+
+/// Written by the net roles.
+#[repr(align(64))]
+pub struct NetStatus {
+    pub next_client_id: AtomicU64,
+    /// During shutdown: how many net roles have closed their clients and ended their sessions.
+    pub drained_nets: AtomicUsize,
+}
+
+impl Default for NetStatus {
+    fn default() -> Self {
+        Self { next_client_id: AtomicU64::new(1), drained_nets: AtomicUsize::new(0) }
+    }
+}
+
+/// Set by whoever asks the node to stop, and read by the main thread, which stops it.
+#[derive(Default)]
+pub struct ExitRequest {
+    /// SHUTDOWN NOW: do not wait for other nodes.
+    pub stop_now: AtomicBool,
+    /// SHUTDOWN LEAVE: leave the cluster.
+    pub stop_leaves: AtomicBool,
+    /// Another survivor of a lost majority has recovered the cluster without this node.
+    pub left_behind: AtomicBool,
+}
+
+/// Counted by the net roles, shown by INFO.
+#[derive(Default)]
+#[repr(align(64))]
+pub struct ClientCounters {
+    pub connected: AtomicUsize,
+    /// Clients with at least one subscription.
+    pub subscribed: AtomicUsize,
+    /// Waiting clients (BLPOP and its kin).
+    pub blocked: AtomicUsize,
+    /// Clients with CLIENT TRACKING on.
+    pub tracking: AtomicUsize,
+    pub accepted: AtomicU64,
+    pub rejected: AtomicU64,
+    pub commands: AtomicU64,
+    pub input_bytes: AtomicU64,
+    pub output_bytes: AtomicU64,
+    pub output_limit_closed: AtomicU64,
+    pub query_limit_closed: AtomicU64,
+    /// Clients closed because all together held too much.
+    pub evicted: AtomicU64,
+    /// Bytes in the buffers of all clients, as the net roles have last summed them up.
+    pub buffer_bytes: AtomicU64,
+}
+
+impl ClientCounters {
+    /// Resets all counters but the present numbers of clients.
+    pub fn reset(&self) {
+        let Self {
+            connected: _,
+            subscribed: _,
+            blocked: _,
+            tracking: _,
+            accepted,
+            rejected,
+            commands,
+            input_bytes,
+            output_bytes,
+            ..
+        } = self;
+        let closed = [&self.output_limit_closed, &self.query_limit_closed, &self.evicted];
+        for counter in
+            [accepted, rejected, commands, input_bytes, output_bytes].iter().chain(&closed)
+        {
+            counter.store(0, Ordering::Relaxed);
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! The parts of user management that belong to one node: the users of its configuration, and its
+//! log of what its clients were denied.
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Mutex, PoisonError};
+
+use crate::config::raw;
+use crate::engine::acl::{Denied, Seed};
+use crate::engine::reply::Reply;
+use crate::numbers::Millis;
+
+use crate::config::acl_file::UserLines;
+
+/// Equal denials that are no further apart than this share one entry.
+const ENTRY_AGE_MAX_MS: Millis = 60_000;
+
+/// The users of the configuration, and this node's log and counters of denials.
+#[derive(Default)]
+pub struct OwnUsers {
+    /// The user lines of the configuration, or of the ACL file.
+    pub lines: UserLines,
+    /// The file that ACL LOAD reads; empty without one.
+    pub file: PathBuf,
+    pub log: AclLog,
+    pub denied: DenialCounters,
+}
+
+/// Counters for INFO.
+#[derive(Default)]
+pub struct DenialCounters {
+    pub auth: AtomicU64,
+    pub command: AtomicU64,
+    pub key: AtomicU64,
+    pub channel: AtomicU64,
+}
+
+impl OwnUsers {
+    pub fn new(lines: UserLines, file: PathBuf) -> Self {
+        Self { lines, file, ..Self::default() }
+    }
+
+    /// The users that this node brings to a cluster that has none yet.
+    pub fn seed(&self, requirepass: &str, all_channels: bool) -> Seed {
+        Seed { requirepass: raw::bytes(requirepass), all_channels, users: self.lines.clone() }
+    }
+}
+
+/// The denials to clients of this node, the latest first.
+#[derive(Default)]
+pub struct AclLog(Mutex<Log>);
+
+#[derive(Default)]
+struct Log {
+    entries: VecDeque<Entry>,
+    next_id: u64,
+}
+
+struct Entry {
+    denied: Denied,
+    count: u64,
+    id: u64,
+    created_ms: Millis,
+    updated_ms: Millis,
+    /// The last client that was denied, as CLIENT INFO describes it.
+    client: Vec<u8>,
+}
+
+impl AclLog {
+    /// Adds `count` equal denials. `now_ms` is since the Unix epoch. Beyond `len_max` entries the
+    /// oldest are removed.
+    pub fn note(
+        &self,
+        denied: Denied,
+        count: u64,
+        client: Vec<u8>,
+        now_ms: Millis,
+        len_max: usize,
+    ) {
+        if len_max == 0 {
+            return;
+        }
+        let mut log = self.lock();
+        let is_alike = |entry: &Entry| {
+            entry.denied == denied && now_ms.saturating_sub(entry.updated_ms) <= ENTRY_AGE_MAX_MS
+        };
+        let known = log.entries.iter().position(is_alike).and_then(|at| log.entries.remove(at));
+        let entry = match known {
+            Some(known) => {
+                Entry { count: known.count + count, updated_ms: now_ms, client, ..known }
+            }
+            None => {
+                let id = log.next_id;
+                log.next_id += 1;
+                Entry { denied, count, id, created_ms: now_ms, updated_ms: now_ms, client }
+            }
+        };
+        log.entries.push_front(entry);
+        log.entries.truncate(len_max);
+    }
+
+    pub fn clear(&self) {
+        self.lock().entries.clear();
+    }
+
+    /// Replies with the latest `count` entries.
+    pub fn tell(&self, count: usize, now_ms: Millis, reply: &mut Reply) {
+        let log = self.lock();
+        reply.array(count.min(log.entries.len()));
+        for entry in log.entries.iter().take(count) {
+            entry.tell(now_ms, reply);
+        }
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, Log> {
+        // Each change is complete, so the log is sound even if a thread died holding the lock.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Entry {
+    fn tell(&self, now_ms: Millis, reply: &mut Reply) {
+        let integer = |number: Millis| i64::try_from(number).unwrap_or(i64::MAX);
+        reply.map(10);
+        reply.bulk(b"count");
+        reply.integer(integer(self.count));
+        let words: [(&str, &[u8]); 4] = [
+            ("reason", self.denied.reason.as_bytes()),
+            ("context", self.denied.context.as_bytes()),
+            ("object", &self.denied.object),
+            ("username", &self.denied.user),
+        ];
+        for (name, word) in words {
+            reply.bulk(name.as_bytes());
+            reply.bulk(word);
+        }
+        reply.bulk(b"age-seconds");
+        reply.double(now_ms.saturating_sub(self.updated_ms) as f64 / 1000.0);
+        reply.bulk(b"client-info");
+        reply.bulk(self.client.trim_ascii_end());
+        reply.bulk(b"entry-id");
+        reply.integer(integer(self.id));
+        reply.bulk(b"timestamp-created");
+        reply.integer(integer(self.created_ms));
+        reply.bulk(b"timestamp-last-updated");
+        reply.integer(integer(self.updated_ms));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::acl::Denial;
+
+    fn denied(object: &str) -> Denied {
+        Denied::new(&Denial::Key(object.as_bytes()), "toplevel", b"u")
+    }
+
+    fn told(log: &AclLog, count: usize) -> String {
+        let mut reply = Reply::default();
+        log.tell(count, 100_000, &mut reply);
+        String::from_utf8(reply.buffer).unwrap().replace("\r\n", " ")
+    }
+
+    #[test]
+    fn what_is_alike_is_counted_and_the_oldest_go() {
+        let log = AclLog::default();
+        for (object, now_ms) in [("a", 1000), ("b", 2000), ("a", 61_000), ("b", 62_001)] {
+            log.note(denied(object), 1, b"id=1\n".to_vec(), now_ms, 2);
+        }
+        let text = told(&log, 10);
+        // The second denial of `b` came too late to be counted with the first.
+        assert!(text.starts_with("*2 *20 $5 count :1 "), "{text}");
+        assert!(text.contains("$5 count :2 $6 reason $3 key "), "{text}");
+        assert!(text.contains("$11 client-info $4 id=1 $8 entry-id :2 "), "{text}");
+        assert!(text.contains("$17 timestamp-created :1000 "), "{text}");
+        assert!(told(&log, 1).starts_with("*1 "));
+        log.note(denied("c"), 1, Vec::new(), 1, 0);
+        assert_eq!(told(&log, 10), text);
+        log.clear();
+        assert_eq!(told(&log, 10), "*0 ");
+    }
+}

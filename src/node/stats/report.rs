@@ -1,0 +1,220 @@
+//! The content of INFO and similar replies. Each role adds its part, and the net role of the client
+//! formats the whole.
+
+use crate::engine::keyspace::KeyspaceStats;
+use crate::engine::quarantine::Quarantine;
+use crate::engine::timing::Histograms;
+use crate::engine::{CommandStats, Engine};
+use crate::net::peer::{LinkCounters, PeerReport};
+use crate::node::host::process::{self, CpuSeconds};
+use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Term};
+use crate::raft::types::Member;
+use crate::raft::{LogId, Status};
+
+/// The part of the raft role. Default: no cluster.
+#[derive(Clone, Debug, Default)]
+pub struct RaftReport {
+    pub cluster: ClusterId,
+    pub member: MemberId,
+    pub status: Option<Status>,
+    pub links: Vec<PeerReport>,
+    pub counters: LinkCounters,
+    pub snapshots: SnapshotReport,
+    /// The highest commit index that a leader has told this node.
+    pub told_commit_index: Index,
+    /// The reason why the level of the cluster does not rise, as far as this node knows.
+    pub level_held_by: Option<String>,
+    /// The members whose data differ from that of the majority of the voters.
+    pub wrong_members: String,
+    /// Why a node that looks for a cluster, or was admitted to one, does not serve yet.
+    pub waiting: Option<String>,
+    /// Whether this member has had no leader for longer than an election may take.
+    pub is_cut_off: bool,
+    /// Set while the quorum is lost.
+    pub lost_quorum: Option<LostQuorum>,
+}
+
+impl RaftReport {
+    /// The last entry that this node knows to be committed, whether it has that entry or not.
+    pub fn committed(&self) -> Index {
+        let own = self.status.as_ref().map_or(Index::ZERO, |status| status.commit_index);
+        own.max(self.told_commit_index)
+    }
+
+    /// The voters that this node reaches neither directly nor through another member.
+    pub fn voters_gone(&self) -> impl Iterator<Item = &Member> {
+        let is_reached = move |id| {
+            let link = self.links.iter().find(|link| link.id == id);
+            let link = link.filter(|link| !link.is_silent);
+            id == self.member || link.is_some_and(|it| it.state == "connected" || it.via.is_some())
+        };
+        self.status.iter().flat_map(move |Status { configuration, .. }| {
+            let members = configuration.members.iter();
+            members.filter(move |it| configuration.is_voter(it.id) && !is_reached(it.id))
+        })
+    }
+}
+
+/// The knowledge of a survivor whose quorum is lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostQuorum {
+    pub last: LogId,
+    pub slots: Vec<LostSlot>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostSlot {
+    pub slot: String,
+    /// The voter that held the slot.
+    pub known: Option<(MemberId, Boot)>,
+    /// The process that asks to be admitted to the slot.
+    pub asking: Option<Boot>,
+    /// Whether the voter was heard from lately.
+    pub is_heard: bool,
+}
+
+/// Snapshots since the start of the node.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SnapshotReport {
+    /// Snapshots made for other members, and snapshots received from them.
+    pub created: u64,
+    pub received: u64,
+    /// Whether a snapshot is being made, sent or received.
+    pub is_in_progress: bool,
+    /// The last entry of the newest snapshot, made or received.
+    pub last_index: Index,
+    pub last_term: Term,
+    /// Size of the newest snapshot that was read to its end, here or by another member.
+    pub last_bytes: u64,
+    /// The newest own snapshot: time from its begin until a member had read it to its end.
+    pub made_in_ms: Option<Millis>,
+}
+
+/// The part of the apply role.
+#[derive(Clone, Debug, Default)]
+pub struct EngineReport {
+    pub applied_index: Index,
+    /// Only databases that hold keys.
+    pub databases: Vec<DatabaseReport>,
+    pub keyspace: KeyspaceStats,
+    /// Memory that keys and values count for `maxmemory`. It is the same on all nodes.
+    pub memory: usize,
+    /// The smallest memory limit among the voters; 0 if none has reported one.
+    pub memory_ceiling: u64,
+    /// Panics in commands that this node has caught.
+    pub panics: u64,
+    /// Deleted keys whose memory is not freed yet.
+    pub condemned: usize,
+    /// Sessions of all nodes that watch keys, and the number of keys they watch.
+    pub watching_clients: usize,
+    pub watched_keys: usize,
+    /// Keys that waiting clients of all nodes wait for.
+    pub blocking_keys: usize,
+    /// Subscriptions of this node's clients: channels, patterns, shard channels.
+    pub pubsub_channels: usize,
+    pub pubsub_patterns: usize,
+    pub pubsub_shard_channels: usize,
+    /// Keys tracked for clients of this node, pairs of key and client, and prefixes.
+    pub tracked_keys: usize,
+    pub tracked_items: usize,
+    pub tracked_prefixes: usize,
+    pub scripts: ScriptReport,
+    pub quarantine: Quarantine,
+    /// A line of INFO for each replica of Redis's kind.
+    pub replicas: Vec<String>,
+    pub total_commands: u64,
+    pub total_errors: u64,
+    /// Indexed by slot of the command table.
+    pub commands: Vec<CommandStats>,
+    pub histograms: Histograms,
+    /// The number of error replies by error code.
+    pub errors: Vec<(String, u64)>,
+    /// CPU time of the thread that runs the engine.
+    pub thread_cpu: CpuSeconds,
+}
+
+/// Memory and number of scripts and libraries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ScriptReport {
+    /// Memory of the Lua state that is kept between scripts.
+    pub vm_bytes: usize,
+    /// Memory of the cached scripts.
+    pub bytes: usize,
+    pub cached: usize,
+    /// Memory of the libraries, their number, and the number of their functions.
+    pub library_bytes: usize,
+    pub libraries: usize,
+    pub functions: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DatabaseReport {
+    pub number: u8,
+    pub keys: usize,
+    /// Keys that have a deadline.
+    pub volatile: usize,
+    /// The mean remaining time of those keys.
+    pub mean_ttl_ms: Millis,
+    /// Hashes with fields that have a deadline.
+    pub expiring_hashes: usize,
+}
+
+impl EngineReport {
+    pub fn of(engine: &Engine, applied_index: Index) -> Self {
+        // The calling thread is that of apply.
+        let thread_cpu = process::thread_cpu_seconds();
+        Self { thread_cpu, ..Self::default() }.refilled(engine, applied_index)
+    }
+
+    /// The present report, in the buffers of this one. The CPU time stays as it is.
+    pub fn refilled(mut self, engine: &Engine, applied_index: Index) -> Self {
+        let keyspace = &engine.keyspace;
+        let database = |number| DatabaseReport {
+            number,
+            keys: keyspace.len(number),
+            volatile: keyspace.volatile_len(number),
+            mean_ttl_ms: keyspace.mean_ttl_ms(number),
+            expiring_hashes: keyspace.expiring_hash_len(number),
+        };
+        let stats = engine.stats();
+        self.databases.clear();
+        self.databases.extend(engine.keyspace.numbers().map(database).filter(|it| it.keys > 0));
+        self.commands.clone_from(&stats.commands);
+        self.histograms.clone_from(&stats.histograms);
+        self.errors.resize_with(stats.errors.len(), Default::default);
+        for (kept, (code, count)) in self.errors.iter_mut().zip(&stats.errors) {
+            kept.0.clone_from(code);
+            kept.1 = *count;
+        }
+        Self {
+            applied_index,
+            replicas: Vec::new(),
+            keyspace: keyspace.stats(),
+            memory: keyspace.memory(),
+            memory_ceiling: keyspace.ceiling().bytes().unwrap_or(0),
+            panics: engine.panics.on_this_node,
+            condemned: keyspace.condemned_len(),
+            watching_clients: keyspace.watching().len(),
+            watched_keys: keyspace.watching().values().map(|watching| watching.keys.len()).sum(),
+            blocking_keys: engine.waiting().key_count(),
+            pubsub_channels: engine.subscribers.channel_count(),
+            pubsub_patterns: engine.subscribers.pattern_count(),
+            pubsub_shard_channels: engine.subscribers.shard_count(),
+            tracked_keys: engine.tracking.key_count(),
+            tracked_items: engine.tracking.item_count(),
+            tracked_prefixes: engine.tracking.prefix_count(),
+            scripts: ScriptReport {
+                vm_bytes: engine.runtime.bytes(),
+                bytes: engine.scripts.bytes(),
+                cached: engine.scripts.len(),
+                library_bytes: engine.scripts.libraries.bytes(),
+                libraries: engine.scripts.libraries.len(),
+                functions: engine.scripts.libraries.function_count(),
+            },
+            quarantine: engine.quarantine.clone(),
+            total_commands: stats.total_commands,
+            total_errors: stats.total_errors,
+            ..self
+        }
+    }
+}
