@@ -1,22 +1,23 @@
-//! Batches: the commands that one net role has gathered in one pass of its event loop.
+//! Batches: the commands that a net role collects in one pass of its event loop.
 //!
-//! The writes of a pass form one [`Batch`], archived with rkyv: that archive is the payload of the
-//! log entry, sent to every peer and applied in place on every node. The reads of a pass have the
-//! same form but are never archived. [`Commands`] walks over either without decoding anything.
+//! The writes of a pass form one [`Batch`], which is serialized with rkyv. The archive is the
+//! payload of a log entry: it is sent to every peer and applied in place on every node. Reads are
+//! batched in the same layout but never archived. [`Commands`] iterates over either kind without
+//! decoding it.
 //!
-//! `shape` holds, for each command, the word `command | database << 16 | marks << 24`, the word
-//! `argc`, `argc` argument lengths, and the words of the marks; `blob` holds the bytes of all
-//! arguments, one after the other. The name of the command is not an argument.
+//! `shape` is a sequence of 32-bit words. For each command it holds `command | database << 16 |
+//! marks << 24`, then `argc`, the `argc` argument lengths, and any extra words that the marks
+//! require. `blob` holds the concatenated arguments. The command name is not an argument.
 //!
-//! Few commands have marks. Commands that leave something behind for the session of their client
-//! carry its number (2 words, the low one first). EXEC carries the number of the following commands
-//! that are its transaction (1 word); these are of the same batch, hence of the same entry. Three
-//! marks have no words: the command does not count as a use of its keys; the last argument is the
-//! name of a user whose scripts have to be checked; and the name was sent in capitals, which
-//! decides nothing but how it is shown.
+//! Marks are per-command flags, and few commands have any. A command that creates session state
+//! carries the session number (2 words, low word first). EXEC carries the number of following
+//! commands that form its transaction (1 word); they are in the same batch and thus in the same
+//! entry. Three marks need no extra words: the command must not update LRU/LFU data; the last
+//! argument names the user whose ACL applies to a script; and the command name was sent in upper
+//! case, which only affects how it is displayed.
 //!
-//! An argument may be an [`Attachment`]. Then its command is marked, the length has the bit
-//! [`ATTACHED`], and `blob` has the id of the attachment in place of its bytes.
+//! An argument may be an [`Attachment`]. In that case the command is marked, the length has the
+//! [`ATTACHED`] bit set, and `blob` holds the attachment's id instead of its bytes.
 
 use std::borrow::Cow;
 
@@ -34,29 +35,29 @@ use crate::attachment::{Attachment, AttachmentId};
 pub struct Batch {
     shape: Vec<u32_le>,
     blob: Vec<u8>,
-    /// The attachments of all commands, in the order of the arguments.
+    /// The attachments of all commands, in argument order.
     #[rkyv(with = Skip)]
     attached: Vec<Attachment>,
-    /// Arguments that lie in one of these need not be copied.
+    /// Buffers whose contents can be attached instead of copied. See [`Batch::offer`].
     #[rkyv(with = Skip)]
     offered: Vec<Attachment>,
 }
 
-/// The number of the client's session follows. It speaks RESP2 unless [`MARK_RESP3`] is there too.
+/// The client's session number follows. The client uses RESP2 unless [`MARK_RESP3`] is also set.
 const MARK_SESSION: u32 = 1 << 24;
 const MARK_RESP3: u32 = 1 << 25;
 /// A transaction follows.
 const MARK_GROUP: u32 = 1 << 26;
-/// The keys that the command looks at do not count as used.
+/// The command does not update the LRU/LFU data of its keys.
 const MARK_HIDES_USAGE: u32 = 1 << 27;
 /// The last argument is the name of the user.
 const MARK_USER: u32 = 1 << 28;
-/// The name was sent in capitals.
+/// The command name was sent in upper case.
 const MARK_CAPITALS: u32 = 1 << 29;
 /// Some arguments are attachments.
 const MARK_ATTACHED: u32 = 1 << 30;
-/// All known marks. A command with another one is of a later level and is refused: without the mark
-/// it would be another command.
+/// All known marks. Any other mark comes from a higher level, and the command is rejected because
+/// ignoring the mark would change its meaning.
 const MARKS_KNOWN: u32 = MARK_SESSION
     | MARK_RESP3
     | MARK_GROUP
@@ -67,43 +68,42 @@ const MARKS_KNOWN: u32 = MARK_SESSION
 /// The marks that change how a command is run.
 const MARKS_READ: u32 = (u32::MAX << 24) & !MARK_CAPITALS;
 
-/// In the length of an argument: it is an attachment.
+/// Set in an argument's length if the argument is an attachment.
 const ATTACHED: u32 = 1 << 31;
 
-/// Bytes of an attachment's id.
 const ID_BYTES: usize = size_of::<AttachmentId>();
 
-/// The bytes of an archive beside the contents of its vectors: the place of each, and padding.
+/// Size of an archive excluding the contents of its vectors: their headers, plus padding.
 const ARCHIVE_OVERHEAD_BYTES: usize = size_of::<ArchivedBatch>() + align_of::<ArchivedBatch>();
 
-/// The client of a command that leaves something behind for it.
+/// Identifies the client of a command that creates session state, such as WATCH or BLPOP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// Number of its session among those of its node, never used twice by a process.
+    /// The session number, unique for the lifetime of the node's process.
     pub session: u64,
     pub protocol: Protocol,
 }
 
-/// The properties of a client that decide how its command is run. Most clients have none.
+/// Client properties that affect how a command runs. Most clients have none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sender<'a> {
-    /// The client has asked by CLIENT NO-TOUCH that its commands do not count as a use of keys.
+    /// CLIENT NO-TOUCH is on: the client's commands do not update LRU/LFU data.
     pub hides_usage: bool,
-    /// The user's name, if the command is a script and that user may not run every command.
+    /// The ACL user name, if the command is a script and the user is restricted.
     pub user: Option<&'a [u8]>,
 }
 
-/// A command as it was called.
+/// A command id together with the letter case in which the client sent the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Called {
     pub id: CommandId,
-    /// The name was sent in capitals. The first letter decides: a name in mixed letters is shown in
-    /// one case.
+    /// Whether the name was sent in upper case, judging by its first letter. A mixed-case name is
+    /// therefore displayed in a single case.
     pub in_capitals: bool,
 }
 
 impl Called {
-    /// Precondition: `name` is that of command `id` in letters of any case.
+    /// Precondition: `name` is the name of command `id`, ignoring case.
     #[inline]
     pub fn by(name: &[u8], id: CommandId) -> Self {
         Self { id, in_capitals: name.first().is_some_and(u8::is_ascii_uppercase) }
@@ -124,7 +124,7 @@ impl Batch {
         self.push_marked(0, command, database, arguments);
     }
 
-    /// Adds a command that does not count as a use of its keys.
+    /// Adds a command that does not update the LRU/LFU data of its keys.
     pub fn push_unnoticed(&mut self, command: CommandId, database: u8, arguments: &[&[u8]]) {
         self.push_marked(MARK_HIDES_USAGE, command, database, arguments);
     }
@@ -162,7 +162,7 @@ impl Batch {
         self.push_marked(MARK_USER | hides | mark_of(command), command.id, database, &words);
     }
 
-    /// Adds a command that names the client that sent it.
+    /// Adds a command tagged with its client's session.
     pub fn push_for(
         &mut self,
         caller: Caller,
@@ -176,8 +176,8 @@ impl Batch {
         self.push_session(caller.session);
     }
 
-    /// Adds a transaction: EXEC, and the `count` commands of `queued` behind it, in the same batch.
-    /// The watched keys are those of the session of `caller`.
+    /// Adds a transaction: EXEC, followed by the `count` commands in `queued`. EXEC checks the keys
+    /// watched by `caller`'s session.
     pub fn push_transaction(
         &mut self,
         caller: Option<Caller>,
@@ -193,7 +193,7 @@ impl Batch {
         self.append(queued);
     }
 
-    /// Adds a unit of an import: commands that are run as one if the conditions in `words` hold.
+    /// Adds an import unit: commands that run atomically if the conditions in `words` hold.
     pub fn push_unit(&mut self, head: CommandId, words: &[&[u8]], commands: &Batch, count: u32) {
         self.push_marked(MARK_GROUP, head, 0, words);
         self.shape.push(count.into());
@@ -207,8 +207,8 @@ impl Batch {
         self.attached.extend_from_slice(&other.attached);
     }
 
-    /// Long arguments of the commands that are added next may lie in these buffers. They are then
-    /// kept as attachments in place of a copy, until this is called again.
+    /// Offers buffers that may contain long arguments of subsequent commands. Such arguments become
+    /// attachments instead of being copied. The offer lasts until the next call.
     pub fn offer(&mut self, attachments: Vec<Attachment>) {
         self.offered = attachments;
     }
@@ -272,7 +272,7 @@ impl Batch {
         self.shape.is_empty()
     }
 
-    /// Bytes held, for the bounds of the queues that the batch goes through.
+    /// Size in bytes, as counted against queue limits.
     pub fn bytes(&self) -> usize {
         self.archived_bytes() + self.attached_bytes()
     }
@@ -291,10 +291,9 @@ impl Batch {
         self.attached.clear();
     }
 
-    /// The payload of a log entry.
+    /// Serializes the batch into the payload of a log entry.
     pub fn to_archive(&self) -> AlignedVec {
-        // The buffer need not grow: each doubling would cost a copy, and fresh memory that the
-        // kernel has to clear.
+        // Preallocate: each doubling would cost a copy, plus fresh pages that the kernel must zero.
         let room = AlignedVec::with_capacity(self.archived_bytes() + ARCHIVE_OVERHEAD_BYTES);
         rkyv::api::high::to_bytes_in::<_, rkyv::rancor::Error>(self, room)
             .expect("invariant: plain vectors always archive")
@@ -317,13 +316,13 @@ fn mark_of(command: Called) -> u32 {
     if command.in_capitals { MARK_CAPITALS } else { 0 }
 }
 
-/// How many words the marks of a command add to its shape.
+/// The number of extra `shape` words that a command's marks require.
 #[inline]
 fn marked_words(head: u32) -> usize {
     (head & MARK_SESSION != 0) as usize * 2 + (head & MARK_GROUP != 0) as usize
 }
 
-/// Why the payload of an entry is not a batch.
+/// Why an entry's payload is not a valid batch.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum BatchError {
     #[error("the archive is damaged")]
@@ -339,7 +338,7 @@ pub enum BatchError {
 }
 
 impl ArchivedBatch {
-    /// Checks everything that [`Commands`] relies on: to be called once for bytes from a peer.
+    /// Checks everything that [`Commands`] relies on. Call it once on bytes received from a peer.
     pub fn validate(bytes: &[u8]) -> Result<(), BatchError> {
         if Self::read_names(bytes)?.is_empty() { Ok(()) } else { Err(BatchError::Attached) }
     }
@@ -355,7 +354,7 @@ impl ArchivedBatch {
         let mut names = Vec::new();
         let mut words = self.shape.iter().map(|word| word.to_native());
         let mut blob_len = 0usize;
-        // How many commands are still missing of the transaction that is being read.
+        // Commands still expected in the current transaction.
         let mut missing = 0;
         while let Some(head) = words.next() {
             let command = head as u16;
@@ -394,14 +393,14 @@ impl ArchivedBatch {
         if is_whole { Ok(names) } else { Err(BatchError::Shape) }
     }
 
-    /// Walks over a batch that was validated when it arrived, or that this node made.
+    /// Iterates over a batch that was validated on arrival or created by this node.
     ///
-    /// Precondition: it has no attachments.
+    /// Precondition: the batch has no attachments.
     pub fn commands(bytes: &[u8]) -> Commands<'_> {
         Self::commands_with(bytes, &[])
     }
 
-    /// [`Self::commands`] of a batch with all its attachments.
+    /// Like [`Self::commands`], for a batch with attachments. `attached` must hold all of them.
     pub fn commands_with<'a>(bytes: &'a [u8], attached: &'a [Attachment]) -> Commands<'a> {
         let batch = rkyv::access::<ArchivedBatch, rkyv::rancor::Failure>(bytes)
             .expect("invariant: payloads are validated before they enter the log");
@@ -423,13 +422,13 @@ pub struct Command<'a> {
     pub id: CommandId,
     pub database: u8,
     pub arguments: Arguments<'a>,
-    /// The client that sent the command, if that leaves something behind for it.
+    /// The client that sent the command, if the command creates session state.
     pub caller: Option<Caller>,
-    /// How many of the next commands are its transaction.
+    /// If the command starts a transaction, the number of following commands that belong to it.
     pub group: Option<u32>,
-    /// The properties of its client that decide how it is run.
+    /// Client properties that affect how the command runs.
     pub sender: Sender<'a>,
-    /// Whether its name was sent in capitals.
+    /// Whether the command name was sent in upper case.
     pub in_capitals: bool,
 }
 
@@ -441,27 +440,26 @@ impl<'a> Command<'a> {
         Self { id, database, arguments, caller: None, group: None, sender, in_capitals: false }
     }
 
-    /// Room for [`Commands::read_into`].
+    /// An empty command for [`Commands::read_into`] to fill.
     #[inline(always)]
     pub fn blank() -> Self {
         Self::new(CommandId(0), 0, Arguments::new())
     }
 
-    /// Its name as it was sent.
+    /// The command name, in the letter case that the client used.
     pub fn name(&self) -> Cow<'static, [u8]> {
         let name = spec(self.id).name.as_bytes();
         if self.in_capitals { name.to_ascii_uppercase().into() } else { name.into() }
     }
 
-    /// How it was called.
     pub fn called(&self) -> Called {
         Called { id: self.id, in_capitals: self.in_capitals }
     }
 }
 
 impl<'a> Commands<'a> {
-    /// Reads the next command into a blank one. A command is large, and to move it costs about as
-    /// much as to read it.
+    /// Reads the next command into a blank one. `Command` is large: returning it by value would
+    /// cost about as much as reading it.
     #[inline(always)]
     pub fn read_into(&mut self, command: &mut Command<'a>) -> Option<()> {
         let (head, rest) = self.shape.split_first()?;
@@ -531,14 +529,14 @@ impl<'a> Commands<'a> {
         }
     }
 
-    /// Passes over the next command, and the transaction that it begins.
+    /// Skips the next command, including its transaction if it starts one.
     pub fn skip_next(&mut self) {
         if let Some(Command { group: Some(count), .. }) = self.next() {
             self.take(count as usize).for_each(drop);
         }
     }
 
-    /// Passes over the next `count` commands, with their transactions, and appends them to `to`.
+    /// Moves the next `count` commands, including their transactions, to the end of `to`.
     pub fn move_next(&mut self, count: usize, to: &mut Batch) {
         let Self { shape, blob, attached } = *self;
         (0..count).for_each(|_| self.skip_next());
@@ -547,15 +545,15 @@ impl<'a> Commands<'a> {
         to.attached.extend_from_slice(&attached[..attached.len() - self.attached.len()]);
     }
 
-    /// Whether this may be more than one command: it is, if there are enough words for two with
-    /// two arguments each.
+    /// A cheap guess at whether several commands remain: true if `shape` is long enough for two
+    /// commands with two arguments each.
     #[inline]
     pub fn may_be_several(&self) -> bool {
         self.shape.len() >= 8
     }
 
-    /// Database and first argument of each command that has one: the key, of most commands. In
-    /// place of an attachment comes its id.
+    /// Yields the database and first argument (usually the key) of each command that has arguments.
+    /// For an attachment it yields the id.
     pub fn first_arguments(&self) -> impl Iterator<Item = (u8, &'a [u8])> {
         let Self { mut shape, mut blob, .. } = *self;
         std::iter::from_fn(move || {
@@ -652,7 +650,7 @@ mod tests {
         let batch = sample();
         let (mut rest, mut moved) = (batch.commands(), Batch::default());
         rest.next();
-        // The fifth begins a transaction of two.
+        // The fifth command starts a transaction of two commands.
         rest.move_next(4, &mut moved);
         let all: Vec<_> = batch.commands().collect();
         assert_eq!(moved.commands().collect::<Vec<_>>(), all[1..7]);

@@ -1,14 +1,15 @@
-//! Waiting clients: those of BLPOP and its like, of XREAD and XREADGROUP with BLOCK, and of LOCK
-//! with WAIT, while there is nothing to reply with.
+//! Blocked clients: BLPOP and similar commands, XREAD and XREADGROUP with BLOCK, and LOCK with
+//! WAIT.
 //!
-//! They are replicated state. A command that finds nothing to reply with leaves a [`Waiter`]
-//! behind, on all nodes alike. After each command or transaction that has changed a key, the
-//! commands of the clients that wait for it are run again, in the order in which they came: in log
-//! order, whatever node they are on. What one of them takes is gone for all nodes; the node that
-//! has the client sends the reply. Time-outs follow the clock of the log.
+//! Blocked clients are replicated state. A command that has nothing to return registers a
+//! [`Waiter`] on every node. After each command or transaction that changes a key, the commands
+//! blocked on that key are retried in log order, regardless of which node their clients are on.
+//! Every node removes the popped elements, and the client's node sends the reply. Timeouts use the
+//! log clock.
 //!
-//! A leader that does not hear of a node passes its clients over ([`BlockedClients::pass_over`]). What was
-//! taken for clients that certainly did not get it returns ([`super::handover`]).
+//! When the leader loses contact with a node, that node's clients are skipped
+//! ([`BlockedClients::pass_over`]). Elements popped for a client that definitely did not receive
+//! them are put back ([`super::handover`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,98 +22,101 @@ use super::reply::{Protocol, Reply};
 use crate::limits::WAITING_BYTES_MAX;
 use crate::numbers::{MemberId, Millis};
 
-/// A waiting client and its command.
+/// A blocked client and its command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Waiter {
     pub session: SessionId,
     pub protocol: Protocol,
     pub database: u8,
     pub command: CommandId,
-    /// The arguments for running it again, without anything that depends on when it came.
+    /// The arguments for retrying the command, normalized so that they do not depend on when it
+    /// arrived.
     pub arguments: Vec<SmallBytes>,
-    /// The client waits for any one of these; each is named once.
+    /// The keys that the client is blocked on, without duplicates.
     pub keys: Vec<SmallBytes>,
-    /// When the wait ends; `Millis::MAX`: never. With [`UNTIL`]: when the command is run again.
+    /// When the command times out, or `Millis::MAX` for never. With [`UNTIL`], the time of the next
+    /// retry.
     pub deadline_ms: Millis,
 }
 
-/// The first argument of a waiting XREADGROUP with CLAIM, which time alone may serve. The end of
-/// the wait follows, then the arguments of the client.
+/// Prefixed to the arguments of a blocked XREADGROUP with CLAIM, which can become ready through the
+/// passage of time alone. It is followed by the timeout deadline, then the client's arguments.
 pub const UNTIL: &[u8] = b"UNTIL";
 
-/// Reads the argument behind [`UNTIL`].
+/// Parses the deadline that follows [`UNTIL`].
 pub fn end_of_wait(argument: &[u8]) -> Option<Millis> {
     str::from_utf8(argument).ok()?.parse().ok()
 }
 
-/// The end of a wait.
+/// A client that has been unblocked, and the outcome.
 #[derive(Debug)]
 pub struct Served {
     pub session: SessionId,
     pub end: WaitEnd,
 }
 
-/// How a wait ends for the client.
+/// The outcome of a blocking command.
 #[derive(Debug)]
 pub enum WaitEnd {
     Reply(Vec<u8>),
-    /// A reply with elements that return if the client cannot get it. They were taken by the entry
-    /// `index`.
+    /// A reply whose elements must be put back if it cannot be delivered. Log entry `index` popped
+    /// them.
     Elements {
         reply: Vec<u8>,
         index: u64,
     },
-    /// The client was passed over, since its node was silent, or its elements have returned. If it
-    /// is there after all, its node sends this batch, by which it waits anew.
+    /// The client was skipped because its node was unreachable, or its elements were put back. If
+    /// it is still connected, its node proposes this batch to block it again.
     Again(Batch),
 }
 
-/// The outcome of a wait that was due.
+/// What happens when a blocked client's deadline passes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Due {
     Ended,
-    /// The command of this waiting client has to be run again: time alone may serve it.
+    /// This blocked client's command must be retried, since enough time may have passed for it to
+    /// succeed.
     Again(u64),
 }
 
-/// How a wait ends without anything to reply with.
+/// Why a client was unblocked without receiving data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unserved {
     TimedOut,
     Unblocked,
 }
 
-/// The reply to a client whose wait CLIENT UNBLOCK has ended with an error.
+/// The reply to a client unblocked by CLIENT UNBLOCK with ERROR.
 pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ERR too many clients wait for keys")]
 pub struct TooManyBlocked;
 
-/// Invariant: `by_session`, `by_key`, `by_lock` and `deadlines` tell of the waiters in `waiters`,
-/// and of no others; each session has at most one.
+/// Invariant: `by_session`, `by_key`, `by_lock` and `deadlines` index only the entries of
+/// `waiters`. Each session has at most one waiter.
 #[derive(Debug, Default)]
 pub struct BlockedClients {
-    /// By the order in which they came.
+    /// Keyed by arrival order.
     waiters: BTreeMap<u64, Waiter>,
     next_number: u64,
     by_session: BTreeMap<SessionId, u64>,
-    /// Those that wait for what a key may get.
+    /// Clients blocked until a key receives data.
     by_key: BTreeMap<Place, BTreeSet<u64>>,
-    /// Those that wait until a key is gone, and then take it.
+    /// Clients blocked until they can acquire a lock, that is, until its key is gone.
     by_lock: BTreeMap<Place, BTreeSet<u64>>,
     deadlines: BTreeSet<(Millis, u64)>,
     bytes: usize,
     group_readers: usize,
-    /// What was taken for clients and may have to return.
+    /// Popped elements that may have to be put back.
     pub handovers: Handovers,
     served: Vec<Served>,
-    /// The commands whose waits have ended in vain since these were last taken.
+    /// Commands unblocked without data since the last [`Self::take_unserved`].
     unserved: Vec<(CommandId, Unserved)>,
 }
 
 impl Waiter {
-    /// Whether it reads for a group, which may go while it waits.
+    /// Whether the client reads for a consumer group, which can be deleted while it is blocked.
     fn is_of_group(&self) -> bool {
         spec(self.command).awaits == Some(Awaited::Group)
     }
@@ -121,10 +125,10 @@ impl Waiter {
         spec(self.command).awaits == Some(Awaited::Lock)
     }
 
-    /// The end of the wait, and the arguments of the client.
+    /// The timeout deadline and the client's original arguments.
     fn end_and_arguments(&self) -> (Millis, &[SmallBytes]) {
         match &self.arguments[..] {
-            // A client that begins like this gets a syntax error.
+            // A client cannot forge this prefix: it would get a syntax error.
             [word, end_ms, said @ ..] if self.is_of_group() && **word == *UNTIL => {
                 (end_of_wait(end_ms).unwrap_or(self.deadline_ms), said)
             }
@@ -141,7 +145,7 @@ impl Waiter {
 }
 
 impl BlockedClients {
-    /// Adds a waiting client, in the place of what its session waited for before.
+    /// Blocks a client, replacing any earlier waiter of the same session.
     pub fn add(&mut self, keyspace: &mut Keyspace, waiter: Waiter) -> Result<(), TooManyBlocked> {
         self.drop_session(keyspace, waiter.session);
         self.handovers.forget_session(waiter.session);
@@ -170,7 +174,6 @@ impl BlockedClients {
         self.waiters.insert(number, waiter);
     }
 
-    /// Ends a wait.
     pub fn remove(&mut self, keyspace: &mut Keyspace, number: u64) -> Option<Waiter> {
         let waiter = self.waiters.remove(&number)?;
         self.bytes -= waiter.bytes();
@@ -197,17 +200,17 @@ impl BlockedClients {
         }
     }
 
-    /// The number of the first client, from `from` on, that waits for a key.
+    /// The number of the first client blocked on a key, starting at `from`.
     pub fn next_of_key(&self, place: &Place, from: u64) -> Option<u64> {
         self.by_key.get(place)?.range(from..).next().copied()
     }
 
-    /// The number of the first client that waits for this lock.
+    /// The number of the first client blocked on this lock.
     pub fn next_for_lock(&self, place: &Place) -> Option<u64> {
         self.by_lock.get(place)?.first().copied()
     }
 
-    /// Whether a client waits that has to be told when its key is gone.
+    /// Whether any XREADGROUP is blocked. Such a client must be unblocked when its key is deleted.
     pub fn has_group_readers(&self) -> bool {
         self.group_readers > 0
     }
@@ -216,12 +219,12 @@ impl BlockedClients {
         self.waiters.get(&number)
     }
 
-    /// All waiters, in the order in which they came.
+    /// All waiters, in arrival order.
     pub fn waiters(&self) -> &BTreeMap<u64, Waiter> {
         &self.waiters
     }
 
-    /// How many keys clients wait for.
+    /// The number of keys that clients are blocked on.
     pub fn key_count(&self) -> usize {
         self.by_key.len() + self.by_lock.len()
     }
@@ -234,12 +237,13 @@ impl BlockedClients {
         self.by_session.contains_key(&session)
     }
 
-    /// When the next wait ends.
+    /// The earliest deadline of any blocked client.
     pub fn next_deadline(&self) -> Option<Millis> {
         self.deadlines.first().map(|(deadline_ms, _)| *deadline_ms)
     }
 
-    /// Ends the first wait that is due at `clock_ms`, unless its command has to be run again.
+    /// Times out the first client whose deadline has passed at `clock_ms`, unless its command must
+    /// be retried instead.
     pub fn time_out_next(&mut self, keyspace: &mut Keyspace, clock_ms: Millis) -> Option<Due> {
         let (_, number) = *self.deadlines.first().filter(|(at_ms, _)| *at_ms <= clock_ms)?;
         let (end_ms, _) = self.waiters.get(&number)?.end_and_arguments();
@@ -250,7 +254,7 @@ impl BlockedClients {
         Some(Due::Ended)
     }
 
-    /// Sets when the command of a waiting client is run again.
+    /// Schedules the next retry of a blocked client's command.
     pub fn put_off(&mut self, number: u64, next_try_ms: Millis) {
         let Some(waiter) = self.waiters.get_mut(&number) else { return };
         self.deadlines.remove(&(waiter.deadline_ms, number));
@@ -260,7 +264,7 @@ impl BlockedClients {
         }
     }
 
-    /// Ends the wait of a session. Returns whether it waited.
+    /// Unblocks a session. Returns whether it was blocked.
     pub fn end_session(
         &mut self,
         keyspace: &mut Keyspace,
@@ -271,8 +275,8 @@ impl BlockedClients {
         number.is_some_and(|number| self.end(keyspace, number, how))
     }
 
-    /// Ends the waits of all clients of a member. They begin anew, with their whole time, if the
-    /// member is there after all. Returns how many there were.
+    /// Skips all blocked clients of a member and returns their number. If the member is in fact
+    /// alive, they block again with their full timeout.
     pub fn pass_over(&mut self, keyspace: &mut Keyspace, member: MemberId) -> usize {
         let numbers: Vec<u64> = self.of_member(member).map(|(_, number)| *number).collect();
         for number in &numbers {
@@ -283,7 +287,7 @@ impl BlockedClients {
         numbers.len()
     }
 
-    /// The client begins to wait anew, with its whole time, if it is still there.
+    /// Asks the client's node to block it again with its full timeout, if it is still connected.
     pub fn let_wait_again(&mut self, waiter: &Waiter) {
         let (_, arguments) = waiter.end_and_arguments();
         let arguments: Vec<&[u8]> = arguments.iter().map(|argument| &**argument).collect();
@@ -299,12 +303,12 @@ impl BlockedClients {
         self.by_session.range(first..=SessionId { member, number: u64::MAX })
     }
 
-    /// Whether a client of the member waits.
+    /// Whether any client of the member is blocked.
     pub fn has_member(&self, member: MemberId) -> bool {
         self.of_member(member).next().is_some()
     }
 
-    /// The members whose clients wait, or have got elements that may have to return, in order.
+    /// The members, in order, that have blocked clients or elements that may have to be put back.
     pub fn members(&self) -> impl Iterator<Item = MemberId> {
         let from = |id: u64| {
             let first = SessionId { member: MemberId(id), number: 0 };
@@ -327,12 +331,12 @@ impl BlockedClients {
         true
     }
 
-    /// Notes the reply to a waiting client.
+    /// Records the reply to an unblocked client.
     pub fn note_served(&mut self, session: SessionId, reply: Reply) {
         self.served.push(Served { session, end: WaitEnd::Reply(reply.buffer) });
     }
 
-    /// Notes the reply to a waiting client with elements that may have to return.
+    /// Records a reply whose elements may have to be put back.
     pub fn note_handed_over(
         &mut self,
         keyspace: &Keyspace,
@@ -347,7 +351,7 @@ impl BlockedClients {
         self.handovers.hand_over(Handover { index, at_ms, waiter: Some(waiter), taken });
     }
 
-    /// Tells which commands have waited in vain since the last call.
+    /// Reports the commands that were unblocked without data since the last call.
     #[inline]
     pub fn take_unserved(&mut self, mut report: impl FnMut(CommandId, Unserved)) {
         for (command, how) in self.unserved.drain(..) {
@@ -359,7 +363,7 @@ impl BlockedClients {
         std::mem::take(&mut self.served)
     }
 
-    /// Drops the waiting clients whose members are not in the cluster.
+    /// Drops the blocked clients of members that have left the cluster.
     pub fn keep_members(&mut self, keyspace: &mut Keyspace, is_member: impl Fn(MemberId) -> bool) {
         let gone = self.waiters.iter().filter(|(_, waiter)| !is_member(waiter.session.member));
         let gone: Vec<u64> = gone.map(|(number, _)| *number).collect();
@@ -368,12 +372,12 @@ impl BlockedClients {
         }
     }
 
-    /// Goes on numbering as another node does.
+    /// Restores the waiter counter from a snapshot.
     pub fn set_next_number(&mut self, next_number: u64) {
         self.next_number = next_number;
     }
 
-    /// Adds a waiting client as another node has it. Returns false if that cannot be.
+    /// Restores a blocked client from a snapshot. Returns false if it is invalid or a duplicate.
     #[must_use]
     pub fn restore(&mut self, keyspace: &mut Keyspace, number: u64, waiter: Waiter) -> bool {
         let is_new = !self.waiters.contains_key(&number) && !self.is_waiting(waiter.session);

@@ -1,15 +1,16 @@
-//! The memory budget of a request. It depends only on replicated state, so all nodes refuse the
-//! same requests.
+//! Per-request memory budgets. They depend only on replicated state, so all nodes reject the same
+//! requests.
 //!
-//! - A command whose result or working memory can be much larger than its arguments is marked in
-//!   the command table (`amplifies`), and checks its [`Room`] before it allocates. Every other
-//!   command adds at most a small multiple of its arguments, plus [`COMMAND_GROWTH_BYTES`].
-//! - A script or transaction has a [`Budget`] for all its commands together, undo log included, and
-//!   is rolled back if it exceeds that (`rollback`).
-//! - Above [`Ceiling::data_bytes_max`], commands that add data are refused, which ends a pipeline.
+//! - A command whose result or working memory can far exceed its arguments is marked `amplifies` in
+//!   the command table, and checks its [`Room`] before allocating. Any other command adds at most a
+//!   small multiple of its argument size, plus [`COMMAND_GROWTH_BYTES`].
+//! - A script or transaction has one [`Budget`] for all its commands, including the undo log, and
+//!   is rolled back if it exceeds the budget (`rollback`).
+//! - Above [`Ceiling::data_bytes_max`], commands that add data are rejected. This limits what a
+//!   pipeline can add.
 //!
-//! Replies are not part of this budget: they exist on one node only, which bounds them by its own
-//! free memory ([`super::reply::ReplyBound`]).
+//! Replies are not part of the budget. They exist on one node only, which limits them according to
+//! its own free memory ([`super::reply::ReplyBound`]).
 //!
 //! [`Ceiling::data_bytes_max`]: super::ceiling::Ceiling::data_bytes_max
 
@@ -39,21 +40,21 @@ impl Room {
         if bytes <= self.0 { Ok(()) } else { Err(CommandError::OverBudget) }
     }
 
-    /// Checks the counted size of a collection that is being built. Its tables grow by doubling, so
-    /// it takes up to twice that for a moment.
+    /// Checks the accounted size of a collection under construction. Its tables grow by doubling,
+    /// so it can briefly need twice that size.
     #[inline]
     pub fn check_growing(self, bytes: usize) -> Result<(), CommandError> {
         self.check(bytes.saturating_mul(2))
     }
 
-    /// Collects items whose number depends on the data.
+    /// Collects a data-dependent number of items, and fails if they do not fit.
     pub fn collect<T>(self, items: impl Iterator<Item = T>) -> Result<Vec<T>, CommandError> {
         let count_max = self.0 / 2 / size_of::<T>();
         let items: Vec<T> = items.take(count_max + 1).collect();
         if items.len() <= count_max { Ok(items) } else { Err(CommandError::OverBudget) }
     }
 
-    /// Sets bytes aside for the rest of the command.
+    /// Reserves bytes for the rest of the command.
     #[inline]
     pub fn take(&mut self, bytes: usize) -> Result<(), CommandError> {
         self.check(bytes)?;
@@ -62,12 +63,12 @@ impl Room {
     }
 }
 
-/// The bounds of one script or transaction, fixed when it begins.
+/// The memory limits of one script or transaction, fixed when it starts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Budget {
-    /// Bound of the counted size of the data.
+    /// Limit on the accounted size of the data.
     data_bytes_max: usize,
-    /// Bound of the data and the undo log together.
+    /// Limit on the data plus the undo log.
     held_bytes_max: usize,
 }
 
@@ -82,7 +83,7 @@ impl Budget {
             let overshoot = (maxmemory / REQUEST_OVERSHOOT_SHARE).max(REQUEST_OVERSHOOT_BYTES_MIN);
             maxmemory.max(start).saturating_add(overshoot)
         });
-        // A request that does not grow the data may always run: it may be the one that cleans up.
+        // Always allow a request that does not grow the data: it may be the one that frees memory.
         let by_ceiling = match ceiling.is_any_voter_short() {
             true => start,
             false => ceiling.data_bytes_max().max(start),
@@ -93,7 +94,7 @@ impl Budget {
         }
     }
 
-    /// Whether the request is within its bounds if it adds `bytes` to the data.
+    /// Whether the request stays within its budget after adding `bytes` of data.
     #[inline]
     pub fn allows(self, keyspace: &Keyspace, bytes: usize) -> bool {
         let data_bytes = keyspace.memory().saturating_add(bytes);
@@ -106,14 +107,14 @@ impl Budget {
     }
 }
 
-/// The part of the headroom that a script or transaction gets for its changes. A script gets as
-/// much again for the arguments and the reply of one command.
+/// The share of the headroom that a script or transaction may use for its changes. A script gets
+/// the same amount again for the arguments and reply of one command.
 #[inline]
 pub(super) fn request_share(keyspace: &Keyspace) -> usize {
     keyspace.ceiling().headroom(keyspace.memory()) / REQUEST_HEADROOM_SHARE
 }
 
-/// An upper bound of what a command that does not amplify adds to the data.
+/// An upper bound on the data added by a command that is not marked `amplifies`.
 pub(super) fn growth_bound(arguments: &[&[u8]]) -> usize {
     /// More than the fixed cost of any key, element or deadline.
     const BYTES_PER_ARGUMENT: usize = 256;
@@ -127,15 +128,15 @@ impl Context<'_> {
         let spec = spec(self.command);
         debug_assert!(spec.may_amplify() || !spec.is_write(), "'{}' is not marked", spec.name);
         match self.checkpoints.budget() {
-            // The source has accepted the command, so refusing it would lose data.
+            // The import source has already accepted the command, so rejecting it would lose data.
             _ if self.is_imported => Room::UNLIMITED,
             Some(budget) => Room(budget.room(self.keyspace).0.max(COMMAND_GROWTH_BYTES)),
             None => Room(self.keyspace.ceiling().headroom(self.keyspace.memory())),
         }
     }
 
-    /// Checks that the string at `key` can be changed in place and extended to `end(len)` bytes.
-    /// Extending it, or changing it for the first time, may move it to a new allocation.
+    /// Checks that there is room to modify the string at `key` in place and extend it to `end(len)`
+    /// bytes. Extending the string, or modifying it for the first time, may reallocate it.
     pub(super) fn check_string_change(
         &self,
         key: &[u8],

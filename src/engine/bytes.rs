@@ -1,4 +1,4 @@
-//! A byte string of 24 bytes that holds up to 22 bytes in place: keys, fields and members.
+//! A 24-byte string type that stores up to 22 bytes inline. Used for keys, fields and members.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -11,7 +11,7 @@ pub const INLINE_MAX: usize = 22;
 
 const _: () = assert!(size_of::<SmallBytes>() == 24);
 
-/// Bytes that do not change their length. Compares, orders and hashes like the slice it holds.
+/// A fixed-length byte string. Compares, orders and hashes like the slice it holds.
 #[derive(Clone)]
 pub struct SmallBytes(Repr);
 
@@ -45,7 +45,6 @@ impl SmallBytes {
         }
     }
 
-    /// Bytes held outside of the value itself.
     pub fn heap_bytes(&self) -> usize {
         match &self.0 {
             Repr::Inline { .. } => 0,
@@ -54,7 +53,8 @@ impl SmallBytes {
     }
 }
 
-/// `one == other`, without a call for short strings: their two ends cover all bytes.
+/// Equivalent to `one == other`, but avoids a function call for short strings by comparing their
+/// overlapping first and last bytes.
 #[inline(always)]
 pub fn are_same(one: &[u8], other: &[u8]) -> bool {
     #[inline(always)]
@@ -147,7 +147,7 @@ impl Ord for SmallBytes {
     }
 }
 
-/// As for slices, so that [`Borrow`] holds.
+/// Hashes like a slice, as [`Borrow`] requires.
 impl Hash for SmallBytes {
     #[inline]
     fn hash<H: Hasher>(&self, state: &mut H) {

@@ -1,7 +1,7 @@
 //! The memory ceiling of the cluster: the smallest memory limit among its voters.
 //!
-//! Each voter reports its limit through the log. The reports are replicated state, so every budget
-//! that is derived from them is the same on all nodes.
+//! Each voter reports its limit through the log. The reports are replicated state, so budgets
+//! derived from them are the same on all nodes.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,18 @@ use crate::limits::{
 };
 use crate::numbers::MemberId;
 
-/// A voter's report on its memory.
+/// A voter's memory limit and memory pressure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct MemoryReport {
     pub limit_bytes: u64,
-    /// The process is close to its limit, whatever the data counts.
+    /// The process is close to its limit, regardless of the accounted data size.
     pub is_short: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ceiling {
     reports: BTreeMap<MemberId, MemoryReport>,
-    /// The smallest limit, and whether any voter is short. `None` without reports.
+    /// The smallest limit, and whether any voter is low on memory. `None` if there are no reports.
     worst: Option<MemoryReport>,
 }
 
@@ -46,16 +46,17 @@ impl Ceiling {
         self.worst.is_some_and(|worst| worst.is_short)
     }
 
-    /// The counted size of the data above which nothing may grow.
+    /// The accounted data size above which growth is rejected.
     pub fn data_bytes_max(&self) -> usize {
         self.bytes().map_or(usize::MAX, |bytes| (bytes - reserve(bytes)) as usize)
     }
 
-    /// Bytes that one command may allocate while the data counts `data_bytes`.
+    /// Bytes that one command may allocate when the accounted data size is `data_bytes`.
     ///
-    /// Real memory differs between nodes, so this is an estimate: data takes a quarter more than it
-    /// counts, and the log and client buffers take a second reserve. Large values have less
-    /// overhead than that, so a part of the distance to [`Ceiling::data_bytes_max`] always stays.
+    /// Actual memory use differs between nodes, so this is an estimate: it assumes 25% overhead on
+    /// the data, and a second reserve for the log and client buffers. Large values have less
+    /// overhead, so the result never drops below a fraction of the space left under
+    /// [`Ceiling::data_bytes_max`].
     #[inline]
     pub fn headroom(&self, data_bytes: usize) -> usize {
         let Some(bytes) = self.bytes() else { return usize::MAX };

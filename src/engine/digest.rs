@@ -1,4 +1,4 @@
-//! Digests of parts of the whole state.
+//! Partial digests of the replicated state, for consistency checks.
 
 use super::Engine;
 use super::acl::User;
@@ -6,9 +6,9 @@ use super::keyspace::{Part, digest_of};
 use crate::level::Feature;
 
 impl Engine {
-    /// The digest of one part of the state. It is equal on nodes that have applied the same
-    /// entries. Outside of the keyspace it covers settings, counts, and one user per round, so that
-    /// all parts take about the same time.
+    /// The digest of one part of the state, equal on nodes that have applied the same entries.
+    /// Besides the keyspace it covers settings, counters and one ACL user per round, so that all
+    /// parts take about the same time.
     pub fn digest_of_part(&self, part: Part) -> u64 {
         let of_rest = self.digest_of_rest(part).wrapping_add(self.digest_of_safety() as u64);
         self.keyspace.digest_of_part(part).wrapping_add(of_rest)
@@ -38,7 +38,7 @@ mod tests {
     use crate::engine::testing::{check, engine};
     use crate::level::Level;
 
-    /// A snapshot of an older node turns the first user into the second.
+    /// A snapshot from an older node turns the first user into the second.
     #[test]
     fn a_rule_that_was_split_shows_from_level_4_on() {
         let digest = |level, rules| {

@@ -1,4 +1,4 @@
-//! The errors of clients, in Redis's exact words. A [`CommandError`] is a reply: it never travels
+//! Client errors, with Redis's exact texts. A [`CommandError`] is a reply and is never propagated
 //! through I/O code.
 
 use std::borrow::Cow;
@@ -48,7 +48,7 @@ pub enum CommandError {
     InvalidExpire(&'static str),
     #[error("ERR wrong number of arguments for '{0}' command")]
     Arity(Cow<'static, str>),
-    /// Any other error: the whole text after the `-`, with its code.
+    /// Any other error: the full text after the `-`, including the error code.
     #[error("{0}")]
     Text(Cow<'static, str>),
 }
@@ -58,7 +58,7 @@ impl CommandError {
         Self::Text(Cow::Borrowed(text))
     }
 
-    /// The reply to an EXEC whose transaction this error discards.
+    /// The reply to EXEC when this error aborts the transaction.
     pub(super) fn aborting_exec(&self) -> Self {
         Self::Text(format!("EXECABORT Transaction discarded because of: {self}").into())
     }

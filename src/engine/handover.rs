@@ -1,15 +1,15 @@
-//! Elements that were taken for waiting clients, kept in case they have to return.
+//! Handovers: elements popped for blocked clients, remembered in case they must be put back.
 //!
-//! A push serves a waiting client on all nodes, but only the client's own node can send the reply.
-//! If that node finds the client gone, or certainly never learned of the push, the element returns
-//! to the place that it came from (`RAFT.RETURN`). So each hand-over is remembered: for a session
-//! until it waits again, and for [`HANDED_OVER_MS`] and [`HANDED_OVER_BYTES_MAX`] at most. What is
-//! forgotten counts as delivered.
+//! A push unblocks a client on all nodes, but only the client's own node can send the reply. If
+//! that node finds the client disconnected, or definitely never learned of the push, `RAFT.RETURN`
+//! puts the element back in its original position. Each handover is therefore remembered until the
+//! session blocks again, subject to [`HANDED_OVER_MS`] and [`HANDED_OVER_BYTES_MAX`]. A forgotten
+//! handover counts as delivered.
 //!
-//! A lock that a client has waited for returns in the same way: it is free again.
+//! A lock granted to a blocked client is handled the same way: it is released.
 //!
-//! A moved element (BLMOVE) is in its second list whatever becomes of the client, and an entry of a
-//! stream stays pending for its group, so neither is remembered here.
+//! BLMOVE and XREADGROUP need no handover. Whatever happens to the client, a moved element is in
+//! the destination list, and a stream entry stays pending in its group.
 
 use std::collections::BTreeMap;
 
@@ -20,43 +20,43 @@ use super::types::list::{End, List};
 use crate::limits::{HANDED_OVER_BYTES_MAX, HANDED_OVER_MS};
 use crate::numbers::{MemberId, Millis};
 
-/// What a waiting command has taken, and from where.
+/// What a blocked command popped, and from which key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Taken {
     pub place: Place,
     pub elements: Elements,
 }
 
-/// Elements in the order in which they were taken.
+/// Elements in the order in which they were popped.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Elements {
     /// From the front of a list.
     First(Vec<SmallBytes>),
     /// From the back of a list.
     Last(Vec<SmallBytes>),
-    /// Members of a sorted set with the bits of their scores.
+    /// Sorted set members, with their scores as raw bits.
     Scored(Vec<(SmallBytes, u64)>),
-    /// None: the client got the lock of this key.
+    /// No elements: the client acquired the lock on this key.
     Lock,
 }
 
-/// Elements that were taken for a client.
+/// Elements popped for one client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Handover {
-    /// The index of the entry that served the client.
+    /// The index of the log entry that unblocked the client.
     pub index: u64,
     pub at_ms: Millis,
-    /// The client and its command. `None`: the elements have returned. They are kept to find the
-    /// places of others that return later.
+    /// The client and its command, or `None` once the elements have been put back. The record is
+    /// then kept in order to position elements that are put back later.
     pub waiter: Option<Waiter>,
     pub taken: Taken,
 }
 
-/// Invariant: `by_session` and `returned` name hand-overs of `all`, and each is named by one of
-/// them.
+/// Invariant: each handover in `all` is indexed by either `by_session` or `returned`, and these
+/// index nothing else.
 #[derive(Clone, Debug, Default)]
 pub struct Handovers {
-    /// In the order in which elements were first taken.
+    /// Ordered by when the elements were first popped.
     all: BTreeMap<u64, Handover>,
     next_number: u64,
     by_session: BTreeMap<SessionId, u64>,
@@ -95,7 +95,7 @@ impl Elements {
 }
 
 impl Handover {
-    /// The bytes that it counts.
+    /// The accounted size in bytes.
     pub fn bytes(&self) -> usize {
         let of_waiter = self.waiter.as_ref().map_or(0, Waiter::bytes);
         size_of::<Self>() + of_waiter + self.taken.place.1.len() + self.taken.elements.bytes()
@@ -108,13 +108,13 @@ impl Handovers {
         self.all.is_empty()
     }
 
-    /// In the order in which elements were first taken.
+    /// Ordered by when the elements were first popped.
     pub fn all(&self) -> impl Iterator<Item = &Handover> {
         self.all.values()
     }
 
-    /// Remembers what is handed to a client now. Elements that have returned and are taken again
-    /// keep their number, so that they still belong before those that were taken after them.
+    /// Records a new handover. Elements that were put back and are now popped again keep their
+    /// number, so they stay ahead of elements that were first popped after them.
     pub fn hand_over(&mut self, handover: Handover) {
         match self.returned_before(&handover.taken) {
             Some(number) => {
@@ -125,20 +125,20 @@ impl Handovers {
         }
     }
 
-    /// The number of the returned elements with which `taken` begins.
+    /// The number of the put-back handover whose elements `taken` starts with, if any.
     fn returned_before(&self, taken: &Taken) -> Option<u64> {
         let numbers = self.returned.get(&taken.place)?.iter().copied();
         numbers.filter(|it| taken.elements.begin_with(&self.all[it].taken.elements)).min()
     }
 
-    /// Remembers a hand-over behind all others.
+    /// Appends a handover.
     pub fn add(&mut self, handover: Handover) {
         let number = self.next_number;
         self.next_number += 1;
         self.insert(number, handover);
     }
 
-    /// Puts a hand-over in the place of the last one to the same session.
+    /// Inserts a handover, replacing the session's previous one.
     fn insert(&mut self, number: u64, handover: Handover) {
         match &handover.waiter {
             Some(waiter) => {
@@ -156,14 +156,15 @@ impl Handovers {
         }
     }
 
-    /// The session waits again, so it has got its elements.
+    /// Called when the session blocks again, which proves that it received its elements.
     pub fn forget_session(&mut self, session: SessionId) {
         if let Some(number) = self.by_session.get(&session).copied() {
             self.remove(number);
         }
     }
 
-    /// The session has renewed the lock at `place`, so a late RAFT.RETURN must not free it.
+    /// Called when the session renews the lock at `place`, so that a late RAFT.RETURN cannot
+    /// release it.
     pub fn forget_lock(&mut self, session: SessionId, place: &Place) {
         let number = self.by_session.get(&session);
         if number.is_some_and(|number| self.all[number].taken.place == *place) {
@@ -171,7 +172,7 @@ impl Handovers {
         }
     }
 
-    /// A client begins to wait for `keys`: no element that has returned there is left.
+    /// Called when a client blocks on `keys`: any elements put back there must be gone by now.
     #[inline]
     pub fn forget_returned(&mut self, database: u8, keys: &[SmallBytes]) {
         if self.returned.is_empty() {
@@ -184,8 +185,8 @@ impl Handovers {
         }
     }
 
-    /// Forgets what was handed over too long ago. What stands behind elements that were taken again
-    /// waits for them.
+    /// Forgets expired handovers, oldest number first. Elements that were popped again keep their
+    /// number but have a newer time, so they delay the expiry of later handovers.
     #[inline]
     pub fn forget_old(&mut self, clock_ms: Millis) {
         while let Some((number, oldest)) = self.all.first_key_value()
@@ -195,12 +196,12 @@ impl Handovers {
         }
     }
 
-    /// A database is emptied: nothing returns to it.
+    /// Called when a database is flushed, so that no elements are put back into it.
     pub fn forget_database(&mut self, database: u8) {
         self.forget(|handover| handover.taken.place.0 == database);
     }
 
-    /// Nothing is handed over any more: all elements count as delivered.
+    /// Forgets all handovers, so that all elements count as delivered.
     pub fn forget_all(&mut self) {
         self.forget(|_| true);
     }
@@ -213,7 +214,7 @@ impl Handovers {
         }
     }
 
-    /// Two databases change places, and the elements belong to their keys.
+    /// Called for SWAPDB, so that handovers follow their keys.
     pub fn swap_databases(&mut self, first: u8, second: u8) {
         if first == second || self.is_empty() {
             return;
@@ -251,30 +252,31 @@ impl Handovers {
         Some(handover)
     }
 
-    /// The index of the entry that served the session last, if its elements may have to return.
+    /// The index of the log entry that last unblocked the session, if its elements may have to be
+    /// put back.
     pub fn index_of(&self, session: SessionId) -> Option<u64> {
         Some(self.all.get(self.by_session.get(&session)?)?.index)
     }
 
-    /// The number of what the session got from the entry `index`.
+    /// The number of the handover that log entry `index` made to the session.
     pub fn find(&self, session: SessionId, index: u64) -> Option<u64> {
         self.by_session.get(&session).copied().filter(|number| self.all[number].index == index)
     }
 
-    /// The numbers of what clients of the member got from entries behind `index`.
+    /// The numbers of the handovers made to the member's clients by log entries after `index`.
     pub fn of_member_behind(&self, member: MemberId, index: u64) -> impl Iterator<Item = u64> {
         let first = SessionId { member, number: 0 };
         let sessions = self.by_session.range(first..=SessionId { member, number: u64::MAX });
         sessions.map(|(_, number)| *number).filter(move |number| self.all[number].index > index)
     }
 
-    /// The member of the next session from `first` on that has got elements.
+    /// The member of the first session at or after `first` that has a handover.
     pub(super) fn member_from(&self, first: SessionId) -> Option<MemberId> {
         self.by_session.range(first..).next().map(|(session, _)| session.member)
     }
 
-    /// Ends a hand-over whose elements return. Returns them with the client that they were taken
-    /// for.
+    /// Cancels a handover so that its elements can be put back. Returns the client and the
+    /// elements.
     pub fn take_back(&mut self, number: u64) -> Option<(Waiter, Taken)> {
         let mut handover = self.remove(number)?;
         let waiter = handover.waiter.take()?;
@@ -285,8 +287,8 @@ impl Handovers {
         Some((waiter, taken))
     }
 
-    /// How many elements at this end of a list have returned and were taken before the hand-over
-    /// `number`, so that its elements belong behind them.
+    /// Counts the put-back elements at this end of a list that were popped before handover
+    /// `number`. That handover's elements must be inserted after them.
     pub fn count_before(&self, number: u64, place: &Place, end: End, list: &List) -> usize {
         let Some(numbers) = self.returned.get(place) else { return 0 };
         let earlier = numbers.iter().filter(|other| **other < number);

@@ -1,27 +1,27 @@
-//! The state of an import: which other server the cluster follows, if any, and how far it is. It is
-//! replicated, since the import goes on under the next leader.
+//! Import state: which external server the cluster replicates from, if any, and how far it has got.
+//! This state is replicated so that the next leader can resume the import.
 //!
-//! The data of the source is applied in units. Each carries its number and the position that is
-//! reached with it, and runs as a whole, once, or not at all. So it does no harm to propose a unit
-//! again, or after another leader has begun. A session is the work of one leader between two
-//! connections to the source; units of an earlier one are refused.
+//! The source's data is applied in units. Each unit carries a sequence number and the replication
+//! position it reaches, and runs atomically and at most once. It is therefore safe to propose a
+//! unit twice, or after another leader has taken over. A session covers one leader's connection to
+//! the source; units from earlier sessions are rejected.
 
 use super::number::parse_integer;
 use crate::numbers::Millis;
 
-/// Bytes of a host name, a user name, a password and the like.
+/// Maximum length of a host name, user name, password or similar argument.
 const ARG_BYTES_MAX: usize = 4096;
 
-/// Bytes of an error that are remembered.
+/// Maximum length of a stored error message.
 const ERROR_BYTES_MAX: usize = 512;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Import {
-    /// The server that the cluster follows.
+    /// The server that the cluster replicates from.
     source: Option<Source>,
-    /// Grows with each source that is named.
+    /// Incremented each time a new source is set.
     epoch: u64,
-    /// The session that may propose units; 0: none.
+    /// The session that may propose units, or 0 for none.
     session: u64,
     reached: Reached,
     progress: Progress,
@@ -31,46 +31,46 @@ pub struct Import {
 pub struct Source {
     pub host: Vec<u8>,
     pub port: u16,
-    /// Empty: the default user.
+    /// Empty for the default user.
     pub user: Vec<u8>,
-    /// Empty: none is given.
+    /// Empty if there is no password.
     pub password: Vec<u8>,
 }
 
-/// How far the state has followed that of the source.
+/// The position reached in the source's replication stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Reached {
     pub phase: Phase,
-    /// The id of the history of the source's writes, and how many bytes of it were applied.
+    /// The source's replication id, and the offset applied so far.
     pub replid: Vec<u8>,
     pub offset: u64,
-    /// The database that the next command of the source is for.
+    /// The database currently selected in the replication stream.
     pub database: u8,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Phase {
-    /// Nothing of the source is known.
+    /// Nothing has been received from the source.
     #[default]
     Empty,
-    /// The snapshot of the source is being read.
+    /// Loading the source's snapshot.
     Loading,
-    /// Its writes are followed.
+    /// Applying the source's replication stream.
     Following,
 }
 
 /// The progress of the import, for INFO.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Progress {
-    /// Units that were applied.
+    /// Units applied so far.
     pub units: u64,
-    /// Commands in these units, and how many of them were answered by an error.
+    /// The number of commands in those units, and how many of them failed.
     pub commands: u64,
     pub errors: u64,
     pub last_error: Vec<u8>,
-    /// Why the import does not go on, if it does not.
+    /// Why the import has failed, or empty if it has not.
     pub failure: Vec<u8>,
-    /// Whether the source is sending, and when that last changed.
+    /// Whether the link to the source is up, and when that last changed.
     pub is_linked: bool,
     pub link_changed_ms: Millis,
 }
@@ -78,7 +78,7 @@ pub struct Progress {
 impl Phase {
     const ALL: [Self; 3] = [Self::Empty, Self::Loading, Self::Following];
 
-    /// The name in commands and snapshots.
+    /// The phase's name in commands and snapshots.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "empty",
@@ -93,7 +93,7 @@ impl Phase {
 }
 
 impl Import {
-    /// Whether the cluster follows another server.
+    /// Whether the cluster replicates from another server.
     pub fn is_active(&self) -> bool {
         self.source.is_some()
     }
@@ -129,7 +129,7 @@ impl Import {
         }
     }
 
-    /// The import as another node has it.
+    /// Restores the import state from a snapshot.
     pub fn restore(
         source: Option<Source>,
         (epoch, session): (u64, u64),
@@ -139,10 +139,10 @@ impl Import {
         Self { source, epoch, session, reached, progress }
     }
 
-    /// Begins to follow a source. Returns false if that one is followed already.
+    /// Starts replicating from `source`. Returns false if it is already the source.
     ///
-    /// Where another one was followed before, the new one is asked to go on from there: it may have
-    /// the same history.
+    /// The position reached with a previous source is kept for a partial resync, since the new
+    /// source may share its history.
     pub(super) fn follow(&mut self, source: Source, now_ms: Millis) -> bool {
         let is_same = |own: &Source| (&own.host, own.port) == (&source.host, source.port);
         let has_failed = !self.progress.failure.is_empty();
@@ -159,32 +159,30 @@ impl Import {
         true
     }
 
-    /// Sets the credentials for the source.
     pub(super) fn set_credentials(&mut self, user: &[u8], password: &[u8]) {
         if let Some(source) = &mut self.source {
             (source.user, source.password) = (user.to_vec(), password.to_vec());
         }
     }
 
-    /// Ends the import.
     pub(super) fn stop(&mut self) {
         *self = Self { epoch: self.epoch, ..Self::default() };
     }
 
-    /// Takes units of this session from here on, if there is a source.
+    /// Accepts units from this session from now on, provided that there is a source.
     pub(super) fn attach(&mut self, session: u64, now_ms: Millis) {
         if !self.is_active() || !self.progress.failure.is_empty() || session == 0 {
             return;
         }
         self.session = session;
         if self.reached.phase == Phase::Loading {
-            // A part of a snapshot is of no use: the import begins anew.
+            // A partial snapshot is useless, so restart the import.
             self.reached = Reached::default();
         }
         self.set_linked(false, now_ms);
     }
 
-    /// The session has lost the source.
+    /// Records that the session has lost its connection to the source.
     pub(super) fn detach(&mut self, session: u64, now_ms: Millis) {
         if self.is_of(session) {
             self.session = 0;
@@ -192,7 +190,7 @@ impl Import {
         }
     }
 
-    /// The session has met something that the import cannot do: it ends for good.
+    /// Fails the import permanently because the session hit something unsupported.
     pub(super) fn fail(&mut self, session: u64, why: &[u8], now_ms: Millis) {
         if self.is_of(session) {
             self.session = 0;
@@ -201,14 +199,14 @@ impl Import {
         }
     }
 
-    /// Why the import must not go on, if a command of the source was answered by an error here. A
-    /// source sends only commands that it has run, so the data differ from then on.
+    /// Why the import must stop, if a replicated command failed here. The source only sends
+    /// commands that it has run, so a failure means that the data has diverged.
     pub fn divergence(&self) -> Option<String> {
         let error = || String::from_utf8_lossy(&self.progress.last_error);
         (self.progress.errors > 0).then(|| format!("a write of the source fails here: {}", error()))
     }
 
-    /// Ends the import if its data differ from those of the source.
+    /// Fails the import if the data has diverged from the source.
     pub(super) fn fail_if_diverged(&mut self, now_ms: Millis) {
         if let Some(why) = self.divergence() {
             self.fail(self.session, why.as_bytes(), now_ms);
@@ -226,12 +224,12 @@ impl Import {
         self.is_active() && session != 0 && self.session == session
     }
 
-    /// Whether a unit is the next one.
+    /// Whether `unit` is the next one in sequence.
     pub(super) fn admits(&self, unit: &Unit) -> bool {
         self.is_of(unit.session) && self.progress.units == unit.number
     }
 
-    /// Notes that a unit with this many commands was run.
+    /// Records that a unit with this many commands has run.
     pub(super) fn advance(&mut self, unit: Unit, commands: u64, now_ms: Millis) {
         self.progress.units += 1;
         self.progress.commands += commands;
@@ -239,28 +237,28 @@ impl Import {
         self.set_linked(true, now_ms);
     }
 
-    /// Notes that a command was answered by this error.
+    /// Records that a command failed with this error.
     pub(super) fn note_error(&mut self, text: &[u8]) {
         self.progress.errors += 1;
         self.progress.last_error = text[..text.len().min(ERROR_BYTES_MAX)].to_vec();
     }
 }
 
-/// The head of a unit, which stands before its commands.
+/// The header that precedes a unit's commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unit {
     pub session: u64,
-    /// How many units were before it.
+    /// The number of preceding units.
     pub number: u64,
-    /// How far the import is once the unit was applied.
+    /// The position after this unit has been applied.
     pub reached: Reached,
 }
 
-/// The first word of the arguments of a unit.
+/// The first argument of a unit header.
 pub const UNIT: &[u8] = b"UNIT";
 
 impl Unit {
-    /// The arguments of the command that begins it.
+    /// The arguments of the command that starts the unit.
     pub fn words(&self) -> [Vec<u8>; 7] {
         let number = |number: u64| number.to_string().into_bytes();
         [
@@ -296,7 +294,7 @@ pub(super) fn unsigned(word: &[u8]) -> Option<u64> {
     parse_integer(word).and_then(|number| u64::try_from(number).ok())
 }
 
-/// Reads the arguments of REPLICAOF, which the node has checked.
+/// Parses the arguments of REPLICAOF, which the node has already validated.
 pub(super) fn source(words: &[&[u8]]) -> Option<Source> {
     let [host, port, user, password] = words else { return None };
     let fits = [host, user, password].iter().all(|word| word.len() <= ARG_BYTES_MAX);

@@ -1,16 +1,16 @@
-//! The records of the locks that LOCK has granted.
+//! Records of the locks granted by LOCK.
 //!
-//! The key of a lock is an ordinary string, the name of its owner, with the lease as its time to
-//! live. So every other command sees an ordinary key, and a lock is free when its key is gone. The
-//! token is beside the keys, in a record of the place. A copy of the key has no record, and gets a
-//! token of its own if its owner locks it.
+//! A lock is an ordinary string key: its value is the owner's name and its TTL is the lease. Other
+//! commands see a normal key, and the lock is free once the key is gone. The fencing token is
+//! stored separately, in a record indexed by database and key. A copy of the key has no record, and
+//! gets its own token if its owner locks it.
 //!
-//! A record goes when its key is gone or has another string. That is looked at behind each command
-//! that has changed the key, as for clients that wait for it.
+//! A record is dropped when its key is deleted or gets a different value. As with blocked clients,
+//! this is checked after each command that changes the key.
 //!
-//! A token is the time of the log in microseconds, and at least one more than the last token. It is
-//! not the index of the entry, since one entry can grant a lock several times, and since the index
-//! begins anew with a new cluster.
+//! A token is the log clock in microseconds, or the previous token plus one if that is larger. The
+//! entry index would not work: one entry can grant a lock several times, and indexes restart in a
+//! new cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,31 +29,29 @@ pub struct Grant {
     pub holder: Option<Holder>,
 }
 
-/// The client of a granted lock, as long as its end may free the lock.
+/// The session that holds a lock, tracked as long as its disconnection could release the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Holder {
     pub session: SessionId,
-    /// The lock ends with the session. Otherwise it does so only if the session ends before the
-    /// client has the reply.
+    /// Release the lock when the session closes. If false, it is released only if the session
+    /// closes before the client receives the reply.
     pub on_close: bool,
 }
 
-/// What a record takes beside its strings, in this module and among the keys that matter to
-/// clients.
+/// Overhead of a record, excluding its strings: here and in the keyspace's index of watched keys.
 const RECORD_BYTES: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ERR too many locks")]
 pub struct TooManyLocks;
 
-/// Invariant: `by_session` and `unanswered` have the places of the grants with a holder, and no
-/// others.
+/// Invariant: `by_session` and `unanswered` index exactly the grants that have a holder.
 #[derive(Debug, Default)]
 pub struct Locks {
     grants: BTreeMap<Place, Grant>,
-    /// The locks that end with their sessions.
+    /// Locks that are released when their session closes.
     by_session: BTreeMap<SessionId, BTreeSet<Place>>,
-    /// The lock of the last command of a session, if that could wait.
+    /// The lock granted by each session's last command, if that command could block.
     unanswered: BTreeMap<SessionId, Place>,
     last_token: u64,
     bytes: usize,
@@ -64,8 +62,8 @@ fn bytes_of(place: &Place, grant: &Grant) -> usize {
 }
 
 impl Locks {
-    /// Notes that `owner` has the lock, and returns the token. An owner that has the lock already
-    /// keeps its token.
+    /// Records that `owner` holds the lock, and returns the token. An owner that already holds the
+    /// lock keeps its token.
     pub fn grant(
         &mut self,
         keyspace: &mut Keyspace,
@@ -104,7 +102,7 @@ impl Locks {
         self.grants.insert(place, grant);
     }
 
-    /// Forgets a grant. The key stays as it is.
+    /// Drops a grant without touching the key.
     pub fn remove(&mut self, keyspace: &mut Keyspace, place: &Place) -> Option<Grant> {
         let grant = self.grants.remove(place)?;
         self.bytes -= bytes_of(place, &grant);
@@ -122,7 +120,8 @@ impl Locks {
         Some(grant)
     }
 
-    /// The session has sent another command that could wait, and so has the reply to the last one.
+    /// Called when the session sends another blocking command, which proves that it received the
+    /// previous reply.
     pub fn note_answered(&mut self, session: SessionId) {
         if let Some(grant) =
             self.unanswered.remove(&session).and_then(|place| self.grants.get_mut(&place))
@@ -131,7 +130,7 @@ impl Locks {
         }
     }
 
-    /// Forgets the grant of a changed key, unless the key still names the owner.
+    /// Drops the grant for a modified key, unless the key still holds the owner's name.
     pub fn review(&mut self, keyspace: &mut Keyspace, place: &Place) {
         if let Some(grant) = self.grants.get(place)
             && !is_owned(keyspace, place, &grant.owner)
@@ -140,8 +139,8 @@ impl Locks {
         }
     }
 
-    /// Forgets the grants that end with a session, and returns the places whose keys still name
-    /// their owners. `has_reply`: the client has the reply to its last command.
+    /// Drops the grants that end with a session, and returns those keys that still hold their
+    /// owner's name. `has_reply` says whether the client received the reply to its last command.
     pub fn end_session(
         &mut self,
         keyspace: &mut Keyspace,
@@ -160,8 +159,8 @@ impl Locks {
         places.into_iter().filter(is_held).collect()
     }
 
-    /// Forgets the grant of a lock if it is still that of this session, and returns whether the key
-    /// still names the owner. An owner that has renewed the lock through another session keeps it.
+    /// Drops a grant if it still belongs to this session, and returns whether the key still holds
+    /// the owner's name. An owner that renewed the lock through another session keeps it.
     pub fn take_back(
         &mut self,
         keyspace: &mut Keyspace,
@@ -176,8 +175,8 @@ impl Locks {
         grant.is_some_and(|grant| is_owned(keyspace, place, &grant.owner))
     }
 
-    /// Lets the locks of sessions whose members are not in the cluster last as long as their
-    /// leases. Such a client may still believe that it has the lock.
+    /// Detaches locks from the sessions of members that have left the cluster, so that they last
+    /// until their leases expire. Such a client may still believe that it holds the lock.
     pub fn keep_members(&mut self, is_member: impl Fn(MemberId) -> bool) {
         let stays = |session: &SessionId| is_member(session.member);
         let Self { grants, by_session, unanswered, .. } = self;
@@ -191,22 +190,22 @@ impl Locks {
         unanswered.retain(|session, _| stays(session));
     }
 
-    /// All grants, in the order of their places.
+    /// All grants, ordered by database and key.
     pub fn grants(&self) -> &BTreeMap<Place, Grant> {
         &self.grants
     }
 
-    /// The last token that was given. 0: none.
+    /// The last token issued, or 0 for none.
     pub fn last_token(&self) -> u64 {
         self.last_token
     }
 
-    /// Goes on counting tokens as another node does.
+    /// Restores the token counter from a snapshot.
     pub fn set_last_token(&mut self, last_token: u64) {
         self.last_token = last_token;
     }
 
-    /// Adds a grant as another node has it. Returns false if that cannot be.
+    /// Restores a grant from a snapshot. Returns false if it is invalid.
     #[must_use]
     pub fn restore(&mut self, keyspace: &mut Keyspace, place: Place, grant: Grant) -> bool {
         let is_single =

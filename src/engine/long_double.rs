@@ -1,10 +1,10 @@
-//! The 80-bit floating-point numbers that Redis computes INCRBYFLOAT with on x86-64, in software:
-//! 64 bits of mantissa, so that 10.5 + 0.1 shows as 10.6. All nodes get the same digits on any
-//! machine.
+//! A software implementation of the 80-bit `long double` that Redis uses for INCRBYFLOAT on x86-64.
+//! With a 64-bit mantissa, 10.5 + 0.1 prints as 10.6, and every node gets the same digits on any
+//! hardware.
 //!
-//! The crate `rustc_apfloat` has the same numbers and sums, but it cannot show them in the form of
-//! Redis, `%.17Lf`, so most of this would remain. Its sums take twice as long, and its texts five
-//! times.
+//! The `rustc_apfloat` crate supports this type, but not Redis's `%.17Lf` formatting, so most of
+//! this module would still be needed. It is also twice as slow at addition and five times as slow
+//! at text conversion.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -12,16 +12,16 @@ use std::fmt;
 /// Redis refuses longer numbers.
 const TEXT_LEN_MAX: usize = 5 * 1024;
 
-/// A finite number has its top bit below 2 to this power.
+/// Finite numbers are smaller than 2 to this power.
 const EXPONENT_END: i64 = 16_384;
 
-/// Half of the smallest number that is not zero is 2 to this power.
+/// 2 to this power is half of the smallest nonzero number.
 const EXPONENT_UNDERFLOW: i64 = -16_446;
 
-/// Digits after the point that are shown: `%.17Lf`.
+/// Decimal places printed, as in `%.17Lf`.
 const FRACTION_DIGITS: usize = 17;
 
-/// `mantissa * 2^exponent`. Invariant: the top bit of the mantissa is set, or it is 0.
+/// `mantissa * 2^exponent`. Invariant: the mantissa is 0 or has its top bit set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LongDouble {
     is_negative: bool,
@@ -37,7 +37,7 @@ impl LongDouble {
     /// The largest finite number.
     pub const MAX: Self = Self { mantissa: u64::MAX, exponent: EXPONENT_END - 64, ..Self::ZERO };
 
-    /// The same on the other side of zero, which has no sign.
+    /// The negation. There is no negative zero.
     pub const fn negated(self) -> Self {
         Self { is_negative: !self.is_negative && !self.is_zero(), ..self }
     }
@@ -50,8 +50,8 @@ impl LongDouble {
         self.is_infinite
     }
 
-    /// Reads decimal and hexadecimal numbers and infinities, with nothing before or after. `None`
-    /// for anything else, for NaN, and for numbers that are too large or too small.
+    /// Parses a decimal or hexadecimal number or an infinity, with no surrounding text. Returns
+    /// `None` for anything else, for NaN, and on overflow or underflow.
     pub fn parse(text: &[u8]) -> Option<Self> {
         if text.len() > TEXT_LEN_MAX {
             return None;
@@ -107,9 +107,8 @@ impl LongDouble {
         Self::rounded(bits, exponent + parts.exponent)
     }
 
-    /// The nearest number to `bits * 2^exponent`; the lowest bit stands for all bits that were cut
-    /// off.
-    /// `None` when it is out of range.
+    /// Rounds `bits * 2^exponent` to the nearest number, treating the lowest bit as a sticky bit.
+    /// Returns `None` if it is out of range.
     fn rounded(bits: u128, exponent: i64) -> Option<Self> {
         if bits == 0 {
             return Some(Self::ZERO);
@@ -142,7 +141,7 @@ impl LongDouble {
         }
         let is_first_larger = (self.exponent, self.mantissa) >= (other.exponent, other.mantissa);
         let (large, small) = if is_first_larger { (self, other) } else { (other, self) };
-        // 62 more bits on the right, and one left free for the carry.
+        // Add 62 guard bits, and leave the top free for the carry.
         let large_bits = u128::from(large.mantissa) << 62;
         let small_bits = u128::from(small.mantissa) << 62;
         let distance = large.exponent - small.exponent;
@@ -162,10 +161,10 @@ impl LongDouble {
     }
 }
 
-/// By their size on the line of numbers.
+/// Numeric order.
 impl PartialOrd for LongDouble {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        // A mantissa has its top bit set, so that the exponent decides first.
+        // Mantissas are normalized, so compare exponents first.
         let magnitude = |it: &Self| (!it.is_zero(), it.is_infinite, it.exponent, it.mantissa);
         let signed = |it: &Self| {
             if it.is_zero() {
@@ -185,7 +184,7 @@ impl PartialOrd for LongDouble {
     }
 }
 
-/// As Redis shows it: without an exponent, at most 17 digits after the point, no zeros at the end.
+/// Formats like Redis: no exponent, at most 17 decimal places, no trailing zeros.
 impl fmt::Display for LongDouble {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = if self.is_infinite {
@@ -209,7 +208,7 @@ impl fmt::Display for LongDouble {
     }
 }
 
-/// To the nearest, ties to even. Precondition: `0 < shift < 128`.
+/// Rounds to nearest, ties to even. Precondition: `0 < shift < 128`.
 fn shift_right_rounded(bits: u128, shift: u32) -> u128 {
     let quotient = bits >> shift;
     let rest = bits & ((1 << shift) - 1);
@@ -217,7 +216,7 @@ fn shift_right_rounded(bits: u128, shift: u32) -> u128 {
     quotient + u128::from(rest > half || (rest == half && quotient & 1 == 1))
 }
 
-/// Digits without the point, and the power of the base (of 2 for hexadecimal) that they count.
+/// The digits without the point, and their exponent (base 10, or base 2 for hexadecimal).
 struct Parts {
     digits: Vec<u32>,
     exponent: i64,
@@ -252,7 +251,7 @@ impl Parts {
     }
 }
 
-/// An exponent, of which more than a million is as good as a million.
+/// Parses an exponent, saturating at one million.
 fn exponent(text: &[u8]) -> Option<i64> {
     let (is_negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
@@ -268,7 +267,8 @@ fn exponent(text: &[u8]) -> Option<i64> {
     Some(if is_negative { -value } else { value })
 }
 
-/// A natural number of any size: its words, the lowest first. Invariant: the last word is not 0.
+/// An arbitrary-precision unsigned integer, as little-endian limbs. Invariant: the last limb is not
+/// 0.
 #[derive(Clone, Debug, Default)]
 struct Natural(Vec<u32>);
 
@@ -346,7 +346,7 @@ impl Natural {
         }
     }
 
-    /// Precondition: `other` is not larger.
+    /// Precondition: `other <= self`.
     fn subtract(&mut self, other: &Self) {
         let mut borrow = 0i64;
         for (position, word) in self.0.iter_mut().enumerate() {
@@ -358,8 +358,7 @@ impl Natural {
         self.trim();
     }
 
-    /// The top 100 bits, the lowest of them set when bits below were, and the power of 2 they
-    /// count.
+    /// The top 100 bits and their binary exponent. The lowest bit is a sticky bit.
     fn top_bits(&self) -> (u128, i64) {
         let cut = self.bits().saturating_sub(100);
         let mut top = 0u128;
@@ -379,13 +378,14 @@ impl Natural {
         (top | u128::from(lost), cut as i64)
     }
 
-    /// At least 66 bits of `self / divisor`, the lowest of them set when there is a rest, and the
-    /// power of 2 they count.
+    /// At least 66 bits of `self / divisor` and their binary exponent. The lowest bit is set if
+    /// there is a remainder.
     fn quotient_bits(mut self, divisor: &Self) -> (u128, i64) {
         const QUOTIENT_BITS: usize = 67;
         let shift = (QUOTIENT_BITS + divisor.bits()).saturating_sub(self.bits());
         self.shift_left(shift);
-        // The divisor is brought to the top of the dividend, then down one bit at a time.
+        // Long division: align the divisor with the top of the dividend, then shift it down bit by
+        // bit.
         let distance = self.bits() - divisor.bits();
         let mut scaled = divisor.clone();
         scaled.shift_left(distance);
@@ -437,7 +437,7 @@ impl Natural {
 mod tests {
     use super::*;
 
-    /// Expected sums are what redis-server answers on x86-64.
+    /// The expected sums come from redis-server on x86-64.
     #[test]
     fn sums_show_the_digits_of_redis() {
         let huge = "1".to_owned() + &"0".repeat(40);

@@ -1,9 +1,9 @@
-//! Keyspace notifications: the classes of events that are reported, and the messages about them.
+//! Keyspace notifications: event classes, and the Pub/Sub messages generated from events.
 //!
-//! Commands report the keys that they change ([`Keyspace::notify`]), and those that they read and
-//! do not find. Each node makes the messages for its own subscribers, as it applies the command:
-//! they stand in one order with those of PUBLISH, on all nodes. The classes are the same on all
-//! nodes. Without any, an event costs one branch.
+//! Commands report the keys they change ([`Keyspace::notify`]) and the keys they fail to find. Each
+//! node generates the messages for its own subscribers while applying the command, so all nodes
+//! order them identically relative to PUBLISH. The enabled classes are the same on all nodes. With
+//! none enabled, an event costs one branch.
 
 use bitflags::bitflags;
 
@@ -13,13 +13,13 @@ use super::keyspace::Keyspace;
 use super::pubsub::Subscribers;
 
 bitflags! {
-    /// The flags of `notify-keyspace-events`: classes of events, and the channels for their
-    /// messages.
+    /// The flags of `notify-keyspace-events`: which event classes to publish, and on which
+    /// channels.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
     pub struct EventClasses: u16 {
-        /// Channels that are named after the keys.
+        /// Publish on channels named after the key.
         const KEYSPACE = 1;
-        /// Channels that are named after the events.
+        /// Publish on channels named after the event.
         const KEYEVENT = 1 << 1;
         const GENERIC = 1 << 2;
         const STRING = 1 << 3;
@@ -30,16 +30,16 @@ bitflags! {
         const EXPIRED = 1 << 8;
         const EVICTED = 1 << 9;
         const STREAM = 1 << 10;
-        /// A command looks for a key that does not exist.
+        /// A command looked up a key that does not exist.
         const MISS = 1 << 11;
-        /// Events of types that modules bring. There are none.
+        /// Events of module types. Never raised, since modules are not supported.
         const MODULE = 1 << 12;
-        /// A key is made.
+        /// A key was created.
         const NEW = 1 << 13;
     }
 }
 
-/// The letter of each class, in the order of Redis's text.
+/// The letter of each class, in the order in which Redis prints them.
 const LETTERS: [(u8, EventClasses); 14] = [
     (b'g', EventClasses::GENERIC),
     (b'$', EventClasses::STRING),
@@ -57,7 +57,7 @@ const LETTERS: [(u8, EventClasses); 14] = [
     (b'm', EventClasses::MISS),
 ];
 
-/// The error for a letter that stands for no class.
+/// The error for an unknown class letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")]
 pub struct UnknownClass;
@@ -75,7 +75,7 @@ impl EventClasses {
         .union(Self::STREAM)
         .union(Self::MODULE);
 
-    /// Reads letters in any order, as CONFIG SET takes them.
+    /// Parses class letters in any order, as CONFIG SET does.
     pub fn parse(text: &[u8]) -> Result<Self, UnknownClass> {
         let class = |letter: &u8| match letter {
             b'A' => Ok(Self::ALL),
@@ -86,7 +86,8 @@ impl EventClasses {
         text.iter().try_fold(Self::empty(), |all, letter| Ok(all.union(class(letter)?)))
     }
 
-    /// The letters as CONFIG GET writes them. Redis leaves `n` out beside `A`, which would lose it.
+    /// The letters as shown by CONFIG GET. Unlike Redis, this keeps `n` when `A` is set, since
+    /// omitting it would lose the flag.
     pub fn text(self) -> String {
         let has_all = self.contains(Self::ALL);
         let is_shown =
@@ -96,14 +97,14 @@ impl EventClasses {
         first.chain(letters.map(|(letter, _)| char::from(*letter))).collect()
     }
 
-    /// The classes that are reported: none, if there is no channel for the messages.
+    /// The classes that are actually published: none unless `K` or `E` is set.
     pub fn told(self) -> Self {
         let channels = Self::KEYSPACE.union(Self::KEYEVENT);
         if self.intersects(channels) { self.difference(channels) } else { Self::empty() }
     }
 }
 
-/// An event of a key.
+/// A keyspace event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     pub class: EventClasses,
@@ -112,13 +113,13 @@ pub struct Event {
     pub key: SmallBytes,
 }
 
-/// Whether a command that changes keys reports those that it does not find.
+/// Whether this write command raises key-miss events.
 #[doc(hidden)]
 pub fn tells_misses(command: &str) -> bool {
     named(command).is_some_and(|spec| spec.tells_misses)
 }
 
-/// Turns the events that the keyspace has gathered into messages.
+/// Publishes the events that the keyspace has collected.
 pub fn publish_events(keyspace: &mut Keyspace, subscribers: &mut Subscribers) {
     publish(keyspace.take_events(), keyspace.event_classes(), subscribers);
 }

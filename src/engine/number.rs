@@ -1,8 +1,8 @@
-//! Numbers as Redis reads and writes them.
+//! Redis-compatible parsing and formatting of numbers.
 
 use super::error::CommandError;
 
-/// A 64-bit signed integer in its one canonical form: no sign but `-`, no leading zero, no space.
+/// Parses a 64-bit signed integer in canonical form: no `+`, leading zeros or spaces.
 pub fn parse_integer(bytes: &[u8]) -> Option<i64> {
     let (negative, digits) = match bytes {
         [b'-', rest @ ..] => (true, rest),
@@ -23,13 +23,13 @@ pub fn parse_integer(bytes: &[u8]) -> Option<i64> {
     if negative { 0i64.checked_sub_unsigned(value) } else { i64::try_from(value).ok() }
 }
 
-/// [`parse_integer`] with the error that most commands answer.
+/// Like [`parse_integer`], but fails with the usual command error.
 pub fn integer(bytes: &[u8]) -> Result<i64, CommandError> {
     parse_integer(bytes).ok_or(CommandError::NotInteger)
 }
 
-/// A double as Redis takes it: decimal, hexadecimal or infinite, with nothing before or after; not
-/// NaN, and neither too large nor too small.
+/// Parses a double as Redis does: decimal, hexadecimal or infinity, with no surrounding text.
+/// Rejects NaN, overflow and underflow.
 pub fn parse_float(bytes: &[u8]) -> Option<f64> {
     let unsigned = bytes.strip_prefix(b"-").or(bytes.strip_prefix(b"+")).unwrap_or(bytes);
     if let [b'0', b'x' | b'X', hexadecimal @ ..] = unsigned {
@@ -48,12 +48,12 @@ pub fn parse_float(bytes: &[u8]) -> Option<f64> {
     (!value.is_nan() && !too_large && !too_small).then_some(value)
 }
 
-/// [`parse_float`] with the error that most commands answer.
+/// Like [`parse_float`], but fails with the usual command error.
 pub fn float(bytes: &[u8]) -> Result<f64, CommandError> {
     parse_float(bytes).ok_or(CommandError::NotFloat)
 }
 
-/// The part of a hexadecimal number after `0x`, with at most 16 digits.
+/// Parses the part of a hexadecimal number after `0x`, up to 16 digits.
 fn parse_hexadecimal(bytes: &[u8]) -> Option<f64> {
     let text = std::str::from_utf8(bytes).ok()?.to_ascii_lowercase();
     let (mantissa, exponent) = match text.split_once('p') {
@@ -70,8 +70,8 @@ fn parse_hexadecimal(bytes: &[u8]) -> Option<f64> {
     (value.is_finite() && (value != 0.0 || mantissa == 0.0)).then_some(value)
 }
 
-/// A double as Redis 7.2 shows it: an integer that fits 63 bits in full, all else by its shortest
-/// digits that read back as the same double, with an exponent where that is shorter.
+/// Formats a double like Redis 7.2. Integers that fit in 63 bits are printed in full. Other values
+/// use the shortest digits that round-trip, with an exponent if that is shorter.
 pub fn format_double(out: &mut Vec<u8>, value: f64) {
     if value.is_nan() {
         return out.extend_from_slice(b"nan");
@@ -103,7 +103,7 @@ fn format_shortest(out: &mut Vec<u8>, value: f64) {
     let all = format!("{whole}{fraction}");
     let significant = all.trim_start_matches('0');
     let digits = significant.trim_end_matches('0');
-    // value = digits * 10^power, and its first digit counts 10^first.
+    // value = digits * 10^power, and the first digit has weight 10^first.
     let power = exponent - fraction.len() as i32 + (significant.len() - digits.len()) as i32;
     let first = power + digits.len() as i32 - 1;
     if power >= 0 && first < digits.len() as i32 + 7 {

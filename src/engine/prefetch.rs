@@ -1,4 +1,4 @@
-//! Runs commands one after the other, with the data that each reads in the cache already.
+//! Runs the commands of a batch while prefetching the data of upcoming commands into the CPU cache.
 
 use super::Engine;
 use super::batch::{Batch, Commands};
@@ -11,10 +11,10 @@ use crate::numbers::Millis;
 #[doc(hidden)]
 pub use super::compat::Ahead;
 
-/// The commands of a batch, of which up to [`WARM_RUN`] are looked at before they are run.
+/// The commands of a batch, prefetched up to [`WARM_RUN`] at a time.
 pub struct Prefetched<'a> {
     commands: Commands<'a>,
-    /// How many more calls the prefetched data is for.
+    /// Calls remaining until the next prefetch.
     left: usize,
 }
 
@@ -23,20 +23,20 @@ impl<'a> Prefetched<'a> {
         Self { commands, left: 0 }
     }
 
-    /// As [`Commands::skip_next`].
+    /// See [`Commands::skip_next`].
     pub fn skip_next(&mut self) {
         self.commands.skip_next();
     }
 
-    /// As [`Commands::move_next`].
+    /// See [`Commands::move_next`].
     pub fn move_next(&mut self, count: usize, to: &mut Batch) {
         self.commands.move_next(count, to);
     }
 }
 
 impl Engine {
-    /// As [`Engine::run_next`], with the cache misses of the next commands overlapping instead of
-    /// adding up.
+    /// Like [`Engine::run_next`], but prefetches so that the cache misses of upcoming commands
+    /// overlap.
     #[inline]
     pub fn run_ahead(
         &mut self,

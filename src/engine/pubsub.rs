@@ -1,12 +1,11 @@
-//! The subscriptions of this node's clients, and the messages for them.
+//! The subscriptions of this node's clients, and their pending messages.
 //!
-//! A message is an entry of the log like a write, so every node sees all messages in one order.
-//! Subscriptions are known to the node of the client alone: they are no part of the replicated
-//! state, of digests or of snapshots.
+//! Messages go through the log like writes, so every node sees them in the same order.
+//! Subscriptions are node-local: they are not part of the replicated state, digests or snapshots.
 //!
-//! Messages are gathered for each net role until the apply role takes them. Their bytes have a
-//! bound ([`PUBLISHED_BYTES_MAX`]): beyond it the messages are lost, and their receivers are
-//! closed, since a subscriber that stays connected misses none.
+//! Messages are buffered per net role until the apply role takes them. If a buffer exceeds
+//! [`PUBLISHED_BYTES_MAX`], its messages are dropped and their receivers disconnected, because a
+//! subscriber that stays connected must not miss any message.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,13 +14,13 @@ use crate::glob::glob_match;
 use crate::limits::PUBLISHED_BYTES_MAX;
 use crate::numbers::Stream;
 
-/// The kinds of names that a client can subscribe to.
+/// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {
     Channel,
-    /// A pattern that names of channels fit.
+    /// A glob pattern over channel names.
     Pattern,
-    /// A channel of SPUBLISH. There is one shard, which all nodes have.
+    /// An SPUBLISH channel. There is a single shard, which includes all nodes.
     Shard,
 }
 
@@ -29,11 +28,11 @@ pub enum Topic {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Subscriber {
     pub stream: Stream,
-    /// Known to the net role of that stream only.
+    /// A connection id that is meaningful only to the net role identified by `stream`.
     pub connection: u64,
 }
 
-/// A client begins or ends a subscription.
+/// A client subscribing or unsubscribing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     pub subscriber: Subscriber,
@@ -42,43 +41,44 @@ pub struct Change {
     pub subscribes: bool,
 }
 
-/// The questions of PUBSUB.
+/// A PUBSUB query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// The names of channels that have subscribers, and fit a pattern.
+    /// The channels that have subscribers and match the pattern.
     Channels { topic: Topic, pattern: Option<Vec<u8>> },
-    /// How many subscribers these channels have.
+    /// The number of subscribers of each channel.
     Counts { topic: Topic, channels: Vec<Vec<u8>> },
-    /// How many patterns there are.
+    /// The number of patterns.
     Patterns,
 }
 
 type Names = BTreeMap<Vec<u8>, BTreeSet<Subscriber>>;
 
-/// All subscriptions of the clients of this node.
+/// All subscriptions of this node's clients.
 #[derive(Debug, Default)]
 pub struct Subscribers {
     channels: Names,
     patterns: Names,
     shards: Names,
-    /// By stream, up to the last that has had a subscriber.
+    /// One buffer per net role, up to the last role that has had a subscriber.
     published: Vec<Published>,
     has_published: bool,
 }
 
-/// Messages for the clients of one net role, in the order of the log.
+/// Messages for the clients of one net role, in log order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Published {
-    /// Pattern, channel and payload of each delivery, one after the other.
+    /// The pattern, channel and payload of each delivery, concatenated.
     bytes: Vec<u8>,
     deliveries: Vec<Delivery>,
-    /// The receivers of all deliveries, one after the other.
+    /// The receivers of each delivery, concatenated.
     receivers: Vec<u64>,
-    /// There were too many messages, and none is kept.
+    /// The buffer overflowed and all its messages were dropped.
     pub is_lost: bool,
 }
 
-/// The lengths of bytes, deliveries and receivers for each net role; none while all are 0.
+/// A rollback point: the lengths of `bytes`, `deliveries` and `receivers` for each net role. Empty
+/// if all are 0.
 pub struct PublishedMark(Vec<[usize; 3]>);
 
 #[derive(Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ struct Delivery {
     receivers: usize,
 }
 
-/// A message for the clients that get it by the same subscription.
+/// A message and the clients that receive it through the same subscription.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Message<'a> {
     pub topic: Topic,
@@ -98,7 +98,7 @@ pub struct Message<'a> {
     pub pattern: &'a [u8],
     pub channel: &'a [u8],
     pub payload: &'a [u8],
-    /// [`Subscriber::connection`] of each.
+    /// The [`Subscriber::connection`] of each receiver.
     pub receivers: &'a [u64],
 }
 
@@ -129,8 +129,8 @@ impl Subscribers {
         self.channels.is_empty() && self.patterns.is_empty() && self.shards.is_empty()
     }
 
-    /// Gathers a message for its subscribers. Returns how many clients get it; one that gets it by
-    /// two subscriptions counts twice.
+    /// Queues a message for its subscribers and returns the number of receivers. A client with two
+    /// matching subscriptions counts twice.
     #[inline]
     pub fn publish(&mut self, is_sharded: bool, channel: &[u8], payload: &[u8]) -> usize {
         if self.is_empty() { 0 } else { self.publish_to_some(is_sharded, channel, payload) }
@@ -165,7 +165,7 @@ impl Subscribers {
         PublishedMark(published.iter().map(lengths).collect())
     }
 
-    /// Drops the messages behind the mark. Precondition: none were taken since.
+    /// Drops the messages queued after `mark`. Precondition: no messages have been taken since.
     pub(super) fn rewind(&mut self, mark: &PublishedMark) {
         for (stream, published) in self.published.iter_mut().enumerate() {
             let [bytes, deliveries, receivers] = mark.0.get(stream).copied().unwrap_or_default();
@@ -176,25 +176,26 @@ impl Subscribers {
         self.has_published = self.published.iter().any(|it| !it.is_empty());
     }
 
-    /// Whether there is anything to be taken.
+    /// Whether any messages are queued.
     #[inline]
     pub fn has_published(&self) -> bool {
         self.has_published
     }
 
-    /// Bytes of the messages for the net role that has the most.
+    /// The size of the largest per-role message buffer.
     pub fn published_bytes_max(&self) -> usize {
         self.published.iter().map(Published::bytes).max().unwrap_or(0)
     }
 
-    /// Takes the messages that were gathered for a net role, if there are any.
+    /// Takes the messages queued for a net role, if any.
     pub fn take_published(&mut self, stream: Stream) -> Option<Published> {
         let published = std::mem::take(self.published.get_mut(usize::from(stream))?);
         self.has_published = self.published.iter().any(|it| !it.is_empty());
         (!published.is_empty()).then_some(published)
     }
 
-    /// This node has missed messages, so no subscriber may believe that it has got them all.
+    /// Marks all buffers as lost. Called when this node has missed messages, so that its
+    /// subscribers are disconnected.
     pub fn lose_all(&mut self) {
         for published in &mut self.published {
             *published = Published::lost();
@@ -239,7 +240,8 @@ impl Subscribers {
     }
 }
 
-/// Adds a message for each net role that has some of `subscribers`; returns how many there are.
+/// Queues a message for each net role that owns any of `subscribers`. Returns the number of
+/// subscribers.
 fn gather(
     published: &mut [Published],
     topic: Topic,
@@ -256,7 +258,7 @@ fn gather(
 }
 
 impl Published {
-    /// Stands for messages that were too many.
+    /// A marker for messages dropped on overflow.
     pub fn lost() -> Self {
         Self { is_lost: true, ..Self::default() }
     }
@@ -265,7 +267,7 @@ impl Published {
         self.deliveries.is_empty() && !self.is_lost
     }
 
-    /// Bytes held, for the bounds of the queues that it goes through.
+    /// Size in bytes, as counted against queue limits.
     pub fn bytes(&self) -> usize {
         let deliveries = self.deliveries.len() * size_of::<Delivery>();
         self.bytes.len() + deliveries + self.receivers.len() * size_of::<u64>()
@@ -305,7 +307,7 @@ fn take<'a, T>(rest: &mut &'a [T], len: usize) -> &'a [T] {
 }
 
 impl Message<'_> {
-    /// The name that its receivers have subscribed to.
+    /// The channel or pattern that the receivers subscribed to.
     pub fn name(&self) -> &[u8] {
         match self.topic {
             Topic::Pattern => self.pattern,

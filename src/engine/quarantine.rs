@@ -1,5 +1,5 @@
-//! Requests that have crashed nodes. They are refused until an operator clears them, because
-//! applications retry. The list is replicated state.
+//! Requests that have crashed nodes. Because applications retry, these requests are rejected until
+//! an operator clears them. The list is replicated state.
 
 use std::fmt::Write;
 
@@ -10,22 +10,23 @@ use super::command::{Handler, resolve, spec};
 use super::error::CommandError;
 use crate::limits::QUARANTINED_MAX;
 
-/// An id has the number of the command above these bits, and a hash of the request in them. So
-/// other commands pass without being hashed.
+/// An id holds a hash of the request in this many low bits and the command id above them, so other
+/// commands can be admitted without hashing.
 const HASH_BITS: u32 = 48;
 
-/// Bytes of an argument that a summary shows, and commands of a transaction.
+/// Limits on a summary: bytes shown per argument, and commands shown per transaction.
 const SHOWN_BYTES_MAX: usize = 64;
 const SHOWN_COMMANDS_MAX: usize = 8;
 
 const PAUSED: &str = "NOREPLICAS Writes are paused after a crash until a second voter has joined. \
                       Restart the other nodes, or run RAFT.QUARANTINE RESUME.";
 
-/// A command, or a transaction as a whole.
+/// A single command or a whole transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Request {
     pub id: u64,
-    /// Printable ASCII. It shows no values, since INFO and the log are not as protected as they.
+    /// Printable ASCII. Values are omitted, because INFO and the log are less protected than the
+    /// data.
     pub summary: String,
 }
 
@@ -33,13 +34,13 @@ pub struct Request {
 pub struct Quarantine {
     /// Oldest first, at most [`QUARANTINED_MAX`].
     pub requests: Vec<Request>,
-    /// A survivor of a crash is the only voter. Nothing would outlive a second fatal request, and
-    /// an application that has sent one is likely to send similar ones.
+    /// Set while a crash survivor is the only voter. A second fatal request would destroy all data,
+    /// and an application that sent one is likely to send more.
     pub pauses_writes: bool,
 }
 
 impl Request {
-    /// `rest` holds the commands after `command`, which begin with its transaction if it has one.
+    /// `rest` holds the commands after `command`, starting with its transaction if it has one.
     pub fn of(command: &Command<'_>, rest: &Commands<'_>) -> Self {
         let mut summary = summary_of(command);
         for (position, queued) in queued(command, rest).take(SHOWN_COMMANDS_MAX).enumerate() {
@@ -65,7 +66,7 @@ impl Quarantine {
         self.pauses_writes = true;
     }
 
-    /// The error for a request that must not run. `rest` is as for [`Request::of`].
+    /// The error to return if the request must not run. See [`Request::of`] for `rest`.
     pub(super) fn refusal(
         &self,
         command: &Command<'_>,
@@ -84,7 +85,7 @@ impl Quarantine {
         let is_paused = self.pauses_writes
             && match command.group {
                 None => is_write_of_client(command),
-                // The units of an import have arguments, and are never refused for a time.
+                // A group with arguments is an import unit, and those are never paused.
                 Some(_) if !command.arguments.is_empty() => false,
                 Some(_) => queued(command, rest).any(|queued| is_write_of_client(&queued)),
             };
@@ -92,7 +93,7 @@ impl Quarantine {
     }
 }
 
-/// Nodes keep sessions and the cluster in order through the log, which must go on.
+/// Excludes the internal commands that maintain sessions and the cluster, which must keep running.
 fn is_write_of_client(command: &Command<'_>) -> bool {
     let outer = spec(command.id);
     let is_of_engine = resolve(outer, &command.arguments)
@@ -104,7 +105,7 @@ fn queued<'a>(command: &Command<'_>, rest: &Commands<'a>) -> std::iter::Take<Com
     rest.clone().take(command.group.unwrap_or(0) as usize)
 }
 
-/// Covers what a retry has in common with the original, which is neither session nor user.
+/// Hashes only what a retry shares with the original request, so neither session nor user.
 fn id_of(command: &Command<'_>, rest: &Commands<'_>) -> u64 {
     let mut hash = Xxh3::new();
     let mut add = |command: &Command<'_>| {
@@ -121,7 +122,7 @@ fn id_of(command: &Command<'_>, rest: &Commands<'_>) -> u64 {
     u64::from(command.id.0) << HASH_BITS | hash.digest() >> (u64::BITS - HASH_BITS)
 }
 
-/// The name, the subcommand if there is one, and the first argument: usually the key or the script.
+/// The command name, the subcommand if any, and the first argument (usually the key or script).
 fn summary_of(command: &Command<'_>) -> String {
     let spec = spec(command.id);
     let shown = 1 + usize::from(!spec.subcommands.is_empty());

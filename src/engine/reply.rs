@@ -1,5 +1,5 @@
-//! The only place where replies become RESP, in the protocol version of the connection that asked.
-//! Source: the RESP specification
+//! Encodes replies as RESP, in the protocol version of the requesting connection. All RESP output
+//! is produced here. See the RESP specification
 //! (<https://redis.io/docs/latest/develop/reference/protocol-spec/>).
 
 use super::error::CommandError;
@@ -15,15 +15,16 @@ pub enum Protocol {
     Resp3,
 }
 
-/// How far a [`Reply`] may grow. A write beyond the bound is dropped, and the reply has then
-/// [overflowed](Reply::has_overflowed). Lent values do not count.
+/// A size limit for a [`Reply`]. A write beyond the limit is dropped and marks the reply as
+/// [overflowed](Reply::has_overflowed). [`Lent`] values do not count.
 #[derive(Clone, Copy, Debug)]
 pub enum ReplyBound {
     None,
-    /// Nobody reads the reply, so writes are dropped without an overflow.
+    /// The reply is not needed, so writes are dropped without causing an overflow.
     Discard,
     Bytes(usize),
-    /// As far as the node has memory: the function returns whether it can allocate that many bytes.
+    /// Limited by the node's free memory. The function returns whether that many bytes can be
+    /// allocated.
     FreeMemory(fn(usize) -> bool),
 }
 
@@ -32,16 +33,17 @@ pub enum ReplyBound {
 pub struct Reply {
     pub buffer: Vec<u8>,
     pub protocol: Protocol,
-    /// Long values are lent to the reply, and not copied into the buffer.
+    /// Whether long values are referenced ([`Lent`]) instead of copied into the buffer.
     borrows: bool,
     lent: Vec<Lent>,
     lent_bytes: usize,
     bound: ReplyBound,
-    /// The length up to which `bound` need not be consulted. 0 only with [`ReplyBound::Discard`].
+    /// Up to this length, `bound` need not be checked. Zero only with [`ReplyBound::Discard`].
     limit: usize,
     has_overflowed: bool,
     is_exhausted: bool,
-    /// The length beyond which [`ReplyBound::FreeMemory`] grants the current client nothing.
+    /// With [`ReplyBound::FreeMemory`], the length at which the current client reaches its output
+    /// limit.
     client_limit: usize,
 }
 
@@ -62,7 +64,7 @@ impl Default for Reply {
     }
 }
 
-/// Bytes of a value that belong into the replies, in front of the byte at `at` of their buffer.
+/// A value that is sent without copying. It belongs before offset `at` of the reply buffer.
 #[derive(Clone, Debug)]
 pub struct Lent {
     pub at: usize,
@@ -79,8 +81,8 @@ impl Reply {
         Self { buffer, ..Self::default() }
     }
 
-    /// A reply that may be lent long values, which [`Reply::take_lent`] returns. It writes into
-    /// `buffer`.
+    /// A reply that writes into `buffer`, but references long values instead of copying them.
+    /// [`Reply::take_lent`] returns those values.
     pub fn borrowing(buffer: Vec<u8>) -> Self {
         Self { buffer, borrows: true, ..Self::default() }
     }
@@ -90,7 +92,7 @@ impl Reply {
         self.set_bound_after(bound, REPLY_UNCHECKED_BYTES)
     }
 
-    /// Like [`Reply::set_bound`]; free memory is measured only beyond `unchecked_bytes`.
+    /// Like [`Reply::set_bound`], but checks free memory only beyond `unchecked_bytes`.
     pub fn set_bound_after(&mut self, bound: ReplyBound, unchecked_bytes: usize) -> ReplyBound {
         self.limit = match bound {
             ReplyBound::None => usize::MAX,
@@ -102,26 +104,26 @@ impl Reply {
         std::mem::replace(&mut self.bound, bound)
     }
 
-    /// Whether a write was dropped since the last [`Reply::truncate`], which leaves the reply of
-    /// the running command incomplete.
+    /// Whether a write has been dropped since the last [`Reply::truncate`], leaving the current
+    /// command's reply incomplete.
     #[inline]
     pub fn has_overflowed(&self) -> bool {
         self.has_overflowed
     }
 
-    /// Begins the replies to another client, which is disconnected beyond `bytes_max`.
+    /// Starts the replies to the next client, which is disconnected if they exceed `bytes_max`.
     #[inline]
     pub fn begin_client(&mut self, bytes_max: usize) {
         self.is_exhausted = false;
         self.client_limit = self.buffer.len().saturating_add(bytes_max);
     }
 
-    /// Whether the replies to the current client have reached their bound.
+    /// Whether the replies to the current client have reached their limit.
     pub fn is_exhausted(&self) -> bool {
         self.is_exhausted
     }
 
-    /// Writes a few bytes that the client must get whatever the bound, such as an error.
+    /// Writes a few bytes that the client must receive regardless of the limit, such as an error.
     #[inline]
     pub fn unbounded(&mut self, write: impl FnOnce(&mut Self)) {
         let limit = std::mem::replace(&mut self.limit, usize::MAX);
@@ -146,7 +148,8 @@ impl Reply {
                 Some(limit)
             }
             ReplyBound::FreeMemory(can_allocate) if !self.is_exhausted => {
-                // Growing the buffer copies it, and errors for the remaining commands may follow.
+                // Leave a margin: growing the buffer copies it, and errors for the remaining
+                // commands may follow.
                 self.is_exhausted = needed > self.client_limit
                     || !can_allocate(limit + limit / 4)
                     || self.buffer.try_reserve_exact(self.growth(needed, usize::MAX)).is_err();
@@ -159,8 +162,9 @@ impl Reply {
         limit.is_some()
     }
 
-    /// Bytes to reserve so that the buffer does not have to double by itself before the next check.
-    /// It grows in few steps: each leaves a copy behind, while unused capacity takes no memory.
+    /// Bytes to reserve so that the buffer does not reallocate before the next check. The steps are
+    /// large because each one leaves an old copy in the allocator, whereas untouched capacity uses
+    /// no memory.
     fn growth(&self, needed: usize, max: usize) -> usize {
         let len = (needed + REPLY_UNCHECKED_BYTES).min(max).saturating_add(SHORT_REPLY_BYTES);
         if needed < REPLY_UNCHECKED_BYTES || len <= self.buffer.capacity() {
@@ -169,12 +173,13 @@ impl Reply {
         len.max((4 * self.buffer.len()).min(max)) - self.buffer.len()
     }
 
-    /// Frees the memory of a reply that has overflowed. The client gets only short replies
-    /// from here on, so a transaction cannot fill the memory once for each of its commands.
+    /// Frees the memory of an overflowed reply. From then on the client gets only short replies, so
+    /// a transaction cannot fill the memory again with each of its commands.
     #[cold]
     fn end_overflow(&mut self, written: usize) {
         self.has_overflowed = false;
-        // Shrinking copies what stays, and so does the next write. That must be the smaller part.
+        // Shrinking copies the retained bytes, as does the next write, so shrink only if they are a
+        // small part.
         if self.buffer.len() < written / 4 {
             self.buffer.shrink_to_fit();
         }
@@ -184,19 +189,19 @@ impl Reply {
         }
     }
 
-    /// What was lent to this reply, in order.
+    /// Takes the values that this reply references, in order.
     pub fn take_lent(&mut self) -> Vec<Lent> {
         self.lent_bytes = 0;
         std::mem::take(&mut self.lent)
     }
 
-    /// Bytes written so far, with those of lent values.
+    /// Bytes written so far, including lent values.
     #[inline]
     pub fn written(&self) -> usize {
         self.buffer.len() + self.lent_bytes
     }
 
-    /// Drops all but the first `len` bytes of the buffer, and what was lent behind them.
+    /// Keeps the first `len` bytes of the buffer, and drops any lent values after them.
     #[inline]
     pub fn truncate(&mut self, len: usize) {
         let written = self.buffer.len();
@@ -255,7 +260,7 @@ impl Reply {
         self.buffer.extend_from_slice(b"\r\n");
     }
 
-    /// A status line of any bytes; line breaks become spaces.
+    /// A status line from arbitrary bytes. Line breaks become spaces.
     pub fn simple_bytes(&mut self, bytes: &[u8]) {
         self.line(b'+', bytes);
     }
@@ -269,18 +274,19 @@ impl Reply {
         self.error_bytes(text.as_bytes());
     }
 
-    /// An error line of any bytes; line breaks become spaces, and at the end nothing.
+    /// An error line from arbitrary bytes. Trailing line breaks are dropped, and others become
+    /// spaces.
     pub fn error_bytes(&mut self, bytes: &[u8]) {
         let end = bytes.iter().rposition(|byte| !b"\r\n".contains(byte)).map_or(0, |at| at + 1);
         self.line(b'-', &bytes[..end]);
     }
 
-    /// A number of any length; line breaks in it become spaces. A bulk string for RESP2.
+    /// A RESP3 big number, with line breaks replaced by spaces, or a bulk string in RESP2.
     pub fn big_number(&mut self, digits: &[u8]) {
         if self.is_resp3() { self.line(b'(', digits) } else { self.bulk(digits) }
     }
 
-    /// [`Reply::verbatim`] of any bytes, in a format whose first 3 bytes are sent.
+    /// Like [`Reply::verbatim`], for arbitrary bytes. Only the first 3 bytes of `format` are sent.
     pub fn verbatim_bytes(&mut self, format: &[u8], text: &[u8]) {
         if !self.is_resp3() {
             return self.bulk(text);
@@ -325,7 +331,8 @@ impl Reply {
         if !self.admits(bytes.len()) {
             return;
         }
-        // Long replies are mostly short elements: their header is written as one word.
+        // Long replies consist mostly of short elements, so write their headers with a single
+        // store.
         match bytes.len() {
             len @ 0..10 => self.buffer.extend_from_slice(&[b'$', b'0' + len as u8, b'\r', b'\n']),
             len @ 10..100 => {
@@ -334,7 +341,7 @@ impl Reply {
             }
             len => {
                 self.put_header(b'$', len);
-                // One allocation: the line end must not double a buffer of this size.
+                // Reserve once, so that the trailing CRLF cannot double a buffer of this size.
                 self.buffer.reserve(len + b"\r\n".len());
             }
         }
@@ -342,7 +349,7 @@ impl Reply {
         self.buffer.extend_from_slice(b"\r\n");
     }
 
-    /// The bytes of a string key.
+    /// A string value as a bulk string.
     #[inline]
     pub fn string(&mut self, value: &StringValue) {
         match value.shared() {
@@ -351,7 +358,7 @@ impl Reply {
         }
     }
 
-    /// A bulk string of a long value between other bytes. The value is lent if it may be.
+    /// A bulk string made of `head`, a long value and `tail`. The value is lent if possible.
     #[cold]
     pub fn bulk_around(&mut self, head: &[u8], bytes: SharedBytes, tail: &[u8]) {
         if !self.admits(if self.borrows { 0 } else { bytes.len() }) {
@@ -370,12 +377,12 @@ impl Reply {
         self.buffer.extend_from_slice(b"\r\n");
     }
 
-    /// The null of a missing value: `$-1` or `_`.
+    /// A missing value: `$-1` or `_`.
     pub fn null(&mut self) {
         self.put(if self.is_resp3() { b"_\r\n" } else { b"$-1\r\n" });
     }
 
-    /// The null of a missing aggregate: `*-1` or `_`.
+    /// A missing aggregate: `*-1` or `_`.
     pub fn null_array(&mut self) {
         self.put(if self.is_resp3() { b"_\r\n" } else { b"*-1\r\n" });
     }
@@ -384,7 +391,7 @@ impl Reply {
         self.header(b'*', len);
     }
 
-    /// `pairs` keys, each followed by its value.
+    /// The header of a map with `pairs` key-value pairs.
     pub fn map(&mut self, pairs: usize) {
         if self.is_resp3() { self.header(b'%', pairs) } else { self.header(b'*', pairs * 2) }
     }
@@ -393,7 +400,7 @@ impl Reply {
         self.header(if self.is_resp3() { b'~' } else { b'*' }, len);
     }
 
-    /// Out-of-band data of RESP3; an array for RESP2.
+    /// The header of a RESP3 push message, or of an array in RESP2.
     pub fn push(&mut self, len: usize) {
         self.header(if self.is_resp3() { b'>' } else { b'*' }, len);
     }
@@ -408,14 +415,14 @@ impl Reply {
         self.put(text);
     }
 
-    /// A double of RESP3, a bulk string for RESP2; formatted by [`super::number::format_double`].
+    /// A RESP3 double, or a bulk string in RESP2. Formatted by [`super::number::format_double`].
     pub fn double(&mut self, value: f64) {
         let mut text = Vec::with_capacity(24);
         format_double(&mut text, value);
         self.double_text(&text);
     }
 
-    /// A double in digits of its own. Precondition: `text` is a number.
+    /// A preformatted double. Precondition: `text` is a number.
     pub fn double_text(&mut self, text: &[u8]) {
         if self.is_resp3() {
             self.line(b',', text);
@@ -424,25 +431,25 @@ impl Reply {
         }
     }
 
-    /// Text for people (INFO, CLIENT LIST): a verbatim string of RESP3, a bulk string for RESP2.
+    /// Human-readable text (INFO, CLIENT LIST): a RESP3 verbatim string, or a bulk string in RESP2.
     pub fn verbatim(&mut self, text: &str) {
         self.verbatim_bytes(b"txt", text.as_bytes());
     }
 
-    /// Room for an array header whose length is known only later.
+    /// Marks the position of an aggregate header whose length is not known yet.
     pub fn defer(&mut self) -> Deferred {
         Deferred(self.buffer.len())
     }
 
-    /// Puts the header of an array of `len` elements where [`Reply::defer`] was called.
-    /// Precondition: nothing was lent since then.
+    /// Inserts the header of an array of `len` elements where [`Reply::defer`] was called.
+    /// Precondition: no value has been lent since.
     pub fn fill_array(&mut self, deferred: Deferred, len: usize) {
         let mut header = Reply::default();
         header.array(len);
         self.fill(deferred, header);
     }
 
-    /// The same with the header of a map of `pairs`.
+    /// Like [`Reply::fill_array`], for a map of `pairs` pairs.
     pub fn fill_map(&mut self, deferred: Deferred, pairs: usize) {
         let mut header = Reply::new(self.protocol);
         header.map(pairs);
@@ -456,7 +463,7 @@ impl Reply {
     }
 }
 
-/// Bytes of the first reply in `bytes`. Precondition: they were written by a [`Reply`].
+/// The length of the first reply in `bytes`. Precondition: a [`Reply`] wrote them.
 pub fn first_reply_len(bytes: &[u8]) -> usize {
     let (mut at, mut missing) = (0, 1u64);
     while missing > 0 {
@@ -475,7 +482,7 @@ pub fn first_reply_len(bytes: &[u8]) -> usize {
     at
 }
 
-/// A place in a reply, see [`Reply::defer`].
+/// A position in a reply. See [`Reply::defer`].
 #[must_use]
 #[derive(Debug)]
 pub struct Deferred(usize);
@@ -556,7 +563,7 @@ mod tests {
             at += first_reply_len(&reply.buffer[at..]);
             found.push(at);
         }
-        // The two nulls of RESP2 are two replies.
+        // In RESP2, the two nulls are separate replies.
         found.retain(|end| *end != ends[4] + 5);
         assert_eq!(found, ends);
     }

@@ -1,7 +1,7 @@
-//! Iterators that resume within a collection, for snapshots that write a large value in parts.
+//! Resumable iterators over collections, for snapshots that write a large value in parts.
 //!
-//! Each yields the items of the plain iterator from position `start` on. A table is entered at that
-//! position directly, so that writing a value in parts takes linear time.
+//! Each yields the items of the normal iterator from position `start`. Tables seek to that position
+//! directly, so writing a value in parts takes linear time.
 
 use super::types::hash::{Hash, HashEncoding};
 use super::types::set::{Member, Set, SetEncoding};
@@ -22,7 +22,7 @@ pub fn scores(set: &SortedSet, start: usize) -> impl Iterator<Item = (&[u8], f64
     resume(start, set.entries(), (set.encoding() == SortedSetEncoding::Skiplist).then_some(at))
 }
 
-/// `at` is `None` for a compact encoding, which can only be read from its front.
+/// `at` is `None` for a compact encoding, which can only be read from the start.
 fn resume<T>(
     start: usize,
     all: impl Iterator<Item = T>,

@@ -1,4 +1,4 @@
-//! Rolls back a script or transaction that a limit or a panic has ended.
+//! Rolls back a script or transaction that was aborted by a limit or a panic.
 //!
 //! Keys are restored from the undo log of the keyspace. A [`Checkpoint`] holds the rest of the
 //! state, saved just before a command changes it. Checkpoints nest: a script within a transaction
@@ -21,7 +21,7 @@ use super::settings::Settings;
 /// The open checkpoints of the running request. Empty between requests.
 #[derive(Default)]
 pub(super) struct Checkpoints {
-    /// The outermost first: at most a transaction's and a script's.
+    /// Outermost first. There are at most two: one for a transaction and one for a script.
     open: Vec<Checkpoint>,
     budget: Budget,
     /// Why the whole request must be rolled back. Cleared with the outermost checkpoint.
@@ -73,7 +73,7 @@ impl Checkpoints {
         self.failure
     }
 
-    /// Fails the whole request, if it can be rolled back.
+    /// Marks the whole request as failed, if it can be rolled back.
     pub fn fail(&mut self, failure: Failure) {
         if !self.open.is_empty() {
             self.failure.get_or_insert(failure);
@@ -91,7 +91,7 @@ impl Checkpoints {
 }
 
 impl Saved {
-    /// Adds what a later checkpoint has saved and this one has not.
+    /// Merges in any state that a later checkpoint saved and this one did not.
     fn absorb(&mut self, later: Self) {
         for (place, grant) in later.grants {
             self.grants.entry(place).or_insert(grant);
@@ -127,10 +127,10 @@ impl Context<'_> {
         self.save(spec.name, database, arguments);
         let data_bytes = self.keyspace.memory();
         run(self);
-        // The first argument is a key, which is charged when it is first changed.
+        // Skip the first argument: it is a key, and keys are charged when first modified.
         let values = if spec.is_write() { arguments.get(1..).unwrap_or_default() } else { &[] };
         let written = values.iter().map(|value| value.len()).sum();
-        // A script has charged its own commands.
+        // A script has already charged its own commands.
         let data_bytes = if spec.runs_script() { self.keyspace.memory() } else { data_bytes };
         self.keyspace.end_undone_command(data_bytes, written);
         if !self.is_imported && !self.checkpoints.budget.allows(self.keyspace, 0) {
@@ -138,7 +138,7 @@ impl Context<'_> {
         }
     }
 
-    /// Saves the state other than keys that the command of this name is about to change.
+    /// Saves any non-key state that the named command is about to change.
     #[inline]
     fn save(&mut self, name: &str, database: u8, arguments: &[&[u8]]) {
         let Some(Checkpoint { saved, .. }) = self.checkpoints.open.last_mut() else { return };

@@ -1,13 +1,13 @@
-//! The commands that scripts run, for MONITOR, and those that they were denied, for ACL LOG.
+//! Records the commands that scripts run (for MONITOR) or are denied (for ACL LOG).
 //!
-//! Only scripts of this node's clients are noted. Nothing of it is replicated, and nothing that is
-//! applied depends on it.
+//! Only scripts sent by this node's clients are recorded. The log is node-local and never affects
+//! the result of an entry.
 
 use super::acl::Denied;
 use super::command::CommandId;
 use crate::limits::{SCRIPT_DENIALS_MAX, SCRIPT_LINES_BYTES_MAX};
 
-/// The memory that a word takes beside its bytes.
+/// Memory overhead per argument.
 const ARG_BYTES: usize = size_of::<Vec<u8>>();
 
 /// A command that a script has run.
@@ -23,11 +23,11 @@ pub struct ScriptCall {
 pub struct ScriptCalls {
     pub calls: Vec<ScriptCall>,
     bytes: usize,
-    /// There were too many to keep them.
+    /// The calls were dropped because there were too many.
     pub are_lost: bool,
 }
 
-/// A command that a script was denied for its user, `count` times in a row.
+/// A command that the ACL denied to a script, `count` times in a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScriptDenial {
     pub denied: Denied,
@@ -39,32 +39,32 @@ pub struct ScriptDenial {
 #[doc(hidden)]
 pub use super::compat::Witness;
 
-/// The commands that scripts of this node's clients have run or were denied, until they are taken.
+/// Buffers the commands run by, or denied to, the scripts of this node's clients.
 #[derive(Clone, Debug, Default)]
 pub struct ScriptLog {
-    /// The current commands are those of clients of this node.
+    /// Whether the current commands come from this node's clients.
     is_own: bool,
-    /// A client monitors this node.
+    /// Whether a client is running MONITOR on this node.
     notes_calls: bool,
     calls: ScriptCalls,
     denials: Vec<ScriptDenial>,
 }
 
 impl ScriptLog {
-    /// Begins to note scripts: from here on they are those of clients of this node. With
-    /// `notes_calls` a client monitors them, so the commands that they run are kept, too.
+    /// Starts recording, because the next commands come from this node's clients. Denials are
+    /// always recorded; calls only if `notes_calls` is set, for MONITOR.
     pub fn begin(&mut self, notes_calls: bool) {
         self.is_own = true;
         self.notes_calls = notes_calls;
     }
 
-    /// Notes nothing from here on.
+    /// Stops recording.
     pub fn end(&mut self) {
         self.is_own = false;
         self.notes_calls = false;
     }
 
-    /// A script has run a command.
+    /// Records a command that a script has run.
     #[inline]
     pub(super) fn note_call(&mut self, database: u8, words: &[&[u8]]) {
         if self.notes_calls {
@@ -84,8 +84,7 @@ impl ScriptLog {
         calls.calls.push(ScriptCall { database, words });
     }
 
-    /// A script was denied a command. Beyond the bound only repetitions of the last one are
-    /// counted.
+    /// Records a denied command. Once the log is full, only repeats of the last denial are counted.
     #[cold]
     pub(super) fn note_denial(&mut self, denied: Denied, command: CommandId) {
         if !self.is_own {
@@ -99,7 +98,7 @@ impl ScriptLog {
         }
     }
 
-    /// Whether there is anything to take.
+    /// Whether any calls or denials are buffered.
     #[inline]
     pub fn has_news(&self) -> bool {
         !self.denials.is_empty() || !self.calls.calls.is_empty() || self.calls.are_lost

@@ -1,10 +1,9 @@
-//! The slots of Redis's cluster, one of which each key belongs to. All of them are one group's
-//! here, so a slot decides nothing; tools and cluster clients still ask for it.
+//! Redis Cluster hash slots. One Raft group owns all slots, so they have no effect on routing, but
+//! tools and cluster clients still ask for them.
 
-/// How many slots there are.
 pub const SLOT_COUNT: u16 = 16384;
 
-/// The slot of a key: of the part between the first braces, if there is any.
+/// The hash slot of a key. If the key has a hash tag (`{...}`), only the tag is hashed.
 pub fn key_slot(key: &[u8]) -> u16 {
     let tag = key.iter().position(|byte| *byte == b'{').and_then(|open| {
         let rest = &key[open + 1..];
@@ -14,8 +13,8 @@ pub fn key_slot(key: &[u8]) -> u16 {
     crc16(tag.unwrap_or(key)) % SLOT_COUNT
 }
 
-/// CRC-16/XMODEM, as <https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/>
-/// asks for.
+/// CRC-16/XMODEM, as required by
+/// <https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/>.
 fn crc16(bytes: &[u8]) -> u16 {
     bytes.iter().fold(0, |crc, byte| {
         let place = (crc >> 8) as u8 ^ byte;
@@ -23,7 +22,7 @@ fn crc16(bytes: &[u8]) -> u16 {
     })
 }
 
-/// The change that each byte makes to the sum.
+/// The byte-wise CRC lookup table.
 const CRC16: [u16; 256] = {
     let mut table = [0; 256];
     let mut byte = 0;
@@ -44,7 +43,7 @@ const CRC16: [u16; 256] = {
 mod tests {
     use super::*;
 
-    /// The answers of redis-server to CLUSTER KEYSLOT.
+    /// The expected values come from CLUSTER KEYSLOT on redis-server.
     #[test]
     fn slots_are_those_of_redis() {
         let cases: [(&[u8], u16); 8] = [

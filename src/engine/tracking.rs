@@ -1,15 +1,15 @@
-//! Client-side caching: which clients of this node may hold copies of which keys, and what they are
-//! told when these change.
+//! Client-side caching: tracks which of this node's clients may have cached which keys, and
+//! generates their invalidation messages.
 //!
-//! A client that tracks is remembered at each key that it reads, or asks for all keys with certain
-//! prefixes. Each node looks at the changed keys as it applies the changes, so a client is told of
-//! every change that follows its read, whichever client makes it through whichever node. The notice
-//! comes behind the replies that were made before the change: a client never stores a value that it
-//! was told to drop.
+//! A tracking client is either registered for each key it reads, or subscribes to key prefixes.
+//! Each node checks the modified keys as it applies entries, so a client is notified of every
+//! change after its read, whichever client or node made it. An invalidation is sent after any
+//! replies produced before the change, so a client never caches a value that has already been
+//! invalidated.
 //!
-//! All of this is the node's own: it is no part of the replicated state, of digests or of
-//! snapshots. Keys count alike in all databases, as in Redis. Where the changed keys are not known,
-//! or are too many, a client is told to drop all that it has.
+//! Tracking is node-local: it is not part of the replicated state, digests or snapshots. As in
+//! Redis, keys are tracked regardless of database. If the modified keys are unknown or too many,
+//! the client is asked to flush its whole cache.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -25,47 +25,48 @@ use crate::hashing::SecretState;
 use crate::limits::{INVALIDATED_BYTES_MAX, TRACKED_KEYS_DEFAULT};
 use crate::numbers::MemberId;
 
-/// The terms on which a client tracks.
+/// A client's CLIENT TRACKING options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Terms {
-    /// The number of its session.
+    /// The client's session number.
     pub session: u64,
-    /// The client is not told of its own changes.
+    /// NOLOOP: the client is not notified of its own changes.
     pub is_noloop: bool,
-    /// The client is told of all keys with one of these prefixes, whatever it reads.
+    /// BCAST: the client is notified of all keys with one of these prefixes, whether or not it has
+    /// read them.
     pub prefixes: Option<BTreeSet<Vec<u8>>>,
-    /// `prefixes` are added to those of the client's previous terms instead of replacing them.
+    /// Add `prefixes` to the client's existing ones instead of replacing them.
     pub adds_prefixes: bool,
-    /// The client that is told in its place.
+    /// REDIRECT: the client that receives the invalidations instead.
     pub target: Option<Subscriber>,
 }
 
-/// A client begins to track on these terms, or stops if there are none.
+/// Enables tracking for a client with the given options, or disables it if there are none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     pub client: Subscriber,
     pub terms: Option<Terms>,
 }
 
-/// A notice for a client.
+/// The pending invalidations for one client.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Invalidation {
     pub target: Option<Subscriber>,
-    /// The client has to drop everything; nothing else is told then.
+    /// The client must flush its whole cache. No individual keys are sent in that case.
     pub drops_all: bool,
-    /// Keys that it has read.
+    /// Modified keys that the client has read.
     pub keys: Vec<SmallBytes>,
-    /// Changed keys, by the prefix that the client has asked for.
+    /// Modified keys, grouped by the prefix that the client subscribed to.
     pub by_prefix: BTreeMap<Vec<u8>, BTreeSet<SmallBytes>>,
 }
 
 impl Invalidation {
-    /// Replaces the keys, when they are too many, by the notice to drop everything.
+    /// Replaces the individual keys with a full flush. Used when there are too many.
     pub fn drop_all(&mut self) {
         *self = Self { target: self.target, drops_all: true, ..Self::default() };
     }
 
-    /// Bytes held, for the bounds of the queues that it goes through.
+    /// Size in bytes, as counted against queue limits.
     pub fn bytes(&self) -> usize {
         let of_key = |key: &SmallBytes| size_of::<SmallBytes>() + key.len();
         let by_prefix = self.by_prefix.iter().map(|(prefix, keys)| {
@@ -77,15 +78,15 @@ impl Invalidation {
     }
 }
 
-/// The client whose commands were run before those of a waiting client.
+/// The current client, saved while a blocked client's command is retried.
 #[derive(Debug)]
 pub struct Outer(Option<Subscriber>, bool);
 
 /// The clients that have read a key, in order.
 type Readers = SmallVec<[Subscriber; 1]>;
 
-/// Invariant: `items` counts the readers of all `keys`, none of which has none; `prefixes` and
-/// `sessions` tell of `clients`.
+/// Invariant: every entry of `keys` has a reader, and `items` is the total number of readers.
+/// `prefixes` and `sessions` index `clients`.
 #[derive(Debug)]
 pub struct Tracking {
     clients: BTreeMap<Subscriber, Terms>,
@@ -93,17 +94,17 @@ pub struct Tracking {
     keys: IndexMap<SmallBytes, Readers, SecretState>,
     items: usize,
     prefixes: BTreeMap<Vec<u8>, BTreeSet<Subscriber>>,
-    /// How many keys are remembered at most; `None`: no bound.
+    /// The maximum number of tracked keys, or `None` for no limit.
     keys_max: Option<usize>,
-    /// Picks the keys that are forgotten at the bound.
+    /// Picks the keys to evict when the limit is reached.
     random: Random,
-    /// This node, once a client that tracks has sent a command through the log.
+    /// This node's member id, known once a tracking client has sent a command through the log.
     member: Option<MemberId>,
-    /// The client whose commands are run, if it is of this node, and whether the keys that they
-    /// read are remembered for it.
+    /// The client whose commands are running, if it is on this node, and whether its reads are
+    /// tracked.
     current: Option<Subscriber>,
     remembers: bool,
-    /// The script that was begun last has run a command that reads.
+    /// Whether the most recent script has run a read command.
     script_reads: bool,
     gathered: BTreeMap<Subscriber, Invalidation>,
     gathered_bytes: usize,
@@ -130,7 +131,7 @@ impl Default for Tracking {
 }
 
 impl Tracking {
-    /// Whether some client tracks.
+    /// Whether any client has tracking enabled.
     #[inline]
     pub fn is_active(&self) -> bool {
         !self.clients.is_empty()
@@ -140,7 +141,7 @@ impl Tracking {
         self.keys.len()
     }
 
-    /// How many pairs there are of a key and a client that has read it.
+    /// The number of (key, reader) pairs.
     pub fn item_count(&self) -> usize {
         self.items
     }
@@ -192,20 +193,20 @@ impl Tracking {
         self.items = 0;
     }
 
-    /// Sets how many keys are remembered at most; 0: no bound.
+    /// Sets the maximum number of tracked keys. 0 means no limit.
     pub fn set_keys_max(&mut self, keys_max: usize) {
         self.keys_max = Some(keys_max).filter(|max| *max > 0);
         self.keep_bound();
     }
 
-    /// The commands from here on are those of this client.
+    /// Attributes subsequent commands to this client.
     pub fn begin(&mut self, client: Subscriber, remembers: bool) {
         let reads = |terms: &Terms| terms.prefixes.is_none();
         self.remembers = remembers && self.clients.get(&client).is_some_and(reads);
         self.current = Some(client);
     }
 
-    /// The commands from here on are those of no client of this node.
+    /// Attributes subsequent commands to no local client.
     pub fn end(&mut self) {
         (self.current, self.remembers) = (None, false);
     }
@@ -214,7 +215,7 @@ impl Tracking {
         self.remembers
     }
 
-    /// The commands until [`Tracking::go_on`] are those of a waiting client.
+    /// Attributes commands to a blocked client until [`Tracking::go_on`].
     pub fn begin_for_waiter(&mut self, session: SessionId) -> Outer {
         let is_here = self.member == Some(session.member);
         let client = self.sessions.get(&session.number).filter(|_| is_here).copied();
@@ -223,33 +224,33 @@ impl Tracking {
         outer
     }
 
-    /// Goes back to the client from before [`Tracking::begin_for_waiter`].
+    /// Restores the client that was current before [`Tracking::begin_for_waiter`].
     pub fn go_on(&mut self, outer: Outer) {
         let Outer(current, remembers) = outer;
         (self.current, self.remembers) = (current, remembers);
     }
 
-    /// The current batch is of clients of this node, which is `member`.
+    /// Sets this node's member id. Called for a batch that comes from this node's clients.
     pub fn set_member(&mut self, member: MemberId) {
         self.member = Some(member);
     }
 
-    /// The commands from here on are those of a script.
+    /// Marks the start of a script.
     pub fn begin_script(&mut self) {
         self.script_reads = false;
     }
 
-    /// A command that reads was run.
+    /// Records that a read command has run.
     pub fn note_read(&mut self) {
         self.script_reads = true;
     }
 
-    /// Whether the last script has run a command that reads.
+    /// Whether the most recent script has run a read command.
     pub fn script_reads(&self) -> bool {
         self.script_reads
     }
 
-    /// The client whose commands are run has read a key.
+    /// Records that the current client has read `key`.
     pub fn remember(&mut self, key: &[u8]) {
         let Some(client) = self.current else { return };
         let readers = self.keys.entry(SmallBytes::new(key)).or_default();
@@ -260,8 +261,8 @@ impl Tracking {
         }
     }
 
-    /// Forgets keys at random as long as there are too many. The clients that have read one are
-    /// told to drop it.
+    /// Evicts random keys until the table is within its limit, and invalidates them for their
+    /// readers.
     fn keep_bound(&mut self) {
         while self.keys_max.is_some_and(|max| self.keys.len() > max) {
             let index = self.random.below(self.keys.len());
@@ -272,7 +273,7 @@ impl Tracking {
         }
     }
 
-    /// Keys have changed.
+    /// Queues invalidations for the modified keys.
     pub fn invalidate(&mut self, changed: Changed) {
         if changed.is_all {
             self.drop_all();
@@ -291,7 +292,8 @@ impl Tracking {
     fn invalidate_readers(&mut self, key: &SmallBytes) {
         let Some(readers) = self.keys.swap_remove(key) else { return };
         self.items -= readers.len();
-        // A client that is not told of its own change must still be told of the next one.
+        // A NOLOOP client stays registered after its own change, so that it is notified of the next
+        // one.
         let (stay, notified): (Readers, Readers) =
             readers.into_iter().partition(|reader| self.is_own(*reader));
         if !stay.is_empty() {
@@ -317,7 +319,7 @@ impl Tracking {
         }
     }
 
-    /// All that clients have read may have changed.
+    /// Asks every tracking client to flush its whole cache.
     pub fn drop_all(&mut self) {
         self.forget_keys();
         self.gathered_bytes = 0;
@@ -329,7 +331,7 @@ impl Tracking {
     }
 
     fn lose(&mut self, client: Subscriber, key: &SmallBytes) {
-        // The client read the key before it asked for prefixes instead.
+        // The client read the key before it switched to BCAST mode.
         if self.clients.get(&client).is_some_and(|terms| terms.prefixes.is_some()) {
             return;
         }
@@ -347,28 +349,28 @@ impl Tracking {
         }
     }
 
-    /// The notice that is gathered for a client, as long as it tracks.
+    /// The pending invalidation for a client, or `None` if it is no longer tracking.
     fn gather(&mut self, client: Subscriber) -> Option<&mut Invalidation> {
         let target = self.clients.get(&client)?.target;
         let fresh = || Invalidation { target, ..Invalidation::default() };
         Some(self.gathered.entry(client).or_insert_with(fresh))
     }
 
-    /// Whether there is anything to be taken.
+    /// Whether any messages are queued.
     #[inline]
     pub fn has_invalidations(&self) -> bool {
         !self.gathered.is_empty()
     }
 
-    /// Takes the notices that were gathered for each client.
+    /// Takes the pending invalidations of all clients.
     pub fn take_invalidations(&mut self) -> Vec<(Subscriber, Invalidation)> {
         self.gathered_bytes = 0;
         std::mem::take(&mut self.gathered).into_iter().collect()
     }
 }
 
-/// The entries of `prefixes` that `key` starts with, the longest first. Each lookup finds one or
-/// rules out the longer candidates, so unrelated prefixes cost nothing.
+/// The entries of `prefixes` that `key` starts with, longest first. Each lookup either finds a
+/// match or rules out the longer candidates, so unrelated prefixes cost nothing.
 fn prefixes_of<'a, T>(
     prefixes: &'a BTreeMap<Vec<u8>, T>,
     key: &'a [u8],

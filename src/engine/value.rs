@@ -24,11 +24,11 @@ pub enum Value {
     Stream(Box<Stream>),
 }
 
-/// A type that a [`Value`] may hold, for accessors that answer WRONGTYPE otherwise.
+/// A type that a [`Value`] can hold. The accessors return WRONGTYPE for any other type.
 pub trait Kind: Sized {
     fn of(value: &Value) -> Result<&Self, CommandError>;
     fn of_mut(value: &mut Value) -> Result<&mut Self, CommandError>;
-    /// An empty one, as a value.
+    /// An empty value of this type.
     fn empty() -> Value;
     fn is_empty(&self) -> bool;
 }
@@ -62,7 +62,7 @@ impl Value {
         Self::String(StringValue::from_bytes(bytes))
     }
 
-    /// Reads the start of the heap memory of the value, to have it in the cache.
+    /// Prefetches the start of the value's heap allocation by reading it.
     #[inline]
     pub(super) fn touch(&self) -> u8 {
         match self {
@@ -71,7 +71,7 @@ impl Value {
         }
     }
 
-    /// When the first field of a hash expires. 0: none does, or it is no hash.
+    /// The earliest field deadline of a hash, or 0 if there is none or the value is not a hash.
     #[inline]
     pub(super) fn field_deadline(&self) -> Millis {
         match self {
@@ -80,8 +80,8 @@ impl Value {
         }
     }
 
-    /// Puts the elements of another collection of the same type behind those that are here. Returns
-    /// false for strings and streams, which are no collections of elements.
+    /// Appends the elements of another collection of the same type. Returns false for strings and
+    /// streams.
     pub fn append(&mut self, other: Self) -> bool {
         match (self, other) {
             (Self::List(list), Self::List(other)) => {
@@ -113,8 +113,8 @@ impl Value {
         }
     }
 
-    /// Notes the way back from all changes from here on. Returns false for strings and small forms,
-    /// which have no trail.
+    /// Starts recording undo steps for all changes. Returns false for strings and compact
+    /// encodings, which have no undo log.
     pub(super) fn begin_undo_log(&mut self) -> bool {
         fn begin<T: 'static>(undo_log: Option<&mut UndoLog<T>>) -> bool {
             undo_log.map(|undo_log| *undo_log = UndoLog::on()).is_some()
@@ -132,7 +132,8 @@ impl Value {
         }
     }
 
-    /// The way back to [`Value::begin_undo_log`]. Precondition: that has returned true.
+    /// Stops recording and returns the undo log. Precondition: [`Value::begin_undo_log`] returned
+    /// true.
     pub(super) fn end_undo_log(&mut self) -> UndoLog<Self> {
         const LARGE: &str = "invariant: a large form stays";
         fn of<K: Kind>(value: &mut Value) -> Option<&mut K> {
@@ -153,8 +154,8 @@ impl Value {
         undo_log
     }
 
-    /// The way back for a string that may grow, and in which these bytes are about to change.
-    /// `None` if the change also gives it another form.
+    /// Builds an undo log for a string that may grow and whose `ranges` are about to be
+    /// overwritten. Returns `None` if the change would also alter the string's representation.
     pub(super) fn before_patch(&self, ranges: Vec<Range<usize>>) -> Option<UndoLog<Self>> {
         fn bytes_of(value: &mut Value) -> &mut Vec<u8> {
             StringValue::of_mut(value).expect("invariant: it stays a string").bytes_mut()
@@ -170,7 +171,7 @@ impl Value {
         Some(undo_log)
     }
 
-    /// Redis's name of the type, as TYPE tells it.
+    /// The type name that TYPE returns.
     pub fn type_name(&self) -> &'static str {
         match self {
             Self::String(_) => "string",
@@ -183,8 +184,8 @@ impl Value {
     }
 }
 
-/// For the digest of the keyspace. Depends on all that a client can read, with the order of members
-/// and the encoding, and on nothing else, such as the layout in memory.
+/// Used for the keyspace digest. Covers everything a client can observe, including member order and
+/// encoding, and nothing else, such as the memory layout.
 impl Hash for Value {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.type_name().hash(state);

@@ -1,13 +1,13 @@
 //! The work limit of a request: a command, a transaction or a script.
 //!
 //! Every node runs every write, so a slow request stalls the whole cluster. Work is counted in
-//! steps, the unit of `script-max-instructions`. A step takes about 100 ns at most. The counts
-//! decide whether an entry runs, so they depend only on replicated state and on arguments, and
-//! changing one needs a level.
+//! steps, the unit of `script-max-instructions`; a step takes at most about 100 ns. The counts
+//! decide whether an entry runs, so they depend only on replicated state and arguments, and
+//! changing them requires a new level.
 //!
-//! [`Cost`] says how the work of each command is known: estimated before it runs, or reported by
-//! its handler. A script pays for all of it out of its own limit (`script::call`). A transaction
-//! adds up the work of its commands, and refuses those that exceed the limit.
+//! [`Cost`] says whether a command's work is estimated in advance or reported by its handler. A
+//! script charges that work to its own limit (`script::call`). A transaction adds up the work of
+//! its commands and rejects those that would exceed the limit.
 
 use std::cell::Cell;
 
@@ -18,10 +18,11 @@ use crate::glob;
 use crate::level::Feature;
 use crate::limits::REQUEST_STEPS_MAX;
 
-/// Bytes that are copied or hashed in one step. Page faults dominate a copy into new memory.
+/// Bytes copied or hashed per step. The cost of copying into new memory is dominated by page
+/// faults.
 const BYTES_PER_STEP: u64 = 128;
 
-/// Comparisons of a glob pattern in one step.
+/// Glob pattern comparisons per step.
 const COMPARISONS_PER_STEP: u64 = 32;
 
 pub const TOO_MUCH_WORK: CommandError = CommandError::text(
@@ -29,7 +30,7 @@ pub const TOO_MUCH_WORK: CommandError = CommandError::text(
      raise 'script-max-instructions'",
 );
 
-/// What the running command is part of.
+/// The kind of request that the running command belongs to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Scope {
     #[default]
@@ -45,7 +46,7 @@ pub struct Work {
     pub scope: Scope,
 }
 
-/// The steps for copying or hashing this many bytes.
+/// The steps needed to copy or hash this many bytes.
 #[inline]
 pub fn steps_of_bytes(bytes: usize) -> u64 {
     bytes as u64 / BYTES_PER_STEP
@@ -62,18 +63,18 @@ impl Work {
         self.spent.set(self.spent.get().saturating_add(steps));
     }
 
-    /// Counts comparing a value of `len` bytes with this many elements of a list.
+    /// Charges for comparing a value of `len` bytes with this many list elements.
     pub fn add_search(&self, elements: usize, len: usize) {
         self.add(elements as u64 / 16 + steps_of_bytes(elements.saturating_mul(len)) / 16);
     }
 
-    /// Counts building a collection.
+    /// Charges for building a collection.
     pub fn add_result(&self, elements: usize, bytes: usize) {
         self.add(2 * elements as u64 + steps_of_bytes(bytes));
     }
 }
 
-/// Matches many texts against a glob pattern, and gives up at the work limit.
+/// Matches many strings against a glob pattern, stopping at the work limit.
 pub struct Matcher<'a> {
     /// `None` matches everything.
     pattern: Option<&'a [u8]>,
@@ -87,7 +88,7 @@ impl Matcher<'_> {
         self.pattern.is_none_or(|pattern| glob::match_within(pattern, text, &mut self.left))
     }
 
-    /// Counts the work. Fails if the limit was reached, since matches may then be missing.
+    /// Charges the work. Fails if the limit was reached, since matches may then be missing.
     pub fn finish(self, work: &Work) -> Result<(), CommandError> {
         work.add((self.allowed - self.left).div_ceil(COMPARISONS_PER_STEP));
         if self.left == 0 { Err(TOO_MUCH_WORK) } else { Ok(()) }
@@ -95,10 +96,11 @@ impl Matcher<'_> {
 }
 
 impl Context<'_> {
-    /// The steps that the running command may take. In a script this is the whole limit, because
-    /// what is left of it differs between the kept and a fresh Lua state.
+    /// The steps that the running command may take. In a script this is the full limit, because the
+    /// remainder differs between a reused and a fresh Lua state.
     pub(in crate::engine) fn work_left(&self) -> u64 {
-        // The source of an import has run the command already, and a blocked one was admitted.
+        // An imported command has already run on the source, and a retried one has already been
+        // admitted.
         if !self.level.has(Feature::WorkLimits) || self.is_imported || self.is_retry {
             return u64::MAX;
         }
@@ -114,7 +116,7 @@ impl Context<'_> {
         Matcher { pattern, allowed, left: allowed }
     }
 
-    /// Refuses a command that exceeds the work limit. Scripts check their commands themselves.
+    /// Rejects a command that exceeds the work limit. Scripts check their own commands.
     #[inline]
     pub(in crate::engine) fn admit_work(
         &self,
@@ -134,7 +136,7 @@ impl Context<'_> {
         if left == u64::MAX {
             return Ok(());
         }
-        // After one refusal nothing is left, so a transaction cannot waste time on estimates.
+        // A rejection uses up the remaining limit, so a transaction cannot waste time on estimates.
         let steps = if left == 0 { u64::MAX } else { cost.due_before(self, arguments) };
         self.work.add(steps);
         if steps > left { Err(TOO_MUCH_WORK) } else { Ok(()) }

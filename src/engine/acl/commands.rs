@@ -1,10 +1,10 @@
-//! Sets of commands and subcommands, and the categories that stand for some of them.
+//! Sets of commands and subcommands, and ACL categories.
 
 use std::sync::LazyLock;
 
 use crate::engine::command::{CommandId, CommandSpec, command_count, lookup, spec, table};
 
-/// In the order of ACL CAT and of the bits of [`Categories`].
+/// In ACL CAT order, which is also the bit order of [`Categories`].
 ///
 /// [`Categories`]: crate::engine::command::Categories
 pub const CATEGORIES: [&str; 21] = [
@@ -31,16 +31,16 @@ pub const CATEGORIES: [&str; 21] = [
     "scripting",
 ];
 
-/// All commands, each before its subcommands.
+/// All commands, each followed by its subcommands.
 struct Units {
     units: Vec<Unit>,
-    /// By command id: the position of the command in `units`.
+    /// The position of each command in `units`, indexed by command id.
     starts: Vec<usize>,
 }
 
 struct Unit {
     name: String,
-    /// Bits by the position in [`CATEGORIES`]. A subcommand has those of its container, too.
+    /// One bit per entry of [`CATEGORIES`]. A subcommand inherits its container's categories.
     categories: u32,
 }
 
@@ -62,12 +62,13 @@ fn bits_of(spec: &CommandSpec) -> u32 {
     spec.categories().bits()
 }
 
-/// The number of a category, in letters of any case.
+/// Looks up a category's index by name, ignoring case.
 pub fn category(name: &[u8]) -> Option<usize> {
     CATEGORIES.iter().position(|category| category.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// The full names of the commands and subcommands that have this category themselves.
+/// The full names of the commands and subcommands that have this category directly, not by
+/// inheritance.
 pub fn names_of_category(category: usize) -> Vec<String> {
     let mut names = Vec::new();
     for command in table::all() {
@@ -81,16 +82,15 @@ pub fn names_of_category(category: usize) -> Vec<String> {
     names
 }
 
-/// A command with or without its subcommands, or a subcommand, as rules name them.
+/// The target of an ACL rule: a command with or without its subcommands, or a single subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Named {
-    /// With all its subcommands, if it has any.
+    /// A command including any subcommands.
     Command(CommandId),
     Subcommand(CommandId, usize),
 }
 
-/// Finds the command or subcommand that a rule names, such as `get` or `config|get`, in letters of
-/// any case.
+/// Finds the command or subcommand that a rule names, such as `get` or `config|get`, ignoring case.
 pub fn find(name: &[u8]) -> Option<Named> {
     let mut parts = name.splitn(2, |byte| *byte == b'|');
     let id = lookup(parts.next()?)?;
@@ -130,7 +130,7 @@ impl CommandSet {
         Self { bits: vec![0; UNITS.units.len().div_ceil(64)].into() }
     }
 
-    /// All of them, or none.
+    /// Adds or removes all commands.
     pub fn set_all(&mut self, contained: bool) {
         (0..UNITS.units.len()).for_each(|unit| self.set_unit(unit, contained));
     }
@@ -149,7 +149,7 @@ impl CommandSet {
         }
     }
 
-    /// Adds or removes all of a category, with all subcommands of its containers.
+    /// Adds or removes all commands in a category, including their subcommands.
     pub fn set_category(&mut self, category: usize, contained: bool) {
         for (number, unit) in UNITS.units.iter().enumerate() {
             if unit.categories >> category & 1 == 1 {
@@ -164,7 +164,7 @@ impl CommandSet {
         *word = if contained { *word | bit } else { *word & !bit };
     }
 
-    /// Whether the command is contained that `argv` calls.
+    /// Whether the set contains the command that `argv` calls.
     pub fn has(&self, id: CommandId, argv: &[&[u8]]) -> bool {
         self.has_unit(unit_of(id, argv))
     }
@@ -178,7 +178,7 @@ impl CommandSet {
     }
 }
 
-/// The commands of a category, by id.
+/// The ids of the commands in a category.
 pub fn ids_of_category(category: usize) -> impl Iterator<Item = CommandId> {
     let all = (0..command_count() as u16).map(CommandId);
     all.filter(move |id| {

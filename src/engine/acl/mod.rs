@@ -1,24 +1,23 @@
-//! Access control: the users of the cluster, and the rules on what they may do, as Redis has it
+//! Redis-compatible access control: the cluster's users and their permissions
 //! (<https://redis.io/docs/latest/operate/oss_and_stack/management/security/acl/>).
 //!
-//! PURE, and replicated: ACL SETUSER and all else that changes users goes through the log, so that
-//! all nodes have the same. A node checks commands with the users as of the last entry that it has
-//! applied, which may be some milliseconds behind another node. A command that has passed is not
-//! checked again, even if its entry comes behind one that takes the right away: that may be much
-//! later if its node is cut off and keeps what it has accepted. To check it when it is applied,
-//! each entry would have to name the users of all its commands. Only the commands that scripts run
-//! are checked then, and so exactly.
+//! This module is PURE, and its state is replicated: ACL SETUSER and every other change to users
+//! goes through the log. A node checks commands against the users as of its last applied entry,
+//! which may lag other nodes by a few milliseconds. An accepted command is not checked again, even
+//! if its entry commits after one that revokes the permission. That can be much later if its node
+//! is partitioned and holds on to accepted commands. Checking at apply time would require every
+//! entry to name the user of each command. Only commands called by scripts are checked at apply
+//! time, so those checks are exact.
 //!
 //! # Where users come from
-//! A cluster begins with the `default` user, which may do anything and needs no password. The first
-//! node in it that has users, a password (`requirepass`) or `acl-pubsub-default` in its own
-//! configuration brings them all along ([`Acl::seed`]). From then on, or once a command has changed
-//! anything, the users are the cluster's. A node goes by its own configuration until it has learned
-//! of them. After that its configuration does not count, and the node says so in its log if the two
-//! differ.
+//! A new cluster has only the `default` user, with all permissions and no password. The first node
+//! whose configuration sets users, `requirepass` or `acl-pubsub-default` seeds the cluster with all
+//! three ([`Acl::seed`]). After that, or after any command changes the ACL, the cluster's users are
+//! authoritative. A node uses its own configuration only until it learns the cluster's users, and
+//! logs a message if the two differ.
 //!
-//! `requirepass` is the password of the `default` user, and CONFIG SET changes it for all nodes. If
-//! a configuration names that user itself, the rules there count.
+//! `requirepass` is the password of the `default` user, and CONFIG SET changes it on all nodes. If
+//! the configuration defines that user explicitly, those rules take precedence.
 
 mod commands;
 mod ordered_map;
@@ -41,7 +40,7 @@ use table::Table;
 /// The user of clients that have not authenticated.
 pub const DEFAULT_USER: &[u8] = b"default";
 
-/// Why a user may not do something.
+/// Why a command was denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denial<'a> {
     Command(&'static str),
@@ -58,7 +57,7 @@ impl Denial<'_> {
         }
     }
 
-    /// The text of ACL DRYRUN.
+    /// The message that ACL DRYRUN returns.
     pub fn full_text(&self, user: &[u8]) -> String {
         let (user, text) = (String::from_utf8_lossy(user), String::from_utf8_lossy);
         match self {
@@ -75,7 +74,7 @@ impl Denial<'_> {
         }
     }
 
-    /// The text of the error that the client gets, without the NOPERM.
+    /// The error message for the client, without the NOPERM prefix.
     pub fn text(&self, user: &[u8]) -> String {
         match self {
             Self::Command(_) => self.full_text(user),
@@ -89,7 +88,7 @@ impl Denial<'_> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Denied {
     pub reason: &'static str,
-    /// The place of the command: `toplevel`, `multi` or `lua`.
+    /// Where the command was called: `toplevel`, `multi` or `lua`.
     pub context: &'static str,
     pub object: Vec<u8>,
     pub user: Vec<u8>,
@@ -106,7 +105,7 @@ impl Denied {
     }
 }
 
-/// Why a rule is refused, in Redis's words.
+/// Why a rule is invalid, with Redis's error texts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
     #[error("Syntax error")]
@@ -134,7 +133,7 @@ pub enum RuleError {
     NoHash,
 }
 
-/// Why users are not changed, in Redis's words.
+/// Why a change to the users was rejected, with Redis's error texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AclError {
     #[error("Usernames can't contain spaces or null characters")]
@@ -151,16 +150,16 @@ pub enum AclError {
     DefaultStays,
 }
 
-/// All users, and the settings that concern them for the whole cluster.
+/// All users, and the cluster-wide ACL settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acl {
     users: Table,
     next_number: u64,
     /// `acl-pubsub-default`: whether new users may use all channels.
     all_channels: bool,
-    /// `requirepass`, as it was set last.
+    /// The most recent value of `requirepass`.
     requirepass: Vec<u8>,
-    /// The users are no longer those that a cluster begins with.
+    /// Whether the ACL has been seeded or changed since the cluster was bootstrapped.
     is_seeded: bool,
 }
 
@@ -188,7 +187,7 @@ pub struct Seed {
 }
 
 impl Seed {
-    /// Whether all of it is as by default.
+    /// Whether everything has its default value.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -199,9 +198,10 @@ impl Acl {
         self.users.get(name)
     }
 
-    /// The user that the commands of a script are checked for, by the name that its client had when
-    /// it sent the script. A user that is gone by now may do nothing. Commands that are hidden from
-    /// the script follow the name, each behind a space, which no name has.
+    /// The user whose permissions apply to a script's commands. `words` is the client's user name
+    /// at the time it sent the script, followed by any commands hidden from the script, separated
+    /// by spaces (names cannot contain spaces). A user that has since been deleted has no
+    /// permissions.
     pub fn user_of_script(&self, words: &[u8]) -> Arc<User> {
         let mut words = words.split(|byte| *byte == b' ');
         let name = words.next().unwrap_or_default();
@@ -215,7 +215,7 @@ impl Acl {
         self.get(DEFAULT_USER).expect("invariant: the default user cannot be removed")
     }
 
-    /// All users, in the order of their names.
+    /// All users, sorted by name.
     pub fn users(&self) -> impl Iterator<Item = &Arc<User>> {
         self.users.iter()
     }
@@ -241,7 +241,7 @@ impl Acl {
         self.next_number
     }
 
-    /// Makes a user, or changes the one of that name. On an error none of the rules is applied.
+    /// Creates or modifies a user. On error, none of the rules are applied.
     pub fn set_user(&mut self, name: &[u8], rules: &[&[u8]]) -> Result<(), AclError> {
         if !is_name(name) {
             return Err(AclError::Name);
@@ -264,7 +264,7 @@ impl Acl {
         Ok(())
     }
 
-    /// Removes users; returns how many there were. If the default user is among them, none is
+    /// Removes users and returns how many existed. If the default user is among them, none are
     /// removed.
     pub fn remove_users(&mut self, names: &[&[u8]]) -> Result<usize, AclError> {
         if names.contains(&DEFAULT_USER) {
@@ -275,7 +275,7 @@ impl Acl {
         Ok(removed)
     }
 
-    /// Sets the password of the default user; with an empty one it needs none.
+    /// Sets the default user's password. An empty password disables authentication.
     pub fn set_requirepass(&mut self, password: &[u8]) {
         let rule = if password.is_empty() { b"nopass".to_vec() } else { [b">", password].concat() };
         self.set_user(DEFAULT_USER, &[b"resetpass", &rule])
@@ -288,15 +288,15 @@ impl Acl {
         self.is_seeded = true;
     }
 
-    /// Replaces the users by those of a configuration, as ACL LOAD does. A default user that it
-    /// does not name is as at the beginning. On an error nothing is changed.
+    /// Replaces all users with those from a configuration, like ACL LOAD. The default user is reset
+    /// if the configuration omits it. On error, nothing changes.
     pub fn replace_users(&mut self, lines: &[(Vec<u8>, Vec<Vec<u8>>)]) -> Result<(), AclError> {
         let mut fresh = Self { users: Table::default(), ..self.clone() };
         for (name, rules) in lines {
             if fresh.users.get(name).is_some() {
                 return Err(AclError::Twice(String::from_utf8_lossy(name).into_owned()));
             }
-            // Clients that are this user stay so: it keeps its number.
+            // Keep the user's number, so that its clients stay authenticated.
             if let Some(user) = self.users.get(name) {
                 let empty = User::new(name, user.number, self.all_channels);
                 fresh.users.insert(Arc::new(empty));
@@ -312,11 +312,11 @@ impl Acl {
         Ok(())
     }
 
-    /// The users of a new cluster, by the configuration of its first leader.
+    /// Builds the users of a new cluster from its first leader's configuration.
     pub fn seed(seed: &Seed) -> Result<Self, AclError> {
         let mut acl = Self { all_channels: seed.all_channels, ..Self::default() };
         acl.replace_users(&seed.users)?;
-        // Rules on the default user itself count for more than `requirepass`, as in Redis.
+        // As in Redis, explicit rules for the default user override `requirepass`.
         if seed.users.iter().any(|(name, _)| name == DEFAULT_USER) {
             acl.requirepass.clone_from(&seed.requirepass);
         } else if !seed.requirepass.is_empty() {
@@ -325,7 +325,7 @@ impl Acl {
         Ok(acl)
     }
 
-    /// The lines of an ACL file with these names and rules.
+    /// Formats these users as the lines of an ACL file.
     pub fn lines(users: &[(Vec<u8>, Vec<Vec<u8>>)]) -> Vec<Vec<u8>> {
         let line = |(name, rules): &(Vec<u8>, Vec<Vec<u8>>)| {
             let words = [b"user".to_vec(), name.clone()];
@@ -339,7 +339,7 @@ impl Acl {
         self.seed_with(User::rules)
     }
 
-    /// The same for a digest.
+    /// Like [`Acl::to_seed`], in the form that digests use.
     pub fn to_digested(&self) -> Seed {
         self.seed_with(User::digested_rules)
     }
@@ -353,12 +353,13 @@ impl Acl {
         }
     }
 
-    /// The numbers of the users, in the order of their names.
+    /// The user numbers, sorted by user name.
     pub fn numbers(&self) -> Vec<u64> {
         self.users().map(|user| user.number).collect()
     }
 
-    /// The inverse of [`Acl::to_seed`] and [`Acl::numbers`]. `None` if the parts do not fit.
+    /// The inverse of [`Acl::to_seed`] and [`Acl::numbers`]. Returns `None` if the parts are
+    /// inconsistent.
     pub fn restore(
         seed: &Seed,
         numbers: &[u64],
@@ -401,11 +402,11 @@ impl Acl {
     }
 }
 
-/// Name and rules of a line `user <name> <rule> ...`, as in an ACL file. `None` for a blank line or
-/// a comment.
+/// The name and rules from an ACL file line, `user <name> <rule> ...`. `None` for a blank line or a
+/// comment.
 pub type UserLine = Option<(Vec<u8>, Vec<Vec<u8>>)>;
 
-/// Reads one line of an ACL file.
+/// Parses one line of an ACL file.
 pub fn parse_line(line: &[u8]) -> Result<UserLine, AclError> {
     let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
     match words.next() {
@@ -418,10 +419,10 @@ pub fn parse_line(line: &[u8]) -> Result<UserLine, AclError> {
     Ok(Some((name.to_vec(), words.map(<[u8]>::to_vec).collect())))
 }
 
-/// The rules on commands among the rules of a user, also those within selectors.
+/// Extracts the command rules from a user's rules, including those inside selectors.
 pub fn command_rules(rules: &[&[u8]]) -> Vec<Vec<u8>> {
     let mut found = Vec::new();
-    // Rules that cannot be joined are refused as a whole.
+    // If the selectors are malformed, the whole rule list is rejected anyway.
     for rule in joined(rules).unwrap_or_default() {
         match &rule[..] {
             [b'(', inner @ .., b')'] => {
@@ -434,10 +435,10 @@ pub fn command_rules(rules: &[&[u8]]) -> Vec<Vec<u8>> {
     found
 }
 
-/// Joins the words of each selector, which may be spread over several rules.
+/// Joins each selector, which may be split over several arguments, into one rule.
 fn joined(rules: &[&[u8]]) -> Result<Vec<Vec<u8>>, AclError> {
     let mut words: Vec<Vec<u8>> = Vec::new();
-    // The start of a selector whose end was not seen yet.
+    // The start of a selector that has not been closed yet.
     let mut open: Option<&[u8]> = None;
     for rule in rules {
         match open {

@@ -1,14 +1,13 @@
-//! Words in the order in which they were given: the patterns, rules and passwords of a user.
+//! An insertion-ordered map, for a user's patterns, rules and passwords.
 //!
-//! A user can have as many as fit into a request, so to find, add or remove one must not take a
-//! look at all.
+//! A user can have as many of these as fit in a request, so lookup, insertion and removal must not
+//! take linear time.
 
 use std::collections::BTreeMap;
 
-/// Distinct words, each with a note.
 #[derive(Clone, Debug)]
 pub struct OrderedMap<T> {
-    /// For each word its place in the order, and the note.
+    /// Maps each key to its insertion rank and its value.
     entries: BTreeMap<Vec<u8>, (u64, T)>,
     next_place: u64,
 }
@@ -32,7 +31,7 @@ impl<T> OrderedMap<T> {
         self.entries.get(key).map(|(_, value)| value)
     }
 
-    /// The note of a word, which is added at the end with `fresh` if it is new.
+    /// Returns the value for `key`, first appending it with the value `fresh` if it is missing.
     pub fn get_or_add(&mut self, key: &[u8], fresh: T) -> &mut T {
         if !self.contains(key) {
             self.entries.insert(key.to_vec(), (self.next_place, fresh));
@@ -42,12 +41,12 @@ impl<T> OrderedMap<T> {
         value
     }
 
-    /// Removes a word; returns whether it was there.
+    /// Removes a key and returns whether it was present.
     pub fn remove(&mut self, key: &[u8]) -> bool {
         self.entries.remove(key).is_some()
     }
 
-    /// Removes all words that begin with `start`.
+    /// Removes all keys with the prefix `start`.
     pub fn remove_beginning_with(&mut self, start: &[u8]) {
         while let Some((key, _)) = self.entries.range(start.to_vec()..).next()
             && key.starts_with(start)
@@ -57,12 +56,12 @@ impl<T> OrderedMap<T> {
         }
     }
 
-    /// All words, in no particular order.
+    /// All entries, in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &T)> {
         self.entries.iter().map(|(key, (_, value))| (key.as_slice(), value))
     }
 
-    /// All words in the order in which they were given.
+    /// All entries, in insertion order.
     pub fn in_order(&self) -> impl Iterator<Item = (&[u8], &T)> {
         let mut entries: Vec<_> = self.entries.iter().collect();
         entries.sort_unstable_by_key(|(_, (place, _))| *place);
@@ -70,7 +69,7 @@ impl<T> OrderedMap<T> {
     }
 }
 
-/// The places themselves do not matter, only the order.
+/// Only the relative order matters, not the ranks themselves.
 impl<T: PartialEq> PartialEq for OrderedMap<T> {
     fn eq(&self, other: &Self) -> bool {
         self.entries.len() == other.entries.len() && self.in_order().eq(other.in_order())

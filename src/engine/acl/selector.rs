@@ -1,5 +1,5 @@
-//! A selector: commands, with the keys and channels that they may be used for. Each user has one at
-//! least.
+//! ACL selectors: a set of commands, with the keys and channels they may access. Each user has at
+//! least one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use super::{Denial, RuleError};
 use crate::engine::command::{Channels, CommandId, Flags, KeyAccess, key_accesses, spec};
 use crate::glob::glob_match;
 
-/// How the keys of a pattern may be used.
+/// The access permitted to keys that match a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Uses {
     read: bool,
@@ -18,14 +18,14 @@ struct Uses {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selector {
-    /// Whether the rules begin with all commands, or with none.
+    /// Whether the rules start from `+@all` rather than `-@all`.
     from_all: bool,
-    /// The rules on commands that are in force, in lower case (`get`, `config|get`, `@read`,
-    /// `select|0`), and whether each allows.
+    /// The active command rules in lower case (`get`, `config|get`, `@read`, `select|0`), and
+    /// whether each allows or denies.
     rules: OrderedMap<bool>,
-    /// The commands that the rules allow as a whole.
+    /// The commands that are allowed with any arguments.
     allowed: CommandSet,
-    /// The first arguments with which a command is allowed that is not allowed as a whole.
+    /// For commands that are not in `allowed`, the first arguments with which they may still run.
     first_arguments: BTreeMap<u16, BTreeSet<Vec<u8>>>,
     all_keys: bool,
     keys: OrderedMap<Uses>,
@@ -34,7 +34,7 @@ pub struct Selector {
 }
 
 impl Selector {
-    /// A selector that allows nothing, or only all channels.
+    /// A selector that allows no commands or keys, and all channels if `all_channels` is set.
     pub fn new(all_channels: bool) -> Self {
         Self {
             from_all: false,
@@ -59,7 +59,7 @@ impl Selector {
         self.all_keys && self.all_channels && self.allowed.is_all()
     }
 
-    /// Applies one rule. After an error the selector is in no defined state.
+    /// Applies one rule. After an error, the selector's state is unspecified.
     pub fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let is = |word: &str| rule.eq_ignore_ascii_case(word.as_bytes());
         match rule {
@@ -152,7 +152,7 @@ impl Selector {
         Ok(())
     }
 
-    /// `select|0` allows the command with this first argument: a form from before Redis had
+    /// `select|0` allows the command with that first argument. This syntax predates Redis's
     /// subcommands.
     fn add_first_argument(&mut self, what: &[u8]) -> Result<(), RuleError> {
         let bar = what.iter().rposition(|byte| *byte == b'|').ok_or(RuleError::Unknown)?;
@@ -174,7 +174,7 @@ impl Selector {
         self.first_arguments.remove(&id.0);
     }
 
-    /// Adds a rule, which replaces former ones on the same commands and on a part of them.
+    /// Adds a rule, replacing earlier rules for the same commands or a subset of them.
     fn note_rule(&mut self, allows: bool, what: &[u8]) {
         let what = what.to_ascii_lowercase();
         self.rules.remove(&what);
@@ -182,8 +182,8 @@ impl Selector {
         self.rules.get_or_add(&what, allows);
     }
 
-    /// Whether `argv`, which calls command `id`, is allowed; the error names the denied part and
-    /// its place.
+    /// Checks whether `argv`, which calls command `id`, is allowed. The error gives the denied
+    /// argument and its position.
     pub fn check<'a>(&self, id: CommandId, argv: &[&'a [u8]]) -> Result<(), (usize, Denial<'a>)> {
         let spec = spec(id);
         if !spec.flags.contains(Flags::NO_AUTH) && !self.allows_command(id, argv) {
@@ -235,7 +235,7 @@ impl Selector {
         Ok(())
     }
 
-    /// A pattern to subscribe to must be one of those that are allowed, word for word.
+    /// A pattern subscription must match an allowed pattern literally.
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.all_channels
             || match is_pattern {
@@ -248,7 +248,7 @@ impl Selector {
         self.all_keys || self.keys.get(b"*").is_some_and(|uses| uses.read)
     }
 
-    /// The rules on commands, as ACL GETUSER shows them.
+    /// The command rules, as shown by ACL GETUSER.
     pub fn commands_text(&self) -> Vec<u8> {
         self.command_rules().collect::<Vec<_>>().join(&b' ')
     }
@@ -281,8 +281,8 @@ impl Selector {
         words.collect::<Vec<_>>().join(&b' ')
     }
 
-    /// The rules that turn a new selector into this one. Only a rule on a first argument can
-    /// contain a space.
+    /// The rules that turn a new selector into this one. Only a first-argument rule can contain a
+    /// space.
     pub fn rules(&self) -> Vec<Vec<u8>> {
         let mut parts = vec![self.keys_text()];
         if !self.all_channels {
@@ -295,9 +295,9 @@ impl Selector {
     }
 }
 
-/// Rejoins the rules of a snapshot that a node of level 3 or below has split at spaces, as far as
-/// that can be told: behind a rule on a first argument, a word that cannot be the next rule is a
-/// part of that argument. Rules that were not split are returned unchanged.
+/// Repairs snapshot rules that a node of level 3 or below split at spaces. This is best effort:
+/// after a first-argument rule, a token that cannot be the next rule is treated as part of that
+/// argument. Rules that were not split are returned unchanged.
 pub fn rejoined(rules: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let mut joined: Vec<Vec<u8>> = Vec::new();
     let mut follows_argument = false;
@@ -322,7 +322,7 @@ pub fn rejoined(rules: &[Vec<u8>]) -> Vec<Vec<u8>> {
     joined
 }
 
-/// Reads the letters of `%RW~pattern`, of which there must be one at least.
+/// Parses the permission letters of `%RW~pattern`. At least one is required.
 fn parse_permissions(rest: &[u8]) -> Option<(bool, bool, &[u8])> {
     let (mut read, mut write) = (false, false);
     for (at, byte) in rest.iter().enumerate() {
@@ -336,7 +336,8 @@ fn parse_permissions(rest: &[u8]) -> Option<(bool, bool, &[u8])> {
     (read || write).then_some((read, write, &[]))
 }
 
-/// Whether a word has a byte that separates rules, or ends a text in Redis: no rule may have one.
+/// Whether `word` contains a byte that separates rules or terminates a C string. Rules must not
+/// contain these.
 pub fn has_space(word: &[u8]) -> bool {
     word.iter().any(|byte| byte.is_ascii_whitespace() || matches!(byte, 0 | 0x0b))
 }

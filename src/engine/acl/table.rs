@@ -1,13 +1,14 @@
-//! The users in the order of their names, in blocks that copies of the table share.
+//! The user table: sorted by name, and stored in blocks that are shared between clones.
 //!
-//! The net roles go by the table as it was told to them while apply changes it. So a change copies
-//! one block and the list of blocks, whatever the number of users.
+//! Net roles read a published clone while the apply role modifies the table. A change copies only
+//! one block and the block list, however many users there are.
 
 use std::sync::Arc;
 
 use super::user::User;
 
-/// A full block is split. Copying it costs about as much as the list of blocks of 60,000 users.
+/// A full block is split. Copying one costs about as much as copying the block list for 60,000
+/// users.
 const BLOCK_LEN_MAX: usize = 256;
 
 /// Invariant: no block is empty, and names ascend within and across blocks.
@@ -27,13 +28,13 @@ impl Table {
         self.bytes
     }
 
-    /// The block in which a user of this name is or would be, and its place there.
+    /// The block that holds or would hold this name, and the position within it.
     fn find(&self, name: &[u8]) -> (usize, Result<usize, usize>) {
         let ends_before = |block: &Arc<Vec<Arc<User>>>| {
             block.last().is_some_and(|last| last.name.as_slice() < name)
         };
         let at = self.blocks.partition_point(ends_before);
-        // A name behind all others goes to the end of the last block.
+        // A name that sorts after all others goes at the end of the last block.
         let at = at.min(self.blocks.len().saturating_sub(1));
         let place = self
             .blocks
@@ -47,7 +48,7 @@ impl Table {
         Some(&self.blocks[at][place])
     }
 
-    /// Adds a user, or replaces the one of that name. Returns whether the name is new.
+    /// Adds or replaces a user. Returns whether the name is new.
     pub fn insert(&mut self, user: Arc<User>) -> bool {
         let (at, place) = self.find(&user.name);
         if self.blocks.is_empty() {
@@ -66,7 +67,7 @@ impl Table {
         place.is_err()
     }
 
-    /// Removes a user; returns whether there was one.
+    /// Removes a user and returns whether it existed.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         let (at, Ok(place)) = self.find(name) else { return false };
         let block = Arc::make_mut(&mut self.blocks[at]);
@@ -78,7 +79,7 @@ impl Table {
     }
 }
 
-/// Equal tables can have different blocks. Those that both share at the beginning need no look.
+/// Equal tables can be split into different blocks. Leading blocks that both share are skipped.
 impl PartialEq for Table {
     fn eq(&self, other: &Self) -> bool {
         let pairs = self.blocks.iter().zip(&other.blocks);

@@ -1,4 +1,4 @@
-//! A user: its name, its passwords, and the rules on what it may do.
+//! An ACL user: its name, passwords and permissions.
 
 use sha2::{Digest, Sha256};
 
@@ -8,23 +8,23 @@ use super::{Denial, RuleError};
 use crate::engine::command::{CommandId, spec};
 use crate::engine::error::CommandError;
 
-/// A hash of a password, as 64 hexadecimal digits in lower case.
+/// A password hash, as 64 lower-case hexadecimal digits.
 type PasswordHash = [u8; HASH_DIGITS];
 
 const HASH_DIGITS: usize = 64;
 
-/// Bytes that a rule counts in addition to its text.
+/// Accounted overhead of a rule, in addition to its text.
 const RULE_BYTES: usize = 24;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     pub name: Vec<u8>,
-    /// Distinguishes users that had the same name one after the other.
+    /// Distinguishes this user from a deleted one with the same name.
     pub number: u64,
     is_on: bool,
     /// Any password is accepted.
     needs_no_password: bool,
-    /// Only shown: whether payloads of RESTORE are checked, which is always done here.
+    /// The `sanitize-payload` flag. It is only displayed: RESTORE payloads are always validated.
     sanitizes: bool,
     passwords: OrderedMap<()>,
     root: Selector,
@@ -32,7 +32,7 @@ pub struct User {
 }
 
 impl User {
-    /// A user that may do nothing, but use all channels if `all_channels`.
+    /// A user with no permissions, except for all channels if `all_channels` is set.
     pub fn new(name: &[u8], number: u64, all_channels: bool) -> Self {
         Self {
             name: name.to_vec(),
@@ -46,7 +46,7 @@ impl User {
         }
     }
 
-    /// The user of clients that have not authenticated; it may do anything.
+    /// The initial `default` user, which has all permissions.
     pub fn default_user() -> Self {
         Self {
             is_on: true,
@@ -56,7 +56,7 @@ impl User {
         }
     }
 
-    /// Applies one rule. After an error the user is in no defined state.
+    /// Applies one rule. After an error, the user's state is unspecified.
     pub fn apply(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
         let is = |word: &str| rule.eq_ignore_ascii_case(word.as_bytes());
         match rule {
@@ -93,11 +93,11 @@ impl User {
         Ok(())
     }
 
-    /// Takes a command from all selectors.
+    /// Denies a command in all selectors.
     pub(super) fn deny(&mut self, command: &[u8]) {
         let rule = [b"-", command].concat();
         for selector in std::iter::once(&mut self.root).chain(&mut self.selectors) {
-            // Only an unknown command is an error, and nobody can call that.
+            // This fails only for an unknown command, which cannot be called anyway.
             let _ = selector.apply(&rule);
         }
     }
@@ -113,11 +113,11 @@ impl User {
 
     /// Whether a client may authenticate as this user with this password.
     pub fn admits(&self, password: &[u8]) -> bool {
-        // The hashes are compared, so the time taken tells nothing of the password.
+        // Comparing hashes means that timing reveals nothing about the password.
         self.is_on && (self.needs_no_password || self.passwords.contains(&hash_of(password)))
     }
 
-    /// Whether clients need not authenticate, if this is the default user.
+    /// For the default user: whether clients can skip authentication.
     pub fn admits_anyone(&self) -> bool {
         self.is_on && self.needs_no_password
     }
@@ -126,7 +126,7 @@ impl User {
         self.needs_no_password
     }
 
-    /// Whether nothing that the user does has to be checked.
+    /// Whether the user has all permissions, so that checks can be skipped.
     pub fn is_unrestricted(&self) -> bool {
         self.selectors().any(Selector::is_unrestricted)
     }
@@ -135,8 +135,8 @@ impl User {
         std::iter::once(&self.root).chain(&self.selectors)
     }
 
-    /// Whether `argv`, which calls command `id`, is allowed. One selector has to allow all of it;
-    /// if none does, the error is that of the selector that got furthest.
+    /// Checks whether `argv`, which calls command `id`, is allowed. A single selector must allow
+    /// all of it. If none does, the error comes from the selector that got furthest.
     pub fn check<'a>(&self, id: CommandId, argv: &[&'a [u8]]) -> Result<(), Denial<'a>> {
         let mut furthest: Option<(usize, Denial<'a>)> = None;
         for selector in self.selectors() {
@@ -151,8 +151,8 @@ impl User {
         Err(denial)
     }
 
-    /// SORT with BY and GET reads keys that its arguments do not name, so the user must be allowed
-    /// to read all keys for it.
+    /// SORT with BY or GET reads keys that are not named in its arguments, so it requires read
+    /// access to all keys.
     pub fn check_sort(&self, id: CommandId, argv: &[&[u8]]) -> Result<(), CommandError> {
         if !["sort", "sort_ro"].contains(&spec(id).name) {
             return Ok(());
@@ -212,7 +212,7 @@ impl User {
         &self.selectors
     }
 
-    /// The rules that turn a new user into this one: the text of ACL LIST behind the name.
+    /// The rules that turn a new user into this one, as ACL LIST shows them after the name.
     pub fn rules(&self) -> Vec<Vec<u8>> {
         let mut rules: Vec<Vec<u8>> =
             self.flags().iter().map(|flag| flag.as_bytes().to_vec()).collect();
@@ -223,8 +223,8 @@ impl User {
         rules
     }
 
-    /// The rules as digests cover them. All releases must agree on digests, so a rule with spaces
-    /// counts as several words, unless it is a selector.
+    /// The rules in the form that digests use. All releases must compute the same digest, so a rule
+    /// with spaces is split at them, unless it is a selector.
     pub fn digested_rules(&self) -> Vec<Vec<u8>> {
         let words = |rule: &Vec<u8>| -> Vec<Vec<u8>> {
             let is_selector = rule.starts_with(b"(");
@@ -233,13 +233,13 @@ impl User {
         self.rules().iter().flat_map(words).collect()
     }
 
-    /// The bytes that count towards the bound of all users. They depend on name and rules alone.
+    /// The size counted against the limit for all users. It depends only on the name and rules.
     pub fn bytes(&self) -> usize {
         let rules = self.rules();
         self.name.len() + rules.iter().map(|rule| RULE_BYTES + rule.len()).sum::<usize>()
     }
 
-    /// The line of the user in ACL LIST.
+    /// The user's line in ACL LIST.
     pub fn line(&self) -> Vec<u8> {
         let mut line = [b"user ", self.name.as_slice()].concat();
         for rule in self.rules() {
@@ -250,7 +250,7 @@ impl User {
     }
 }
 
-/// Whether this can be the name of a user: names stand between spaces in ACL LIST.
+/// Whether this is a valid user name. ACL LIST delimits names with spaces.
 pub fn is_name(name: &[u8]) -> bool {
     !has_space(name)
 }

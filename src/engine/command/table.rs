@@ -217,7 +217,6 @@ fn slot_of_subcommand(id: CommandId, at: u16, next: Option<&&[u8]>) -> u16 {
     position.map_or(id.0, |position| at + position as u16)
 }
 
-/// How many slots there are.
 pub fn stat_count() -> usize {
     TABLE.stats.len()
 }

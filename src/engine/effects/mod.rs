@@ -1,12 +1,12 @@
-//! Changes of the data as commands that any Redis since 7.0 repeats exactly.
+//! Effects: data changes expressed as deterministic commands that Redis 7.0 or later can replay.
 //!
-//! The keyspace notes each key that a command changes. After the command, the key is compared with
-//! its note: one that is gone becomes DEL, a new value is written whole, and another deadline
-//! becomes PEXPIREAT or PERSIST. So no effect depends on time, chance, a script, a condition or
-//! another key, and none is a command that only newer servers know.
+//! The keyspace journal records each key that a command modifies. After the command, each key is
+//! compared with its journal note: a deleted key becomes DEL, a new value is written in full, and a
+//! changed TTL becomes PEXPIREAT or PERSIST. Effects therefore never depend on time, randomness,
+//! scripts, conditions or other keys, and never use commands that only newer servers know.
 //!
-//! A value that was changed in place may be large, so `parts` and `stream` write only the changed
-//! part. For a command that they do not know the whole value is written, which is slow but right.
+//! A value modified in place may be large, so `parts` and `stream` write only the modified part.
+//! For commands that they do not handle, the whole value is written, which is slow but correct.
 
 mod output;
 mod parts;
@@ -24,7 +24,7 @@ use super::value::Value;
 /// The command that has just run.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Cause<'a> {
-    /// In lower case; empty for the work of the engine itself, such as expiry.
+    /// In lower case. Empty for the engine's own work, such as expiry.
     pub name: &'a str,
     pub arguments: &'a [&'a [u8]],
     pub reply: &'a [u8],
@@ -39,7 +39,7 @@ impl Cause<'_> {
         self.arguments.get(position).is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
     }
 
-    /// The bulk strings of the reply, however deep.
+    /// The bulk strings in the reply, at any nesting depth.
     fn replied(&self) -> impl Iterator<Item = &[u8]> {
         let mut rest = self.reply;
         std::iter::from_fn(move || {
@@ -60,11 +60,11 @@ fn number(word: &[u8]) -> Option<usize> {
     super::number::parse_integer(word).and_then(|number| usize::try_from(number).ok())
 }
 
-/// Writes the effects on the keys that were noted since the last call.
+/// Writes the effects for the keys journaled since the last call.
 pub(super) fn record(keyspace: &mut Keyspace, cause: Cause<'_>) {
     keyspace.with_journal(|Journal { notes, removed, effects }, keyspace| {
         let (mut notes, removed) = (std::mem::take(notes), std::mem::take(removed));
-        // The sort is stable, so the first note of a key has its former state.
+        // The sort is stable, so a key's first note holds its original state.
         notes.sort_by(|a, b| (a.database, &a.key).cmp(&(b.database, &b.key)));
         for of_key in notes.chunk_by(|a, b| (a.database, &a.key) == (b.database, &b.key)) {
             record_key(effects, keyspace, of_key, cause, &removed);
@@ -87,10 +87,10 @@ fn record_key(
     let change = notes.iter().fold(before.change, |most, note| most.max(note.change));
     let is_written = match (change, &entry.value) {
         (Change::Deadline, _) => true,
-        // Only a damaged HyperLogLog lets a command fail after a part of its work.
+        // A command can fail halfway only on a corrupt HyperLogLog.
         (Change::InPlace, _) if cause.has_failed() => !cause.name.starts_with("pf"),
         (Change::InPlace, value) => parts::write(&mut pen, cause, before, value, removed),
-        // An entry tells a reader of the changes more than a payload for RESTORE.
+        // XADD is more useful to a change-stream consumer than an opaque RESTORE payload.
         (Change::Made, Value::Stream(stream)) if cause.name == "xadd" && !cause.has_failed() => {
             stream::write(&mut pen, cause, before, stream, removed)
         }
@@ -103,7 +103,7 @@ fn record_key(
     }
 }
 
-/// Writes the effects of a command that concerns no key: on subscribers, and on libraries.
+/// Writes the effects of keyless commands: published messages and changes to function libraries.
 pub(super) fn record_beside_keys(effects: &mut Effects, cause: Cause<'_>, libraries: &Libraries) {
     match (cause.name, cause.arguments) {
         _ if cause.has_failed() => {}
@@ -113,7 +113,7 @@ pub(super) fn record_beside_keys(effects: &mut Effects, cause: Cause<'_>, librar
             effects.write(&[b"FUNCTION", b"LOAD", b"REPLACE"], &[code]);
         }
         ("function", words) if cause.says(0, "DELETE") => effects.write(&[b"FUNCTION"], words),
-        // A payload may be of a version that the replica refuses.
+        // The replica might reject the payload's version.
         ("function", _) if cause.says(0, "FLUSH") || cause.says(0, "RESTORE") => {
             effects.write(&[b"FUNCTION", b"FLUSH"], &[]);
             for library in libraries.iter() {

@@ -1,4 +1,4 @@
-//! Effects as the bytes of a replication stream.
+//! Encodes effects as a replication stream.
 
 use std::mem;
 use std::ops::Range;
@@ -9,39 +9,39 @@ use crate::numbers::Millis;
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 
-/// Words behind the key in one command for many elements. Even, so that pairs stay together.
+/// Arguments after the key in one multi-element command. Even, so that pairs stay together.
 const ARGS_PER_COMMAND: usize = 1024;
 
-/// The same behind a very long key: half of what a request may have.
+/// The limit when the key is very long: half the arguments that a request may have.
 const ARGS_PER_COMMAND_MAX: usize = 512 * ARGS_PER_COMMAND;
 
-/// The least that RESP adds to a word.
+/// The minimum RESP framing overhead per argument.
 const ARG_OVERHEAD_BYTES: usize = 6;
 
-/// The effects that were not taken yet.
+/// Buffered effects that have not been taken yet.
 #[derive(Default)]
 pub struct Effects {
     out: Reply,
     field_deadlines: Vec<Range<usize>>,
-    /// The database that all replicas have selected, if that is known.
+    /// The database currently selected on all replicas, if known.
     database: Option<u8>,
-    /// The position of the first command of the open group, and the number of its commands.
+    /// The start offset and command count of the open group.
     group: Option<(usize, usize)>,
     bytes_max: usize,
     is_lost: bool,
 }
 
-/// A moment within the open group.
+/// A rollback point within the open group.
 pub struct EffectsMark {
     len: usize,
     group: Option<(usize, usize)>,
     is_lost: bool,
 }
 
-/// Whole groups of effects.
+/// Complete groups of effects.
 pub struct Recorded {
     bytes: Vec<u8>,
-    /// The commands that set deadlines of fields, which older servers do not know.
+    /// The byte ranges of commands that set field TTLs, which older servers do not support.
     field_deadlines: Vec<Range<usize>>,
 }
 
@@ -50,7 +50,7 @@ impl Recorded {
         !self.field_deadlines.is_empty()
     }
 
-    /// The bytes in order, with or without the commands that set deadlines of fields.
+    /// The encoded bytes in order, with or without the commands that set field TTLs.
     pub fn parts(&self, with_field_deadlines: bool) -> impl Iterator<Item = &[u8]> {
         let gaps = if with_field_deadlines { &[][..] } else { &self.field_deadlines };
         let starts = std::iter::once(0).chain(gaps.iter().map(|gap| gap.end));
@@ -69,7 +69,7 @@ impl Effects {
         self.is_lost = true;
     }
 
-    /// Makes the next effect select its database, for a replica that begins here.
+    /// Forces a SELECT before the next effect, for a replica that starts at this point.
     pub fn select_anew(&mut self) {
         self.database = None;
     }
@@ -78,7 +78,7 @@ impl Effects {
         EffectsMark { len: self.out.buffer.len(), group: self.group, is_lost: self.is_lost }
     }
 
-    /// Drops the effects behind the mark.
+    /// Drops the effects written after `mark`.
     pub(in crate::engine) fn rewind(&mut self, mark: EffectsMark) {
         self.out.buffer.truncate(mark.len);
         self.field_deadlines.retain(|command| command.start < mark.len);
@@ -86,7 +86,7 @@ impl Effects {
         self.select_anew();
     }
 
-    /// Makes the effects since the last call one transaction.
+    /// Wraps the effects since the last call in one transaction.
     pub fn end_group(&mut self) {
         let Some((start, 2..)) = self.group.take() else { return };
         self.out.buffer.splice(start..start, MULTI.iter().copied());
@@ -96,7 +96,7 @@ impl Effects {
         }
     }
 
-    /// Ends the group, and takes all effects; `None` if they were too many to be kept.
+    /// Ends the group and takes all effects. Returns `None` if the buffer overflowed.
     pub fn take(&mut self) -> Option<Recorded> {
         self.end_group();
         let bytes = mem::take(&mut self.out.buffer);
@@ -121,7 +121,7 @@ impl Effects {
         self.write(&[b"SWAPDB"], &[first.to_string().as_bytes(), second.to_string().as_bytes()]);
     }
 
-    /// Writes a command whose words come in two parts.
+    /// Writes the command made of `head` followed by `tail`.
     pub(super) fn write(&mut self, head: &[&[u8]], tail: &[&[u8]]) {
         self.group.get_or_insert((self.out.buffer.len(), 0)).1 += 1;
         self.encode(head, tail);
@@ -143,7 +143,7 @@ impl Effects {
     }
 }
 
-/// Writes the effects on one key.
+/// Writes the effects for one key.
 pub(in crate::engine) struct CommandWriter<'a> {
     effects: &'a mut Effects,
     database: u8,
@@ -151,23 +151,24 @@ pub(in crate::engine) struct CommandWriter<'a> {
 }
 
 impl CommandWriter<'_> {
-    /// Writes `name key words`.
+    /// Writes the command `name`, with the key followed by `words` as its arguments.
     pub fn write(&mut self, name: &str, words: &[&[u8]]) {
         self.effects.select(self.database);
         self.effects.write(&[name.as_bytes(), self.key], words);
     }
 
-    /// Writes `XGROUP subcommand key words`.
+    /// Writes `XGROUP subcommand key`, followed by `words`.
     pub fn write_xgroup(&mut self, subcommand: &str, words: &[&[u8]]) {
         self.effects.select(self.database);
         self.effects.write(&[b"XGROUP", subcommand.as_bytes(), self.key], words);
     }
 
-    /// Writes as many commands as the words need: none without any.
+    /// Splits the arguments over as many commands as needed. Writes nothing if there are none.
     pub fn write_many<W: AsRef<[u8]>>(&mut self, name: &str, words: impl Iterator<Item = W>) {
         let mut words = words.peekable();
         while words.peek().is_some() && !self.effects.is_lost {
-            // Each command repeats the key, so its words must outweigh that.
+            // Each command repeats the key, so make its other arguments at least as large as the
+            // key.
             let (mut some, mut bytes) = (Vec::new(), 0);
             while some.is_empty() || bytes < self.key.len() && words.peek().is_some() {
                 for word in words.by_ref().take(ARGS_PER_COMMAND) {
@@ -182,15 +183,15 @@ impl CommandWriter<'_> {
         }
     }
 
-    /// Whether about `bytes` more may be written. If not, the effects are lost, before the caller
-    /// has allocated anything for them.
+    /// Whether about `bytes` more may be written. If not, the effects are marked as lost before the
+    /// caller allocates anything for them.
     pub fn reserve(&mut self, bytes: usize) -> bool {
         let effects = &mut *self.effects;
         effects.is_lost |= effects.out.buffer.len() + bytes > effects.bytes_max;
         !effects.is_lost
     }
 
-    /// 0 is no deadline.
+    /// 0 means no deadline.
     pub fn write_deadline(&mut self, at_ms: Millis) {
         match at_ms {
             0 => self.write("PERSIST", &[]),

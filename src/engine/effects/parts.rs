@@ -1,6 +1,5 @@
-//! Effects of commands that change a part of a value. The command has succeeded, so its arguments
-//! are well formed. Each function returns false, and writes nothing, for a command that it does not
-//! know.
+//! Effects of commands that modify part of a value. The command has succeeded, so its arguments are
+//! well formed. For an unsupported command, each function writes nothing and returns false.
 
 use super::output::CommandWriter;
 use super::{Cause, number, stream, whole};
@@ -11,7 +10,7 @@ use crate::engine::types::set::Set;
 use crate::engine::types::sorted_set::SortedSet;
 use crate::engine::value::Value;
 
-/// Commands that every Redis repeats exactly. Their only key is the first argument.
+/// Commands that can be replayed verbatim on any Redis. Their only key is the first argument.
 #[rustfmt::skip]
 const REPEATED: [&str; 19] = [
     "APPEND", "BITFIELD", "PFADD", "SETBIT", "SETRANGE",
@@ -47,7 +46,7 @@ fn pop(pen: &mut CommandWriter<'_>, name: &str, count: usize) {
     }
 }
 
-/// Whether LMPOP, ZMPOP or one of their waiting forms has this word behind its keys.
+/// Whether LMPOP, ZMPOP or one of their blocking variants has this option after its keys.
 fn has_option_after_keys(cause: Cause<'_>, word: &str) -> bool {
     let count_at = usize::from(cause.name.starts_with('b'));
     number(cause.arguments[count_at]).is_some_and(|keys| cause.says(count_at + 1 + keys, word))
@@ -67,7 +66,7 @@ fn of_list(pen: &mut CommandWriter<'_>, cause: Cause<'_>, list: &List, taken: us
 }
 
 fn of_move(pen: &mut CommandWriter<'_>, cause: Cause<'_>, list: &List, from: End, to: End) {
-    // The push comes first: a list that is rotated must not become empty and lose its deadline.
+    // Push first, so that a rotated list does not become empty and lose its TTL.
     if pen.key == cause.arguments[1] {
         let name = if to == End::Left { "LPUSH" } else { "RPUSH" };
         pen.write_many(name, list.peek(to).into_iter());
@@ -87,7 +86,7 @@ fn of_set(pen: &mut CommandWriter<'_>, cause: Cause<'_>, set: &Set) -> bool {
     true
 }
 
-/// Writes the present state of each field that the command names.
+/// Writes the current state of each field that the command names.
 fn of_hash(pen: &mut CommandWriter<'_>, cause: Cause<'_>, hash: &Hash) -> bool {
     let keyword = || (1..cause.arguments.len()).find(|position| cause.says(*position, "FIELDS"));
     let (first, step) = match cause.name {
@@ -100,7 +99,7 @@ fn of_hash(pen: &mut CommandWriter<'_>, cause: Cause<'_>, hash: &Hash) -> bool {
     };
     let Some(first) = first else { return false };
     let fields = || cause.arguments.iter().copied().skip(first).step_by(step);
-    // HSET also ends the deadline of a field.
+    // HSET also clears a field's TTL.
     pen.write_many("HSET", fields().filter_map(|field| Some([field, hash.get(field)?])).flatten());
     pen.write_many("HDEL", fields().filter(|field| !hash.contains(field)));
     for (field, at_ms) in fields().filter_map(|field| Some((field, hash.deadline(field)?))) {
@@ -118,7 +117,8 @@ fn of_sorted_set(
 ) -> bool {
     match cause.name {
         "zadd" | "zincrby" | "geoadd" => {
-            // An option that is taken for a member does no harm: a member gets the score it has.
+            // Mistaking an option for a member is harmless: that member is just set to its current
+            // score.
             let step = if cause.name == "geoadd" { 3 } else { 2 };
             let members = cause.arguments[1..].iter().rev().step_by(step);
             whole::write_scores(pen, members.filter_map(|it| Some((*it, sorted_set.score(it)?))));

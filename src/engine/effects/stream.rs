@@ -1,7 +1,7 @@
-//! Effects of commands that change a part of a stream.
+//! Effects of commands that modify part of a stream.
 //!
-//! Most write the present state of the entries whose ids stand in the arguments or in the reply. So
-//! another word that reads like an id does no harm.
+//! Most write the current state of the entries whose ids appear in the arguments or the reply, so
+//! it is harmless if another argument happens to look like an id.
 
 use super::Cause;
 use super::output::CommandWriter;
@@ -33,19 +33,19 @@ pub(super) fn write(
         "xgroup" => return of_xgroup(pen, cause, stream),
         "xclaim" => deliver(pen, stream, reader(), named(4)),
         "xautoclaim" => deliver(pen, stream, reader(), replied()),
-        // A reader that gets nothing changes nothing, unless it is new.
+        // An empty read changes nothing, unless it created the consumer.
         "xreadgroup" if replied().next().is_none() && stream.bytes() == before.bytes => {}
         "xreadgroup" => deliver(pen, stream, reader_of(cause), replied()),
         "xnack" => {
             let group = stream.groups.get(arguments[1]);
             let is_pending = |id| group.is_some_and(|group| group.delivery(id).is_some());
-            // No command of Redis 7.0 changes the delivery of a deleted entry.
+            // No Redis 7.0 command can update the pending state of a deleted entry.
             if named(5).any(|id| is_pending(id) && log.get(id).is_none()) {
                 return false;
             }
             deliver(pen, stream, (arguments[1], None), named(5));
         }
-        // Replicas keep no names of producers.
+        // Replicas do not store producer names.
         "xcfgset" => {}
         _ => return false,
     }
@@ -60,7 +60,7 @@ fn add_and_trim(pen: &mut CommandWriter<'_>, before: &Note, stream: &Stream, rem
         let mut words = vec![id.as_bytes()];
         match log.get(log.last_id()) {
             Some(entry) => words.extend(entry.fields()),
-            // The entry was trimmed at once, and only moves the counters.
+            // The entry was trimmed immediately, so it only advances the counters.
             None => words.extend([&b""[..], b""]),
         }
         pen.write("XADD", &words);
@@ -75,7 +75,7 @@ fn add_and_trim(pen: &mut CommandWriter<'_>, before: &Note, stream: &Stream, rem
     }
 }
 
-/// Ends the pending state of these entries in each group where it has ended here.
+/// Writes XACK for these entries in each group where they are no longer pending.
 fn acknowledge_in_all(pen: &mut CommandWriter<'_>, stream: &Stream, ids: &[StreamId]) {
     for (name, group) in &stream.groups {
         acknowledge(pen, name, group, ids);
@@ -108,10 +108,10 @@ fn write_position(pen: &mut CommandWriter<'_>, subcommand: &str, name: &[u8], gr
     pen.write_xgroup(subcommand, &[name, id.as_bytes(), b"ENTRIESREAD", read.as_bytes()]);
 }
 
-/// A group, and the consumer that a command may have made.
+/// A group, and the consumer that the command may have created.
 type Reader<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// The reader of XREADGROUP. If several are named, the last one counts.
+/// The group and consumer of XREADGROUP. If several are given, the last one wins.
 fn reader_of(cause: Cause<'_>) -> Reader<'_> {
     let (mut position, mut reader) = (0, Reader::default());
     while position + 2 < cause.arguments.len() && !cause.says(position, "STREAMS") {
@@ -124,7 +124,7 @@ fn reader_of(cause: Cause<'_>) -> Reader<'_> {
     reader
 }
 
-/// Writes the consumer, the deliveries of these entries, and the position of the group.
+/// Writes the consumer, the pending state of these entries, and the group's position.
 fn deliver(
     pen: &mut CommandWriter<'_>,
     stream: &Stream,
@@ -135,7 +135,7 @@ fn deliver(
     if let Some(consumer) = consumer {
         pen.write_xgroup("CREATECONSUMER", &[name, consumer]);
     }
-    // XCLAIM of a deleted entry would end its pending state.
+    // XCLAIM would remove a deleted entry from the pending list.
     let (present, deleted): (Vec<_>, Vec<_>) = ids.partition(|id| stream.log.get(*id).is_some());
     for (id, delivery) in present.into_iter().filter_map(|id| Some((id, group.delivery(id)?))) {
         let (at_ms, count) = (delivery.at_ms, delivery.count);

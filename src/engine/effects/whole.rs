@@ -1,4 +1,4 @@
-//! Effects that make a whole key.
+//! Effects that write an entire key.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ use crate::engine::rdb;
 use crate::engine::types::string::Digits;
 use crate::engine::value::Value;
 
-/// Writes value and deadline. With `replaces` the replica has a former value.
+/// Writes the value and its TTL. `replaces` means that the key already exists on the replica.
 pub(super) fn write(pen: &mut CommandWriter<'_>, entry: &Entry, replaces: bool) {
     if replaces && !matches!(entry.value, Value::String(_)) {
         pen.write("DEL", &[]);
@@ -33,7 +33,7 @@ pub(super) fn write(pen: &mut CommandWriter<'_>, entry: &Entry, replaces: bool) 
             }
         }
         Value::SortedSet(sorted_set) => write_scores(pen, sorted_set.entries()),
-        // A payload repeats the field names that entries share in memory.
+        // The payload repeats field names that entries share in memory.
         Value::Stream(stream) if !pen.reserve(stream.log.bytes()) => return,
         Value::Stream(_) => pen.write("RESTORE", &[b"0", &rdb::dump(&entry.value)]),
     }

@@ -1,20 +1,20 @@
-//! Databases as a whole: their number, which the setting `databases` decides, swaps and flushes.
+//! Whole-database operations: swapping, flushing, and sizing by the `databases` setting.
 //!
-//! A cluster learns the number just after its founding, and has the default until then. So the
-//! keyspace never holds fewer than that: clients may have watched keys there, or wait for them.
+//! A cluster learns its database count just after bootstrap, and uses the default until then. The
+//! keyspace therefore never shrinks below the default: clients may already be watching or blocked
+//! on keys in those databases.
 
 use super::{Database, Keyspace};
 
-/// The databases of a cluster that was not told otherwise.
 pub const DATABASES_DEFAULT: usize = 16;
 
-/// A released name.
+/// A released alias of [`DATABASES_DEFAULT`].
 pub const DATABASE_COUNT: u8 = DATABASES_DEFAULT as u8;
 
-/// An entry of the log has one byte for the number of a database.
+/// Log entries store the database number in one byte.
 pub const DATABASES_MAX: usize = 256;
 
-/// The database with this number, if it is one of the first `count`.
+/// Converts `number` to a database index, if it is below `count`.
 pub fn database_among(number: impl TryInto<u8>, count: usize) -> Option<u8> {
     number.try_into().ok().filter(|database| usize::from(*database) < count)
 }
@@ -71,7 +71,8 @@ impl Keyspace {
         self.find_fields_due();
     }
 
-    /// Frees the keys of a flushed database bit by bit, once no walk needs them.
+    /// Queues the keys of a flushed database for lazy freeing, once the snapshot iterator no longer
+    /// needs them.
     pub(super) fn free_lazily(&mut self, database: u8, flushed: Database) {
         let segments = flushed.table.into_segments();
         let segments = match &mut self.snapshot_iter {

@@ -1,9 +1,10 @@
-//! The bounds of the small forms of values, where the settings are below the bounds of the types.
+//! Enforces the configured limits for compact encodings, when they are lower than the built-in
+//! ones.
 //!
-//! A value that a command has changed leaves its small form at the end of the command, if it is
-//! above a bound. At that time the entry is still open, so no walk over a former state can have met
-//! it in between. While there are such bounds, nothing else leaves an entry open: otherwise a read,
-//! which runs on one node alone, would change its form there.
+//! A modified value that exceeds a limit is converted from its compact encoding at the end of the
+//! command. Its entry is still open at that point, so the snapshot iterator cannot have seen it in
+//! between. While such limits are configured, nothing else may leave an entry open. Otherwise a
+//! read, which runs on one node only, would convert the value on that node alone.
 
 use super::Keyspace;
 use crate::engine::settings::{SettingId, Settings};
@@ -13,7 +14,7 @@ use crate::engine::types::sorted_set::{SortedSet, SortedSetEncoding};
 use crate::engine::types::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::value::Value;
 
-/// At most this many fields or members of at most this many bytes each.
+/// The maximum number of fields or members, and the maximum length of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Bounds {
     len: usize,
@@ -26,7 +27,7 @@ pub(super) struct EncodingLimits {
     set: Bounds,
     integers: usize,
     sorted_set: Bounds,
-    /// Some bound is below that of the type.
+    /// Whether any limit is lower than the built-in one.
     is_tight: bool,
 }
 
@@ -40,8 +41,8 @@ impl Bounds {
         self.len < COMPACT_LEN_MAX || self.bytes < COMPACT_STRING_BYTES_MAX
     }
 
-    /// Whether a value of this length may be small; `longest` finds the length of its longest
-    /// string.
+    /// Whether a value of this length may stay compact. `longest` computes the length of its
+    /// longest string.
     fn allow(self, len: usize, longest: impl FnOnce() -> usize) -> bool {
         len <= self.len && (self.bytes >= COMPACT_STRING_BYTES_MAX || longest() <= self.bytes)
     }
@@ -95,8 +96,8 @@ impl EncodingLimits {
         let longest = || set.iter().map(|member| member.len()).max().unwrap_or(0);
         match set.encoding() {
             SetEncoding::Intset if set.len() <= self.integers => {}
-            // As in Redis: integers that have become too many are a table, and where there are to
-            // be no such sets, they are strings from the first on.
+            // As in Redis, an oversized intset becomes a hash table, but with intsets disabled a
+            // set starts out as a listpack.
             SetEncoding::Intset if self.integers == 0 && self.set.allow(set.len(), longest) => {
                 set.make_packed();
             }
@@ -119,15 +120,15 @@ impl EncodingLimits {
 }
 
 impl Keyspace {
-    /// Takes over the bounds for values that change from here on.
+    /// Sets the limits for values modified from now on.
     pub(super) fn configure_encodings(&mut self, settings: &Settings) {
         self.settle();
         self.encoding_limits = EncodingLimits::of(settings);
         self.set_encoding_checks(self.encoding_limits.is_tight);
     }
 
-    /// Makes the value that was changed last leave its small form if it is above a bound. Must be
-    /// called after each command that has news.
+    /// Converts the last modified value from its compact encoding if it exceeds a limit. Must be
+    /// called after each command for which [`Keyspace::has_news`] is true.
     pub fn keep_forms(&mut self) {
         if self.encoding_limits.is_tight {
             let encoding_limits = self.encoding_limits;

@@ -1,4 +1,4 @@
-//! Events of keys, gathered until the engine turns them into messages.
+//! Keyspace events, buffered until the engine publishes them.
 
 use std::cell::{Cell, RefCell};
 
@@ -9,21 +9,21 @@ use crate::engine::notifications::{Event, EventClasses};
 #[derive(Debug, Default)]
 pub(super) struct Events {
     classes: EventClasses,
-    /// The classes in `classes` that are told.
+    /// The subset of `classes` that is actually published.
     told: EventClasses,
-    /// Reads gather events, too.
+    /// In a `RefCell` because reads also raise events.
     gathered: RefCell<Vec<Event>>,
-    /// Whether the engine must look for news after the command, since some may have been gathered.
+    /// Whether the engine must check for events and changes after the command.
     is_any: Cell<bool>,
     is_always: bool,
-    /// The engine must also check the form of changed values.
+    /// Whether the engine must also check the encoding of modified values.
     checks_encodings: bool,
 }
 
-/// Keys that have changed, whatever their databases.
+/// Modified keys, regardless of database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changed {
-    /// Any key may have.
+    /// Any key may have changed.
     pub is_all: bool,
     pub keys: Vec<SmallBytes>,
 }
@@ -36,7 +36,7 @@ impl Events {
         }
     }
 
-    /// Notes that there is news for the engine.
+    /// Sets the flag that [`Keyspace::has_news`] returns.
     pub fn note(&self) {
         self.is_any.set(true);
     }
@@ -50,8 +50,7 @@ impl Events {
 }
 
 impl Keyspace {
-    /// Reports an event of a key to the clients that are notified of this class. `name` is Redis's
-    /// name of the event.
+    /// Raises a keyspace event, if its class is enabled. `name` is Redis's name for the event.
     #[inline]
     pub fn notify(&self, class: EventClasses, name: &'static str, database: u8, key: &[u8]) {
         self.events.add(class, name, database, key);
@@ -67,19 +66,19 @@ impl Keyspace {
         self.events.told = classes.told();
     }
 
-    /// Whether there may be events or changes that were not taken yet.
+    /// Whether there may be events or changes that have not been taken yet.
     #[inline]
     pub fn has_news(&self) -> bool {
         self.events.is_any.get()
     }
 
-    /// Makes [`Keyspace::has_news`] hold in any case, or ends that.
+    /// Sets whether [`Keyspace::has_news`] always returns true.
     pub fn set_always_news(&mut self, is_always: bool) {
         self.events.is_always = is_always;
         self.events.note();
     }
 
-    /// Makes [`Keyspace::has_news`] hold for the sake of [`Keyspace::keep_forms`].
+    /// Keeps [`Keyspace::has_news`] true, so that [`Keyspace::keep_forms`] runs after each command.
     pub(super) fn set_encoding_checks(&mut self, checks_encodings: bool) {
         self.events.checks_encodings = checks_encodings;
         self.events.note();
@@ -92,7 +91,7 @@ impl Keyspace {
         std::mem::take(self.events.gathered.get_mut())
     }
 
-    /// Begins or ends gathering the keys that change.
+    /// Starts or stops collecting modified keys.
     pub fn gather_changes(&mut self, gathers: bool) {
         self.interest.gather_changes(gathers);
     }
@@ -102,7 +101,7 @@ impl Keyspace {
         self.interest.take_changes()
     }
 
-    /// Notes a change of a key that only clients which keep copies have to know.
+    /// Records a change that matters only to client-side caching.
     pub fn tell_trackers(&mut self, key: &[u8]) {
         if self.interest.gathers_changes() {
             self.interest.gather_change(key);
@@ -110,7 +109,7 @@ impl Keyspace {
         }
     }
 
-    /// Any key may have changed.
+    /// Records that any key may have changed.
     pub(super) fn change_all(&mut self) {
         if self.interest.gathers_changes() {
             self.interest.gather_all();
@@ -118,14 +117,14 @@ impl Keyspace {
         }
     }
 
-    /// Tells the clients that are interested in a key of a change.
+    /// Notifies the clients that watch, track or are blocked on a key that it has changed.
     #[cold]
     pub(super) fn notify_interested(&mut self, database: u8, hash: u64, key: &[u8]) {
         self.interest.touch(database, hash, key, |key| self.hasher.hash(key));
         self.events.note();
     }
 
-    /// Drops the misses among the events.
+    /// Drops the buffered key-miss events.
     pub fn drop_misses(&mut self) {
         self.events.gathered.get_mut().retain(|event| event.class != EventClasses::MISS);
     }

@@ -1,9 +1,9 @@
-//! The choice of the keys that are evicted when memory is short.
+//! Chooses the keys to evict when `maxmemory` is exceeded.
 //!
-//! The leader chooses, from what it knows of the uses of its keys, as Redis does: it samples keys
-//! at random and takes the least useful, and remembers the best candidates. Its choice goes through
-//! the log. There each key that it names is removed on all nodes if the account is still above the
-//! limit when its turn comes, and the key was not changed since.
+//! The leader chooses, based on its own LRU/LFU data. Like Redis, it samples keys at random, keeps
+//! a pool of the best candidates, and evicts the least useful. The choice goes through the log.
+//! When it is applied, each key is removed on all nodes if memory is still above the limit and the
+//! key has not been modified since it was chosen.
 
 use std::collections::BTreeSet;
 
@@ -14,11 +14,11 @@ use crate::engine::random::Random;
 use crate::engine::settings::Policy;
 use crate::limits::BATCH_BYTES_MAX;
 
-/// Candidates that are remembered from one pick to the next: Redis's number.
+/// The size of the candidate pool, as in Redis.
 const POOL_LEN: usize = 16;
 
-/// Random places of a table that are looked at for one key. Segments are empty only where most keys
-/// went at once, and then a walk finds one.
+/// Random table positions to try per sample. Segments are empty only after mass deletions, in which
+/// case a scan finds a key.
 const PROBES: usize = 32;
 
 /// A key to evict.
@@ -28,16 +28,16 @@ pub struct Victim {
     pub key: SmallBytes,
 }
 
-/// Chooses victims. The remembered candidates are this node's own.
+/// Chooses keys to evict. The candidate pool is node-local.
 #[derive(Default)]
 pub struct Victims {
-    /// By uselessness, the most useless last.
+    /// Sorted by eviction score, best candidate last.
     pool: Vec<(u64, Victim)>,
 }
 
 impl Victims {
-    /// Keys that count at least `bytes` together, or as many as are found, at most `count`, and no
-    /// more than a batch has room for.
+    /// Chooses keys totalling at least `bytes`, if enough can be found. Returns at most `count`,
+    /// and no more than fit in a batch.
     pub fn choose(
         &mut self,
         keyspace: &Keyspace,
@@ -52,7 +52,7 @@ impl Victims {
         let mut chosen = BTreeSet::new();
         let mut list = Vec::new();
         let (mut found, mut named) = (0, 0);
-        // Few keys are left when picks find only those that are chosen already.
+        // If sampling keeps finding keys that are already chosen, few keys are left.
         let mut misses = 0;
         while found < bytes && list.len() < count && named < BATCH_BYTES_MAX && misses < PROBES {
             let picked = match policy {
@@ -75,7 +75,7 @@ impl Victims {
         list
     }
 
-    /// The most useless key among some samples and the pool.
+    /// The best candidate among the pool and a few new samples.
     fn next(
         &mut self,
         keyspace: &Keyspace,
@@ -133,7 +133,7 @@ impl Keyspace {
         for _ in 0..PROBES {
             let table = &self.databases[usize::from(database)].table;
             let (entries, _) = table.range_of(random.next());
-            // All are as likely to be met, but for those of segments that are less full.
+            // Uniform, except that keys in emptier segments are picked more often.
             let place = random.below(entries.len().max(1));
             if let Some(entry) = entries.get(place).filter(fits) {
                 return Some((database, entry));
@@ -146,7 +146,7 @@ impl Keyspace {
         rare.map(|entry| (database, entry))
     }
 
-    /// A key with a deadline, where few have one: the first from a random time on.
+    /// Picks the first key that expires after a random time. Used when few keys have a TTL.
     fn pick_by_deadline(&self, database: u8, random: &mut Random) -> Option<&Entry> {
         let home = &self.databases[usize::from(database)];
         let ((first, _), (last, _)) = (home.deadlines.first()?, home.deadlines.last()?);
@@ -178,9 +178,9 @@ impl Keyspace {
         list
     }
 
-    /// Removes a key that the leader chose after the entry `index`, if memory is still short and
-    /// the policy still allows it. A key that was changed since then stays. Returns whether it was
-    /// removed.
+    /// Evicts a key that the leader chose as of log entry `index`, if memory is still over the
+    /// limit, the policy still allows it, and the key has not been modified since. Returns whether
+    /// it was evicted.
     pub fn evict(&mut self, database: u8, key: &[u8], index: u64) -> bool {
         let Some(policy) = self.eviction_policy().filter(|_| self.is_over_limit()) else {
             return false;

@@ -1,8 +1,8 @@
-//! The deadlines of the keys of a database in order, each with the hash of its key, and the removal
-//! of keys that are due. Exact: an item goes when its deadline does, so there is no garbage to
-//! collect in a pause later.
+//! Key expiry: a sorted per-database index of (deadline, key hash), and the removal of expired
+//! keys. The index is exact: an item is removed together with its TTL, so there is no garbage to
+//! collect later.
 //!
-//! The order is by deadline, then by hash, and so is the same on every node.
+//! Items are ordered by deadline and then by hash, so the order is the same on every node.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ use crate::engine::bytes::SmallBytes;
 use crate::engine::notifications::EventClasses;
 use crate::numbers::Millis;
 
-/// Invariant: holds `(deadline_ms, hash)` of each key that has a deadline. Keys that agree in both
-/// share an item.
+/// Invariant: holds `(deadline_ms, hash)` for each key with a TTL. Keys with the same deadline and
+/// hash share an item.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
     items: BTreeSet<(Millis, u64)>,
@@ -49,7 +49,7 @@ impl Deadlines {
         self.items.last().copied()
     }
 
-    /// The first one that is not before `item`.
+    /// The first item at or after `item`.
     pub fn from(&self, item: (Millis, u64)) -> Option<(Millis, u64)> {
         self.items.range(item..).next().copied()
     }
@@ -60,8 +60,8 @@ impl Deadlines {
 }
 
 impl Keyspace {
-    /// Removes keys that are due, by deadline, and then fields, at most about `limit`; returns how
-    /// many were removed.
+    /// Removes expired keys in deadline order, then expired fields, up to about `limit` in total.
+    /// Returns the number removed.
     pub fn expire_due(&mut self, limit: usize) -> usize {
         if self.keeps_expired | self.imports {
             return 0;
@@ -80,7 +80,7 @@ impl Keyspace {
         removed
     }
 
-    /// When the next key or field is due. Those that are due but kept are passed over.
+    /// When the next key or field expires, ignoring those that have expired but are being kept.
     pub fn next_deadline(&self) -> Option<Millis> {
         if self.keeps_expired | self.imports {
             return self.next_hidden();
@@ -89,8 +89,8 @@ impl Keyspace {
         Some(key.min(self.fields_due_ms)).filter(|next| *next != fields::NEVER)
     }
 
-    /// When the next key or field is to be hidden from reads, while due ones are kept: the clock
-    /// has to move for that, too.
+    /// While expired keys are kept, the time at which the next key or field becomes hidden from
+    /// reads. The log clock must advance for that too.
     #[cold]
     fn next_hidden(&self) -> Option<Millis> {
         let next = |database: &Database| database.deadlines.from((self.clock_ms + 1, 0));
@@ -108,7 +108,7 @@ impl Keyspace {
             .min()
     }
 
-    /// Removes the keys that share one item of the deadlines: one, unless two hashes are equal.
+    /// Removes the keys of one index item. There is only one, unless hashes collide.
     fn expire_item(&mut self, database: u8, deadline_ms: Millis, hash: u64) -> usize {
         let table = &self.databases[usize::from(database)].table;
         let keys: Vec<SmallBytes> = table
@@ -126,8 +126,8 @@ impl Keyspace {
         keys.len()
     }
 
-    /// Removes a key whose deadline is over, so that commands that look at no value do not count
-    /// it. Does nothing while due keys are kept until a write meets them.
+    /// Removes a key if it has expired, so that commands that do not look at values do not count
+    /// it. Does nothing while active expiry is off.
     pub fn drop_due(&mut self, database: u8, key: &[u8]) {
         if self.has_active_expire() {
             let hash = self.hash(key);

@@ -1,6 +1,6 @@
-//! Fields of hashes that expire. A hash is listed here by its first deadline, and its fields are
-//! removed as keys are: some per log entry, by deadline; those that are due but still there are
-//! hidden from reads, and a write to their hash removes them first.
+//! Hash field expiry. Each hash is indexed by its earliest field deadline. Fields expire like keys:
+//! a few per log entry, in deadline order. Expired fields that are still present are hidden from
+//! reads, and a write to the hash removes them first.
 
 use super::segment::Position;
 use super::{Change, Keyspace, Notify};
@@ -11,7 +11,7 @@ use crate::engine::types::hash::{Hash, View};
 use crate::engine::value::Value;
 use crate::numbers::Millis;
 
-/// [`Keyspace::fields_due_ms`] when no field expires.
+/// The value of [`Keyspace::fields_due_ms`] when no field has a TTL.
 pub(super) const NEVER: Millis = Millis::MAX;
 
 impl Keyspace {
@@ -22,8 +22,8 @@ impl Keyspace {
         Ok(hash.map(|hash| hash.at_time(self.clock_ms)))
     }
 
-    /// Changes a hash. Every change of one goes through here, so that the deadlines of its fields
-    /// are known. A hash that is left empty is removed. `Ok(None)` when there is no such key.
+    /// Modifies a hash. All hash writes go through here, to keep the field expiry index current. A
+    /// hash that ends up empty is removed. Returns `Ok(None)` if the key does not exist.
     #[inline]
     pub fn change_hash<T>(
         &mut self,
@@ -38,7 +38,7 @@ impl Keyspace {
         }
     }
 
-    /// [`Keyspace::change_hash`] where a new hash is made when there is no such key.
+    /// Like [`Keyspace::change_hash`], but creates the hash if the key does not exist.
     #[inline]
     pub fn change_or_create_hash<T>(
         &mut self,
@@ -74,14 +74,14 @@ impl Keyspace {
         self.fields_due_ms != NEVER
     }
 
-    /// Whether some field is due that has yet to be removed.
+    /// Whether any expired field has not been removed yet.
     #[inline]
     pub(super) fn fields_are_due(&self) -> bool {
         self.fields_due_ms <= self.clock_ms
     }
 
-    /// Notes that the first deadline of a hash has changed. The hash has the new one already, or is
-    /// no longer in its table.
+    /// Updates the index after a hash's earliest deadline has changed. The hash must already have
+    /// the new deadline, or have been removed from its table.
     #[inline]
     pub(super) fn move_field_deadline(
         &mut self,
@@ -115,7 +115,7 @@ impl Keyspace {
         }
     }
 
-    /// Finds anew when the next field is due.
+    /// Recomputes when the next field expires.
     pub(super) fn find_fields_due(&mut self) {
         self.fields_due_ms = self.earliest_fields().map_or(NEVER, |(at_ms, ..)| at_ms);
     }
@@ -129,8 +129,8 @@ impl Keyspace {
             .min()
     }
 
-    /// Removes fields that are due, by the first deadlines of their hashes, at most `limit`;
-    /// returns how many were removed.
+    /// Removes up to `limit` expired fields, in order of each hash's earliest deadline. Returns the
+    /// number removed.
     pub(super) fn expire_fields_due(&mut self, limit: usize) -> usize {
         let mut removed = 0;
         while removed < limit && self.fields_are_due() {
@@ -141,8 +141,8 @@ impl Keyspace {
         removed
     }
 
-    /// Removes due fields of the hashes that share one item of the deadlines: one, unless two
-    /// hashes of keys are equal.
+    /// Removes expired fields from the hashes of one index item. There is only one, unless key
+    /// hashes collide.
     fn expire_field_item(&mut self, database: u8, at_ms: Millis, hash: u64, limit: usize) -> usize {
         let table = &self.databases[usize::from(database)].table;
         let mut keys: Vec<SmallBytes> = table
@@ -164,8 +164,8 @@ impl Keyspace {
         removed
     }
 
-    /// Removes due fields of one hash, and the hash with the last one; returns how many fields were
-    /// removed. Leaves a value of another type as it is.
+    /// Removes expired fields from one hash, and the hash itself if it becomes empty. Returns the
+    /// number of fields removed. Ignores values of other types.
     #[cold]
     pub(super) fn remove_due_fields(
         &mut self,

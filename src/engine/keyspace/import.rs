@@ -1,12 +1,12 @@
-//! Whether due keys are removed. While the cluster follows a Redis, that server decides when keys
-//! go and how long they live: a key that is due here may have got more time there, and the news may
-//! still be on its way.
+//! Controls whether expired keys are removed. During an import, the source server decides when keys
+//! expire: a key that has expired here may have had its TTL extended there, with the update still
+//! in flight.
 
 use super::Keyspace;
 use super::memory::TtlBounds;
 use crate::numbers::Millis;
 
-/// The clock and the bounds for clients, set aside while a unit of an import is run.
+/// The clock and the client-facing limits, saved while an import unit runs.
 pub struct ForClients {
     clock_ms: Millis,
     ttl: TtlBounds,
@@ -14,24 +14,24 @@ pub struct ForClients {
 }
 
 impl Keyspace {
-    /// Whether due keys are removed at their time. They are, unless a test wants it otherwise.
+    /// Whether expired keys are removed on time. Only tests turn this off.
     pub fn has_active_expire(&self) -> bool {
         !self.keeps_expired
     }
 
-    /// Part of the replicated state.
+    /// This flag is part of the replicated state.
     pub fn set_active_expire(&mut self, is_active: bool) {
         self.keeps_expired = !is_active;
     }
 
-    /// While the cluster imports, due keys are hidden from reads, but removed only when the source
-    /// says so.
+    /// During an import, expired keys are hidden from reads but removed only when the source
+    /// deletes them.
     pub fn set_importing(&mut self, imports: bool) {
         self.imports = imports;
     }
 
-    /// Begins a unit of an import: until its end nothing is due, no bound of deadlines holds, and
-    /// all commands may write.
+    /// Starts an import unit. Until it ends, nothing expires, TTL limits do not apply, and all
+    /// commands may write.
     pub fn begin_unit(&mut self) -> ForClients {
         let is_read_only = self.is_read_only();
         self.set_read_only(false);

@@ -1,8 +1,8 @@
-//! Keys whose changes matter to clients: to sessions that watch them, and to waiting clients.
+//! The index of keys that clients watch or are blocked on.
 //!
-//! WATCH is replicated state: every node knows which session watches which keys, and marks a
-//! session at the first change of one of its keys, whichever client makes it. So EXEC is decided on
-//! every node alike. As long as no key is watched, a change costs one question for that.
+//! WATCH is replicated state: every node knows which session watches which keys, and marks the
+//! session dirty when any client first modifies one of them. EXEC therefore has the same outcome on
+//! every node. While no key is watched, this costs one branch per write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,20 +13,21 @@ use crate::engine::bytes::SmallBytes;
 use crate::limits::{WATCHED_BYTES_MAX, WATCHED_KEYS_MAX};
 use crate::numbers::MemberId;
 
-/// A client of the cluster: the member that it is connected to, and the number that it has there.
+/// Identifies a client within the cluster: the member it is connected to, and its session number
+/// there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId {
     pub member: MemberId,
     pub number: u64,
 }
 
-/// A key of a database.
+/// A database number and a key.
 pub type Place = (u8, SmallBytes);
 
 /// The keys that a session watches.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Watching {
-    /// One of its keys has changed. No key is watched for it any more.
+    /// One of the keys has changed, and the session's watches have been dropped.
     pub dirty: bool,
     pub keys: Vec<Place>,
 }
@@ -46,26 +47,25 @@ struct Interested {
     hash: u64,
     key: SmallBytes,
     watchers: BTreeSet<SessionId>,
-    /// How many clients wait for the key.
+    /// The number of clients blocked on the key.
     waiters: u32,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Interest {
-    /// Invariant: each has a watcher or a waiting client.
+    /// Invariant: each key has a watcher or a blocked client.
     keys: HashTable<Interested>,
     sessions: BTreeMap<SessionId, Watching>,
-    /// Bytes that the keys of all sessions count.
+    /// The accounted size of the watched keys of all sessions.
     watched_bytes: usize,
-    /// Keys that have changed since their waiting clients were last served, in order.
+    /// Keys modified since their blocked clients were last retried, in order.
     ready: Vec<Place>,
-    /// The changed keys, gathered for clients of this node that keep copies. No part of the
-    /// replicated state.
+    /// Modified keys, collected for this node's tracking clients. Not part of the replicated state.
     changed: Changed,
     gathers: bool,
 }
 
-/// Bytes that a watched key counts against the bound of the cluster.
+/// The size of a watched key, as counted against the cluster-wide limit.
 fn bytes_of(key: &[u8]) -> usize {
     size_of::<Place>() + size_of::<Interested>() + key.len()
 }
@@ -91,14 +91,14 @@ impl Interest {
         }
     }
 
-    /// A key has changed. Changes of one key in a row count once.
+    /// Records a modified key, collapsing consecutive changes to the same key.
     pub fn gather_change(&mut self, key: &[u8]) {
         if self.changed.keys.last().is_none_or(|last| **last != *key) {
             self.changed.keys.push(SmallBytes::new(key));
         }
     }
 
-    /// Any key may have changed.
+    /// Records that any key may have changed.
     pub fn gather_all(&mut self) {
         self.changed = Changed { is_all: true, keys: Vec::new() };
     }
@@ -139,7 +139,7 @@ impl Interest {
         }
     }
 
-    /// Notes a change of a key for all that are interested in it.
+    /// Signals a change to a key to all interested clients.
     pub fn touch(&mut self, database: u8, hash: u64, key: &[u8], hash_of: impl Fn(&[u8]) -> u64) {
         if self.gathers {
             self.gather_change(key);
@@ -148,7 +148,7 @@ impl Interest {
         self.mark_watchers(database, hash, key, hash_of);
     }
 
-    /// Notes a change of a key for its waiting clients only.
+    /// Signals a change to a key to its blocked clients only.
     pub fn touch_waiters(&mut self, database: u8, hash: u64, key: &[u8]) {
         let has_waiters = self.find(database, hash, key).is_some_and(|known| known.waiters > 0);
         let is_last = |last: &Place| last.0 == database && *last.1 == *key;
@@ -171,7 +171,7 @@ impl Interest {
         }
     }
 
-    /// Marks a session, one of whose keys has changed.
+    /// Marks a session dirty because one of its watched keys has changed.
     pub fn mark(&mut self, session: SessionId) {
         self.sessions.entry(session).or_default().dirty = true;
     }
@@ -215,7 +215,7 @@ impl Interest {
         Ok(())
     }
 
-    /// One more client waits for a key.
+    /// Registers a client that blocks on a key.
     pub fn begin_waiting(&mut self, database: u8, hash: u64, key: &[u8]) {
         self.find_or_insert(database, hash, key).waiters += 1;
     }
@@ -240,7 +240,7 @@ impl Interest {
         &mut self.ready
     }
 
-    /// Ends the watching of a session, and returns the keys that it watched.
+    /// Drops all watches of a session and returns them.
     pub fn unwatch(
         &mut self,
         session: SessionId,
@@ -254,7 +254,7 @@ impl Interest {
         &self.sessions
     }
 
-    /// The keys of a database that clients watch or wait for, in order.
+    /// The keys in a database that clients watch or are blocked on, in order.
     pub fn keys_of(&self, database: u8) -> Vec<SmallBytes> {
         let of_database = self.keys.iter().filter(|known| known.database == database);
         let mut keys: Vec<SmallBytes> = of_database.map(|known| known.key.clone()).collect();

@@ -1,5 +1,6 @@
-//! Notes of the keys that a command changes, from which its [effects](crate::engine::effects) are
-//! written. They are no part of the state, and are kept only while this node has replicas.
+//! The journal of keys that a command modifies, from which its [effects](crate::engine::effects)
+//! are generated. It is node-local, and is kept only while Redis replicas are attached to this
+//! node.
 
 use std::ops::Range;
 
@@ -17,7 +18,7 @@ pub(in crate::engine) struct Journal {
     pub effects: Effects,
 }
 
-/// A key that is about to change, as it was before.
+/// The state of a key before a change.
 pub(in crate::engine) struct Note {
     pub database: u8,
     pub key: SmallBytes,
@@ -25,12 +26,12 @@ pub(in crate::engine) struct Note {
     pub deadline_ms: Millis,
     /// The number of elements of a collection or stream.
     pub len: usize,
-    /// The last id and the logical memory of a stream.
+    /// A stream's last id and accounted size.
     pub last_id: StreamId,
     pub bytes: usize,
 }
 
-/// The kinds of changes, from the least to the most.
+/// The extent of a change, from smallest to largest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::engine) enum Change {
     Deadline,
@@ -40,7 +41,7 @@ pub(in crate::engine) enum Change {
     Whole,
 }
 
-/// Removed elements that neither the arguments nor the reply of a command name.
+/// Removed elements that appear in neither the arguments nor the reply of a command.
 #[derive(Default)]
 pub(in crate::engine) enum Removed {
     #[default]
@@ -50,8 +51,8 @@ pub(in crate::engine) enum Removed {
 }
 
 impl Keyspace {
-    /// Records the effects of all changes from now on, if it does not yet. They are lost when more
-    /// than `bytes_max` of them wait to be taken.
+    /// Starts recording the effects of all changes, unless already recording. The effects are
+    /// dropped if more than `bytes_max` of them accumulate.
     pub fn record_effects(&mut self, bytes_max: usize) {
         let journal = self.journal.get_or_insert_with(|| {
             let (notes, removed, effects) = Default::default();
@@ -65,13 +66,13 @@ impl Keyspace {
         self.journal = None;
     }
 
-    /// The recorded effects; `None` while none are recorded.
+    /// The recorded effects, or `None` if recording is off.
     #[inline]
     pub fn effects(&mut self) -> Option<&mut Effects> {
         self.journal.as_mut().map(|journal| &mut journal.effects)
     }
 
-    /// Lends the journal, if there is one, beside the keys.
+    /// Calls `work` with the journal and the keyspace, if there is a journal.
     #[inline]
     pub(in crate::engine) fn with_journal(&mut self, work: impl FnOnce(&mut Journal, &Self)) {
         if let Some(mut journal) = self.journal.take() {
@@ -80,7 +81,7 @@ impl Keyspace {
         }
     }
 
-    /// An entry even if it is due: a replica keeps it until it is removed here.
+    /// Looks up an entry even if it has expired, since replicas keep it until it is removed here.
     pub(in crate::engine) fn held(&self, database: u8, key: &[u8]) -> Option<&Entry> {
         self.databases[usize::from(database)].table.find(self.hash(key), key)
     }
@@ -100,7 +101,7 @@ impl Keyspace {
         }
     }
 
-    /// Records the removal of the first `limit` due fields of a hash.
+    /// Records the removal of the first `limit` expired fields of a hash.
     pub(super) fn note_due_fields(&mut self, database: u8, position: Position, limit: usize) {
         let entry = self.databases[usize::from(database)].table.at(position);
         if let (Some(journal), Value::Hash(hash)) = (&mut self.journal, &entry.value) {
@@ -123,7 +124,7 @@ impl Journal {
         self.notes.push(Note { database, key, change, deadline_ms, len, last_id, bytes });
     }
 
-    /// Records that an entry is about to get another name, or to go to another database.
+    /// Records that an entry is about to be renamed or moved to another database.
     pub(super) fn note_move(&mut self, database: u8, entry: &Entry, target: u8, to: &[u8]) {
         if database == target {
             self.effects.on(database, &entry.key).write("RENAME", &[to]);
@@ -132,7 +133,7 @@ impl Journal {
             self.effects.on(target, to).write("DEL", &[]);
             self.effects.on(database, to).write("MOVE", &[target.to_string().as_bytes()]);
         }
-        // The bounds of deadlines may give it another one.
+        // The TTL limits may change its deadline.
         self.note(target, entry, Change::Deadline);
         self.notes.last_mut().expect("invariant: just added").key = SmallBytes::new(to);
     }

@@ -1,24 +1,26 @@
-//! The account of memory, which `maxmemory` bounds, and the bounds of deadlines.
+//! Memory accounting for `maxmemory`, and the TTL limits.
 //!
-//! The account is a function of the replicated state alone, equal on all nodes: the sum of what the
-//! entries of all databases count. An entry counts
+//! The accounted size depends only on replicated state, so it is the same on all nodes. It is the
+//! sum over all entries in all databases of:
 //!
-//! - itself, with up to 22 bytes of key and 22 of a string: 64 bytes; a longer key or string: its
-//!   length besides; a string that was changed in place: 24 more;
-//! - a deadline: [`DEADLINE_BYTES`];
-//! - a list: 2, 6 or 10 bytes and the element for each; a small set or sorted set the like;
-//! - a small hash: 1 byte, and for each field 1 or 3 bytes with the lengths of field and value;
-//! - a table of a set: 40 bytes a member, and the length of one over 22 bytes; of a hash: 48 a
-//!   field, and the lengths of field and value; a sorted set: as told in its module;
-//! - fields that expire: 88 each, and their lengths; a stream: its entries with 17 or so bytes
-//!   each, its groups, consumers and pending entries.
+//! - 64 bytes for the entry, including up to 22 bytes each of key and string value. A longer key or
+//!   string adds its length, and a string that was modified in place adds 24 more.
+//! - [`DEADLINE_BYTES`] for a TTL.
+//! - For a list, each element's length plus 2, 6 or 10 bytes. Compact sets and sorted sets are
+//!   similar.
+//! - For a compact hash, 1 byte, and for each field the lengths of field and value plus 1 or 3
+//!   bytes.
+//! - For a large set, 40 bytes per member, plus its length if over 22 bytes. For a large hash, 48
+//!   bytes per field, plus the lengths of field and value. For a large sorted set, see its module.
+//! - For each hash field with a TTL, 88 bytes plus its length. For a stream, its entries with about
+//!   17 bytes of overhead each, plus its groups, consumers and pending entries.
 //!
-//! The overhead of the allocator and of half-empty tables is not counted: with small keys the
-//! process holds up to twice as much.
+//! Allocator overhead and unused table capacity are not counted, so with small keys the process can
+//! use up to twice the accounted size.
 //!
-//! Each change adds the difference that it makes to one entry. A change through a reference ends
-//! when the keyspace is asked for something else, so the entry that is being changed is left out
-//! until then: [`Account::open`]. That costs an addition and a subtraction for each change.
+//! Each write adjusts the total by the change in one entry's size. A caller can modify an entry
+//! through a reference until its next keyspace call, so that entry is "open" and left out of the
+//! total until then ([`Account::open`]). This costs one addition and one subtraction per write.
 
 use super::segment::Position;
 use super::{Change, Deadline, Entry, Keyspace};
@@ -28,20 +30,21 @@ use crate::engine::settings::{Policy, SettingId, Settings};
 use crate::limits::{EVICTION_SLACK_BYTES, EVICTION_SLACK_SHARE};
 use crate::numbers::Millis;
 
-/// Bytes that a deadline counts: it stands in the entry, and once in the order of deadlines.
+/// The accounted size of a TTL, which is stored in both the entry and the expiry index.
 pub(super) const DEADLINE_BYTES: usize = 24;
 
 pub(super) struct Account {
-    /// The sum over all entries but the open one.
+    /// The total size of all entries except the open one.
     bytes: usize,
-    /// The entry that may be changing. Its position stays valid until the keyspace settles.
+    /// The entry that may be under modification. Its position is valid until [`Keyspace::settle`].
     open: Option<(u8, Position)>,
     limit: Option<Limit>,
     ceiling: Ceiling,
-    /// The lower of `limit` and the bound that `ceiling` sets: up to here no growth is refused.
+    /// The lower of `limit` and the limit set by `ceiling`. Below this size, growth is never
+    /// rejected.
     unchecked_bytes: usize,
     ttl: TtlBounds,
-    /// Client writes are refused.
+    /// Whether client writes are rejected.
     read_only: bool,
 }
 
@@ -69,7 +72,7 @@ impl Account {
         self.unchecked_bytes = maxmemory.min(self.ceiling.data_bytes_max());
     }
 
-    /// The sum over all entries but the open one.
+    /// The total size of all entries except the open one.
     #[inline]
     pub fn counted(&self) -> usize {
         self.bytes
@@ -79,21 +82,22 @@ impl Account {
         self.bytes += bytes;
     }
 
-    /// Takes bytes of removed entries off the account. Precondition: settled before that.
+    /// Subtracts the size of removed entries. Precondition: the account was settled before their
+    /// removal.
     #[inline]
     pub fn forget(&mut self, bytes: usize) {
         self.bytes -= bytes;
     }
 }
 
-/// `maxmemory`, where there is one.
+/// The `maxmemory` limit, if set.
 #[derive(Clone, Copy)]
 struct Limit {
     bytes: usize,
     policy: Policy,
 }
 
-/// `default-ttl` and `max-ttl`. 0: none.
+/// `default-ttl` and `max-ttl`. 0 means unset.
 #[derive(Clone, Copy, Default)]
 pub(super) struct TtlBounds {
     default_ms: Millis,
@@ -101,7 +105,7 @@ pub(super) struct TtlBounds {
 }
 
 impl Keyspace {
-    /// Takes over new settings.
+    /// Applies new settings.
     pub fn follow_settings(&mut self, settings: &Settings) {
         self.set_event_classes(settings.event_classes());
         self.configure_encodings(settings);
@@ -136,7 +140,7 @@ impl Keyspace {
         self.account.limit.map(|limit| limit.bytes)
     }
 
-    /// The account: the bytes that keys and values count.
+    /// The accounted size of all keys and values.
     #[inline]
     pub fn memory(&self) -> usize {
         let open = self.account.open.map(|(database, position)| {
@@ -145,62 +149,61 @@ impl Keyspace {
         self.account.bytes + open.unwrap_or(0)
     }
 
-    /// The expected value of [`Keyspace::memory`], counted from scratch.
+    /// Recomputes [`Keyspace::memory`] from scratch, to verify it.
     #[cfg(test)]
     pub fn recount_memory(&self) -> usize {
         let tables = self.databases.iter().map(|database| &database.table);
         tables.flat_map(|table| table.iter()).map(super::Entry::bytes).sum()
     }
 
-    /// Whether there is a limit and the account is above it.
+    /// Whether `maxmemory` is set and exceeded.
     #[inline]
     pub fn is_over_limit(&self) -> bool {
         self.account.limit.is_some_and(|limit| self.memory() > limit.bytes)
     }
 
-    /// By how much the account is above the limit.
+    /// The number of bytes by which `maxmemory` is exceeded.
     pub fn excess(&self) -> usize {
         self.account.limit.map_or(0, |limit| self.memory().saturating_sub(limit.bytes))
     }
 
-    /// The policy that evicts keys while the account is above the limit; `None` if none are
-    /// evicted.
+    /// The policy for evicting keys above the limit, or `None` if keys are not evicted.
     pub(super) fn eviction_policy(&self) -> Option<Policy> {
         let policy = self.account.limit?.policy;
         (policy != Policy::Noeviction).then_some(policy)
     }
 
-    /// Whether commands that may take memory are refused: the account is above the limit, and
-    /// either no key can be evicted, or writes outrun the evictions.
+    /// Whether commands that may allocate are rejected: the limit is exceeded, and either no key
+    /// can be evicted or eviction cannot keep up with writes.
     #[inline]
     pub fn denies_growth(&self) -> bool {
         self.account.limit.is_some() && self.denies_growth_now()
     }
 
-    /// Sets the bounds of deadlines; returns the former ones.
+    /// Sets the TTL limits and returns the previous ones.
     pub(super) fn set_ttl_bounds(&mut self, bounds: TtlBounds) -> TtlBounds {
         std::mem::replace(&mut self.account.ttl, bounds)
     }
 
-    /// Refuses client writes from here on, or takes them again.
+    /// Sets whether client writes are rejected.
     pub fn set_read_only(&mut self, read_only: bool) {
         self.account.read_only = read_only;
     }
 
-    /// Whether client writes are refused.
+    /// Whether client writes are rejected.
     #[inline]
     pub fn is_read_only(&self) -> bool {
         self.account.read_only
     }
 
-    /// Whether some commands are refused.
+    /// Whether any commands are currently being rejected.
     #[inline]
     pub fn refuses_some(&self) -> bool {
         let Account { unchecked_bytes, read_only, .. } = self.account;
         read_only || (self.memory() > unchecked_bytes && self.growth_refusal().is_some())
     }
 
-    /// The error for commands that may take memory, if they are refused.
+    /// The error for commands that may allocate, if they are being rejected.
     pub(in crate::engine) fn growth_refusal(&self) -> Option<CommandError> {
         if self.denies_growth() {
             return Some(CommandError::OutOfMemory);
@@ -221,7 +224,7 @@ impl Keyspace {
         !can_go || excess > EVICTION_SLACK_BYTES.saturating_add(bytes / EVICTION_SLACK_SHARE)
     }
 
-    /// Counts the entry again that was being changed. Must be called before any table changes.
+    /// Adds the open entry back to the total. Must be called before any table is modified.
     #[inline(always)]
     pub(in crate::engine) fn settle(&mut self) {
         if self.account.open.is_some() {
@@ -238,7 +241,7 @@ impl Keyspace {
         }
     }
 
-    /// Leaves an entry, which is about to change, out of the account, and notes it for replicas.
+    /// Opens an entry for modification: subtracts it from the total, and journals it for replicas.
     #[inline]
     pub(super) fn open(&mut self, database: u8, position: Position, change: Change) {
         self.note(database, position, change);
@@ -253,13 +256,13 @@ impl Keyspace {
         self.account.open = Some((database, position));
     }
 
-    /// The entry that may be changing.
+    /// The entry that may be under modification.
     pub(super) fn open_entry(&mut self) -> Option<&mut Entry> {
         let (database, position) = self.account.open?;
         Some(self.databases[usize::from(database)].table.at_mut(position))
     }
 
-    /// Notes a new entry, which may be about to change.
+    /// Opens a newly created entry, which may be about to be modified.
     #[inline]
     pub(super) fn open_new(&mut self, database: u8, position: Position) {
         self.note(database, position, Change::Made);
@@ -269,7 +272,7 @@ impl Keyspace {
         self.account.open = Some((database, position));
     }
 
-    /// The deadline of a key that is written, within the bounds.
+    /// Applies the TTL limits to the deadline of a key that is being written.
     #[inline]
     pub(super) fn deadline_of_written(&self, old_ms: Millis, deadline: Deadline) -> Deadline {
         let TtlBounds { default_ms, max_ms } = self.account.ttl;
@@ -278,14 +281,14 @@ impl Keyspace {
         }
         match deadline {
             Deadline::Clear => self.default_deadline(default_ms),
-            // A key from before the bounds counts as written without a deadline.
+            // A key that predates the limits is treated as if it were written without a TTL.
             Deadline::Keep if old_ms == 0 => self.default_deadline(default_ms),
             Deadline::Keep => Deadline::At(self.at_most(old_ms)),
             Deadline::At(at_ms) => Deadline::At(self.at_most(at_ms)),
         }
     }
 
-    /// The deadline of a key that EXPIRE or PERSIST and their like have set, within the bounds.
+    /// Applies the TTL limits to a deadline set explicitly by EXPIRE, PERSIST or a similar command.
     pub(super) fn deadline_of_told(&self, deadline: Deadline) -> Deadline {
         match deadline {
             Deadline::Clear => self.default_deadline(0),
@@ -294,7 +297,7 @@ impl Keyspace {
         }
     }
 
-    /// Whether a new key gets a deadline.
+    /// Whether new keys get a TTL automatically.
     #[inline]
     pub(super) fn bounds_deadlines(&self) -> bool {
         self.account.ttl.default_ms | self.account.ttl.max_ms != 0

@@ -1,9 +1,9 @@
-//! The databases: keys, values, deadlines. Knows neither commands nor RESP.
+//! The databases: keys, values and expiry times. This module knows nothing about commands or RESP.
 //!
-//! A key exists iff its deadline is after the clock, and so does a field of a hash. The clock moves
-//! only with the log entries that are applied: [`Keyspace::begin`]. Reads never change anything; a
-//! write that meets an expired key removes it first. The order of keys is given by the hash of
-//! their bytes alone, so it is the same on all nodes whatever the history of their tables.
+//! A key or hash field is live until the clock reaches its deadline. The clock advances only when a
+//! log entry is applied ([`Keyspace::begin`]). Reads never modify anything; a write that finds an
+//! expired key removes it first. Keys are ordered by their hash alone, so the order is the same on
+//! all nodes regardless of how their tables grew.
 
 mod databases;
 mod encoding;
@@ -66,11 +66,12 @@ pub struct Keyspace {
     hash_seed: u64,
     clock_ms: Millis,
     version: u64,
-    /// The walk over a former state, while there is one. Code that changes or removes an entry
-    /// first asks whether the walk still needs it.
+    /// The active snapshot iterator. Code that modifies or removes an entry must first check
+    /// whether the iterator still needs it.
     snapshot_iter: Option<Box<SnapshotIter>>,
     lazy_free: LazyFreeQueue,
-    /// Clients that watch, wait for or track keys: they are told when an entry changes or goes.
+    /// Clients that watch, track or are blocked on keys, to be notified when an entry changes or is
+    /// removed.
     interest: Interest,
     events: Events,
     journal: Option<Box<Journal>>,
@@ -84,13 +85,13 @@ pub struct Keyspace {
     expired: u64,
     expired_fields: u64,
     evicted: u64,
-    /// When the next field of all hashes is due.
+    /// The earliest field deadline of any hash.
     fields_due_ms: Millis,
-    /// Due keys stay, unseen by reads, until a write meets them.
+    /// Expired keys are hidden from reads, but removed only when a write finds them.
     keeps_expired: bool,
-    /// The source of an import decides when keys go.
+    /// An import is active, and its source decides when keys expire.
     imports: bool,
-    /// The buffers with the arguments of the commands that run, if long values may keep them.
+    /// The buffers that hold the current commands' arguments, if long values may share them.
     sources: Vec<SharedBytes>,
 }
 
@@ -98,15 +99,15 @@ pub struct Keyspace {
 struct Database {
     table: Table,
     deadlines: Deadlines,
-    /// The first deadline of each hash with fields that expire.
+    /// The earliest field deadline of each hash that has field TTLs.
     field_deadlines: Deadlines,
-    /// How many keys have a deadline.
+    /// The number of keys with a TTL.
     volatile: usize,
-    /// The account of all its entries but the open one.
+    /// The accounted size of all entries except the open one.
     bytes: usize,
 }
 
-/// The change to the deadline of a key that is written.
+/// What a write does to a key's deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deadline {
     Clear,
@@ -114,7 +115,7 @@ pub enum Deadline {
     At(Millis),
 }
 
-/// Whether the clients that are interested in a key are told of a change at once.
+/// Whether clients interested in a key are notified of a change immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Notify {
     Yes,
@@ -157,12 +158,12 @@ impl Keyspace {
         }
     }
 
-    /// The seed is equal on all nodes of a cluster, since it decides the order of SCAN.
+    /// The seed determines SCAN order, so it is the same on all nodes.
     pub fn hash_seed(&self) -> u64 {
         self.hash_seed
     }
 
-    /// Begins log entry `index`, whose time is `at_ms`: all that follows is its work.
+    /// Starts applying log entry `index`, whose timestamp is `at_ms`.
     pub fn begin(&mut self, index: u64, at_ms: Millis) {
         self.version = index;
         self.clock_ms = self.clock_ms.max(at_ms);
@@ -175,12 +176,12 @@ impl Keyspace {
         self.version
     }
 
-    /// The clock that decides expiry, moved by each entry that is applied.
+    /// The log clock, which determines expiry and advances with each applied entry.
     pub fn clock_ms(&self) -> Millis {
         self.clock_ms
     }
 
-    /// How many keys a database holds, with those that are due but not yet removed.
+    /// The number of keys in a database, including expired keys that have not been removed yet.
     pub fn len(&self, database: u8) -> usize {
         self.databases[usize::from(database)].table.len()
     }
@@ -189,18 +190,18 @@ impl Keyspace {
         self.len(database) == 0
     }
 
-    /// How many keys of a database have a deadline.
+    /// The number of keys with a TTL in a database.
     pub fn volatile_len(&self, database: u8) -> usize {
         self.databases[usize::from(database)].volatile
     }
 
-    /// The mean time that is left to the keys of a database that have a deadline; 0 without any.
+    /// The mean remaining TTL of a database's volatile keys, or 0 if there are none.
     pub fn mean_ttl_ms(&self, database: u8) -> Millis {
         let mean = self.databases[usize::from(database)].deadlines.mean();
         mean.map_or(0, |deadline_ms| deadline_ms.saturating_sub(self.clock_ms()))
     }
 
-    /// How many hashes of a database have fields with a deadline.
+    /// The number of hashes with field TTLs in a database.
     pub fn expiring_hash_len(&self, database: u8) -> usize {
         self.databases[usize::from(database)].field_deadlines.len()
     }
@@ -220,14 +221,14 @@ impl Keyspace {
             && !(self.fields_are_due() && is_over())
     }
 
-    /// A live entry, without counting as a hit or miss.
+    /// Looks up a live entry without counting a hit or miss.
     #[inline]
     pub fn peek(&self, database: u8, key: &[u8]) -> Option<&Entry> {
         let entry = self.databases[usize::from(database)].table.find(self.hash(key), key)?;
         self.is_live(entry).then_some(entry)
     }
 
-    /// [`Keyspace::peek`] that reports a miss as an event.
+    /// Like [`Keyspace::peek`], but raises a key-miss event.
     pub fn peek_or_miss(&self, database: u8, key: &[u8]) -> Option<&Entry> {
         let entry = self.peek(database, key);
         if entry.is_none() {
@@ -236,7 +237,7 @@ impl Keyspace {
         entry
     }
 
-    /// A live entry, counted as a hit or miss.
+    /// Looks up a live entry and counts a hit or miss.
     #[inline]
     pub fn entry(&self, database: u8, key: &[u8]) -> Option<&Entry> {
         let entry = self.peek_or_miss(database, key);
@@ -250,13 +251,13 @@ impl Keyspace {
         entry
     }
 
-    /// A live value, not to be changed.
+    /// Looks up a live value for reading.
     #[inline]
     pub fn get(&self, database: u8, key: &[u8]) -> Option<&Value> {
         self.entry(database, key).map(|entry| &entry.value)
     }
 
-    /// A live value, to be changed: its version moves on.
+    /// Looks up a live value for writing, and bumps its version.
     #[inline]
     pub fn get_mut(&mut self, database: u8, key: &[u8]) -> Option<&mut Value> {
         let hash = self.hash(key);
@@ -270,18 +271,18 @@ impl Keyspace {
         Some(&mut entry.value)
     }
 
-    /// The index of the entry that last changed the key; 0 when there is no such key.
+    /// The index of the log entry that last modified the key, or 0 if the key does not exist.
     #[cfg(test)]
     pub fn version(&self, database: u8, key: &[u8]) -> u64 {
         self.peek(database, key).map_or(0, Entry::version)
     }
 
-    /// Replaces the value of the key, if any, without a deadline.
+    /// Sets the key's value and clears its TTL.
     pub fn insert(&mut self, database: u8, key: &[u8], value: Value) {
         self.store(database, key, value, Deadline::Clear);
     }
 
-    /// Replaces the value of the key, if any.
+    /// Sets the key's value, replacing any existing one.
     pub fn store(&mut self, database: u8, key: &[u8], value: Value, deadline: Deadline) {
         let hash = self.hash(key);
         match self.live_position(database, hash, key) {
@@ -307,8 +308,8 @@ impl Keyspace {
         }
     }
 
-    /// [`Keyspace::store`] for a string, which takes the place of a string of the same length
-    /// without an allocation.
+    /// Like [`Keyspace::store`], for a string. Overwrites a string of the same length without
+    /// allocating.
     #[inline]
     pub fn store_string(&mut self, database: u8, key: &[u8], bytes: &[u8], deadline: Deadline) {
         if bytes.len() >= SHARED_LEN_MIN {
@@ -344,8 +345,8 @@ impl Keyspace {
         }
     }
 
-    /// The short way for the usual SET: nobody needs the former string, and neither the size of the
-    /// entry nor a deadline changes. Returns false, and changes nothing, in any other case.
+    /// The fast path for a typical SET: the old string is not needed, and neither the entry's size
+    /// nor its TTL changes. In any other case, does nothing and returns false.
     #[inline(always)]
     fn overwrite(&mut self, database: u8, position: Position, bytes: &[u8]) -> bool {
         if self.snapshot_iter.is_some()
@@ -371,7 +372,8 @@ impl Keyspace {
         self.store(database, key, Value::String(string), deadline);
     }
 
-    /// A string of these bytes, without a copy if they are long and lie in one of the sources.
+    /// Creates a string value, without copying if the bytes are long and inside one of the source
+    /// buffers.
     pub fn string_of(&self, bytes: &[u8]) -> StringValue {
         let is_long = bytes.len() >= SHARED_LEN_MIN;
         let sources = if is_long { &self.sources[..] } else { &[] };
@@ -379,14 +381,14 @@ impl Keyspace {
         shared.map_or_else(|| StringValue::from_bytes(bytes), StringValue::from_shared)
     }
 
-    /// The commands that run next have their arguments in `sources`, until this is called again.
-    /// Long values may then keep these in place of a copy.
+    /// Sets the buffers that hold the arguments of subsequent commands. Long values may share these
+    /// buffers instead of copying from them.
     pub fn set_sources(&mut self, sources: Vec<SharedBytes>) {
         self.sources = sources;
     }
 
-    /// Puts an entry back as another node has it, with its deadline and version. Returns false, and
-    /// changes nothing, when the key is there already.
+    /// Restores an entry from a snapshot, with its deadline and version. Does nothing and returns
+    /// false if the key already exists.
     #[must_use]
     pub fn restore(&mut self, database: u8, entry: Entry) -> bool {
         let hash = self.hash(&entry.key);
@@ -409,7 +411,7 @@ impl Keyspace {
         true
     }
 
-    /// Takes the place of `previous`: continues its counts, and frees it bit by bit.
+    /// Takes over from `previous`: inherits its statistics and frees it lazily.
     pub fn succeed(&mut self, mut previous: Self) {
         self.hits = previous.hits.clone();
         self.misses = previous.misses.clone();
@@ -434,7 +436,7 @@ impl Keyspace {
         position.is_some()
     }
 
-    /// Gives a live key a deadline, or none. Returns false when there is no such key.
+    /// Sets or clears the deadline of a live key. Returns false if the key does not exist.
     pub fn set_deadline(&mut self, database: u8, key: &[u8], deadline: Deadline) -> bool {
         let hash = self.hash(key);
         let Some(position) = self.live_position(database, hash, key) else { return false };
@@ -447,19 +449,19 @@ impl Keyspace {
         true
     }
 
-    /// Moves value and deadline from one key to another, over whatever that held. Returns false
-    /// when there is nothing to move.
+    /// Moves a value and its TTL to another key, overwriting that key. Returns false if `from` does
+    /// not exist.
     pub fn rename(&mut self, database: u8, from: &[u8], to: &[u8]) -> bool {
         self.relocate(database, from, database, to)
     }
 
-    /// [`Keyspace::rename`] where the other key may be in another database.
+    /// Like [`Keyspace::rename`], but the target may be in another database.
     pub fn relocate(&mut self, database: u8, from: &[u8], target: u8, to: &[u8]) -> bool {
         let hash = self.hash(from);
         let Some(position) = self.live_position(database, hash, from) else { return false };
         self.before_change(database, hash, position);
         self.end_undo_log();
-        // Replicas move the value themselves, so the steps below leave no notes.
+        // Replicas move the value themselves, so the steps below must not be journaled.
         let mut journal = self.journal.take();
         let entry = self.take_at(database, hash, position);
         if let Some(journal) = &mut journal {
@@ -484,7 +486,7 @@ impl Keyspace {
         self.get(database, key).map(K::of).transpose()
     }
 
-    /// The value as `K`, to be changed; `Ok(None)` when there is no such key.
+    /// The value as `K`, for writing; `Ok(None)` when there is no such key.
     #[inline]
     pub fn change<K: Kind>(
         &mut self,
@@ -494,8 +496,8 @@ impl Keyspace {
         self.change_if_there(database, key, Notify::Yes)
     }
 
-    /// [`Keyspace::change`] that does not tell the clients that watch the key or wait for it: the
-    /// caller does so by [`Keyspace::tell`] if there was a change.
+    /// Like [`Keyspace::change`], but does not notify watching or blocked clients. The caller must
+    /// call [`Keyspace::tell`] if it modifies the value.
     #[inline]
     pub fn change_quietly<K: Kind>(
         &mut self,
@@ -519,7 +521,7 @@ impl Keyspace {
         }
     }
 
-    /// The value as `K`, made empty when there is no such key.
+    /// The value as `K`, for writing. Creates an empty value if the key does not exist.
     #[inline]
     pub fn change_or_create<K: Kind>(
         &mut self,
@@ -530,7 +532,7 @@ impl Keyspace {
         self.change_at(database, hash, position, Notify::Yes)
     }
 
-    /// [`Keyspace::change_quietly`] of a key that is made when it is not there.
+    /// Like [`Keyspace::change_quietly`], but creates the key if it does not exist.
     #[inline]
     pub fn change_or_create_quietly<K: Kind>(
         &mut self,
@@ -558,12 +560,12 @@ impl Keyspace {
         (hash, position)
     }
 
-    /// Tells only the clients that wait for the key of a change.
+    /// Signals a change to the clients blocked on the key, but not to watchers.
     pub fn tell_waiters(&mut self, database: u8, key: &[u8]) {
         self.interest.touch_waiters(database, self.hasher.hash(key), key);
     }
 
-    /// Tells the clients that watch the key or wait for it of a change.
+    /// Signals a change to the clients that watch the key or are blocked on it.
     #[inline]
     pub fn tell(&mut self, database: u8, key: &[u8]) {
         if !self.interest.is_empty() {
@@ -577,8 +579,8 @@ impl Keyspace {
         self.peek(database, key).is_some_and(is_empty) && self.remove(database, key)
     }
 
-    /// The position of a live key. Removes its fields that are due, and the key itself if it has
-    /// expired, so only writes may call this.
+    /// The position of a live key. Removes the key or its fields if they have expired, so only
+    /// writes may call this.
     #[inline]
     fn live_position(&mut self, database: u8, hash: u64, key: &[u8]) -> Option<Position> {
         let table = &self.databases[usize::from(database)].table;
@@ -632,7 +634,7 @@ impl Keyspace {
         if let Some(snapshot_iter) = &mut self.snapshot_iter
             && snapshot_iter.needs(database, hash, entry)
         {
-            // A value of another type stays as it is.
+            // Fail before touching a value of the wrong type.
             K::of(&entry.value)?;
             snapshot_iter.keep_copy(database, entry);
         }
@@ -678,7 +680,7 @@ impl Keyspace {
         self.move_deadline(database, hash, position, deadline);
     }
 
-    /// Tells all clients that are interested in the key of a change.
+    /// Signals a change to all clients interested in the key.
     #[inline]
     fn touch(&mut self, database: u8, hash: u64, key: &[u8]) {
         if !self.interest.is_empty() {
@@ -686,7 +688,7 @@ impl Keyspace {
         }
     }
 
-    /// Lets the walk keep the entry, which is about to change or to be removed.
+    /// Lets the snapshot iterator preserve an entry that is about to be modified or removed.
     #[inline]
     fn before_change(&mut self, database: u8, hash: u64, position: Position) {
         if let Some(snapshot_iter) = &mut self.snapshot_iter {
@@ -748,7 +750,8 @@ impl Keyspace {
 }
 
 impl Database {
-    /// Notes that an entry has lost its deadline, unless another one with the same hash shares it.
+    /// Removes an item from the expiry index, unless another entry with the same hash and deadline
+    /// shares it.
     fn unlist(&mut self, hasher: &Hasher, deadline_ms: Millis, hash: u64) {
         self.volatile -= 1;
         let shares =

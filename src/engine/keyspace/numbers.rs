@@ -1,29 +1,29 @@
-//! A hash table of small numbers that stand for things with hashes: 4 bytes a slot, found by linear
-//! probing. A slot holds a part of the hash beside the number, so that a look-up reads one cache
-//! line of the table and, but for one in 256, only the thing that is looked for; that is what makes
-//! it quicker here than a table of tags beside a table of numbers, which reads two.
+//! A hash index of small integers that identify entries stored elsewhere. It uses linear probing
+//! with 4-byte slots. Each slot holds the number and 8 bits of the hash, so a lookup reads one
+//! cache line of the index and, 255 times out of 256, only the matching entry. That makes it faster
+//! than separate tag and number arrays, which would need two cache lines.
 
-/// The free slot, where every search ends.
+/// An empty slot, which ends a probe sequence.
 const EMPTY: u32 = 0;
 
-/// A slot that a search passes over.
+/// A tombstone, which probing skips.
 const REMOVED: u32 = 1;
 
-/// This many low bits of a slot are of the hash.
+/// The number of low bits of a slot that hold the hash tag.
 const TAG_BITS: u32 = 8;
 
 const SLOTS_MIN: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct Numbers {
-    /// Empty, or a power of two.
+    /// The length is zero or a power of two.
     slots: Box<[u32]>,
     len: usize,
-    /// Slots that are not free. Invariant: at most three quarters.
+    /// Slots in use, including tombstones. Invariant: at most three quarters of all slots.
     used: usize,
 }
 
-/// Bits that neither choose the slot nor the segment.
+/// Uses hash bits that select neither the slot nor the segment.
 #[inline]
 fn tag(hash: u64) -> u32 {
     (hash >> 32) as u32 & ((1 << TAG_BITS) - 1)
@@ -36,10 +36,9 @@ fn slot(hash: u64, number: u32) -> u32 {
 }
 
 impl Numbers {
-    /// Numbers are below this.
+    /// Exclusive upper bound on stored numbers.
     pub const MAX: u32 = (1 << (32 - TAG_BITS)) - 1;
 
-    /// Makes room for this many numbers.
     pub fn with_capacity(numbers: usize) -> Self {
         let slots = vec![EMPTY; slots_for(numbers)].into_boxed_slice();
         Self { slots, len: 0, used: 0 }
@@ -49,12 +48,11 @@ impl Numbers {
         self.len
     }
 
-    /// How many numbers there is room for.
     pub fn capacity(&self) -> usize {
         self.slots.len() / 4 * 3
     }
 
-    /// The slots where a number with this hash may be, in order, up to the first free one.
+    /// The probe sequence for this hash, up to the first empty slot.
     #[inline]
     fn probe(&self, hash: u64) -> impl Iterator<Item = (usize, u32)> {
         let mask = self.slots.len().wrapping_sub(1);
@@ -63,7 +61,7 @@ impl Numbers {
         places.map(|place| (place, self.slots[place])).take_while(|(_, slot)| *slot != EMPTY)
     }
 
-    /// Reads the first slot where a number with this hash may be.
+    /// Prefetches the first slot of the probe sequence by reading it.
     #[inline]
     pub fn touch(&self, hash: u64) -> u32 {
         let place = hash as usize & self.slots.len().wrapping_sub(1);
@@ -80,7 +78,8 @@ impl Numbers {
             .map(|(_, slot)| (slot >> TAG_BITS) - 1)
     }
 
-    /// The first of [`Numbers::with_hash`] that is wanted, by a loop that is inlined as a whole.
+    /// The first of [`Numbers::with_hash`] that satisfies `is_it`. Written as a loop so that it
+    /// inlines completely.
     #[inline(always)]
     pub fn find(&self, hash: u64, is_it: impl Fn(u32) -> bool) -> Option<u32> {
         let mask = self.slots.len().wrapping_sub(1);
@@ -95,8 +94,8 @@ impl Numbers {
         }
     }
 
-    /// Adds a number, below [`Numbers::MAX`], that is not there. `hash_of` gives the hashes of the
-    /// numbers that are.
+    /// Inserts a number, which must be new and below [`Numbers::MAX`]. `hash_of` returns the hash
+    /// of an existing number.
     #[inline]
     pub fn insert(&mut self, hash: u64, number: u32, hash_of: impl Fn(u32) -> u64) {
         if self.used >= self.capacity() {
@@ -118,7 +117,7 @@ impl Numbers {
         self.len += 1;
     }
 
-    /// Removes a number with its hash. Returns whether it was there.
+    /// Removes a number and returns whether it was present.
     pub fn remove(&mut self, hash: u64, number: u32) -> bool {
         let Some(place) = self.place_of(hash, number) else { return false };
         let next = (place + 1) & (self.slots.len() - 1);
@@ -129,7 +128,7 @@ impl Numbers {
         true
     }
 
-    /// Puts one number in the place of another with the same hash. Returns whether that was there.
+    /// Replaces `old` with `new`, which has the same hash. Returns whether `old` was present.
     pub fn replace(&mut self, hash: u64, old: u32, new: u32) -> bool {
         let place = self.place_of(hash, old);
         if let Some(place) = place {
@@ -143,7 +142,7 @@ impl Numbers {
         self.probe(hash).find(|(_, slot)| *slot == wanted).map(|(place, _)| place)
     }
 
-    /// Makes room for this many numbers, or for those that there are, and drops removed slots.
+    /// Rehashes with capacity for at least `numbers` and the current contents, dropping tombstones.
     #[cold]
     pub fn rebuild(&mut self, numbers: usize, hash_of: impl Fn(u32) -> u64) {
         let mut rebuilt = Self::with_capacity(numbers.max(self.len));
@@ -155,7 +154,7 @@ impl Numbers {
     }
 }
 
-/// A power of two that this many numbers fill by three quarters at most.
+/// A power-of-two slot count that keeps the load factor at or below three quarters.
 fn slots_for(numbers: usize) -> usize {
     match numbers {
         0 => 0,
@@ -171,7 +170,7 @@ mod tests {
 
     use super::*;
 
-    /// Few hashes, so that there are long runs and equal tags.
+    /// Few distinct hashes, to force long probe sequences and equal tags.
     fn hash_of(number: u32) -> u64 {
         u64::from(number % 7) << 32 | u64::from(number % 5)
     }
@@ -201,7 +200,7 @@ mod tests {
                         prop_assert_eq!(numbers.remove(hash, number), was_there);
                     }
                     3 => {
-                        // The same hash: 35 numbers on.
+                        // Numbers that are 35 apart have the same hash.
                         let other = number + 35;
                         if model.contains_key(&number) && !model.contains_key(&other) {
                             prop_assert!(numbers.replace(hash, number, other));

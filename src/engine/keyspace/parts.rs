@@ -1,11 +1,11 @@
-//! Digests of parts of the keyspace, so that nodes can compare their data while they serve.
+//! Partial keyspace digests, which let nodes compare their data while serving clients.
 //!
-//! A part is all keys of all databases whose hashes are in one range. So it has the same keys on
-//! all nodes, even if their tables are split differently. The leader chooses the number of parts.
-//! The digest does not depend on the layout of values in memory, because releases may change that.
+//! A part consists of the keys in all databases whose hashes fall in one range, so it is the same
+//! on all nodes even if their tables are split differently. The leader chooses the number of parts.
+//! The digest does not depend on the memory layout of values, which may change between releases.
 //!
-//! All parts take about the same time. Large values count only with their beginning, their number
-//! of items and the time of their last change.
+//! All parts take about the same time, because a large value contributes only a prefix, its item
+//! count and the time of its last change.
 
 use std::hash::{Hash, Hasher};
 
@@ -13,24 +13,24 @@ use super::{Entry, Keyspace};
 use crate::engine::value::Value;
 use crate::limits::{PART_BYTES, PART_ITEMS_MAX, PART_VALUE_BYTES_MAX};
 
-/// One of `1 << bits` parts. Successive rounds go through all of them.
+/// One of `1 << bits` parts. Successive rounds cycle through them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Part {
     round: u64,
     bits: u32,
 }
 
-/// Bound of [`Part::bits`].
+/// Upper limit for [`Part::bits`].
 const BITS_MAX: u32 = 40;
 
 impl Part {
-    /// The part that follows the one with `number`, for a keyspace of `data_bytes`.
+    /// The part that follows part `number`, sized for a keyspace of `data_bytes`.
     pub fn after(number: u64, data_bytes: usize) -> Self {
         let count = (data_bytes / PART_BYTES).max(1).next_power_of_two();
         Self { round: (number >> 8) + 1, bits: count.trailing_zeros().min(BITS_MAX) }
     }
 
-    /// The number that stands for the part in the log. It rises with each round.
+    /// The number that identifies the part in the log. It increases with each round.
     pub fn number(self) -> u64 {
         self.round << 8 | u64::from(self.bits)
     }
@@ -39,7 +39,7 @@ impl Part {
         Self { round: number >> 8, bits: u32::from(number as u8).min(BITS_MAX) }
     }
 
-    /// The first hash of the range, and the last.
+    /// The first and last hash of the range.
     fn range(self) -> (u64, u64) {
         match self.bits {
             0 => (0, u64::MAX),
@@ -86,7 +86,7 @@ fn describe(database: u8, entry: &Entry, text: &mut Beginning) {
     }
 }
 
-/// The length of a value, which decides how long its digest takes.
+/// The length of a value, which determines the cost of its digest.
 fn items_of(value: &Value) -> usize {
     match value {
         Value::String(string) => string.len(),
@@ -102,7 +102,7 @@ fn items_of(value: &Value) -> usize {
     }
 }
 
-/// Keeps the beginning of everything that is written to it.
+/// Keeps only a prefix of what is written to it.
 #[derive(Default)]
 struct Beginning(Vec<u8>);
 

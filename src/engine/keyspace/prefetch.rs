@@ -1,4 +1,4 @@
-//! Brings the entries of several keys into the cache at once.
+//! Prefetches the entries of several keys into the CPU cache in parallel.
 
 use std::hint::black_box;
 
@@ -7,31 +7,29 @@ use smallvec::SmallVec;
 use super::segment::{Position, Table};
 use super::{Entry, Keyspace};
 
-/// How many keys are warmed at once: enough to keep the memory busy, and few enough for their data
-/// to stay in the first-level cache.
+/// Keys prefetched at a time: enough to keep the memory bus busy, and few enough for their data to
+/// stay in the L1 cache.
 pub const WARM_RUN: usize = 32;
 
-/// Below this size of all entries nothing is warmed: half of the second-level cache that a core has
-/// at least.
+/// Nothing is prefetched if the data is smaller than this, which is half of the smallest expected
+/// L2 cache.
 const CACHE_BYTES: usize = 256 << 10;
 
-/// The entries of more keys would push the first ones out of that cache again.
+/// Prefetching more keys would evict the first ones from that cache.
 const RUNS_OF_A_COMMAND: usize = 32;
 
 impl Keyspace {
-    /// Reads the data that commands on these keys will read, for at most [`WARM_RUN`] of them. Each
-    /// stage reads one place per key, none of which depends on another: their cache misses overlap,
-    /// while those of commands that run one after the other add up. On 1 million keys of 16 bytes
-    /// with values of 64, this halves the time of a command.
+    /// Prefetches the data for up to [`WARM_RUN`] keys. Each stage does one independent load per
+    /// key, so the cache misses overlap instead of occurring one command at a time. With 1 million
+    /// 16-byte keys and 64-byte values, this halves the time per command.
     pub fn warm<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
         let mut hashes: SmallVec<[(&Table, u64); WARM_RUN]> = SmallVec::new();
         for (database, key) in keys.take(WARM_RUN) {
             let Some(home) = self.databases.get(usize::from(database)) else { continue };
             hashes.push((&home.table, self.hash(key)));
         }
-        // Without a use of the result, the compiler would leave the reading out. A stage that
-        // branches on what it reads would wait for it, so each branches only on what the one before
-        // has read.
+        // `black_box` stops the compiler from eliding the loads. Branching on a load would stall
+        // until it completes, so each stage branches only on what the previous stage loaded.
         black_box(hashes.iter().fold(0, |seen, (table, hash)| seen ^ table.touch(*hash)));
         let mut positions: SmallVec<[(&Table, Position); WARM_RUN]> = SmallVec::new();
         for (table, hash) in hashes {
@@ -44,13 +42,13 @@ impl Keyspace {
         black_box(entries.iter().fold(0, |seen, entry| seen ^ entry.value.touch()));
     }
 
-    /// Returns true if all entries fit into the CPU's cache, so that warming gains nothing.
+    /// Whether all entries fit in the CPU cache, in which case prefetching is pointless.
     #[inline]
     pub fn fits_cache(&self) -> bool {
         self.account.counted() < CACHE_BYTES
     }
 
-    /// Warms the keys of one command, which are every `step`th of its words.
+    /// Prefetches the keys of one command, which are every `step`th argument.
     #[inline]
     pub fn warm_words(&self, database: u8, words: &[&[u8]], step: usize) {
         if words.len() > 2 * step && !self.fits_cache() {

@@ -1,4 +1,4 @@
-//! Walks over a database in the order of its hashes, and its digest.
+//! Scans a database in hash order, and computes keyspace digests.
 
 use std::hash::{Hash, Hasher as _};
 
@@ -7,14 +7,14 @@ use rapidhash::v3::{RapidSecrets, RapidStreamHasherV3};
 use super::{Entry, Keyspace};
 use crate::engine::random::Random;
 
-/// A cursor is this many top bits of a hash: clients that read it into a double get it exactly.
+/// A cursor is this many top bits of a hash, so that clients can store it in a double without loss.
 const CURSOR_BITS: u32 = 48;
 
-/// How many segments a step of a scan looks at: they may be empty after many removals.
+/// The maximum number of segments per scan step. Segments can be empty after mass deletions.
 const SEGMENTS_PER_SCAN_MAX: usize = 16;
 
-/// How many neighbours in hash order a random pick chooses from. Without them a key after a wide
-/// gap would be picked more often than others.
+/// A random pick chooses among this many neighbours in hash order. Otherwise a key that follows a
+/// wide gap would be picked too often.
 const RANDOM_NEIGHBOURS: usize = 16;
 
 #[inline]
@@ -33,22 +33,22 @@ impl Keyspace {
         self.databases[usize::from(database)].table.key_bytes()
     }
 
-    /// About how many keys, and bytes of keys, a scan hashes to find its position.
+    /// Roughly how many keys, and how many key bytes, a scan must hash to find its position.
     pub fn segment_load(&self, database: u8) -> (usize, usize) {
         self.databases[usize::from(database)].table.segment_load()
     }
 
-    /// Returns true while a script runs that may write. KEYS and SCAN must then answer alike on all
-    /// nodes, although the layout of their tables differs.
+    /// True while a script that may write is running. KEYS and SCAN must then return the same
+    /// result on all nodes, even though their table layouts differ.
     pub fn must_read_alike(&self) -> bool {
         self.undo.is_on
     }
 
-    /// Visits about `count` live entries from `cursor` on, and returns where to go on, 0 at the
+    /// Visits about `count` live entries starting at `cursor`. Returns the next cursor, or 0 at the
     /// end.
     ///
-    /// The cursor is a position in hash order: it means the same on every node and after any
-    /// growth. From 0 to 0 each key that is there all the time is visited exactly once.
+    /// The cursor is a position in hash order, so it is valid on every node and survives table
+    /// growth. A full scan visits each key that exists throughout exactly once.
     pub fn scan<'a>(
         &'a self,
         database: u8,
@@ -77,7 +77,7 @@ impl Keyspace {
                 None
             };
             if let Some(last) = last {
-                // Keys at the same position go together, or the next step would miss some.
+                // Return all keys at the same position together, or the next step would miss some.
                 found.retain(|(position, _)| *position <= last);
             }
             found.sort_unstable_by(|a, b| (a.0, &a.1.key).cmp(&(b.0, &b.1.key)));
@@ -126,9 +126,8 @@ impl Keyspace {
         if picks.is_empty() { None } else { Some(picks[random.below(picks.len())]) }
     }
 
-    /// A digest of all databases, equal iff (but for chance) they hold the same keys, values,
-    /// deadlines and versions: for comparing nodes that applied the same entries. Walks over
-    /// everything.
+    /// A digest of all keys, values, deadlines and versions in all databases, for comparing nodes
+    /// that have applied the same entries. Takes time linear in the size of the data.
     pub fn digest(&self) -> u128 {
         let entries = self.numbers().flat_map(|database| {
             let table = &self.databases[usize::from(database)].table;
@@ -137,23 +136,24 @@ impl Keyspace {
         entries.fold(0, u128::wrapping_add)
     }
 
-    /// The part of an entry in [`Keyspace::digest`], which is the sum of these in any order.
+    /// One entry's contribution to [`Keyspace::digest`], which is the order-independent sum of
+    /// these.
     pub fn digest_of(database: u8, entry: &Entry) -> u128 {
         let Entry { key, value, deadline_ms, .. } = entry;
         digest_of(&(database, key, value, deadline_ms, entry.version()))
     }
 }
 
-/// The layout of the table of a database.
+/// Statistics on the layout of a database's table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TableStats {
     pub keys: usize,
-    /// How many of them have a deadline.
+    /// The number of keys with a TTL.
     pub volatile: usize,
     pub segments: usize,
-    /// Keys of the segment that has most.
+    /// The number of keys in the largest segment.
     pub largest: usize,
-    /// Keys that the segments have room for.
+    /// The total capacity of the segments, in keys.
     pub capacity: usize,
 }
 
@@ -170,7 +170,7 @@ impl Keyspace {
         stats
     }
 
-    /// Like [`Keyspace::digest`], but only of the state that clients can read, without versions.
+    /// Like [`Keyspace::digest`], but covers only client-visible state, without versions.
     pub fn digest_of_values(&self) -> u128 {
         let of = |database| {
             let digest_of = move |entry: &Entry| {
@@ -187,7 +187,7 @@ impl Keyspace {
     }
 }
 
-/// 128 bits of hash, the same on every node.
+/// A 128-bit hash that is the same on every node.
 pub(in crate::engine) fn digest_of(what: &impl Hash) -> u128 {
     u128::from(half_digest_of(1, what)) << 64 | u128::from(half_digest_of(2, what))
 }

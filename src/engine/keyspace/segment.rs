@@ -1,15 +1,16 @@
-//! The table of one database: extendible hashing. The top bits of a key's hash index a directory,
-//! whose slots point to segments of bounded size; a full segment splits in two by its next bit.
-//! So the work of one insertion is bounded by one segment, however large the table.
+//! The hash table of one database, using extendible hashing. The top bits of a key's hash index a
+//! directory whose slots point to segments of bounded size. A full segment splits in two on the
+//! next bit. An insertion therefore touches at most one segment, however large the table is.
 //!
-//! A segment holds a contiguous range of hashes, and segments never merge. One that lost most of
-//! its entries gives its memory back.
+//! A segment holds a contiguous range of hashes. Segments never merge, but one that has lost most
+//! of its entries shrinks.
 //!
-//! The segments of a table are about equally full, from half to all, so free room in them would be
-//! free room everywhere. Hence only small numbers lie in a hash table; the entries lie in chunks of
-//! one page, of which the last one alone has room. With the entries in the hash table 3 million
-//! keys of 16 bytes with small values took 127 bytes each, and in a vector that grows by an eighth
-//! 121, most of it room that the allocator had for vectors of former sizes; here they take 86.
+//! All segments of a table fill at about the same rate, between half and completely full, so spare
+//! capacity in a segment is wasted across the whole table. Each segment's hash index therefore
+//! holds only small entry numbers. The entries themselves are stored in page-sized chunks, of which
+//! only the last has spare capacity. With 3 million 16-byte keys and small values this takes 86
+//! bytes per key, compared with 127 for entries stored in the hash table, and 121 for a vector that
+//! grows by an eighth (mostly from allocator fragmentation).
 
 use std::cell::Cell;
 
@@ -22,36 +23,38 @@ use crate::engine::bytes::{SmallBytes, are_same};
 use crate::engine::value::Value;
 use crate::numbers::Millis;
 
-/// Exactly the load of 1,024 buckets. A split moves half of it, about 20 µs.
+/// The maximum load of 1,024 buckets. A split moves half of the entries, which takes about 20 µs.
 const SEGMENT_ENTRIES_MAX: usize = 896;
 
-/// A key of this length takes as long to hash as a whole segment of usual keys.
+/// A key of this length takes as long to hash as a whole segment of typical keys.
 const LONG_KEY_BYTES: usize = 16 << 10;
 
-/// A segment that fell below this share of its capacity shrinks.
+/// A segment shrinks when its length falls below its capacity divided by this.
 const SHRINK_BELOW: usize = 8;
 
-/// Entries of a chunk: 4,096 bytes.
+/// Entries per 4,096-byte chunk.
 const CHUNK_ENTRIES: usize = 1 << PLACE_BITS;
 
-/// The number of an entry is that of its chunk, followed by this many bits for its place there.
+/// An entry number is the chunk index followed by this many bits for the offset within the chunk.
 const PLACE_BITS: u32 = 6;
 
-/// How many bits a segment may be deeper than the table needs on average. Hashes that agree in more
-/// bits than this are no accident; their segment then grows instead of doubling the directory.
+/// How many bits deeper than average a segment may be. Hashes that share a longer prefix are no
+/// coincidence, so their segment grows instead of doubling the directory.
 const EXCESS_DEPTH_MAX: u32 = 8;
 
-/// One cache line: a key's bytes, its value's bytes if few, its deadline and version in one miss.
+/// An entry fits in one cache line, so one miss loads the key, a short value, the deadline and the
+/// version.
 const _: () = assert!(size_of::<Entry>() == 64);
 
 #[derive(Debug)]
 pub struct Entry {
     pub key: SmallBytes,
     pub value: Value,
-    /// When the key expires. 0: never.
+    /// When the key expires, or 0 for never.
     pub deadline_ms: Millis,
-    /// Index of the log entry that last changed the key, and below it the uses of the key that this
-    /// node knows of. There is room for 2^44 entries: 11 years with 50,000 a second.
+    /// The high bits hold the index of the log entry that last modified the key, and the low bits
+    /// hold node-local LRU/LFU data. The index has 44 bits, enough for 11 years at 50,000 entries
+    /// per second.
     stamp: Cell<u64>,
 }
 
@@ -81,7 +84,7 @@ impl Entry {
         self.stamp.set(self.stamp.get() & !USAGE_MASK | usage);
     }
 
-    /// The bytes that the entry counts: a function of its content, the same on every node.
+    /// The accounted size. It depends only on the content, so it is the same on every node.
     #[inline(always)]
     pub fn bytes(&self) -> usize {
         let of_value = match &self.value {
@@ -97,9 +100,9 @@ impl Entry {
     }
 }
 
-/// The hash of keys: rapidhash v3, whose output is specified and does not depend on the platform,
-/// the build or the version of the crate, as that of ahash and foldhash does. Positions in hash
-/// order are told to clients as SCAN cursors and must mean the same on every node.
+/// The key hasher, rapidhash v3. Unlike ahash and foldhash, its output is specified and independent
+/// of platform, build and crate version. This matters because SCAN cursors are positions in hash
+/// order and must be valid on every node.
 #[derive(Clone, Debug)]
 pub(super) struct Hasher(RapidSecrets);
 
@@ -114,7 +117,7 @@ impl Hasher {
     }
 }
 
-/// Where an entry is, until the table changes.
+/// The location of an entry, valid until the table is modified.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position {
     segment: u32,
@@ -123,14 +126,14 @@ pub(super) struct Position {
 
 #[derive(Debug, Default)]
 pub(super) struct Segment {
-    /// By hash: the numbers of all entries.
+    /// The hash index of entry numbers.
     numbers: Numbers,
     entries: Entries,
-    /// How many top bits all hashes here have in common.
+    /// The number of top bits shared by all hashes in this segment.
     depth: u32,
 }
 
-/// Entries side by side. Invariant: all chunks but the last are full, and none is empty.
+/// Densely stored entries. Invariant: all chunks but the last are full, and none is empty.
 #[derive(Debug, Default)]
 pub(super) struct Entries(Vec<Vec<Entry>>);
 
@@ -144,17 +147,16 @@ impl Entries {
         self.0.iter().flatten()
     }
 
-    /// How many entries there is room for.
     pub fn capacity(&self) -> usize {
         self.0.len() * CHUNK_ENTRIES
     }
 
-    /// The entry that comes at this place of [`Entries::iter`].
+    /// The entry at this position in [`Entries::iter`].
     pub fn get(&self, place: usize) -> Option<&Entry> {
         self.0.get(place / CHUNK_ENTRIES)?.get(place % CHUNK_ENTRIES)
     }
 
-    /// Precondition: there is an entry of this number.
+    /// Precondition: an entry with this number exists.
     #[inline]
     fn at(&self, number: u32) -> &Entry {
         &self.0[(number >> PLACE_BITS) as usize][place(number)]
@@ -170,7 +172,7 @@ impl Entries {
     #[inline]
     fn push(&mut self, entry: Entry) -> u32 {
         if self.0.last().is_none_or(|chunk| chunk.len() == CHUNK_ENTRIES) {
-            // The first one of a table grows by doubling, to just the same size.
+            // A table's first chunk grows by doubling, up to the same size.
             let capacity = if self.0.is_empty() { 0 } else { CHUNK_ENTRIES };
             self.0.push(Vec::with_capacity(capacity));
         }
@@ -184,7 +186,8 @@ impl Entries {
         Some(number(self.0.len() - 1, self.0.last()?.len() - 1))
     }
 
-    /// Takes an entry away; the last one takes its place. Precondition: as for [`Entries::at`].
+    /// Removes an entry and moves the last one into its place. Precondition: as for
+    /// [`Entries::at`].
     fn swap_remove(&mut self, number: u32) -> Entry {
         let last = self.0.last_mut().and_then(Vec::pop);
         let last = last.expect("invariant: no chunk is empty");
@@ -215,12 +218,12 @@ fn place(number: u32) -> usize {
 
 fn number(chunk: usize, place: usize) -> u32 {
     let chunk = u32::try_from(chunk).ok().filter(|chunk| *chunk < Numbers::MAX >> PLACE_BITS);
-    // A segment of 2^24 entries splits whatever its depth.
+    // A segment with 2^24 entries splits regardless of its depth.
     chunk.expect("invariant: so many hashes never agree") << PLACE_BITS | place as u32
 }
 
 impl Segment {
-    /// One half of a full segment, which will fill again.
+    /// Creates one half of a split segment, which is expected to fill up again.
     fn half(depth: u32) -> Self {
         let numbers = Numbers::with_capacity(SEGMENT_ENTRIES_MAX / 2);
         Self { numbers, entries: Entries::default(), depth }
@@ -247,7 +250,7 @@ impl Segment {
         number
     }
 
-    /// Precondition: there is an entry of this number. The last entry takes its place.
+    /// Precondition: an entry with this number exists. The last entry is moved into its place.
     fn remove(&mut self, hasher: &Hasher, number: u32) -> Entry {
         let last = self.entries.last_number();
         let entry = self.entries.swap_remove(number);
@@ -269,13 +272,13 @@ impl Segment {
 
 #[derive(Debug)]
 pub(super) struct Table {
-    /// Invariant: `directory.len() == 1 << depth`, and each segment fills `1 << (depth - its
-    /// depth)` slots side by side.
+    /// Invariant: `directory.len() == 1 << depth`, and each segment occupies `1 << (depth - its
+    /// depth)` consecutive slots.
     directory: Vec<u32>,
     segments: Vec<Segment>,
     depth: u32,
     len: usize,
-    /// The total length of the keys below [`LONG_KEY_BYTES`], and of the others.
+    /// The total length of the keys shorter than [`LONG_KEY_BYTES`], and of the longer ones.
     key_bytes: [usize; 2],
 }
 
@@ -301,8 +304,8 @@ impl Table {
         self.key_bytes.iter().sum()
     }
 
-    /// The keys of a full segment and their bytes, computed from the content and not the layout.
-    /// Any segment may hold the long keys.
+    /// The key count and key bytes of a full segment, derived from the content rather than the
+    /// layout. Assumes that any one segment may hold all long keys.
     pub fn segment_load(&self) -> (usize, usize) {
         let (keys, [short, long]) = (self.len.min(SEGMENT_ENTRIES_MAX), self.key_bytes);
         (keys, short / self.len.max(1) * keys + long)
@@ -315,7 +318,7 @@ impl Table {
 
     #[inline]
     fn slot(&self, hash: u64) -> usize {
-        // Two shifts, since a shift by 64 at depth 0 would not be defined.
+        // Two shifts, because at depth 0 a single shift by 64 would overflow.
         ((hash >> 1) >> (63 - self.depth)) as usize
     }
 
@@ -337,7 +340,7 @@ impl Table {
         Some(Position { segment, number })
     }
 
-    /// Precondition: the table did not change since `position` was found.
+    /// Precondition: the table has not been modified since `position` was obtained.
     #[inline]
     pub fn at(&self, position: Position) -> &Entry {
         self.segments[position.segment as usize].entries.at(position.number)
@@ -373,7 +376,7 @@ impl Table {
         entry
     }
 
-    /// All entries that may have this hash, and perhaps others of their segment.
+    /// All entries with this hash, and possibly others from the same segment.
     pub fn with_hash(&self, hash: u64) -> impl Iterator<Item = &Entry> {
         let segment = &self.segments[self.segment_of(hash) as usize];
         segment.numbers.with_hash(hash).map(|number| segment.entries.at(number))
@@ -398,8 +401,8 @@ impl Table {
         (&segment.entries, end)
     }
 
-    /// The position of the first entry whose tag is that of `hash`: most likely the only one. Reads
-    /// no entry.
+    /// The position of the first entry whose tag matches `hash`, which is almost always the only
+    /// one. Does not read the entry.
     #[inline]
     pub fn likely_position(&self, hash: u64) -> Option<Position> {
         let segment = self.segment_of(hash);
@@ -407,7 +410,7 @@ impl Table {
         Some(Position { segment, number })
     }
 
-    /// Reads where the search for this hash begins.
+    /// Prefetches the first index slot for this hash by reading it.
     #[inline]
     pub fn touch(&self, hash: u64) -> u32 {
         self.segments[self.segment_of(hash) as usize].numbers.touch(hash)

@@ -1,16 +1,19 @@
-//! A walk over all databases as they were at one moment, while they change.
+//! The snapshot iterator: visits all databases as of one point in time, while writes continue.
+//! Public method names call this a "walk".
 //!
-//! No copy is made at the mark, the index of the entry after which the walk began. The walk goes by
-//! database and hash, piece by piece. A key that is changed or removed before the walk has come to
-//! it leaves its entry behind as it was: the walk visits these displaced entries first. The version
-//! of an entry tells whether it is from before the mark, and moves past the mark with the first
-//! change; so each entry is displaced once at most, and newer ones are passed over. Hash order does
-//! not depend on how segments split, so growth during the walk changes nothing. A flush hands whole
-//! tables over. A swap of databases moves tables between numbers; the walk goes by the numbers that
-//! they had at the mark.
+//! Nothing is copied up front. The iterator only records the mark, which is the index of the last
+//! applied log entry, and then advances incrementally in order of database and hash. If a key is
+//! modified or removed before the iterator reaches it, its old entry is preserved (copy-on-write),
+//! and preserved entries are visited first. An entry's version shows whether it predates the mark,
+//! and the first write moves it past the mark. Each entry is therefore preserved at most once, and
+//! newer entries are skipped.
 //!
-//! A visitor may take a large entry in parts. It then gets that entry again before any other, even
-//! if the entry was displaced meanwhile.
+//! Hash order does not depend on how segments split, so table growth has no effect. A flush hands
+//! whole tables to the iterator. SWAPDB renumbers tables, so the iterator uses the database numbers
+//! as of the mark.
+//!
+//! A visitor may consume a large entry in parts. It then gets that entry again before any other,
+//! even if the key is modified in the meantime.
 
 use std::collections::VecDeque;
 use std::hint::black_box;
@@ -20,14 +23,14 @@ use std::ops::ControlFlow;
 use super::{DATABASES_MAX, Entry, Keyspace, Segment, Table};
 use crate::engine::value::Value;
 
-/// How many segments one call looks at, so that a call is short even where all keys are newer than
-/// the mark: some 50 µs.
+/// The maximum number of segments per call. This keeps a call to about 50 µs even if all keys are
+/// newer than the mark.
 const SEGMENTS_PER_CALL: usize = 16;
 
-/// How many displaced entries of a walk that was ended early are freed per log entry: about 50 µs.
+/// Preserved entries of an aborted iteration to free per log entry. This takes about 50 µs.
 const FREED_PER_ENTRY: usize = 1000;
 
-/// Bytes of keys that may be hashed for each byte that a visitor takes. Hashing is about this much
+/// Key bytes that may be hashed per byte that the visitor consumes. Hashing is about this much
 /// faster than writing a snapshot.
 const HASHED_PER_BYTE_MAX: usize = 16;
 
@@ -35,7 +38,7 @@ const HASHED_PER_BYTE_MAX: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WalkProgress {
     Walking,
-    /// All was visited, and the walk is over.
+    /// Every entry has been visited, and the iterator has been dropped.
     Complete,
 }
 
@@ -43,13 +46,14 @@ pub enum WalkProgress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Visit {
     Next,
-    /// The next entry, in the next call.
+    /// Stop, and continue with the next entry in the next call.
     Pause,
-    /// The same entry, in the next call. Precondition: the visitor has made progress with it.
+    /// Stop, and continue with the same entry in the next call. Precondition: the visitor has made
+    /// progress on it.
     Again,
 }
 
-/// Where the entry at [`SnapshotIter::next`] is, if the visitor has taken only a part of it.
+/// Where to find the entry at [`SnapshotIter::next`], if the visitor has consumed only part of it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Unfinished {
     None,
@@ -58,41 +62,43 @@ enum Unfinished {
 }
 
 pub(super) struct SnapshotIter {
-    /// Entries of at most this version are as they were.
+    /// Entries up to this version are unchanged since the snapshot began.
     mark: u64,
-    /// All before this database and hash was visited.
+    /// Everything before this database and hash has been visited.
     next: (usize, u64),
     unfinished: Unfinished,
-    /// Bytes of keys that were hashed to find the last entry in its table.
+    /// Key bytes hashed to locate the last entry in its table.
     hashed_bytes: usize,
     preserved: VecDeque<Preserved>,
     displaced_bytes: usize,
-    /// The part of `displaced_bytes` that was allocated for the walk, and its limit.
+    /// The part of `displaced_bytes` (the size of `preserved`) that consists of copies, and its
+    /// limit.
     copied_bytes: usize,
     copied_bytes_max: Option<usize>,
-    /// A copy would have exceeded the limit, so the walk can never complete.
+    /// A copy would have exceeded the limit, so the iteration can never complete.
     is_aborted: bool,
-    /// The size of the largest entry that was displaced so far.
+    /// The size of the largest entry preserved so far.
     largest_bytes: usize,
     flushed: Vec<Flushed>,
-    /// For each database, whether it was flushed: its present entries are newer than the mark.
+    /// Whether each database has been flushed, in which case all its current entries are newer than
+    /// the mark.
     flushed_databases: [bool; DATABASES_MAX],
-    /// For each number of a database, the number that it had at the mark. The walk always speaks of
-    /// the latter.
+    /// Maps each current database number to its number at the mark. All other fields use the
+    /// latter.
     numbers: [u8; DATABASES_MAX],
 }
 
-/// An entry that has left its table or is about to change, as it was at the mark.
+/// A removed or modified entry, as it was at the mark.
 #[derive(Debug)]
 pub(super) struct Preserved {
     database: u8,
-    /// Bytes that it counts as displaced: 0 for those of flushed tables, which are no copies.
+    /// Its share of `displaced_bytes`. Zero for entries of flushed tables, which are not copies.
     bytes: usize,
     is_copy: bool,
     entry: Entry,
 }
 
-/// The table of a flushed database, of which hashes from `from` on were not visited.
+/// The table of a flushed database. Hashes at or above `from` have not been visited.
 struct Flushed {
     database: u8,
     from: u64,
@@ -118,7 +124,7 @@ impl SnapshotIter {
         }
     }
 
-    /// Whether the walk has yet to visit `entry` as it is now.
+    /// Whether the iterator still needs to visit `entry` in its current state.
     #[inline]
     pub fn needs(&self, database: u8, hash: u64, entry: &Entry) -> bool {
         entry.version() <= self.mark && (usize::from(self.number(database)), hash) >= self.next
@@ -129,12 +135,12 @@ impl SnapshotIter {
         self.numbers[usize::from(database)]
     }
 
-    /// Notes that two databases exchange all that they hold.
+    /// Records that two databases have been swapped.
     pub fn swap(&mut self, first: u8, second: u8) {
         self.numbers.swap(first.into(), second.into());
     }
 
-    /// Takes an entry that has left its table.
+    /// Preserves an entry that has been removed from its table.
     pub fn keep(&mut self, database: u8, entry: Entry) {
         self.preserve(database, entry);
     }
@@ -147,7 +153,7 @@ impl SnapshotIter {
         self.preserved.back_mut().expect("invariant: just pushed")
     }
 
-    /// Keeps a copy of an entry that is about to change.
+    /// Preserves a copy of an entry that is about to be modified.
     #[cold]
     pub fn keep_copy(&mut self, database: u8, entry: &Entry) {
         let room = self.copied_bytes_max.unwrap_or(usize::MAX).saturating_sub(self.copied_bytes);
@@ -163,7 +169,7 @@ impl SnapshotIter {
         self.copied_bytes += bytes;
     }
 
-    /// Gives `entry` another value, and keeps the former entry.
+    /// Replaces the value of `entry`, and preserves the old entry.
     #[cold]
     pub fn exchange(&mut self, database: u8, entry: &mut Entry, value: Value) {
         let (deadline_ms, version) = (entry.deadline_ms, entry.version());
@@ -171,7 +177,7 @@ impl SnapshotIter {
         self.keep(database, Entry::new(key, value, deadline_ms, version));
     }
 
-    /// Takes the segments of a database that is emptied; returns those that it does not need.
+    /// Takes the segments of a flushed database, or returns them if they are not needed.
     pub fn flush(&mut self, database: u8, segments: Vec<Segment>) -> Vec<Segment> {
         let database = self.number(database);
         let number = usize::from(database);
@@ -184,7 +190,8 @@ impl SnapshotIter {
         Vec::new()
     }
 
-    /// Displaces the entries of one segment of a flushed table. Returns false if there is none.
+    /// Moves one segment of a flushed table into `preserved`. Returns false if no flushed tables
+    /// remain.
     fn take_flushed(&mut self, hash_of: impl Fn(&Entry) -> u64) -> bool {
         let Some(flushed) = self.flushed.last_mut() else { return false };
         let Some(segment) = flushed.segments.pop() else {
@@ -199,7 +206,7 @@ impl SnapshotIter {
         true
     }
 
-    /// Moves the unfinished entry to the front of the displaced ones.
+    /// Moves the unfinished entry to the front of `preserved`.
     fn find_unfinished(&mut self, hash_of: impl Fn(&Entry) -> u64) {
         let is_it = |it: &Preserved| (usize::from(it.database), hash_of(&it.entry)) == self.next;
         let position = self.preserved.iter().position(is_it);
@@ -207,7 +214,7 @@ impl SnapshotIter {
         self.unfinished = Unfinished::None;
     }
 
-    /// Visits displaced entries until there are none or the visitor has enough.
+    /// Visits preserved entries until none remain or the visitor stops.
     fn visit_preserved(&mut self, visit: &mut impl FnMut(u8, &Entry) -> Visit) -> ControlFlow<()> {
         while let Some(Preserved { database, bytes, is_copy, entry }) = self.preserved.front() {
             let wanted = visit(*database, entry);
@@ -243,10 +250,10 @@ impl SnapshotIter {
             self.unfinished = Unfinished::Preserved;
             return ControlFlow::Continue(());
         }
-        // All at once, so that their cache misses overlap.
+        // Prefetch all values together, so that their cache misses overlap.
         black_box(found.iter().fold(0, |seen, (_, entry)| seen ^ entry.value.touch()));
         let mut wanted = Visit::Next;
-        // Entries with equal hashes go together and whole, since the walk resumes at a hash.
+        // Iteration resumes at a hash, so entries with equal hashes must be finished in one call.
         for equal in found.chunk_by(|one, other| one.0 == other.0) {
             let hash = equal[0].0;
             if wanted == Visit::Pause {
@@ -269,20 +276,21 @@ impl SnapshotIter {
     }
 }
 
-/// Keys that are no longer needed. Each log entry frees some, and the rest goes when there is time.
+/// Keys waiting to be freed. A few are freed with each log entry, and the rest when the node is
+/// idle.
 #[derive(Debug, Default)]
 pub(super) struct LazyFreeQueue {
     segments: Vec<Segment>,
     entries: VecDeque<Preserved>,
-    /// The counted size of the databases that were flushed since this was last empty.
+    /// The accounted size of the databases flushed since the queue was last empty.
     flushed_bytes: usize,
 }
 
-/// How many segments of flushed databases are freed per entry: each is up to 900 allocations, 50
+/// Segments of flushed databases to free per log entry. Each has up to 900 allocations and takes 50
 /// µs.
 const SEGMENTS_FREED_PER_ENTRY: usize = 2;
 
-/// The share of the memory for data, as a divisor, that flushed keys may take unbudgeted.
+/// Flushed keys may occupy the data limit divided by this without being counted in budgets.
 const FLUSHED_SHARE: usize = 16;
 
 impl LazyFreeQueue {
@@ -306,7 +314,7 @@ impl LazyFreeQueue {
         self.entries.append(&mut other.entries);
     }
 
-    /// How many keys there are in it.
+    /// The number of queued keys.
     pub fn len(&self) -> usize {
         self.segments.iter().map(Segment::len).sum::<usize>() + self.entries.len()
     }
@@ -329,28 +337,29 @@ impl LazyFreeQueue {
 }
 
 impl Keyspace {
-    /// Begins a walk over all entries as they are now, between two log entries. Ends a walk that is
-    /// under way.
+    /// Starts a snapshot iteration over the current state, ending any previous one. Call it between
+    /// log entries.
     pub fn begin_walk(&mut self) {
         self.end_walk();
         self.snapshot_iter = Some(Box::new(SnapshotIter::new(self.version)));
     }
 
-    /// Limits the copies that the current walk may hold, unless it has a limit already. A change
-    /// that would exceed the limit aborts the walk, and makes no copy.
+    /// Sets the copy-on-write limit of the current iteration, unless it already has one. A write
+    /// that would exceed the limit aborts the iteration instead of making a copy.
     pub fn limit_walk(&mut self, copied_bytes_max: usize) {
         if let Some(snapshot_iter) = &mut self.snapshot_iter {
             snapshot_iter.copied_bytes_max.get_or_insert(copied_bytes_max);
         }
     }
 
-    /// Whether the walk has hit its limit. It visits nothing more, and its owner must end it.
+    /// Whether the iteration has hit its copy-on-write limit. It then visits nothing more, and its
+    /// owner must end it.
     pub fn is_walk_aborted(&self) -> bool {
         self.snapshot_iter.as_ref().is_some_and(|snapshot_iter| snapshot_iter.is_aborted)
     }
 
-    /// How many bytes a visitor should take per call, if it would like to take `bytes`. Each call
-    /// hashes all keys of a segment, which must not outweigh the visit when keys are very long.
+    /// How many bytes a visitor should consume per call, given that it prefers `bytes`. Each call
+    /// hashes all keys of a segment, and with very long keys that cost must not dominate.
     pub fn walk_piece_bytes(&self, bytes: usize) -> usize {
         bytes.max(
             self.snapshot_iter
@@ -359,22 +368,22 @@ impl Keyspace {
         )
     }
 
-    /// Ends the walk early, if there is one.
+    /// Aborts the snapshot iteration, if there is one.
     pub fn end_walk(&mut self) {
         if let Some(snapshot_iter) = self.snapshot_iter.take() {
             self.lazy_free.end(*snapshot_iter);
         }
     }
 
-    /// Frees some of the keys that are no longer needed; returns whether there were any.
+    /// Frees part of the lazy-free queue. Returns false if the queue was empty.
     pub fn free_some(&mut self) -> bool {
         let has_some = self.has_condemned();
         self.lazy_free.free_some();
         has_some
     }
 
-    /// Frees flushed keys at once if they take a large part of the memory: budgets do not count
-    /// them.
+    /// Frees flushed keys immediately if they use a large share of memory, since budgets do not
+    /// count them.
     #[cold]
     pub(in crate::engine) fn free_flushed_if_large(&mut self) {
         if self.lazy_free.flushed_bytes > self.ceiling().data_bytes_max() / FLUSHED_SHARE {
@@ -387,18 +396,18 @@ impl Keyspace {
         !self.lazy_free.is_empty()
     }
 
-    /// Keys of flushed databases, or of former values, whose memory is yet to be given back.
+    /// The number of keys in the lazy-free queue: from flushed databases, or old values.
     pub fn condemned_len(&self) -> usize {
         self.lazy_free.len()
     }
 
-    /// About how many bytes are held only because the walk has yet to visit them.
+    /// Roughly how many bytes are retained only for the snapshot iterator.
     pub fn displaced_bytes(&self) -> usize {
         self.snapshot_iter.as_ref().map_or(0, |snapshot_iter| snapshot_iter.displaced_bytes)
     }
 
-    /// The same beside one entry of the largest size. While a value changes all the time, no walk
-    /// comes to it without holding its former state, however large that is.
+    /// Bytes retained for the snapshot iterator, not counting the largest entry. A value that is
+    /// modified constantly must be preserved by every snapshot, however large it is.
     pub fn displaced_bytes_beside_largest(&self) -> usize {
         let beside = |snapshot_iter: &SnapshotIter| {
             snapshot_iter.displaced_bytes.saturating_sub(snapshot_iter.largest_bytes)
@@ -406,9 +415,9 @@ impl Keyspace {
         self.snapshot_iter.as_deref().map_or(0, beside)
     }
 
-    /// Visits some entries as they were when the walk began, each once over all calls, with those
-    /// that were due but not yet removed. Goes on until the visitor breaks, but not for long.
-    /// Without a walk there is nothing left to visit.
+    /// Visits some entries as they were when the iteration began, including expired ones that had
+    /// not been removed. Each entry is visited once across all calls. Returns when the visitor
+    /// breaks, or after a bounded amount of work. Without an active iterator, reports completion.
     pub fn walk_some(
         &mut self,
         mut visit: impl FnMut(u8, &Entry) -> ControlFlow<()>,
@@ -419,7 +428,7 @@ impl Keyspace {
         })
     }
 
-    /// Like [`Keyspace::walk_some`], for a visitor that may take an entry over several calls.
+    /// Like [`Keyspace::walk_some`], for a visitor that may consume an entry over several calls.
     pub fn walk_in_parts(&mut self, mut visit: impl FnMut(u8, &Entry) -> Visit) -> WalkProgress {
         let Some(snapshot_iter) = &mut self.snapshot_iter else { return WalkProgress::Complete };
         if snapshot_iter.is_aborted {

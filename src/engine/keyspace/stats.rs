@@ -1,8 +1,8 @@
-//! The counts of the keyspace.
+//! Keyspace statistics.
 
 use super::Keyspace;
 
-/// Counts since the start of the node, for INFO.
+/// Counters since the node started, for INFO.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyspaceStats {
     pub hits: u64,

@@ -1,15 +1,16 @@
-//! The undo log: the way back from all changes of keys that a script or transaction makes.
+//! The keyspace undo log, which rolls back the key changes of a script or transaction.
 //!
-//! Before a key changes, a step is noted: a copy of a small entry, or the [`UndoLog`] of a large one.
-//! A key whose former entry is saved needs no further steps. A large entry is copied, too, once its
-//! trails take as much memory as it does. So the steps of an endless script take at most about
-//! twice the size of the entries that it changes. Both ways lead to the same state, so nodes need
-//! not choose alike.
+//! Before a key is modified, an undo step is recorded: a copy of the entry if it is small, or the
+//! value's own [`UndoLog`] if it is large. Once a key's old entry has been copied, it needs no
+//! further steps. A large entry is also copied once its steps use as much memory as the entry
+//! itself, so even an endless script needs at most about twice the size of the entries it modifies.
+//! Both methods restore the same state, so nodes need not choose the same one.
 //!
-//! A restored entry has the version of the present log entry, since a walk may have its own copy.
+//! A restored entry gets the version of the current log entry, because the snapshot iterator may
+//! already hold its own copy.
 //!
-//! A script within a transaction can be undone alone. So the log is a sequence of sections, each of
-//! which leads back to its own start.
+//! A script inside a transaction can be rolled back on its own. The log is therefore a sequence of
+//! sections, each of which restores the state at its start.
 
 use std::mem;
 use std::ops::Range;
@@ -24,21 +25,21 @@ use crate::engine::value::Value;
 use crate::hashing::SecretState;
 use crate::numbers::Millis;
 
-/// An entry of this size is copied about as fast as a trail is laid.
+/// Up to this size, copying an entry is about as fast as starting an undo log for it.
 const COPIED_BYTES_MAX: usize = 192;
 
-/// Most scripts take fewer steps, and are spared the table of their keys.
+/// Below this many steps, which covers most scripts, no index of keys is built.
 const STEPS_UNLISTED: usize = 16;
 
-/// Steps for which room stays from script to script.
+/// Step capacity retained between scripts.
 const STEPS_KEPT: usize = 256;
 
-/// Bytes charged for the steps of a changed key, not counting its name, and of a removed key, whose
-/// entry moves into its step.
+/// Bytes charged per modified key (excluding its name), and per removed key, whose entry moves into
+/// its step.
 const CHANGED_KEY_BYTES: usize = 128;
 const REMOVED_KEY_BYTES: usize = 32;
 
-/// In place of the bytes that were spent on a key: it needs no further steps.
+/// A sentinel in `spent`: the key is fully saved and needs no further steps.
 const SAVED: usize = usize::MAX;
 
 /// The sections of the undo log before the current one.
@@ -54,7 +55,7 @@ pub(super) struct Sealed {
 /// An estimate of the memory of one section. Unlike the steps, it is the same on all nodes.
 #[derive(Default)]
 struct Charge {
-    /// The size of all data at the start, which is the most that can be displaced.
+    /// The total data size at the start, which bounds how much old data the log can retain.
     start_bytes: usize,
     displaced_bytes: usize,
     step_bytes: usize,
@@ -67,20 +68,21 @@ impl Charge {
     }
 }
 
-/// One section. All numbers of databases in here are those that they had at its start.
+/// One section of the undo log. Database numbers are as of the start of the section.
 #[derive(Default)]
 pub(super) struct Undo {
     pub is_on: bool,
     charge: Charge,
     steps: Vec<Step>,
-    /// Bytes that the steps of each key take.
+    /// The size of each key's undo steps.
     spent: IndexMap<Place, usize, SecretState>,
     flushed: Vec<u8>,
-    /// For each database, the number that it had. Empty until two are swapped.
+    /// The original number of each database. Empty until two are swapped.
     origins: Vec<u8>,
-    /// The entry whose trail is on, by its present database, and its former deadline.
+    /// The entry whose value is recording undo steps (with its current database number), and its
+    /// previous deadline.
     logged_key: Option<(Place, Millis)>,
-    /// The bytes of a string that the running command overwrites, if it has said so.
+    /// The ranges of a string that the running command has declared it will overwrite.
     patch: Option<Vec<Range<usize>>>,
 }
 
@@ -133,7 +135,7 @@ impl Undo {
 }
 
 impl Keyspace {
-    /// Notes all changes from here on, until they are kept or undone.
+    /// Starts recording changes, until they are kept or undone.
     #[inline]
     pub(in crate::engine) fn begin_undo(&mut self) {
         if self.undo.is_on {
@@ -158,14 +160,14 @@ impl Keyspace {
         }
     }
 
-    /// The memory that the undo log is charged with. It is the same on all nodes.
+    /// The memory charged for the undo log. It is the same on all nodes.
     #[inline]
     pub(in crate::engine) fn undo_bytes(&self) -> usize {
         if self.undo.is_on { self.sealed.bytes + self.undo.charge.bytes() } else { 0 }
     }
 
-    /// Promises that the running command only appends to its string, and overwrites these bytes.
-    /// Without that, a script copies a string before it changes it.
+    /// Declares that the running command only appends to its string and overwrites these ranges.
+    /// Otherwise the whole string is copied before a script modifies it.
     #[inline]
     pub(in crate::engine) fn will_patch(&mut self, ranges: impl IntoIterator<Item = Range<usize>>) {
         if self.undo.is_on {
@@ -173,8 +175,9 @@ impl Keyspace {
         }
     }
 
-    /// Must be called after each command while changes are noted. The data had `data_bytes` before,
-    /// and the command brought `written_bytes`: what is missing from their sum was displaced.
+    /// Must be called after each command while recording. `data_bytes` is the data size before the
+    /// command, and `written_bytes` is what the command added. Any shortfall from their sum is old
+    /// data that the undo log now retains.
     #[inline]
     pub(in crate::engine) fn end_undone_command(
         &mut self,
@@ -197,7 +200,7 @@ impl Keyspace {
         self.undo.add_undo_log((self.undo.origin(database), key), deadline_ms, undo_log);
     }
 
-    /// Notes an entry that is about to change, or was just made.
+    /// Records an undo step for an entry that is about to be modified or has just been created.
     #[cold]
     pub(super) fn save(&mut self, database: u8, position: Position, change: Change) {
         self.end_undo_log();
@@ -234,7 +237,7 @@ impl Keyspace {
         }
     }
 
-    /// Removes an entry, and keeps it for the way back.
+    /// Removes an entry and moves it into the undo log.
     #[cold]
     pub(super) fn remove_and_save(&mut self, database: u8, hash: u64, position: Position) {
         self.end_undo_log();
@@ -247,8 +250,8 @@ impl Keyspace {
         }
     }
 
-    /// Notes that `entry` has left its table for a free place. Returns whether its arrival needs no
-    /// step of its own.
+    /// Records that `entry` has been removed in order to move it to an unused key. Returns true if
+    /// the insertion needs no undo step of its own.
     #[cold]
     pub(super) fn save_move(&mut self, database: u8, entry: &Entry, to: (u8, &[u8])) -> bool {
         let undo = &mut self.undo;
@@ -258,7 +261,7 @@ impl Keyspace {
         if spent == SAVED {
             return false;
         }
-        // In a flushed database the entry would change without a trail.
+        // Changes in a flushed database are not logged, so the entry must be copied.
         if undo.is_worth_a_copy(&from, entry) || undo.flushed.contains(&to.0) {
             undo.copy(from, entry);
             return false;
@@ -277,7 +280,8 @@ impl Keyspace {
         self.undo.origins.swap(first.into(), second.into());
     }
 
-    /// Keeps the keys of a flushed database. A walk gets them when the changes are kept.
+    /// Saves the keys of a flushed database. The snapshot iterator gets them if the changes are
+    /// committed.
     pub(super) fn save_flushed(&mut self, database: u8, flushed: Database) {
         let origin = self.undo.origin(database);
         if !self.undo.flushed.contains(&origin) {
@@ -286,8 +290,8 @@ impl Keyspace {
         }
     }
 
-    /// Makes the changes since the last [`Keyspace::begin_undo`] final, or a part of the enclosing
-    /// transaction.
+    /// Commits the changes since the last [`Keyspace::begin_undo`], or merges them into the
+    /// enclosing transaction.
     #[inline]
     pub(in crate::engine) fn keep_changes(&mut self) {
         if mem::take(&mut self.sealed.is_nested) {
@@ -307,7 +311,7 @@ impl Keyspace {
         }
     }
 
-    /// Drops all sections, and frees the databases that they have flushed.
+    /// Drops all sections, and queues the databases they flushed for lazy freeing.
     #[cold]
     fn free_flushed_lazily(&mut self) {
         self.seal();
@@ -326,12 +330,12 @@ impl Keyspace {
                 }
             }
         }
-        // The earliest first: it has the entries that a walk needs.
+        // Oldest first, because it holds the entries that the snapshot iterator needs.
         flushed.into_iter().for_each(|(number, database)| self.free_lazily(number, *database));
     }
 
-    /// Takes the changes since the last [`Keyspace::begin_undo`] back, without events and effects.
-    /// Clients that watch or track these keys still take them for changed.
+    /// Rolls back the changes since the last [`Keyspace::begin_undo`], without events or effects.
+    /// Clients that watch or track these keys still see them as modified.
     pub(in crate::engine) fn undo_changes(&mut self) {
         self.end_undo_log();
         self.undo_section();
@@ -383,7 +387,7 @@ impl Keyspace {
         }
     }
 
-    /// Takes the value of a key, even if it is due.
+    /// Takes a key's value, even if it has expired.
     fn take_held(&mut self, (database, key): &Place) -> Option<Value> {
         let hash = self.hash(key);
         let position = self.databases[usize::from(*database)].table.position(hash, key)?;

@@ -1,12 +1,12 @@
-//! The last use of keys, or the number of uses: for eviction, OBJECT IDLETIME and OBJECT FREQ.
+//! Per-key LRU/LFU data, for eviction, OBJECT IDLETIME and OBJECT FREQ.
 //!
-//! Each node knows this for itself: reads run on one node and leave no trace on others. So it is no
-//! part of the replicated state, and nothing in that state may depend on it.
+//! This data is node-local, because a read runs on one node only. Nothing in the replicated state
+//! may depend on it.
 //!
-//! An entry has [`USAGE_BITS`] bits for it. While a policy counts uses (LFU) they hold Redis's
-//! logarithmic counter in the low 8 bits, and above it the minute at which it was last looked at;
-//! else the second of the last use. Both wrap around: after 12 days without a use a key seems to
-//! have been used just now, after 68 hours its counter seems to have been looked at just now.
+//! Each entry has [`USAGE_BITS`] bits for it. Under an LFU policy, the low 8 bits hold Redis's
+//! logarithmic counter and the rest hold the minute of its last update. Otherwise the bits hold the
+//! second of the last access. Both timestamps wrap around, making an idle key look recently
+//! accessed: after 12 days for LRU, and after 68 hours for LFU.
 
 use std::cell::Cell;
 
@@ -14,7 +14,7 @@ use super::{Entry, Keyspace};
 use crate::engine::random::Random;
 use crate::numbers::Millis;
 
-/// The bits that an entry has for its usage beside its version.
+/// The bits of an entry's stamp that hold LRU/LFU data. The rest hold its version.
 pub(super) const USAGE_BITS: u32 = 20;
 pub(super) const USAGE_MASK: u64 = (1 << USAGE_BITS) - 1;
 
@@ -22,21 +22,22 @@ const COUNTER_BITS: u32 = 8;
 const COUNTER_MAX: u64 = (1 << COUNTER_BITS) - 1;
 const MINUTES_MASK: u64 = USAGE_MASK >> COUNTER_BITS;
 
-/// The counter of a new key, so that it has a chance to be used again before it is evicted.
+/// The initial LFU counter, which gives a new key a chance to be accessed again before it is
+/// evicted.
 const COUNTER_NEW: u64 = 5;
 
-/// The clock of uses, and how uses are counted.
+/// The LRU clock and the LFU settings.
 pub(super) struct Usage {
-    /// Seconds since the Unix epoch, never going back.
+    /// Seconds since the Unix epoch. Never decreases.
     seconds: Cell<u64>,
-    /// The bits of an entry that is used now, while uses are not counted.
+    /// In LRU mode, the usage bits for an entry that is accessed now.
     now_bits: Cell<u64>,
     counts: bool,
     log_factor: u64,
     decay_minutes: u64,
-    /// The current client asked not to be noticed: its reads are no uses.
+    /// CLIENT NO-TOUCH: the current client's reads do not count as accesses.
     pub is_hidden: Cell<bool>,
-    /// The state of the random numbers by which the counter grows.
+    /// The RNG state for probabilistic counter increments.
     random: Cell<u64>,
 }
 
@@ -64,7 +65,7 @@ impl Usage {
         }
     }
 
-    /// The clock, to the second.
+    /// The LRU clock, with a resolution of one second.
     pub fn now_ms(&self) -> Millis {
         self.seconds.get() * 1000
     }
@@ -74,13 +75,13 @@ impl Usage {
         self.decay_minutes = decay_minutes;
     }
 
-    /// The bits of a new entry.
+    /// The usage bits for a new entry.
     #[inline]
     pub fn of_new(&self) -> u64 {
         if self.counts { self.counter_bits(COUNTER_NEW) } else { self.now_bits.get() }
     }
 
-    /// An entry is used.
+    /// Records an access to an entry.
     #[inline]
     pub fn note(&self, entry: &Entry) {
         if self.is_hidden.get() {
@@ -89,7 +90,7 @@ impl Usage {
         if self.counts {
             self.count(entry);
         } else if entry.usage() != self.now_bits.get() {
-            // A line of the cache that is not changed need not be written back.
+            // Skipping redundant stores keeps the cache line clean.
             entry.set_usage(self.now_bits.get());
         }
     }
@@ -98,7 +99,7 @@ impl Usage {
         ((self.seconds.get() / 60) & MINUTES_MASK) << COUNTER_BITS | counter
     }
 
-    /// The counter of an entry, less its decay since it was last looked at.
+    /// An entry's LFU counter, after applying the decay since its last update.
     fn counter(&self, entry: &Entry) -> u64 {
         let (minute, counter) = (entry.usage() >> COUNTER_BITS, entry.usage() & COUNTER_MAX);
         let minutes = (self.seconds.get() / 60).wrapping_sub(minute) & MINUTES_MASK;
@@ -106,8 +107,8 @@ impl Usage {
         counter.saturating_sub(periods)
     }
 
-    /// The larger the counter, the less likely it grows: with the default factor 255 stand for
-    /// about a million uses.
+    /// The higher the counter, the less likely it is to be incremented. With the default factor,
+    /// 255 corresponds to about a million accesses.
     #[cold]
     fn count(&self, entry: &Entry) {
         let counter = self.counter(entry);
@@ -125,37 +126,36 @@ impl Usage {
         self.seconds.get().wrapping_sub(entry.usage()) & USAGE_MASK
     }
 
-    /// How little the policy values an entry: the larger, the sooner it is evicted.
+    /// The eviction score of an entry. Higher scores are evicted first.
     pub fn uselessness(&self, entry: &Entry) -> u64 {
         if self.counts { COUNTER_MAX - self.counter(entry) } else { self.idle_seconds(entry) }
     }
 }
 
 impl Keyspace {
-    /// Moves the clock of uses, which the replicated state does not depend on.
+    /// Advances the LRU clock. The replicated state does not depend on it.
     #[inline]
     pub fn move_usage_clock(&self, unix_ms: Millis) {
         self.usage.move_to(unix_ms);
     }
 
-    /// Sets whether reads from here on are no uses; returns the former setting.
+    /// Sets whether reads leave LRU/LFU data untouched. Returns the previous setting.
     #[inline]
     pub fn hide_usage(&self, hides: bool) -> bool {
         self.usage.is_hidden.replace(hides)
     }
 
-    /// Seconds since the last use; `None` while uses are counted.
+    /// Seconds since the last access, or `None` in LFU mode.
     pub fn idle_seconds(&self, entry: &Entry) -> Option<u64> {
         (!self.usage.counts).then(|| self.usage.idle_seconds(entry))
     }
 
-    /// The counter of uses; `None` while they are not counted.
+    /// The LFU counter, or `None` in LRU mode.
     pub fn use_counter(&self, entry: &Entry) -> Option<u64> {
         self.usage.counts.then(|| self.usage.counter(entry))
     }
 
-    /// Makes it seem that a live key was last used this many seconds ago. Does nothing while uses
-    /// are counted.
+    /// Sets the idle time of a live key. Does nothing in LFU mode.
     pub fn set_idle_seconds(&self, database: u8, key: &[u8], seconds: u64) {
         if let Some(entry) = self.peek(database, key).filter(|_| !self.usage.counts) {
             let longest = seconds.min(USAGE_MASK);
@@ -163,7 +163,7 @@ impl Keyspace {
         }
     }
 
-    /// Gives a live key a counter of uses. Does nothing while they are not counted.
+    /// Sets the LFU counter of a live key. Does nothing in LRU mode.
     pub fn set_use_counter(&self, database: u8, key: &[u8], counter: u8) {
         if let Some(entry) = self.peek(database, key).filter(|_| self.usage.counts) {
             entry.set_usage(self.usage.counter_bits(counter.into()));

@@ -1,4 +1,4 @@
-//! Sessions that watch keys, and clients that wait for keys.
+//! The keyspace interface for WATCH and for blocked clients.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,8 @@ use crate::engine::bytes::SmallBytes;
 use crate::numbers::MemberId;
 
 impl Keyspace {
-    /// Watches a key for a session, from its present state on. A key that is due counts as missing.
-    /// A session that watches too much counts as one whose keys have changed, since it may ignore
-    /// the error.
+    /// Watches a key for a session. An expired key counts as missing. A session that exceeds the
+    /// watch limit is marked dirty, since its client may ignore the error.
     pub fn watch(
         &mut self,
         session: SessionId,
@@ -26,10 +25,11 @@ impl Keyspace {
         watched
     }
 
-    /// Ends all watches of a session. Returns whether it had any, and none of the keys has changed.
+    /// Drops all watches of a session. Returns true if it had any and none of the keys changed.
     pub fn unwatch(&mut self, session: SessionId) -> bool {
         if let Some(Watching { keys, .. }) = self.interest.sessions().get(&session) {
-            // More keys may be due than one entry removes.
+            // Active expiry is limited per log entry, so some of these keys may have expired
+            // unnoticed.
             for (database, key) in keys.clone() {
                 self.live_position(database, self.hash(&key), &key);
             }
@@ -38,7 +38,7 @@ impl Keyspace {
         self.interest.unwatch(session, hash_of).is_some_and(|watching| !watching.dirty)
     }
 
-    /// Ends the watches of sessions whose members are not in the cluster.
+    /// Drops the watches of members that have left the cluster.
     pub fn keep_watches_of(&mut self, is_member: impl Fn(MemberId) -> bool) {
         let gone = |session: &&SessionId| !is_member(session.member);
         let gone: Vec<SessionId> = self.interest.sessions().keys().filter(gone).copied().collect();
@@ -47,7 +47,7 @@ impl Keyspace {
         }
     }
 
-    /// The watched keys of each session, in the order of the sessions.
+    /// The watched keys of each session.
     pub fn watching(&self) -> &BTreeMap<SessionId, Watching> {
         self.interest.sessions()
     }
@@ -57,7 +57,7 @@ impl Keyspace {
         self.interest.key_count()
     }
 
-    /// Restores the watches of a session as another node has them. Returns false if that cannot be.
+    /// Restores a session's watches from a snapshot. Returns false if they are invalid.
     #[must_use]
     pub fn restore_watching(&mut self, session: SessionId, watching: Watching) -> bool {
         let Watching { dirty, keys } = watching;
@@ -74,47 +74,47 @@ impl Keyspace {
         is_new && !keys.is_empty() && keys.iter().all(&mut watch)
     }
 
-    /// Notes one more client that waits for a key.
+    /// Registers a client that blocks on a key.
     pub fn begin_waiting(&mut self, database: u8, key: &[u8]) {
         self.interest.begin_waiting(database, self.hasher.hash(key), key);
     }
 
-    /// Notes one client less that waits for a key.
+    /// Unregisters a client that was blocked on a key.
     pub fn end_waiting(&mut self, database: u8, key: &[u8]) {
         self.interest.end_waiting(database, self.hasher.hash(key), key);
     }
 
-    /// Whether keys have changed that clients wait for.
+    /// Whether any key with blocked clients has changed.
     #[inline]
     pub fn has_ready(&self) -> bool {
         self.interest.has_ready()
     }
 
-    /// The changed keys that clients wait for, since the last call, in the order of their changes.
+    /// Takes the keys with blocked clients that have changed since the last call, in order of
+    /// change.
     pub fn take_ready(&mut self) -> Vec<Place> {
         std::mem::take(self.interest.ready_mut())
     }
 
-    /// How many keys [`Keyspace::take_ready`] would give.
+    /// The number of keys that [`Keyspace::take_ready`] would return.
     pub fn ready_len(&self) -> usize {
         self.interest.ready().len()
     }
 
-    /// Drops the latest of these keys, so that `len` are left.
+    /// Keeps only the first `len` ready keys.
     pub fn truncate_ready(&mut self, len: usize) {
         self.interest.ready_mut().truncate(len);
     }
 
-    /// Tells of the change of all keys in a database that is about to be emptied.
+    /// Signals a change to all keys of a database that is about to be flushed.
     pub(super) fn touch_present(&mut self, database: u8) {
         for key in self.interest.keys_of(database) {
             self.touch_if_present(&[database], database, &key);
         }
     }
 
-    /// Tells of the changes before two databases are exchanged: a key in either of them changes in
-    /// both. Keys that are due in one are removed first, since they would otherwise be due in the
-    /// other.
+    /// Signals the changes caused by swapping two databases: a key that exists in either changes in
+    /// both. Expired keys are removed first, or they would expire in the other database.
     pub(super) fn touch_swapped(&mut self, first: u8, second: u8) {
         for database in [first, second] {
             for key in self.interest.keys_of(database) {

@@ -1,14 +1,13 @@
-//! The settings that all nodes of a cluster have alike: a part of the replicated state, since they
-//! decide what an entry does. The table below is the single source for the command line, the
-//! configuration file, CONFIG GET and CONFIG SET, the snapshot and the digest.
+//! Cluster-wide settings. They affect the result of log entries, so they are replicated state. The
+//! table below is the single source for the command line, the configuration file, CONFIG GET,
+//! CONFIG SET, snapshots and digests.
 //!
-//! A new setting is one row of the table. The code that honours it reads it by [`Settings::get`],
-//! or is handed a copy in [`super::keyspace::Keyspace::follow_settings`], which is called after
-//! each change.
+//! To add a setting, add a row to the table. Code reads it with [`Settings::get`], or caches it in
+//! [`super::keyspace::Keyspace::follow_settings`], which is called after each change.
 //!
-//! Life of a change: CONFIG SET on any node puts it into the log (RAFT.SETTING SET), and it holds
-//! once that entry is applied. The first leader of a cluster brings its own values (RAFT.SETTING
-//! FOUND), once; a node that joins takes over those of the cluster.
+//! CONFIG SET on any node proposes RAFT.SETTING SET, and the change takes effect when that entry is
+//! applied. The first leader of a cluster proposes its own values once (RAFT.SETTING FOUND). A
+//! joining node adopts the cluster's values.
 
 mod policy;
 mod value;
@@ -23,7 +22,6 @@ use crate::level::Level;
 pub use policy::Policy;
 pub use value::{Kind, ValueError, parse_bytes};
 
-/// One setting.
 #[derive(Debug)]
 pub struct Setting {
     pub name: &'static str,
@@ -32,10 +30,10 @@ pub struct Setting {
     pub doc: &'static str,
 }
 
-/// Makes the names of the settings and their table of one list of rows.
+/// Generates [`SettingId`] and the settings table from one list of rows.
 macro_rules! settings {
     ($($id:ident: $name:literal, $default:literal, $kind:expr, $doc:literal;)*) => {
-        /// A setting of the table.
+        /// Identifies a row of the table.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum SettingId {
             $(#[doc = $doc] $id,)*
@@ -55,7 +53,7 @@ const INT_MAX: i64 = i32::MAX as i64;
 const COUNT_BOUND: Kind = Kind::Number { min: 0, max: i64::MAX };
 const SIZE_BOUND: Kind = Kind::Bytes { min: 0, max: i64::MAX };
 
-/// About a thousand years: a time that is added to any clock.
+/// About a thousand years, so that adding it to any clock cannot overflow.
 const TTL_MAX_MS: i64 = 1 << 45;
 
 settings! {
@@ -116,7 +114,7 @@ impl SettingId {
         &SETTINGS[self as usize]
     }
 
-    /// The level with which the setting came. Before, the cluster does not have it, and each node
+    /// The level that introduced the setting. Below that level it is not replicated, and each node
     /// keeps its own value.
     pub fn level(self) -> Level {
         match self {
@@ -126,7 +124,7 @@ impl SettingId {
         }
     }
 
-    /// The setting of this name, in letters of any case.
+    /// Looks up a setting by name, ignoring case.
     pub fn find(name: &str) -> Option<Self> {
         let mut all = Self::ALL.iter().copied();
         all.find(|id| {
@@ -135,7 +133,7 @@ impl SettingId {
         })
     }
 
-    /// The name of the setting in former versions of Redis.
+    /// The setting's name in older versions of Redis.
     pub fn alias(self) -> Option<&'static str> {
         Some(match self {
             Self::HashMaxListpackEntries => "hash-max-ziplist-entries",
@@ -148,7 +146,6 @@ impl SettingId {
         })
     }
 
-    /// Reads a value.
     pub fn parse(self, text: &str) -> Result<SettingValue, ValueError> {
         let number = self.setting().kind.parse(text)?;
         Ok(SettingValue { id: self, number })
@@ -162,7 +159,7 @@ pub struct SettingValue {
     number: i64,
 }
 
-/// As CONFIG GET shows it; reading that text gives the same value.
+/// Formats the value as CONFIG GET shows it. The text parses back to the same value.
 impl fmt::Display for SettingValue {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.id.setting().kind.write(self.number, formatter)
@@ -175,7 +172,7 @@ impl SettingValue {
     }
 }
 
-/// Why a change is refused, in the words of CONFIG SET (without the `ERR`).
+/// Why a change was rejected, as the CONFIG SET error text without `ERR`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
     #[error("Unknown option or number of arguments for CONFIG SET - '{0}'")]
@@ -190,12 +187,12 @@ pub enum SettingError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     numbers: [i64; COUNT],
-    /// A leader has brought its values, or a client has set some.
+    /// Whether the first leader has proposed its values or a client has set any.
     founded: bool,
 }
 
-/// A setting of a later level counts only where it has been changed. So the digest of a cluster of
-/// the first level is the same on nodes that have no such setting.
+/// Settings from later levels are hashed only if they have been changed, so that the digest of a
+/// level-1 cluster matches on nodes that do not know them.
 impl Hash for Settings {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let is_first = |id: &&SettingId| id.level() == Level::FIRST;
@@ -221,13 +218,13 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// The value as a number: for a choice its position among the choices, for events their bits.
+    /// The value as a number: the index of an enum choice, or the bits of event classes.
     #[inline]
     pub fn get(&self, id: SettingId) -> i64 {
         self.numbers[id as usize]
     }
 
-    /// The value of a setting that is never below 0.
+    /// The value of a setting that is never negative.
     #[inline]
     pub fn unsigned(&self, id: SettingId) -> u64 {
         self.get(id).unsigned_abs()
@@ -251,12 +248,12 @@ impl Settings {
         Policy::from_place(self.get(SettingId::MaxmemoryPolicy) as usize)
     }
 
-    /// Whether client writes are refused while the cluster follows another server.
+    /// Whether client writes are rejected while the cluster replicates from another server.
     pub fn replica_read_only(&self) -> bool {
         self.get(SettingId::ReplicaReadOnly) != 0
     }
 
-    /// The classes of events on keys that are published.
+    /// The enabled keyspace event classes.
     pub fn event_classes(&self) -> EventClasses {
         let bits = self.get(SettingId::NotifyKeyspaceEvents);
         EventClasses::from_bits_truncate(bits as u16)
@@ -266,17 +263,17 @@ impl Settings {
         self.founded
     }
 
-    /// Changes one setting.
     pub fn put(&mut self, value: SettingValue) {
         self.numbers[value.id as usize] = value.number;
     }
 
-    /// Ends the time in which a leader may bring its own values.
+    /// Marks the settings as initialized, so that no leader can seed them again.
     pub fn found(&mut self) {
         self.founded = true;
     }
 
-    /// Changes several settings, names and values in turn: all of them or, on any error, none.
+    /// Atomically changes several settings, given as alternating names and values. On error,
+    /// nothing changes.
     pub fn set_all<'a>(
         &mut self,
         changes: impl Iterator<Item = (&'a str, &'a str)>,

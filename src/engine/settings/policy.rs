@@ -1,4 +1,4 @@
-//! The policies that choose the keys to evict when memory is short.
+//! Eviction policies.
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -26,7 +26,7 @@ impl Policy {
         Self::Noeviction,
     ];
 
-    /// In Redis's order, which its error text shows.
+    /// In the order in which Redis's error message lists them.
     pub const NAMES: &[&str] = &[
         "volatile-lru",
         "volatile-lfu",
@@ -38,12 +38,12 @@ impl Policy {
         "noeviction",
     ];
 
-    /// The policy at this position of [`Policy::NAMES`]. Precondition: there is one.
+    /// The policy at this index of [`Policy::NAMES`]. Precondition: the index is valid.
     pub fn from_place(place: usize) -> Self {
         Self::ALL[place]
     }
 
-    /// Whether only keys with a deadline are evicted.
+    /// Whether only keys with a TTL are evicted.
     pub fn is_volatile(self) -> bool {
         matches!(
             self,
@@ -51,7 +51,7 @@ impl Policy {
         )
     }
 
-    /// Whether eviction goes by the number of uses of a key instead of the time of the last one.
+    /// Whether eviction uses access frequency rather than recency.
     #[inline]
     pub fn is_lfu(self) -> bool {
         matches!(self, Self::VolatileLfu | Self::AllkeysLfu)

@@ -1,5 +1,5 @@
-//! The kinds of values, and how each is read and written. All are numbers, so that they are quick
-//! to look up.
+//! The types of setting values, and their parsing and formatting. All values are stored as numbers
+//! for fast lookup.
 
 use std::fmt;
 
@@ -22,13 +22,13 @@ pub enum Kind {
         max: i64,
     },
     YesNo,
-    /// The number is the position of the choice.
+    /// Stored as the index of the choice.
     OneOf(&'static [&'static str]),
-    /// The number has the bits of [`EventClasses`].
+    /// Stored as the bits of [`EventClasses`].
     Events,
 }
 
-/// Why a text is no value of its kind, in the words of Redis where Redis has the case.
+/// Why a value cannot be parsed. Uses Redis's error text where there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
     #[error("argument couldn't be parsed into an integer")]
@@ -59,7 +59,7 @@ impl Kind {
         }
     }
 
-    /// Reads a value. A choice becomes its position, yes and no become 1 and 0.
+    /// Parses a value. A choice becomes its index, and yes and no become 1 and 0.
     pub fn parse(self, text: &str) -> Result<i64, ValueError> {
         let within = |number: i64, min: i64, max: i64| match (min..=max).contains(&number) {
             true => Ok(number),
@@ -102,8 +102,8 @@ impl Kind {
     }
 }
 
-/// The canonical form of an integer, which Redis's CONFIG SET asks for: no plus, no leading zeros,
-/// nothing around.
+/// Parses an integer in the canonical form that CONFIG SET requires: no `+`, leading zeros or
+/// surrounding text.
 fn parse_canonical(text: &str) -> Option<i64> {
     let digits = text.strip_prefix('-').unwrap_or(text);
     let canonical =
