@@ -1,8 +1,8 @@
-//! Long arguments of commands, which travel beside their batch.
+//! Attachments: large command arguments that are replicated separately from their batch.
 //!
-//! A batch names each of them by its id. Nodes hand them to each other in pieces and ahead of the
-//! batch, so that neither the link nor the log waits for them. Every node keeps one copy, which the
-//! log and the value share.
+//! A batch references each attachment by id. Nodes send attachments in pieces ahead of the batch,
+//! so that they block neither the link nor the log. Every node keeps one copy, shared by the log
+//! and the stored value.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use rkyv::util::AlignedVec;
 
 use crate::shared_bytes::SharedBytes;
 
-/// Arguments from this length on become attachments.
+/// Arguments of at least this length become attachments.
 pub const ATTACHED_LEN_MIN: usize = 256 << 10;
 
-/// Names an attachment among all of all nodes: half of it is drawn by the process that made it, and
-/// the other half counts.
+/// A cluster-wide unique attachment id. One half is a random number chosen by the originating
+/// process, and the other half is a counter.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct AttachmentId(pub u128);
 
@@ -28,7 +28,7 @@ impl fmt::Debug for AttachmentId {
 #[derive(Clone)]
 pub struct Attachment {
     pub id: AttachmentId,
-    /// Has its bytes and nothing else.
+    /// Contains exactly the attachment's bytes.
     pub buffer: Arc<AlignedVec>,
 }
 

@@ -1,12 +1,12 @@
 //! Glob patterns, as in KEYS, SCAN, PSUBSCRIBE and CONFIG GET.
 //!
-//! `*` matches any run of bytes, `?` any single byte, `[a-c^]` a set, `[^a]` its complement, and
-//! `\` takes the next byte literally. Only the empty pattern matches an empty text. A caller for
-//! which a lone `*` means "all" must check for it.
+//! `*` matches any sequence of bytes, `?` any single byte, `[a-c^]` a set, and `[^a]` its
+//! complement. `\` escapes the next byte. Only the empty pattern matches the empty string, so
+//! callers for which a lone `*` means "everything" must check for that themselves.
 //!
-//! The stars split a pattern into runs. The first and the last run are anchored. Each other run is
-//! matched at its leftmost position, because a later one could only leave less text for the rest.
-//! So matching takes linear time, except for a run between two stars that is not plain text
+//! The stars split a pattern into runs. The first and last runs are anchored. Every other run is
+//! matched at its leftmost position, since a later match could only leave less text for the rest.
+//! Matching therefore takes linear time, unless a run between two stars contains special characters
 //! ([`passes`]).
 
 use memchr::memmem;
@@ -21,12 +21,12 @@ pub fn glob_match_nocase(pattern: &[u8], text: &[u8]) -> bool {
     glob_match(&pattern.to_ascii_lowercase(), &text.to_ascii_lowercase())
 }
 
-/// Whether `pattern` has a byte with a special meaning.
+/// Whether `pattern` contains a special character.
 pub fn is_glob(pattern: &[u8]) -> bool {
     pattern.iter().any(|byte| matches!(byte, b'*' | b'?' | b'[' | b'\\'))
 }
 
-/// How many comparisons `pattern` may need for each byte of a text.
+/// The worst-case number of comparisons that `pattern` needs per byte of text.
 pub fn passes(mut pattern: &[u8]) -> usize {
     let (mut most, mut is_first) = (1, true);
     while let (run, Some(rest)) = Run::split(pattern) {
@@ -38,8 +38,9 @@ pub fn passes(mut pattern: &[u8]) -> usize {
     most
 }
 
-/// Like [`glob_match`], but subtracts its comparisons from `budget`. The result is meaningless once
-/// that is 0. The work limit counts these comparisons, so changing their number needs a level.
+/// Like [`glob_match`], but subtracts its comparisons from `budget`. The result is meaningless if
+/// the budget reaches 0. These comparisons count toward the replicated work limit, so changing
+/// their number requires a new level.
 pub fn match_within(pattern: &[u8], text: &[u8], budget: &mut u64) -> bool {
     if text.is_empty() || *budget == 0 {
         return pattern.is_empty();
@@ -66,12 +67,12 @@ struct Run<'a> {
     pattern: &'a [u8],
     /// How many bytes of text it matches.
     len: usize,
-    /// It has no special bytes.
+    /// Whether the run has no special characters.
     is_plain: bool,
 }
 
 impl<'a> Run<'a> {
-    /// The first run of `pattern`, and what follows the star after it.
+    /// Splits off the first run of `pattern`, and returns it with the rest after the next star.
     fn split(pattern: &'a [u8]) -> (Self, Option<&'a [u8]>) {
         let (mut at, mut len, mut is_plain) = (0, 0, true);
         while let Some(byte) = pattern.get(at).filter(|byte| **byte != b'*') {
@@ -82,7 +83,7 @@ impl<'a> Run<'a> {
         (Self { pattern: &pattern[..at], len, is_plain }, pattern.get(at + 1..))
     }
 
-    /// The position of its first match. Precondition: `text` is long enough for one.
+    /// The position of the run's first match. Precondition: `text` is at least as long as the run.
     fn find(&self, text: &[u8], budget: &mut u64) -> Option<usize> {
         if self.is_plain {
             let found = memmem::find(text, self.pattern);
@@ -130,8 +131,7 @@ fn one(pattern: &[u8], byte: u8) -> (bool, usize) {
     }
 }
 
-/// Precondition: `pattern` starts with `[`. A set without its `]` reaches to the end of the
-/// pattern.
+/// Precondition: `pattern` starts with `[`. An unterminated set extends to the end of the pattern.
 fn set(pattern: &[u8], byte: u8) -> (bool, usize) {
     let (mut at, inverted) = match pattern.get(1) {
         Some(b'^') => (2, true),

@@ -1,9 +1,10 @@
-//! The hasher for tables that hold what clients send: members, fields and tracked keys.
+//! The hasher for tables keyed by client input: members, fields and tracked keys.
 //!
-//! With known hash keys, a client could choose members that all collide, and make every node spend
-//! quadratic time on them. So each process draws its own secret keys. This is the only randomness
-//! in the engine that does not come from the log, and nothing may depend on it: use the hasher only
-//! in tables that keep their own order, such as `IndexMap`, or that are never iterated.
+//! With known hash keys, a client could choose members that all collide and make every node spend
+//! quadratic time on them. So each process generates its own secret keys. This is the only
+//! randomness in the engine that does not come from the log, and no result may depend on it. Use
+//! this hasher only for tables that keep their own order, such as `IndexMap`, or that are never
+//! iterated.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
@@ -15,7 +16,7 @@ static KEYS: LazyLock<ahash::RandomState> = LazyLock::new(|| {
     ahash::RandomState::with_seeds(k0, k1, k2, k3)
 });
 
-/// Builds hashers with the secret keys of this process. It takes no space in a table.
+/// Builds hashers with this process's secret keys. It is zero-sized.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SecretState;
 
@@ -34,7 +35,8 @@ mod tests {
 
     use super::*;
 
-    /// These members cancel one of the default keys of ahash, which zeroes a multiplication.
+    /// These members cancel out one of ahash's default keys, which makes a multiplication yield
+    /// zero.
     #[test]
     fn members_chosen_for_the_default_keys_do_not_collide() {
         let member = |number: u64| [0xa409_3822_299f_31d0, number].map(u64::to_le_bytes).concat();

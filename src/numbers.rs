@@ -1,7 +1,7 @@
-//! Ids, positions and times as types of their own, so that confusing a term with an index does not
-//! compile.
+//! Newtypes for ids, log positions and times, so that confusing a term with an index is a compile
+//! error.
 //!
-//! This module depends on no other. All modules that deal with members and entries use it.
+//! This module has no dependencies. Every module that deals with members or entries uses it.
 
 use std::fmt;
 
@@ -26,32 +26,32 @@ macro_rules! number {
 }
 
 number! {
-    /// A Raft term (Raft 5.1). 0 is before every election.
+    /// A Raft term (Raft 5.1). Term 0 precedes the first election.
     Term
 }
 number! {
-    /// A position in the log, from 1 on. 0 is before the first entry.
+    /// A log index, starting at 1. Index 0 precedes the first entry.
     Index
 }
 number! {
-    /// A member of the cluster: the log index of the committed entry that admitted it, so an id is
-    /// never used twice. 0 is "none yet". The node that creates a cluster is member 1, and its own
-    /// admission is entry 1. If `n` nodes create a cluster together, they are 1 to `n`, and the log
-    /// begins with an entry for each.
+    /// A member id: the log index of the committed entry that admitted the member, so ids are never
+    /// reused. 0 means "not assigned yet". A node that bootstraps a cluster alone is member 1, and
+    /// its admission is entry 1. If `n` nodes bootstrap together, they are members 1 to `n`, and
+    /// the log starts with one entry for each.
     MemberId
 }
 number! {
-    /// The position of a batch in its stream, from 1 on without gaps. Each is in the log at most
-    /// once, so a command runs exactly once.
+    /// The sequence number of a batch in its proposal queue, starting at 1 with no gaps. Each
+    /// number appears in the log at most once, so a command runs exactly once.
     Seq
 }
 number! {
-    /// Identifies a submission of a net role within its node. It grows per stream and, unlike a
-    /// [`Seq`], is never used twice. It never leaves the node.
+    /// A node-local id for a request that a net role submits. Tickets increase within each proposal
+    /// queue and, unlike a [`Seq`], are never reused.
     Ticket
 }
 number! {
-    /// A read round of a leader (dissertation 6.4). It grows by one each time that the leader asks
+    /// A leader's read round number (dissertation 6.4). It is incremented each time the leader asks
     /// its peers to confirm its leadership, and is never reused within a term.
     Round
 }
@@ -74,14 +74,16 @@ impl Index {
     }
 }
 
-/// The number of the net role from which a batch came.
+/// Identifies a proposal queue by the index of the net role that feeds it. Unrelated to the Redis
+/// stream type.
 pub type Stream = u16;
 
-/// Milliseconds: on the monotonic clock for time-outs, and since the Unix epoch for `at_ms`.
+/// Milliseconds: monotonic time for timeouts, and Unix time for `at_ms`.
 pub type Millis = u64;
 
-/// A random number drawn by a process at its start. It identifies that process of a node.
+/// An incarnation id: a random number generated at process start, which distinguishes a node's
+/// restarts.
 pub type Boot = u128;
 
-/// A random number drawn when a cluster is created.
+/// A random number generated when a cluster is bootstrapped.
 pub type ClusterId = u128;

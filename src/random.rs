@@ -1,9 +1,9 @@
-//! The one generator of random numbers: SplitMix64, seeded by the caller, so that the same seed
-//! gives the same numbers. Not for secrets.
+//! The deterministic random number generator: SplitMix64, seeded by the caller. It is not
+//! cryptographically secure.
 //!
-//! It is the product's own because all nodes of a cluster, of whatever release, must draw the same
-//! numbers for an entry of the log. `rand_xoshiro` has the same sequence at the same speed, but the
-//! way to a number below a bound must not change either.
+//! We implement it ourselves because all nodes, whatever their release, must generate the same
+//! numbers for a log entry. `rand_xoshiro` produces the same sequence just as fast, but the mapping
+//! to a bounded range must never change either.
 
 /// Source: Steele, Lea, Flood, "Fast splittable pseudorandom number generators" (2014).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -25,7 +25,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`, for a place in a list. Precondition: `bound > 0`.
+    /// A random index in `0..bound`. Precondition: `bound > 0`.
     pub fn below(&mut self, bound: usize) -> usize {
         assert!(bound > 0);
         self.below_u64(bound as u64) as usize
@@ -33,7 +33,8 @@ impl Random {
 
     /// A number in `0..bound`; 0 when `bound` is 0.
     pub fn below_u64(&mut self, bound: u64) -> u64 {
-        // The high half of the product: without a division, and biased by less than bound / 2^64.
+        // Taking the high half of the product avoids a division. The bias is less than bound /
+        // 2^64.
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 }
@@ -42,8 +43,8 @@ impl Random {
 mod tests {
     use super::Random;
 
-    /// The first numbers of the reference implementation. A release that drew others would make
-    /// the data of its node differ.
+    /// The first outputs of the reference implementation. A release that generated different
+    /// numbers would diverge from the other nodes.
     #[test]
     fn a_seed_gives_the_same_numbers_for_ever() {
         let mut random = Random::new(1_234_567);

@@ -1,14 +1,15 @@
-//! Long byte strings that several places hold at once: the log, a value, replies on their way.
+//! Large reference-counted byte strings, shared by the log, stored values and in-flight replies.
 
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 use rkyv::util::AlignedVec;
 
-/// Strings from this length on are shared. To copy a shorter one costs about as much.
+/// Strings of at least this length are shared. Copying a shorter one costs about as much as sharing
+/// it.
 pub const SHARED_LEN_MIN: usize = 64 << 10;
 
-/// A part of a buffer that others may hold, too. Cloning copies a reference.
+/// A slice of a shared buffer. Cloning only increments a reference count.
 #[derive(Clone, Debug)]
 pub struct SharedBytes {
     owner: Owner,
@@ -33,14 +34,14 @@ impl SharedBytes {
         Self { owner: Owner::Plain(Arc::clone(bytes)), start: 0, len: bytes.len() }
     }
 
-    /// A part of these bytes, which keeps the whole buffer.
+    /// A subslice, which keeps the whole buffer alive.
     pub fn slice(&self, range: Range<usize>) -> Self {
         let len = self[range.clone()].len();
         Self { start: self.start + range.start, len, ..self.clone() }
     }
 
-    /// The bytes of `part` without a copy, if they lie in this buffer and are most of it: whoever
-    /// keeps them keeps the whole buffer.
+    /// Shares `part` without copying, if it lies within this buffer and covers most of it. A small
+    /// slice is not shared because it would keep the whole buffer alive.
     pub fn find(&self, part: &[u8]) -> Option<Self> {
         let start = part.as_ptr().addr().checked_sub(self.as_ptr().addr())?;
         let is_inside = start.checked_add(part.len())? <= self.len;
@@ -49,7 +50,7 @@ impl SharedBytes {
         (is_inside && is_most).then(|| Self { start, len: part.len(), ..self.clone() })
     }
 
-    /// The bytes as a vector, without a copy if nobody else holds them.
+    /// Converts to a vector, without copying if this is the only reference.
     pub fn into_vec(self) -> Vec<u8> {
         match self.owner {
             Owner::Plain(bytes) if self.len == bytes.len() => Arc::unwrap_or_clone(bytes),
@@ -59,7 +60,7 @@ impl SharedBytes {
 }
 
 impl Owner {
-    /// Bytes of memory that are held with it.
+    /// The size of the allocation that this keeps alive.
     fn held(&self) -> usize {
         match self {
             Self::Aligned(buffer) => buffer.capacity(),

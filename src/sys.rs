@@ -1,5 +1,5 @@
-//! System calls that std does not offer, each as a safe function, a C function that this program
-//! replaces, and the shortest way between scripts and the engine ([`Bridge`]).
+//! Safe wrappers for system calls that std lacks, a replacement for one C library function, and a
+//! fast path between Lua scripts and the engine ([`Bridge`]).
 //!
 //! Only this module, the ring and the socket options use libc.
 
@@ -20,7 +20,7 @@ use mlua::ffi::{self, lua_State};
 use mlua::{Function, Lua, Value};
 use smallvec::SmallVec;
 
-/// A limit of this process: its present value, and how far it may be raised.
+/// A resource limit of this process: the current (soft) value and the maximum (hard) value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
     pub soft: u64,
@@ -72,10 +72,10 @@ pub fn set_limit(resource: Resource, limit: Limit) -> io::Result<()> {
 pub fn available_cpus() -> io::Result<Vec<usize>> {
     // SAFETY: a cpu_set_t is a plain array of bits, for which all zeroes is the empty set.
     let mut set: libc::cpu_set_t = unsafe { mem::zeroed() };
-    // SAFETY: the pointer is to a live set of the size given; 0 names the calling thread.
+    // SAFETY: the pointer is to a live set of the given size. Pid 0 means the calling thread.
     result(unsafe { libc::sched_getaffinity(0, mem::size_of_val(&set), &mut set) })?;
     let cpus = 0..libc::CPU_SETSIZE as usize;
-    // SAFETY: every number asked for is below CPU_SETSIZE, the size of the set.
+    // SAFETY: every CPU number is below CPU_SETSIZE, the size of the set.
     Ok(cpus.filter(|cpu| unsafe { libc::CPU_ISSET(*cpu, &set) }).collect())
 }
 
@@ -88,15 +88,15 @@ pub fn run_on(cpus: &[usize]) -> io::Result<()> {
         // SAFETY: the number is below CPU_SETSIZE, the size of the set.
         unsafe { libc::CPU_SET(*cpu, &mut set) }
     }
-    // SAFETY: the pointer is to a live set of the size given; 0 names the calling thread.
+    // SAFETY: the pointer is to a live set of the given size. Pid 0 means the calling thread.
     result(unsafe { libc::sched_setaffinity(0, mem::size_of_val(&set), &set) })
 }
 
-/// Fills `bytes` with randomness of the kernel.
+/// Fills `bytes` with random bytes from the kernel.
 pub fn fill_randomly(bytes: &mut [u8]) -> io::Result<()> {
     let mut rest = bytes;
     while !rest.is_empty() {
-        // SAFETY: the pointer and the length are those of live memory that may be written to.
+        // SAFETY: the pointer is valid for writes of `rest.len()` bytes.
         let filled = unsafe { libc::getrandom(rest.as_mut_ptr().cast(), rest.len(), 0) };
         match usize::try_from(filled) {
             Ok(filled) => rest = &mut rest[filled..],
@@ -106,8 +106,8 @@ pub fn fill_randomly(bytes: &mut [u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the kernel's table of open files large enough for `count` of them. Once there are several
-/// threads, each doubling of that table stops the thread that opens a file for milliseconds.
+/// Grows the kernel's file descriptor table to hold `count` descriptors. In a multithreaded
+/// process, each doubling of that table stalls the thread that opens a file for milliseconds.
 pub fn reserve_files(count: u16) -> io::Result<()> {
     let last = libc::c_int::from(count.saturating_sub(1));
     // SAFETY: the call takes numbers only, and never replaces an open descriptor.
@@ -115,22 +115,22 @@ pub fn reserve_files(count: u16) -> io::Result<()> {
     if copy < 0 {
         return Err(io::Error::last_os_error());
     }
-    // SAFETY: the descriptor is new, and nobody else knows it.
+    // SAFETY: the descriptor was just created, and nothing else uses it.
     result(unsafe { libc::close(copy) })
 }
 
-/// The path to start this program again. Without `/proc`, it is the name by which it was started.
+/// The path for re-executing this binary. Falls back to `argv[0]` if `/proc` is not mounted.
 pub fn own_program() -> PathBuf {
     let named = || env::args_os().next().map_or_else(|| "mayfly".into(), PathBuf::from);
     env::current_exe().unwrap_or_else(|_| named())
 }
 
-/// Changes the command line that the list of processes shows. Both texts have the same length, and
-/// a zero between two words. Does nothing unless `before` is the command line.
+/// Overwrites the command line that `ps` shows. Both strings must have the same length, with NUL
+/// bytes between arguments. Does nothing unless `before` matches the current command line.
 ///
 /// Precondition: this is the only thread.
 pub fn overwrite_command_line(before: &[u8], after: &[u8]) {
-    // SAFETY: glibc and musl define it, and point it at the first word before `main` runs.
+    // SAFETY: glibc and musl both define this symbol and point it at `argv[0]` before `main` runs.
     unsafe extern "C" {
         static program_invocation_name: *mut u8;
     }
@@ -138,24 +138,24 @@ pub fn overwrite_command_line(before: &[u8], after: &[u8]) {
     if words.join(&0) != before {
         return;
     }
-    // SAFETY: the kernel lays the words one behind the other in writable memory, so there are this
-    // many bytes from the first on, and no other thread reads them.
+    // SAFETY: the kernel stores the arguments contiguously in writable memory, so this many bytes
+    // are valid starting at `argv[0]`. No other thread reads them.
     let shown = unsafe { std::slice::from_raw_parts_mut(program_invocation_name, before.len()) };
     if shown == before {
         shown.copy_from_slice(after);
     }
 }
 
-/// Whether the other side of a connection has closed it, or at least will send nothing more.
+/// Whether the peer has closed the connection, or at least its sending side.
 pub fn has_hung_up(socket: BorrowedFd<'_>) -> bool {
     let mut polled = libc::pollfd { fd: socket.as_raw_fd(), events: libc::POLLRDHUP, revents: 0 };
-    // SAFETY: `polled` is one valid entry, and the call does not wait.
+    // SAFETY: `polled` is one valid entry, and the call does not block.
     unsafe { libc::poll(&mut polled, 1, 0) > 0 }
 }
 
-/// Registers this process for expedited membarriers. That takes no time before there is a second
-/// thread. If the runtime did it at its first park, with its threads running, it would take tens of
-/// milliseconds.
+/// Registers this process for expedited membarriers. This is instant while the process is
+/// single-threaded. If it were left to the runtime's first park, with other threads running, it
+/// would take tens of milliseconds.
 pub fn register_membarrier() -> io::Result<()> {
     const REGISTER_PRIVATE_EXPEDITED: libc::c_int = 1 << 4;
     // SAFETY: membarrier takes numbers only and touches no memory of ours.
@@ -163,21 +163,21 @@ pub fn register_membarrier() -> io::Result<()> {
     result(returned as libc::c_int)
 }
 
-/// How long the machine has been suspended since it was started. The monotonic clock does not count
-/// that time. 0 if it is unknown.
+/// The total time that the machine has been suspended since boot, which the monotonic clock does
+/// not count. 0 if unknown.
 pub fn suspended() -> Duration {
-    // In this order, a pause between the two calls makes the result too low, which the next call
-    // corrects.
+    // Read in this order, a delay between the two calls underestimates the result, and the next
+    // call corrects it.
     let (since_boot, awake) = (clock(libc::CLOCK_BOOTTIME), clock(libc::CLOCK_MONOTONIC));
     since_boot.saturating_sub(awake)
 }
 
-/// How long a thread has run on a CPU, for other threads.
+/// A thread's CPU-time clock, which other threads can read.
 #[derive(Clone, Copy, Debug)]
 pub struct CpuClock(libc::clockid_t);
 
 impl CpuClock {
-    /// That of the calling thread.
+    /// The calling thread's clock.
     pub fn of_this_thread() -> io::Result<Self> {
         let mut id = 0;
         // SAFETY: the thread is the calling one, and the pointer is to a live number.
@@ -188,7 +188,7 @@ impl CpuClock {
         }
     }
 
-    /// 0 once the thread has ended.
+    /// The CPU time used so far, or 0 once the thread has exited.
     pub fn now(self) -> Duration {
         clock(self.0)
     }
@@ -196,7 +196,7 @@ impl CpuClock {
 
 fn clock(id: libc::clockid_t) -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the pointer is to a live timespec, which the call fills. One that fails leaves it 0.
+    // SAFETY: the pointer is to a live timespec, which the call fills. On failure it stays zero.
     unsafe { libc::clock_gettime(id, &mut time) };
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
@@ -207,20 +207,20 @@ pub fn die_with_parent() -> io::Result<()> {
     result(unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong, 0, 0, 0) })
 }
 
-/// A copy of this process. Dropping this kills the copy, and waits for its end.
+/// A forked child process. Dropping it kills and reaps the child.
 pub struct Forked(libc::pid_t);
 
-/// Runs `work` in a copy of this process that has only the calling thread, and ends with it.
+/// Runs `work` in a forked child, which has only the calling thread and exits when `work` returns.
 ///
-/// `work` must take no lock that other threads use, since it may be held for ever in the copy. The
-/// allocator works on the pages of the calling thread.
+/// `work` must not take any lock that other threads use, since that lock may be held forever in the
+/// child. Allocating is safe because the allocator uses thread-local pages.
 pub fn fork(work: impl FnOnce()) -> io::Result<Forked> {
     // SAFETY: the child has a private copy of the memory. It never returns from this function, so
     // it neither runs the event loop nor drops anything that the parent owns in the kernel.
     match unsafe { libc::fork() } {
         -1 => Err(io::Error::last_os_error()),
         0 => {
-            // The child works without either. It is expected to crash, which is worth no core dump.
+            // Both calls are best effort. The child is expected to crash, so it needs no core dump.
             let _ = die_with_parent();
             let _ = set_limit(Resource::CoreFile, Limit { soft: 0, hard: 0 });
             let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
@@ -239,8 +239,8 @@ impl Forked {
 
 impl Drop for Forked {
     fn drop(&mut self) {
-        // SAFETY: both calls take numbers, and a null pointer that waitpid allows. The child has
-        // not been waited for, so its number belongs to no other process.
+        // SAFETY: both calls take integers, plus a null pointer that waitpid allows. The child has
+        // not been reaped, so its pid cannot have been reused.
         unsafe {
             libc::kill(self.0, libc::SIGKILL);
             libc::waitpid(self.0, std::ptr::null_mut(), 0);
@@ -248,10 +248,10 @@ impl Drop for Forked {
     }
 }
 
-/// Asks a process to stop.
+/// Sends SIGINT to a process.
 ///
-/// Precondition: `pid` is a child of this process that has not been waited for, so that the number
-/// cannot belong to another process by now.
+/// Precondition: `pid` is a child of this process that has not been reaped, so the pid cannot have
+/// been reused.
 pub fn interrupt(pid: u32) -> io::Result<()> {
     let pid = libc::pid_t::try_from(pid).expect("invariant: process ids are positive integers");
     assert!(pid > 0);
@@ -259,15 +259,15 @@ pub fn interrupt(pid: u32) -> io::Result<()> {
     result(unsafe { libc::kill(pid, libc::SIGINT) })
 }
 
-/// The number of this option, which the allocator's crate does not name.
+/// The id of mimalloc's purge delay option, which its crate does not export.
 const MI_OPTION_PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
 
 /// How long the allocator keeps freed memory, in milliseconds.
 const FREED_MEMORY_KEPT_MS: libc::c_long = 10_000;
 
-/// Makes the allocator keep freed memory for longer. By default it returns memory to the system
-/// after one second. A log that is filled and emptied all the time would soon need it again, and
-/// the kernel would have to clear it anew. [`give_memory_back`] does not wait for this time.
+/// Makes the allocator keep freed memory for longer than its default of one second. A log that is
+/// constantly filled and compacted would soon need that memory again, and the kernel would have to
+/// zero it each time. [`give_memory_back`] ignores this delay.
 pub fn keep_freed_memory() {
     // SAFETY: mi_option_set stores a number, and may be called at any time by any thread.
     unsafe { libmimalloc_sys::mi_option_set(MI_OPTION_PURGE_DELAY, FREED_MEMORY_KEPT_MS) }
@@ -280,20 +280,21 @@ pub fn give_memory_back() {
     unsafe { libmimalloc_sys::mi_collect(true) }
 }
 
-/// A value of Lua on its way to or from the engine. Values of a table follow it one by one.
+/// A Lua value passed to or from the engine. A table's token is followed by the tokens of its
+/// contents.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Token<'a> {
     Nil,
     Boolean(bool),
     Number(f64),
     Text(&'a [u8]),
-    /// A table of this many values, at 1, 2 and so on.
+    /// An array with this many elements, indexed from 1.
     List(usize),
-    /// A table of this many pairs: each key, which is neither nil nor NaN, and its value.
+    /// A table with this many pairs. Each key, which is never nil or NaN, is followed by its value.
     Pairs(usize),
-    /// A table that has this many values as keys, each with `true`.
+    /// A table with this many keys, each mapped to `true`.
     Set(usize),
-    /// A table, function, thread or object that comes from Lua.
+    /// A table, function, thread or userdata coming from Lua.
     Other,
 }
 
@@ -306,52 +307,55 @@ impl<'a> Token<'a> {
     }
 }
 
-/// Calls within each other; Lua has room for 200 that lead through functions of the host.
+/// The call depth that counts as deep. Lua allows 200 nested calls through host functions.
 const DEEP: libc::c_int = 150;
 
-/// The functions that scripts call, and the reader of their results.
+/// The host side of a script: provides the functions that it calls and consumes its result.
 pub trait Service {
-    /// Runs the function of this number. [`Service::next`] then gives the tokens of its result.
-    /// Returns whether the result is raised as an error. `is_deep`: over [`DEEP`] calls of the
-    /// script have not returned yet, of which only those in the running coroutine count.
+    /// Runs the function with this number, after which [`Service::next`] yields the tokens of its
+    /// result. Returns whether to raise the result as an error. `is_deep` is true if the running
+    /// coroutine's call stack is deeper than [`DEEP`].
     fn call(&mut self, function: u8, arguments: &[Token<'_>], is_deep: bool) -> bool;
 
     fn next(&mut self) -> Token<'_>;
 
-    /// Takes the next token of a script's result. Returns whether it wants more of them.
+    /// Consumes the next token of a script's result. Returns whether to continue.
     fn take(&mut self, token: Token<'_>) -> bool;
 }
 
-/// The end of a script.
+/// How a script finished.
 #[derive(Debug)]
 pub enum End {
-    /// The service has taken the whole result.
+    /// The service consumed the whole result.
     Taken,
-    /// The result, if the service has refused it or it is no value, no list, or deeply nested.
+    /// The result as a Lua value, because the service rejected it, it is neither a scalar nor an
+    /// array, or it is nested too deeply.
     Returned(Value),
-    /// What the handler of errors has returned, or the message of Lua if it could not run.
+    /// The error handler's return value, or Lua's own message if the handler could not run.
     Raised(Value),
 }
 
-/// Leads from a state of Lua to a service that is borrowed for one script.
+/// Connects a Lua state to a [`Service`] that is borrowed for the duration of one script.
 ///
-/// [`mlua`] makes a function, and counts and frees a handle for each value, wherever values cross;
-/// that takes several times as long as a small script. Here values are read where Lua keeps them.
+/// Whenever values cross the boundary, [`mlua`] creates a function and a reference-counted handle
+/// per value, which takes several times as long as a small script. The bridge reads values directly
+/// from the Lua stack instead.
 #[derive(Debug)]
 pub struct Bridge(Function);
 
-/// The service of the running script. It lies in an object of Lua, which the functions refer to.
+/// The running script's service. It is stored in a userdata that the bridge's functions have as an
+/// upvalue.
 type Link = Cell<Option<NonNull<dyn Service>>>;
 
-/// Results that are nested deeper are returned as they are.
+/// Results nested deeper than this are returned as Lua values.
 const TAKEN_DEPTH_MAX: u32 = 8;
 
 impl Bridge {
-    /// Puts the bridge into a state. Returns it with its functions `0..COUNT`.
+    /// Installs the bridge in a Lua state and returns it along with its functions `0..COUNT`.
     pub fn new<const COUNT: usize>(lua: &Lua) -> mlua::Result<(Self, [Function; COUNT])> {
-        // SAFETY: the closure leaves one value on the stack, which is a function, and raises only
-        // errors of memory, while it owns nothing. The object is written before anything reads it;
-        // it has no destructor, and lives as long as the functions do.
+        // SAFETY: the closure leaves exactly one value, a function, on the stack. It can raise only
+        // memory errors, and owns nothing when it does. The userdata is initialized before it is
+        // read, has no destructor, and lives as long as the functions do.
         let first: Function = unsafe {
             lua.exec_raw((), |state| {
                 let link: *mut Link = ffi::lua_newuserdata(state, size_of::<Link>()).cast();
@@ -362,8 +366,8 @@ impl Bridge {
         }?;
         let mut functions = Vec::with_capacity(COUNT);
         for number in 0..COUNT {
-            // SAFETY: as above; the argument is the first function, whose first own value is the
-            // object.
+            // SAFETY: as above. The argument is the first function, whose first upvalue is the
+            // userdata.
             functions.push(unsafe {
                 lua.exec_raw(&first, |state| {
                     ffi::lua_getupvalue(state, 1, 1);
@@ -376,8 +380,8 @@ impl Bridge {
         Ok((Self(first), functions.try_into().expect("invariant: that many were made")))
     }
 
-    /// Calls `start` with `script` and the lists, while the functions of the bridge lead to
-    /// `service`. Lua may allocate `allotment` bytes meanwhile; its errors go to `handler`.
+    /// Calls `start` with `script` and the lists, routing the bridge's functions to `service`. Lua
+    /// may allocate up to `allotment` bytes during the call, and errors go to `handler`.
     pub fn run(
         &self,
         lua: &Lua,
@@ -388,10 +392,10 @@ impl Bridge {
     ) -> mlua::Result<End> {
         lua.exec_raw_lua(|raw| {
             let state = raw.state();
-            // SAFETY: the state is locked and alive, and there is room for what is pushed: it is
-            // checked here, and in `take` for each table. Without a limit of memory nothing raises
-            // an error outside of the protected call. The service outlives that call, and the link
-            // is emptied right after it. The stack ends as it began.
+            // SAFETY: the state is locked and alive. Stack space is checked here, and in `take` for
+            // each table. With no memory limit in effect, nothing raises an error outside the
+            // protected call. The service outlives that call, and the link is cleared right after
+            // it. The stack is left as it was found.
             unsafe {
                 if ffi::lua_checkstack(state, 16 + lists.len() as libc::c_int) == 0 {
                     return Err(mlua::Error::StackError);
@@ -429,16 +433,16 @@ impl Bridge {
     }
 }
 
-/// The function of Lua behind each function of a bridge.
+/// The C function behind each of the bridge's Lua functions.
 ///
 /// # Safety
 ///
-/// Only Lua calls it, with a [`Link`] and a number as its own values.
+/// Must be called only by Lua, with a [`Link`] and a number as upvalues.
 unsafe extern "C-unwind" fn enter(state: *mut lua_State) -> libc::c_int {
-    // SAFETY: the values are as above. Arguments stay on the stack, and so alive, until the service
-    // has run, and the garbage collector moves nothing. The service is taken out of the link while
-    // it runs, so it is never borrowed twice. Whatever Lua raises is raised while this function and
-    // `push` own nothing that has to be dropped.
+    // SAFETY: the upvalues are as documented. The arguments stay on the stack, and thus alive,
+    // until the service returns, and the garbage collector never moves objects. The service is
+    // taken out of the link while it runs, so it is never borrowed twice. Lua raises errors only
+    // while this function and `push` own nothing that needs dropping.
     unsafe {
         let link = &*ffi::lua_touserdata(state, ffi::lua_upvalueindex(1)).cast::<Link>();
         let Some(service) = link.take() else {
@@ -471,9 +475,9 @@ unsafe extern "C-unwind" fn enter(state: *mut lua_State) -> libc::c_int {
 
 /// # Safety
 ///
-/// The value must stay on the stack while the token is used, and there must be one.
+/// There must be a value at `at`, and it must stay on the stack while the token is in use.
 unsafe fn token_at<'a>(state: *mut lua_State, at: libc::c_int) -> Token<'a> {
-    // SAFETY: each read is of the type that the value has; a string has `len` bytes.
+    // SAFETY: each read matches the value's type, and a string has `len` bytes.
     unsafe {
         match ffi::lua_type(state, at) {
             ffi::LUA_TSTRING => {
@@ -503,13 +507,14 @@ unsafe fn push_list(state: *mut lua_State, list: &[&[u8]]) {
     }
 }
 
-/// Pushes the value of the next tokens.
+/// Builds a Lua value from the service's next tokens and pushes it.
 ///
 /// # Safety
 ///
 /// Lua may raise an error here, so no caller may own anything that has to be dropped.
 unsafe fn push(state: *mut lua_State, service: &mut dyn Service) {
-    // SAFETY: room is asked for before it is used, and the table is below what is moved into it.
+    // SAFETY: stack space is reserved before use, and the table is below the values that are moved
+    // into it.
     unsafe {
         let token = lua::contain(|| service.next()).unwrap_or(Token::Nil);
         // A reply may have millions of keys that collide.
@@ -551,15 +556,15 @@ unsafe fn push(state: *mut lua_State, service: &mut dyn Service) {
     }
 }
 
-/// Gives the value on top of the stack, which stays there, to the service. Returns false if that
-/// has not taken all of it.
+/// Passes the value on top of the stack to the service, without popping it. Returns false if the
+/// service did not consume all of it.
 ///
 /// # Safety
 ///
-/// There must be a value, and no limit of memory.
+/// The stack must not be empty, and no memory limit may be in effect.
 unsafe fn take(state: *mut lua_State, service: &mut dyn Service, depth: u32) -> bool {
-    // SAFETY: room is asked for before it is used. `lua_next` walks over an unchanged table from
-    // nil on, and leaves a key and a value, or nothing.
+    // SAFETY: stack space is reserved before use. `lua_next` traverses an unmodified table starting
+    // from nil, and pushes either a key and a value or nothing.
     unsafe {
         if ffi::lua_type(state, -1) != ffi::LUA_TTABLE {
             return service.take(token_at(state, -1));
@@ -575,7 +580,7 @@ unsafe fn take(state: *mut lua_State, service: &mut dyn Service, depth: u32) -> 
         let mut taken = 0;
         while ffi::lua_next(state, -2) != 0 {
             taken += 1;
-            // A list without gaps and names gives its values in their order.
+            // An array with no holes or named keys yields its values in order.
             let is_next = ffi::lua_type(state, -2) == ffi::LUA_TNUMBER
                 && ffi::lua_tonumber(state, -2) == taken as f64;
             if !is_next || !take(state, service, depth + 1) {
@@ -607,7 +612,7 @@ fn the_allocator_takes_the_setting() {
     // SAFETY: mi_option_get returns a number, and may be called at any time by any thread.
     let kept = unsafe { libmimalloc_sys::mi_option_get(MI_OPTION_PURGE_DELAY) };
     assert_eq!(kept, FREED_MEMORY_KEPT_MS);
-    // SAFETY: as above. The option after this one has another default, which proves the number
+    // SAFETY: as above. The next option has a different default, which confirms that our id is
     // right.
     let numa_nodes =
         unsafe { libmimalloc_sys::mi_option_get(libmimalloc_sys::mi_option_use_numa_nodes) };
@@ -617,10 +622,11 @@ fn the_allocator_takes_the_setting() {
     );
 }
 
-/// C's `pow`, for Lua's operator `^`, which its compiler uses too. C libraries may differ in the
-/// last digit, and then the same script would lead nodes to different states. The linker uses this
-/// function for all calls of `pow` in the program, since a program's own symbol comes first.
-// SAFETY: it has the signature and the meaning of C's function, and any two numbers will do.
+/// Replaces C's `pow`, which Lua's `^` operator and its constant folding use. C libraries can
+/// differ in the last digit, which would make nodes diverge on the same script. The linker resolves
+/// every `pow` call in the binary to this function, because the binary's own symbols take
+/// precedence.
+// SAFETY: it has the same signature and semantics as the C function, and accepts any two numbers.
 #[unsafe(no_mangle)]
 pub extern "C" fn pow(base: f64, exponent: f64) -> f64 {
     libm::pow(base, exponent)

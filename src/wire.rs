@@ -1,6 +1,6 @@
-//! The archived form of consensus data that peer frames and snapshots share.
+//! The serialized form of the Raft data that appears in both peer frames and snapshots.
 //!
-//! PURE. Frames and snapshots each have a version of their own. A change here changes both.
+//! PURE. Frames and snapshots are versioned separately, and a change here affects both formats.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -51,7 +51,7 @@ impl From<WireConfiguration> for Configuration {
     }
 }
 
-// Both directions name every field, so that a new field cannot be forgotten.
+// Both conversions list every field, so that a new field cannot be forgotten.
 
 impl From<&Member> for WireMember {
     fn from(member: &Member) -> Self {

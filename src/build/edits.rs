@@ -1,8 +1,9 @@
-//! The changes to the source of Lua 5.1.5. `mayfly.h` defines what they call.
+//! Our patches to the Lua 5.1.5 source. `mayfly.h` declares the functions and macros that they use.
 //!
-//! Each edit names a file, a text that occurs exactly once in it, and the replacement, in which `@`
-//! stands for that text. Unless work is metered, which begins at level 4, no edit changes a result
-//! on which all nodes agreed, the number of instructions, or the number of bytes allocated.
+//! Each edit consists of a file name, a string that occurs exactly once in that file, and a
+//! replacement, in which `@` expands to the original string. With metering off (below level 4), no
+//! edit changes any result that was already deterministic, the instruction count, or the number of
+//! bytes allocated.
 
 pub type Edit = (&'static str, &'static str, &'static str);
 
@@ -24,9 +25,11 @@ const BOUNDS: &[Edit] = &[
     ("lstrlib.c", "if ((res=match(&ms, s1, p))", "ms.depth = 0; @"),
     ("lstrlib.c", "if ((e = match(&ms, src, p))", "ms.depth = 0; @"),
     ("lstrlib.c", "e = match(&ms, src, p);", "ms.depth = 0; @"),
-    // An error handler that the count hook triggers runs with hooks disabled, and so without limit.
+    // An error handler triggered by the count hook runs with hooks disabled, and therefore with no
+    // limit.
     ("ldebug.c", "void luaG_errormsg (lua_State *L) {", "@ if (EXHAUSTED) luaD_throw(L, LUA_ERRMEM);"),
-    // The collector would search a long mode once for each weak table, after the script has ended.
+    // The garbage collector would scan a long `__mode` string once per weak table, after the script
+    // has ended.
     ("lgc.c", "weakkey = (strchr(svalue(mode), 'k')", "weakkey = (tsvalue(mode)->len < 8 && strchr(svalue(mode), 'k')"),
     ("lgc.c", "weakvalue = (strchr(svalue(mode), 'v')", "weakvalue = (tsvalue(mode)->len < 8 && strchr(svalue(mode), 'v')"),
 ];
@@ -44,7 +47,8 @@ const ADDRESSES: &[Edit] = &[
     ("ltable.c", "hashpointer(t, pvalue(key))", "hashmod(t, mayfly_object_hash(key))"),
     ("ltable.c", "hashpointer(t, gcvalue(key))", "hashmod(t, mayfly_object_hash(key))"),
     ("ltable.c", "Node *mp = mainposition(t, key);", "int steps = 0; mayfly_assign_id(key); @"),
-    // Compiling must use up no id, since only some nodes have a script in their cache.
+    // Compiling must not consume an object id, because nodes that have the script cached skip this
+    // step.
     ("lcode.c", "sethvalue(fs->L, &k, fs->h);", "setpvalue(&k, NULL);"),
 ];
 
@@ -57,12 +61,14 @@ const PLATFORM: &[Edit] = &[
     ("lstrlib.c", "(unsigned LUA_INTFRM_T)luaL_checknumber(L, arg)", "mayfly_to_unsigned(luaL_checknumber(L, arg))"),
     ("lapi.c", "    return nvalue(o);", "return mayfly_canonical(nvalue(o));"),
     ("lvm.c", "lua_number2str(s, n);", "n = mayfly_canonical(n); @"),
-    // The size of this buffer decides how much a script allocates, and C libraries differ in it.
+    // This buffer's size affects how much a script allocates, and `BUFSIZ` differs between C
+    // libraries.
     ("luaconf.h", "LUAL_BUFFERSIZE\t\tBUFSIZ", "LUAL_BUFFERSIZE 8192"),
 ];
 
-/// The table that interns strings outlives a script, so its collisions cannot be charged to one. It
-/// uses a secret hash instead, which no script can observe. Half of the length field holds it.
+/// The string interning table outlives a script, so its collisions cannot be charged to any one
+/// script. It uses a secret hash instead, which scripts cannot observe. The hash is stored in half
+/// of the length field.
 #[rustfmt::skip]
 const STRING_TABLE: &[Edit] = &[
     ("lobject.h", "    size_t len;\n  } tsv;", "uint32_t len; uint32_t secret_hash; } tsv;"),
@@ -73,7 +79,7 @@ const STRING_TABLE: &[Edit] = &[
     ("lstring.c", "if (ts->tsv.len == l &&", "@ ts->tsv.secret_hash == h &&"),
 ];
 
-/// Work of the VM and the compiler that takes longer than one instruction.
+/// Meters VM and compiler operations that take longer than one instruction.
 #[rustfmt::skip]
 const CORE_WORK: &[Edit] = &[
     ("lvm.c", "{x;}; base = L->base;", "@ CHECK(L);"),
@@ -115,8 +121,9 @@ const CORE_WORK: &[Edit] = &[
     ("ltable.c", "    default: {\n      Node *n = mainposition(t, key);", "@ int steps = 0; TOUCH(t, (n - t->node)/4);"),
     ("ltable.c", "else n = gnext(n);", "else n = NEXT_NODE(n, steps);"),
     ("ltable.c", "nasize = numusearray(t, nums);", "COUNT(15 + t->sizearray/2 + 8*sizenode(t)); @"),
-    // Keys may collide only at the new size. A script that is out of work is interrupted before it
-    // can call anything, so its table may lose them. Tables that outlive a script are smaller.
+    // Keys may start to collide only at the new size. A script that has exhausted its budget is
+    // interrupted before it can call anything, so its table can safely lose keys. Tables that
+    // outlive a script are below this size.
     ("ltable.c", "Node *old = nold+i;", "@ if (EXHAUSTED && oldhsize > 8) break;"),
     ("ltable.c", "/* re-insert elements from vanishing slice */", "COUNT(oldasize - nasize);"),
     ("ltable.c", "for (i=nasize; i<oldasize; i++) {", "@ if (EXHAUSTED && oldasize > 256) break;"),
@@ -129,7 +136,7 @@ const CORE_WORK: &[Edit] = &[
     ("lcode.c", "int offset = GETARG_sBx(fs->f->code[pc]);", "@ SPEND(fs->L, 1);"),
 ];
 
-/// Loops of the standard libraries, which no hook interrupts.
+/// Meters loops in the standard libraries, which no hook interrupts.
 #[rustfmt::skip]
 const LIBRARY_WORK: &[Edit] = &[
     ("lauxlib.c", "size_t l = bufflen(B);", "@ SPEND(B->L, l/2);"),

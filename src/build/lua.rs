@@ -13,7 +13,7 @@ const FLAGS: [&str; 5] = [
     // Lua's range checks, such as that of `unpack`, rely on signed overflow wrapping around.
     "-fwrapv",
     "-fno-strict-aliasing",
-    // With fused multiply-add, `1 % 0.1` has another result on arm64 than on x86-64.
+    // With fused multiply-add, `1 % 0.1` gives different results on arm64 and x86-64.
     "-ffp-contract=off",
     "-fsigned-char",
     "-includemayfly.h",
@@ -24,12 +24,14 @@ const LIBRARY: &str = "mayfly_lua";
 pub fn build() {
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     let mut compiler = cc::Build::new();
-    // Tests run the same optimized code as a release, since undefined behavior depends on it.
+    // Optimize in test builds too, because the effects of undefined behavior depend on the
+    // optimization level.
     compiler.opt_level(2).warnings(false).cargo_metadata(false).define("LUA_USE_LINUX", None);
     for flag in FLAGS {
         compiler.flag(flag);
     }
-    // The build script runs after every change of a Rust file, which must not recompile Lua.
+    // Skip recompiling Lua if its inputs are unchanged, since the build script reruns after every
+    // change to a Rust file.
     let mut inputs = DefaultHasher::new();
     let command = format!("{:?}", compiler.get_compiler().to_command());
     (EDITS, OWN_FILES, include_str!("lua.rs"), command).hash(&mut inputs);
@@ -66,7 +68,7 @@ fn edit(out: &Path, edited: &Path) -> Vec<PathBuf> {
     sources.map(|(name, _)| edited.join(name)).collect()
 }
 
-/// The directory with the source of Lua. `lua-src` does not expose it, so this lets that crate run
+/// Finds the directory with Lua's source. `lua-src` does not expose it, so this has that crate run
 /// the preprocessor and reads the path from a line marker in the output.
 fn stock_source(out: &Path) -> PathBuf {
     let flags = env::var("CFLAGS").unwrap_or_default();

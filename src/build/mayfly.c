@@ -1,4 +1,4 @@
-/* The functions of mayfly.h, and those that src/sys/lua.rs calls. */
+/* The functions declared in mayfly.h, and those that src/sys/lua.rs calls. */
 
 #define LUA_CORE
 
@@ -18,13 +18,13 @@
 _Static_assert(sizeof(void *) != 8 ||
                    (sizeof(Table) == 64 && sizeof(TString) == 24 && sizeof(Udata) == 40 &&
                     sizeof(LClosure) == 48 && sizeof(lua_State) == 184),
-               "an object of Lua has changed its size");
+               "the size of a Lua object has changed");
 
 __thread struct mayfly_context mayfly = {.left = INT64_MAX};
 
 struct mayfly_context *mayfly_context(void) { return &mayfly; }
 
-/* A memory error is the one kind that runs no error handler of the script. */
+/* A memory error is the only kind that does not run the script's error handler. */
 void mayfly_interrupt(lua_State *L) {
   if (L->allowhook) luaD_throw(L, LUA_ERRMEM);
 }
@@ -46,7 +46,7 @@ int mayfly_digits_cost(double n) {
   return abs(exponent);
 }
 
-/* Tables, functions, threads and userdata are hashed by an id in place of their address. An object
+/* Tables, functions, threads and userdata are hashed by an id instead of their address. An object
  * gets its id when it first becomes a key, so the layout of a table, and with it `#t` and the order
  * of traversal, depends only on what the script has done. */
 static uint32_t *id_of(GCObject *object) {
@@ -76,7 +76,7 @@ uint32_t mayfly_object_hash(const TValue *key) {
 
 static void assign(uint32_t *id) {
   if (hash_of_id(*id) != 0) return;
-  /* An id is only a hash, so it may be used twice. */
+  /* An id is used only as a hash, so duplicates are harmless. */
   if (mayfly.last_id == UINT32_MAX) mayfly.last_id = mayfly.stale_ids;
   *id = ++mayfly.last_id;
 }
@@ -114,8 +114,8 @@ void mayfly_recycle_ids(lua_State *L) {
   mayfly.last_id = mayfly.permanent_ids;
 }
 
-/* The hash of a string as a table key. Lua's own skips bytes from a length of 32, so that keys
- * with a common pattern all collide. Released levels keep it, since it shows in `#t`. */
+/* The hash of a string as a table key. Lua's own hash skips bytes in strings of 32 bytes or more,
+ * so keys with a common pattern all collide. Released levels keep it, because it affects `#t`. */
 uint32_t mayfly_key_hash(const char *text, size_t len) {
   size_t stride = len / 32 + 1;
   uint32_t hash = (uint32_t)len;

@@ -1,4 +1,4 @@
-/* What the edits in edits.rs add to Lua. Every source file of Lua is compiled with this header.
+/* Declarations for the patches in edits.rs. Every Lua source file is compiled with this header.
  *
  * Work is counted in units of one VM instruction, which is about 5 ns. The weights are part of
  * level 4: all nodes must stop a script at the same point, so changing one needs a new level. A
@@ -14,8 +14,8 @@ struct lua_State;
 struct lua_TValue;
 union TString;
 
-/* The Lua state that runs on this thread; `Context` in src/sys/lua.rs describes the fields. They
- * are not in Lua's own structures, whose sizes count towards the limits of released levels. */
+/* The context of this thread's Lua state; `Context` in src/sys/lua.rs describes the fields. They
+ * are kept out of Lua's structures, whose sizes count toward the limits of released levels. */
 struct mayfly_context {
   int64_t left;
   uint32_t permanent_ids;
@@ -36,10 +36,10 @@ extern __thread struct mayfly_context mayfly __attribute__((tls_model("initial-e
 #define CHECK(L) (EXHAUSTED ? mayfly_interrupt(L) : (void)0)
 #define SPEND(L, units) (COUNT(units), CHECK(L))
 
-/* Follows a collision chain. Short chains are part of the price of an instruction. */
+/* Follows a collision chain. Short chains are included in the cost of an instruction. */
 #define NEXT_NODE(n, steps) (++(steps) > 4 ? COUNT(2) : (void)0, gnext(n))
 
-/* An access to a line of a table's slots, or to a function. */
+/* Records an access to a cache line of a table's slots, or to a function. */
 #define TOUCH(object, line) \
   (__builtin_expect(mayfly.models_cache, 0) ? mayfly_touch(object, line) : (void)0)
 

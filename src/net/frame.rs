@@ -1,14 +1,13 @@
-//! Peer frames: the units in which nodes send to each other.
+//! Peer frames: the wire format between nodes.
 //!
-//! A frame is a fixed prefix, an rkyv archive (the header), and the payloads of the entries that
-//! the header describes, each padded to 16 bytes. A payload is sent from the buffer in which it was
-//! archived, and stays in the buffer of the frame at the receiver: it is never copied or decoded on
-//! the way. The prefix has a checksum of the header. Each payload has a checksum of its own,
-//! computed once by the node whose clients wrote it and checked by every node that receives it.
+//! A frame consists of a fixed-size prefix, a header (an rkyv archive), and the payloads of the
+//! entries that the header describes, each padded to 16 bytes. Payloads are never copied or decoded
+//! in transit: the sender writes them from the buffer they were archived in, and the receiver keeps
+//! them in the frame's buffer. The prefix contains a checksum of the header. Each payload has its
+//! own checksum, computed once by the originating node and verified by every receiver.
 //!
-//! PURE. Nothing received is trusted: every length is checked before memory is taken, and every
-//! archive is validated before it is read. An invalid frame is a [`FrameError`], and its link is
-//! closed.
+//! PURE. All input is untrusted: lengths are checked before allocating, and archives are validated
+//! before they are read. An invalid frame yields a [`FrameError`] and closes its link.
 
 mod attached;
 
@@ -29,31 +28,31 @@ use crate::wire::WireConfiguration;
 use self::attached::WireAttachment;
 pub use self::attached::{AttachmentMessage, encode_attachment};
 
-/// Version of the frame format, in the prefix of each frame. A node refuses any other version, so
-/// it must stay the same while there are clusters of the first release. Everything else that can
-/// change depends on the [`Level`] in the prefix of a hello.
+/// The frame format version, sent in every prefix. Nodes reject any other version, so it cannot
+/// change while clusters of the first release exist. Protocol changes are instead gated on the
+/// [`Level`] in the hello's prefix.
 pub const PROTOCOL_VERSION: u32 = 2;
 
-/// Length of the prefix. It is a multiple of the payload alignment, so that everything after it is
+/// Length of the prefix. A multiple of the payload alignment, so that everything after it is
 /// aligned.
 pub const PREFIX_BYTES: usize = 32;
 
-/// Position of the consensus group in the prefix. There is only group 0.
+/// Offset of the Raft group number in the prefix. Only group 0 exists.
 const GROUP_AT: usize = 20;
 
-/// Position of the level in the prefix of a hello. Other frames have a zero there.
+/// Offset of the level in a hello's prefix. This field is zero in other frames.
 const LEVEL_AT: usize = PREFIX_BYTES - 4;
 
 /// Length of an archived header, without the data that it points to.
 const HEADER_BYTES: usize = 112;
 
-/// Room that a frame gets as soon as it is announced, so that a usual one is copied only once.
-/// Beyond this, memory is taken as bytes arrive.
+/// The most memory reserved as soon as a frame's length is known, so that a typical frame is copied
+/// only once. Larger frames grow as their bytes arrive.
 const RESERVED_BYTES_MAX: usize = 4 << 20;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"MfP1");
 
-/// Why a frame is refused.
+/// Why a frame was rejected.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum FrameError {
     #[error("not a peer frame")]
@@ -84,28 +83,30 @@ pub enum FrameError {
     Lacking(Vec<AttachmentId>),
 }
 
-/// The first frame of both sides of a link.
+/// The first frame that each side of a link sends.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     pub purpose: Purpose,
-    /// Fingerprint of the command table. If it is equal, command ids mean the same on both sides.
+    /// Fingerprint of the command table. Equal fingerprints mean that both sides use the same
+    /// command ids.
     pub commands: u64,
     pub cluster: ClusterId,
     pub slot: String,
     pub boot: Boot,
     pub member: u64,
-    /// The member that the sender believes to have reached.
+    /// The member that the sender expects to have reached.
     pub to: u64,
 }
 
-/// The purpose of a link. A frame for the other purpose is an error on it.
+/// What a link is used for. Sending a frame on the wrong kind of link is an error.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     Consensus,
-    /// Chunks of a snapshot and their acknowledgements, which must not delay consensus.
+    /// Snapshot chunks and their acknowledgements, kept separate so that they do not delay Raft
+    /// messages.
     Snapshot,
-    /// The word of a member that it is busy, which somebody else writes for it. Only where both
-    /// sides have [`Feature::StandIns`](crate::level::Feature::StandIns).
+    /// Keepalives, which the keepalive thread sends for a busy member. Requires
+    /// [`Feature::StandIns`](crate::level::Feature::StandIns) on both sides.
     StandIn,
 }
 
@@ -119,11 +120,11 @@ impl Purpose {
     }
 }
 
-/// The answer to a [`Hello`] that is not accepted.
+/// The reply to a rejected [`Hello`].
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub kind: RefusalKind,
-    /// The expected and the received value.
+    /// States the expected and the received value.
     pub reason: String,
 }
 
@@ -132,24 +133,24 @@ pub enum RefusalKind {
     Version,
     Commands,
     Cluster,
-    /// The sender has dialled itself.
+    /// The sender has connected to itself.
     Itself,
-    /// The hello names another member than the one that received it.
+    /// The hello is addressed to a different member.
     Addressee,
     /// The sender is not a known member.
     Unknown,
-    /// The sender was a member, and its removal is committed.
+    /// The sender is a former member whose removal is committed.
     Removed,
     Slot,
     Boot,
-    /// Both sides have dialled each other, and the other attempt goes on.
+    /// Both sides dialed simultaneously, and the other connection wins.
     Crossed,
 }
 
 /// The content of a frame.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame {
-    /// With the highest level that its sender supports.
+    /// Includes the highest level that the sender supports.
     Hello(Hello, Level),
     /// The link is closed after this frame.
     Refused(Refusal),
@@ -168,37 +169,38 @@ pub enum Frame {
     Attachment(AttachmentMessage),
 }
 
-/// The digest of one part of a member's state, taken at an entry that all members apply.
+/// A consistency check result: the digest of one part of a member's state, computed at the same
+/// entry on all members.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The announced number, which names the check and the part.
+    /// The announced number that identifies the check and the part.
     pub number: u64,
     pub digest: u64,
 }
 
-/// The sign of life of a link. It also names the members that its sender reaches.
+/// A ping, sent periodically on a Raft link. It also lists the members that the sender can reach.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pulse {
-    /// The members that the sender hears over its own links.
+    /// The members that the sender has recently heard from directly.
     pub reaches: Vec<u64>,
-    /// Zeros that make the frame larger than any packet, because a path may lose large packets
-    /// only.
+    /// Zero padding that makes the frame larger than any packet, to detect paths that drop only
+    /// large packets.
     pub filling: Vec<u8>,
 }
 
-/// A message about a snapshot in transfer.
+/// A message that belongs to a snapshot transfer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotMessage {
     pub from: MemberId,
     pub to: MemberId,
-    /// The last entry of the snapshot, which identifies it.
+    /// The index of the snapshot's last entry, which identifies the snapshot.
     pub last_index: Index,
     pub body: SnapshotBody,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotBody {
-    /// One chunk. The one with the number 0 begins a new snapshot, even if another is under way.
+    /// One chunk. Chunk 0 starts a new snapshot, even if another transfer is in progress.
     Chunk { sequence: u64, payload: Payload },
     /// The receiver has read this many chunks.
     Read { chunks: u64 },
@@ -217,8 +219,8 @@ enum Header {
     Attachment(WireAttachment),
 }
 
-// A header has the size of its largest variant. A new, larger variant would change the bytes of all
-// frames.
+// A header is as large as its largest variant, so adding a larger variant would change the encoding
+// of every frame.
 const _: () = assert!(size_of::<ArchivedHeader>() == HEADER_BYTES);
 
 #[derive(Archive, Serialize, Deserialize)]
@@ -310,7 +312,7 @@ enum WireEntryBody {
     Tick,
 }
 
-/// A payload that follows the header, in the order in which the header names them.
+/// Describes one payload. Payloads follow the header in the order in which it lists them.
 #[derive(Archive, Serialize, Deserialize)]
 struct WirePayload {
     len: u32,
@@ -335,8 +337,8 @@ fn padded(len: usize) -> usize {
     len.next_multiple_of(PAYLOAD_ALIGNMENT)
 }
 
-/// `level` is the highest that the sender supports. It is in the last word of the prefix, which the
-/// first release ignores.
+/// `level` is the highest level that the sender supports. It goes in the last four bytes of the
+/// prefix, which the first release ignores.
 pub fn encode_hello(hello: &Hello, level: Level) -> Encoded {
     let mut encoded = encode(&Header::Hello(hello.clone()), Vec::new());
     encoded.head[LEVEL_AT..PREFIX_BYTES].copy_from_slice(&level.to_hello().to_le_bytes());
@@ -395,7 +397,7 @@ fn encode(header: &Header, payloads: Vec<Payload>) -> Encoded {
     head.extend_from_slice(&header_len.to_le_bytes());
     head.extend_from_slice(&(payload_bytes as u64).to_le_bytes());
     head.extend_from_slice(&crc32fast::hash(&archive).to_le_bytes());
-    // The number of the consensus group. There is only one.
+    // The Raft group number. There is only one group.
     head.extend_from_slice(&0_u32.to_le_bytes());
     head.extend_from_slice(&PROTOCOL_VERSION.to_le_bytes());
     head.resize(PREFIX_BYTES, 0);
@@ -427,13 +429,13 @@ pub fn frame_bytes(prefix: &[u8; PREFIX_BYTES]) -> Result<usize, FrameError> {
     Ok(PREFIX_BYTES + padded(header_len as usize) + payload_bytes as usize)
 }
 
-/// Reads a whole frame of the length that [`frame_bytes`] has returned. Its batches have no
+/// Decodes a complete frame of the length returned by [`frame_bytes`]. Its batches must have no
 /// attachments.
 pub fn decode(frame: AlignedVec) -> Result<Frame, FrameError> {
     decode_with(frame, &|_| None)
 }
 
-/// [`decode`] for batches with attachments, which `find` knows.
+/// Like [`decode`], but resolves the batches' attachments through `find`.
 pub fn decode_with(
     frame: AlignedVec,
     find: &dyn Fn(AttachmentId) -> Option<Arc<AlignedVec>>,
@@ -487,7 +489,7 @@ pub fn decode_with(
     if payloads.next == frame.len() { Ok(decoded) } else { Err(FrameError::Payload) }
 }
 
-/// Takes the payloads of a frame in their order.
+/// Reads a frame's payloads in order.
 struct Payloads<'a> {
     frame: &'a Arc<AlignedVec>,
     next: usize,
@@ -495,7 +497,7 @@ struct Payloads<'a> {
 }
 
 impl Payloads<'_> {
-    /// Takes a payload that its reader must validate.
+    /// Returns the next payload without validating its content. The consumer must do that.
     fn take_unread(&mut self, wire: &WirePayload) -> Result<Payload, FrameError> {
         let len = wire.len as usize;
         let payload = Payload::from_frame(self.frame, self.next, len, wire.checksum)
@@ -504,7 +506,7 @@ impl Payloads<'_> {
         Ok(payload)
     }
 
-    /// Takes the batch of an entry, and validates it.
+    /// Returns the next payload after validating it as a batch.
     fn take(&mut self, wire: &WirePayload) -> Result<Payload, FrameError> {
         let payload = self.take_unread(wire)?;
         if payload.is_empty() {
@@ -701,7 +703,7 @@ fn unwire_entry(wire: WireEntry, payloads: &mut Payloads<'_>) -> Result<Entry, F
 }
 
 impl Frame {
-    /// The name of the frame, for errors.
+    /// The frame type's name, for error messages.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Hello(..) => "hello",
@@ -715,34 +717,34 @@ impl Frame {
     }
 }
 
-/// Assembles frames from the pieces in which a connection delivers them.
+/// Reassembles frames from a byte stream.
 pub struct FrameReader {
-    /// The frame so far. Its prefix comes first, then there is room for all of it.
+    /// The partial frame. It grows to the full frame length once the prefix has been read.
     buffer: AlignedVec,
-    /// Length of the frame once its prefix is known, in bytes.
+    /// The frame's length in bytes, once the prefix has been read.
     wanted: Option<usize>,
     expected: Expected,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expected {
-    /// The sender is unknown. Only a hello or its refusal may come, and both are short.
+    /// The sender is not identified yet. Only a hello or a refusal is allowed, and both are small.
     Hello,
     Anything,
 }
 
 impl FrameReader {
-    /// For a link whose other side has sent its hello.
+    /// Creates a reader for a link whose peer has already sent its hello.
     pub fn for_frames() -> Self {
         Self { buffer: AlignedVec::new(), wanted: None, expected: Expected::Anything }
     }
 
-    /// For a connection whose hello has not come yet.
+    /// Creates a reader for a connection that has not sent its hello yet.
     pub fn for_hello() -> Self {
         Self { expected: Expected::Hello, ..Self::for_frames() }
     }
 
-    /// Takes bytes from the front of `input` until a frame is complete or the input is used up.
+    /// Consumes bytes from `input` until a frame is complete or the input runs out.
     pub fn read(&mut self, input: &mut &[u8]) -> Result<Option<AlignedVec>, FrameError> {
         let Some(wanted) = self.fill_prefix(input)? else { return Ok(None) };
         self.take(input, wanted);

@@ -1,4 +1,4 @@
-//! Everything about the network: sockets, the requests of clients, and the frames of peers.
+//! Networking: sockets, client request parsing, and the peer protocol.
 
 pub mod frame;
 pub mod peer;

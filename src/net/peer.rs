@@ -1,27 +1,28 @@
-//! Links to the other members, and the handshake that binds each link to one process of one member.
+//! Links to the other members, and the handshake that binds each link to one incarnation of one
+//! member.
 //!
-//! Two members have one link for consensus. The newer member (the higher id) dials, because a node
-//! that has just joined must make itself known. The older one accepts, and dials only after a long
-//! time without a call: it may have been removed meanwhile, and nobody dials a removed member to
-//! say so.
+//! Each pair of members has one link for Raft messages. The newer member (the higher id) dials,
+//! because a node that has just joined must make itself known. The older member dials only after a
+//! long time without an inbound connection. That is how it finds out if it has been removed, since
+//! no one dials a removed member.
 //!
-//! The sender of a snapshot opens a second link for its chunks and their acknowledgements, so that
-//! they do not delay consensus. It closes after a while without use. A frame on the wrong one of
-//! the two links is an error.
+//! A node that sends a snapshot opens a second link for the chunks and their acknowledgements, so
+//! that they do not delay Raft messages. This link closes when idle. Sending a frame on the wrong
+//! link is an error.
 //!
-//! A third link carries only messages that say that a member is busy ([`stand_in`]).
+//! A third link carries only the keepalives of a busy member ([`keepalive`]).
 //!
-//! Both sides of a link send a [`Hello`] and check the other's: version, command table, cluster,
-//! member, slot and boot id. A later frame for another member id or another cluster is dropped, and
-//! its link closed, since a node never answers in the place of another (rules of volatile identity
-//! in [`crate::raft`]).
+//! Each side sends a [`Hello`] and checks the other's version, command table, cluster id, member
+//! id, node name and incarnation id. If a later frame is addressed to another member or cluster, it
+//! is dropped and the link is closed, because a node must never answer on behalf of another (see
+//! volatile identity in [`crate::raft`]).
 //!
-//! A broken link is reported at once and dialled again after the reconnect interval. A refused one
-//! is dialled again after a growing pause. Errors are logged when they change, not at each attempt.
-//! While a member has no open link, its messages take a detour over another member ([`detour`]).
+//! A broken link is reported immediately and redialed after the reconnect interval. A refused link
+//! is redialed with backoff. Errors are logged when they change, not on every attempt. While there
+//! is no open link to a member, its messages are relayed through another member ([`relay`]).
 //!
-//! The frames that a link may carry beyond those of the first release depend on its [`Level`]: the
-//! lower one of the two in the hellos.
+//! A link's [`Level`] is the lower of the two levels in the hellos. It determines which frame types
+//! added since the first release may be sent.
 
 mod attachments;
 mod complaints;
@@ -67,22 +68,22 @@ pub use self::handshake::Identity;
 pub use self::report::{LinkCounters, PeerReport};
 pub use self::stand_in::Lines;
 
-/// A report of the links to the raft role.
+/// An event that the links report to the raft role.
 #[derive(Debug)]
 pub enum LinkEvent {
-    /// The link of consensus is open.
+    /// The Raft link is open.
     Up(MemberId),
     Down(MemberId),
     Message(Message),
     Finding(MemberId, Finding),
-    /// The other members have the attachments of this client, as far as they can be reached.
+    /// This client's attachments have been pre-replicated to all reachable members.
     HandedOut {
         stream: Stream,
         connection: Connection,
     },
     Snapshot(SnapshotMessage),
-    /// The snapshot link broke or was closed by the other side, which ends all transfers on it. A
-    /// link that closes for lack of use is not reported.
+    /// The snapshot link broke or was closed by the peer, which aborts all transfers on it. Not
+    /// reported for a link that closes because it is idle.
     SnapshotDown(MemberId),
     /// The other side refused this node, for the given reason.
     Refused {
@@ -95,27 +96,27 @@ pub struct Links {
     identity: Identity,
     /// The highest level that this node supports.
     level: Level,
-    /// The pause before a broken link is dialled again.
+    /// The delay before a broken link is redialed.
     reconnect_ms: Millis,
     peers: Vec<Peer>,
     committed: Committed,
-    /// Accepted connections whose hello has not come yet, oldest first.
+    /// Accepted connections that have not sent a hello yet, oldest first.
     greetings: Vec<Greeting>,
     resolver: Resolver,
     complaints: Complaints,
     events: Vec<LinkEvent>,
-    /// The monotonic clock, as of the last call that had it.
+    /// The monotonic time most recently passed in.
     now_ms: Millis,
-    /// How long this node has run, without the time for which it was suspended or stalled.
+    /// How long this node has been running, excluding time spent suspended or stalled.
     awake_ms: Millis,
-    /// A link is given up after this time without input.
+    /// A link times out after this long without input.
     silence_ms_max: Millis,
     pulses: Pulses,
-    /// Where this member is spoken for while its core is busy.
+    /// The connections that the keepalive thread uses while this member's core is busy.
     lines: Option<Lines>,
     stage: Stage,
     locks: Locks,
-    /// The keys that all links have passed.
+    /// The TLS keys that all current links were checked against.
     keys: Arc<Keys>,
     pub counters: LinkCounters,
 }
@@ -123,9 +124,11 @@ pub struct Links {
 struct Greeting {
     connection: Connection,
     reader: FrameReader,
-    /// The address of the caller, for the log. The port is left out, since it differs each time.
+    /// The remote address, for logging. The port is omitted because it changes with every
+    /// connection.
     from: String,
-    /// Of the first tick that has seen it. It may have come while this node was busy.
+    /// The time of the first tick after the accept. The connection may have arrived earlier, while
+    /// this node was busy.
     since_ms: Option<Millis>,
 }
 
@@ -161,18 +164,20 @@ impl Links {
         self.reconnect_ms = reconnect_ms;
     }
 
-    /// A silent link is given up with the second election at the latest.
+    /// Derives the link timeout from the election timeout, so that a silent link is closed no later
+    /// than the second election.
     pub fn set_election_timeout(&mut self, timeout_ms: Millis) {
         self.silence_ms_max = LINK_SILENCE_MS.max(2 * timeout_ms);
     }
 
-    /// Returns what has happened since the last call.
+    /// Returns the events since the last call.
     pub fn take_events(&mut self) -> Vec<LinkEvent> {
         std::mem::take(&mut self.events)
     }
 
-    /// Follows the active configuration: new members get links. Links of former members are closed
-    /// by a later tick, since the leader must still tell them that their removal is committed.
+    /// Applies the active configuration and creates links to new members. Links to removed members
+    /// are closed by a later tick, because the leader must still notify them that their removal is
+    /// committed.
     pub fn set_members(&mut self, configuration: &Configuration) {
         for peer in self.peers.iter_mut().filter(|peer| peer.known.is_some()) {
             match configuration.member(peer.id) {
@@ -197,25 +202,26 @@ impl Links {
         }
     }
 
-    /// The process of a member is about to end, and another one may come to its address.
+    /// Records that a member is shutting down, and that a new process may appear at its address.
     pub fn expect_successor(&mut self, id: MemberId) {
         let peer = self.peers.iter_mut().find(|peer| peer.id == id);
         peer.into_iter().for_each(|peer| peer.is_ending = true);
     }
 
-    /// Follows the committed configurations. Former members are told that they are removed.
+    /// Applies a committed configuration. From now on, former members that connect are refused as
+    /// removed.
     pub fn set_committed_members(&mut self, configuration: &Configuration) {
         self.committed.follow(configuration);
     }
 
-    /// Adds a member that the log has not named yet, for the first peers of a joining node.
+    /// Adds a member that is not in the log yet. A joining node uses this for its first peers.
     pub fn introduce(&mut self, id: MemberId, address: &str) {
         if self.peers.iter().all(|peer| peer.id != id) && id != self.identity.member {
             self.peers.push(Peer::new(id, address, self.now_ms));
         }
     }
 
-    /// Dials the links that are due, and closes those that take too long.
+    /// Dials the links that are due and closes those that have timed out.
     pub fn tick(&mut self, ring: &mut Ring, now_ms: Millis) {
         self.now_ms = now_ms;
         self.follow_keys(ring);
@@ -230,7 +236,8 @@ impl Links {
             (peer.leaving_since_ms.is_none() || peer.is_missed) && !peer.is_stranger()
         };
         for peer in self.peers.iter_mut().filter(is_dialled) {
-            // An earlier process of this node's slot had this address, so no other node is there.
+            // This peer is an earlier incarnation with this node's own address, so there is nothing
+            // to dial.
             if peer.consensus.route.address() == self.identity.peer_address {
                 continue;
             }
@@ -284,7 +291,7 @@ impl Links {
         }
     }
 
-    /// Closes connections that wait for a hello for too long, and unused snapshot links.
+    /// Closes connections that have not sent a hello in time, and idle snapshot links.
     fn end_overdue(&mut self, ring: &mut Ring) {
         let now_ms = self.now_ms;
         let is_late = |greeting: &mut Greeting| {
@@ -374,7 +381,7 @@ impl Links {
         let Some((position, purpose)) = self.find(connection) else { return };
         let peer = &mut self.peers[position];
         let link = peer.link_mut(purpose);
-        // The other side also closes an unused link, a little earlier or later.
+        // The peer also closes idle links, at about the same time.
         let is_unused = link.idle_ms(now_ms) > SNAPSHOT_LINK_IDLE_MS / 2;
         let was_open = link.ended(now_ms, self.reconnect_ms);
         peer.errors += u64::from(purpose == Purpose::Consensus);
@@ -383,7 +390,7 @@ impl Links {
         }
     }
 
-    /// The position of the peer that has this connection, and the purpose of its link.
+    /// The index of the peer that owns this connection, and the link's purpose.
     fn find(&self, connection: Connection) -> Option<(usize, Purpose)> {
         self.peers.iter().enumerate().find_map(|(position, peer)| {
             let mut links = peer.links().into_iter();
@@ -406,7 +413,7 @@ impl Links {
         }
     }
 
-    /// Closes a connection that has brought an invalid frame.
+    /// Closes a connection that sent an invalid frame.
     fn turn_away(&mut self, ring: &mut Ring, connection: Connection, error: &LinkError) {
         let found = self.greetings.iter().position(|greeting| greeting.connection == connection);
         if let Some(position) = found {
@@ -455,7 +462,8 @@ impl Links {
         Ok(())
     }
 
-    /// Reads the hello of an accepted connection, and binds it to its member or refuses it.
+    /// Reads the hello on an accepted connection, then binds the connection to its member or
+    /// refuses it.
     fn greet(
         &mut self,
         ring: &mut Ring,
@@ -477,7 +485,7 @@ impl Links {
         match self.admit(&hello) {
             Ok(position) => self.accept(ring, connection, (position, hello.purpose), level),
             Err(refusal) => {
-                // It is no error that both sides dial at once, or that a node dials itself.
+                // Simultaneous dialing and self-connections are normal, so do not log them.
                 if !matches!(refusal.kind, RefusalKind::Crossed | RefusalKind::Itself) {
                     let (member, slot) = (hello.member, &hello.slot);
                     let reason = &refusal.reason;
@@ -492,18 +500,19 @@ impl Links {
         Ok(())
     }
 
-    /// Checks a hello; returns the position of its member if it leads to a link.
+    /// Validates a hello and, if it is accepted, returns the index of its peer.
     fn admit(&mut self, hello: &Hello) -> Result<usize, Refusal> {
         let position = match check(&self.identity, &self.peers, &self.committed, hello) {
             Err(refusal) if refusal.kind == RefusalKind::Unknown && self.may_be_new(hello) => {
-                // The log will bring its address. Until then, this node does not dial it.
+                // The peer's address will arrive through the log. This node does not dial it until
+                // then.
                 self.peers.push(Peer::new(MemberId(hello.member), "", self.now_ms));
                 self.peers.len() - 1
             }
             checked => checked?,
         };
         let peer = &mut self.peers[position];
-        // If both sides dial at once, the attempt of the newer member goes on.
+        // If both sides dial simultaneously, the newer member's connection wins.
         let own = peer.link_mut(hello.purpose);
         if own.is_on_its_way() && peer.id < self.identity.member {
             let reason = format!("member {} dials already", self.identity.member);
@@ -512,11 +521,11 @@ impl Links {
         Ok(position)
     }
 
-    /// Whether an unknown caller may be a member that this node's log has yet to name.
+    /// Whether an unknown peer may be a member that is not in this node's log yet.
     ///
-    /// A node may have been cut off while all its peers were replaced. Then it knows none of the
-    /// members that dial it, and if it refused them, it would never hear from its cluster again. A
-    /// member with a future id cannot harm consensus.
+    /// All of a node's peers may have been replaced while it was partitioned. It then knows none of
+    /// the members that dial it, and refusing them would cut it off from its cluster permanently.
+    /// Accepting a member with a future id cannot harm Raft's safety.
     fn may_be_new(&self, hello: &Hello) -> bool {
         let id = MemberId(hello.member);
         let strangers = self.peers.iter().filter(|peer| peer.is_stranger()).count();
@@ -644,7 +653,7 @@ impl Links {
         }
     }
 
-    /// Checks that a part of a snapshot comes from `peer` and is addressed to this member of this
+    /// Checks that a snapshot message comes from `peer` and is addressed to this member and
     /// cluster.
     fn check_address(
         &self,
@@ -659,7 +668,7 @@ impl Links {
         }
     }
 
-    /// Sends a message, or drops it if the link is down or its queue full. Consensus repeats lost
+    /// Sends a message, or drops it if the link is down or its queue is full. Raft retransmits lost
     /// messages.
     pub fn send(&mut self, ring: &mut Ring, message: Message) {
         let peer = self.peers.iter().find(|peer| peer.id == message.to);
@@ -673,8 +682,8 @@ impl Links {
         }
     }
 
-    /// Sends a finding to all members with an open link. A lost finding is not repeated, because
-    /// another check follows.
+    /// Sends a consistency check result to all connected members. It is not retransmitted if lost,
+    /// because another check will follow.
     pub fn tell_finding(&mut self, ring: &mut Ring, finding: Finding) {
         for connection in self.peers.iter().filter_map(Peer::compares) {
             if ring.queued_bytes(connection) < DETOUR_QUEUE_BYTES_MAX {
@@ -683,7 +692,7 @@ impl Links {
         }
     }
 
-    /// Whether messages to a member may arrive, directly or by a detour.
+    /// Whether a member is reachable, directly or through a relay.
     pub fn is_reached(&self, id: MemberId) -> bool {
         self.is_open(id) || self.detour_to(id).is_some()
     }
@@ -693,9 +702,8 @@ impl Links {
         self.peers.iter().any(|peer| peer.id == id && peer.consensus.open().is_some())
     }
 
-    /// Sends a part of a snapshot, or its acknowledgement, over the snapshot link. It is dropped if
-    /// the link is not open or its queue is full. The receiver or sender that waits for it gives up
-    /// after a while.
+    /// Sends a snapshot chunk or acknowledgement over the snapshot link. The message is dropped if
+    /// the link is not open or its queue is full, in which case the transfer eventually times out.
     pub fn send_snapshot(&mut self, ring: &mut Ring, message: SnapshotMessage) {
         let link = self.peers.iter_mut().find(|peer| peer.id == message.to);
         let link = link.map(|peer| &mut peer.snapshot);
@@ -711,9 +719,9 @@ impl Links {
         }
     }
 
-    /// Opens the snapshot link to a member, from either side. Attempts are repeated until it is
-    /// open, the link of consensus breaks, or [`Self::close_snapshot`] is called. Does nothing if
-    /// it is open.
+    /// Opens the snapshot link to a member; either side may do this. Retries until the link is
+    /// open, the Raft link breaks, or [`Self::close_snapshot`] is called. Does nothing if the link
+    /// is already open.
     pub fn open_snapshot(&mut self, id: MemberId) {
         if let Some(peer) = self.peers.iter_mut().find(|peer| peer.id == id)
             && peer.consensus.open().is_some()
@@ -723,13 +731,13 @@ impl Links {
         }
     }
 
-    /// Whether parts of snapshots may arrive.
+    /// Whether the snapshot link to a member is open.
     pub fn is_snapshot_open(&self, id: MemberId) -> bool {
         self.peers.iter().any(|peer| peer.id == id && peer.snapshot.open().is_some())
     }
 
-    /// Closes the snapshot link to a member, with all transfers on it. The other side gets
-    /// [`LinkEvent::SnapshotDown`]; this side does not.
+    /// Closes the snapshot link to a member, aborting all transfers on it. Only the other side gets
+    /// [`LinkEvent::SnapshotDown`].
     pub fn close_snapshot(&mut self, ring: &mut Ring, id: MemberId) {
         let Some(peer) = self.peers.iter_mut().find(|peer| peer.id == id) else { return };
         peer.snapshot.is_wanted = false;
@@ -739,11 +747,11 @@ impl Links {
         }
     }
 
-    /// Makes this node a member of `cluster`. Input from the former cluster that is not read yet is
-    /// dropped, and its members are refused from now on.
+    /// Switches this node to `cluster`. Unread input from the old cluster is dropped, and its
+    /// members are refused from now on.
     pub fn change_cluster(&mut self, ring: &mut Ring, cluster: ClusterId) {
         self.close(ring);
-        // Clients go on waiting until they are told.
+        // Keep these events: their clients would otherwise wait forever.
         self.events.retain(|event| matches!(event, LinkEvent::HandedOut { .. }));
         self.identity.cluster = cluster;
     }

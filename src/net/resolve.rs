@@ -1,16 +1,16 @@
-//! Resolves `host:port` to socket addresses, for callers that can wait for a name server. Links to
-//! peers cannot, and use a thread of their own.
+//! Blocking resolution of `host:port` to socket addresses. Peer links must not block, so they call
+//! this on a separate thread.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 
-/// All socket addresses of `host:port`, in the order in which the system would try them. Empty if
-/// there are none. Blocks while a name is looked up.
+/// All socket addresses of `host:port`, in the system's preferred order, or an empty list if
+/// resolution fails. Blocks during the lookup.
 pub fn resolve(address: &str) -> Vec<SocketAddr> {
     look_up(address).unwrap_or_default()
 }
 
-/// Like [`resolve`], but returns the error if there are none.
+/// Like [`resolve`], but returns an error instead of an empty list.
 pub fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = address.parse() {
         return Ok(vec![address]);
@@ -21,7 +21,7 @@ pub fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
     Ok((host, port).to_socket_addrs()?.collect())
 }
 
-/// Splits an address into host and port, without the brackets of IPv6.
+/// Splits an address into host and port, stripping IPv6 brackets.
 fn split(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);

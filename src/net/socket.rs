@@ -1,4 +1,4 @@
-//! Creates sockets with Mayfly's options, which are set once, before a socket gets to a ring.
+//! Creates sockets with Mayfly's options. Options are set once, before a socket is added to a ring.
 //!
 //! A connection inherits the options of its listener, so accepting needs no calls to set them.
 
@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use socket2::{Domain, Protocol, SockAddr, Socket, TcpKeepalive, Type};
 
-/// A dead machine behind an idle connection is noticed after this time and three probes, each a
-/// third of it apart, as with Redis's default `tcp-keepalive 300`.
+/// The idle time before TCP keepalive starts. A dead machine is detected after three more probes,
+/// spaced a third of this time apart, as with Redis's default `tcp-keepalive 300`.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 
-/// A connection whose peer acknowledges nothing for this long is closed. Elections do not wait for
-/// that, but the link can then be opened anew.
+/// A connection is closed if its peer acknowledges nothing for this long. Elections do not wait for
+/// this timeout, but it allows the link to be reopened.
 pub const PEER_USER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Segments that every path carries: an IPv4 packet may always have 576 bytes.
+/// A segment size that works on every path, since IPv4 guarantees 576-byte packets.
 const SMALL_SEGMENT_BYTES: u32 = 536;
 
-/// Stands for both ends of a connection over a Unix socket: this machine, and no port.
+/// The placeholder address for both ends of a Unix socket connection: localhost, port 0.
 pub const UNIX_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// The address of one end of a connection.
@@ -30,7 +30,7 @@ pub fn address_of(address: &SockAddr) -> Option<SocketAddr> {
 /// A socket that listens for TCP connections on `address`.
 pub fn listen_socket(address: SocketAddr, backlog: i32) -> io::Result<Socket> {
     let socket = stream_socket(address)?;
-    // A restarted node can take its port back while old connections are still in TIME_WAIT.
+    // Lets a restarted node rebind its port while old connections are still in TIME_WAIT.
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
         // `0.0.0.0` and `::` are separate addresses in the configuration, as they are in Redis.
@@ -44,14 +44,15 @@ pub fn listen_socket(address: SocketAddr, backlog: i32) -> io::Result<Socket> {
 /// An unconnected socket for a connection to a peer at `address`.
 pub fn peer_socket(address: SocketAddr) -> io::Result<Socket> {
     let socket = stream_socket(address)?;
-    // Otherwise, no server could use the port that the kernel picks for this end, until a minute
-    // after the connection has ended.
+    // Otherwise no server could bind the ephemeral port of this connection until a minute after it
+    // closes.
     socket.set_reuse_address(true)?;
     set_peer_options(&socket)?;
     Ok(socket)
 }
 
-/// Like [`peer_socket`], for a path that loses large packets: neither side sends larger ones.
+/// Like [`peer_socket`], but limits the segment size in both directions, for a path that drops
+/// large packets.
 pub fn peer_socket_of_small_packets(address: SocketAddr) -> io::Result<Socket> {
     let socket = peer_socket(address)?;
     socket.set_tcp_mss(SMALL_SEGMENT_BYTES)?;
@@ -64,18 +65,18 @@ pub fn set_peer_options(socket: &Socket) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(PEER_USER_TIMEOUT))
 }
 
-/// Lets the other side leave unread what was sent for so much longer than [`PEER_USER_TIMEOUT`].
+/// Extends the socket's TCP user timeout to [`PEER_USER_TIMEOUT`] plus `longer`.
 pub fn bear_with_peer(socket: &Socket, longer: Duration) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(PEER_USER_TIMEOUT + longer))
 }
 
-/// Sends as much as the socket takes at once, whether it waits otherwise or not.
+/// Sends as much as the socket accepts without blocking, even if it is a blocking socket.
 pub fn send_at_once(socket: &Socket, bytes: &[u8]) -> io::Result<usize> {
     socket.send_with_flags(bytes, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL)
 }
 
-/// Makes the kernel close connections to dead clients after twice this time; `None` for never. The
-/// default is inherited from the listener and costs no system call.
+/// Configures TCP keepalive so that connections to dead clients close after twice `time`. `None`
+/// disables it. The default is inherited from the listener and needs no system call.
 pub fn set_keepalive(socket: &Socket, time: Option<Duration>) -> io::Result<()> {
     match time {
         Some(KEEPALIVE) => Ok(()),
@@ -85,7 +86,7 @@ pub fn set_keepalive(socket: &Socket, time: Option<Duration>) -> io::Result<()> 
 }
 
 fn keepalive(time: Duration) -> TcpKeepalive {
-    // The kernel takes whole seconds, and not zero.
+    // The kernel requires a nonzero number of whole seconds.
     let interval = (time / 3).max(Duration::from_secs(1));
     TcpKeepalive::new().with_time(time).with_interval(interval).with_retries(3)
 }

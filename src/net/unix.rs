@@ -1,4 +1,4 @@
-//! The Unix socket at which clients of the same machine reach a node.
+//! The Unix socket listener for local clients.
 
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
@@ -20,7 +20,8 @@ pub fn listen(path: &Path, mode: u32, backlog: i32) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Removes a socket at which nobody listens. That of a living server stays, as does any other file.
+/// Removes a stale socket file. A socket that a running server listens on is left alone, as is any
+/// other kind of file.
 fn remove_if_dead(path: &Path) -> io::Result<()> {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|it| it.file_type().is_socket());
     let is_refused = |error: io::Error| error.kind() == ErrorKind::ConnectionRefused;

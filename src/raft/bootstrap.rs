@@ -1,16 +1,18 @@
-//! The birth of a cluster from a static list of nodes: who may found it, and with which log.
+//! Bootstrapping a cluster from a static node list: when it is allowed, and what the initial log
+//! contains.
 //!
-//! Without a disk, "all nodes have lost everything" and "this is the first start" are the same
-//! thing, so a list of nodes founds a cluster by itself only when every one of them says that it is
-//! fresh: one that is silent may hold the data. [`decide`] applies that rule for one node to the
-//! answers of the others; [`Raft::found`] makes the member that results. Neither does any I/O.
+//! Without a disk, a first start looks the same as the loss of every node. The listed nodes
+//! therefore bootstrap automatically only if all of them report that they are fresh (not in any
+//! cluster), since an unreachable node may still hold the data. [`decide`] applies this rule to the
+//! answers that one node has collected, and [`Raft::found`] creates the resulting member. Neither
+//! does any I/O.
 //!
-//! # Why two clusters cannot both come to be
-//! The listed node whose slot name sorts first draws the cluster id. The others take it over from
-//! any node that has it already, if their own boot is among the founders that this node names. A
-//! process enters one cluster in its life. Two sets of founders over the same slots, each with a
-//! majority of its processes alive, would share a process; a process that was replaced meanwhile
-//! has another boot, and is a founder of the later set alone.
+//! # Why two clusters cannot be bootstrapped
+//! The node whose name sorts first generates the cluster id. Each other node adopts the id from any
+//! node that already has it, provided that node lists its incarnation id among the initial members.
+//! A process joins only one cluster in its lifetime. Two sets of initial members with the same node
+//! names, each with a majority still alive, would have to share a process; but a restarted process
+//! has a new incarnation id, so it belongs only to the later set.
 
 use std::sync::Arc;
 
@@ -19,14 +21,14 @@ use super::types::{Millis, Term};
 use super::{Config, MEMBERS_MAX, Now, Raft};
 use crate::random::Random;
 
-/// A process of a listed node, as it describes itself while it has no cluster. Sorted by slot.
+/// How a listed node describes itself while it is not in a cluster. Ordered by node name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FreshNode {
     pub slot: String,
     pub boot: Boot,
-    /// `host:port` where its clients connect.
+    /// The `host:port` for client connections.
     pub client_address: String,
-    /// `host:port` where its peers connect.
+    /// The `host:port` for peer connections.
     pub peer_address: String,
 }
 
@@ -34,42 +36,43 @@ pub struct FreshNode {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Silent,
-    /// The node has no cluster. `seen`: itself and those of its list that told it the same.
+    /// The node is not in a cluster. `seen` contains the node itself and the nodes on its list that
+    /// it found to be fresh.
     Fresh {
         node: FreshNode,
         seen: Vec<FreshNode>,
     },
-    /// The node is in a cluster. `founders`: those of that cluster, as long as nobody else has
-    /// joined.
+    /// The node is in a cluster. `founders` lists the cluster's initial members until another node
+    /// joins.
     Member {
         cluster: ClusterId,
         founders: Vec<FreshNode>,
     },
 }
 
-/// The policy for the case that all listed nodes are fresh.
+/// What to do when all listed nodes are fresh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnTotalLoss {
-    /// They found a new, empty cluster.
+    /// Bootstrap a new, empty cluster.
     Unanimous,
-    /// They wait for an administrator.
+    /// Wait for an operator.
     Manual,
 }
 
-/// The next step of a listed node without a cluster.
+/// What a listed node that is not in a cluster should do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Draws a cluster id and founds the cluster.
+    /// Generate a cluster id and bootstrap the cluster.
     Found(Vec<FreshNode>),
-    /// Takes the place that it has among the founders of this cluster.
+    /// Start as one of the initial members of this cluster.
     Follow { cluster: ClusterId, founders: Vec<FreshNode> },
-    /// Asks to be admitted to a cluster that is there.
+    /// Ask to join an existing cluster.
     Join,
-    /// Asks again later. The text tells the operator why.
+    /// Retry later. The string is the reason to show to the operator.
     Wait(String),
 }
 
-/// Decides from the answers of the other nodes of the list, each with its address.
+/// Decides what to do, given the address and answer of every other listed node.
 pub fn decide(own: &FreshNode, others: &[(String, Answer)], policy: OnTotalLoss) -> Decision {
     let mut clusters = others.iter().filter_map(|(_, answer)| match answer {
         Answer::Member { cluster, founders } => Some((*cluster, founders)),
@@ -113,31 +116,34 @@ pub fn decide(own: &FreshNode, others: &[(String, Answer)], policy: OnTotalLoss)
     }
 }
 
-/// The next step of a node without a list that no cluster claims as a member.
+/// What a node without a node list should do if no cluster claims it as a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Alone {
-    /// It was told to found a cluster.
+    /// Bootstrap a cluster, as the operator requested.
     Founds,
-    /// It waits for an administrator.
+    /// Wait for an operator.
     Waits,
 }
 
-/// The result of listening for members of a living cluster that call this node as one of theirs.
+/// The result of listening for inbound peer connections, which would show that a running cluster
+/// has a member at this node's address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Listened {
-    /// It has not listened for as long as a member may take to call.
+    /// The node has not yet listened for as long as a member may take to reconnect.
     TooBriefly,
-    /// A member has called and cannot be asked. The text tells the operator which one, and why.
+    /// A member connected but cannot be queried. The string tells the operator which member and
+    /// why.
     CalledInVain(String),
-    /// It has listened for long enough, and every caller was asked.
+    /// The node has listened long enough and has queried every peer that connected.
     LongEnough,
 }
 
-/// Decides for a node without a list, from the answers of the nodes that have called it.
+/// Decides what a node without a node list should do, given the answers of the peers that connected
+/// to it.
 ///
-/// A node that takes the place of a member must never found: its cluster lives, and clients would
-/// find two. Members call the address of a lost member until another process has taken its place,
-/// so a node that has listened for long enough without a call replaces nobody.
+/// A node that replaces a member must never bootstrap: the old cluster is still running, so clients
+/// would see two clusters. Members keep dialing a lost member's address until it is replaced, so a
+/// node that receives no connection for long enough is not a replacement.
 pub fn decide_alone(
     own: &FreshNode,
     callers: &[(String, Answer)],
@@ -146,7 +152,7 @@ pub fn decide_alone(
 ) -> Decision {
     let is_of_cluster = |(_, answer): &(String, Answer)| matches!(answer, Answer::Member { .. });
     match (listened, alone) {
-        // This also covers a caller that has just founded its cluster with this node.
+        // This also covers a peer that has just bootstrapped a cluster that includes this node.
         _ if callers.iter().any(is_of_cluster) => decide(own, callers, OnTotalLoss::Manual),
         (Listened::CalledInVain(who), _) => Decision::Wait(who.clone()),
         (Listened::TooBriefly, _) => {
@@ -159,7 +165,7 @@ pub fn decide_alone(
     }
 }
 
-/// The fresh nodes among those that answered, and the own one, sorted.
+/// This node and all nodes that answered as fresh, sorted.
 pub fn seen(own: &FreshNode, others: &[(String, Answer)]) -> Vec<FreshNode> {
     let fresh = others.iter().filter_map(|(_, answer)| match answer {
         Answer::Fresh { node, .. } => Some(node.clone()),
@@ -170,7 +176,8 @@ pub fn seen(own: &FreshNode, others: &[(String, Answer)]) -> Vec<FreshNode> {
     all
 }
 
-/// Whether these can be the founders of a cluster: each slot and each process once, in order.
+/// Whether this is a valid list of initial members: sorted, with no duplicate node name or
+/// incarnation id.
 fn is_sound(founders: &[FreshNode]) -> bool {
     let is_known = |at: usize| founders[..at].iter().any(|other| other.boot == founders[at].boot);
     founders.len() <= MEMBERS_MAX
@@ -179,14 +186,14 @@ fn is_sound(founders: &[FreshNode]) -> bool {
 }
 
 impl Raft {
-    /// Creates founder `id` of a cluster: the id is the position in `founders`, from 1 on.
+    /// Creates initial member `id` of a new cluster. `id` is its 1-based position in `founders`.
     ///
-    /// The log of every founder begins with the same entries, which nobody needs to replicate and
-    /// which count as committed: one for each id, so that none of these ids can be given again, the
-    /// last of them the configuration with all founders as voters. Who leads is left to an
-    /// election.
+    /// All initial members start with identical entries, which count as committed and need no
+    /// replication. There is one entry per member id, so that these ids cannot be assigned again.
+    /// The last entry is the configuration, with all initial members as voters. A normal election
+    /// picks the leader.
     ///
-    /// Precondition: `founders` are what [`decide`] has decided on, and `id` is one of them.
+    /// Precondition: `founders` comes from [`decide`], and `id` is one of them.
     pub fn found(
         config: Config,
         cluster: ClusterId,
@@ -205,7 +212,7 @@ impl Raft {
                 true => EntryBody::Configuration(Arc::new(founding_configuration(founders))),
                 false => EntryBody::Noop,
             };
-            // Every founder makes these entries by itself, and must draw the same.
+            // Each initial member builds these entries locally, so the seeds must be identical.
             let seed = chance.next();
             let (index, term) = (Index(index), FOUNDING_TERM);
             raft.push(Entry { index, term, at_ms: FOUNDING_AT_MS, seed, body });
@@ -215,11 +222,11 @@ impl Raft {
         raft
     }
 
-    /// The founders of the cluster, while the configuration is still that of its first entries.
+    /// The cluster's initial members, or an empty list once the configuration has changed.
     pub fn founders(&self) -> Vec<FreshNode> {
         let (index, configuration) = self.active();
         let members = &configuration.members;
-        // A configuration that was changed since has a later index than the first entries.
+        // Any later configuration has a higher index than the initial entries.
         if index.0 != members.len() as u64 || configuration.voters.len() != members.len() {
             return Vec::new();
         }
@@ -233,11 +240,11 @@ impl Raft {
     }
 }
 
-/// No election takes place in it: candidates stand in later ones.
+/// The term of the initial entries. It has no leader: elections start at the next term.
 const FOUNDING_TERM: Term = Term(1);
 
-/// The founders share no clock, and the time of these entries only needs to be no later than that
-/// of their first leader.
+/// The initial members share no clock. The timestamp of the initial entries just must not be later
+/// than the first leader's clock.
 const FOUNDING_AT_MS: Millis = 0;
 
 fn founding_configuration(founders: &[FreshNode]) -> Configuration {

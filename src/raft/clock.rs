@@ -1,59 +1,59 @@
-//! The clock of the log: the time that a leader gives to its entries.
+//! The log clock: the source of the timestamps that a leader assigns to entries.
 //!
-//! Everything that ends by itself, from a lock to the wait of a client, goes by this clock. The
-//! clocks of machines are no good for that alone. One that was an hour ahead for a moment, by a
-//! wrong time server or after a failover to such a machine, would leave the log an hour ahead, and
-//! a log whose time never goes back would stand still for that hour.
+//! Every expiration, from locks to blocked clients' timeouts, uses this clock. The wall clock alone
+//! is not good enough. If it were briefly an hour ahead (because of a bad time server, or a
+//! failover to such a machine), the log would jump an hour ahead. Since log time never goes
+//! backwards, it would then be frozen for an hour.
 //!
-//! So the clock of the log goes at the rate of the leader's monotonic clock. It comes nearer to the
-//! time of the leader's machine by a tenth of the time that passes at most, from either side.
+//! The log clock therefore advances at the rate of the leader's monotonic clock, and slews toward
+//! the leader's wall clock by at most 10% in either direction.
 //!
-//! Each member knows what the clock shows, though only a leader uses it: it remembers when, by its
-//! own monotonic clock, it heard of the last entry, and reckons on from there. A cluster in which
-//! nobody has written for an hour goes on an hour later, whoever leads then.
+//! Every member tracks the log clock, although only the leader uses it. A member records on its
+//! monotonic clock when it saw the last entry, and extrapolates from there. After an hour without
+//! writes, the log clock has advanced by an hour, whichever member is leader by then.
 //!
-//! The caller of [`super::Raft`] has one beside it, and tells its time by
+//! The caller keeps a log clock next to its [`super::Raft`] and passes the time in through
 //! [`super::Raft::set_now`].
 
 use super::types::Millis;
 use super::{NUMBER_MAX, Now};
 
-/// 2026-01-01. No leader can have run before: a machine that shows an earlier time has a clock that
-/// nobody has set yet.
+/// 2026-01-01. No leader ran before this date, so an earlier time means that the machine's clock
+/// has not been set yet.
 const EARLIEST_MS: Millis = 1_767_225_600_000;
 
-/// The clock may go faster or slower by one part in this many.
+/// The maximum slew rate is `1 / DRIFT_SHARE`.
 const DRIFT_SHARE: u64 = 10;
 
-/// Each of the two clocks of a machine is rounded down to whole milliseconds.
+/// The wall clock and the monotonic clock are each rounded down to whole milliseconds.
 const ROUNDING_MICROS: u64 = 2000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogClock {
-    /// The time since the Unix epoch at `read_ms`. In microseconds, since the clock drifts by
-    /// fractions of a millisecond.
+    /// Unix time as of `read_ms`. Kept in microseconds because slewing adjusts it by fractions of a
+    /// millisecond.
     time_micros: u64,
-    /// When that was, by the monotonic clock.
+    /// The monotonic time at which `time_micros` was valid.
     read_ms: Millis,
-    /// The time of the last entry then.
+    /// The timestamp of the last entry as of `read_ms`.
     last_at_ms: Millis,
-    /// When this was last asked. A leader may go faster or slower only from then on: time that
-    /// passed before it led is no reason to jump to the time of its own machine.
+    /// When the clock was last queried. Slewing applies only to the time since then, so that a new
+    /// leader does not use the time before its election to jump to its own wall clock.
     asked_ms: Millis,
-    /// How far the wall clock was ahead of the monotonic one when this clock reached it.
+    /// The offset of the wall clock from the monotonic clock when the log clock converged to it.
     reached_ahead_ms: Option<Millis>,
 }
 
 impl LogClock {
-    /// The time for entries that a leader appends now, behind an entry of `last_at_ms`. Never
-    /// earlier than any time told before, nor than that entry.
+    /// The timestamp for entries that a leader appends now, given the last entry's timestamp
+    /// `last_at_ms`. Never earlier than `last_at_ms` or any previous result.
     pub fn lead(&mut self, now: Now, last_at_ms: Millis) -> Millis {
         let passed = self.passed_micros(now);
         let expected = self.time_micros + passed;
         let drift = now.monotonic_ms.saturating_sub(self.asked_ms) * 1000 / DRIFT_SHARE;
         let (wall, ahead_ms) = (micros(now.unix_ms), now.unix_ms.wrapping_sub(now.monotonic_ms));
-        // The two clocks begin their milliseconds at different moments. That is no jump: taken for
-        // one, it would leave the log a millisecond behind the clients of this machine.
+        // The two clocks tick over at different instants. Treating that as a clock jump would leave
+        // the log a millisecond behind this machine's clients.
         let is_steady = self.reached_ahead_ms.is_some_and(|ms| ms.abs_diff(ahead_ms) <= 1);
         let time = match () {
             () if !self.is_set() => wall,
@@ -69,11 +69,10 @@ impl LogClock {
         self.set(time, now, last_at_ms)
     }
 
-    /// The time that a leader has now, as far as it can be known from the log, whose last entry is
-    /// of `last_at_ms`.
+    /// Estimates the leader's current time from the last entry's timestamp `last_at_ms`.
     ///
-    /// An entry that shows an earlier time than expected may have come late, or be of a leader that
-    /// goes slower. It is believed as far as a leader can have gone slower.
+    /// A timestamp that is earlier than expected means that the entry arrived late or that the
+    /// leader is slewing backwards. It is trusted only up to the maximum slew.
     pub fn follow(&mut self, now: Now, last_at_ms: Millis) -> Millis {
         let passed = self.passed_micros(now);
         self.asked_ms = now.monotonic_ms;
@@ -89,7 +88,7 @@ impl LogClock {
         self.set(time, now, last_at_ms)
     }
 
-    /// Whether there is a time to go on from.
+    /// Whether the clock has a valid time to extrapolate from.
     fn is_set(&self) -> bool {
         self.time_micros >= EARLIEST_MS * 1000
     }
@@ -106,7 +105,7 @@ impl LogClock {
     }
 }
 
-/// An entry may show any time up to [`NUMBER_MAX`].
+/// An entry's timestamp can be anything up to [`NUMBER_MAX`].
 fn micros(ms: Millis) -> u64 {
     ms.min(NUMBER_MAX / 1000) * 1000
 }

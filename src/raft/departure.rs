@@ -1,15 +1,14 @@
-//! Members whose processes have ended, and voters that are silent for so long that they count as
-//! dead: when their places are free, and when a leader drops them.
+//! Dead members: when their node names can be reused, and when the leader removes them. A member is
+//! dead if its process has exited, or if it is a voter that has been unresponsive for too long.
 //!
-//! A process that is about to end says so, by whatever way its caller has ([`Raft::note_ending`]).
-//! It is believed once its connection has broken: from then on its slot is free, and a newcomer of
-//! another slot takes its place. Both are changes like any other, so safety does not depend on
-//! whether the announcement was true.
+//! A process announces its shutdown through a channel that the caller provides
+//! ([`Raft::note_ending`]). It counts as exited once its connection has also closed. Its node name
+//! can then be reused, or a new node with a different name can replace it. Both are ordinary
+//! membership changes, so safety does not depend on the announcement being true.
 //!
-//! Dead voters stay in the denominator of every quorum. They are dropped where that lets the
-//! cluster survive one more failure, and not before ([`dispensable_count`]). One dead voter of
-//! three stays: two voters survive no more failures than three of which one is dead, and the third
-//! may come back.
+//! Dead voters still count toward the quorum size. They are removed only when that lets the cluster
+//! tolerate one more failure ([`dispensable_count`]). One dead voter out of three is kept: two
+//! voters tolerate no more failures than three with one dead, and the third may come back.
 
 use std::sync::Arc;
 
@@ -19,17 +18,17 @@ use super::quorum::is_quorum;
 use super::role::Role;
 use super::types::{Configuration, EntryBody, MemberId, Millis};
 
-/// A member that has said that its process ends.
+/// A member that has announced its shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Ending {
     id: MemberId,
-    /// Its connection has broken since.
+    /// Whether its connection has closed since the announcement.
     is_gone: bool,
 }
 
 impl Raft {
-    /// Notes that the process of `id` is about to end. Every member may be told: the next leader
-    /// needs to know it, too.
+    /// Records that `id` is about to shut down. Call this on every member, because the next leader
+    /// also needs to know.
     pub fn note_ending(&mut self, id: MemberId) {
         let is_known = self.ending.iter().any(|ending| ending.id == id);
         if !is_known && self.configuration().member(id).is_some() {
@@ -37,15 +36,15 @@ impl Raft {
         }
     }
 
-    /// Voters that are silent for `silence_ms` count as dead from now on. `None`: only those that
-    /// have said that they end.
+    /// Treats voters that are unresponsive for `silence_ms` as dead. With `None`, only voters that
+    /// announced their shutdown can count as dead.
     pub fn drop_silent_after(&mut self, silence_ms: Option<Millis>) {
         self.drop_silent_after_ms = silence_ms;
     }
 
-    /// Whether the cluster goes on at once when `id` ends: the voters that have answered since
-    /// `since_ms` are a quorum without it and without all others that are about to end.
-    /// Precondition: this leads.
+    /// Whether the cluster stays available if `id` exits: the voters that have responded since
+    /// `since_ms` form a quorum without `id` and without any other member that is shutting down.
+    /// Precondition: this member is the leader.
     ///
     /// Learners do not count: they may still be far behind.
     pub fn is_dispensable(&self, id: MemberId, since_ms: Millis) -> bool {
@@ -54,50 +53,52 @@ impl Raft {
         !self.configuration().is_voter(id) || is_quorum(self.configuration(), stays)
     }
 
-    /// Whether the voters that answer are a quorum. A new leader, which has yet to hear of them,
-    /// assumes so. Precondition: this leads.
+    /// Whether the responsive voters form a quorum. A new leader assumes so until they have had
+    /// time to respond. Precondition: this member is the leader.
     pub fn has_answering_quorum(&self) -> bool {
         self.in_office_ms() < self.config.election_timeout_ms
             || is_quorum(self.configuration(), |id| self.answers(id))
     }
 
-    /// Whether there can be a leader again: enough voters have not said that they end.
+    /// Whether a leader can still be elected, that is, a quorum of voters has not announced a
+    /// shutdown.
     pub fn may_have_quorum_again(&self) -> bool {
         is_quorum(self.configuration(), |id| !self.is_ending(id))
     }
 
-    /// How long this member has been leading; 0 if it does not lead.
+    /// How long this member has been the leader, or 0 if it is not.
     fn in_office_ms(&self) -> Millis {
         let Role::Leader(leader) = &self.role else { return 0 };
         self.now.monotonic_ms - leader.elected_ms
     }
 
-    /// Voters that have not answered since `since_ms`, or have said that they end. Precondition:
-    /// this leads.
+    /// The voters that have not responded since `since_ms` or have announced their shutdown.
+    /// Precondition: this member is the leader.
     pub fn missing_voters(&self, since_ms: Millis) -> Vec<MemberId> {
         let voters = self.configuration().voters.iter().copied();
         voters.filter(|id| self.is_ending(*id) || !self.answers_since(*id, since_ms)).collect()
     }
 
-    /// Whether `id` has said that it ends.
+    /// Whether `id` has announced its shutdown.
     pub fn is_ending(&self, id: MemberId) -> bool {
         self.ending.iter().any(|ending| ending.id == id)
     }
 
-    /// Whether `id` has said that it ends and is gone. Precondition: this leads.
+    /// Whether `id` has announced its shutdown and disconnected. Precondition: this member is the
+    /// leader.
     pub(super) fn has_ended(&self, id: MemberId) -> bool {
         let ending = self.ending.iter().find(|ending| ending.id == id);
         ending.is_some_and(|ending| ending.is_gone || !self.answers(id))
     }
 
-    /// A connection to `id` has broken, or there is a new one.
+    /// Records that the connection to `id` was lost or re-established.
     pub(super) fn note_connection(&mut self, id: MemberId, is_gone: bool) {
         for ending in self.ending.iter_mut().filter(|ending| ending.id == id) {
             ending.is_gone = is_gone;
         }
     }
 
-    /// Forgets those that are no longer members.
+    /// Discards the shutdown announcements of nodes that are no longer members.
     pub(super) fn forget_the_ended(&mut self) {
         if !self.ending.is_empty() {
             let configuration = Arc::clone(self.configuration());
@@ -105,13 +106,13 @@ impl Raft {
         }
     }
 
-    /// Whether `id` was heard within an election time-out, and its connection has not broken since.
-    /// Precondition: this leads.
+    /// Whether `id` responded within the election timeout and is still connected. Precondition:
+    /// this member is the leader.
     fn answers(&self, id: MemberId) -> bool {
         self.answers_since(id, 0)
     }
 
-    /// Whether `id` answers, and has done so since `since_ms`.
+    /// Whether `id` is responsive and has responded since `since_ms`.
     fn answers_since(&self, id: MemberId, since_ms: Millis) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let (now, timeout) = (self.now.monotonic_ms, self.config.election_timeout_ms);
@@ -122,11 +123,11 @@ impl Raft {
         id == self.id || leader.peers.iter().any(answers)
     }
 
-    /// Whether `id` counts as dead: it has ended, or was silent for the time that was set, all of
-    /// it under this leader.
+    /// Whether `id` counts as dead: it has exited, or it has been unresponsive for the configured
+    /// time, all of it during this leader's term.
     pub(super) fn is_dead(&self, id: MemberId) -> bool {
         let Role::Leader(leader) = &self.role else { return self.has_ended(id) };
-        // One that was never heard is silent since it was admitted.
+        // A peer that has never responded counts as unresponsive since its admission.
         let peer = leader.peers.iter().find(|peer| peer.id == id);
         let alive_ms = peer.map_or(0, Progress::last_sign_ms).max(leader.elected_ms);
         let silence_ms = self.now.monotonic_ms.saturating_sub(alive_ms);
@@ -134,7 +135,7 @@ impl Raft {
         self.has_ended(id) || id != self.id && is_silent
     }
 
-    /// The dead among the voters, those that have said that they end first.
+    /// The dead voters, starting with those that announced their shutdown.
     fn dead_voters(&self) -> Vec<MemberId> {
         let voters = self.configuration().voters.iter().copied();
         let mut dead: Vec<MemberId> = voters.filter(|id| self.is_dead(*id)).collect();
@@ -142,8 +143,9 @@ impl Raft {
         dead
     }
 
-    /// The voter whose place learner `id` takes once it has caught up: the one of its own slot,
-    /// else a dead one. If a successor of that dead voter comes later, it is an additional voter.
+    /// The voter that learner `id` replaces once it has caught up: the voter with the same node
+    /// name, or else a dead voter. If that dead voter's node later restarts, it joins as an
+    /// additional voter.
     pub(super) fn predecessor(&self, id: MemberId) -> Option<MemberId> {
         let active = self.configuration();
         let slot = &active.member(id)?.slot;
@@ -152,8 +154,8 @@ impl Raft {
         own.or_else(|| self.dead_voters().first().copied())
     }
 
-    /// Drops dead voters where the cluster survives more without them, learners that have ended,
-    /// and newcomers that count as dead before they have become voters.
+    /// Removes dead voters if that improves fault tolerance, learners that have exited, and joining
+    /// nodes that died before their promotion.
     pub(super) fn drop_the_dead(&mut self) {
         if (self.ending.is_empty() && self.drop_silent_after_ms.is_none())
             || self.check_change().is_err()
@@ -166,7 +168,8 @@ impl Raft {
         dead.truncate(dispensable_count(active.voters.len(), answering.count(), dead.len()));
         let mut next = Configuration::clone(active);
         if dead.is_empty() {
-            // An observer never votes, and may come back from a long way.
+            // An unresponsive observer is kept: it never votes, and it may return after a long
+            // absence.
             let is_gone = |id| self.has_ended(id) || !active.is_observer(id) && self.is_dead(id);
             next.learners.retain(|id| !is_gone(*id));
             let (voters, learners) = (&next.voters, &next.learners);
@@ -182,18 +185,18 @@ impl Raft {
     }
 }
 
-/// How many of `dead` voters to drop: as few as let the cluster survive the most further failures.
-/// 0 if it survives no more without any of them.
+/// How many of the `dead` voters to remove: the fewest that maximize the number of further failures
+/// the cluster tolerates. Returns 0 if removal does not help.
 ///
-/// Those that answer must be a majority before and after. That leaves an odd number of voters,
-/// three at least: of `n` voters more than half answer, so less than half are dead, and of three
-/// dropping one gains nothing.
+/// The responsive voters must be a majority both before and after. The result is an odd number of
+/// voters, and at least three: fewer than half of the voters can be dead, and removing one of three
+/// gains nothing.
 fn dispensable_count(voters: usize, answering: usize, dead: usize) -> usize {
     let spare = |dropped: usize| answering.checked_sub((voters - dropped) / 2 + 1);
     if spare(0).is_none() {
         return 0;
     }
-    // Of equal results the first, which drops the fewest.
+    // On a tie, remove the fewest voters.
     (0..=dead).rev().max_by_key(|dropped| spare(*dropped)).unwrap_or(0)
 }
 

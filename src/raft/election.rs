@@ -1,4 +1,4 @@
-//! Elections: pre-vote, votes, randomised time-outs, check-quorum.
+//! Elections: pre-vote, voting, randomized timeouts and check-quorum.
 
 use thiserror::Error;
 
@@ -16,29 +16,29 @@ pub enum CampaignError {
     NotVoter,
 }
 
-/// Why a vote is asked.
+/// What triggered an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Campaign {
     Timeout,
     Transfer,
 }
 
-/// How often a member stands for election in a row, without waiting for an election time-out, after
-/// the connection to its leader broke. A split vote takes two survivors that stand within a round
-/// trip of each other, and four of those in a row are very rare. If anything else keeps the
-/// survivors from a leader, hurry does not help.
+/// How many times in a row a member campaigns without waiting for the election timeout after losing
+/// its connection to the leader. A split vote needs two survivors to campaign within one round trip
+/// of each other, so four in a row are very rare. If the election fails for any other reason,
+/// retrying quickly does not help.
 const HURRIED_CAMPAIGNS_MAX: u32 = 4;
 
-/// The connection to the leader broke and nobody has taken its place yet.
+/// Failover state: the connection to the leader was lost, and there is no new leader yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Succession {
-    /// The former leader, which is taken to be gone: its vote is not waited for.
+    /// The previous leader. It is presumed dead, so elections do not wait for its vote.
     lost_id: MemberId,
     campaigns_left: u32,
 }
 
 impl Raft {
-    /// Campaigns at once, without a pre-vote and even if a leader lives.
+    /// Starts an election immediately, without a pre-vote and even if there is a live leader.
     pub fn campaign_now(&mut self) -> Result<(), CampaignError> {
         if self.is_leader() {
             return Err(CampaignError::AlreadyLeader);
@@ -50,18 +50,18 @@ impl Raft {
         Ok(())
     }
 
-    /// Whether this is a voter in the latest configuration of its log: a learner must not count
-    /// itself, and a new process must not act on a configuration of the past.
+    /// Whether this member is a voter in the latest configuration in its log. A learner must not
+    /// count itself, and a new process must not act on an outdated configuration.
     ///
-    /// Dissertation 4.2.2: while the entry that removes it is not committed, a voter still
-    /// campaigns, though it does not count itself: its log may be the only one that can win.
+    /// Dissertation 4.2.2: a removed voter still campaigns until its removal is committed, because
+    /// it may have the only log that can win. It does not count its own vote.
     fn may_campaign(&self) -> bool {
         self.possible_configurations().any(|configuration| configuration.is_voter(self.id))
     }
 
     pub(super) fn reset_election_deadline(&mut self) {
         let timeout = self.config.election_timeout_ms;
-        // Raft 5.2: drawn anew each time, so that split votes are rare and resolve quickly.
+        // Raft 5.2: re-randomized each time, so that split votes are rare and resolve quickly.
         self.election_deadline_ms =
             self.now.monotonic_ms + timeout + self.rng.below_u64(timeout.max(1));
     }
@@ -74,8 +74,9 @@ impl Raft {
         }
     }
 
-    /// The leader's connection broke: most likely it is gone, and waiting out the time-out would
-    /// only cost time. The jitter keeps the survivors from splitting the vote.
+    /// Handles a lost connection to the leader. The leader is most likely dead, so waiting for the
+    /// election timeout would only delay failover. Jitter keeps the survivors from splitting the
+    /// vote.
     pub(super) fn on_leader_lost(&mut self, lost_id: MemberId) {
         self.become_follower(self.term, None);
         if self.may_campaign() {
@@ -85,16 +86,16 @@ impl Raft {
         }
     }
 
-    /// There is a new connection to `id`, which may have been taken to be gone.
+    /// Handles a new connection to `id`, which may have been presumed dead.
     pub(super) fn on_reconnected(&mut self, id: MemberId) {
         self.succession = self.succession.filter(|succession| succession.lost_id != id);
     }
 
-    /// Campaigns again soon, if it is the connection to the leader that broke. All followers notice
-    /// that at once, so they are likely to stand at the same moment, or before the others have
-    /// noticed. A member that stood in vain asks again after a random pause, so that one of them is
-    /// first. Only the pre-vote is asked again: it changes nobody's term, and a member that hears a
-    /// leader does not answer it.
+    /// Schedules an early retry if this election was triggered by losing the connection to the
+    /// leader. All followers notice that at about the same time, so they tend to campaign
+    /// simultaneously, or before the others have noticed. A member that lost retries after a random
+    /// delay, so that one of them goes first. The retry starts with a pre-vote, which changes no
+    /// term and is ignored by members that still hear from a leader.
     fn hurry_next_campaign(&mut self) {
         if self.succession.is_some() {
             let interval = self.config.heartbeat_interval_ms;
@@ -110,13 +111,13 @@ impl Raft {
         });
     }
 
-    /// The (pre-)vote cannot be won any more.
+    /// Handles a (pre-)vote that can no longer be won.
     fn on_campaign_lost(&mut self) {
         self.become_follower(self.term, None);
         self.hurry_next_campaign();
     }
 
-    /// Dissertation 9.6: asks whether an election could be won before it disturbs anybody.
+    /// Dissertation 9.6: checks whether an election could be won before disrupting the cluster.
     fn pre_campaign(&mut self) {
         self.become_pre_candidate();
         self.count_campaign();
@@ -154,10 +155,11 @@ impl Raft {
         }
     }
 
-    /// A message of a later term. Returns whether it is to be handled further, in the own term.
+    /// Handles a message with a higher term. Returns whether to continue processing it as a message
+    /// of the current term.
     pub(super) fn on_higher_term(&mut self, from: MemberId, term: Term, body: &Body) -> bool {
         match body {
-            // A pre-vote changes nobody's term.
+            // A pre-vote never changes a term.
             Body::PreVoteRequest { last_index, last_term } => {
                 self.on_pre_vote_request(from, term, *last_index, *last_term);
                 false
@@ -166,10 +168,11 @@ impl Raft {
                 self.on_pre_vote_response(from, term, true);
                 false
             }
-            // Who is busy says nothing about a term but that there is a leader of it.
+            // Only a keepalive from the leader carries information about its term.
             Body::Busy { leads: false, .. } => false,
-            // Dissertation 4.2.3: a candidate is ignored while a leader lives, so that a member
-            // which was cut off or removed cannot depose it; 3.10: unless the leader asked for it.
+            // Dissertation 4.2.3: ignore candidates while the leader is alive, so that a
+            // partitioned or removed member cannot depose it. Leadership transfers (3.10) are
+            // exempt.
             Body::VoteRequest { transfer: false, .. } if self.is_leader_live() => false,
             Body::AppendRequest { .. }
             | Body::SnapshotOffer { .. }
@@ -184,11 +187,12 @@ impl Raft {
         }
     }
 
-    /// A message of a former term: a sender that still believes in it learns of the current one.
+    /// Handles a message with a stale term, informing the sender of the current term where needed.
     pub(super) fn on_lower_term(&mut self, from: MemberId, body: Body) {
         match body {
-            // This answer deposes the old leader. A member with a later term could otherwise never
-            // follow it again, nor win an election, since nobody votes while this leader lives.
+            // This response deposes the stale leader. Otherwise a member with a higher term could
+            // neither follow that leader nor win an election, since no one votes while the leader
+            // is alive.
             Body::AppendRequest { prev_index, round, .. } => {
                 let (hint_index, hint_term) = (Index::ZERO, Term(0));
                 self.send(from, Body::AppendRejected { prev_index, hint_index, hint_term, round });
@@ -247,11 +251,12 @@ impl Raft {
     }
 
     pub(super) fn on_vote_request(&mut self, from: MemberId, last_index: Index, last_term: Term) {
-        // No configuration counts an observer, so a candidate that asks one is mistaken.
+        // Observers never count toward a quorum, so this request is a mistake.
         if self.configuration().is_observer(self.id) {
             return;
         }
-        // Raft 5.2: one vote per term, first come, first served; the same answer when asked again.
+        // Raft 5.2: one vote per term, first come, first served. A repeated request gets the same
+        // answer.
         let free = match self.voted_for {
             Some(id) => id == from,
             None => self.leader_id().is_none(),
@@ -269,8 +274,8 @@ impl Raft {
         let Role::Candidate(votes) = &mut self.role else { return };
         votes.record(from, granted);
         let mut result = votes.result(&configuration);
-        // Two survivors of three may refuse each other while the third is gone: waiting for its
-        // vote would cost a whole election time-out.
+        // With one of three voters dead, the two survivors may reject each other. Waiting for the
+        // dead voter would cost a full election timeout.
         if let Some(Succession { lost_id, .. }) = self.succession
             && result == VoteResult::Pending
         {
@@ -285,8 +290,8 @@ impl Raft {
         }
     }
 
-    /// Notes a message that only the leader of this term sends. Returns whether `from` may be that
-    /// leader.
+    /// Records a message that only the current term's leader may send. Returns whether `from` can
+    /// be that leader.
     pub(super) fn on_leader_contact(&mut self, from: MemberId) -> bool {
         match &mut self.role {
             // Raft 5.2: there is at most one leader per term.
@@ -306,7 +311,7 @@ impl Raft {
         }
     }
 
-    /// The leader has spoken.
+    /// Records that a message from the leader arrived.
     pub(super) fn note_leader_contact(&mut self) {
         if self.is_leader_overdue() {
             self.contact_regained_ms = Some(self.now.monotonic_ms);
@@ -315,17 +320,16 @@ impl Raft {
         self.leader_busy_since_ms = None;
     }
 
-    /// Whether the leader was not heard when it should have been: this member stood still, or was
-    /// cut off.
+    /// Whether a message from the leader is overdue, because this member was suspended or
+    /// partitioned.
     fn is_leader_overdue(&self) -> bool {
         self.now.monotonic_ms > self.leader_contact_ms + self.transfer_margin_ms()
     }
 
-    /// The leader tells this member to take over, and repeats that with every sign of it until the
-    /// transfer is over. After a gap the message may come from a transfer that has ended by now,
-    /// and standing for election would only depose a leader that goes on. So it counts only once a
-    /// heartbeat interval has passed since the gap, by which time all that was on its way has been
-    /// handled.
+    /// Handles `TimeoutNow`, which the leader resends on every response until the transfer ends.
+    /// After a gap in contact, the message may belong to a transfer that has since been aborted,
+    /// and an election would depose a healthy leader. So it is honored only once a heartbeat
+    /// interval has passed since the gap, by which time all delayed messages have been processed.
     pub(super) fn on_timeout_now(&mut self, from: MemberId) {
         let is_leader = matches!(self.role, Role::Follower { leader_id: Some(id) } if id == from);
         let interval = self.config.heartbeat_interval_ms;
@@ -336,8 +340,8 @@ impl Raft {
         }
     }
 
-    /// Dissertation 6.2: a leader that a quorum has not answered for an election timeout steps
-    /// down, so that its clients do not wait for somebody who cannot serve them.
+    /// Dissertation 6.2: a leader steps down if it has not heard from a quorum for an election
+    /// timeout, so that its clients do not wait on a node that cannot serve them.
     pub(super) fn check_quorum(&mut self) {
         let Role::Leader(leader) = &self.role else { return };
         let now = self.now.monotonic_ms;

@@ -1,13 +1,15 @@
-//! A majority that is known to be dead: when a survivor may go on without being told to.
+//! Automatic recovery: deciding when a majority is provably dead, so that a survivor can recover
+//! without an operator.
 //!
-//! A silent voter proves nothing. But where a process without a cluster answers at the very address
-//! of a voter, the one that had the address before is dead, and so is every member that was ever
-//! reached there. If that holds of all voters but the survivors, nobody else can have the data, and
-//! the survivor with the longest log may go on alone ([`Raft::force_recover`]), once all others
-//! that live have made way for it.
+//! An unresponsive voter may just be partitioned. But if a fresh process (one that is not in any
+//! cluster) answers at a voter's address, then that voter is dead, as is every member that ever
+//! used the address. If this holds for all voters except the survivors, no other node can have the
+//! data. The survivor with the longest log may then continue alone ([`Raft::force_recover`]), once
+//! all other survivors have yielded to it.
 //!
-//! This requires stable addresses: a member must never have been reached under another address than
-//! its own, and no two processes under one. An operator who cannot promise that must not use it.
+//! This requires stable addresses: a member must only ever be reachable at its own address, and two
+//! processes must never share an address. Operators who cannot guarantee this must not enable
+//! automatic recovery.
 
 use thiserror::Error;
 
@@ -16,20 +18,21 @@ use super::quorum::is_quorum;
 use super::recovery::LogId;
 use super::types::{Boot, Member, MemberId};
 
-/// The process that answers at the address of a voter.
+/// The result of a liveness probe sent to a voter's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Witness {
-    /// There is no answer, or none that says whose it is.
+    /// No answer, or an answer that does not identify the process.
     Silent,
-    /// The voter itself.
+    /// The voter itself answered.
     Itself,
-    /// Another process, which belongs to no cluster.
+    /// A different process answered, and it is not in any cluster.
     Fresh(Boot),
-    /// Another process, which belongs to a cluster: that of the voter may live.
+    /// A different process answered, and it is in a cluster, so the voter's cluster may still be
+    /// running.
     Member,
 }
 
-/// Why a survivor does not go on by itself.
+/// Why a survivor cannot recover automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 pub enum Doubt {
     #[error("the quorum is not lost")]
@@ -48,7 +51,7 @@ pub enum Doubt {
     MadeWay(MemberId),
 }
 
-/// Why a survivor does not make way for another one.
+/// Why a survivor refuses to yield to another survivor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 pub enum Objection {
     #[error("the quorum is not lost")]
@@ -60,7 +63,8 @@ pub enum Objection {
 }
 
 impl Raft {
-    /// All other members that may have a vote, as far as this one knows: each needs a [`Witness`].
+    /// All other members that may be voters, as far as this member knows. Each must be probed
+    /// ([`Witness`]).
     pub fn other_voters(&self) -> Vec<Member> {
         let mut voters: Vec<Member> = Vec::new();
         for configuration in self.possible_configurations() {
@@ -74,13 +78,13 @@ impl Raft {
         voters
     }
 
-    /// Whether this member may go on alone, by the answers at the addresses of all
-    /// [`other_voters`](Self::other_voters) in two rounds, the second of which began when the first
-    /// was over. Returns those that live; each must [make way](Self::make_way_for) first.
+    /// Decides whether this member may recover alone, given two rounds of probes of all
+    /// [`other_voters`](Self::other_voters). The second round must start after the first has
+    /// finished. Returns the other survivors, each of which must [yield](Self::make_way_for) first.
     ///
-    /// Two rounds, since a process that was fresh when it was asked may have joined a cluster that
-    /// lives before the next one was asked. A process that is fresh in both was fresh all the time
-    /// between, so there is a moment at which all were.
+    /// One round is not enough: a process that was fresh when probed may join a running cluster
+    /// before the next one is probed. A process that is fresh in both rounds was fresh in between,
+    /// so there was an instant at which all of them were fresh.
     pub fn judge(
         &self,
         before: &[(MemberId, Witness)],
@@ -116,12 +120,12 @@ impl Raft {
         }
     }
 
-    /// Lets another survivor, whose log ends with `last`, go on alone. As long as that one lives,
-    /// this one does not go on by itself.
+    /// Yields to another survivor, whose log ends at `last`, so that it can recover alone. This
+    /// member will not recover automatically while that survivor is alive.
     ///
-    /// The longer log goes first, and of equal ones that of the older member. Each of two that
-    /// would go on needs the consent of the other, and a member that has given it does not go on:
-    /// so at most one does, whatever else they know.
+    /// The longer log wins, and the older member wins a tie. Each of two competing survivors needs
+    /// the other's consent, and a member that has consented does not recover. So at most one
+    /// recovers, whatever else each of them knows.
     pub fn make_way_for(&mut self, id: MemberId, last: LogId) -> Result<(), Objection> {
         if !self.is_quorum_lost() {
             return Err(Objection::QuorumNotLost);

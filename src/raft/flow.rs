@@ -1,10 +1,10 @@
-//! Flow control: a leader takes no more batches than its slowest voter keeps up with.
+//! Flow control: the leader accepts batches no faster than its slowest voter can replicate them.
 //!
-//! A quorum alone could run away from the others for as long as clients write. A voter that is left
-//! behind further than the log reaches needs a snapshot, and its own clients never learn what
-//! became of the commands that the snapshot stands for. So batches wait here, in the order in which
-//! they came, while a voter that answers lacks too much. A voter that does not answer, whose link
-//! is broken, or that is getting a snapshot already, holds up nobody.
+//! Under sustained writes, a quorum could get arbitrarily far ahead of the other voters. A voter
+//! that falls behind the start of the log needs a snapshot, and its clients never learn the outcome
+//! of the commands that the snapshot covers. So batches are queued here, in arrival order, while a
+//! responsive voter lags too far. A voter that is unresponsive, disconnected or already receiving a
+//! snapshot does not block anything.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,7 @@ use super::progress::{Progress, ProgressState};
 use super::role::Role;
 use super::types::{EntryBody, Index, MemberId, Payload, Seq, Stream};
 
-/// A batch of another member that waits for its place in the log.
+/// A forwarded batch that is waiting to be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct HeldBatch {
     origin: MemberId,
@@ -22,31 +22,31 @@ struct HeldBatch {
     payload: Payload,
 }
 
-/// The batches that a leader holds back. Bounded by what each origin forwards ahead of its commit,
-/// and empty unless this leads.
+/// The batches that the leader is holding back. Bounded by each origin's window of uncommitted
+/// batches. Empty unless this member is the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Flow {
-    /// Every voter that answers must have acknowledged the log up to here.
+    /// Every responsive voter must have acknowledged the log up to this index.
     hold_below: Index,
     held: VecDeque<HeldBatch>,
 }
 
 impl Flow {
-    /// Drops the held batches: their origins send them again, to the next leader.
+    /// Drops the held batches. Their origins resend them to the next leader.
     pub(crate) fn forget_held(&mut self) {
         self.held.clear();
     }
 }
 
 impl Raft {
-    /// From now on a leader appends batches only while each voter that answers has acknowledged the
-    /// log up to `index`.
+    /// Makes the leader append batches only while every responsive voter has acknowledged the log
+    /// up to `index`.
     pub fn hold_below(&mut self, index: Index) {
         self.dirty |= index < self.flow.hold_below;
         self.flow.hold_below = index;
     }
 
-    /// Whether a voter that answers lacks too much of the log.
+    /// Whether a responsive voter lags too far behind.
     pub(super) fn is_held(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let answers_since = |peer: &Progress| {
@@ -61,7 +61,7 @@ impl Raft {
         })
     }
 
-    /// Appends a batch of another member, or keeps it until the voters have caught up.
+    /// Appends a forwarded batch, or holds it until the voters have caught up.
     ///
     /// Precondition: `seq` follows [`Self::last_taken`].
     pub(super) fn take_batch(
@@ -79,21 +79,20 @@ impl Raft {
         }
     }
 
-    /// The last batch of a stream that is in the log or waits for its place there.
+    /// The last sequence number of a proposal queue that has been appended or is being held.
     pub(super) fn last_taken(&self, origin: MemberId, stream: Stream) -> Seq {
         let mut held = self.flow.held.iter().rev();
         let last = held.find(|batch| (batch.origin, batch.stream) == (origin, stream));
         last.map_or_else(|| self.watermarks.get(origin, stream), |batch| batch.seq)
     }
 
-    /// Appends the held batches, once no voter holds them up any more.
+    /// Appends the held batches once all voters have caught up.
     pub(super) fn release_held(&mut self) {
         if self.flow.held.is_empty() || !self.accepts_proposals() || self.is_held() {
             return;
         }
         for HeldBatch { origin, stream, seq, payload } in std::mem::take(&mut self.flow.held) {
-            // A member that was removed meanwhile has no watermarks any more to compare its numbers
-            // with.
+            // A member that has since been removed has no watermarks left to deduplicate against.
             if self.configuration().member(origin).is_some() {
                 self.append(EntryBody::Batch { origin, stream, seq, payload });
             }

@@ -1,8 +1,8 @@
-//! The log in memory: a run of entries behind the snapshot that stands for everything before them.
+//! The in-memory log: the entries that follow the latest snapshot.
 //!
-//! It knows nothing of leaders, peers or commitment: its caller never truncates what is committed
-//! and never compacts what is not. Invariants: the entries follow each other without a gap from
-//! `snapshot_index + 1` on, and their terms never decrease.
+//! It knows nothing about leaders, peers or commits; the caller must never truncate committed
+//! entries or compact uncommitted ones. Invariants: entries are contiguous starting at
+//! `snapshot_index + 1`, and their terms never decrease.
 
 use std::collections::VecDeque;
 
@@ -19,7 +19,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// An empty log behind a snapshot that ends with (`index`, `term`); (0, 0) is no snapshot.
+    /// An empty log after a snapshot that ends at (`index`, `term`). (0, 0) means no snapshot.
     pub(crate) fn after_snapshot(index: Index, term: Term, at_ms: Millis) -> Self {
         Self {
             snapshot_index: index,
@@ -67,7 +67,7 @@ impl Log {
         self.entries.get(usize::try_from(offset).ok()?)
     }
 
-    /// The clock of the entry at `index`, as [`Self::term_at`] answers for terms.
+    /// The timestamp of the entry at `index`. Defined for the same range as [`Self::term_at`].
     pub(crate) fn at_ms_at(&self, index: Index) -> Option<Millis> {
         if index == self.snapshot_index {
             return Some(self.snapshot_at_ms);
@@ -75,16 +75,17 @@ impl Log {
         self.get(index).map(|entry| entry.at_ms)
     }
 
-    /// The entries after `index` and up to `through`. Precondition: both lie within the log.
+    /// The entries after `index`, up to and including `through`. Precondition: both are within the
+    /// log.
     pub(crate) fn range(&self, index: Index, through: Index) -> impl Iterator<Item = &Entry> {
         let start = (index.0 - self.snapshot_index.0) as usize;
         let end = (through.0 - self.snapshot_index.0) as usize;
         self.entries.range(start..end)
     }
 
-    /// Entries from `next` on for one request, with their bytes: at least one and else at most
-    /// `bytes_max`, and never more than a frame takes.
-    /// Precondition: `next` is in the log.
+    /// Collects the entries for one request, starting at `next`, and returns them with their total
+    /// size. Returns at least one entry, and otherwise stays within `bytes_max` and the frame
+    /// limit. Precondition: `next` is in the log.
     pub(crate) fn collect(&self, next: Index, bytes_max: usize) -> (Vec<Entry>, usize) {
         let start = (next.0 - self.snapshot_index.0 - 1) as usize;
         let (mut bytes, mut header_bytes) = (0, 0);
@@ -101,10 +102,10 @@ impl Log {
         (self.entries.range(start..start + count).cloned().collect(), bytes)
     }
 
-    /// The largest index at or before `index` whose term does not exceed `term`, and its term; the
-    /// end of the snapshot when there is none behind it.
+    /// The largest index at or before `index` whose term does not exceed `term`, along with its
+    /// term. Falls back to the end of the snapshot if no entry qualifies.
     ///
-    /// Either side of a failed consistency check skips whole terms this way (Raft 5.3, end).
+    /// After a failed consistency check, both sides use this to skip whole terms (end of Raft 5.3).
     pub(crate) fn last_not_after_term(&self, index: Index, term: Term) -> (Index, Term) {
         let upto = index.min(self.last_index());
         let considered = upto.0.saturating_sub(self.snapshot_index.0) as usize;
@@ -123,7 +124,7 @@ impl Log {
         self.entries.push_back(entry);
     }
 
-    /// Drops the entries from `index` on. Precondition: `index` is behind the snapshot.
+    /// Drops the entries from `index` onward. Precondition: `index` is after the snapshot.
     pub(crate) fn truncate(&mut self, index: Index) {
         assert!(index > self.snapshot_index, "a snapshot is never truncated");
         let keep = (index.0 - self.snapshot_index.0 - 1) as usize;
@@ -133,7 +134,7 @@ impl Log {
         }
     }
 
-    /// Drops the payloads of all batches from `index` on. The entries keep their places.
+    /// Clears the payloads of all batches from `index` onward. The entries keep their indexes.
     pub(crate) fn empty_batches_from(&mut self, index: Index) {
         for entry in self.entries.iter_mut().rev().take_while(|entry| entry.index >= index) {
             if let EntryBody::Batch { payload, .. } = &mut entry.body {
@@ -142,8 +143,8 @@ impl Log {
         }
     }
 
-    /// The first index such that the entries after it have at most `bytes` together. Walks over
-    /// these.
+    /// The lowest index such that the entries after it total at most `bytes`. Linear in the number
+    /// of those entries.
     pub(crate) fn index_before_tail(&self, bytes: usize) -> Index {
         let mut index = self.last_index();
         let mut tail = 0;
@@ -157,8 +158,8 @@ impl Log {
         index
     }
 
-    /// Drops the entries up to `through` and calls `dropped` with each. Precondition: `through` is
-    /// in the log or already compacted away.
+    /// Drops the entries up to `through`, calling `dropped` on each. Precondition: `through` is in
+    /// the log or already compacted.
     pub(crate) fn compact(&mut self, through: Index, mut dropped: impl FnMut(&Entry)) {
         assert!(through <= self.last_index(), "only what exists is compacted");
         while self.snapshot_index < through {

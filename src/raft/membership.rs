@@ -1,7 +1,7 @@
-//! Membership: who is admitted, promoted, swapped and removed (dissertation 4).
+//! Membership changes: admission, promotion, replacement and removal (dissertation 4).
 //!
-//! One change at a time, each an entry that counts from when it is appended. Voters change only
-//! through a joint configuration, which whichever leader is in office brings to its end.
+//! Only one change runs at a time, and it takes effect as soon as its entry is appended. Voters
+//! change only through joint consensus, and whichever member is leader completes the change.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::role::{Leader, Role};
 use super::types::{Applicant, Configuration, EntryBody, Index, Member, MemberId, Millis};
 use super::{MEMBERS_MAX, Raft};
 
-// A leader marks its peers by the bits of a word, those that are leaving included.
+// The leader tracks its peers, including departing ones, in a 64-bit mask.
 const _: () = assert!(MEMBERS_MAX <= u64::BITS as usize);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
@@ -29,7 +29,8 @@ pub enum MembershipError {
     NoEntryOfOwnTerm,
     #[error("no such member")]
     UnknownMember,
-    /// The member counts as alive for `free_in_ms` more, and for longer if it is heard again.
+    /// The member that has this node name counts as alive for another `free_in_ms`, or longer if it
+    /// responds again.
     #[error("member {member} of this slot is alive")]
     SlotAlive { member: MemberId, free_in_ms: Millis },
     #[error("this slot is an observer's: remove member {member} first")]
@@ -45,10 +46,10 @@ pub enum MembershipError {
 }
 
 impl Raft {
-    /// Adds a process as a learner. The index returned is its member id as soon as the entry is
-    /// committed, and not before: until then another process may still get that id.
+    /// Adds a process as a learner. The returned index becomes its member id once the entry is
+    /// committed. Until then, the id may still go to another process.
     ///
-    /// A process that asks again, with the same boot, gets the same answer.
+    /// Idempotent: a repeated request with the same incarnation id gets the same answer.
     pub fn admit(&mut self, applicant: Applicant) -> Result<Index, MembershipError> {
         if !self.is_leader() {
             return Err(MembershipError::NotLeader { leader: self.leader_id() });
@@ -63,8 +64,8 @@ impl Raft {
             if let Some(free_in_ms) = self.alive_for_ms(member.id) {
                 return Err(MembershipError::SlotAlive { member: member.id, free_in_ms });
             }
-            // The operator counts on each slot to stay what it is: only an explicit removal makes a
-            // voter's slot an observer's or the other way round.
+            // Operators rely on each node name keeping its role. Switching a name between voter and
+            // observer requires an explicit removal.
             let member_id = member.id;
             match (member.observer, applicant.observer) {
                 (true, false) => return Err(MembershipError::ObserverSlot { member: member_id }),
@@ -73,9 +74,9 @@ impl Raft {
             }
         }
         let mut next = Configuration::clone(active);
-        // An older life of the slot that is still a learner was never counted, so it is dropped
-        // here. One that is a voter is dropped by the joint change that promotes its successor. If
-        // the configuration is full, dead learners make room, too.
+        // An earlier incarnation that is still a learner never counted toward a quorum, so it is
+        // removed here. One that is a voter is removed by the joint change that promotes its
+        // replacement. If the configuration is full, dead learners are removed too.
         let is_full = next.members.len() >= MEMBERS_MAX;
         let is_stale = |m: &&Member| {
             next.is_learner(m.id) && (m.slot == applicant.slot || is_full && self.is_dead(m.id))
@@ -88,12 +89,12 @@ impl Raft {
         }
         let id = MemberId(self.log.last_index().0 + 1);
         next.learners.push(id);
-        // Ids grow, so the members stay sorted.
+        // Ids increase, so the members stay sorted.
         next.members.push(applicant.admitted(id));
         Ok(self.append(EntryBody::Configuration(Arc::new(next))))
     }
 
-    /// Removes a voter or a learner. The index is that of the entry that begins the change.
+    /// Removes a voter or a learner. Returns the index of the entry that starts the change.
     pub fn remove(&mut self, id: MemberId) -> Result<Index, MembershipError> {
         if !self.is_leader() {
             return Err(MembershipError::NotLeader { leader: self.leader_id() });
@@ -113,8 +114,7 @@ impl Raft {
             }
             next.voters.retain(|voter| *voter != id);
             if !self.is_reachable(&next.voters) {
-                // Voters that have ended are dropped with it, so that they do not hold the others
-                // up.
+                // Also remove voters that have exited, so that they do not block the rest.
                 next.voters.retain(|voter| !self.has_ended(*voter));
             }
             if !self.is_reachable(&next.voters) {
@@ -125,16 +125,17 @@ impl Raft {
         Ok(self.append(EntryBody::Configuration(Arc::new(next))))
     }
 
-    /// Whether a change may begin. Precondition: this leads.
+    /// Checks whether a membership change may start. Precondition: this member is the leader.
     pub(super) fn check_change(&self) -> Result<(), MembershipError> {
         if self.transfer.is_some() {
             return Err(MembershipError::TransferInProgress);
         }
-        // Without it a change of a former term could still commit beside this one (Ongaro 2015).
+        // Otherwise a change from an earlier term could still commit alongside this one (Ongaro
+        // 2015).
         if !self.has_committed_own_term() {
             return Err(MembershipError::NoEntryOfOwnTerm);
         }
-        // Replacing the victims of a fatal entry would keep the cluster crashing for ever.
+        // Replacing the nodes killed by a fatal entry would keep the cluster in a crash loop.
         if self.rear_guard.is_on && self.is_on_probation() {
             return Err(MembershipError::NoEntryOfOwnTerm);
         }
@@ -148,9 +149,9 @@ impl Raft {
         matches!(&self.role, Role::Leader(leader) if leader.noop_index <= self.commit_index)
     }
 
-    /// How much longer `id` counts as a running process: it was alive within twice the longest
-    /// election timeout, or this leader has not been in office for long enough to tell. `None`: it
-    /// does not count as one, or has said that it ends and is gone.
+    /// How much longer `id` counts as alive. It does if it responded within twice the maximum
+    /// election timeout, or if this leader was elected too recently to know. `None` if it does not
+    /// count as alive, or has announced its shutdown and disconnected.
     fn alive_for_ms(&self, id: MemberId) -> Option<Millis> {
         if self.has_ended(id) {
             return None;
@@ -174,7 +175,7 @@ impl Raft {
         until.checked_sub(now).filter(|left| *left > 0)
     }
 
-    /// Whether a majority of `voters` was heard within an election timeout, and has not ended.
+    /// Whether a majority of `voters` responded within the election timeout and has not exited.
     fn is_reachable(&self, voters: &[MemberId]) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let now = self.now.monotonic_ms;
@@ -186,7 +187,7 @@ impl Raft {
         })
     }
 
-    /// Brings the leader's peers in line with the active configuration.
+    /// Updates the leader's peer list to match the active configuration.
     pub(super) fn sync_peers(&mut self) {
         let (now, next_index) = (self.now.monotonic_ms, self.log.last_index().next());
         let (_, configuration) =
@@ -205,7 +206,7 @@ impl Raft {
         }
     }
 
-    /// A peer has acknowledged more, or again.
+    /// Handles an acknowledgement from a peer, whether or not it is new.
     pub(super) fn on_peer_advanced(&mut self, id: MemberId) {
         if self.transfer.is_some() {
             self.urge_transfer();
@@ -214,9 +215,9 @@ impl Raft {
         }
     }
 
-    /// Dissertation 4.2.1: a learner has caught up when a round, which replicates what was
-    /// committed at its begin, took less than an election timeout: then it cannot hold up commits
-    /// for longer than an election would.
+    /// Dissertation 4.2.1: each catch-up round replicates what was committed when the round began.
+    /// A learner has caught up when a round takes less than an election timeout, because it then
+    /// cannot delay commits for longer than an election would.
     fn consider_promotion(&mut self, id: MemberId) {
         let now = self.now.monotonic_ms;
         let timeout = self.config.election_timeout_ms;
@@ -235,8 +236,8 @@ impl Raft {
         }
     }
 
-    /// Makes a learner a voter, and in the same change drops the voter whose place it takes: there
-    /// is never a moment with both or with neither.
+    /// Promotes a learner and removes the voter it replaces in a single change, so that the cluster
+    /// never has both or neither.
     fn promote(&mut self, id: MemberId) {
         if self.check_change().is_err() {
             return;
@@ -253,7 +254,7 @@ impl Raft {
         }
     }
 
-    /// Leaves a joint configuration once that is committed (dissertation 4.3).
+    /// Leaves the joint configuration once it is committed (dissertation 4.3).
     pub(super) fn advance_membership(&mut self) {
         if !self.accepts_proposals()
             || !self.has_committed_own_term()
@@ -269,8 +270,8 @@ impl Raft {
         self.append(EntryBody::Configuration(Arc::new(next)));
     }
 
-    /// Once a configuration is committed, the members that left it are told and forgotten, and a
-    /// leader that is not in it steps down (dissertation 4.2.2).
+    /// Once a configuration is committed, notifies the removed members and stops tracking them. A
+    /// leader that is not in the configuration steps down (dissertation 4.2.2).
     pub(super) fn dismiss_the_removed(&mut self) {
         let configuration_index = self.configuration_index();
         if configuration_index > self.released_index() {

@@ -1,5 +1,5 @@
-//! The messages between members. Each is addressed: `to` is a member id, and a node never answers
-//! for a member that it is not (see the rules of volatile identity in [`super`]).
+//! The messages that members exchange. Each is addressed to a member id (`to`), and a node never
+//! answers on behalf of another id (see volatile identity in [`super`]).
 
 use super::types::{Entry, Index, MemberId, Millis, Payload, Round, Seq, Stream, Term};
 
@@ -7,7 +7,7 @@ use super::types::{Entry, Index, MemberId, Millis, Payload, Round, Seq, Stream, 
 pub struct Message {
     pub from: MemberId,
     pub to: MemberId,
-    /// The sender's term; of a pre-vote request, the term it would campaign in.
+    /// The sender's term. In a pre-vote request, the term in which it would campaign.
     pub term: Term,
     pub body: Body,
 }
@@ -19,12 +19,12 @@ pub enum Body {
         last_index: Index,
         last_term: Term,
     },
-    /// On refusal `term` is the sender's own term, else the asked one.
+    /// The message's `term` is the requested term if granted, and the sender's own term otherwise.
     PreVoteResponse {
         granted: bool,
     },
-    /// Raft 5.2, 5.4.1. `transfer` overrides the rule that ignores candidates while a leader lives
-    /// (dissertation 3.10, 4.2.3).
+    /// Raft 5.2, 5.4.1. `transfer` overrides the rule that candidates are ignored while the leader
+    /// is alive (dissertation 3.10, 4.2.3).
     VoteRequest {
         last_index: Index,
         last_term: Term,
@@ -33,8 +33,8 @@ pub enum Body {
     VoteResponse {
         granted: bool,
     },
-    /// Raft 5.3. Without entries it is a heartbeat and a probe. `round` is the newest read round of
-    /// the leader when it was sent; its response confirms that round.
+    /// Raft 5.3. With no entries, it serves as a heartbeat and a probe. `round` is the leader's
+    /// latest read round, which the response confirms.
     AppendRequest {
         prev_index: Index,
         prev_term: Term,
@@ -42,60 +42,61 @@ pub enum Body {
         round: Round,
         entries: Vec<Entry>,
     },
-    /// The receiver's log equals the leader's up to `match_index`.
+    /// The follower's log matches the leader's up to `match_index`.
     AppendAccepted {
         match_index: Index,
         round: Round,
     },
-    /// The receiver has no entry `prev_index` of `prev_term`; it suggests to go on from
-    /// `hint_index`, whose term in its log is `hint_term` (the largest index at or before
-    /// `prev_index` whose term does not exceed the leader's `prev_term`).
+    /// The follower has no entry at `prev_index` with `prev_term`. It suggests retrying from
+    /// `hint_index`: the largest index at or before `prev_index` whose term (`hint_term`) does not
+    /// exceed `prev_term`.
     AppendRejected {
         prev_index: Index,
         hint_index: Index,
         hint_term: Term,
         round: Round,
     },
-    /// A batch of the sender's clients, for the leader to append.
+    /// A batch from the sender's clients, for the leader to append.
     Forward {
         stream: Stream,
         seq: Seq,
         payload: Payload,
     },
-    /// The leader's word on a stream of the receiver: the next sequence number that it will append.
-    /// Sent when a forwarded batch did not continue the stream.
+    /// The next sequence number that the leader expects on one of the receiver's proposal queues.
+    /// Sent when a forwarded batch arrives out of order.
     ForwardExpected {
         stream: Stream,
         expected: Seq,
     },
-    /// A follower asks for a read index. `id` grows with each request of the sender.
+    /// A follower asks for a read index. `id` increases with each request from that follower.
     ReadIndexRequest {
         id: u64,
     },
-    /// All reads of requests up to `id` may run once `index` is applied; `at_ms` is the leader's
-    /// clock when it confirmed.
+    /// The reads of all requests up to `id` may run once `index` is applied. `at_ms` is the
+    /// leader's clock at the time of confirmation.
     ReadIndexResponse {
         id: u64,
         index: Index,
         at_ms: Millis,
     },
-    /// Campaign at once (dissertation 3.10).
+    /// Start an election immediately (dissertation 3.10).
     TimeoutNow,
-    /// The receiver's next entries are compacted away: the leader is about to send it a snapshot
-    /// that ends with this entry.
+    /// The entries that the receiver needs have been compacted, so the leader is about to send a
+    /// snapshot that ends at this entry.
     SnapshotOffer {
         last_index: Index,
         last_term: Term,
     },
-    /// The receiver has installed the snapshot up to `last_index`.
+    /// The follower has installed the snapshot that ends at `last_index`.
     SnapshotInstalled {
         last_index: Index,
     },
-    /// The sender works on something that takes long, and says nothing else meanwhile.
+    /// A keepalive: the sender is running a long command and sends nothing else until it finishes.
     Busy {
-        /// Whether it is the leader of `term`.
+        /// Whether the sender is the leader of `term`.
         leads: bool,
-        /// What it knows to be committed. The others need not wait for it to run that, too.
+        /// The sender's commit index, so that the others can apply these entries without waiting
+        /// for it.
         commit_index: Index,
     },
 }

@@ -1,52 +1,58 @@
-//! Consensus without I/O: the Raft of Ongaro's dissertation for nodes that have no disk.
+//! Sans-I/O consensus: Raft as described in Ongaro's dissertation, adapted to diskless nodes.
 //!
-//! Owns the log, the term, the vote, the configuration, and the requests that this node's clients
-//! wait for.
-//! It must not know what a command is, nor read a clock, nor draw randomness of its own: time comes
-//! by [`Raft::set_now`], chance from [`Config::seed`], messages by [`Raft::step`]; what is to be
-//! done comes out of [`Raft::take_output`].
+//! This module owns the log, the term, the vote, the configuration, and the pending requests of
+//! this node's clients. It treats commands as opaque bytes, reads no clock and has no entropy
+//! source. Time comes in through [`Raft::set_now`], randomness through [`Config::seed`] and
+//! messages through [`Raft::step`]. All resulting work comes out of [`Raft::take_output`].
 //!
-//! # What the caller owes
-//! - Once per pass of its event loop: `set_now`, then `tick`, any number of `step`, `submit`,
-//!   `submit_read`..., then `take_output` if `has_output`. All that was submitted in a pass travels
-//!   in one message per peer; a read round is asked once for all reads of a pass.
-//! - Messages may be lost, delayed, doubled or reordered, but never altered, and the sender of a
-//!   message must be the one that its connection was bound to.
-//! - The caller bounds what it submits: all of it is held until it is committed or given up.
-//! - `compact` only through entries that were handed out, and only as far as it has a snapshot for
-//!   peers that fall behind.
-//! - For each of `snapshots_wanted`: have the peer load a snapshot and call
-//!   [`Raft::install_snapshot`], or report [`Raft::snapshot_failed`]. Do not compact past the
-//!   snapshot before the peer has reported it as installed: if that message were lost, the peer
-//!   would get heartbeats alone until its link is made anew.
+//! # The caller's obligations
+//! - On each pass of the event loop, call `set_now`, then `tick`, then any number of `step`,
+//!   `submit`, `submit_read` and so on, and finally `take_output` if `has_output`. Everything
+//!   submitted in one pass is sent as one message per peer, and all its reads share one read round.
+//! - Messages may be lost, delayed, duplicated or reordered, but never altered. A message's sender
+//!   must be the member that its connection is bound to.
+//! - Limit how much is submitted: every request stays in memory until it is committed or aborted.
+//! - Call `compact` only on entries that have been delivered as committed, and only as far as a
+//!   snapshot is available for lagging peers.
+//! - For each peer in `snapshots_wanted`, either have the peer load a snapshot and call
+//!   [`Raft::install_snapshot`], or call [`Raft::snapshot_failed`]. Do not compact past the
+//!   snapshot until the peer reports it as installed: if that report were lost, the peer would
+//!   receive only heartbeats until it reconnects.
 //!
-//! # What it is owed
-//! - Committed entries, each once, in order, the same on every member; those of this node's clients
-//!   with the ticket that they were submitted with. Every ticket ends exactly once: with its entry,
-//!   with a [`ReadReady`], or given up with a reason.
-//! - A [`ReadReady`] index that covers every write acknowledged anywhere before the read came.
-//! - No message of a peer, however absurd, makes it panic. Its own invariants are asserted: a wrong
-//!   node stops, the cluster goes on.
+//! # Guarantees
+//! - Committed entries are delivered exactly once, in order, and are identical on every member.
+//!   Entries from this node's clients carry the ticket they were submitted with. Every ticket is
+//!   resolved exactly once: by its entry, by a [`ReadReady`], or by being aborted with a reason
+//!   ([`GivenUp`]).
+//! - A [`ReadReady`] index covers every write that any node acknowledged before the read was
+//!   submitted.
+//! - No peer message, however malformed, causes a panic. Internal invariants are asserted, so a
+//!   faulty node stops while the cluster continues.
 //!
 //! # Volatile identity
-//! A process that restarts has forgotten its vote and its log, so it never acts as its former self:
-//! each life is a new member, whose id is the index of the entry that admitted it.
+//! A restarted process has lost its vote and its log, so it never reuses its old identity. Each
+//! incarnation is a new member, whose id is the index of the entry that admitted it.
 //!
-//! Nodes that found a cluster together have the first ids, in a log that begins alike on all of
-//! them ([`Raft::found`]). A survivor that goes on by force ([`Raft::force_recover`]) keeps its id
-//! and its log under the id of a new cluster, which its caller binds all links to.
+//! Nodes that bootstrap a cluster together get the first ids and start with identical logs
+//! ([`Raft::found`]). A survivor of a forced recovery ([`Raft::force_recover`]) keeps its id and
+//! its log, but the caller binds all its links to a new cluster id.
 //!
-//! # Who serves
-//! Voters and observers have clients; a process that joins, and a learner that is to become a
-//! voter, have none: what is submitted to one is given up at once, and a leader takes nothing from
-//! it. An observer is a learner for good. It is never promoted and never counted, so it may be slow
-//! or away without anybody waiting for it; its reads ask the leader for a read index and its
-//! batches are numbered as everybody's are. A slot is a voter's or an observer's until its member
-//! is removed.
+//! # Which members serve clients
+//! Only voters and observers serve clients. On a joining process, or a learner awaiting promotion,
+//! submitted requests are aborted immediately, and the leader accepts none from it. An observer is
+//! a permanent learner. It is never promoted and never counts toward a quorum, so it can be slow or
+//! offline without delaying anyone. Like any follower, it gets read indexes from the leader and
+//! numbers its batches. A node name belongs to either a voter or an observer until its member is
+//! removed.
 //!
-//! # How it works
-//! States, messages, the rules for each event, why they are right, and where they deviate from the
-//! dissertation: [`specification`].
+//! # Specification and terms
+//! The [`specification`] covers the state, the messages, the rules for each event, the correctness
+//! argument, and the deviations from the dissertation.
+//!
+//! Some names in this API need translating: a *slot* is a stable node name (not a hash slot), a
+//! *boot* is the incarnation id of a process, a *stream* is a queue of proposals from one member,
+//! to *found* a cluster is to bootstrap it, a request that is *given up* is aborted, and an entry
+//! is *handed out* when it is delivered to the caller as committed.
 #![forbid(unsafe_code)]
 
 mod announcement;
@@ -116,28 +122,29 @@ pub use snapshot::SnapshotState;
 pub use status::{PeerStatus, Status};
 pub use transfer::TransferError;
 
-/// Terms, indexes and clocks beyond this are nonsense: refusing them keeps every addition, here and
-/// where entries are applied, from overflowing.
+/// Terms, indexes and timestamps above this are rejected as invalid, so that arithmetic on them
+/// cannot overflow here or in the state machine.
 const NUMBER_MAX: u64 = 1 << 62;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
-    /// T. Time-outs are drawn from T up to 2T.
+    /// The base election timeout T. Actual timeouts are randomized between T and 2T.
     pub election_timeout_ms: Millis,
     pub heartbeat_interval_ms: Millis,
-    /// Bytes of entries of one AppendRequest.
+    /// Maximum size of the entries in one AppendRequest.
     pub append_bytes_max: usize,
-    /// AppendRequests sent ahead of their acknowledgement, per peer.
+    /// Maximum number of unacknowledged AppendRequests per peer.
     pub inflight_messages_max: usize,
-    /// Bytes sent ahead, per peer, and forwarded ahead of their commit, per stream.
+    /// Maximum unacknowledged bytes per peer, and maximum forwarded but uncommitted bytes per
+    /// proposal queue.
     pub inflight_bytes_max: usize,
-    /// A request that has waited for this long is given up, whether there is a leader or not.
+    /// Requests are aborted after waiting this long, whether or not there is a leader.
     pub no_leader_timeout_ms: Millis,
     pub seed: u64,
 }
 
-/// The clocks of the machine, as the caller read them. For [`Raft::set_now`], `unix_ms` is the time
-/// of the log, as its [`LogClock`] tells it.
+/// The caller's clock readings. For [`Raft::set_now`], `unix_ms` is the log time from the caller's
+/// [`LogClock`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Now {
     pub monotonic_ms: Millis,
@@ -154,31 +161,31 @@ pub struct Raft {
     term: Term,
     voted_for: Option<MemberId>,
     role: Role,
-    /// When an election begins, unless this is a leader.
+    /// When to start an election. Unused on a leader.
     election_deadline_ms: Millis,
-    /// Set when the connection to the leader broke, until a leader is known or a number of
-    /// campaigns were in vain.
+    /// Set from losing the connection to the leader until a new leader is known or the fast retries
+    /// run out.
     succession: Option<election::Succession>,
-    /// When the leader of this term last sent something.
+    /// When the last message from the current leader arrived.
     leader_contact_ms: Millis,
-    /// When the leader of this term was last heard again after a gap. Its messages from before the
-    /// gap may still arrive then.
+    /// When contact with the current leader last resumed after a gap. Delayed messages from before
+    /// the gap may still arrive around then.
     contact_regained_ms: Option<Millis>,
-    /// Since when the leader has said nothing but that it is busy.
+    /// When the leader started sending nothing but keepalives.
     leader_busy_since_ms: Option<Millis>,
-    /// Since when no leader is known.
+    /// When this member became leaderless.
     leaderless_ms: Option<Millis>,
-    /// The members heard since then, and when each was last heard.
+    /// The members heard from while leaderless, with the time of each one's last message.
     heard_leaderless: Vec<(MemberId, Millis)>,
     log: Log,
     /// Invariant: within the log, never decreases.
     commit_index: Index,
     /// Invariant: handed_out_index <= commit_index.
     handed_out_index: Index,
-    /// The configuration in force at the start of the log, then those in the log, oldest first. The
-    /// last one is active. Invariant: not empty, indexes increase.
+    /// The configuration in effect at the start of the log, followed by those in the log, oldest
+    /// first. The last one is active. Invariant: not empty, and indexes increase.
     configurations: Vec<(Index, Arc<Configuration>)>,
-    /// The last sequence numbers of all streams at the start of the log, and at its end.
+    /// The last sequence number of every proposal queue, at the start and at the end of the log.
     watermarks_base: Watermarks,
     watermarks: Watermarks,
     origin: Origin,
@@ -186,38 +193,38 @@ pub struct Raft {
     patience: Patience,
     flow: Flow,
     transfer: Option<Transfer>,
-    /// Members whose processes are about to end, or have ended.
+    /// Members that have announced their shutdown.
     ending: Vec<departure::Ending>,
-    /// Other survivors of a lost quorum that this member lets go on in its place.
+    /// Other survivors of a quorum loss to which this member has yielded recovery.
     made_way_for: Vec<MemberId>,
-    /// A voter that is silent for this long counts as dead; `None`: silence proves nothing.
+    /// A voter that is unresponsive for this long counts as dead. `None` disables this.
     drop_silent_after_ms: Option<Millis>,
-    /// Up to here the log is known to equal that of the leader of this term.
+    /// The log is known to match the current leader's up to this index.
     verified_index: Index,
-    /// The acknowledgement that this follower owes the leader of this term.
+    /// The acknowledgement waiting to be sent to the current leader.
     unacknowledged: Option<replication::Acknowledgement>,
-    /// Streams whose origin is told the next number that this leader takes, once per pass.
+    /// Proposal queues whose origin must be sent a `ForwardExpected` at the end of this pass.
     expected_owed: Vec<(MemberId, Stream)>,
-    /// While it leads, it tells members that do not answer of no further commit.
+    /// Whether, as leader, this member withholds new commit indexes from unresponsive members.
     withholds_commits: bool,
     /// See [`Raft::count_readers`].
     counts_readers: bool,
     /// See [`Raft::await_receipts`].
     awaited: Vec<MemberId>,
-    /// Up to here this member acts on entries while it follows.
+    /// As a follower, this member may act on entries up to this index. See [`Raft::settled_index`].
     settled_index: Index,
-    /// A commit index that it was told of and has yet to reach; 0: none.
+    /// A commit index received from the leader that this member has not reached yet, or 0.
     settling: Index,
-    /// The first commit index that a leader told this member, which it had to catch up to.
+    /// The first commit index received from a leader, which is this member's catch-up target.
     told_commit_index: Option<Index>,
     rear_guard: RearGuard,
-    /// Something happened since the last output.
+    /// Whether anything has happened since the last output was taken.
     dirty: bool,
     out: Output,
 }
 
 impl Raft {
-    /// Creates a cluster of one voter, whose admission is entry 1. It leads at once.
+    /// Creates a single-voter cluster. Entry 1 admits the voter, which becomes leader immediately.
     ///
     /// Precondition: `member.id` is 1.
     pub fn bootstrap(config: Config, member: Member, now: Now) -> Self {
@@ -235,7 +242,7 @@ impl Raft {
         raft
     }
 
-    /// A member that was admitted as `id` and has an empty log.
+    /// Creates a member with an empty log that was admitted as `id`.
     pub fn join(config: Config, id: MemberId, now: Now) -> Self {
         assert!(!id.is_none(), "only an admitted process takes part");
         Self::new(config, id, now)
@@ -292,14 +299,14 @@ impl Raft {
         raft
     }
 
-    /// Tells the time. Entries get `now.unix_ms`, which comes from the caller's [`LogClock`]. An
-    /// earlier monotonic time than before changes nothing.
+    /// Sets the current time. Entries are stamped with `now.unix_ms`, which comes from the caller's
+    /// [`LogClock`]. A monotonic time that goes backwards is ignored.
     pub fn set_now(&mut self, now: Now) {
         self.now.monotonic_ms = self.now.monotonic_ms.max(now.monotonic_ms);
         self.now.unix_ms = now.unix_ms;
     }
 
-    /// Does what is due at the time last told.
+    /// Runs the timers that are due at the time last passed to [`Self::set_now`].
     pub fn tick(&mut self) {
         match self.role {
             Role::Leader(_) => self.tick_leader(),
@@ -310,13 +317,14 @@ impl Raft {
         self.tick_waiting();
     }
 
-    /// Takes a message of a peer. Messages that make no sense are ignored.
+    /// Handles a message from a peer. Invalid messages are ignored.
     pub fn step(&mut self, message: Message) {
         let Message { from, to, term, body } = message;
         if to != self.id || from == self.id || from.is_none() {
             return;
         }
-        // A leader that has removed itself tells its successor so once the removal is committed.
+        // A leader that removed itself sends `TimeoutNow` to its successor after the removal
+        // commits.
         let is_farewell = matches!(body, Body::TimeoutNow) && self.leader_id() == Some(from);
         if self.is_removed(from) && !is_farewell {
             return;
@@ -381,18 +389,18 @@ impl Raft {
         }
     }
 
-    /// The connection to `id` broke.
+    /// Reports that the connection to `id` was lost.
     pub fn peer_unreachable(&mut self, id: MemberId) {
         self.note_connection(id, true);
         if let Some(peer) = self.peer_mut(id) {
             peer.unreachable();
-            // Batches may have waited for this peer.
+            // Flow control may have been holding batches for this peer.
             self.dirty = true;
         }
         if let Role::Leader(leader) = &mut self.role
             && leader.rounds.is_waiting()
         {
-            // The rounds may have waited for this peer: all are asked to confirm them.
+            // Read rounds may have been waiting for this peer, so ask all peers to confirm them.
             leader.peers.iter_mut().for_each(|peer| peer.owed = true);
             self.dirty = true;
         }
@@ -402,7 +410,7 @@ impl Raft {
         }
     }
 
-    /// A new connection to `id` was made: messages on their way over the old one are lost.
+    /// Reports a new connection to `id`. Messages in flight on the old connection are lost.
     pub fn peer_connected(&mut self, id: MemberId) {
         self.dirty = true;
         self.note_connection(id, false);
@@ -417,9 +425,9 @@ impl Raft {
         }
     }
 
-    /// Submits a batch of this node's clients, to be appended after those submitted before on
-    /// `stream`.
-    /// Given up at once by a member that [may not serve](Self::may_serve).
+    /// Submits a batch from this node's clients. It is appended after earlier batches on the
+    /// proposal queue `stream`, or aborted immediately if this member [cannot serve
+    /// clients](Self::may_serve).
     pub fn submit(&mut self, stream: Stream, ticket: Ticket, payload: Payload) {
         self.dirty = true;
         if !self.may_serve() {
@@ -428,8 +436,8 @@ impl Raft {
         self.origin.submit(stream, ticket, payload, self.patience.awake_ms);
     }
 
-    /// Asks for a read index that covers every write acknowledged before this call. Given up at
-    /// once by a member that [may not serve](Self::may_serve).
+    /// Requests a read index that covers every write acknowledged before this call. The request is
+    /// aborted immediately if this member [cannot serve clients](Self::may_serve).
     pub fn submit_read(&mut self, stream: Stream, ticket: Ticket) {
         self.dirty = true;
         if !self.may_serve() {
@@ -443,14 +451,14 @@ impl Raft {
         self.out.given_up.push(GivenUp { stream, ticket, reason });
     }
 
-    /// Whether this member may have clients: as far as it knows, it is a voter or an observer. One
-    /// that joins, and a learner that is to become a voter, may not; nor one that was removed.
+    /// Whether this member may serve clients, that is, it believes it is a voter or an observer.
+    /// False for a joining process, a learner awaiting promotion, and a removed member.
     pub fn may_serve(&self) -> bool {
         self.possible_configurations().any(|configuration| configuration.may_serve(self.id))
     }
 
-    /// The first commit index that a leader told this member; until it has got that far it is still
-    /// catching up. `None`: it has heard no leader yet.
+    /// The first commit index received from a leader. The member is catching up until it reaches
+    /// this index. `None` if it has not heard from a leader yet.
     pub fn told_commit_index(&self) -> Option<Index> {
         self.told_commit_index
     }
@@ -459,14 +467,15 @@ impl Raft {
         self.told_commit_index.get_or_insert(commit_index);
     }
 
-    /// Appends an entry that does nothing but move the clock on. Does nothing unless this leads.
+    /// Appends an entry that only advances the log clock. Does nothing unless this member is the
+    /// leader.
     pub fn tick_entry(&mut self) {
         if self.accepts_proposals() {
             self.append(EntryBody::Tick);
         }
     }
 
-    /// Drops the log up to `through`. Precondition: it was handed out as committed.
+    /// Compacts the log up to `through`. Precondition: that entry has been delivered as committed.
     pub fn compact(&mut self, through: Index) {
         assert!(through <= self.handed_out_index, "only what was handed out is compacted");
         if through <= self.log.snapshot_index() {
@@ -478,14 +487,13 @@ impl Raft {
         self.configurations.drain(..start - 1);
     }
 
-    /// Takes over new settings; a time-out that is running keeps its length. The seed has no effect
-    /// any more.
+    /// Applies new settings. Running timeouts keep their length, and the new seed is ignored.
     pub fn set_config(&mut self, config: Config) {
         self.config = config;
     }
 
-    /// Starts the random numbers anew. For searches of the state space: members that differ only in
-    /// the numbers drawn so far become equal.
+    /// Reseeds the random number generator. Model checkers use this to merge states that differ
+    /// only in the generator's state.
     pub fn reseed(&mut self, seed: u64) {
         self.rng = Random::new(seed);
     }
@@ -498,7 +506,7 @@ impl Raft {
         matches!(self.role, Role::Leader(_))
     }
 
-    /// The leader of this term, as far as this member knows; itself when it leads.
+    /// The current term's leader, if known. This may be the member itself.
     pub fn leader_id(&self) -> Option<MemberId> {
         match self.role {
             Role::Leader(_) => Some(self.id),
@@ -515,12 +523,12 @@ impl Raft {
         self.commit_index
     }
 
-    /// The configuration in force: the latest in the log, committed or not.
+    /// The active configuration: the latest one in the log, committed or not.
     pub fn configuration(&self) -> &Arc<Configuration> {
         &self.active().1
     }
 
-    /// The entry at `index`, while the log holds it.
+    /// The entry at `index`, if it is still in the log.
     pub fn entry(&self, index: Index) -> Option<&Entry> {
         self.log.get(index)
     }
@@ -529,12 +537,12 @@ impl Raft {
         self.configurations.last().expect("invariant: there is always a configuration")
     }
 
-    /// The index of the entry that made the active configuration.
+    /// The index of the entry that contains the active configuration.
     fn configuration_index(&self) -> Index {
         self.active().0
     }
 
-    /// The configurations that may count: the last committed one and all later ones.
+    /// The configurations that may be in effect: the last committed one and all later ones.
     fn possible_configurations(&self) -> impl Iterator<Item = &Configuration> {
         let committed = self.configurations.partition_point(|(at, _)| *at <= self.commit_index);
         let possible = &self.configurations[committed.saturating_sub(1)..];
@@ -545,8 +553,9 @@ impl Raft {
         self.configuration_index() <= self.commit_index
     }
 
-    /// Whether `id` was a member once and a committed configuration no longer names it. Ids are
-    /// indexes of admissions, so one below a committed configuration cannot be yet to come.
+    /// Whether `id` is a former member that a committed configuration no longer includes. An id is
+    /// the index of its admission entry, so an id below that configuration's index cannot belong to
+    /// a future member.
     fn is_removed(&self, id: MemberId) -> bool {
         if self.configuration().member(id).is_some() {
             return false;

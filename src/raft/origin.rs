@@ -1,10 +1,11 @@
-//! Exactly once: the batches that this node's clients wait for, and the sequence numbers that the
-//! log already holds.
+//! Exactly-once proposals: this node's pending batches, and the sequence numbers already in the
+//! log.
 //!
-//! [`Origin`] keeps the outstanding batches of each stream in order. The sequence number of a batch
-//! is drawn when it is first sent, so that one which was never sent can be given up without leaving
-//! a gap. [`Watermarks`] is the last appended number of every stream of every member: a function of
-//! the snapshot and the log alone, so that every leader knows it. Neither knows terms or messages.
+//! [`Origin`] keeps the pending batches of each proposal queue in order. A batch gets its sequence
+//! number when it is first sent, so an unsent batch can be aborted without leaving a gap.
+//! [`Watermarks`] holds the last appended sequence number of every member's queues. It is derived
+//! only from the snapshot and the log, so every leader knows it. Neither type knows about terms or
+//! messages.
 
 use std::collections::VecDeque;
 
@@ -12,7 +13,7 @@ use super::types::{
     ENTRY_HEADER_BYTES, Entry, EntryBody, MemberId, Millis, Payload, Seq, Stream, Ticket,
 };
 
-/// The last sequence number of a stream up to some entry of the log.
+/// The last sequence number of a proposal queue as of some log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Watermark {
     pub origin: MemberId,
@@ -20,8 +21,8 @@ pub struct Watermark {
     pub seq: Seq,
 }
 
-/// Sorted by origin and stream; streams of members that were removed are dropped with them, since
-/// their ids never recur. Those of no member are the cluster's own, and stay.
+/// Sorted by origin and queue. A removed member's queues are dropped, since its id is never reused.
+/// Announcement channels belong to no member and are kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Watermarks(Vec<Watermark>);
 
@@ -40,7 +41,7 @@ impl Watermarks {
         self.position(origin, stream).map_or(Seq(0), |at| self.0[at].seq)
     }
 
-    /// Accounts for an entry that was appended.
+    /// Updates the watermarks for a newly appended entry.
     pub(crate) fn note(&mut self, entry: &Entry) {
         match &entry.body {
             EntryBody::Batch { origin, stream, seq, .. } => match self.position(*origin, *stream) {
@@ -64,12 +65,13 @@ impl Watermarks {
     }
 }
 
-/// Why a batch or a read is given up.
+/// Why a batch or a read was aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum GiveUpReason {
-    /// It never left this node and never will.
+    /// The request never left this node and never will.
     NeverSent,
-    /// A leader may have got it: it may have been executed, may still be, or never.
+    /// A leader may have received the request. It may have run already, may run later, or may never
+    /// run.
     OutcomeUnknown,
 }
 
@@ -82,12 +84,12 @@ pub struct GivenUp {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Outstanding {
-    /// Drawn at the first sending. Invariant: those with a number precede those without.
+    /// Assigned on the first send. Invariant: numbered batches precede unnumbered ones.
     seq: Option<Seq>,
-    /// `None`: given up; what is left is an empty payload that keeps the number.
+    /// `None` if aborted. An empty payload then remains to fill the sequence number.
     ticket: Option<Ticket>,
     payload: Payload,
-    /// On the clock of [`Patience`](super::patience::Patience).
+    /// Measured on the [`RequestClock`](super::request_timeout::RequestClock).
     submitted_ms: Millis,
 }
 
@@ -100,17 +102,17 @@ impl Outstanding {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct StreamQueue {
     stream: Stream,
-    /// The last sequence number drawn.
+    /// The last sequence number assigned.
     last_seq: Seq,
     queue: VecDeque<Outstanding>,
-    /// How many of the queue were sent to the present leader, and their bytes.
+    /// The number and total size of the queued batches that were sent to the current leader.
     sent: usize,
     sent_bytes: usize,
-    /// When the stream last moved on: a commit, or the first sending to this leader.
+    /// When the queue last made progress: a commit, or the first send to this leader.
     progress_ms: Millis,
-    /// When one of its batches was last committed, on the clock of `submitted_ms`.
+    /// When a batch of this queue was last committed, on the same clock as `submitted_ms`.
     moved_ms: Millis,
-    /// The number that the leader last asked for, and when the stream was sent again from there.
+    /// The sequence number that the leader last asked for, and when resending from it began.
     rewound: Option<(Seq, Millis)>,
 }
 
@@ -133,8 +135,8 @@ impl StreamQueue {
         self.sent_bytes = self.queue.iter().take(sent).map(Outstanding::bytes).sum();
     }
 
-    /// Gives up the first `count` batches. One that was sent leaves an empty batch in its place,
-    /// for a leader that has not got it.
+    /// Aborts the first `count` batches. A batch that was already sent is replaced by an empty one,
+    /// in case the leader never received it.
     fn give_up_first(&mut self, count: usize, given_up: &mut Vec<GivenUp>) {
         self.rewind(0);
         let stream = self.stream;
@@ -190,8 +192,7 @@ impl Origin {
         self.streams[at].queue.push_back(item);
     }
 
-    /// Calls `send` with the batches that were not yet sent to this leader, as far as the window of
-    /// each stream allows.
+    /// Calls `send` for each batch not yet sent to the current leader, within each queue's window.
     pub(crate) fn pump(
         &mut self,
         window_bytes: usize,
@@ -218,7 +219,7 @@ impl Origin {
         }
     }
 
-    /// An own batch is committed. Returns the ticket that it answers.
+    /// Handles the commit of one of this node's batches and returns its ticket.
     pub(crate) fn committed(
         &mut self,
         stream: Stream,
@@ -237,7 +238,7 @@ impl Origin {
         stream.pop()?.ticket
     }
 
-    /// The leader changed or the connection to it is new: everything outstanding is sent again.
+    /// Marks all pending batches for resending, after a leader change or a reconnect.
     pub(crate) fn rewind(&mut self) {
         for stream in &mut self.streams {
             stream.rewind(0);
@@ -245,15 +246,15 @@ impl Origin {
         }
     }
 
-    /// For `ms` up to now no stream can have moved on.
+    /// Excludes the last `ms` from stall detection, because no queue could have made progress.
     pub(crate) fn excuse(&mut self, ms: Millis, now: Millis) {
         for stream in &mut self.streams {
             stream.progress_ms = stream.progress_ms.saturating_add(ms).min(now);
         }
     }
 
-    /// Sends again the streams that have made no progress for `timeout`. Returns whether there was
-    /// one.
+    /// Marks queues that have made no progress for `timeout` for resending. Returns whether there
+    /// were any.
     pub(crate) fn rewind_stalled(&mut self, timeout: Millis, now: Millis) -> bool {
         let mut stalled = false;
         for stream in &mut self.streams {
@@ -266,9 +267,9 @@ impl Origin {
         stalled
     }
 
-    /// The leader waits for `expected`: that batch and those behind it are sent again. If the
-    /// leader says the same again within `pause`, it answers batches that were already on their
-    /// way, and is ignored.
+    /// Resends from `expected`, the batch that the leader is waiting for. A repeat of the same
+    /// request within `pause` is ignored, because it is a response to batches that were already in
+    /// flight.
     pub(crate) fn expected(&mut self, stream: Stream, expected: Seq, pause: Millis, now: Millis) {
         let Some(at) = self.position(stream) else { return };
         let stream = &mut self.streams[at];
@@ -285,9 +286,9 @@ impl Origin {
         }
     }
 
-    /// Gives up batches that have waited for `timeout` and for as long as they and those before
-    /// them take at `bytes_per_ms`. The wait begins with the submission or with the last commit of
-    /// the stream, whichever is later.
+    /// Aborts batches that have waited for `timeout` plus the time needed to transfer them and
+    /// their predecessors at `bytes_per_ms`. The wait starts at submission or at the queue's last
+    /// commit, whichever is later.
     pub(crate) fn give_up(
         &mut self,
         timeout: Millis,
@@ -302,7 +303,7 @@ impl Origin {
                 let waited = awake_ms.saturating_sub(item.submitted_ms.max(stream.moved_ms));
                 item.ticket.is_none() || waited >= timeout + bytes / bytes_per_ms
             };
-            // Batches behind the first that may still wait were submitted later.
+            // Stop at the first batch that has not timed out: the rest were submitted later.
             let over = stream.queue.iter().take_while(is_over);
             let last = over.enumerate().filter(|(_, item)| item.ticket.is_some()).last();
             if let Some(count) = last.map(|(position, _)| position + 1) {
@@ -311,8 +312,8 @@ impl Origin {
         }
     }
 
-    /// A snapshot took the place of the log: own batches within it were executed, but their results
-    /// are not known here.
+    /// Handles an installed snapshot. This node's batches that it covers were executed, but their
+    /// results are unknown here.
     pub(crate) fn skip_to(
         &mut self,
         id: MemberId,

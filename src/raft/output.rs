@@ -1,4 +1,4 @@
-//! The output of a pass: everything that the caller is to do, gathered and handed over at once.
+//! The output of a pass: all work for the caller, collected and returned at once.
 
 use std::mem;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::types::{Configuration, Entry, EntryBody, MemberId, Round, Ticket};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Committed {
     pub entry: Entry,
-    /// Set if this is a batch of this node's clients that was not given up.
+    /// Set if this is a batch from this node's clients and it was not aborted.
     pub ticket: Option<Ticket>,
 }
 
@@ -27,11 +27,11 @@ pub struct Output {
     pub committed: Vec<Committed>,
     pub reads: Vec<ReadReady>,
     pub given_up: Vec<GivenUp>,
-    /// The configuration in force, if it changed: it was appended, truncated or installed.
+    /// The active configuration, if an append, a truncation or a snapshot changed it.
     pub configuration: Option<Arc<Configuration>>,
-    /// Peers that need a snapshot to go on.
+    /// Peers that need a snapshot to catch up.
     pub snapshots_wanted: Vec<MemberId>,
-    /// How the running leadership transfer ended.
+    /// The result of the leadership transfer, if one just finished.
     pub transfer: Option<Result<(), TransferError>>,
 }
 
@@ -40,7 +40,7 @@ impl Output {
         *self == Self::default()
     }
 
-    /// Empties it and keeps its buffers.
+    /// Clears the output but keeps its allocations.
     pub fn clear(&mut self) {
         self.messages.clear();
         self.committed.clear();
@@ -53,19 +53,19 @@ impl Output {
 }
 
 impl Raft {
-    /// Whether [`Self::take_output`] has work to do. It may still come to nothing.
+    /// Whether [`Self::take_output`] has work to do. The output may still turn out to be empty.
     pub fn has_output(&self) -> bool {
         self.dirty
     }
 
-    /// Concludes the pass.
+    /// Finishes the pass and returns its output.
     pub fn take_output(&mut self) -> Output {
         let mut output = Output::default();
         self.take_output_into(&mut output);
         output
     }
 
-    /// As [`Self::take_output`], into the buffers of `output`, whose content is dropped.
+    /// Like [`Self::take_output`], but clears and reuses the buffers of `output`.
     pub fn take_output_into(&mut self, output: &mut Output) {
         output.clear();
         if !mem::take(&mut self.dirty) {
@@ -73,7 +73,8 @@ impl Raft {
         }
         self.release_held();
         self.pump_origin();
-        // A single voter commits the end of a joint configuration as soon as it has begun it.
+        // A single voter can commit the entry that leaves a joint configuration as soon as it
+        // appends it.
         while self.advance_commit() {
             self.advance_membership();
         }
@@ -107,8 +108,8 @@ impl Raft {
                 EntryBody::Batch { origin, stream, seq, .. } if *origin == self.id => {
                     ticket = self.origin.committed(*stream, *seq, now, awake_ms);
                 }
-                // The clients of the origin wait for nothing but the commit index, so it is told at
-                // once.
+                // The origin's clients are waiting only for the commit index, so send it
+                // immediately.
                 EntryBody::Batch { origin, .. } => {
                     let peer =
                         peers.iter_mut().flat_map(|p| p.iter_mut()).find(|p| p.id == *origin);
@@ -116,7 +117,7 @@ impl Raft {
                         peer.owe_commit(entry.index, released);
                     }
                 }
-                // All members act on the commit of a configuration, those that it drops included.
+                // All members, including removed ones, act when a configuration commits.
                 EntryBody::Configuration(_) => {
                     for peer in peers.iter_mut().flat_map(|p| p.iter_mut()) {
                         peer.owe_commit(entry.index, released);
@@ -127,11 +128,12 @@ impl Raft {
             self.out.committed.push(Committed { entry: entry.clone(), ticket });
         }
         self.handed_out_index = self.commit_index;
-        // The commits may have made room in the window of an own stream.
+        // The commits may have freed window space in this node's proposal queues.
         self.pump_origin();
     }
 
-    /// Asks the leader, or itself if it leads, for one read index for all reads of this pass.
+    /// Requests one read index for all reads of this pass from the leader, which may be this
+    /// member.
     fn ask_for_reads(&mut self) {
         let Some(leader_id) = self.leader_id().filter(|_| !self.is_leader_absorbed()) else {
             return;
@@ -145,9 +147,9 @@ impl Raft {
         }
     }
 
-    /// Lets a leader answer a reader without a round where the two are a quorum, as among three
-    /// voters. The request shows what a round would: its sender was in this term after its reads
-    /// had begun. Members need not agree on this.
+    /// Lets the leader skip the read round when it and the reader form a quorum, as with three
+    /// voters. The request proves the same thing as a round would: its sender was still in this
+    /// term after its reads began. Members need not agree on this setting.
     pub fn count_readers(&mut self, counts: bool) {
         self.counts_readers = counts;
     }
@@ -174,8 +176,8 @@ impl Raft {
 
     fn conclude_rounds(&mut self) {
         self.confirm_rounds();
-        // Dissertation 6.4: until an entry of its term is committed, a leader does not know which
-        // entries are.
+        // Dissertation 6.4: a leader does not know which entries are committed until it has
+        // committed one in its own term.
         if !self.has_committed_own_term() {
             return;
         }
@@ -187,7 +189,7 @@ impl Raft {
         }
     }
 
-    /// Answers the requests of every round that a quorum has answered.
+    /// Answers the requests of every round that a quorum has confirmed.
     fn confirm_rounds(&mut self) {
         let Role::Leader(leader) = &self.role else { return };
         if !leader.rounds.is_waiting() {
@@ -208,7 +210,7 @@ impl Raft {
                 if request.reader == self.id {
                     self.own_reads.ready(request.id, index, at_ms);
                 } else {
-                    // The requests of the round may have carried a lower commit index.
+                    // The round's append requests may have carried a lower commit index.
                     let reader = leader.peers.iter_mut().find(|peer| peer.id == request.reader);
                     if let Some(reader) = reader.filter(|_| self.rear_guard.is_on) {
                         reader.owe_commit(index, released);

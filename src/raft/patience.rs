@@ -1,22 +1,22 @@
-//! Bounds how long clients wait: every request of this node is answered in the promised time, or
-//! given up, whatever the cause.
+//! Request timeouts: every request from this node's clients is answered or aborted within a bounded
+//! time, whatever goes wrong.
 //!
-//! Only time in which this member runs counts: after a long standstill it has yet to read what came
-//! meanwhile. The wait of a batch begins when the one before it was committed, since a long queue
-//! that moves on is no failure; larger batches may wait for longer.
+//! Only time during which this member is running counts, because after a long pause it has yet to
+//! read the messages that arrived meanwhile. A batch's timeout starts when its predecessor commits,
+//! since a long queue that makes progress is not a failure. Larger batches get more time.
 
 use super::Raft;
 use crate::numbers::Millis;
 
-/// A link that carries less than 10 MB per second counts as one that carries nothing.
+/// A link slower than 10 MB/s is treated as broken.
 const SLOW_LINK_BYTES_PER_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Patience {
-    /// How long this member has run.
+    /// How long this member has been running, excluding pauses.
     pub(super) awake_ms: Millis,
     ticked_ms: Millis,
-    /// No time counts before this.
+    /// The clock is stopped until this time.
     paused_until_ms: Millis,
 }
 
@@ -25,7 +25,7 @@ impl Patience {
         Self { awake_ms: 0, ticked_ms: now, paused_until_ms: 0 }
     }
 
-    /// Counts at most `longest_ms` of the time since the last tick.
+    /// Advances the clock by the time since the last tick, capped at `longest_ms`.
     fn tick(&mut self, now: Millis, longest_ms: Millis) {
         let since_ms = self.ticked_ms.max(self.paused_until_ms);
         self.awake_ms += now.saturating_sub(since_ms).min(longest_ms);
@@ -34,19 +34,20 @@ impl Patience {
 }
 
 impl Raft {
-    /// Another member runs a long entry that requests here have to wait for. Their time stands
-    /// still for one election time-out, within which that member speaks again.
+    /// Pauses request timeouts for one election timeout, because another member is applying a long
+    /// entry that local requests must wait for. That member will send another message within this
+    /// time.
     pub(super) fn pause_time_outs(&mut self) {
         self.patience.paused_until_ms = self.now.monotonic_ms + self.config.election_timeout_ms;
     }
 
-    /// Asks the leader again for what is overdue, and gives up what has waited for too long.
+    /// Resends overdue requests to the leader and aborts those that have timed out.
     pub(super) fn tick_waiting(&mut self) {
         let now = self.now.monotonic_ms;
         self.patience.tick(now, self.config.election_timeout_ms);
         if self.leaderless_ms.is_none() {
             if self.leader_busy_since_ms.is_some() || now < self.patience.paused_until_ms {
-                // What was sent to it is not lost, and need not be sent again.
+                // Requests sent to a busy leader are not lost, so they need no resending.
                 self.origin.excuse(Millis::MAX, now);
             }
             let stalled = self.origin.rewind_stalled(self.config.election_timeout_ms, now);
@@ -57,8 +58,8 @@ impl Raft {
         let is_leaderless = self.leaderless_ms.is_some_and(|since_ms| now - since_ms >= timeout);
         let (timeout, bytes_per_ms) = match is_leaderless {
             true => (timeout, u64::MAX),
-            // Longer, since a leader may be waiting for a silent voter, or the cluster for its next
-            // leader.
+            // Allow more time: the leader may be waiting for an unresponsive voter, or an election
+            // may be needed.
             false => (self.quorum_patience_ms(), SLOW_LINK_BYTES_PER_MS),
         };
         let awake_ms = self.patience.awake_ms;

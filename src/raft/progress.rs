@@ -1,7 +1,7 @@
-//! What the leader knows of one peer's log, and how fast it may send to it.
+//! The leader's view of one peer's log, and its send window for that peer.
 //!
-//! Owns the positions and the window of one peer; it builds no message and knows no other peer.
-//! Invariant: `match_index < next_index`.
+//! This module builds no messages and knows nothing about other peers. Invariant: `match_index <
+//! next_index`.
 
 use std::collections::VecDeque;
 
@@ -9,22 +9,23 @@ use super::types::{Index, MemberId, Millis, Round};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ProgressState {
-    /// Where the logs agree is not known: one message, then silence until it is answered or a
-    /// heartbeat is due.
+    /// The match point is unknown. Send one message, then pause until it is answered or a heartbeat
+    /// is due.
     Probe { paused: bool },
-    /// The logs agree up to `match_index`: entries are sent ahead of their acknowledgements.
+    /// The logs match up to `match_index`. Entries are pipelined without waiting for
+    /// acknowledgements.
     Replicate,
-    /// The peer needs entries that are compacted away and is being sent a snapshot.
+    /// The peer needs entries that have been compacted, so it is being sent a snapshot.
     Snapshot,
 }
 
-/// Rounds of catching up of a learner (dissertation 4.2.1).
+/// A learner's catch-up rounds (dissertation 4.2.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct CatchUp {
     /// Commit index when the round began.
     pub(crate) goal: Index,
     pub(crate) started_ms: Millis,
-    /// Rounds that took too long to end in a promotion.
+    /// The number of rounds that were too slow for a promotion.
     pub(crate) slow_rounds: u64,
 }
 
@@ -32,35 +33,36 @@ pub(crate) struct CatchUp {
 pub(crate) struct Progress {
     pub(crate) id: MemberId,
     pub(crate) state: ProgressState,
-    /// The peer's log is known to equal the leader's up to here.
+    /// The peer's log is known to match the leader's up to this index.
     pub(crate) match_index: Index,
     pub(crate) next_index: Index,
-    /// Nothing is sent before this index is committed: a learner's own admission.
+    /// Nothing is sent to the peer until this index, its own admission entry, is committed.
     pub(crate) held_until: Index,
-    /// When the peer last answered in this term; `None`: not yet.
+    /// When the peer last responded in this term, if it has.
     pub(crate) last_heard_ms: Option<Millis>,
-    /// When it last answered, or said that it is busy. What this leader stood still is left out.
+    /// When the peer last sent a response or a keepalive, adjusted for the leader's own pauses.
     pub(crate) alive_ms: Option<Millis>,
-    /// Counts as that until there is one.
+    /// Used in place of `alive_ms` until that is set.
     pub(crate) created_ms: Millis,
     pub(crate) round_acked: Round,
     pub(crate) round_sent: Round,
     /// The commit index that the leader had released when it last sent a request.
     pub(crate) commit_sent: Index,
-    /// The peer waits to learn of the commits up to here, which the leader had yet to release.
+    /// The peer is waiting for this commit index, which the leader has not released yet.
     pub(crate) commit_owed: Index,
-    /// The last commit index that the peer was told. It may be lower.
+    /// The last commit index actually sent to the peer. May be lower than `commit_sent`.
     pub(crate) commit_told: Index,
-    /// The peer is told of no further commit before this one.
+    /// New commit indexes are withheld from the peer until this index is committed.
     pub(crate) untold_until: Index,
-    /// An AppendRequest is owed in this pass even if it carries nothing but the commit index.
+    /// An AppendRequest must be sent in this pass, even if it carries only the commit index.
     pub(crate) owed: bool,
     pub(crate) catch_up: Option<CatchUp>,
-    /// No longer in the configuration, kept until it could be told that this is committed.
+    /// The peer was removed, and is tracked only until it can be notified that the removal
+    /// committed.
     pub(crate) leaving: bool,
-    /// Its connection has broken, and it was not heard since.
+    /// The connection was lost, and the peer has not responded since.
     pub(crate) is_cut_off: bool,
-    /// Last index and bytes of each AppendRequest not yet acknowledged.
+    /// The last index and the size of each unacknowledged AppendRequest.
     inflight: VecDeque<(Index, usize)>,
     inflight_bytes: usize,
 }
@@ -99,13 +101,14 @@ impl Progress {
         self.inflight_bytes
     }
 
-    /// Whether the window takes one more message. An empty window takes one of any size.
+    /// Whether the window has room for another message. An empty window accepts a message of any
+    /// size.
     pub(crate) fn has_room(&self, messages_max: usize, bytes_max: usize) -> bool {
         self.inflight.is_empty()
             || (self.inflight.len() < messages_max && self.inflight_bytes < bytes_max)
     }
 
-    /// Entries up to `last_index` were sent ahead.
+    /// Records that the entries up to `last_index` are in flight.
     pub(crate) fn sent_ahead(&mut self, last_index: Index, bytes: usize) {
         self.next_index = last_index.next();
         self.inflight.push_back((last_index, bytes));
@@ -119,13 +122,14 @@ impl Progress {
     pub(crate) fn heard(&mut self, round: Round, now: Millis) {
         self.answered(now);
         self.is_cut_off = false;
-        // A round that was never sent is nonsense and confirms nothing.
+        // A round that was never sent is invalid and confirms nothing.
         if round <= self.round_sent {
             self.round_acked = self.round_acked.max(round);
         }
     }
 
-    /// Tells the peer that `index` is committed: in this pass if it is released, else when it is.
+    /// Schedules a commit notification for `index`: in this pass if it is released, or else as soon
+    /// as it is.
     pub(crate) fn owe_commit(&mut self, index: Index, released_index: Index) {
         if index > released_index {
             self.commit_owed = self.commit_owed.max(index);
@@ -134,9 +138,9 @@ impl Progress {
         }
     }
 
-    /// The commit index that the peer may be told now. While it does not answer, that is the last
-    /// one that it was told, so that the leader knows what a lost member has certainly not learned.
-    /// The leader always tells it of the entries up to `before`, which are older than its term.
+    /// The commit index that may be sent to the peer now. While the peer is unresponsive, this
+    /// stays at the last value sent, so that the leader knows which commits a lost member cannot
+    /// have seen. Commits up to `before`, which predate the leader's term, are never withheld.
     pub(crate) fn may_learn(
         &self,
         commit_index: Index,
@@ -153,12 +157,12 @@ impl Progress {
         news.max(self.commit_told)
     }
 
-    /// When the peer was last known to be there, for check-quorum.
+    /// When the peer was last known to be alive, for check-quorum.
     pub(crate) fn last_sign_ms(&self) -> Millis {
         self.alive_ms.unwrap_or(self.created_ms)
     }
 
-    /// The logs agree up to `index`. Whether that was news.
+    /// Records that the logs match up to `index`. Returns whether this is new information.
     pub(crate) fn accepted(&mut self, index: Index) -> bool {
         while self.inflight.front().is_some_and(|(last, _)| *last <= index) {
             let (_, bytes) = self.inflight.pop_front().expect("invariant: it has a front");
@@ -173,8 +177,8 @@ impl Progress {
         news
     }
 
-    /// The peer has no entry `prev_index` of the leader's term there and the leader would go on
-    /// after `agree_index`. Late rejections are ignored.
+    /// Records that the peer failed the consistency check at `prev_index`, and that the leader
+    /// should retry after `agree_index`. Stale rejections are ignored.
     pub(crate) fn rejected(&mut self, prev_index: Index, agree_index: Index) {
         let stale = match self.state {
             ProgressState::Replicate => prev_index <= self.match_index,
@@ -185,7 +189,7 @@ impl Progress {
             return;
         }
         self.become_probe();
-        // Strictly back, so that probing ends; never into what is known to agree.
+        // Always move back, so that probing terminates, but never below the match index.
         let next = agree_index.next().min(prev_index).max(self.match_index.next());
         self.next_index = next;
     }
@@ -209,8 +213,8 @@ impl Progress {
         self.clear_inflight();
     }
 
-    /// The connection broke: what was in flight is lost, and only heartbeats try again until there
-    /// is a new one.
+    /// Records a lost connection. In-flight messages are lost, and only heartbeats are sent until
+    /// the peer reconnects.
     pub(crate) fn unreachable(&mut self) {
         self.is_cut_off = true;
         if self.state != ProgressState::Snapshot {

@@ -1,12 +1,12 @@
-//! Majorities: the value that a quorum has reached, and the state of a vote. Pure functions of a
-//! configuration and of the answers of its voters; in a joint configuration both halves must agree
-//! (dissertation 4.3).
+//! Quorum arithmetic: the highest value that a quorum has reached, and the result of a vote. These
+//! are pure functions of a configuration and its voters' responses. A joint configuration needs a
+//! majority of both voter sets (dissertation 4.3).
 
 use smallvec::SmallVec;
 
 use super::types::{Configuration, MemberId};
 
-/// How a vote stands.
+/// The current result of a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum VoteResult {
     Won,
@@ -14,12 +14,12 @@ pub(crate) enum VoteResult {
     Pending,
 }
 
-/// Answers to a (pre-)vote, one per voter.
+/// The responses to a (pre-)vote, one per voter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Votes(Vec<(MemberId, bool)>);
 
 impl Votes {
-    /// The first answer of a member counts; a duplicated message changes nothing.
+    /// Only a member's first response counts, so duplicate messages have no effect.
     pub(crate) fn record(&mut self, id: MemberId, granted: bool) {
         if self.0.iter().all(|(known, _)| *known != id) {
             self.0.push((id, granted));
@@ -38,18 +38,18 @@ impl Votes {
     }
 }
 
-/// Whether the voters that satisfy `holds` are a majority of each half.
+/// Whether the voters that satisfy `holds` form a majority of each voter set.
 pub(crate) fn is_quorum(configuration: &Configuration, holds: impl Fn(MemberId) -> bool) -> bool {
     is_majority(&configuration.voters, &holds)
         && (!configuration.is_joint() || is_majority(&configuration.voters_outgoing, &holds))
 }
 
-/// Whether the members of `voters` that satisfy `holds` are more than half of them.
+/// Whether more than half of `voters` satisfy `holds`.
 pub(crate) fn is_majority(voters: &[MemberId], holds: impl Fn(MemberId) -> bool) -> bool {
     voters.iter().filter(|id| holds(**id)).count() > voters.len() / 2
 }
 
-/// The largest value that a majority of each half has reached. 0 without voters: nobody can decide.
+/// The largest value that a majority of each voter set has reached, or 0 if there are no voters.
 pub(crate) fn reached_by_quorum(
     configuration: &Configuration,
     value: impl Fn(MemberId) -> u64,
@@ -65,7 +65,7 @@ pub(crate) fn reached_by_quorum(
 fn reached_by_majority(voters: &[MemberId], value: impl Fn(MemberId) -> u64) -> u64 {
     let mut values: SmallVec<[u64; 8]> = voters.iter().map(|id| value(*id)).collect();
     values.sort_unstable_by(|a, b| b.cmp(a));
-    // Descending: the value at n/2 is reached by n/2 + 1 voters.
+    // In descending order, the value at position n/2 has been reached by n/2 + 1 voters.
     values.get(voters.len() / 2).copied().unwrap_or(0)
 }
 

@@ -1,9 +1,9 @@
 //! Linearizable reads without a log entry (dissertation 6.4): read indexes and read rounds.
 //!
-//! [`OwnReads`] are the reads that this node's clients wait for, on a leader as on a follower.
-//! [`Rounds`] is the leader's side: requests are gathered, and one round confirms all that were
-//! gathered before it began. The numbers of rounds only grow within a term, so that no late answer
-//! can confirm a later read.
+//! [`OwnReads`] holds the pending reads of this node's clients, on leaders and followers alike.
+//! [`Rounds`] is the leader's side: it collects requests, and one heartbeat round confirms all
+//! requests collected before the round began. Round numbers only increase within a term, so a
+//! delayed response cannot confirm a later read.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -11,8 +11,8 @@ use std::mem;
 use super::origin::{GiveUpReason, GivenUp};
 use super::types::{Index, MemberId, Millis, Round, Stream, Ticket};
 
-/// Unconfirmed rounds in flight. A second one lets reads that arrive during a round trip start
-/// theirs at once; more would only make more messages of the same size.
+/// Maximum number of unconfirmed rounds. A second round lets reads that arrive during a round trip
+/// start immediately; more rounds would only add messages.
 const ROUNDS_INFLIGHT_MAX: usize = 2;
 
 /// The read may run as soon as `index` is applied.
@@ -21,17 +21,17 @@ pub struct ReadReady {
     pub stream: Stream,
     pub ticket: Ticket,
     pub index: Index,
-    /// The leader's clock when it confirmed.
+    /// The leader's clock when it confirmed the read.
     pub at_ms: Millis,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct OwnRead {
-    /// The request that covers it.
+    /// The read index request that covers this read.
     request_id: u64,
     stream: Stream,
     ticket: Ticket,
-    /// On the clock of [`Patience`](super::patience::Patience).
+    /// Measured on the [`RequestClock`](super::request_timeout::RequestClock).
     submitted_ms: Millis,
 }
 
@@ -40,10 +40,9 @@ pub(crate) struct OwnReads {
     /// Invariant: request ids never decrease along the queue.
     queue: VecDeque<OwnRead>,
     last_request_id: u64,
-    /// Confirmed reads, with the time of their submission. This member has yet to learn that their
-    /// index is committed.
+    /// Confirmed reads whose index is not yet known to be committed, with their submission times.
     confirmed: VecDeque<(ReadReady, Millis)>,
-    /// A read is waiting that the present leader was not asked for.
+    /// Whether a pending read has yet to be sent to the current leader.
     wanted: bool,
     repeat_at_ms: Millis,
 }
@@ -59,13 +58,13 @@ impl OwnReads {
         self.wanted = true;
     }
 
-    /// The leader changed or the connection to it is new.
+    /// Marks the pending reads for resending, after a leader change or a reconnect.
     pub(crate) fn ask_again(&mut self) {
         self.wanted = !self.queue.is_empty();
     }
 
-    /// Asks again if no answer has come for so long that the request or its answer must be lost.
-    /// Returns whether it does.
+    /// Marks the request for resending if the response is so late that it or the request must have
+    /// been lost. Returns whether it did.
     pub(crate) fn ask_again_if_overdue(&mut self, now: Millis) -> bool {
         if self.queue.is_empty() || self.wanted || now < self.repeat_at_ms {
             return false;
@@ -74,7 +73,7 @@ impl OwnReads {
         true
     }
 
-    /// The id of the request that is to be sent now. It is due again at `repeat_at_ms`.
+    /// Returns the id of the request to send now, if any, and schedules a retry for `repeat_at_ms`.
     pub(crate) fn take_request(&mut self, repeat_at_ms: Millis) -> Option<u64> {
         if !mem::take(&mut self.wanted) {
             return None;
@@ -85,7 +84,7 @@ impl OwnReads {
         Some(id)
     }
 
-    /// The leader answered all requests up to `request_id`.
+    /// Handles the leader's response to all requests up to `request_id`.
     pub(crate) fn ready(&mut self, request_id: u64, index: Index, at_ms: Millis) {
         while self.queue.front().is_some_and(|read| read.request_id <= request_id) {
             let OwnRead { stream, ticket, submitted_ms, .. } =
@@ -95,21 +94,21 @@ impl OwnReads {
         }
     }
 
-    /// Takes out the reads that can run when all up to `commit_index` is applied. The others wait
-    /// here, where their time runs: the entries that they need may never come.
+    /// Removes the reads that can run once `commit_index` is applied. The others stay here, where
+    /// they can time out, because the entries they need may never arrive.
     pub(crate) fn take_readable(&mut self, commit_index: Index, reads: &mut Vec<ReadReady>) {
         while self.confirmed.front().is_some_and(|(read, _)| read.index <= commit_index) {
             reads.extend(self.confirmed.pop_front().map(|(read, _)| read));
         }
     }
 
-    /// After a forced recovery nothing that the former cluster committed behind `last` will come,
-    /// so no read waits for it.
+    /// Caps all read indexes at `last`. After a forced recovery, entries that the old cluster
+    /// committed after `last` will never arrive.
     pub(crate) fn cut_off_at(&mut self, last: Index) {
         self.confirmed.iter_mut().for_each(|(read, _)| read.index = read.index.min(last));
     }
 
-    /// Gives up what has waited for `timeout`.
+    /// Aborts reads that have waited for `timeout`.
     pub(crate) fn give_up(
         &mut self,
         timeout: Millis,
@@ -147,7 +146,7 @@ struct PendingRound {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Rounds {
     current: Round,
-    /// At most one request per reader: a later one covers the earlier ones.
+    /// At most one request per reader, since a later request covers the earlier ones.
     gathering: Vec<Request>,
     inflight: VecDeque<PendingRound>,
 }
@@ -174,8 +173,8 @@ impl Rounds {
         }
     }
 
-    /// Begins a round for everything gathered, if there is anything and a round is free.
-    /// `commit_index` covers every entry that was committed when the reads were gathered.
+    /// Starts a round for all collected requests, if there are any and the in-flight limit allows
+    /// it. `commit_index` must cover every entry that was committed when they were collected.
     /// Precondition: an entry of this term is committed (dissertation 6.4, step 1).
     pub(crate) fn begin(&mut self, commit_index: Index) -> bool {
         if self.gathering.is_empty() || self.inflight.len() >= ROUNDS_INFLIGHT_MAX {
@@ -191,7 +190,7 @@ impl Rounds {
         true
     }
 
-    /// The requests of the oldest round, if a quorum has answered it.
+    /// Takes the requests of the oldest round, if a quorum has confirmed it.
     pub(crate) fn take_confirmed(&mut self, answered: Round) -> Option<(Index, Vec<Request>)> {
         if self.inflight.front()?.round > answered {
             return None;

@@ -1,9 +1,10 @@
-//! The rear guard: followers apply an entry only after the leader has applied it and survived.
+//! Leader-first apply (the rear guard): followers apply an entry only after the leader has applied
+//! it without crashing.
 //!
-//! An entry that crashes the process that applies it then takes one leader after the other, until
-//! no quorum is left to commit it. The remaining voters have all that was acknowledged, and can go
-//! on without the entry ([`Raft::force_recover_skipping`]). No message changes: a leader reports a
-//! lower commit index, which is always safe.
+//! An entry that crashes every process that applies it therefore kills one leader at a time, until
+//! no quorum is left to commit it. The remaining voters have every acknowledged write and can
+//! recover without that entry ([`Raft::force_recover_skipping`]). The protocol is unchanged: the
+//! leader just reports a lower commit index, which is always safe.
 
 use super::Raft;
 use super::role::Role;
@@ -14,9 +15,9 @@ pub(super) struct RearGuard {
     pub(super) is_on: bool,
     /// The last entry that the caller has applied.
     applied_index: Index,
-    /// The last entry that this member has committed as leader, and so is the first to apply.
+    /// The last entry that this member committed as leader, and is therefore the first to apply.
     tried_index: Index,
-    /// The last output has left its append requests to the next.
+    /// Whether the previous output deferred its append requests to the next one.
     has_deferred: bool,
 }
 
@@ -34,9 +35,9 @@ impl RearGuard {
 }
 
 impl Raft {
-    /// Turns the rear guard on or off. While it is on, the caller must report its progress through
-    /// [`Self::set_applied`], or followers of this member never learn of a commit. It protects only
-    /// if it is on at all members.
+    /// Turns leader-first apply on or off. While it is on, the caller must report progress through
+    /// [`Self::set_applied`], or this member's followers never learn of a commit. It protects the
+    /// cluster only if all members enable it.
     pub fn set_rear_guard(&mut self, is_on: bool) {
         self.rear_guard.is_on = is_on;
     }
@@ -49,7 +50,7 @@ impl Raft {
         }
     }
 
-    /// Whether a message waits for the next [`Self::set_applied`].
+    /// Whether a message is waiting for the next [`Self::set_applied`].
     pub fn awaits_applied(&self) -> bool {
         let applied_index = self.rear_guard.applied_index;
         match &self.role {
@@ -58,9 +59,10 @@ impl Raft {
         }
     }
 
-    /// Leaves the append requests of this pass to the next one, if it `commits` entries that a
-    /// follower waits for. A caller that applies them in between then sends the commit along with
-    /// the new entries, and not in a message of its own. Returns whether it did.
+    /// Defers this pass's append requests to the next pass if this pass `commits` entries that a
+    /// follower is waiting for. If the caller applies them in between, the commit index is
+    /// piggybacked on the new entries and needs no separate message. Returns whether the requests
+    /// were deferred.
     pub(super) fn defer_appends(&mut self, commits: bool) -> bool {
         let defers =
             commits && !self.rear_guard.has_deferred && self.is_leader() && self.awaits_applied();
@@ -77,7 +79,7 @@ impl Raft {
         }
     }
 
-    /// Whether this leader has yet to survive the entries of its predecessors.
+    /// Whether this leader has yet to finish applying the entries from earlier terms.
     pub(super) fn is_on_probation(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if self.released_index() < leader.noop_index)
     }

@@ -1,9 +1,9 @@
-//! A lost quorum: how a member notices it, and the way out that only an operator can take.
+//! Quorum loss: how a member detects it, and forced recovery.
 //!
-//! A survivor of a lost majority cannot know what that majority has committed without it, so it
-//! halts and never repairs itself. [`Raft::force_recover`] makes it the only voter of a cluster of
-//! its own; its caller gives that cluster a new id, so that no message of the former one reaches
-//! it: that is what keeps the two lineages apart if the others turn out to be alive.
+//! A survivor cannot know what the lost majority committed without it, so it halts until it is told
+//! to recover. [`Raft::force_recover`] makes it the only voter of a new cluster. The caller assigns
+//! a new cluster id, so that no message from the old cluster can reach it. This keeps the two
+//! histories apart if the other members turn out to be alive.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use super::types::{
     Configuration, EntryBody, Index, Member, MemberId, Millis, Payload, Stream, Term,
 };
 
-/// The end of a log. Of two logs of one cluster the one with the larger id holds more (Raft 5.4.1).
+/// The term and index of a log's last entry. Within one cluster, the log with the larger id is more
+/// up-to-date (Raft 5.4.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId {
     pub term: Term,
@@ -37,8 +38,8 @@ pub enum RecoverError {
     WrongLastLogId { last: LogId },
 }
 
-/// A quorum counts as lost after this many election timeouts at the earliest: two elections, each
-/// of which takes up to two.
+/// The minimum number of election timeouts before the quorum counts as lost. It allows for two
+/// elections of up to two timeouts each.
 const PATIENCE_ELECTION_TIMEOUTS: Millis = 4;
 
 impl Raft {
@@ -46,11 +47,11 @@ impl Raft {
         LogId { term: self.log.last_term(), index: self.log.last_index() }
     }
 
-    /// Whether this member has had no leader, and has heard of no majority, for as long as requests
-    /// wait for one, and for two elections at least.
+    /// Whether this member has had no leader and has not heard from a majority for the request
+    /// timeout, or for two elections if that is longer.
     ///
-    /// It need not be a voter by its own log: a member that was promoted a moment ago may not know
-    /// of it, and may be all that is left.
+    /// Its own log need not list it as a voter: a member that was just promoted may not know yet,
+    /// and may be the only survivor.
     pub fn is_quorum_lost(&self) -> bool {
         let Some(since_ms) = self.leaderless_ms else { return false };
         let now = self.now.monotonic_ms;
@@ -59,24 +60,25 @@ impl Raft {
             && !is_quorum(self.configuration(), |id| id == self.id || self.is_heard(id))
     }
 
-    /// How long this member has known no leader; `None` while it knows one.
+    /// How long this member has been without a leader, or `None` if it has one.
     pub fn leaderless_for_ms(&self) -> Option<Millis> {
         self.leaderless_ms.map(|since_ms| self.now.monotonic_ms.saturating_sub(since_ms))
     }
 
-    /// Whether this process was admitted in vain: it lacks entries that were committed before its
-    /// admission, and has had no leader to send them for as long as a quorum takes to be lost.
+    /// Whether this process is stuck joining: it lacks entries that were committed before its
+    /// admission, and has had no leader to send them for the quorum-loss timeout.
     ///
-    /// It may then begin anew as if it had never been admitted, under another boot id: a learner is
-    /// promoted only with its admission in its log, so no quorum has ever counted on this one.
+    /// It can then safely restart with a new incarnation id, as if it had never been admitted. A
+    /// learner is promoted only once its log contains its own admission, so no quorum has ever
+    /// depended on this process.
     pub fn is_stranded(&self) -> bool {
         let is_given_up = |ms| ms >= self.quorum_patience_ms();
         self.leaderless_for_ms().is_some_and(is_given_up)
             && self.log.last_index() < Index(self.id.0)
     }
 
-    /// Whether `id` was heard within the time after which a quorum counts as lost. Precondition:
-    /// there is no leader.
+    /// Whether a message from `id` arrived within the quorum-loss timeout. Precondition: there is
+    /// no leader.
     pub fn is_heard(&self, id: MemberId) -> bool {
         let earliest = self.now.monotonic_ms.saturating_sub(self.quorum_patience_ms());
         self.heard_leaderless.iter().any(|(known, at_ms)| *known == id && *at_ms > earliest)
@@ -87,7 +89,7 @@ impl Raft {
         self.config.no_leader_timeout_ms.max(elections)
     }
 
-    /// A message of `from` has come while there is no leader.
+    /// Records a message from `from` that arrived while there is no leader.
     pub(super) fn note_heard(&mut self, from: MemberId) {
         if self.configuration().member(from).is_none() {
             return;
@@ -99,7 +101,7 @@ impl Raft {
         }
     }
 
-    /// Whether [`Self::force_recover`] would go on now.
+    /// Checks whether [`Self::force_recover`] would succeed now.
     pub fn check_recovery(&self, last: LogId) -> Result<(), RecoverError> {
         if !self.is_quorum_lost() {
             return Err(RecoverError::QuorumNotLost);
@@ -110,14 +112,14 @@ impl Raft {
         Ok(())
     }
 
-    /// Goes on alone, as the only voter of a new lineage, with the whole of its log. Uncommitted
-    /// entries are kept, since the aim is to save what data there is. Returns the index of the new
-    /// configuration, which is committed with the next output.
+    /// Makes this member the only voter of a new cluster, keeping its entire log. Uncommitted
+    /// entries are kept, since the goal is to save as much data as possible. Returns the index of
+    /// the new configuration, which is committed in the next output.
     ///
-    /// Batches that this node's clients still wait for are appended now, unless the log has them:
-    /// each number of their streams stands in the new lineage at most once.
+    /// This node's pending batches are appended unless they are already in the log, so each
+    /// sequence number appears at most once in the new cluster.
     ///
-    /// The member keeps its id: the caller binds it to the new cluster.
+    /// The member keeps its id. The caller must bind it to the new cluster id.
     pub fn force_recover(&mut self, last: LogId) -> Result<Index, RecoverError> {
         self.check_recovery(last)?;
         let own = self.configuration().member(self.id).cloned();
@@ -133,11 +135,11 @@ impl Raft {
         Ok(index)
     }
 
-    /// As [`Self::force_recover`], but without the entry `fatal`, which crashes every process that
-    /// applies it. No member got past that entry, so no client was answered for it or for a later
-    /// one. These batches are emptied, and those that this node's clients wait for are given up.
+    /// Like [`Self::force_recover`], but skips the entry `fatal`, which crashes every process that
+    /// applies it. No member got past that entry, so no client received a reply for it or any later
+    /// entry. Those batches are emptied, and this node's pending batches are aborted.
     ///
-    /// `notice` becomes the first batch of the new lineage, on a stream of announcements.
+    /// `notice` becomes the new cluster's first batch, on an announcement channel.
     pub fn force_recover_skipping(
         &mut self,
         last: LogId,
@@ -145,7 +147,8 @@ impl Raft {
         notice: (Stream, Payload),
     ) -> Result<Index, RecoverError> {
         self.check_recovery(last)?;
-        // An entry that is known here to be committed was survived, and may have been acknowledged.
+        // An entry known to be committed was applied without a crash, and may have been
+        // acknowledged.
         self.log.empty_batches_from(fatal.max(self.commit_index.next()));
         self.origin.give_up(0, u64::MAX, self.patience.awake_ms, &mut self.out.given_up);
         let index = self.force_recover(last)?;

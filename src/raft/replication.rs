@@ -1,8 +1,8 @@
 //! Replication: the leader appends, sends, counts and commits; a follower checks, appends and
 //! acknowledges (Raft 5.3, 5.4).
 //!
-//! Work per pass is in proportion to what is new and to the number of peers: requests are built
-//! once per pass and peer, acknowledgements to the same leader become one.
+//! The work per pass is proportional to the new entries and the number of peers. Requests are built
+//! once per peer and pass, and acknowledgements to the leader are coalesced.
 
 use std::sync::Arc;
 
@@ -15,10 +15,11 @@ use super::types::{
 };
 use super::{NUMBER_MAX, Raft};
 
-/// A peer that has not answered for this many heartbeat intervals learns of no further commit.
+/// New commit indexes are withheld from a peer that has not responded for this many heartbeat
+/// intervals.
 const SILENT_HEARTBEATS: Millis = 2;
 
-/// Owed by a follower to the leader of its term, and sent once per pass.
+/// A follower's pending acknowledgement to the current leader, sent once per pass.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Acknowledgement {
     leader_id: MemberId,
@@ -34,13 +35,13 @@ impl Raft {
         }
     }
 
-    /// Returns the time for a new entry or read. It is never before the last entry, whatever the
-    /// clock of a leader does.
+    /// The timestamp for a new entry or read. Never earlier than the last entry's, whatever the
+    /// leader's clock does.
     pub(super) fn log_time_ms(&self) -> Millis {
         self.log.last_at_ms().max(self.now.unix_ms)
     }
 
-    /// Precondition: this leads, or creates the cluster.
+    /// Precondition: this member is the leader, or is bootstrapping the cluster.
     pub(super) fn append(&mut self, body: EntryBody) -> Index {
         let entry = Entry {
             index: self.log.last_index().next(),
@@ -68,7 +69,7 @@ impl Raft {
         }
     }
 
-    /// Dissertation 4.1: a configuration counts from its entry on, committed or not.
+    /// Dissertation 4.1: a configuration takes effect when it is appended, committed or not.
     fn activate(&mut self, index: Index, configuration: Arc<Configuration>) {
         self.out.configuration = Some(Arc::clone(&configuration));
         self.configurations.push((index, configuration));
@@ -76,8 +77,8 @@ impl Raft {
         self.sync_peers();
     }
 
-    /// Whether this member appends client batches and changes now: it leads, and is not handing
-    /// over.
+    /// Whether this member accepts batches and membership changes: it is the leader, and no
+    /// leadership transfer is in progress.
     pub(super) fn accepts_proposals(&self) -> bool {
         self.is_leader() && self.transfer.is_none()
     }
@@ -95,7 +96,7 @@ impl Raft {
         }
         self.dirty = true;
         self.urge_transfer();
-        // A change that was held up by a transfer goes on when that has failed.
+        // Resume a membership change that was blocked by a transfer that has now failed.
         self.advance_membership();
         self.drop_the_dead();
     }
@@ -132,7 +133,7 @@ impl Raft {
             }
             self.push(entry);
         }
-        // Not beyond what this request has shown to equal the leader's log.
+        // Commit only as far as this request has shown the logs to match.
         self.commit_index = self.commit_index.max(leader_commit_index.min(last_new));
         self.note_settled(leader_commit_index);
         let match_index = self.commit_index.max(last_new);
@@ -147,8 +148,8 @@ impl Raft {
         due.round = due.round.max(round);
     }
 
-    /// Whether a leader of this term can have sent these entries: they are contiguous, their terms
-    /// are in order, and their content is possible.
+    /// Whether a leader of this term could have sent these entries: they are contiguous, their
+    /// terms are in order, and their content is valid.
     fn is_well_formed(&self, previous: (Index, Term), entries: &[Entry]) -> bool {
         let (mut index, mut term) = previous;
         if index.0 >= NUMBER_MAX || term > self.term {
@@ -168,14 +169,14 @@ impl Raft {
             }
             (index, term) = (entry.index, entry.term);
         }
-        // Entries behind the commit index continue the own log, whose terms never decrease.
+        // Entries after the commit index extend the local log, whose terms must never decrease.
         let first_new = entries.iter().find(|entry| entry.index > self.commit_index);
         let before = first_new.and_then(|entry| self.log.term_at(entry.index.previous()));
         let fits = |before| first_new.is_none_or(|entry| before <= entry.term);
         before.is_none_or(fits)
     }
 
-    /// Drops the uncommitted entries from `index` on; configurations among them lose their effect.
+    /// Drops the uncommitted entries from `index` onward and reverts any configurations among them.
     fn truncate(&mut self, index: Index) {
         assert!(index > self.commit_index, "committed entries are never truncated");
         self.log.truncate(index);
@@ -200,13 +201,13 @@ impl Raft {
         let released = self.released_index();
         let Some(peer) = self.peer_mut(from) else { return };
         peer.heard(round, now);
-        // A peer that waits for a snapshot says where it is with every heartbeat; once that is
-        // within the log again, replication goes on from there.
+        // A peer that is waiting for a snapshot reports its position in every heartbeat response.
+        // Replication resumes once that position is within the log.
         if peer.state == ProgressState::Snapshot && !known {
             return;
         }
         peer.accepted(match_index);
-        // It did not answer, and so was not told of all commits.
+        // Commits may have been withheld while the peer was unresponsive.
         peer.owed |= peer.commit_told < peer.commit_sent && peer.untold_until <= released;
         self.on_peer_advanced(from);
     }
@@ -220,15 +221,16 @@ impl Raft {
     ) {
         let now = self.now.monotonic_ms;
         let (agree_index, _) = self.log.last_not_after_term(hint.0, hint.1);
-        // The hint may lie before the log: then the next send finds that only a snapshot helps.
+        // If the hint precedes the start of the log, the next send detects that a snapshot is
+        // needed.
         let agree_index = agree_index.min(hint.0);
         let Some(peer) = self.peer_mut(from) else { return };
         peer.heard(round, now);
         peer.rejected(prev_index, agree_index);
     }
 
-    /// A batch of another member's clients. Each number of a stream goes into the log once and in
-    /// order, so a batch that is sent twice is executed once.
+    /// Handles a batch forwarded by another member. Each sequence number is appended once and in
+    /// order, so a batch that is sent twice runs only once.
     pub(super) fn on_forward(
         &mut self,
         from: MemberId,
@@ -257,12 +259,13 @@ impl Raft {
         }
     }
 
-    /// Passes on the batches that this node's clients wait for: to the own log, or to the leader.
+    /// Forwards this node's pending batches to the leader, or appends them if this member is the
+    /// leader.
     pub(super) fn pump_origin(&mut self) {
         let Some(leader_id) = self.leader_id().filter(|_| !self.is_leader_absorbed()) else {
             return;
         };
-        // The watermarks of a removed member are forgotten, so a leader that has removed itself no
+        // A removed member's watermarks are discarded, so a leader that has removed itself no
         // longer knows which of its batches are in the log.
         let appends = self.accepts_proposals() && self.configuration().member(self.id).is_some();
         if leader_id == self.id && (!appends || self.is_held()) {
@@ -282,14 +285,16 @@ impl Raft {
         self.origin = origin;
     }
 
-    /// Raft 5.3, 5.4.2: commits what a quorum holds. Returns whether anything was committed.
+    /// Raft 5.3, 5.4.2: commits the entries that a quorum has replicated. Returns whether the
+    /// commit index advanced.
     pub(super) fn advance_commit(&mut self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let last_index = self.log.last_index();
         let reached = Index(reached_by_quorum(self.configuration(), |id| {
             if id == self.id { last_index.0 } else { leader.match_index(id).0 }
         }));
-        // Raft 5.4.2: only entries of the current term commit by counting, the others with them.
+        // Raft 5.4.2: only entries of the current term commit by counting replicas. Earlier entries
+        // commit along with them.
         if reached <= self.commit_index || self.log.term_at(reached) != Some(self.term) {
             return false;
         }
@@ -298,8 +303,8 @@ impl Raft {
         true
     }
 
-    /// One AppendRequest per peer for all that was appended in this pass, as far as its window
-    /// allows; an empty one where something is owed.
+    /// Sends each peer one AppendRequest with the entries appended in this pass, within its window.
+    /// Sends an empty request to a peer that needs one anyway.
     pub(super) fn send_appends(&mut self) {
         let Role::Leader(leader) = &self.role else { return };
         let asking = leader.rounds.is_waiting();
@@ -313,7 +318,7 @@ impl Raft {
             if peer.held_until > self.commit_index {
                 continue;
             }
-            // A peer that leaves gets no further request, whatever it acknowledges.
+            // A departing peer gets no further request, so do not wait for its acknowledgement.
             let news = match self.awaited.contains(&peer.id) && !peer.leaving {
                 true => released.min(peer.match_index),
                 false => released,
@@ -354,9 +359,10 @@ impl Raft {
         }
     }
 
-    /// The peers, as bits by position, that are sent a request for the sake of a read round: as few
-    /// as make a quorum with this leader, preferring those heard last. Every request carries the
-    /// current round, so if these fail to confirm it, others do with the next heartbeat.
+    /// A bitmask of the peers to contact just to confirm a read round: the fewest that form a
+    /// quorum with the leader, preferring those that responded most recently. Every request carries
+    /// the current round, so if these peers fail to confirm it, the others do on the next
+    /// heartbeat.
     fn round_confirmers(&self) -> u64 {
         const ALL: u64 = u64::MAX;
         let Role::Leader(leader) = &self.role else { return ALL };
@@ -384,7 +390,7 @@ impl Raft {
 
     /// Acknowledges all requests of this pass at once.
     pub(super) fn send_acknowledgement(&mut self) {
-        // Every commit quorum must have a follower that will outlive the entry.
+        // Every commit quorum must include a follower that will survive a fatal entry.
         if self.rear_guard.is_at_risk() {
             return;
         }
@@ -447,10 +453,11 @@ impl Sender<'_> {
         }
     }
 
-    /// A heartbeat: the commit index, the round, and a check of where the peer is.
+    /// Sends a heartbeat, which carries the commit index and the read round and checks the peer's
+    /// position.
     fn send_empty(&mut self, peer: &Progress) -> bool {
         let previous = match peer.state {
-            // It is not known what the peer has, so its log is not compared.
+            // The peer's position is unknown, so skip the consistency check.
             ProgressState::Snapshot => Index::ZERO,
             _ => peer.next_index.previous(),
         };

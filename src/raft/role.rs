@@ -1,5 +1,5 @@
-//! The roles of a member and the transitions between them. Each role holds what only it needs; what
-//! outlives a role (term, vote, log) is the member's.
+//! A member's roles and the transitions between them. Each role holds only its own state. State
+//! that outlives a role (term, vote, log) is stored in the member.
 
 use super::Raft;
 use super::progress::Progress;
@@ -9,7 +9,7 @@ use super::types::{EntryBody, Index, MemberId, Millis, Term};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Role {
-    /// Learners are followers too; only the configuration tells them apart.
+    /// Learners are followers too; only the configuration distinguishes them.
     Follower {
         leader_id: Option<MemberId>,
     },
@@ -20,18 +20,19 @@ pub(crate) enum Role {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Leader {
-    /// All other members of the configuration, and those that are leaving it.
+    /// All other members of the configuration, plus those that are leaving it.
     pub(crate) peers: Vec<Progress>,
-    /// Members that have left, with the last commit index that they were told.
+    /// Removed members, each with the last commit index sent to it.
     pub(crate) departed: Vec<(MemberId, Index)>,
     pub(crate) rounds: Rounds,
-    /// The no-op of this term: commits of former terms' entries and reads wait for it.
+    /// The index of this term's no-op. Reads, and commits of entries from earlier terms, wait for
+    /// it.
     pub(crate) noop_index: Index,
     pub(crate) elected_ms: Millis,
     pub(crate) heartbeat_ms: Millis,
 }
 
-/// The name of a role.
+/// A role without its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RoleKind {
     Follower,
@@ -52,7 +53,8 @@ impl Role {
 }
 
 impl Raft {
-    /// Follows `leader_id`, if there is one, in `term`. Precondition: `term` is not in the past.
+    /// Becomes a follower in `term`, of `leader_id` if known. Precondition: `term` is not lower
+    /// than the current term.
     pub(super) fn become_follower(&mut self, term: Term, leader_id: Option<MemberId>) {
         assert!(term >= self.term, "the term never goes back");
         let before = (self.term, self.leader_id());
@@ -80,7 +82,7 @@ impl Raft {
         self.on_role_changed(before);
     }
 
-    /// Raft 5.2: a new term, with the own vote.
+    /// Raft 5.2: increments the term and votes for itself.
     pub(super) fn become_candidate(&mut self) {
         let before = (self.term, self.leader_id());
         self.term = self.term.next();
@@ -107,7 +109,8 @@ impl Raft {
             heartbeat_ms: self.now.monotonic_ms,
         }));
         self.sync_peers();
-        // Raft 5.4.2 and 8: entries of former terms commit with the first one of this term.
+        // Raft 5.4.2 and 8: entries from earlier terms commit along with the first entry of this
+        // term.
         self.append(EntryBody::Noop);
         self.on_role_changed(before);
     }
@@ -121,8 +124,8 @@ impl Raft {
         self.leader_busy_since_ms = None;
         self.expected_owed.clear();
         self.flow.forget_held();
-        // Batches sent to a former leader may be lost with it; any that are not are kept out of the
-        // log when they come again.
+        // Batches sent to the previous leader may be lost, so resend them. Duplicates are filtered
+        // out by sequence number.
         self.origin.rewind();
         self.own_reads.ask_again();
         match leader_id {

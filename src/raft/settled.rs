@@ -1,15 +1,16 @@
-//! What a member may act on alone, and what it certainly has not learned.
+//! Tracks which commits a member cannot have seen, and which entries it may act on, so that a side
+//! effect at one member can be revoked safely.
 //!
-//! Some effects of an entry are for a single member: it hands an element to a client that waits
-//! there. If that member does not do so, another member may, but never both. So the leader has to
-//! know which commits a member has certainly not learned of, and the member has to know that no
-//! later entry takes such an effect from it.
+//! Some entries have a side effect at a single member, such as delivering an element to a client
+//! that is blocked there. If that member fails to do so, another may do it instead, but never both.
+//! So the leader must know which commits a member cannot have seen, and the member must know that
+//! no later entry revokes the side effect.
 //!
-//! - A leader tells a member of commits only while that answers, and remembers the last one that it
-//!   was told ([`Raft::known_to`]).
-//! - [`Raft::revoke`] appends an entry that takes the effects behind that index from the member.
-//!   The member is told of no commit between the two.
-//! - A member acts on entries up to [`Raft::settled_index`] only.
+//! - The leader sends new commit indexes to a member only while it is responsive, and records the
+//!   last one sent ([`Raft::known_to`]).
+//! - [`Raft::revoke`] appends an entry that revokes the member's side effects after that index. The
+//!   member is never sent a commit index between that index and the revoking entry.
+//! - A member acts only on entries up to [`Raft::settled_index`].
 
 use super::Raft;
 use super::progress::ProgressState;
@@ -17,19 +18,21 @@ use super::role::Role;
 use super::types::{EntryBody, Index, MemberId, Payload, Stream};
 
 impl Raft {
-    /// Whether this member, while it leads, keeps later commits from members that do not answer.
-    /// Only then can it revoke anything.
+    /// Sets whether this member, as leader, withholds new commit indexes from unresponsive members.
+    /// [`Self::revoke`] requires this.
     pub fn withhold_commits(&mut self, withholds: bool) {
         self.withholds_commits = withholds;
     }
 
-    /// While commits are withheld, these members learn of that of an entry only once they have
-    /// acknowledged it. So a dead one learns of none that came after its death.
+    /// While commits are withheld, these members learn that an entry is committed only after they
+    /// have acknowledged it. A dead member therefore cannot have seen any commit of an entry
+    /// appended after its death.
     pub fn await_receipts(&mut self, members: Vec<MemberId>) {
         self.awaited = members;
     }
 
-    /// Tells the chosen members of new commits now, and not only with the next entry or heartbeat.
+    /// Sends the commit index to the chosen members now, instead of with the next entry or
+    /// heartbeat.
     pub fn tell_commits(&mut self, is_chosen: impl Fn(MemberId) -> bool) {
         let released = self.released_index();
         let Role::Leader(leader) = &mut self.role else { return };
@@ -42,8 +45,8 @@ impl Raft {
         }
     }
 
-    /// The last index up to which `id` may have acted on entries. `None` if this member does not
-    /// lead, or does not know the other one.
+    /// The highest index that `id` may have acted on. `None` if this member is not the leader or
+    /// does not know `id`.
     pub fn known_to(&self, id: MemberId) -> Option<Index> {
         let Role::Leader(leader) = &self.role else { return None };
         let departed = leader.departed.iter().find(|(departed, _)| *departed == id);
@@ -51,11 +54,11 @@ impl Raft {
             Some(peer) => peer.commit_told,
             None => departed?.1,
         };
-        // Former leaders may have told it of everything that is in the log from their time.
+        // Earlier leaders may have sent it a commit index for any entry from their terms.
         Some(told.max(leader.noop_index.previous()))
     }
 
-    /// Members that have left the configuration while this one leads.
+    /// The members removed during this leader's term.
     pub fn departed(&self) -> impl Iterator<Item = MemberId> {
         let leader = match &self.role {
             Role::Leader(leader) => Some(leader),
@@ -64,9 +67,9 @@ impl Raft {
         leader.into_iter().flat_map(|leader| leader.departed.iter().map(|(id, _)| *id))
     }
 
-    /// Appends a batch of this leader itself, as an announcement ([`Raft::announce`]). It takes the
-    /// effects of all entries behind an index, which `payload` gets, from member `id`. Returns
-    /// whether it did.
+    /// Appends an announcement ([`Raft::announce`]) that revokes member `id`'s side effects of all
+    /// entries after a certain index. `payload` is called with that index. Returns whether the
+    /// entry was appended.
     pub fn revoke(
         &mut self,
         id: MemberId,
@@ -84,8 +87,8 @@ impl Raft {
         true
     }
 
-    /// Up to here this member acts on entries that it has applied. An entry that takes such an
-    /// effect from it is at most this far too, or will never be committed.
+    /// The highest index up to which this member may act on applied entries. Any entry that revokes
+    /// one of these side effects is either at or below this index, or will never be committed.
     pub fn settled_index(&self) -> Index {
         match &self.role {
             Role::Leader(_) if self.log.term_at(self.commit_index) == Some(self.term) => {
@@ -95,9 +98,9 @@ impl Raft {
         }
     }
 
-    /// The leader of this term has told this member that `told` is committed. That settles all up
-    /// to there once this member has it, and only if that is an entry of this term: a new leader
-    /// may not know yet what a former one has committed.
+    /// Records that the current leader reported `told` as committed. Entries up to it are settled
+    /// once this member has that entry, but only if it is from the current term: a new leader may
+    /// not yet know what its predecessor committed.
     pub(super) fn note_settled(&mut self, told: Index) {
         if self.settling == Index::ZERO {
             self.settling = told;

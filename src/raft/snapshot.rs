@@ -1,5 +1,5 @@
-//! The part of a snapshot that consensus needs: where it ends, and the state without which a log
-//! cannot be resumed. The caller makes, sends and loads snapshots.
+//! Raft's part of a snapshot: where it ends, and the state needed to resume the log from there. The
+//! caller builds, sends and loads snapshots.
 
 use std::sync::Arc;
 
@@ -10,22 +10,22 @@ use super::progress::ProgressState;
 use super::types::{Configuration, Index, MemberId, Millis, Term};
 use super::{NUMBER_MAX, Raft};
 
-/// The state of consensus after the entries up to `last_index`. It travels with the snapshot.
+/// The Raft state as of entry `last_index`. It is sent along with the snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SnapshotState {
     pub last_index: Index,
     pub last_term: Term,
-    /// The clock of the last entry.
+    /// The timestamp of the last entry.
     pub last_at_ms: Millis,
-    /// The configuration in force at the last entry.
+    /// The active configuration as of the last entry.
     pub configuration: Arc<Configuration>,
-    /// The last sequence number of every stream.
+    /// The last sequence number of every proposal queue.
     pub watermarks: Vec<Watermark>,
 }
 
 impl Raft {
-    /// The state that a snapshot up to `last_index` must carry. `None` when that entry is compacted
-    /// away or was not handed out. Walks the log up to it.
+    /// The state that a snapshot ending at `last_index` must carry. `None` if that entry has been
+    /// compacted or has not been delivered yet. Scans the log up to that entry.
     pub fn snapshot_state(&self, last_index: Index) -> Option<SnapshotState> {
         if last_index > self.handed_out_index {
             return None;
@@ -47,9 +47,9 @@ impl Raft {
         })
     }
 
-    /// Goes on from a snapshot that the caller has received whole. Returns false and changes
-    /// nothing if this member has committed as much by now, or if no leader can have such a
-    /// snapshot: the caller must then not load it.
+    /// Installs a snapshot that the caller has fully received. Returns false and changes nothing if
+    /// this member has already committed that far, or if the snapshot is invalid. The caller must
+    /// then not load it.
     #[must_use]
     pub fn install_snapshot(&mut self, state: SnapshotState) -> bool {
         let SnapshotState { last_index, last_term, last_at_ms, configuration, watermarks } = state;
@@ -60,15 +60,15 @@ impl Raft {
         if numbers.iter().any(|number| *number >= NUMBER_MAX) || !configuration.is_sound() {
             return false;
         }
-        // `last_term` had a leader, so all earlier terms are over for this member; and the log that
-        // it goes on with must not be ahead of its own term.
+        // `last_term` had a leader, so all earlier terms are over. Also, a member's log must never
+        // have a higher term than the member itself.
         if last_term > self.term {
             self.become_follower(last_term, None);
         }
         let sane = watermarks.into_iter().filter(|mark| mark.seq.0 < NUMBER_MAX);
         let base = Watermarks::new(sane.collect());
         if self.log.term_at(last_index) == Some(last_term) {
-            // Raft 7: entries behind the snapshot are kept.
+            // Raft 7: entries after the snapshot are kept.
             self.log.compact(last_index, |_| {});
             self.configurations.retain(|(index, _)| *index > last_index);
             self.configurations.insert(0, (last_index, configuration));
@@ -92,13 +92,13 @@ impl Raft {
         true
     }
 
-    /// The snapshot for `id` could not be sent or loaded. If still needed, it is wanted again with
-    /// the next heartbeat.
+    /// Reports that the snapshot for `id` could not be sent or loaded. If still needed, it is
+    /// requested again on the next heartbeat.
     pub fn snapshot_failed(&mut self, id: MemberId) {
         if let Some(peer) = self.peer_mut(id)
             && peer.state == ProgressState::Snapshot
         {
-            // Paused: it is wanted again with the next heartbeat, not at once and for ever.
+            // Pause until the next heartbeat, to avoid retrying in a tight loop.
             peer.state = ProgressState::Probe { paused: true };
         }
     }
@@ -118,8 +118,8 @@ impl Raft {
             peer.accepted(last_index);
             self.on_peer_advanced(from);
         } else {
-            // The log was compacted further meanwhile: the next send finds that the peer needs
-            // another snapshot.
+            // The log has been compacted further in the meantime. The next send detects that the
+            // peer needs another snapshot.
             peer.become_probe();
         }
     }

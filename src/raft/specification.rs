@@ -1,3 +1,3 @@
-//! States, messages, rules, and why they are right. A text; no code stands here.
+//! The specification of the Raft core. This module contains only documentation.
 //!
 #![doc = include_str!("SPECIFICATION.md")]

@@ -1,4 +1,4 @@
-//! The status of a member, for INFO and for the admission of others.
+//! A member's status, used by INFO and when admitting new members.
 
 use std::sync::Arc;
 
@@ -15,21 +15,22 @@ pub struct Status {
     pub leader_id: Option<MemberId>,
     pub voted_for: Option<MemberId>,
     pub commit_index: Index,
-    /// The last entry handed out as committed.
+    /// The last entry delivered to the caller as committed.
     pub handed_out_index: Index,
     pub first_index: Index,
     pub last_index: Index,
     pub log_bytes: usize,
     pub configuration: Arc<Configuration>,
     pub configuration_index: Index,
-    /// Empty unless this leads.
+    /// Empty unless this member is the leader.
     pub peers: Vec<PeerStatus>,
     pub transfer_target: Option<MemberId>,
-    /// Reads of this node that wait for their index.
+    /// This node's reads that are waiting for a read index.
     pub pending_reads: usize,
-    /// Members, itself included, whose reads this leader has yet to confirm, once per round.
+    /// Read index requests that this leader has yet to confirm, including its own. Each member
+    /// counts once per round.
     pub unconfirmed_requests: usize,
-    /// Batches of this node that wait for their commit.
+    /// This node's batches that are waiting to be committed.
     pub outstanding_batches: usize,
 }
 
@@ -39,11 +40,11 @@ pub struct PeerStatus {
     pub state: ProgressState,
     pub match_index: Index,
     pub next_index: Index,
-    /// On the monotonic clock; `None`: not in this term.
+    /// Monotonic time of the peer's last response, or `None` if it has not responded in this term.
     pub last_heard_ms: Option<Millis>,
     pub inflight_messages: usize,
     pub inflight_bytes: usize,
-    /// How many rounds of catching up took too long for a learner to be promoted.
+    /// How many of a learner's catch-up rounds were too slow for a promotion.
     pub slow_rounds: u64,
 }
 
@@ -52,7 +53,7 @@ impl Raft {
         self.status_in(Vec::new())
     }
 
-    /// The same without an allocation, if `room` can hold the peers.
+    /// Like [`Self::status`], but reuses `room` for the peers to avoid an allocation.
     pub(crate) fn status_in(&self, mut room: Vec<PeerStatus>) -> Status {
         let (peers, unconfirmed_requests) = match &self.role {
             Role::Leader(leader) => (leader.peers.as_slice(), leader.rounds.unconfirmed()),
@@ -98,7 +99,7 @@ impl PeerStatus {
 }
 
 impl RoleKind {
-    /// `raft_role` of INFO, in RedisRaft's words.
+    /// The value of `raft_role` in INFO, using RedisRaft's names.
     pub fn name(self) -> &'static str {
         match self {
             Self::Follower => "follower",
@@ -114,42 +115,43 @@ impl Raft {
         self.role.kind()
     }
 
-    /// The member that this one has voted for in its term.
+    /// The member that this one voted for in the current term.
     pub fn voted_for(&self) -> Option<MemberId> {
         self.voted_for
     }
 
-    /// The last entry that was handed out as committed, or that a snapshot stands for.
+    /// The last entry that was delivered as committed or is covered by an installed snapshot.
     pub fn handed_out_index(&self) -> Index {
         self.handed_out_index
     }
 
-    /// Bytes of the entries that the log holds.
+    /// The total size of the entries in the log.
     pub fn log_bytes(&self) -> usize {
         self.log.bytes()
     }
 
-    /// The clock of the last entry, for [`super::LogClock`].
+    /// The timestamp of the last entry, for [`super::LogClock`].
     pub fn last_at_ms(&self) -> Millis {
         self.log.last_at_ms()
     }
 
-    /// Entries in the log.
+    /// The number of entries in the log.
     pub fn log_entries(&self) -> u64 {
         self.log.last_index().0 - self.log.snapshot_index().0
     }
 
-    /// The first entry that the log holds, or the next one if it holds none.
+    /// The index of the first entry in the log, or the next index if the log is empty.
     pub fn first_index(&self) -> Index {
         self.log.first_index()
     }
 
-    /// The first index such that the log after it has at most `bytes`. Walks over that part.
+    /// The lowest index such that the entries after it total at most `bytes`. Linear in the number
+    /// of those entries.
     pub fn index_before_tail(&self, bytes: usize) -> Index {
         self.log.index_before_tail(bytes)
     }
 
-    /// The leader's view of one peer; `None` unless this leads.
+    /// The leader's view of one peer. `None` unless this member is the leader.
     pub fn peer_status(&self, id: MemberId) -> Option<PeerStatus> {
         match &self.role {
             Role::Leader(leader) => leader.peers.iter().find(|p| p.id == id).map(PeerStatus::of),
@@ -157,7 +159,7 @@ impl Raft {
         }
     }
 
-    /// Whether there is nobody to hand leadership to.
+    /// Whether there is no other voter to transfer leadership to.
     pub fn is_only_voter(&self) -> bool {
         let configuration = self.configuration();
         !configuration.is_joint() && configuration.voters == [self.id]

@@ -34,7 +34,7 @@ pub(crate) fn payload(bytes: &[u8]) -> Payload {
     Payload::new(buffer)
 }
 
-/// A process that asks to be admitted to a slot, as a voter.
+/// A process that asks to join as a voter under the node name `slot`.
 pub(crate) fn applicant(slot: &str, boot: Boot) -> Applicant {
     Applicant {
         slot: slot.to_owned(),
@@ -125,7 +125,7 @@ pub(crate) fn leader_of(configuration: Configuration) -> Raft {
     raft
 }
 
-/// As [`leader_of`], with the no-op acknowledged by `peers` and committed.
+/// Like [`leader_of`], with the no-op acknowledged by `peers` and committed.
 pub(crate) fn settled_leader(configuration: Configuration, peers: &[u64]) -> Raft {
     let mut raft = leader_of(configuration);
     for id in peers {
@@ -153,8 +153,8 @@ pub(crate) fn tick_at(raft: &mut Raft, ms: u64) -> Output {
     raft.take_output()
 }
 
-/// A few members and the messages between them: nothing is lost or late unless a test says so, and
-/// time passes only in [`Members::run`].
+/// A small in-memory cluster. No message is lost or delayed unless a test arranges it, and time
+/// passes only in [`Members::run`].
 #[derive(Default)]
 pub(crate) struct Members {
     pub(crate) rafts: Vec<Raft>,
@@ -167,7 +167,7 @@ pub(crate) struct Members {
 #[derive(Default)]
 struct Said {
     messages: Vec<Message>,
-    /// From, to.
+    /// Sender, receiver and snapshot state.
     snapshots: Vec<(MemberId, MemberId, SnapshotState)>,
 }
 
@@ -199,7 +199,7 @@ impl Members {
         self.rafts.iter_mut().filter(leads).max_by_key(|raft| raft.term())
     }
 
-    /// The process of `id` ends, and everybody notices.
+    /// Kills member `id`. All other members see its connection close.
     pub(crate) fn kill(&mut self, id: u64) {
         self.rafts.retain(|raft| raft.id() != MemberId(id));
         self.mute.retain(|mute| *mute != id);
@@ -219,7 +219,7 @@ impl Members {
         }
     }
 
-    /// Takes the messages that the members have now.
+    /// Collects the members' pending messages.
     fn listen(&mut self) -> Said {
         let mut said = Said::default();
         for raft in &mut self.rafts {
@@ -250,7 +250,7 @@ impl Members {
             if !self.mute.contains(&to.0)
                 && let Some(raft) = rafts.find(|raft| raft.id() == to)
             {
-                // Refused when it is late.
+                // A stale snapshot is rejected, which is fine.
                 let _loaded = raft.install_snapshot(state);
             } else if let Some(raft) = self.rafts.iter_mut().find(|raft| raft.id() == from) {
                 raft.snapshot_failed(to);
@@ -258,8 +258,8 @@ impl Members {
         }
     }
 
-    /// Goes on until `when` holds of the leader; then `victim`, or the leader if that is `None`,
-    /// dies, and only `reached` get the messages that it was about to send. Returns who died.
+    /// Runs until `when` holds for the leader, then kills `victim` (the leader if `None`). Only the
+    /// members in `reached` receive its last messages. Returns the killed member.
     pub(crate) fn kill_when(
         &mut self,
         when: impl Fn(&Raft) -> bool,
@@ -298,7 +298,7 @@ impl Members {
         }
     }
 
-    /// Lets time pass.
+    /// Advances time by `ms`.
     pub(crate) fn run(&mut self, ms: u64) {
         for _ in 0..ms / 5 {
             self.pass_time();
@@ -306,7 +306,8 @@ impl Members {
         }
     }
 
-    /// A new process asks for `slot` until it is admitted and told; returns its id.
+    /// Starts a new process that retries joining as `slot` until its admission is committed.
+    /// Returns its id.
     pub(crate) fn join(&mut self, slot: &str) -> u64 {
         self.join_as(slot, false)
     }
@@ -330,7 +331,7 @@ impl Members {
         panic!("nobody admits a process of {slot}");
     }
 
-    /// The process that was admitted as `id` learns of it.
+    /// Starts the process that was admitted as `id`.
     pub(crate) fn start(&mut self, id: u64) {
         let mut raft = Raft::join(config(), MemberId(id), at(self.now_ms));
         raft.set_now(at(self.now_ms));
@@ -340,8 +341,8 @@ impl Members {
         }
     }
 
-    /// The voters of the newest configuration that the leader knows, if it is not joint and
-    /// committed: their slots.
+    /// The node names of the voters in the leader's latest configuration, which must be committed
+    /// and not joint.
     pub(crate) fn voting_slots(&mut self) -> Vec<String> {
         let leader = self.leader().expect("a leader");
         let configuration = leader.configuration().clone();

@@ -1,5 +1,5 @@
-//! Leadership transfer (dissertation 3.10): the leader stops taking proposals, brings the target up
-//! to date and tells it to campaign at once.
+//! Leadership transfer (dissertation 3.10): the leader stops accepting proposals, brings the target
+//! up to date, and tells it to start an election immediately.
 
 use thiserror::Error;
 
@@ -25,8 +25,8 @@ pub enum TransferError {
     DifferentLeader { leader: MemberId },
 }
 
-/// Invariant: while this is set, a leader takes no proposals. It outlives the step-down until the
-/// next leader is known.
+/// Invariant: while this is set, the leader accepts no proposals. It stays set after stepping down,
+/// until the next leader is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Transfer {
     pub(crate) target: MemberId,
@@ -34,8 +34,8 @@ pub(crate) struct Transfer {
 }
 
 impl Raft {
-    /// Hands leadership to `target`, or to the voter that is most up to date. The result comes with
-    /// an output.
+    /// Transfers leadership to `target`, or to the most up-to-date voter. The result is reported in
+    /// a later output.
     pub fn transfer_leadership(&mut self, target: Option<MemberId>) -> Result<(), TransferError> {
         if !self.is_leader() {
             return Err(TransferError::NotLeader { leader: self.leader_id() });
@@ -53,8 +53,8 @@ impl Raft {
         Ok(())
     }
 
-    /// The other voter that holds most of the log; of equals the one that was heard last. A voter
-    /// that is about to end is chosen only if there is no other.
+    /// The other voter with the highest match index, preferring the one that responded last on a
+    /// tie. A voter that is shutting down is chosen only if there is no other.
     pub(super) fn best_successor(&self) -> Option<MemberId> {
         let Role::Leader(leader) = &self.role else { return None };
         let voters = &self.configuration().voters;
@@ -64,9 +64,9 @@ impl Raft {
         candidates.max_by_key(rank).map(|peer| peer.id)
     }
 
-    /// Tells the target to campaign as soon as it can win, and repeats that with every sign of it,
-    /// since a message may get lost. Near the deadline it stops: the target would act on it after
-    /// the transfer has ended.
+    /// Sends `TimeoutNow` as soon as the target can win, and again on each of its responses in case
+    /// the message is lost. Stops near the deadline, so that the target does not act after the
+    /// transfer has been aborted.
     pub(super) fn urge_transfer(&mut self) {
         let Some(Transfer { target, deadline_ms }) = self.transfer else { return };
         if self.now.monotonic_ms + self.transfer_margin_ms() >= deadline_ms {
@@ -78,9 +78,9 @@ impl Raft {
         }
     }
 
-    /// How long the target believes what it was told without hearing of the leader. The leader
-    /// stops telling it this long before the deadline, so the transfer is not over when the target
-    /// acts.
+    /// How long after its last contact with the leader the target still honors `TimeoutNow`. The
+    /// leader stops sending it this long before the deadline, so the transfer is still active when
+    /// the target acts.
     pub(super) fn transfer_margin_ms(&self) -> Millis {
         let Config { heartbeat_interval_ms, election_timeout_ms, .. } = self.config;
         (2 * heartbeat_interval_ms).min(election_timeout_ms / 2)
@@ -92,8 +92,8 @@ impl Raft {
         }
     }
 
-    /// Calls a transfer off, if this member leads and hands over: it goes on as the leader, unless
-    /// the target was told to campaign already and takes over all the same.
+    /// Aborts a leadership transfer in progress. This member remains the leader, unless the target
+    /// has already received `TimeoutNow` and wins the election.
     pub fn abort_transfer(&mut self) -> bool {
         let is_under_way = self.is_leader() && self.transfer.is_some();
         if is_under_way {
@@ -102,7 +102,7 @@ impl Raft {
         is_under_way
     }
 
-    /// There is a leader: a transfer that was waiting for one has ended.
+    /// Completes a pending transfer now that a leader is known.
     pub(super) fn on_leader_known(&mut self, leader_id: MemberId) {
         let Some(Transfer { target, .. }) = self.transfer else { return };
         self.end_transfer(if target == leader_id {

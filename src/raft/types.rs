@@ -1,4 +1,4 @@
-//! The types of consensus: members, configurations, entries and their content.
+//! The core types: members, configurations, entries and payloads.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -15,25 +15,27 @@ pub use crate::numbers::{
     Boot, ClusterId, Index, MemberId, Millis, Round, Seq, Stream, Term, Ticket,
 };
 
-/// Alignment of every payload in memory and on the wire, in bytes: what an rkyv archive may need.
+/// Alignment of every payload in memory and on the wire, in bytes. An rkyv archive may need this
+/// much.
 pub const PAYLOAD_ALIGNMENT: usize = 16;
 
 /// The opaque content of an entry: a slice of a shared, 16-byte aligned buffer.
 ///
-/// Made once, it is sent to every peer from this buffer; a follower's payloads are slices of the
-/// frame that brought them. Cloning copies a reference.
+/// A payload is built once and sent to every peer from the same buffer. On a follower, it is a
+/// slice of the received frame. Cloning only increments a reference count.
 #[derive(Clone)]
 pub struct Payload {
     buffer: Arc<AlignedVec>,
     start: usize,
     len: usize,
     checksum: u32,
-    /// Long parts of the content that lie elsewhere. The bytes of the payload name them.
+    /// Large arguments that are stored in separate buffers and referenced from the payload.
     attached: Option<Arc<Vec<Attachment>>>,
 }
 
 impl Payload {
-    /// The whole of `buffer`, with its checksum computed here: once in the life of the bytes.
+    /// Wraps all of `buffer` and computes its checksum, which is then reused for the payload's
+    /// lifetime.
     pub fn new(buffer: AlignedVec) -> Self {
         let len = buffer.len();
         let checksum = crc32fast::hash(&buffer);
@@ -44,8 +46,8 @@ impl Payload {
         Self::new(AlignedVec::new())
     }
 
-    /// A part of a received frame. `None` when the part leaves the buffer, is not aligned, or does
-    /// not have the checksum that its maker gave it.
+    /// A slice of a received frame. `None` if the slice is out of bounds, is misaligned, or fails
+    /// the checksum.
     pub fn from_frame(
         buffer: &Arc<AlignedVec>,
         start: usize,
@@ -63,20 +65,20 @@ impl Payload {
         &self.buffer[self.start..self.start + self.len]
     }
 
-    /// The bytes, for others to hold them without a copy.
+    /// A shared, zero-copy view of the bytes.
     #[doc(hidden)]
     pub fn shared(&self) -> SharedBytes {
         SharedBytes::part(&self.buffer, self.start..self.start + self.len)
     }
 
-    /// A part of a buffer, with its checksum computed here. Panics if it is not aligned.
+    /// Wraps a slice of `buffer` and computes its checksum. Panics if the slice is misaligned.
     #[doc(hidden)]
     pub fn part(buffer: &Arc<AlignedVec>, start: usize, len: usize) -> Self {
         let checksum = crc32fast::hash(&buffer[start..start + len]);
         Self::from_frame(buffer, start, len, checksum).expect("the part is aligned")
     }
 
-    /// The same payload with the parts that its bytes name.
+    /// Adds the attachments that the payload references.
     #[doc(hidden)]
     pub fn with_attached(self, attached: Vec<Attachment>) -> Self {
         let attached = (!attached.is_empty()).then(|| Arc::new(attached));
@@ -88,7 +90,7 @@ impl Payload {
         self.attached.as_ref().map_or(&[], |attached| attached)
     }
 
-    /// The bytes that the payload holds, with those that lie elsewhere.
+    /// The size of the payload including its attachments.
     #[doc(hidden)]
     pub fn weight(&self) -> usize {
         self.len + self.attached().iter().map(|it| it.buffer.len()).sum::<usize>()
@@ -128,46 +130,47 @@ impl fmt::Debug for Payload {
     }
 }
 
-/// The members of the cluster and their parts in it. A configuration is active from the moment it
-/// is appended (dissertation 4.1), so truncating its entry undoes it.
+/// The cluster's members and their roles. A configuration is active as soon as it is appended
+/// (dissertation 4.1), so truncating its entry reverts it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Configuration {
-    /// The voters; of a joint configuration those of the new half (C_new).
+    /// The voters. In a joint configuration, the incoming voters (C_new).
     pub voters: Vec<MemberId>,
-    /// The voters of the old half (C_old); empty unless joint.
+    /// The outgoing voters (C_old). Empty unless the configuration is joint.
     pub voters_outgoing: Vec<MemberId>,
-    /// Members that receive the log and are not counted.
+    /// Members that receive the log but do not count toward a quorum.
     pub learners: Vec<MemberId>,
     /// A description of each member named above, sorted by id.
     pub members: Vec<Member>,
 }
 
-/// A process of the cluster as its admission entry describes it.
+/// A cluster member, as described by its admission entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member {
     pub id: MemberId,
-    /// The stable name whose place this process takes.
+    /// The node name, which stays the same across restarts.
     pub slot: String,
     pub boot: Boot,
-    /// `host:port` where its clients connect.
+    /// The `host:port` for client connections.
     pub client_address: String,
-    /// `host:port` where its peers connect.
+    /// The `host:port` for peer connections.
     pub peer_address: String,
-    /// Serves clients as the voters do, but stays a learner: never promoted nor counted.
+    /// An observer serves clients like a voter, but stays a learner and never counts toward a
+    /// quorum.
     pub observer: bool,
 }
 
-/// A process that asks to be admitted.
+/// A process that asks to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Applicant {
-    /// The stable name whose place it takes.
+    /// The node name, which stays the same across restarts.
     pub slot: String,
     pub boot: Boot,
-    /// `host:port` where its clients connect.
+    /// The `host:port` for client connections.
     pub client_address: String,
-    /// `host:port` where its peers connect.
+    /// The `host:port` for peer connections.
     pub peer_address: String,
-    /// Whether it is to remain a learner.
+    /// Whether the process joins as a permanent learner.
     pub observer: bool,
 }
 
@@ -195,8 +198,8 @@ impl Configuration {
         self.voters.contains(&id) || self.voters_outgoing.contains(&id)
     }
 
-    /// Whether a leader can have made this: each list names only described members, each of them
-    /// once, and there are at most [`MEMBERS_MAX`] members.
+    /// Whether the configuration is valid: each list contains only described members, without
+    /// duplicates, and there are at most [`MEMBERS_MAX`] members.
     pub(super) fn is_sound(&self) -> bool {
         let are_members = |ids: &[MemberId]| {
             let is_new = |at: usize| !ids[..at].contains(&ids[at]);
@@ -217,7 +220,7 @@ impl Configuration {
         self.member(id).is_some_and(|member| member.observer)
     }
 
-    /// Whether `id` may have clients: a learner that is to become a voter has none yet.
+    /// Whether `id` may serve clients. A learner awaiting promotion may not.
     pub fn may_serve(&self, id: MemberId) -> bool {
         self.is_voter(id) || self.is_observer(id)
     }
@@ -232,27 +235,28 @@ impl Configuration {
 pub struct Entry {
     pub index: Index,
     pub term: Term,
-    /// The leader's clock when it appended, since the Unix epoch. Never decreases along the log.
+    /// The leader's log clock when it appended the entry, as Unix time. Never decreases along the
+    /// log.
     pub at_ms: Millis,
-    /// Seeds the random numbers that applying this entry takes.
+    /// Seeds the random numbers used while applying this entry.
     pub seed: u64,
     pub body: EntryBody,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum EntryBody {
-    /// Appended by a new leader, so that it can commit what earlier terms left (Raft 5.4.2, 8).
+    /// Appended by a new leader so that it can commit entries from earlier terms (Raft 5.4.2, 8).
     Noop,
-    /// The writes of one pass of one net role.
+    /// The writes that one net role collected in one pass.
     Batch { origin: MemberId, stream: Stream, seq: Seq, payload: Payload },
     /// A membership change.
     Configuration(Arc<Configuration>),
-    /// Moves the clock on when keys are due and nothing else does.
+    /// Advances the log clock when keys are due to expire and there are no other writes.
     Tick,
 }
 
 impl Entry {
-    /// The size that counts against the byte budgets of windows and of the log.
+    /// The size that counts against the byte limits of send windows and of the log.
     pub fn bytes(&self) -> usize {
         match &self.body {
             EntryBody::Batch { payload, .. } => ENTRY_HEADER_BYTES + payload.weight(),
@@ -260,7 +264,7 @@ impl Entry {
         }
     }
 
-    /// The part of [`Self::bytes`] that travels in the header of a frame: all but the payload.
+    /// The part of [`Self::bytes`] that is sent in the frame header: everything except the payload.
     pub fn header_bytes(&self) -> usize {
         match &self.body {
             EntryBody::Configuration(configuration) => {

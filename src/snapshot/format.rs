@@ -1,30 +1,31 @@
-//! The format of a chunk, and the chunk of consensus.
+//! The chunk format, and the chunk that holds the Raft state.
 //!
-//! Records are stored in columns, as in [`crate::engine::batch`]: `shape` has words, and `blob` has
-//! the bytes of keys and items, one after the other. A record is
+//! Records are stored in two columns, as in [`crate::engine::batch`]: `shape` holds 32-bit words,
+//! and `blob` holds the concatenated bytes of keys and items. A record has this layout:
 //!
 //! ```text
 //! head         kind | encoding << 8 | database << 16 | flags << 24
 //! key length
-//! if FIRST:    deadline (2 words), version (2), of a stream its counters (10)
+//! if FIRST:    deadline (2 words), version (2), and for a stream its counters (10)
 //! items        how many follow
 //! per item     string, list, set: its length; hash: the lengths of field and value;
 //!              sorted set: the length of the member, the bits of the score (2);
 //!              stream: the kind of item, then
 //!                entry: the id (4), the number of fields and values, the length of each
 //!                group: the length of the name, the last id (4), the entries read (2)
-//!                consumer of that group: the length of the name, when seen (2) and active (2)
-//!                pending for that consumer: the id (4), when delivered (2), how often (2)
+//!                consumer of that group: the length of the name, seen time (2), active time (2)
+//!                pending for that consumer: the id (4), delivery time (2), delivery count (2)
 //!                producers: the limits (4), the counts (4)
-//!                sent: the id (4), the lengths of producer and name, when sent (2)
-//!                sent again: the id (4), that of an earlier entry of the same producer (4),
-//!                  the length of the name, when sent (2)
+//!                sent: the id (4), the lengths of producer and name, the time (2)
+//!                sent again: the id (4), the id of the producer's earlier entry (4),
+//!                  the length of the name, the time (2)
 //! ```
 //!
-//! Numbers of 64 bits are two words, the low one first. The items of a string are its pieces.
+//! A 64-bit number takes two words, low word first. A string's items are its pieces.
 //!
-//! A record without FIRST continues the previous one. With [`Feature::LinearSnapshots`] its key is
-//! empty, "sent again" is used, and the start of a blob may come ahead in [`Content::Blob`] chunks.
+//! A record without FIRST continues the previous one. With [`Feature::LinearSnapshots`], such a
+//! record has an empty key, streams use the "sent again" item, and the start of a blob may be sent
+//! ahead in [`Content::Blob`] chunks.
 //!
 //! [`Feature::LinearSnapshots`]: crate::level::Feature::LinearSnapshots
 
@@ -52,23 +53,23 @@ use super::safety::SafetySection;
 use super::scripts::ScriptsSection;
 use super::settings::SettingsRecord;
 
-/// A chunk takes no further item once it has this many bytes. A large keyspace has some hundred
-/// thousand chunks, and a single one delays a heartbeat on the same link by a millisecond at most.
+/// A chunk is closed once it reaches this size. A large keyspace then has a few hundred thousand
+/// chunks, and one chunk delays a heartbeat on the same link by at most a millisecond.
 pub const CHUNK_BYTES: usize = 128 << 10;
 
-/// A generous estimate of an archive's size besides its columns.
+/// An upper estimate of an archive's size, excluding its columns.
 const CHUNK_HEADER_BYTES: usize = 256;
 
-/// Version of the format. A reader accepts no other.
+/// The format version. Readers reject any other.
 pub(super) const FORMAT: u32 = 8;
 
-/// The position of the chunk of consensus in the sequence. Those of the engine follow.
+/// The sequence number of the Raft state chunk. The engine's chunks follow it.
 const CONSENSUS_SEQUENCE: u64 = 0;
 
-/// The position of the engine's first chunk.
+/// The sequence number of the engine's first chunk.
 pub(super) const ENGINE_SEQUENCE: u64 = 1;
 
-/// Indexes and terms above this are invalid, as they are for consensus.
+/// Indexes and terms above this are invalid, as in the Raft core.
 const NUMBER_MAX: u64 = 1 << 62;
 
 /// Why a snapshot cannot be read.
@@ -103,22 +104,22 @@ pub(super) struct Chunk {
 pub(super) enum Content {
     Consensus(Consensus),
     Engine(EngineHead),
-    /// Between the head and all records.
+    /// Comes after the head and before any records.
     Scripts(ScriptsSection),
-    /// Between the head and all records.
+    /// Comes after the head and before any records.
     Libraries(LibrariesSection),
     Records(Records),
     End {
         keys: u64,
     },
-    /// Between the head and all records. Clusters of the first level have none.
+    /// Comes after the head and before any records. Absent at the first level.
     Locks(LocksSection),
     Handovers(HandoversSection),
-    /// Bytes that belong in front of the blob of the next records.
+    /// Bytes to prepend to the blob of the next records chunk.
     Blob(Vec<u8>),
-    /// From level 4 on.
+    /// Since level 4.
     Quarantine(QuarantineSection),
-    /// Between the head and all records, from level 4 on.
+    /// Comes after the head and before any records. Since level 4.
     Safety(SafetySection),
 }
 
@@ -131,14 +132,14 @@ pub(super) struct EngineHead {
     pub has_active_expire: bool,
     pub watching: Vec<WatchRecord>,
     pub waiting: Vec<WaitRecord>,
-    /// The number of the next waiting client.
+    /// The number to assign to the next blocked client.
     pub next_wait: u64,
     pub settings: SettingsRecord,
     pub users: UsersRecord,
     pub import: Box<ImportRecord>,
 }
 
-/// A waiting client.
+/// A blocked client.
 #[derive(Archive, Serialize)]
 pub(super) struct WaitRecord {
     pub number: u64,
@@ -174,7 +175,7 @@ pub(super) struct Consensus {
     last_term: u64,
     last_at_ms: u64,
     configuration: WireConfiguration,
-    /// Origin, stream, sequence number.
+    /// Origin, proposal queue and sequence number.
     watermarks: Vec<(u64, u16, u64)>,
 }
 
@@ -190,11 +191,11 @@ pub(super) enum StreamItem {
     Group = 1,
     Consumer = 2,
     Pending = 3,
-    /// The limits and counts of producers.
+    /// The settings and counters of idempotent producers.
     Producers = 4,
-    /// An entry that a producer has named.
+    /// An entry that a producer added with an idempotency id.
     Sent = 5,
-    /// The same, if the producer is that of an earlier entry.
+    /// Like `Sent`, but for the producer of an earlier entry, whose name is not repeated.
     SentAgain = 6,
 }
 
@@ -207,10 +208,10 @@ impl StreamItem {
     }
 }
 
-/// Stands for an unknown count or time of a stream.
+/// Marks a stream's count or timestamp as unknown.
 pub(super) const UNKNOWN: u64 = u64::MAX;
 
-/// The type of a value and its encoding, as in the head of a record.
+/// A value's type and encoding, as stored in a record's head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     String,
@@ -267,7 +268,7 @@ impl Head {
     }
 }
 
-/// Archives a chunk. The content is returned, to reuse its buffers.
+/// Serializes a chunk. Returns the content so that its buffers can be reused.
 pub(super) fn archive(sequence: u64, content: Content) -> (Payload, Content) {
     let room = match &content {
         Content::Records(records) => records.bytes() + CHUNK_HEADER_BYTES,
@@ -287,7 +288,7 @@ impl Records {
     }
 }
 
-/// Checks a chunk's archive and its position in the sequence.
+/// Validates a chunk's archive and its sequence number.
 pub(super) fn access(bytes: &[u8], due: u64) -> Result<&ArchivedContent, SnapshotError> {
     let chunk = rkyv::access::<ArchivedChunk, rkyv::rancor::Failure>(bytes)
         .map_err(|_| SnapshotError::Archive)?;

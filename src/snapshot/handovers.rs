@@ -1,5 +1,5 @@
-//! The elements in a snapshot that were handed to waiting clients and may still have to return, in
-//! chunks of their own after those of the libraries.
+//! The snapshot section for handovers: elements that were popped for blocked clients and may still
+//! have to be put back. Its chunks follow those of the libraries.
 
 use std::mem;
 
@@ -13,7 +13,7 @@ use super::format::{CHUNK_BYTES, SnapshotError, WaitRecord};
 use super::reader::waiter_of;
 use super::writer::wait_record;
 
-/// Some of the hand-overs, in their order.
+/// Some of the handovers, in order.
 #[derive(Archive, Serialize)]
 pub(super) struct HandoversSection {
     handovers: Vec<HandoverRecord>,
@@ -23,17 +23,17 @@ pub(super) struct HandoversSection {
 struct HandoverRecord {
     index: u64,
     at_ms: u64,
-    /// `None`: the elements have returned.
+    /// `None` if the elements have been put back.
     waiter: Option<WaitRecord>,
     database: u8,
     key: Vec<u8>,
     origin: Origin,
     elements: Vec<Vec<u8>>,
-    /// The bits of the scores of members of a sorted set.
+    /// For a sorted set, the members' scores as raw bits.
     scores: Vec<u64>,
 }
 
-/// The place in the value that the elements came from.
+/// Where in the value the elements were taken from.
 #[derive(Archive, Serialize)]
 enum Origin {
     First,
@@ -67,7 +67,7 @@ fn record_of(handover: &Handover) -> HandoverRecord {
     }
 }
 
-/// The sections that a snapshot needs; none if nothing may have to return.
+/// The handover sections for a snapshot. Empty if there are no handovers.
 pub(super) fn sections(handovers: &Handovers) -> Vec<HandoversSection> {
     let (mut sections, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
     for handover in handovers.all() {

@@ -1,4 +1,5 @@
-//! The section of the import: the source that the cluster follows, and the position reached.
+//! The snapshot section for an import: the source that the cluster replicates from, and the offset
+//! reached.
 
 use rkyv::{Archive, Deserialize, Serialize};
 

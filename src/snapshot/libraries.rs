@@ -1,4 +1,4 @@
-//! The libraries of functions in a snapshot, in chunks of their own after those of the scripts.
+//! The snapshot section for function libraries. Its chunks follow those of the scripts.
 
 use std::mem;
 
@@ -8,7 +8,7 @@ use crate::engine::script::{Libraries, Library, LibraryFunction, ScriptFlags};
 
 use super::format::{CHUNK_BYTES, SnapshotError};
 
-/// Some of the libraries, in the order of their names.
+/// Some of the libraries, sorted by name.
 #[derive(Archive, Serialize)]
 pub(super) struct LibrariesSection {
     libraries: Vec<LibraryRecord>,
@@ -41,7 +41,7 @@ fn record_of(library: &Library) -> LibraryRecord {
     }
 }
 
-/// The sections that a snapshot needs for the libraries; none without libraries.
+/// The library sections for a snapshot. Empty if there are no libraries.
 pub(super) fn sections(libraries: &Libraries) -> Vec<LibrariesSection> {
     let (mut sections, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
     for library in libraries.iter() {
@@ -58,8 +58,8 @@ pub(super) fn sections(libraries: &Libraries) -> Vec<LibrariesSection> {
     sections
 }
 
-/// Restores the libraries of a section. Their functions are part of the snapshot, so their code is
-/// not run again.
+/// Restores the libraries of a section. The snapshot lists their functions, so their code is not
+/// run again.
 pub(super) fn restore(
     libraries: &mut Libraries,
     section: &ArchivedLibrariesSection,

@@ -1,4 +1,4 @@
-//! The locks in a snapshot, in chunks of their own after those of the libraries.
+//! The snapshot section for locks. Its chunks follow those of the libraries.
 
 use std::mem;
 
@@ -12,7 +12,7 @@ use crate::numbers::MemberId;
 
 use super::format::{CHUNK_BYTES, SnapshotError};
 
-/// Some of the locks, in the order of their places.
+/// Some of the locks, in the order of the lock table.
 #[derive(Archive, Serialize)]
 pub(super) struct LocksSection {
     last_token: u64,
@@ -35,7 +35,7 @@ struct HolderRecord {
     on_close: bool,
 }
 
-/// The sections that a snapshot needs for the locks; none if there never was a lock.
+/// The lock sections for a snapshot. Empty if no lock was ever taken.
 pub(super) fn sections(locks: &Locks) -> Vec<LocksSection> {
     let last_token = locks.last_token();
     let (mut sections, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);

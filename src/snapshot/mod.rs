@@ -1,43 +1,44 @@
-//! The whole state of a node as a sequence of chunks, for a member that needs entries which are
-//! gone from the log.
+//! Snapshots: a node's entire state as a sequence of chunks, for a member that needs entries that
+//! have been compacted.
 //!
-//! PURE. [`write()`] turns an engine into chunks. [`Reader`] turns them into an engine that answers
-//! every command as the first one does. So they have the keys, the values in their replicated order
-//! and encoding, deadlines, versions, clock, register, hash seed, users, settings, locks, the
-//! import, and whether keys expire by themselves. The state that consensus needs, a
-//! [`crate::raft::SnapshotState`], is in a chunk of its own that goes first ([`write_consensus`],
+//! PURE. [`write()`] serializes an engine into chunks, and [`Reader`] rebuilds an engine that
+//! answers every command identically. The chunks therefore contain the keys, the values with their
+//! replicated order and encoding, expiration times, versions, the clock, the register, the hash
+//! seed, users, settings, locks, the import state, and whether active expiration is on. The Raft
+//! state ([`crate::raft::SnapshotState`]) is sent first, in its own chunk ([`write_consensus`],
 //! [`read_consensus`]).
 //!
 //! # Chunks
-//! A chunk is one rkyv archive in a [`crate::raft::types::Payload`], which has a checksum and is
-//! sent from and received into one aligned buffer. It has the version of the format and its
-//! position in the sequence. It consists of whole records; a record is a part of one key's value.
-//! A value of many items (elements, members, fields, entries, or pieces of a long string) continues
-//! in further records, so that a chunk ends soon after [`CHUNK_BYTES`].
+//! A chunk is one rkyv archive in a [`crate::raft::types::Payload`], so it has a checksum and is
+//! sent from and received into a single aligned buffer. It carries the format version and a
+//! sequence number, and consists of whole records. A record holds all or part of one key's value. A
+//! value with many items (elements, members, fields, entries, or pieces of a long string) spans
+//! several records, so that a chunk never grows much beyond [`CHUNK_BYTES`].
 //!
-//! From level 4 on, a key is written once, and a long key or item is split across chunks. Older
-//! readers need the key in each record and each item in one chunk. For them a record grows until
-//! its items outweigh its key, which keeps the size linear too, except for the names of producers.
+//! Since level 4, each key is written only once, and a long key or item is split across chunks.
+//! Older readers need the key repeated in every record and each item in a single chunk. For them, a
+//! record grows until its items are larger than its key. This also keeps the snapshot's size
+//! linear, except for the names of stream producers.
 //!
-//! # While the engine goes on
-//! All chunks show one state, that at the begin of the [`Writer`]. The engine is neither copied nor
-//! stopped for that. The writer walks over the keyspace piece by piece
-//! ([`crate::engine::keyspace::Keyspace::begin_walk`]). A key that is changed or removed before the
-//! walk has reached it leaves its former entry behind, which is written first and then dropped. So
-//! the node that makes a snapshot holds the chunks in transfer and the waiting former values, and
-//! [`crate::limits`] bounds both. A write to a key costs a copy of its former value, once per key
-//! and snapshot, or less if the value is replaced or removed whole.
+//! # Taking a snapshot without stopping the engine
+//! All chunks reflect the state at the moment the [`Writer`] was created, but the engine is neither
+//! copied nor stopped. The writer iterates over the keyspace incrementally
+//! ([`crate::engine::keyspace::Keyspace::begin_walk`]), with copy-on-write per key: if a key is
+//! changed or removed before the iterator reaches it, its old entry is saved, written with
+//! priority, and then dropped. The sender thus holds only the in-flight chunks and the saved
+//! entries, and [`crate::limits`] bounds both. A write costs at most one copy of the old value per
+//! key and snapshot, and less if it replaces or removes the whole value.
 //!
-//! A large value is written over several calls, as fast as it is read. Its first change in place
-//! copies all of it, though, which causes a pause. If the node lacks the memory for that copy, the
-//! snapshot is aborted ([`crate::engine::keyspace::Keyspace::limit_walk`]).
+//! A large value is written over several calls, at the receiver's pace. However, the first in-place
+//! change to it copies the whole value, which causes a pause. If the node lacks the memory for that
+//! copy, the snapshot is aborted ([`crate::engine::keyspace::Keyspace::limit_walk`]).
 //!
-//! The chunks take about 112 bytes for each key of 16 bytes with a value of 64. Besides the state
-//! that it builds, the receiver holds only chunks in transfer.
+//! A 16-byte key with a 64-byte value takes about 112 bytes in a snapshot. Apart from the state it
+//! is building, the receiver holds only the in-flight chunks.
 //!
 //! # Invariants
-//! - Nothing read is trusted: any damage is a [`SnapshotError`], never a panic, and leaves only a
-//!   [`Reader`] to be dropped.
+//! - All input is untrusted. Corruption yields a [`SnapshotError`], never a panic, and the caller
+//!   only has to drop the [`Reader`].
 //! - The loaded keyspace has the same digest as the one that was written.
 
 mod format;

@@ -1,4 +1,4 @@
-//! The requests in quarantine, in a chunk of their own. Most snapshots have none.
+//! The snapshot section for quarantined requests. Most snapshots do not have one.
 
 use rkyv::{Archive, Serialize};
 

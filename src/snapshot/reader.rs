@@ -1,4 +1,4 @@
-//! Builds an engine from chunks, beside the one that still serves.
+//! Builds a new engine from chunks while the old one keeps serving.
 
 use rkyv::rend::u32_le;
 use rkyv::tuple::ArchivedTuple2;
@@ -47,7 +47,7 @@ pub enum Progress {
     Complete,
 }
 
-/// Reads the chunks that [`super::write`] has made, in order.
+/// Reads the chunks produced by [`super::write`], in order.
 pub struct Reader {
     state: State,
     next_sequence: u64,
@@ -57,7 +57,7 @@ enum State {
     /// Nothing has been read.
     Empty,
     Loading(Loading),
-    /// The last chunk has been read, or the latest one was damaged.
+    /// The final chunk has been read, or a chunk was corrupt.
     Ended(Option<Loaded>),
 }
 
@@ -68,7 +68,7 @@ struct Loading {
     keys: u64,
     /// A key whose value continues in the next record.
     open: Option<Open>,
-    /// The start of the next blob, as far as it has come ahead of its records.
+    /// The part of the next blob that was sent ahead of its records.
     blob: Vec<u8>,
 }
 
@@ -97,7 +97,7 @@ struct PartialStream {
     last_id: StreamId,
     entries_added: u64,
     max_deleted_id: StreamId,
-    /// The group that is being read, with its name, and its consumer that is being read.
+    /// The consumer group being read, with its name, and the current consumer in that group.
     group: Option<(SmallBytes, Group)>,
     consumer: Option<Name>,
 }
@@ -287,7 +287,8 @@ impl Loading {
         };
         let items = words.word()?;
         if items == 1 && head.flags == FIRST && matches!(open.value, Partial::String(_)) {
-            // Most strings have a single piece, which is stored at once, without a copy in between.
+            // Most strings have a single piece, which is stored directly without an intermediate
+            // copy.
             let value = string_of(open.kind, words.bytes()?);
             return self.restore(open.database, open.key, value, open.deadline_ms, open.version);
         }
@@ -310,8 +311,8 @@ impl Loading {
         deadline_ms: Millis,
         version: u64,
     ) -> Result<(), SnapshotError> {
-        // A version is the index of an entry that the snapshot covers. Walks over the keyspace rely
-        // on that.
+        // A version must be the index of an entry that the snapshot covers. The snapshot iterator
+        // relies on that.
         if version > self.applied_index.0 {
             return Err(SnapshotError::Value);
         }
@@ -379,11 +380,12 @@ impl Partial {
         if is_new { Ok(()) } else { Err(SnapshotError::Value) }
     }
 
-    /// The complete value. It is damaged if its items do not allow its encoding, or if it is an
-    /// empty collection of a type that is never empty.
+    /// Finishes the value. Fails if the items do not fit the encoding, or if it is an empty
+    /// collection of a type that cannot be empty.
     fn end(self, kind: Kind) -> Result<Value, SnapshotError> {
         let (value, is_sound) = match self {
-            // The pieces were put into a buffer with room to grow, which only these strings keep.
+            // The pieces were collected in a buffer with spare capacity, which only this kind of
+            // string keeps.
             Self::String(bytes) if kind == Kind::GrowingString => {
                 (Value::String(StringValue::from_vec(bytes)), true)
             }
@@ -420,7 +422,7 @@ impl Partial {
 }
 
 impl PartialStream {
-    /// Reads an item; returns whether a stream may have it in this place.
+    /// Reads an item and returns whether it is valid at this point in the stream.
     fn read_item(&mut self, words: &mut Words<'_>) -> Result<bool, SnapshotError> {
         match StreamItem::from_word(words.word()?).ok_or(SnapshotError::Value)? {
             StreamItem::Entry => {
@@ -516,7 +518,7 @@ fn string_of(kind: Kind, bytes: &[u8]) -> Value {
     Value::String(string)
 }
 
-/// The unread part of a chunk's records.
+/// A cursor over the unread part of a chunk's records.
 struct Words<'a> {
     shape: &'a [u32_le],
     blob: &'a [u8],
@@ -538,7 +540,7 @@ impl<'a> Words<'a> {
         Ok(StreamId { ms: self.number()?, seq: self.number()? })
     }
 
-    /// As many bytes as the next word says.
+    /// Reads a length word and then that many bytes.
     fn bytes(&mut self) -> Result<&'a [u8], SnapshotError> {
         let len = self.word()? as usize;
         let (bytes, rest) = self.blob.split_at_checked(len).ok_or(SnapshotError::Shape)?;

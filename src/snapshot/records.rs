@@ -1,4 +1,4 @@
-//! Writes one key as records. A large value is interrupted between chunks, and resumed later.
+//! Writes one key as records. Writing a large value can pause between chunks and resume later.
 
 use std::mem;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -12,18 +12,19 @@ use crate::engine::value::Value;
 use super::format::{CHUNK_BYTES, Content, FIRST, GOES_ON, Head, Kind, StreamItem, UNKNOWN};
 use super::writer::Output;
 
-/// An item with more bytes than this, counting a key in front of it, is split across chunks. A
-/// piece of a string with an ordinary key stays below it.
+/// An item larger than this, including any key before it, is split across chunks. A string piece
+/// with a normal key is always smaller.
 const ITEM_BYTES_MAX: usize = 2 * CHUNK_BYTES;
 
-/// A record that repeats a long key takes as many bytes of items as the key has, up to this many.
-/// So a chunk with the longest key still fits into a peer frame.
+/// A record that repeats a long key holds as many item bytes as the key has, up to this limit. A
+/// chunk with the longest possible key then still fits in a peer frame.
 const RECORD_BYTES_MAX: usize = 64 << 20;
 
-/// Bytes to write per call for each field of a split item, since each call looks at all fields.
+/// Minimum bytes to write per call for each field of a split item, because every call scans all
+/// fields.
 const BYTES_PER_FIELD_MIN: usize = 64;
 
-/// Breaks when enough is written for this call.
+/// `Break` means that this call has written enough.
 type Flow<T = ()> = ControlFlow<(), T>;
 
 /// Where to resume within a key.
@@ -42,7 +43,7 @@ struct Written {
 
 /// The next item of a value.
 struct Position {
-    /// Its index; in a stream, that of the consumer in its group.
+    /// The item's index. In a stream, the consumer's index within its group.
     index: usize,
     kind: StreamItem,
     id: StreamId,
@@ -61,8 +62,8 @@ impl Position {
     }
 }
 
-/// Writes a key, or its next part. Returns a bookmark if it stops early, which it does only after
-/// some progress, and once the output has reached `goal` bytes.
+/// Writes a key, or its next part. Returns a bookmark if it stops early, which happens only after
+/// it has made progress and the output has reached `goal` bytes.
 pub(super) fn write(
     output: &mut Output,
     database: u8,
@@ -90,11 +91,11 @@ struct Encoder<'a> {
 /// The record that is being written.
 struct Open {
     head: Head,
-    /// The positions, in the shape, of its head and of its number of items.
+    /// The offsets of the record's head and item count in `shape`.
     head_at: usize,
     items_at: usize,
     items: u32,
-    /// It is not ended before its chunk has this many bytes.
+    /// The record stays open until its chunk has at least this many bytes.
     chunk_bytes_min: usize,
 }
 
@@ -229,8 +230,8 @@ impl Encoder<'_> {
         Continue(())
     }
 
-    /// Writes an item: `words`, then `strings`, then `numbers`. After a break the same item must be
-    /// written again.
+    /// Writes an item: `words`, then `strings`, then `numbers`. After a `Break`, the caller must
+    /// pass the same item again.
     #[inline]
     fn item(&mut self, words: &[u32], strings: &[&[u8]], numbers: &[u64]) -> Flow {
         if let Some(open) = &self.open
@@ -267,7 +268,7 @@ impl Encoder<'_> {
         self.written.has_first_record = true;
         let flags = if is_first { FIRST } else { 0 };
         let head = Head { kind: kind_of(&entry.value), database: self.database, flags };
-        // The head and the number of items are filled in at the end of the record.
+        // The head and the item count are filled in when the record is closed.
         let head_at = self.output.records.shape.len();
         self.word(0);
         self.string(key, bytes);
@@ -309,7 +310,7 @@ impl Encoder<'_> {
                 }
             }
         }
-        // The records are empty after the cut, so their blob continues where the chunks end.
+        // The records are empty after the cut, so their blob continues right after the blob chunks.
         self.output.records.blob.extend_from_slice(&blob);
         self.written.bytes_ahead = 0;
         Continue(())

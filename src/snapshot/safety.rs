@@ -1,4 +1,4 @@
-//! The section with the voters' memory reports and the count of caught panics.
+//! The snapshot section for the voters' memory reports and the count of caught panics.
 
 use rkyv::{Archive, Serialize};
 
@@ -15,7 +15,7 @@ pub(super) struct SafetySection {
     panics: u64,
 }
 
-/// `None` if there is nothing to write, which is always so below level 4.
+/// `None` if there is nothing to write, which is always the case below level 4.
 pub(super) fn section(ceiling: &Ceiling, panics: u64) -> Option<SafetySection> {
     let reports = ceiling.reports().iter();
     let reports: Vec<_> = reports.map(|(id, it)| (id.0, it.limit_bytes, it.is_short)).collect();

@@ -1,4 +1,4 @@
-//! The cache of scripts in a snapshot, in chunks of its own after the head.
+//! The snapshot section for the script cache. Its chunks follow the head.
 
 use std::mem;
 
@@ -8,10 +8,10 @@ use crate::engine::script::{Script, ScriptFlags, ScriptOrigin, Scripts, Sha, fla
 
 use super::format::{CHUNK_BYTES, SnapshotError};
 
-/// Some of the scripts, in the order of their SHA1.
+/// Some of the scripts, sorted by SHA1.
 #[derive(Archive, Serialize)]
 pub(super) struct ScriptsSection {
-    /// How often any script has been used.
+    /// The total number of script uses.
     uses: u64,
     scripts: Vec<ScriptRecord>,
 }
@@ -23,7 +23,7 @@ struct ScriptRecord {
     used: u64,
 }
 
-/// The sections that a snapshot needs for the cache; none if it never had a script.
+/// The script sections for a snapshot. Empty if no script was ever cached.
 pub(super) fn sections(scripts: &Scripts) -> Vec<ScriptsSection> {
     let uses = scripts.uses();
     let (mut sections, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);

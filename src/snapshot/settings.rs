@@ -1,4 +1,4 @@
-//! The section of the cluster's settings.
+//! The snapshot section for the cluster-wide settings.
 
 use rkyv::{Archive, Serialize};
 
@@ -21,8 +21,9 @@ pub(super) fn write(settings: &Settings, level: Level) -> SettingsRecord {
     SettingsRecord { founded: settings.is_founded(), values: values.collect() }
 }
 
-/// Reads the settings. Every setting of a level must be there once, with a valid value. The loaded
-/// state does not know its level, so any will do; later settings have their defaults.
+/// Reads the settings. The record must contain each setting of some level exactly once, with a
+/// valid value. Any level is accepted, because the level is not known yet while loading. Settings
+/// from later levels keep their defaults.
 pub(super) fn read(record: &ArchivedSettingsRecord) -> Result<Settings, SnapshotError> {
     let mut settings = Settings::default();
     let values = record.values.iter().map(|value| (value.0.as_str(), value.1.as_str()));

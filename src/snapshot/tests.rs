@@ -48,7 +48,8 @@ fn load(chunks: &[Payload]) -> Result<Loaded, SnapshotError> {
     reader.finish()
 }
 
-/// The engine after it was written and loaded, which must keep its digest, clock and register.
+/// Round-trips the engine through a snapshot and checks that its digest, clock and register are
+/// preserved.
 fn reloaded(engine: &mut Engine, index: u64) -> Engine {
     let loaded = load(&write(engine, Index(index))).expect("a snapshot is read as it was written");
     assert_eq!(loaded.applied_index, Index(index));
@@ -70,7 +71,7 @@ fn reloaded(engine: &mut Engine, index: u64) -> Engine {
     loaded
 }
 
-/// Runs a command that changes one of a few keys, whose name tells its type.
+/// Runs a random write on one of a few keys. Each key's name indicates its type.
 fn random_write(engine: &mut Engine, random: &mut Random) {
     let key = random.below(3);
     let item = match random.below(8) {
@@ -134,7 +135,8 @@ fn random_write(engine: &mut Engine, random: &mut Random) {
     run_line(engine, random.below(3) as u8, &line);
 }
 
-/// Replies about all keys that [`random_write`] makes, including random picks and removals.
+/// Queries all keys that [`random_write`] creates, including random picks and removals, and returns
+/// the replies.
 fn probe(engine: &mut Engine) -> Vec<Vec<u8>> {
     let mut seen = Vec::new();
     for database in 0..3 {
@@ -219,8 +221,8 @@ fn versions_and_keys_that_are_due_survive() {
     assert!(loaded.keyspace.peek(5, b"due").is_none());
 }
 
-/// After its limit is lowered, a small value keeps its encoding until it changes. That must hold on
-/// both nodes, even if clients read the value on one of them only.
+/// After the limit for the compact encoding is lowered, a value keeps its encoding until it is
+/// modified. This must hold on both nodes, even if clients read the value on only one of them.
 #[test]
 fn forms_follow_the_log_alone() {
     let mut engine = Engine::new(1);

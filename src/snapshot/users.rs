@@ -1,4 +1,4 @@
-//! The section of the cluster's users, as rules.
+//! The snapshot section for ACL users, stored as rules.
 
 use rkyv::{Archive, Serialize};
 
@@ -94,7 +94,7 @@ mod tests {
         let mut read = loaded(&chunks).unwrap();
         assert_eq!(read.acl(), written.acl());
         assert_eq!(read.digest(), written.digest());
-        // Both engines must go on alike.
+        // Both engines must behave identically from here on.
         for engine in [&mut written, &mut read] {
             advance(engine, 1);
             run_line(engine, Protocol::Resp2, "ACL SETUSER d on");
@@ -104,7 +104,7 @@ mod tests {
         assert_ne!(read.digest(), engine().digest());
     }
 
-    /// A first argument is the only part of a rule that may contain spaces.
+    /// An allowed first argument is the only part of a rule that may contain spaces.
     const SPACED: [&str; 6] = ["0 1", " 0", "0  ", "0 +@all", "0 (~* +get)", "0 allkeys +nothing"];
 
     fn with_first_argument(argument: &str) -> Engine {

@@ -1,4 +1,4 @@
-//! Writes an engine as chunks.
+//! Serializes an engine into chunks.
 
 use std::mem;
 
@@ -25,7 +25,8 @@ use super::scripts;
 use super::settings;
 use super::users::UsersRecord;
 
-/// Writes the state of `engine` after `applied_index`. The chunks follow the chunk of consensus.
+/// Serializes the state of `engine` as of `applied_index`. These chunks follow the Raft state
+/// chunk.
 pub fn write(engine: &mut Engine, applied_index: Index) -> Vec<Payload> {
     let mut writer = Writer::begin(engine, applied_index);
     while writer.write_some(engine, usize::MAX) == Progress::Writing {}
@@ -39,13 +40,14 @@ pub enum Progress {
     Complete,
 }
 
-/// Writes the state that an engine has at the beginning, piece by piece, while the engine goes on.
+/// Incrementally writes a point-in-time snapshot while the engine keeps running.
 ///
-/// The caller must pass the same engine each time, must not begin or end another walk over its
-/// keyspace meanwhile, and must end the walk if it gives up writing.
+/// The caller must pass the same engine to every call, must not start or end another snapshot
+/// iteration over its keyspace in the meantime, and must end the iteration if it aborts the
+/// snapshot.
 pub struct Writer {
     output: Output,
-    /// Where to resume in the key of which only a part is written.
+    /// Where to resume in a partly written key.
     unfinished: Option<Bookmark>,
     keys: u64,
     /// The number of keys to be written.
@@ -107,8 +109,8 @@ impl Writer {
         Self { output, unfinished: None, keys: 0, keys_total }
     }
 
-    /// Writes about `bytes` more, and a chunk or two beyond that at most. Writes less if much has
-    /// changed since the beginning, so that a call takes little time.
+    /// Writes about `bytes` more, overshooting by at most a chunk or two. Writes less if much has
+    /// changed since the snapshot started, to keep each call short.
     pub fn write_some(&mut self, engine: &mut Engine, bytes: usize) -> Progress {
         let goal = self.output.written().saturating_add(engine.keyspace.walk_piece_bytes(bytes));
         let Self { output, unfinished, keys, .. } = self;
@@ -131,13 +133,13 @@ impl Writer {
         }
     }
 
-    /// The chunks that are complete since the last call, in order.
+    /// Takes the chunks completed since the last call, in order.
     pub fn take_chunks(&mut self) -> Vec<Payload> {
         mem::take(&mut self.output.chunks)
     }
 
-    /// An estimate of the whole snapshot's size. Keys are written in the order of their hashes, so
-    /// those already written are a fair sample.
+    /// Estimates the size of the whole snapshot. Keys are written in hash order, so those already
+    /// written are a fair sample.
     pub fn estimated_bytes(&self) -> usize {
         let written = self.output.written();
         if self.keys == 0 {
@@ -153,9 +155,9 @@ pub(super) struct Output {
     /// The cluster has [`Feature::LinearSnapshots`].
     pub is_linear: bool,
     chunks: Vec<Payload>,
-    /// The number of chunks made.
+    /// The number of chunks produced so far.
     count: u64,
-    /// The size of all chunks made.
+    /// The total size of the chunks produced so far.
     bytes: usize,
     pub records: Records,
 }
@@ -165,7 +167,7 @@ impl Output {
         self.bytes + self.records.bytes()
     }
 
-    /// Archives a chunk, and returns its content to reuse the buffers.
+    /// Serializes a chunk and returns its content so that the buffers can be reused.
     pub fn push(&mut self, content: Content) -> Content {
         let (chunk, content) = archive(ENGINE_SEQUENCE + self.count, content);
         self.count += 1;

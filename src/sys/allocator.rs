@@ -1,4 +1,4 @@
-//! mimalloc, with a callback around large blocks.
+//! The global allocator: mimalloc, with a callback for large blocks.
 
 use std::alloc::{GlobalAlloc, Layout};
 
@@ -7,7 +7,7 @@ use mimalloc::MiMalloc;
 /// Smaller blocks never reach the callback.
 const LARGE_BYTES: usize = 2 << 20;
 
-/// An event that concerns a block of this many bytes.
+/// An allocator event, with the block's size in bytes.
 #[derive(Clone, Copy, Debug)]
 pub enum LargeBlock {
     WillAllocate(usize),

@@ -1,5 +1,5 @@
-//! The Rust side of our additions to Lua's C code (`src/build`): the meter for work that is not a
-//! VM instruction, the ids that replace addresses, string hashes, and panics in callbacks.
+//! The Rust side of our additions to Lua's C code (`src/build`): metering of work other than VM
+//! instructions, object ids that replace addresses, string hashes, and panic handling in callbacks.
 //!
 //! The C code keeps its context in a thread-local variable, so a thread runs one script at a time.
 
@@ -18,11 +18,13 @@ use rapidhash::v3::{RapidSecrets, rapidhash_v3, rapidhash_v3_inline};
 /// `struct mayfly_context` in `mayfly.h`.
 #[repr(C)]
 struct Context {
-    /// Units of work that are left. Below zero, the C code unwinds the script and calls nothing.
+    /// The remaining work budget. Once it is negative, the C code unwinds the script without
+    /// calling anything.
     left: Cell<i64>,
-    /// Ids up to this one were assigned during the setup of the state.
+    /// Ids up to this one were assigned while the Lua state was being set up.
     permanent_ids: Cell<u32>,
-    /// Higher ids up to this one were assigned by earlier scripts, and count as unassigned.
+    /// Ids above `permanent_ids` and up to this one were assigned by earlier scripts, and count as
+    /// unassigned.
     stale_ids: Cell<u32>,
     last_id: Cell<u32>,
     is_metered: Cell<bool>,
@@ -38,23 +40,24 @@ unsafe extern "C-unwind" {
     pub safe fn model_cache();
     fn mayfly_recycle_ids(state: *mut lua_State);
     fn mayfly_next(state: *mut lua_State) -> c_int;
-    /// Raises an error if the script is out of work.
+    /// Raises an error if the script has exhausted its work budget.
     pub(super) fn mayfly_check(state: *mut lua_State);
 }
 
 fn with_context<T>(access: impl FnOnce(&Context) -> T) -> T {
-    // SAFETY: the context lives as long as this thread, which alone uses it.
+    // SAFETY: the context is thread-local, so it lives as long as this thread and no other thread
+    // uses it.
     access(unsafe { &*mayfly_context() })
 }
 
 thread_local! {
     /// The value of `Context::left` after the last grant.
     static GRANTED: Cell<i64> = const { Cell::new(i64::MAX) };
-    /// A panic on its way past the C frames of Lua.
+    /// A caught panic, held here while Lua's C frames unwind.
     static PANIC: Cell<Option<Box<dyn Any + Send>>> = const { Cell::new(None) };
 }
 
-/// Ids are recycled beyond this one, which takes a pass over all objects of the state.
+/// Ids are recycled once they exceed this. Recycling scans every object in the Lua state.
 const STALE_IDS_MAX: u32 = 1 << 16;
 
 /// The part of the context that belongs to a Lua state and outlives a script.
@@ -66,7 +69,7 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// Unless a state `is_metered`, its work is unlimited.
+    /// Work is unlimited unless `is_metered` is true.
     pub fn new(is_metered: bool) -> Self {
         Self { is_metered, permanent_ids: 0, last_id: 0 }
     }
@@ -75,11 +78,11 @@ impl Meter {
         self.is_metered
     }
 
-    /// Begins the setup or a script, with unlimited work until the first [`grant`].
+    /// Starts the setup or a script. Work is unlimited until the first [`grant`].
     pub fn begin(&self) {
         GRANTED.set(i64::MAX);
         with_context(|context| {
-            // A second panic may have kept `end` from taking the first one.
+            // A second panic may have prevented `end` from taking the first one.
             if context.left.replace(i64::MAX) < 0 {
                 PANIC.take();
             }
@@ -91,7 +94,7 @@ impl Meter {
         });
     }
 
-    /// Ends the setup of the state. The ids that it has assigned stay valid for all scripts.
+    /// Finishes setting up the Lua state. The ids assigned so far stay valid for all scripts.
     pub fn end_setup(&mut self) {
         self.suspend();
         self.permanent_ids = self.last_id;
@@ -120,7 +123,7 @@ impl Meter {
     }
 }
 
-/// Sets the work that a metered script has left, unless it has run out already.
+/// Sets a metered script's remaining work budget, unless it is already exhausted.
 pub fn grant(units: u64) {
     with_context(|context| {
         if context.is_metered.get() && context.left.get() >= 0 {
@@ -130,7 +133,7 @@ pub fn grant(units: u64) {
     });
 }
 
-/// The work of a metered script since the last [`grant`].
+/// The work that a metered script has done since the last [`grant`].
 pub fn spent() -> u64 {
     with_context(|context| match context.is_metered.get() {
         true => GRANTED.get().abs_diff(context.left.get()),
@@ -138,12 +141,13 @@ pub fn spent() -> u64 {
     })
 }
 
-/// Counts work of the host for the running script, in units of one VM instruction.
+/// Charges host work to the running script, in units of one VM instruction.
 pub fn count(units: usize) {
     with_context(|context| context.left.set(context.left.get() - units as i64));
 }
 
-/// Like [`count`], for loops. The error must be passed on.
+/// Like [`count`], but fails once the budget is exhausted, for use in loops. The caller must
+/// propagate the error.
 pub fn spend(units: usize) -> mlua::Result<()> {
     count(units);
     if is_exhausted() { Err(mlua::Error::MemoryError(String::new())) } else { Ok(()) }
@@ -153,14 +157,14 @@ pub fn is_exhausted() -> bool {
     with_context(|context| context.left.get() < 0)
 }
 
-/// Unwinds a metered script without running any of its error handlers. Returns whether it had run
-/// out of work before.
+/// Unwinds a metered script without running any of its error handlers. Returns whether its budget
+/// was already exhausted.
 pub fn interrupt() -> bool {
     with_context(|context| context.is_metered.get() && context.left.replace(-1) < 0)
 }
 
-/// Runs code that Lua has called. A panic interrupts the script at any level, and [`Meter::end`]
-/// resumes it once no C frame is left on the stack.
+/// Runs a callback from Lua and catches any panic. A panic interrupts the script at every level,
+/// and [`Meter::end`] resumes it once no C frames are left on the stack.
 #[inline(always)]
 pub fn contain<T>(callback: impl FnOnce() -> T) -> Option<T> {
     let keep = |payload| {
@@ -197,7 +201,7 @@ pub fn next_function(lua: &Lua) -> mlua::Result<Function> {
 
 /// # Safety
 ///
-/// `text` must point to `len` bytes that outlive the result, unless `len` is 0.
+/// Unless `len` is 0, `text` must point to `len` bytes that outlive the result.
 unsafe fn bytes<'a>(text: *const u8, len: usize) -> &'a [u8] {
     // SAFETY: see above.
     if len == 0 { &[] } else { unsafe { slice::from_raw_parts(text, len) } }

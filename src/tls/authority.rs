@@ -1,4 +1,4 @@
-//! `mayfly certificates`: an authority and its certificates, for tests and small installations.
+//! `mayfly certificates`: generates a CA and certificates for tests and small installations.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -17,14 +17,14 @@ use super::files::problem;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The certificate of the nodes always has these names.
+/// The node certificate always includes these names.
 const OWN_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// The certificates that are to be made.
+/// Describes the certificates to generate.
 #[derive(Clone, Debug)]
 pub struct Order {
     pub folder: PathBuf,
-    /// Further names and addresses of the nodes.
+    /// Additional hostnames and addresses for the node certificate.
     pub hosts: Vec<String>,
     /// The common name of the client's certificate.
     pub user: String,
@@ -37,7 +37,7 @@ pub fn write(order: &Order) -> Result<(), TlsError> {
         server_name(host.strip_prefix("*.").unwrap_or(host))?;
     }
     let key = new_key()?;
-    // Clients tell two authorities apart by their names during a rotation.
+    // Give each CA a unique name, because clients distinguish CAs by name during a rotation.
     let name = format!("Mayfly authority {:08x}", crc32fast::hash(key.public_key_raw()));
     let mut authority = described(&name, Vec::new(), order.days)?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -79,7 +79,7 @@ fn described(name: &str, hosts: Vec<String>, days: u16) -> Result<CertificatePar
     let mut certificate = CertificateParams::new(hosts)?;
     certificate.distinguished_name.push(DnType::CommonName, name);
     let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(UnixTime::now().as_secs());
-    // The clocks of other machines may be behind.
+    // Backdate the certificate in case other machines' clocks are slow.
     certificate.not_before = now - DAY;
     certificate.not_after = now + DAY * u32::from(days);
     certificate.is_ca = IsCa::ExplicitNoCa;

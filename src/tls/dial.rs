@@ -1,4 +1,4 @@
-//! The calling side: its configuration, and a blocking stream with or without TLS.
+//! The TLS client side: its configuration, and a blocking stream with or without TLS.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -15,26 +15,26 @@ use super::session::{Refusal, Session};
 use super::verify::{Name, Trust, Verifier};
 use super::{NODE_PROTOCOL, TlsError};
 
-/// The bundles of public authorities on the usual distributions.
+/// The system CA bundles of the common distributions.
 const SYSTEM_AUTHORITIES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
-/// The TLS options of a tool, with the names that redis-cli has for them.
+/// TLS options for the command-line tools, named as in redis-cli.
 #[derive(Clone, Debug, Default)]
 pub struct ClientOptions {
-    /// Without this and `cacertdir`, the authorities of the system are trusted.
+    /// If neither this nor `cacertdir` is set, the system CAs are trusted.
     pub cacert: Option<PathBuf>,
     pub cacertdir: Option<PathBuf>,
     pub cert: Option<PathBuf>,
     pub key: Option<PathBuf>,
-    /// The name that is asked for, and that the certificate must have. Without it, any name passes
-    /// if the authority was named, and only the dialled one if it is the system's.
+    /// The server name to request, which the certificate must match. If unset, any name is accepted
+    /// with an explicit CA, and only the dialed host with the system CAs.
     pub sni: Option<String>,
     /// The server's certificate is not checked.
     pub insecure: bool,
 }
 
-/// Begins TLS on connections to others. Cheap to clone.
+/// Starts TLS on outbound connections. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Dialler {
     config: Arc<ClientConfig>,
@@ -42,7 +42,7 @@ pub struct Dialler {
 }
 
 impl Dialler {
-    /// Reads the files that the options name.
+    /// Loads the files given in the options.
     pub fn load(options: &ClientOptions) -> Result<Self, TlsError> {
         let mut files = Files::new();
         let identity = match (options.cert.clone(), options.key.clone()) {
@@ -87,19 +87,19 @@ impl Dialler {
         Self { config: Arc::new(config), sni: None }
     }
 
-    /// Makes it call as a node of a cluster.
+    /// Makes its connections identify themselves as coming from a cluster node.
     pub(super) fn of_node(mut self) -> Self {
         Arc::make_mut(&mut self.config).alpn_protocols = vec![NODE_PROTOCOL.to_vec()];
         self
     }
 
-    /// The session for a new connection of a ring to `host`.
+    /// Creates the session for a new ring connection to `host`.
     pub fn session(&self, host: &str) -> Session {
         Session::dialling(self.connection(host))
     }
 
     fn connection(&self, host: &str) -> ClientConnection {
-        // No certificate has the unspecified address, so a check of the name fails then.
+        // No certificate contains the unspecified address, so this fallback fails any name check.
         let name = self.sni.clone().or_else(|| server_name(host).ok());
         ClientConnection::new(self.config.clone(), name.unwrap_or(Ipv4Addr::UNSPECIFIED.into()))
             .expect("invariant: the configuration was checked, and the system has randomness")
@@ -119,7 +119,7 @@ pub enum Stream {
 }
 
 impl Stream {
-    /// Does the handshake with `host` if there is a dialler. The time-outs of the socket apply.
+    /// Performs the TLS handshake with `host` if `dialler` is set. The socket's timeouts apply.
     pub fn open(mut socket: TcpStream, dialler: Option<&Dialler>, host: &str) -> io::Result<Self> {
         let Some(dialler) = dialler else { return Ok(Self::Plain(socket)) };
         let mut connection = dialler.connection(host);
@@ -152,7 +152,8 @@ impl Read for Stream {
         match self {
             Self::Plain(socket) => socket.read(buffer),
             Self::Tls(stream) => match stream.read(buffer) {
-                // Redis closes without a word. RESP itself shows whether a reply was cut short.
+                // Redis closes without sending `close_notify`. RESP framing already reveals a
+                // truncated reply.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
                 read => read.map_err(explained),
             },

@@ -1,4 +1,4 @@
-//! Reads certificates, keys and authorities from PEM files.
+//! Reads certificates, keys and CAs from PEM files.
 
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -14,7 +14,7 @@ use rustls::sign::CertifiedKey;
 use super::TlsError;
 use super::x509::Certificate;
 
-/// The longest file that is read. The bundle of all public authorities has a quarter of a MiB.
+/// The maximum file size. The bundle of all public CAs is about 256 KiB.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The files of a certificate and its key.
@@ -26,14 +26,14 @@ pub struct Identity {
     pub password: String,
 }
 
-/// The certificates that others are checked against, and the lists of those that are revoked.
+/// The trusted CA certificates and their revocation lists.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Authorities {
     pub certificates: Vec<CertificateDer<'static>>,
     pub revocations: Vec<CertificateRevocationListDer<'static>>,
 }
 
-/// Reads files, and keeps a digest of them, which tells whether a reload has found anything new.
+/// Reads files and keeps a digest of their contents, so that a reload can detect changes.
 pub(super) struct Files(ring::digest::Context);
 
 impl Files {
@@ -45,7 +45,7 @@ impl Files {
         self.0.finish().as_ref().to_vec()
     }
 
-    /// The text of a file in UTF-8 or UTF-16, with any line ends.
+    /// Reads a UTF-8 or UTF-16 text file with any line endings.
     pub fn text(&mut self, path: &Path) -> Result<String, TlsError> {
         let mut bytes = Vec::new();
         File::open(path)
@@ -68,11 +68,11 @@ impl Files {
     }
 
     fn sections(&mut self, path: &Path) -> Result<Vec<pem::Pem>, TlsError> {
-        // The parser's own error may quote a part of a key.
+        // Discard the parser's error, which may quote part of a key.
         pem::parse_many(self.text(path)?).map_err(|_| problem(path, "the PEM text is damaged"))
     }
 
-    /// A certificate with its chain, and the key that belongs to it.
+    /// Loads a certificate chain and its private key.
     pub fn identity(&mut self, identity: &Identity) -> Result<Arc<CertifiedKey>, TlsError> {
         let path = &identity.certificate;
         let chain: Vec<CertificateDer> = tagged(&self.sections(path)?, "CERTIFICATE").collect();
@@ -114,7 +114,7 @@ impl Files {
         PrivateKeyDer::try_from(bytes).map_err(|error| problem(path, error))
     }
 
-    /// The authorities of a file and of all files in a folder; `None` if neither is named.
+    /// Loads the CAs from a file and from all files in a directory. `None` if neither is given.
     pub fn authorities(
         &mut self,
         file: Option<&Path>,

@@ -1,4 +1,4 @@
-//! A node's certificates and secrets as they are in force, and their exchange while it runs.
+//! A node's current certificates and secrets, and reloading them at runtime.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -18,12 +18,12 @@ use super::verify::{Name, Trust, Verifier};
 use super::x509::{Certificate, UserField};
 use super::{NODE_PROTOCOL, TlsError, secret};
 
-/// The settings about TLS and secrets. `config::locks` names and explains them.
+/// The TLS and cluster secret settings. The `config` module defines and documents them.
 #[derive(Clone, Default)]
 pub struct Options {
-    /// 0 without a port for TLS.
+    /// The TLS port, or 0 if there is none.
     pub port: u16,
-    /// The node is known to others by that port.
+    /// Whether the node announces the TLS port to others.
     pub announces_tls: bool,
     pub identity: Option<Identity>,
     pub client_identity: Option<Identity>,
@@ -41,11 +41,11 @@ pub struct Options {
     pub verifies_names: bool,
     pub secret: String,
     pub secret_file: Option<PathBuf>,
-    /// Nodes without a proof are taken, too.
+    /// Whether unauthenticated peers are accepted too.
     pub proof_is_optional: bool,
 }
 
-/// Whether clients show a certificate.
+/// Whether clients must present a certificate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientAuth {
     #[default]
@@ -54,7 +54,7 @@ pub enum ClientAuth {
     No,
 }
 
-/// The kinds of ports of a node.
+/// The kinds of port that a node listens on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Port {
     Plain,
@@ -62,20 +62,21 @@ pub enum Port {
     Cluster,
 }
 
-/// Options with the content of their files. Connections keep the keys that they began with.
+/// The options together with the contents of their files. A connection keeps the keys it started
+/// with.
 #[derive(Default)]
 pub struct Keys {
     pub options: Options,
-    /// The end of the node's certificate, in seconds since the Unix epoch.
+    /// When the node's certificate expires, in Unix seconds.
     pub expires_at: Option<u64>,
     clients: Option<Arc<ServerConfig>>,
     nodes: Option<Proof>,
-    /// Calls other servers as an ordinary client.
+    /// For connecting to other servers as an ordinary client.
     outward: Option<Dialler>,
     digest: Vec<u8>,
 }
 
-/// Both sides of the handshake between nodes.
+/// The client and server configurations for peer authentication.
 struct Proof {
     verifier: Arc<Verifier>,
     accepting: Arc<ServerConfig>,
@@ -83,7 +84,7 @@ struct Proof {
 }
 
 impl Keys {
-    /// Reads and checks the files that the options need.
+    /// Loads and validates the files that the options refer to.
     pub fn load(options: Options) -> Result<Self, TlsError> {
         let mut files = Files::new();
         let mut keys = Self { options, ..Self::default() };
@@ -165,12 +166,12 @@ impl Keys {
         }
     }
 
-    /// Whether this node talks only to nodes that prove themselves.
+    /// Whether this node accepts only authenticated peers.
     pub fn demands_proof(&self) -> bool {
         self.nodes.is_some() && !self.options.proof_is_optional
     }
 
-    /// The kind of this node's proof, for INFO.
+    /// The peer authentication method, for INFO.
     pub fn proof_name(&self) -> &'static str {
         match self.nodes.as_ref().map(|proof| &*proof.verifier) {
             None => "none",
@@ -179,31 +180,32 @@ impl Keys {
         }
     }
 
-    /// Whether a link that began under other keys may stay. It has no session if it is plain.
+    /// Whether a link that was opened with earlier keys may stay open. `session` is `None` for a
+    /// plaintext link.
     pub fn keeps_link(&self, session: Option<&Session>) -> bool {
         let both = session.zip(self.nodes.as_ref());
         !self.demands_proof() || both.is_some_and(|(it, proof)| it.passes(&proof.verifier))
     }
 
-    /// Calls any port of another node, with proofs on both sides.
+    /// For connecting to any port of another node with mutual authentication.
     pub fn for_nodes(&self) -> Option<&Dialler> {
         self.nodes.as_ref().map(|proof| &proof.dialling)
     }
 
-    /// Calls the announced port of another node without a proof. That port is taken to be of the
-    /// same kind as this node's.
+    /// For connecting to another node's announced port without peer authentication. That port is
+    /// assumed to use TLS if this node's does.
     pub fn for_unproven(&self) -> Result<Option<&Dialler>, TlsError> {
         let none =
             || setting("this node needs tls-ca-cert-file or a cluster-secret to call others");
         self.options.announces_tls.then(|| self.outward.as_ref().ok_or_else(none)).transpose()
     }
 
-    /// Calls the source of REPLICAOF.
+    /// For connecting to the source of REPLICAOF.
     pub fn for_replication(&self) -> Option<&Dialler> {
         self.outward.as_ref().filter(|_| self.options.replication)
     }
 
-    /// Calls the target of MIGRATE, which follows `tls-cluster` as in Redis.
+    /// For connecting to the target of MIGRATE. As in Redis, this follows `tls-cluster`.
     pub fn for_migration(&self) -> Option<&Dialler> {
         self.outward.as_ref().filter(|_| self.options.cluster)
     }
@@ -232,7 +234,7 @@ impl Choice {
             match name {
                 "tlsv1.2" => versions.push(&TLS12),
                 "tlsv1.3" => versions.push(&TLS13),
-                // Files of Redis may allow these, too. They are not spoken here.
+                // A Redis configuration may list these too. They are accepted but never negotiated.
                 "tlsv1" | "tlsv1.1" => {}
                 _ => return Err(wrong()),
             }
@@ -275,7 +277,7 @@ impl Choice {
         Ok(Dialler::new(builder.with_protocol_versions(&self.versions)?, verifier, identity))
     }
 
-    /// Nodes always speak TLS 1.3, so that a change of `tls-protocols` cannot part a cluster.
+    /// Peers always use TLS 1.3, so that changing `tls-protocols` cannot partition a cluster.
     fn proof(&self, identity: Arc<CertifiedKey>, verifier: Verifier) -> Result<Proof, TlsError> {
         let choice = Self { provider: self.provider.clone(), versions: vec![&TLS13] };
         let verifier = Arc::new(verifier);
@@ -286,8 +288,8 @@ impl Choice {
     }
 }
 
-/// The named suites of TLS 1.3 in their order, and all of TLS 1.2. As in OpenSSL, unknown names are
-/// passed over if another one is known.
+/// The listed TLS 1.3 suites in the given order, plus all TLS 1.2 suites. As in OpenSSL, unknown
+/// names are skipped as long as one name is known.
 fn suites(
     names: &str,
     all: &[SupportedCipherSuite],
@@ -304,7 +306,7 @@ fn suites(
     Ok([named, older].concat())
 }
 
-/// The keys in force, for all threads of a node. Clones share them.
+/// The current keys, shared by all of a node's threads. Clones refer to the same keys.
 #[derive(Clone, Default)]
 pub struct Locks(Arc<Mutex<Arc<Keys>>>);
 
@@ -317,12 +319,12 @@ impl Locks {
         *self.lock() = Arc::new(keys);
     }
 
-    /// Reads the files again; returns whether they had changed. After an error the keys stay.
+    /// Reloads the files and returns whether they changed. On error, the old keys stay in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
         let former = self.keys();
         let loaded = Keys::load(former.options.clone())?;
         let mut keys = self.lock();
-        // CONFIG SET may have brought newer options meanwhile.
+        // CONFIG SET may have installed newer options in the meantime.
         let is_new = Arc::ptr_eq(&keys, &former) && loaded.digest != former.digest;
         if is_new {
             *keys = Arc::new(loaded);
@@ -341,7 +343,7 @@ impl fmt::Debug for Locks {
     }
 }
 
-/// A process has one set of locks, so they make no difference between two values that hold them.
+/// A process has only one instance, so it is ignored when comparing the values that contain it.
 impl PartialEq for Locks {
     fn eq(&self, _: &Self) -> bool {
         true

@@ -1,17 +1,17 @@
-//! TLS for clients, and the proof by which nodes know each other.
+//! TLS for clients, and peer authentication between nodes.
 //!
 //! ```text
 //! Options --load--> Keys --+--> Gate      what a port accepts --+--> Session: records in and out
 //!   settings, files        +--> Dialler   how to call others  --+
 //! ```
 //!
-//! A node that calls another one names the protocol [`NODE_PROTOCOL`] in its first message. Every
-//! port answers such a call, also a port for plain text, and both sides then prove that they are
-//! nodes of this cluster. The proof is a certificate for servers from the cluster's authority, or
-//! the key that follows from the shared secret (`secret`). So there is one mechanism for links,
-//! snapshots, admission and polls, and a secret encrypts as a certificate does.
+//! A node that connects to another requests the ALPN protocol [`NODE_PROTOCOL`] in its ClientHello.
+//! Every port accepts such a connection, even a plaintext port, and both sides then authenticate as
+//! nodes of this cluster. The credential is either a server certificate from the cluster's CA or a
+//! key derived from the shared secret (`secret`). One mechanism thus covers links, snapshots, joins
+//! and discovery, and a secret provides the same encryption as a certificate.
 //!
-//! This module knows no roles and no ring. Only [`Stream`] touches a socket.
+//! This module knows nothing about roles or rings. Only [`Stream`] touches a socket.
 
 pub mod authority;
 mod dial;
@@ -36,14 +36,15 @@ pub use x509::{UserField, names};
 /// The name of the application protocol (ALPN) between nodes.
 const NODE_PROTOCOL: &[u8] = b"mayfly-node";
 
-/// The cryptography of all sessions. It is that of `ring`, which has no post-quantum key exchange:
-/// the provider that has one would add a large C library to every first build.
+/// The crypto provider for all sessions. `ring` has no post-quantum key exchange, but the provider
+/// that has one would add a large C library to every clean build.
 #[allow(deprecated, reason = "newer releases of rustls point to that provider")]
 fn provider() -> rustls::crypto::CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 
-/// Why certificates, keys or secrets cannot be used. No text shows a password or a secret.
+/// Why certificates, keys or secrets cannot be used. The messages never include a password or a
+/// secret.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error("{}: {source}", .path.display())]

@@ -1,10 +1,10 @@
-//! Turns a shared secret into a key pair that every node with this secret arrives at.
+//! Derives a key pair from a shared secret, so that all nodes with that secret get the same key.
 //!
-//! In a handshake each side signs the fresh random numbers of both with that key. So it proves the
-//! secret without sending it, and a recording is of no use. Any caller sees the public key and can
-//! test guesses against it, so a secret must be long and random.
+//! In the handshake, each side signs both sides' fresh random values with this key. That proves
+//! knowledge of the secret without sending it, and prevents replays. Anyone who connects sees the
+//! public key and can test guesses offline, so the secret must be long and random.
 //!
-//! The derivation is a format between nodes: it never changes.
+//! The derivation is part of the peer protocol and must never change.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -20,19 +20,19 @@ use super::verify::Verifier;
 
 const SECRET_BYTES_MIN: usize = 16;
 
-/// A rotation needs two.
+/// Rotating a secret requires two at once.
 const SECRETS_MAX: usize = 4;
 
 const SALT: &[u8] = b"mayfly cluster-secret 1";
 
-/// A few milliseconds, since CONFIG SET derives keys on a core.
+/// Takes only a few milliseconds, because CONFIG SET derives keys on a serving core.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(10_000).expect("it is not zero");
 
-/// The bytes ahead of the seed in the PKCS #8 form of an Ed25519 key (RFC 8410).
+/// The bytes before the seed in the PKCS #8 encoding of an Ed25519 key (RFC 8410).
 const KEY_HEAD: [u8; 16] = [0x30, 46, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 34, 4, 32];
 
-/// The identity that follows from the first of the secrets in `text`, and a verifier that takes all
-/// of them. White space separates them.
+/// Derives the identity from the first of the whitespace-separated secrets in `text`, and a
+/// verifier that accepts all of them.
 pub(super) fn derive(text: &str) -> Result<(Arc<CertifiedKey>, Verifier), TlsError> {
     let secrets: Vec<&str> = text.split_whitespace().collect();
     let is_fit = |secret: &&str| {

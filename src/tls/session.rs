@@ -1,4 +1,4 @@
-//! One connection's TLS: records in, plain bytes out, and the other way round. No I/O.
+//! The TLS state of one connection: converts between records and plaintext. It does no I/O.
 
 use std::io::{self, BufRead, IoSlice, Write};
 use std::sync::Arc;
@@ -12,18 +12,18 @@ use super::keys::Port;
 use super::verify::{OTHER_SECRET, Verifier};
 use super::x509::{self, UserField};
 
-/// The first bytes of a handshake: the type of its record, and the major version.
+/// The first bytes of a TLS handshake: the record type and the major version.
 const HELLO: [u8; 2] = [22, 3];
 
-/// The first bytes of a link between nodes without TLS.
+/// The first bytes of a plaintext peer link.
 const PLAIN_NODE: &[u8] = b"MfP1";
 
-/// Whether the first bytes of a connection begin a handshake. No command and no frame begins so.
+/// Whether a connection's first bytes start a TLS handshake. No command or frame starts this way.
 pub fn is_hello(bytes: &[u8]) -> bool {
     bytes.starts_with(&HELLO)
 }
 
-/// The callers that a port accepts.
+/// A port's TLS policy: which connections it accepts.
 #[derive(Clone)]
 pub struct Gate {
     pub port: Port,
@@ -32,7 +32,7 @@ pub struct Gate {
     pub(super) nodes: Option<Arc<ServerConfig>>,
 }
 
-/// Why a connection ends. The texts speak of the other side.
+/// Why a connection was rejected. The messages describe the remote side.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
     #[error("it sends plain text to a port for TLS")]
@@ -83,16 +83,16 @@ fn explain(error: &Error) -> String {
 
 pub struct Session {
     state: State,
-    /// The last words to a caller whose hello is refused.
+    /// The alert to send to a client whose ClientHello was rejected.
     alert: Vec<u8>,
-    /// The caller has said that it is a node. That is proven once the session is established.
+    /// The remote side claims to be a node. The claim is verified once the session is established.
     claims_node: bool,
     has_ended: bool,
     begun: UnixTime,
 }
 
 enum State {
-    /// The caller's hello decides by which configuration it is answered.
+    /// Waiting for the ClientHello, which selects the server configuration.
     Hello {
         acceptor: Box<Acceptor>,
         gate: Gate,
@@ -104,7 +104,7 @@ enum State {
 impl State {
     fn running(connection: impl Into<Connection>) -> Self {
         let mut connection = Box::new(connection.into());
-        // The owner seals a bounded piece at a time.
+        // The owner already limits how much it encrypts at a time.
         connection.set_buffer_limit(None);
         Self::Running(connection)
     }
@@ -125,7 +125,7 @@ impl Session {
         Self { state, alert: Vec::new(), claims_node: false, has_ended: false, begun }
     }
 
-    /// Takes bytes of the other side, and appends the plain bytes that they complete.
+    /// Consumes received bytes and appends any completed plaintext to `plain`.
     ///
     /// Precondition: no earlier call has failed.
     pub fn receive(&mut self, mut bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), Refusal> {
@@ -169,7 +169,7 @@ impl Session {
         Ok(())
     }
 
-    /// Encrypts plain bytes. Precondition: the session is established.
+    /// Encrypts plaintext. Precondition: the session is established.
     pub fn seal(&mut self, plain: &[IoSlice<'_>]) {
         if let State::Running(connection) = &mut self.state {
             let sealed = connection.writer().write_vectored(plain).expect(MEMORY);
@@ -177,7 +177,7 @@ impl Session {
         }
     }
 
-    /// Tells the other side that nothing follows. Further calls do nothing.
+    /// Queues a `close_notify`. Further calls do nothing.
     pub fn close(&mut self) {
         if let State::Running(connection) = &mut self.state {
             connection.send_close_notify();
@@ -204,17 +204,17 @@ impl Session {
         self.established().is_some()
     }
 
-    /// Whether the other side has said that nothing follows.
+    /// Whether the remote side has sent `close_notify`.
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
 
-    /// Whether the caller has said that it is a node, truly or not.
+    /// Whether the remote side claims to be a node. The claim may be unverified.
     pub fn claims_node(&self) -> bool {
         self.claims_node
     }
 
-    /// Whether the caller has proven that it is a node.
+    /// Whether the remote side has authenticated as a node.
     pub fn is_node(&self) -> bool {
         self.claims_node && self.is_established()
     }
@@ -229,7 +229,7 @@ impl Session {
         self.certificate().map_or(Vec::new(), |own| x509::names(own, field))
     }
 
-    /// Whether the other side would have passed this verifier when the session began.
+    /// Whether `verifier` would have accepted the remote side when the session started.
     pub(super) fn passes(&self, verifier: &Verifier) -> bool {
         let chain = self.established().and_then(|it| it.peer_certificates()?.split_first());
         chain.is_some_and(|(own, chain)| verifier.check(own, chain, None, self.begun).is_ok())

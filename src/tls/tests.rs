@@ -10,7 +10,7 @@ use rcgen::{
 
 use super::*;
 
-/// An authority with a folder for its files.
+/// A CA with a directory for its files.
 struct Authority {
     folder: PathBuf,
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -68,13 +68,13 @@ fn with_secret(secret: &str) -> Keys {
     load(Options { secret: secret.to_owned(), ..Options::default() })
 }
 
-/// A client that trusts any server, so that the server's verdict shows.
+/// A client that trusts any server, so that only the server's decision matters.
 fn client(identity: Option<Identity>) -> Dialler {
     let (cert, key) = identity.map(|it| (it.certificate, it.key)).unzip();
     Dialler::load(&ClientOptions { cert, key, insecure: true, ..ClientOptions::default() }).unwrap()
 }
 
-/// Carries the records of one side over, a few bytes at a time; returns the plain bytes.
+/// Transfers one side's records to the other, a few bytes at a time. Returns the plaintext.
 fn carry(from: &mut Session, to: &mut Session) -> Result<Vec<u8>, String> {
     let (mut records, mut plain) = (Vec::new(), Vec::new());
     from.take_records(&mut records);
@@ -84,7 +84,8 @@ fn carry(from: &mut Session, to: &mut Session) -> Result<Vec<u8>, String> {
     Ok(plain)
 }
 
-/// The accepting side after a handshake and a request, or the first refusal of either side.
+/// Runs a handshake and one request. Returns the server session, or the first rejection by either
+/// side.
 fn shake(dialler: &Dialler, keys: &Keys, port: Port) -> Result<Session, String> {
     let (mut caller, mut called) =
         (dialler.session("127.0.0.1"), Session::accepting(keys.gate(port)));

@@ -1,8 +1,8 @@
 //! Decides whether the other side of a handshake is trusted.
 //!
-//! The library checks chains. It refuses two kinds of certificates that OpenSSL takes and that many
-//! guides for Redis make, so these are checked here: one of version 1 that an authority has signed
-//! directly, and one that is itself among the authorities.
+//! rustls verifies certificate chains. It rejects two kinds of certificate that OpenSSL accepts and
+//! that many Redis guides generate, so those are checked here: a version 1 certificate signed
+//! directly by a CA, and a certificate that is itself one of the trusted CAs.
 
 use std::sync::Arc;
 
@@ -21,19 +21,19 @@ use super::TlsError;
 use super::files::Authorities;
 use super::x509::Certificate;
 
-/// The error for a key that follows from none of the secrets.
+/// The error for a key that was not derived from any of our secrets.
 pub(super) const OTHER_SECRET: CertificateError = CertificateError::ApplicationVerificationFailure;
 
-/// The rule by which the other side is trusted, on either side of a handshake.
+/// How to verify the remote side, for both clients and servers.
 #[derive(Debug)]
 pub(super) enum Verifier {
-    /// A certificate for clients, from an authority.
+    /// A client certificate issued by a trusted CA.
     Client { trust: Arc<Trust>, is_mandatory: bool },
-    /// A certificate for servers, from an authority.
+    /// A server certificate issued by a trusted CA.
     Server { trust: Arc<Trust>, name: Name },
     /// One of these public keys.
     Secret(Vec<Vec<u8>>),
-    /// Any certificate: `--insecure` of the tools.
+    /// Any certificate, for the tools' `--insecure` option.
     Anybody,
 }
 
@@ -45,7 +45,7 @@ pub(super) enum Name {
     This(ServerName<'static>),
 }
 
-/// Authorities, prepared for checks.
+/// The trusted CAs and the verifiers built from them.
 #[derive(Debug)]
 pub(super) struct Trust {
     authorities: Authorities,
@@ -58,7 +58,7 @@ impl Trust {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(authorities.certificates.iter().cloned());
         let (roots, provider) = (Arc::new(roots), Arc::new(super::provider()));
-        // An authority without a list has revoked nothing.
+        // A CA with no revocation list is assumed to have revoked nothing.
         let of_clients =
             WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
                 .with_crls(authorities.revocations.clone())
@@ -71,8 +71,8 @@ impl Trust {
         Ok(Arc::new(Self { authorities, of_clients, of_servers }))
     }
 
-    /// Checks a certificate of the two kinds that the library refuses; `None` for any other. Lists
-    /// of revoked certificates are the library's matter, so with a list both kinds stay refused.
+    /// Checks the two kinds of certificate that rustls rejects, and returns `None` for any other.
+    /// Only rustls checks revocation, so both kinds stay rejected if there is a revocation list.
     fn check_plain(&self, own: &CertificateDer<'_>, now: UnixTime) -> Option<Result<(), Error>> {
         let Authorities { certificates, revocations } = &self.authorities;
         let parsed = Certificate::parse(own).ok().filter(|_| revocations.is_empty())?;
@@ -85,7 +85,7 @@ impl Trust {
         parsed.is_first_version.then(|| Err(CertificateError::UnknownIssuer.into()))
     }
 
-    /// Checks all of a server's certificate but its name.
+    /// Checks everything about a server certificate except its name.
     fn check_server(
         &self,
         own: &CertificateDer<'_>,
@@ -93,7 +93,7 @@ impl Trust {
         now: UnixTime,
     ) -> Result<(), Error> {
         use CertificateError::{NotValidForName, NotValidForNameContext};
-        // The library looks at the name last, so that error means that all else is right.
+        // rustls checks the name last, so a name error means that everything else is valid.
         let any = ServerName::from(std::net::Ipv4Addr::UNSPECIFIED);
         match self.of_servers.verify_server_cert(own, chain, &any, &[], now) {
             Err(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
@@ -108,7 +108,7 @@ fn algorithms() -> WebPkiSupportedAlgorithms {
     super::provider().signature_verification_algorithms
 }
 
-/// Whether an authority that may sign any name has signed the certificate.
+/// Whether the certificate was signed by `authority`, which must have no name constraints.
 fn has_signed(authority: &CertificateDer<'_>, certificate: &Certificate<'_>) -> bool {
     let anchor = webpki::anchor_from_trusted_cert(authority);
     let Ok(authority) = Certificate::parse(authority) else { return false };
@@ -131,7 +131,7 @@ fn is_signed(
 }
 
 impl Verifier {
-    /// Checks a certificate and its chain. `dialled` is `None` on the side that has accepted.
+    /// Checks a certificate and its chain. `dialled` is `None` on the server side.
     pub fn check(
         &self,
         own: &CertificateDer<'_>,
@@ -157,7 +157,7 @@ impl Verifier {
                     Name::Dialled => dialled,
                     Name::This(name) => Some(name),
                 };
-                // A certificate of version 1 has no names.
+                // A version 1 certificate has no subject alternative names.
                 let both = ParsedCertificate::try_from(own).ok().zip(name);
                 let (own, name) = both.ok_or(CertificateError::NotValidForName)?;
                 rustls::client::verify_server_name(&own, name)
@@ -166,8 +166,8 @@ impl Verifier {
     }
 }
 
-/// The methods that both traits have: they check that the other side has the key of its
-/// certificate.
+/// The methods common to both verifier traits. They check that the remote side holds its
+/// certificate's private key.
 macro_rules! signature_checks {
     () => {
         fn verify_tls12_signature(

@@ -1,4 +1,4 @@
-//! The fields of a certificate that the library for verification does not show. Nothing here
+//! Parses the certificate fields that the verification library does not expose. Nothing here
 //! decides whether a certificate is trusted.
 
 use pkcs8::der::asn1::{AnyRef, BitStringRef, GeneralizedTime, UtcTime};
@@ -6,10 +6,10 @@ use pkcs8::der::{Decode, Reader, SliceReader};
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, UnixTime};
 
-/// The tag of the field that certificates of version 1 lack.
+/// The tag of the version field, which version 1 certificates lack.
 const VERSION_TAG: u8 = 0xa0;
 
-/// The identifier 2.5.4.3, encoded.
+/// The DER encoding of OID 2.5.4.3.
 const COMMON_NAME: &[u8] = &[6, 3, 0x55, 4, 3];
 
 /// The field of a client's certificate that names its user.

@@ -1,4 +1,4 @@
-//! Messages about attachments, which go ahead of the entries that name them.
+//! Messages that transfer attachments ahead of the entries that reference them.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -9,11 +9,12 @@ use crate::raft::types::Payload;
 /// Sent only if both sides have [`Feature::Attachments`](crate::level::Feature::Attachments).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AttachmentMessage {
-    /// The bytes from `at` on of an attachment of `len` bytes. Pieces come in order.
+    /// A piece starting at offset `at` of an attachment that is `len` bytes long. Pieces arrive in
+    /// order.
     Piece { id: AttachmentId, len: usize, at: usize, bytes: Payload },
-    /// These members have all of these attachments.
+    /// The members in `by` have all of these attachments.
     Held { ids: Vec<AttachmentId>, by: Vec<u64> },
-    /// The sender does not have these attachments, which it was expected to have.
+    /// The sender was expected to have these attachments but does not.
     Lacking { ids: Vec<AttachmentId> },
 }
 

@@ -184,7 +184,7 @@ fn a_damaged_payload_is_refused() {
 fn another_version_is_told_before_anything_of_the_frame_is_looked_at() {
     let mut bytes = flatten(&encode_message(11, message(Body::TimeoutNow)));
     bytes[24] = 9;
-    // In another version, the rest of the frame may have any form.
+    // Another version may use any layout after the prefix.
     bytes.truncate(PREFIX_BYTES);
     let refused = FrameReader::for_frames().read(&mut &bytes[..]).err();
     assert_eq!(refused, Some(FrameError::Version(9)));

@@ -1,18 +1,19 @@
-//! Hands attachments to the other members, ahead of the batches that name them.
+//! Pre-replication: sends attachments to the other members ahead of the batches that reference
+//! them.
 //!
-//! 1. The node whose client has sent them hands them out ([`Links::hand_out`]): in pieces, and only
-//!    as many at a time as leave room for other frames between them.
-//! 2. A member that has all of an attachment says so. The batch may go into the log once all have
-//!    it. A majority is enough if the others take much longer, and nobody waits for members that do
-//!    not read. Everybody is told who has it.
-//! 3. Messages of consensus then carry only the names. A member that is not known to have an
-//!    attachment gets it ahead of the message, on the same connection.
-//! 4. A member may have dropped it meanwhile. It says so, and drops the message, which consensus
-//!    repeats.
+//! 1. The node that received them from its client pre-replicates them ([`Links::hand_out`]). It
+//!    sends them in pieces, a few at a time, so that other frames can be interleaved.
+//! 2. A member acknowledges each complete attachment. The batch may be proposed once all members
+//!    have it. A majority is enough if the others take much longer, and members that have stopped
+//!    reading are not waited for. All members are then sent the list of holders.
+//! 3. Raft messages carry only attachment ids. If a member is not known to have an attachment, it
+//!    is sent ahead of the message on the same connection.
+//! 4. A member may have discarded an attachment in the meantime. It then reports it as missing and
+//!    drops the message, which Raft retransmits.
 //!
-//! A member keeps what nobody has named yet for [`ATTACHMENT_KEPT_MS`] after the last piece of its
-//! sender, and at most [`ATTACHMENTS_KEPT_BYTES`]. After that it knows it only for as long as the
-//! log, a value or a reply has it.
+//! A member keeps unreferenced attachments for [`ATTACHMENT_KEPT_MS`] after their sender's last
+//! piece, up to [`ATTACHMENTS_KEPT_BYTES`] in total. After that, an attachment is available only
+//! while the log, a value or a reply holds it.
 
 use std::cell::Cell;
 use std::collections::{HashMap, VecDeque};
@@ -33,30 +34,30 @@ use crate::numbers::{MemberId, Millis, Stream};
 use crate::raft::message::{Body, Message};
 use crate::raft::types::{EntryBody, Payload};
 
-/// A peer that takes no piece for this long is not waited for.
+/// Pre-replication stops waiting for a peer that accepts no piece for this long.
 pub(super) const HANDING_PATIENCE_MS: Millis = 2000;
 
-/// Pause between two searches for attachments that nobody needs any more.
+/// Interval between scans for attachments that are no longer needed.
 const LOOK_MS: Millis = 1000;
 
-/// The attachments that this node knows.
+/// The attachments known to this node.
 #[derive(Default)]
 pub(super) struct Stage {
     known: HashMap<AttachmentId, Known>,
-    /// Lists the attachments that may still be kept, the oldest first. `known` is too long to
-    /// search for them, since it has an entry for each long value.
+    /// The attachments that may still be retained, oldest first. `known` is too large to scan,
+    /// since it has an entry for every large value.
     newest: VecDeque<AttachmentId>,
     arriving: Vec<Arriving>,
     handed_out: Vec<HandedOut>,
-    /// When to look next for what nobody needs any more.
+    /// When to scan next for attachments that are no longer needed.
     next_look_ms: Millis,
 }
 
 struct Known {
-    /// Holds an attachment that no message has named yet.
+    /// A strong reference that retains the attachment until a message references it.
     kept: Option<Arc<AlignedVec>>,
     buffer: Weak<AlignedVec>,
-    /// A message has named it since it came.
+    /// Whether a message has referenced the attachment since it arrived.
     is_named: Cell<bool>,
     from: MemberId,
     since_ms: Millis,
@@ -66,37 +67,38 @@ struct Known {
 struct Arriving {
     id: AttachmentId,
     from: MemberId,
-    /// It ends with its connection.
+    /// The connection it is arriving on. The transfer is abandoned if that closes.
     over: Option<Connection>,
     buffer: AlignedVec,
     len: usize,
 }
 
-/// Attachments on their way to the other members, and the client that waits for that.
+/// Attachments that are being pre-replicated, and the client that is waiting for them.
 struct HandedOut {
     client: (Stream, Connection),
     ids: Vec<AttachmentId>,
     since_ms: Millis,
-    /// When a majority had them.
+    /// When a majority first had them.
     majority_ms: Option<Millis>,
 }
 
-/// What a peer has, and what it is being handed.
+/// Which attachments a peer has, and which are being sent to it.
 #[derive(Default)]
 pub(super) struct Handing {
-    /// With whether the peer has confirmed it. Without that it is on its way over the open link.
+    /// True if the peer has acknowledged the attachment, false if it is still in flight on the open
+    /// link.
     has: HashMap<AttachmentId, bool>,
-    /// What is being handed, with the bytes that are sent.
+    /// The attachments to send, each with the number of bytes sent so far.
     queue: VecDeque<(Attachment, usize)>,
-    /// When the link last took a piece, or the peer confirmed one, by the time that this node was
-    /// awake.
+    /// When the link last accepted a piece or the peer last acknowledged one, in this node's
+    /// running time.
     moved_awake_ms: Millis,
-    /// When it last sent a piece.
+    /// When the peer last sent us a piece.
     sent_piece_ms: Millis,
 }
 
 impl Handing {
-    /// The link is closed, and what was on its way is lost.
+    /// Handles a closed link: everything in flight is lost.
     pub(super) fn interrupt(&mut self) {
         self.queue.clear();
         self.has.retain(|_, is_confirmed| *is_confirmed);
@@ -125,7 +127,7 @@ impl Stage {
         known.buffer.upgrade()
     }
 
-    /// Whether this node holds an attachment for its own sake.
+    /// Whether the store itself is retaining this attachment.
     #[cfg(test)]
     pub(super) fn keeps(&self, id: AttachmentId) -> bool {
         self.known.get(&id).is_some_and(|known| known.kept.is_some())
@@ -136,7 +138,8 @@ impl Stage {
         self.known.is_empty() && self.arriving.is_empty()
     }
 
-    /// Remembers an attachment for as long as somebody else holds it.
+    /// Tracks an attachment with a weak reference, so that it can be found while something else
+    /// holds it.
     fn note(&mut self, attachment: &Attachment, from: MemberId, since_ms: Millis) {
         self.known.entry(attachment.id).or_insert_with(|| Known {
             kept: None,
@@ -155,7 +158,7 @@ impl Stage {
         self.newest.push_back(id);
     }
 
-    /// Makes room for `len` more bytes: by those that were named, then by the oldest.
+    /// Makes room for `len` more bytes by releasing referenced attachments first, then the oldest.
     fn make_room(&mut self, len: usize) {
         self.newest.retain(|id| {
             let Some(known) = self.known.get_mut(id) else { return false };
@@ -179,13 +182,13 @@ impl Stage {
 }
 
 impl Peer {
-    /// The open consensus link, if both sides know attachments.
+    /// The open Raft link, if both sides support attachments.
     fn takes_attachments(&self) -> Option<Connection> {
         let level = self.consensus.level;
         self.consensus.open().filter(|_| level.has(crate::level::Feature::Attachments))
     }
 
-    /// Puts the rest of an attachment into the queue of its connection.
+    /// Queues the entire remainder of an attachment on the connection.
     fn hand_whole(&mut self, ring: &mut Ring, connection: Connection, attachment: &Attachment) {
         let queue = &mut self.handing.queue;
         let position = queue.iter().position(|(it, _)| it.id == attachment.id);
@@ -197,7 +200,7 @@ impl Peer {
     }
 }
 
-/// Sends the piece from `at` on; returns where the next one begins.
+/// Sends the piece that starts at `at` and returns the offset of the next one.
 fn send_piece(ring: &mut Ring, to: Connection, attachment: &Attachment, at: usize) -> usize {
     let Attachment { id, buffer } = attachment;
     let len = ATTACHMENT_PIECE_BYTES.min(buffer.len() - at);
@@ -208,8 +211,8 @@ fn send_piece(ring: &mut Ring, to: Connection, attachment: &Attachment, at: usiz
 }
 
 impl Links {
-    /// Hands attachments to all linked members. [`LinkEvent::HandedOut`] follows once they have
-    /// them, or as soon as it is clear that they will not.
+    /// Pre-replicates attachments to all connected members. [`LinkEvent::HandedOut`] follows once
+    /// they have them, or as soon as it is clear that they will not get them.
     pub fn hand_out(
         &mut self,
         ring: &mut Ring,
@@ -217,7 +220,7 @@ impl Links {
         attachments: &[Attachment],
     ) {
         let (me, since_ms) = (self.identity.member, self.now_ms);
-        // Their client holds them until its command is in the log.
+        // The client holds them until its command is in the log.
         attachments.iter().for_each(|it| self.stage.note(it, me, since_ms));
         for peer in self.peers.iter_mut().filter(|peer| peer.takes_attachments().is_some()) {
             if peer.handing.queue.is_empty() {
@@ -225,12 +228,12 @@ impl Links {
             }
             let Handing { has, queue, .. } = &mut peer.handing;
             let queued: usize = queue.iter().map(|(it, sent)| it.buffer.len() - sent).sum();
-            // One that reads slowly gets them with the message that names them.
+            // A slow peer receives them later, with the message that references them.
             if queued >= ATTACHMENTS_KEPT_BYTES {
                 continue;
             }
             for attachment in attachments {
-                // A command that was held back has its attachments handed out again.
+                // A delayed command pre-replicates its attachments again, so skip duplicates.
                 let is_queued = queue.iter().any(|(it, _)| it.id == attachment.id);
                 if !is_queued && !has.contains_key(&attachment.id) {
                     queue.push_back((attachment.clone(), 0));
@@ -243,7 +246,7 @@ impl Links {
         self.settle_handed_out(ring);
     }
 
-    /// Sends the next pieces where there is room for them. To be called in each pass.
+    /// Sends more pieces on the links that have room. Call this on every pass.
     pub fn hand_on(&mut self, ring: &mut Ring) {
         for peer in self.peers.iter_mut().filter(|peer| !peer.handing.queue.is_empty()) {
             let Some(connection) = peer.takes_attachments() else { continue };
@@ -261,7 +264,7 @@ impl Links {
         }
     }
 
-    /// Tells the clients whose attachments have arrived.
+    /// Notifies the clients whose attachments have been pre-replicated.
     fn settle_handed_out(&mut self, ring: &mut Ring) {
         let now_ms = self.now_ms;
         let mut handed_out = std::mem::take(&mut self.stage.handed_out);
@@ -272,11 +275,11 @@ impl Links {
                     && it.ids.iter().any(|id| peer.handing.is_due(*id))
             };
             let awaited = self.peers.iter().filter(awaits).count();
-            // This node is one of the majority. Members that are down are not.
+            // This node counts toward the majority. Members that are down do not.
             if self.holders(&it.ids).count() * 2 >= self.peers.len() {
                 it.majority_ms.get_or_insert(now_ms);
             }
-            // The others may take as long again.
+            // Give the remaining members as long again as the majority took.
             let is_late =
                 it.majority_ms.is_some_and(|ms| now_ms > ms + (ms - it.since_ms).max(100));
             if awaited > 0 && !is_late {
@@ -291,13 +294,13 @@ impl Links {
         self.stage.handed_out = handed_out;
     }
 
-    /// The peers that have confirmed all of these attachments.
+    /// The peers that have acknowledged all of these attachments.
     fn holders(&self, ids: &[AttachmentId]) -> impl Iterator<Item = &Peer> {
         let has = |peer: &&Peer| ids.iter().all(|id| peer.handing.has.get(id) == Some(&true));
         self.peers.iter().filter(has)
     }
 
-    /// Tells all members who has these attachments, so that none is sent them again.
+    /// Broadcasts which members have these attachments, so that they are not sent twice.
     fn tell_holders(&self, ring: &mut Ring, ids: &[AttachmentId]) {
         let holders = self.holders(ids).map(|peer| peer.id.0);
         let by: Vec<u64> = holders.chain([self.identity.member.0]).collect();
@@ -307,7 +310,7 @@ impl Links {
         }
     }
 
-    /// Sends a peer the attachments of a message that it is not known to have.
+    /// Sends a peer those attachments of a message that it is not known to have.
     pub(super) fn send_attached(&mut self, ring: &mut Ring, to: Connection, message: &Message) {
         match &message.body {
             Body::AppendRequest { entries, .. } => {
@@ -331,14 +334,14 @@ impl Links {
         let Some(peer) = self.peers.iter_mut().find(is_it) else { return };
         for attachment in attached {
             if !peer.handing.has.contains_key(&attachment.id) {
-                // The peer may name it in turn.
+                // The peer may later reference it in a message to this node.
                 self.stage.note(attachment, self.identity.member, self.now_ms);
                 peer.hand_whole(ring, to, attachment);
             }
         }
     }
 
-    /// Handles a message about attachments that a peer has sent.
+    /// Handles an attachment message from a peer.
     pub(super) fn on_attachment(
         &mut self,
         ring: &mut Ring,
@@ -384,7 +387,7 @@ impl Links {
         if at == 0 {
             stage.arriving.retain(|it| (it.id, it.from) != (id, from));
             stage.make_room(len);
-            // The pages of the buffer are taken as they are filled.
+            // The kernel allocates the buffer's pages only as they are written.
             let buffer = AlignedVec::with_capacity(len);
             stage.arriving.push(Arriving { id, from, over, buffer, len });
         }
@@ -405,7 +408,7 @@ impl Links {
         }
     }
 
-    /// A message of this peer named attachments that are not here.
+    /// Notifies a peer that its message referenced attachments that this node does not have.
     pub(super) fn tell_lacking(&self, ring: &mut Ring, to: usize, ids: Vec<AttachmentId>) {
         self.answer_attachment(ring, to, AttachmentMessage::Lacking { ids });
     }
@@ -416,7 +419,7 @@ impl Links {
         }
     }
 
-    /// Drops what nobody needs any more. To be called at each tick.
+    /// Drops attachments that are no longer needed. Call this on every tick.
     pub(super) fn tend_attachments(&mut self, ring: &mut Ring) {
         if !self.stage.handed_out.is_empty() {
             self.settle_handed_out(ring);

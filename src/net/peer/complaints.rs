@@ -1,4 +1,4 @@
-//! Keeps the log readable: a persistent error of a peer is logged once, and then once in a while.
+//! Rate-limits link warnings: a persistent error is logged once, and then only occasionally.
 
 use std::collections::VecDeque;
 
@@ -7,13 +7,13 @@ use crate::numbers::Millis;
 
 #[derive(Default)]
 pub(super) struct Complaints {
-    /// The logged texts and their times, oldest first.
+    /// Recently logged messages and their times, oldest first.
     said: VecDeque<(String, Millis)>,
 }
 
 impl Complaints {
-    /// Logs `text`, unless it was logged a short while ago. A part of it may come from a stranger,
-    /// so control characters are replaced: they could forge lines of the log.
+    /// Logs `text` unless it was logged recently. Parts of it may come from an unauthenticated
+    /// peer, so control characters are replaced to prevent log injection.
     pub(super) fn say(&mut self, text: String, now_ms: Millis) {
         let text = text.replace(char::is_control, "?");
         if self.is_news(&text, now_ms) {

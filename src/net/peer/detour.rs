@@ -1,24 +1,25 @@
-//! How a node notices that a path to another one is broken, and how it sends around it.
+//! Detects broken network paths between members and relays messages around them.
 //!
-//! All of this needs [`Feature::Detours`] on both sides. Other nodes see nothing of it.
+//! All of this requires [`Feature::Detours`] on both sides and is invisible to older nodes.
 //!
-//! - **Trial.** A path may carry small packets and lose large ones. So a link opens only when each
-//!   side has got a frame that is larger than any packet: the dialler sends one, the acceptor
-//!   answers with one, and a last small pulse confirms the answer. If the trial fails, the next
-//!   attempt asks the kernel for small packets.
-//! - **Pulses.** At least every [`PULSE_MS`], each side names the members that it hears. A link
-//!   without any input for as long as two elections take is closed and dialled again, but only if
-//!   another member hears the silent one: then the path is broken. A process that stands still
-//!   keeps its links, since no other path would reach it. Time in which this node itself stood
-//!   still does not count. The kernel notices the rest ([`PEER_USER_TIMEOUT`](crate::net::socket)).
-//! - **Detours.** Messages for a member without an open link go to one that claims to reach it.
-//!   That one passes them on unchanged, over its own link to the addressee or not at all. Each
-//!   frame names its sender and its addressee. A frame that comes neither over its sender's own
-//!   link nor to its addressee is an error, so no message is passed on twice. Parts of snapshots
-//!   take no detour.
+//! - **MTU check.** A path may deliver small packets but drop large ones. So a link opens only
+//!   after each side has received a frame larger than any packet: the dialer sends one, the
+//!   acceptor replies with one, and a final small ping confirms the reply. If the check fails, the
+//!   next attempt uses a small TCP segment size.
+//! - **Pings.** At least every [`PULSE_MS`], each side lists the members it hears from. A link with
+//!   no input for two election timeouts is closed and redialed, but only if another member still
+//!   hears from the peer, which shows that the path is broken. A suspended process keeps its links,
+//!   since no other path would reach it either. Time during which this node was itself suspended
+//!   does not count. The kernel detects all other failures
+//!   ([`PEER_USER_TIMEOUT`](crate::net::socket)).
+//! - **Relaying.** Messages for a member with no open link are sent to a member that claims to
+//!   reach it. The relay forwards them unchanged over its direct link to the recipient, or drops
+//!   them. Every frame carries its sender and recipient, and is an error unless it comes directly
+//!   from the sender or has reached the recipient. So no message is relayed twice. Snapshot chunks
+//!   are never relayed.
 //!
-//! A detour may duplicate, delay and reorder messages. Consensus tolerates that, as it does for
-//! links that break.
+//! Relaying may duplicate, delay and reorder messages. Raft tolerates this, just as it tolerates
+//! reconnects.
 
 use super::error::{Address, LinkError};
 use super::link::Trial;
@@ -32,28 +33,28 @@ use crate::numbers::{ClusterId, MemberId, Millis};
 use crate::raft::MEMBERS_MAX;
 use crate::raft::message::Message;
 
-/// Of the time between two ticks, at most this much counts as time awake.
+/// At most this much of the interval between two ticks counts as running time.
 const AWAKE_STEP_MS: Millis = 50;
 
-/// The pulses of this node.
+/// The state of this node's outgoing pings.
 #[derive(Default)]
 pub(super) struct Pulses {
-    /// The members that the last pulse has named.
+    /// The members listed in the last ping.
     told: Vec<u64>,
     due_ms: Millis,
     ticked_ms: Millis,
 }
 
-/// What to do with a message that a link has brought.
+/// What to do with a received message.
 pub(super) enum Way {
     Here,
     PassOn,
-    /// Its sender is unknown here.
+    /// The sender is unknown to this node.
     Drop,
 }
 
 impl Links {
-    /// Handles the end of the greeting: the link opens, after a trial if both sides support one.
+    /// Completes the hello exchange. The link opens, after an MTU check if both sides support it.
     pub(super) fn on_greeted(
         &mut self,
         ring: &mut Ring,
@@ -64,7 +65,7 @@ impl Links {
         let level = theirs.min(self.level);
         let link = self.peers[position].link_mut(purpose);
         link.level = level;
-        // What a stand-in says is small.
+        // Keepalives are small, so their link needs no MTU check.
         if !level.has(Feature::Detours) || purpose == Purpose::StandIn {
             return self.opened(position, purpose, connection);
         }
@@ -100,7 +101,7 @@ impl Links {
         }
     }
 
-    /// Sends pulses if they are due, or if the reached members have changed.
+    /// Sends pings if they are due or the set of reachable members has changed.
     pub(super) fn beat(&mut self, ring: &mut Ring) {
         let now_ms = self.now_ms;
         self.awake_ms += now_ms.saturating_sub(self.pulses.ticked_ms).min(AWAKE_STEP_MS);
@@ -123,8 +124,8 @@ impl Links {
         }
     }
 
-    /// Logs each member that is reached only through another. A detour is logged at its second
-    /// sight, since the member may just have ended.
+    /// Logs each member that is reachable only through a relay. It is logged on the second check in
+    /// a row, since the member may just have exited.
     fn tell_of_detours(&mut self) {
         for position in 0..self.peers.len() {
             let via = self.detour_to(self.peers[position].id).map(|(relay, _)| relay);
@@ -140,14 +141,14 @@ impl Links {
         }
     }
 
-    /// Whether a member was heard lately. A silent member disappears from the pulses before any
-    /// node gives up its link.
+    /// Whether a member was heard from recently. A silent member drops out of the pings before any
+    /// node's link to it times out.
     fn hears(&self, peer: &Peer) -> bool {
         let lately_ms = self.silence_ms_max - 2 * PULSE_MS;
         peer.passes_on().is_some() && peer.consensus.silence_ms(self.awake_ms) <= lately_ms
     }
 
-    /// Closes links without input, if other members hear the peer.
+    /// Closes silent links to peers that other members still hear from.
     pub(super) fn end_silent(&mut self, ring: &mut Ring) {
         for position in 0..self.peers.len() {
             let peer = &mut self.peers[position];
@@ -172,26 +173,26 @@ impl Links {
         }
     }
 
-    /// A member that can relay a message to `id`, if that has no open link.
+    /// A member that can relay messages to `id`, if there is no open link to `id`.
     pub(super) fn detour_to(&self, id: MemberId) -> Option<(MemberId, Connection)> {
         let is_linked = self.is_open(id);
         let mut peers = self.peers.iter().filter(|peer| !is_linked && peer.reaches.contains(&id));
         peers.find_map(|peer| Some((peer.id, peer.passes_on()?)))
     }
 
-    /// Sends a message to a member without an open link.
+    /// Sends a message through a relay.
     #[cold]
     pub(super) fn send_by_detour(&mut self, ring: &mut Ring, message: Message) {
         let relay = self.detour_to(message.to).map(|(_, connection)| connection);
         self.send_bounded(ring, relay, message);
     }
 
-    /// Relays a message, but only directly to its addressee.
+    /// Relays a message, but only over a direct link to its recipient.
     #[cold]
     pub(super) fn pass_on(&mut self, ring: &mut Ring, message: Message) {
         let addressee = self.peers.iter().find(|peer| peer.id == message.to);
         let connection = addressee.and_then(|peer| peer.passes_on());
-        // If the link is down, the next pulse no longer names the addressee.
+        // If the link is down, the next ping stops listing the recipient.
         self.counters.relayed_messages += u64::from(connection.is_some());
         self.send_bounded(ring, connection, message);
     }
@@ -206,8 +207,8 @@ impl Links {
         }
     }
 
-    /// Decides whether a message that came over the consensus link of a peer is for this member or
-    /// must be relayed.
+    /// Decides whether a message received on a peer's Raft link is for this member or must be
+    /// relayed.
     pub(super) fn way_of(
         &self,
         position: usize,

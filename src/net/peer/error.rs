@@ -1,4 +1,4 @@
-//! Why a link is closed, in words for the log.
+//! The errors that close a link, as shown in the log.
 
 use std::fmt;
 
@@ -19,7 +19,7 @@ pub(super) enum LinkError {
     OtherHello { member: MemberId },
 }
 
-/// The address that every frame after the hello has.
+/// The addressing fields of every frame after the hello.
 #[derive(Debug)]
 pub(super) struct Address {
     pub(super) cluster: ClusterId,

@@ -1,6 +1,5 @@
-//! The checks of the handshake, which enforce the rules of volatile identity (see [`crate::raft`]).
-//! Both sides of a link check the other's hello. A refusal names the expected and the received
-//! value.
+//! Handshake validation, which enforces the rules of volatile identity (see [`crate::raft`]). Each
+//! side of a link checks the other's hello. A refusal states the expected and the received value.
 
 use super::Peer;
 use crate::engine::command::table;
@@ -15,7 +14,8 @@ pub struct Identity {
     pub member: MemberId,
     pub slot: String,
     pub boot: Boot,
-    /// `host:port` at which peers reach this node. An earlier process of its slot had the same.
+    /// The `host:port` at which peers reach this node. Earlier incarnations of the node had the
+    /// same address.
     pub peer_address: String,
 }
 
@@ -23,7 +23,7 @@ pub struct Identity {
 #[derive(Default)]
 pub(super) struct Committed {
     members: Vec<MemberId>,
-    /// The highest id that any configuration has had.
+    /// The highest member id in any configuration so far.
     highest: MemberId,
 }
 
@@ -34,14 +34,13 @@ impl Committed {
         self.highest = self.members.iter().copied().fold(self.highest, MemberId::max);
     }
 
-    /// Whether `id` is higher than any that the log is known to have named.
+    /// Whether `id` is higher than every member id known from the log.
     pub(super) fn is_future(&self, id: MemberId) -> bool {
         id > self.highest
     }
 
-    /// Whether the member `id` has left the cluster. The id of a member is the index of the entry
-    /// that admits it. All entries up to `highest` are committed, so a future member has a higher
-    /// id.
+    /// Whether member `id` has left the cluster. A member's id is the index of its admission entry,
+    /// and all entries up to `highest` are committed, so any future member has a higher id.
     fn is_former(&self, id: MemberId) -> bool {
         id <= self.highest && !self.members.contains(&id)
     }
@@ -61,7 +60,7 @@ impl Identity {
     }
 }
 
-/// The position of the member that a hello comes from, or why it is refused.
+/// Returns the index of the peer that sent the hello, or the reason for refusing it.
 pub(super) fn check(
     mine: &Identity,
     peers: &[Peer],
@@ -91,7 +90,7 @@ pub(super) fn check(
     Ok(position)
 }
 
-/// Checks that the hello is for this node, and comes from another one that it understands.
+/// Checks that the hello is addressed to this node and comes from a different, compatible node.
 fn check_party(mine: &Identity, hello: &Hello) -> Result<(), Refusal> {
     if hello.commands != table::fingerprint() {
         let (expected, came) = (table::fingerprint(), hello.commands);
@@ -114,7 +113,8 @@ fn check_party(mine: &Identity, hello: &Hello) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The refusal for a node of another version, which can read only the version in it.
+/// The refusal for a node with a different protocol version. That node can decode only the version
+/// in the prefix.
 pub(super) fn other_version(error: &FrameError) -> Option<Refusal> {
     match error {
         FrameError::Version(_) => Some(refusal(RefusalKind::Version, error.to_string())),

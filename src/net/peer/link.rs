@@ -1,4 +1,4 @@
-//! The state of one link, and when to dial it. It knows nothing of the content of frames.
+//! The state machine of one link, including when to dial. It knows nothing about frame contents.
 
 use rkyv::util::AlignedVec;
 
@@ -12,39 +12,39 @@ use crate::numbers::Millis;
 pub(super) struct Link {
     pub(super) purpose: Purpose,
     pub(super) route: Route,
-    /// The level of both sides, as of their last greeting.
+    /// The level negotiated in the last handshake.
     pub(super) level: Level,
     state: State,
-    /// When the present state began.
+    /// When the link entered its current state.
     since_ms: Millis,
     /// When bytes were last sent or received.
     carried_ms: Millis,
-    /// When bytes were last received, on a clock that stops while this node stands still.
+    /// When bytes were last received, on a clock that stops while this node is suspended.
     heard_awake_ms: Millis,
-    /// The last attempt has shown that large packets are lost.
+    /// The last attempt showed that large packets are dropped.
     pub(super) asks_for_small_packets: bool,
-    /// TLS has ended the last attempt.
+    /// The last attempt failed in the TLS handshake.
     pub(super) has_failed_proof: bool,
-    /// The earliest time of the next attempt to dial.
+    /// The earliest time to dial again.
     dial_at_ms: Millis,
-    /// How often in a row one of the sides has refused the link.
+    /// The number of consecutive refusals by either side.
     refusals: u32,
-    /// For a snapshot link: there is something to send over it.
+    /// Snapshot links only: there is something to send.
     pub(super) is_wanted: bool,
-    /// The other side is busy, and may leave unread what was sent.
+    /// The TCP user timeout is extended, because the peer is busy and may not be reading.
     pub(super) is_borne_with: bool,
 }
 
 enum State {
-    /// Not connected. The side that dials does so at `dial_at_ms`.
+    /// Not connected. The dialing side tries again at `dial_at_ms`.
     Idle,
     Dialling(Connection),
-    /// Connected, and this side has sent its hello. That of the other side is awaited.
+    /// Connected. This side has sent its hello and is waiting for the peer's.
     Greeted {
         connection: Connection,
         reader: FrameReader,
     },
-    /// Both sides have sent their hellos, and test whether large frames arrive.
+    /// Hellos have been exchanged, and the MTU check is in progress.
     Tried {
         connection: Connection,
         reader: FrameReader,
@@ -56,14 +56,14 @@ enum State {
     },
 }
 
-/// The awaited pulse of the trial before a link opens.
+/// The ping that the MTU check is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trial {
-    /// The acceptor awaits a large pulse.
+    /// The acceptor is waiting for a large ping.
     Question,
-    /// The dialler awaits a large pulse in answer.
+    /// The dialer is waiting for a large ping in reply.
     Answer,
-    /// The acceptor awaits the confirmation of its answer.
+    /// The acceptor is waiting for confirmation that its reply arrived.
     Receipt,
 }
 
@@ -108,7 +108,7 @@ impl Link {
         matches!(self.state, State::Greeted { .. })
     }
 
-    /// Whether this side has dialled and the link is not open yet.
+    /// Whether this side has dialed and the link is not open yet.
     pub(super) fn is_on_its_way(&self) -> bool {
         match self.state {
             State::Dialling(_) | State::Greeted { .. } => true,
@@ -121,8 +121,8 @@ impl Link {
         matches!(self.state, State::Tried { .. })
     }
 
-    /// Whether it takes too long to open. The side that has dialled gives up first, since it can
-    /// change the way in which it dials.
+    /// Whether opening the link has timed out. The dialer times out first, because it can retry
+    /// with different options.
     pub(super) fn is_overdue(&self, now_ms: Millis) -> bool {
         let patience_ms = match self.is_on_its_way() {
             true => HANDSHAKE_MS_MAX,
@@ -144,12 +144,12 @@ impl Link {
         matches!(self.state, State::Idle) && self.dial_at_ms <= now_ms
     }
 
-    /// The time since it entered its state, in milliseconds.
+    /// Milliseconds since the link entered its current state.
     pub(super) fn age_ms(&self, now_ms: Millis) -> Millis {
         now_ms.saturating_sub(self.since_ms)
     }
 
-    /// The time since it has carried any bytes, in milliseconds.
+    /// Milliseconds since the link last sent or received any bytes.
     pub(super) fn idle_ms(&self, now_ms: Millis) -> Millis {
         now_ms.saturating_sub(self.carried_ms)
     }
@@ -158,7 +158,7 @@ impl Link {
         self.carried_ms = now_ms;
     }
 
-    /// The time without input, on a clock that stops while this node stands still.
+    /// Time since the last input, on a clock that stops while this node is suspended.
     pub(super) fn silence_ms(&self, awake_ms: Millis) -> Millis {
         awake_ms.saturating_sub(self.heard_awake_ms)
     }
@@ -180,7 +180,7 @@ impl Link {
         self.enter(State::Tried { connection, reader: FrameReader::for_frames(), awaits }, now_ms);
     }
 
-    /// Handles a pulse; returns its part in the trial, if one is under way.
+    /// Handles a ping. If an MTU check is in progress, returns the step that the ping completes.
     pub(super) fn advance_trial(&mut self) -> Option<Trial> {
         let State::Tried { awaits, .. } = &mut self.state else { return None };
         let came = *awaits;
@@ -193,7 +193,7 @@ impl Link {
     pub(super) fn open_with(&mut self, connection: Connection, now_ms: Millis) {
         self.route.forget();
         self.is_wanted = false;
-        // The reader may have more frames.
+        // Keep the reader, which may have buffered more frames.
         let reader = match std::mem::replace(&mut self.state, State::Idle) {
             State::Tried { reader, .. } => reader,
             _ => FrameReader::for_frames(),
@@ -207,7 +207,7 @@ impl Link {
         self.carried_ms = now_ms;
     }
 
-    /// Handles the end of the connection, or of the attempt; returns whether the link was open.
+    /// Handles a closed connection or a failed attempt. Returns whether the link was open.
     pub(super) fn ended(&mut self, now_ms: Millis, reconnect_ms: Millis) -> bool {
         let was_open = self.open().is_some();
         if was_open {
@@ -219,7 +219,7 @@ impl Link {
         was_open
     }
 
-    /// Gives up an attempt that takes too long. After a failed trial, the next attempt changes
+    /// Aborts an attempt that has timed out. After a failed MTU check, the next attempt switches
     /// between normal and small packets.
     pub(super) fn overdue(&mut self, now_ms: Millis, reconnect_ms: Millis) {
         if matches!(self.state, State::Tried { .. }) {
@@ -238,7 +238,7 @@ impl Link {
         was_open
     }
 
-    /// Delays the next attempt until `dial_at_ms` at least.
+    /// Delays the next attempt until at least `dial_at_ms`.
     pub(super) fn postpone(&mut self, dial_at_ms: Millis) {
         self.dial_at_ms = self.dial_at_ms.max(dial_at_ms);
     }

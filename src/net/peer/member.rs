@@ -1,4 +1,4 @@
-//! What the links know of one other member.
+//! Per-peer state: the links to one other member, and what is known about it.
 
 use super::LinkEvent;
 use super::attachments::Handing;
@@ -12,15 +12,16 @@ use crate::raft::types::{Configuration, Member};
 
 pub(super) struct Peer {
     pub(super) id: MemberId,
-    /// `None` until a configuration has named it. A node that catches up sees configurations that
-    /// are older than its peers, and must not lose the link to its leader because of them.
+    /// `None` until the peer appears in a configuration. A node that is catching up replays
+    /// configurations that predate its peers, and must not drop the link to its leader because of
+    /// them.
     pub(super) known: Option<Known>,
-    /// Since when the configuration does not name it any more.
+    /// When the peer was dropped from the configuration.
     pub(super) leaving_since_ms: Option<Millis>,
-    /// Its process has said that it ends, and that its place waits for the next one.
+    /// The peer has announced its shutdown and expects to be replaced by a new process.
     pub(super) is_ending: bool,
-    /// It is no member any more, because its process has ended. It is called on, so that the next
-    /// process at its address finds the cluster, whatever that was told to do.
+    /// The peer was removed because its process exited. Its address is still dialed, so that the
+    /// next process there finds the cluster, however that process was configured.
     pub(super) is_missed: bool,
     pub(super) consensus: Link,
     pub(super) snapshot: Link,
@@ -28,14 +29,15 @@ pub(super) struct Peer {
     pub(super) connections: u64,
     pub(super) errors: u64,
     pub(super) connected_at_ms: Option<Millis>,
-    /// The members that it claims to reach.
+    /// The members that the peer claims to reach.
     pub(super) reaches: Vec<MemberId>,
-    /// The member that relayed its messages at the last check, and whether that was logged.
+    /// The member that was relaying for this peer at the last check, and whether that has been
+    /// logged.
     pub(super) detour: Option<(MemberId, bool)>,
     pub(super) handing: Handing,
 }
 
-/// A peer's data in the log, with which its hello is compared.
+/// A peer's identity according to the log. Its hello must match this.
 pub(super) struct Known {
     pub(super) slot: String,
     pub(super) boot: Boot,
@@ -67,7 +69,7 @@ impl Peer {
         }
     }
 
-    /// Takes over the data of a configuration that names it.
+    /// Updates the peer from its description in a configuration.
     pub(super) fn become_known(&mut self, member: &Member) {
         self.known = Some(Known::of(member));
         for link in self.links_mut() {
@@ -77,14 +79,14 @@ impl Peer {
         }
     }
 
-    /// The configuration names it no more. One that leaves for good, or is sent away while it
-    /// lives, is free to found a cluster of its own.
+    /// Handles the peer's removal from the configuration. A peer that leaves permanently, or is
+    /// removed while alive, is free to bootstrap its own cluster.
     pub(super) fn leave(&mut self, configuration: &Configuration, now_ms: Millis) {
         if self.leaving_since_ms.is_none() {
             self.leaving_since_ms = Some(now_ms);
             let was_lost = self.connections > 0 && self.consensus.open().is_none();
-            // A leader drops the dead by itself until an odd number of voters is left. Whatever
-            // leads to another number was asked for.
+            // Automatic removal of dead voters always leaves an odd number of voters. Any other
+            // result was requested by an operator.
             let may_be_dropped = configuration.voters.len() % 2 == 1;
             self.is_missed = self.is_ending || was_lost && may_be_dropped;
         }
@@ -97,7 +99,7 @@ impl Peer {
         self.is_missed = false;
     }
 
-    /// Whether it has dialled this node, and no other source has named it yet.
+    /// Whether this peer is known only from its inbound connection.
     pub(super) fn is_stranger(&self) -> bool {
         self.known.is_none() && self.consensus.route.address().is_empty()
     }
@@ -106,12 +108,12 @@ impl Peer {
         self.links().into_iter().any(|link| link.connection().is_some())
     }
 
-    /// The open link of consensus, if it may also carry messages of other members.
+    /// The open Raft link, if it supports relaying.
     pub(super) fn passes_on(&self) -> Option<Connection> {
         self.consensus.open().filter(|_| self.consensus.level.has(Feature::Detours))
     }
 
-    /// The open consensus link, if both sides have [`Feature::Checks`].
+    /// The open Raft link, if both sides have [`Feature::Checks`].
     pub(super) fn compares(&self) -> Option<Connection> {
         self.consensus.open().filter(|_| self.consensus.level.has(Feature::Checks))
     }
@@ -140,7 +142,7 @@ impl Peer {
         }
     }
 
-    /// The event that reports the end of one of its links, which was open.
+    /// The event to report when one of this peer's open links closes.
     pub(super) fn down(&mut self, purpose: Purpose) -> Option<LinkEvent> {
         match purpose {
             Purpose::Consensus => {

@@ -1,5 +1,5 @@
-//! Decides which links have TLS with a proof of both nodes ([`crate::tls`]). The ring does the
-//! handshake, so no frame of a stranger reaches the links.
+//! Peer authentication: decides which links use mutual TLS ([`crate::tls`]). The ring performs the
+//! handshake, so frames from unauthenticated peers never reach the links.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,13 +10,13 @@ use crate::net::ring::{Connection, Ring};
 use crate::tls::{Keys, Locks};
 
 impl Links {
-    /// Makes all further links follow the keys in force.
+    /// Makes all new links use the current TLS keys.
     pub fn lock_with(&mut self, locks: Locks) {
         self.keys = locks.keys();
         self.locks = locks;
     }
 
-    /// Takes over new keys, and closes the links that they would not have let in.
+    /// Picks up new TLS keys and closes the links that they would have rejected.
     pub(super) fn follow_keys(&mut self, ring: &mut Ring) {
         let keys = self.locks.keys();
         if Arc::ptr_eq(&keys, &self.keys) {
@@ -32,7 +32,7 @@ impl Links {
         self.keys = keys;
     }
 
-    /// Handles a failure of TLS on a connection, ahead of its end.
+    /// Handles a TLS failure on a connection. Called before its close event.
     pub fn on_unproven(&mut self, connection: Connection) {
         if let Some((position, purpose)) = self.find(connection) {
             self.peers[position].link_mut(purpose).has_failed_proof = true;
@@ -41,7 +41,8 @@ impl Links {
 }
 
 impl Link {
-    /// Opens a connection. Where proofs are optional, one without follows on each that has failed.
+    /// Opens a connection. If peer authentication is optional, a failed TLS attempt is followed by
+    /// a plaintext one.
     pub(super) fn connect(
         &mut self,
         ring: &mut Ring,

@@ -4,14 +4,14 @@ use super::{Links, Peer};
 use crate::level::Level;
 use crate::numbers::{MemberId, Millis};
 
-/// Counters of INFO raft.
+/// The link counters in INFO raft.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LinkCounters {
-    /// Frames that were damaged or addressed to another node. Each closed its link.
+    /// Frames that were corrupt or addressed to another node. Each one closed its link.
     pub bad_frames: u64,
     /// Messages dropped because the link was down or its queue full.
     pub dropped_messages: u64,
-    /// Messages passed on between members that do not reach each other.
+    /// Messages relayed between members that cannot reach each other.
     pub relayed_messages: u64,
 }
 
@@ -23,11 +23,11 @@ pub struct PeerReport {
     pub connections: u64,
     pub errors: u64,
     pub connected_at_ms: Option<Millis>,
-    /// The level of both sides, while they are connected.
+    /// The negotiated level, while connected.
     pub level: Option<Level>,
-    /// The member that relays its messages, while it is not connected.
+    /// The member that relays for this peer while there is no direct link.
     pub via: Option<MemberId>,
-    /// The link is open, but brings no pulses: the member stands still.
+    /// The link is open but no pings arrive, so the member is probably suspended.
     pub is_silent: bool,
 }
 

@@ -1,9 +1,8 @@
 //! Finds the addresses of a peer from its `host:port`.
 //!
-//! An IP address is taken as it is. A name is looked up on a thread of its own, because the lookup
-//! blocks until a name server answers; the next tick fetches the result. A link has at most one
-//! lookup under way. Once all addresses of a name have been tried, it is looked up again, so that a
-//! peer that has moved is found.
+//! An IP address is used as is. A hostname is resolved on a separate thread, because the lookup
+//! blocks, and the next tick collects the result. Each link has at most one lookup in flight. Once
+//! all addresses have been tried, the name is resolved again in case the peer has moved.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,7 +16,7 @@ use crate::numbers::MemberId;
 
 type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 
-/// Looks up names for all links of a node.
+/// Resolves hostnames for all of a node's links.
 pub(super) struct Resolver {
     lookup: Arc<Lookup>,
     sender: Sender<Answer>,
@@ -44,7 +43,7 @@ pub(super) struct Route {
 /// What to do next to reach a peer.
 pub(super) enum Next {
     Dial(SocketAddr),
-    /// A lookup is under way.
+    /// A lookup is in flight.
     Wait,
 }
 
@@ -53,7 +52,7 @@ impl Resolver {
         Self::with(|name| Ok(name.to_socket_addrs()?.collect()))
     }
 
-    /// Uses this function for lookups. It may block.
+    /// Creates a resolver that uses `lookup`, which may block.
     pub(super) fn with(
         lookup: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static,
     ) -> Self {
@@ -61,9 +60,9 @@ impl Resolver {
         Self { lookup: Arc::new(lookup), sender, answers }
     }
 
-    /// A lookup that has ended since the last call.
+    /// Returns the next completed lookup, if any.
     pub(super) fn take_answer(&self) -> Option<Answer> {
-        // The resolver has a sender itself, so the channel may be empty but is never closed.
+        // The resolver holds a sender itself, so the channel is never disconnected.
         self.answers.try_recv().ok()
     }
 
@@ -111,13 +110,14 @@ impl Route {
         Ok(Next::Wait)
     }
 
-    /// Takes over the result of a lookup.
+    /// Stores the result of a lookup.
     pub(super) fn on_found(&mut self, found: Vec<SocketAddr>) {
         self.is_looking = false;
         self.untried = found.into();
     }
 
-    /// Called when connected: the next attempt begins with a lookup.
+    /// Clears the cached addresses after a successful connect, so that the next attempt starts with
+    /// a lookup.
     pub(super) fn forget(&mut self) {
         self.untried.clear();
     }

@@ -1,10 +1,10 @@
-//! Links over which another thread tells the members that this one is busy.
+//! Keepalive links, over which a separate thread reports that this member is busy.
 //!
-//! The links belong to one core, which sends nothing while it runs a long command. So two members
-//! that have [`Feature::StandIns`](crate::level::Feature::StandIns) keep one more link. Its
-//! connection is lent to the owner of the [`Lines`], who writes to the socket directly. The link
-//! carries [`Body::Busy`] alone, so frames of two writers never mix. It is closed together with the
-//! link of consensus, and its messages count as a sign of life of that one.
+//! All links belong to one core, which sends nothing while it runs a long command. So members that
+//! both have [`Feature::StandIns`](crate::level::Feature::StandIns) keep an extra link. Its socket
+//! is shared through [`KeepaliveSockets`] with the keepalive thread, which writes to it directly.
+//! The link carries only [`Body::Busy`], so frames from two writers never interleave. It closes
+//! together with the Raft link, and its messages count as activity on the Raft link.
 
 use std::io::IoSlice;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,7 +24,7 @@ use crate::net::socket::{bear_with_peer, send_at_once};
 use crate::numbers::{ClusterId, MemberId, Millis, Term};
 use crate::raft::message::{Body, Message};
 
-/// The connections over which any thread can speak for this member.
+/// The sockets on which any thread can send keepalives for this member.
 #[derive(Clone, Default)]
 pub struct Lines(Arc<Mutex<Lent>>);
 
@@ -43,8 +43,8 @@ struct Line {
 }
 
 impl Lines {
-    /// Tells all members that have such a link that this one is busy. Never waits: a connection
-    /// without room gets no message.
+    /// Sends a keepalive to every member that has a keepalive link. Never blocks: a socket whose
+    /// buffer is full is skipped.
     ///
     /// Precondition: `busy` is a [`Body::Busy`].
     pub fn say(&self, term: Term, busy: &Body) {
@@ -56,16 +56,16 @@ impl Lines {
                 session.seal(&[IoSlice::new(&std::mem::take(&mut frame))]);
                 session.take_records(&mut frame);
             }
-            // Records of TLS are counted, so none may be left out.
+            // TLS records have sequence numbers, so a record cannot be skipped.
             if send_at_once(socket, &frame).map_or(session.is_some(), |sent| sent < frame.len()) {
-                // The rest of this message would have to come before the next one. So the link is
-                // closed, and its owner makes a new one.
+                // The rest of this frame would have to precede the next one. Close the link
+                // instead; its owner will reconnect.
                 let _ = socket.shutdown(std::net::Shutdown::Both);
             }
         }
     }
 
-    /// How many members can be told.
+    /// The number of members that keepalives can be sent to.
     #[cfg(test)]
     pub(super) fn count(&self) -> usize {
         self.lent().lines.len()
@@ -77,17 +77,18 @@ impl Lines {
 }
 
 impl Links {
-    /// Lets the owner of `lines` speak for this member while its core is busy.
+    /// Shares the keepalive sockets through `lines`, so that another thread can send keepalives
+    /// while this core is busy.
     pub fn lend_to(&mut self, lines: Lines) {
         self.lines = Some(lines);
     }
 
-    /// Lends the connections that are open, and takes back the others.
+    /// Shares the sockets of open keepalive links and withdraws the others.
     pub(super) fn lend(&self, ring: &mut Ring) {
         let Some(lines) = &self.lines else { return };
         let open = self.peers.iter().filter_map(|peer| {
             let connection = peer.stand_in.open()?;
-            // The hello of this side must have been sent.
+            // Wait until this side's hello has been flushed.
             (ring.queued_bytes(connection) == 0).then_some((peer.id, connection))
         });
         let mut lent = lines.lent();
@@ -107,14 +108,14 @@ impl Links {
         lent.lines = open.into_iter().filter_map(line).collect();
     }
 
-    /// Takes back all connections. Called before all links are closed.
+    /// Withdraws all shared sockets. Called before all links are closed.
     pub(super) fn take_back(&self) {
         if let Some(lines) = &self.lines {
             lines.lent().lines.clear();
         }
     }
 
-    /// The stand-in of a peer reports that the peer is busy.
+    /// Handles a keepalive from a busy peer.
     pub(super) fn on_busy(
         &mut self,
         ring: &mut Ring,
@@ -127,7 +128,7 @@ impl Links {
         if (cluster, from, to) != (mine.cluster, peer.id, mine.member) {
             return Err(self.not_for_me(&self.peers[position], Address { cluster, from, to }));
         }
-        // A late message for a peer that has ended is no sign of life.
+        // A delayed keepalive from a peer that has disconnected does not show that it is alive.
         if peer.consensus.open().is_some() {
             peer.consensus.heard(self.awake_ms);
             peer.consensus.bear_with(ring, true);
@@ -138,8 +139,8 @@ impl Links {
 }
 
 impl Link {
-    /// Keeps the kernel from closing the link while the other side is busy and reads nothing. That
-    /// ends when it speaks again, or is silent.
+    /// Extends the TCP user timeout while the peer is busy and not reading, so that the kernel does
+    /// not close the link. The timeout is restored when the peer resumes or goes silent.
     pub(super) fn bear_with(&mut self, ring: &mut Ring, is_busy: bool) {
         if self.is_borne_with == is_busy {
             return;
@@ -154,20 +155,20 @@ impl Link {
 }
 
 impl Peer {
-    /// Whether to dial the link of the stand-in. As with that of consensus, the newer member dials
-    /// it, and the older one only if there was none for [`OLDER_DIALS_MS`].
+    /// Whether to dial the keepalive link. As with the Raft link, the newer member dials, and the
+    /// older one does so only after [`OLDER_DIALS_MS`] without a link.
     pub(super) fn wants_stand_in(&self, is_newer: bool, now_ms: Millis) -> bool {
-        // How long there could have been a link, and was none.
+        // How long the keepalive link has been missing while the Raft link was up.
         let missing_ms = self.stand_in.age_ms(now_ms).min(self.consensus.age_ms(now_ms));
         self.has_stand_in() && (is_newer || missing_ms > OLDER_DIALS_MS)
     }
 
-    /// Whether there may be a link of the stand-in.
+    /// Whether this peer should have a keepalive link.
     pub(super) fn has_stand_in(&self) -> bool {
         self.consensus.open().is_some() && self.consensus.level.has(Feature::StandIns)
     }
 
-    /// The connection of a stand-in's link that has outlived that of consensus.
+    /// The keepalive link and its connection, if it has outlived the Raft link.
     pub(super) fn orphan(&mut self) -> Option<(&mut Link, Connection)> {
         let connection = self.stand_in.connection().filter(|_| !self.has_stand_in())?;
         Some((&mut self.stand_in, connection))

@@ -21,7 +21,7 @@ mod stand_in;
 
 const CLUSTER: ClusterId = 77;
 
-/// Longer than any machine needs. A test that waits for this long has failed.
+/// Long enough for any machine. A test that waits this long has failed.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn identity(member: u64) -> Identity {
@@ -46,14 +46,14 @@ fn configuration(members: &[(u64, SocketAddr)]) -> Configuration {
     Configuration { members: members.iter().map(member).collect(), ..Configuration::default() }
 }
 
-/// The links of two nodes on one ring: one listens, the other dials.
+/// The links of two nodes that share one ring. One listens and the other dials.
 struct Pair {
     ring: OwnedRing,
     acceptor: Links,
     dialler: Links,
     address: SocketAddr,
     accepted: Vec<Connection>,
-    /// Each with the member that reported it.
+    /// Each event with the member that reported it.
     events: Vec<(u64, LinkEvent)>,
     start: Instant,
     skipped_ms: Cell<Millis>,
@@ -65,7 +65,7 @@ impl Pair {
         Self::new(identity(1), identity(9), &[1, 9])
     }
 
-    /// The acceptor knows the members `known`. The dialler knows 1 and 9, and dials 1 at the
+    /// The acceptor knows the members in `known`. The dialer knows 1 and 9, and dials 1 at the
     /// acceptor's address.
     fn new(acceptor: Identity, dialler: Identity, known: &[u64]) -> Self {
         Self::at("127.0.0.1:0".parse().unwrap(), acceptor, dialler, known).unwrap()
@@ -99,7 +99,7 @@ impl Pair {
         })
     }
 
-    /// A pair whose consensus link is open.
+    /// A pair whose Raft link is open.
     fn up() -> Self {
         Self::up_at(Level::HIGHEST)
     }
@@ -115,7 +115,7 @@ impl Pair {
         self.start.elapsed().as_millis() as u64 + self.skipped_ms.get()
     }
 
-    /// Makes this much time pass at once for both sides.
+    /// Advances the clocks of both sides by `ms`.
     fn skip(&self, ms: Millis) {
         self.skipped_ms.set(self.skipped_ms.get() + ms);
     }
@@ -182,7 +182,7 @@ impl Pair {
         })
     }
 
-    /// The dialler's connection for `purpose`, which must be open.
+    /// The dialer's connection for `purpose`, which must be open.
     fn connection(&self, purpose: Purpose) -> Connection {
         self.dialler.peers[0].link(purpose).open().unwrap()
     }
@@ -197,7 +197,8 @@ fn is_message(event: &LinkEvent) -> bool {
     matches!(event, LinkEvent::Message(_))
 }
 
-/// Whether the other side has closed `stream`. All bytes that came before are added to `received`.
+/// Whether the other side has closed `stream`. Any bytes received before that are appended to
+/// `received`.
 fn is_closed(mut stream: &TcpStream, received: &mut Vec<u8>) -> bool {
     stream.set_nonblocking(true).unwrap();
     let mut bytes = [0; 512];
@@ -235,7 +236,7 @@ fn links_work_over_ipv6() {
 
 #[test]
 fn the_older_member_dials_when_nobody_has_called_for_long() {
-    // Here member 9 listens, which would normally dial.
+    // Here the acceptor is member 9, which would normally dial.
     let mut pair = Pair::new(identity(9), identity(1), &[1, 9]);
     let start_ms = pair.now_ms();
     pair.run(|pair| pair.now_ms() > start_ms + 100);
@@ -274,7 +275,7 @@ fn who_leaves_is_still_told_that_it_does_and_is_no_peer_after() {
     assert!(!pair.is_down(9));
     pair.skip(LEAVING_MS);
     pair.run(|pair| pair.is_down(9));
-    // It may try again, and gets the same answer.
+    // A retry gets the same answer.
     pair.acceptor.set_committed_members(&configuration(&[(1, pair.address), (9, pair.address)]));
     pair.acceptor.set_committed_members(&without);
     pair.run(|pair| pair.refusals().any(|refusal| refusal.kind == RefusalKind::Removed));
@@ -298,7 +299,8 @@ fn who_has_ended_is_called_until_another_has_its_address() {
         ..configuration(&members.iter().map(|id| (*id, address)).collect::<Vec<_>>())
     };
     let other: SocketAddr = "127.0.0.1:9".parse().unwrap();
-    // Who is left, whether it has said that it ends, whether its connection has broken.
+    // Columns: the remaining members, whether the peer announced its shutdown, whether it
+    // disconnected, and the expected result.
     let cases = [
         (&[2, 3, 9][..], false, true, true),
         (&[2, 9], false, true, false),
@@ -319,7 +321,7 @@ fn who_has_ended_is_called_until_another_has_its_address() {
         let calls = |links: &Links| links.peers.iter().any(|peer| peer.id == MemberId(1));
         pair.step();
         assert_eq!(calls(&pair.dialler), is_called, "{left:?}, {is_ending}, {was_lost}");
-        // Its successor.
+        // Its replacement joins.
         pair.dialler.set_members(&voters(&[3, 9, 10], pair.address));
         pair.skip(2 * LEAVING_MS);
         pair.step();

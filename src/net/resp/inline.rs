@@ -1,5 +1,5 @@
-//! Splits a line into words as Redis does: by spaces, with single and double quotes and, in double
-//! quotes, the escapes `\n \r \t \b \a \xHH`.
+//! Splits an inline command into arguments as Redis does: on spaces, honoring single and double
+//! quotes and, inside double quotes, the escapes `\n \r \t \b \a \xHH`.
 
 use super::parse::{ProtocolError, Words};
 
@@ -44,7 +44,7 @@ fn split_quoted(line: &[u8], words: &mut Words) -> Result<(), ProtocolError> {
     }
 }
 
-/// Takes one word from the front of `rest`, whose first byte is not a space.
+/// Parses one argument from the start of `rest`, whose first byte is not a space.
 fn take_word<'a>(mut rest: &'a [u8], word: &mut Vec<u8>) -> Result<&'a [u8], ProtocolError> {
     loop {
         match rest {
@@ -52,7 +52,7 @@ fn take_word<'a>(mut rest: &'a [u8], word: &mut Vec<u8>) -> Result<&'a [u8], Pro
             [space, ..] if is_space(*space) => return Ok(rest),
             [quote @ (b'"' | b'\''), after @ ..] => {
                 let after = take_quoted(*quote, after, word)?;
-                // A closing quote must end the word.
+                // A closing quote must end the argument.
                 return match after {
                     [] => Ok(after),
                     [space, ..] if is_space(*space) => Ok(after),
@@ -67,7 +67,7 @@ fn take_word<'a>(mut rest: &'a [u8], word: &mut Vec<u8>) -> Result<&'a [u8], Pro
     }
 }
 
-/// Takes the part before the closing quote; returns the part behind it.
+/// Parses up to the closing quote and returns the input after it.
 fn take_quoted<'a>(
     quote: u8,
     mut rest: &'a [u8],

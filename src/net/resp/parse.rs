@@ -1,8 +1,8 @@
-//! Parses requests at the front of received input: arrays of bulk strings, and inline commands.
+//! Parses requests from the input buffer: arrays of bulk strings, and inline commands.
 //!
-//! Words are slices of the input; nothing is copied. An incomplete request is parsed again from its
-//! start when more bytes have come. [`ParseState`] keeps the minimum length that it needs, so that
-//! a large value that arrives in pieces is not scanned for each piece.
+//! Arguments are slices of the input; nothing is copied. An incomplete request is reparsed from its
+//! start when more bytes arrive. [`ParseState`] records the minimum length needed, so that a large
+//! value is not rescanned every time a piece of it arrives.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::attachment::Attachment;
 
 use super::inline;
 
-/// Limits of a request, in the units of Redis.
+/// Request size limits, in the same units as in Redis.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The number of words.
+    /// The maximum number of arguments.
     pub words_max: i64,
-    /// Bytes of one word: `proto-max-bulk-len`.
+    /// The maximum size of one argument: `proto-max-bulk-len`.
     pub bulk_bytes_max: i64,
     pub authentication: Authentication,
 }
@@ -31,14 +31,15 @@ pub enum Authentication {
     Required,
 }
 
-/// The most words of any request. It is 1024 * 1024 in Redis too, whatever its settings.
+/// The hard limit on arguments per request. Redis also uses 1024 * 1024, regardless of its
+/// settings.
 const WORDS_MAX: i64 = 1024 * 1024;
 
 /// Limits of a request before the client has authenticated.
 const UNAUTHENTICATED_WORDS_MAX: i64 = 10;
 const UNAUTHENTICATED_BULK_BYTES_MAX: i64 = 16384;
 
-/// The longest line: an inline command, or a count of words or bytes.
+/// The maximum length of a line: an inline command, or an array or bulk string header.
 const LINE_BYTES_MAX: usize = 64 * 1024;
 
 impl Limits {
@@ -48,7 +49,7 @@ impl Limits {
     }
 }
 
-/// Why a connection must be closed. The texts are Redis's.
+/// A protocol error, which closes the connection. The messages match Redis's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
     #[error("Protocol error: invalid multibulk length")]
@@ -74,7 +75,7 @@ pub enum ProtocolError {
 /// The result of parsing the front of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Parsed {
-    /// A request, whose words are in the [`Words`].
+    /// A complete request. Its arguments are in the [`Words`].
     Request { consumed: usize },
     /// Nothing to run: an empty line or an empty array.
     Empty { consumed: usize },
@@ -82,18 +83,20 @@ pub enum Parsed {
     Incomplete,
 }
 
-/// The words of the last parsed request.
+/// The arguments of the last parsed request.
 #[derive(Debug, Default)]
 pub struct Words {
     ranges: Vec<Range<usize>>,
-    /// The words of an inline command with quotes, which are no slices of the input.
+    /// The unescaped arguments of an inline command with quotes, which cannot be slices of the
+    /// input.
     unquoted: Vec<u8>,
-    /// Words that were received elsewhere ([`ParseState::put_long`]), with their positions.
+    /// Large arguments that were received into separate buffers ([`ParseState::put_long`]), with
+    /// their positions.
     long: Vec<(usize, Arc<AlignedVec>)>,
 }
 
 impl Words {
-    /// The words as slices. `input` must be the input of the [`parse`] that found them.
+    /// The arguments as slices. `input` must be the buffer that was passed to [`parse`].
     #[inline]
     pub fn slices<'a>(&'a self, input: &'a [u8]) -> SmallVec<[&'a [u8]; 8]> {
         let mut slices = SmallVec::new();
@@ -101,7 +104,7 @@ impl Words {
         slices
     }
 
-    /// [`Words::slices`] into an empty list, which then need not be moved.
+    /// Like [`Words::slices`], but fills an empty list in place to avoid moving it.
     #[inline(always)]
     pub fn fill<'a>(&'a self, input: &'a [u8], slices: &mut SmallVec<[&'a [u8]; 8]>) {
         let source = if self.unquoted.is_empty() { input } else { &self.unquoted };
@@ -116,7 +119,7 @@ impl Words {
         }
     }
 
-    /// Lets go of words that were received elsewhere. To be called once the request is done with.
+    /// Releases the separately buffered arguments. Call this once the request has been handled.
     pub fn drop_long(&mut self) {
         self.long.clear();
     }
@@ -143,33 +146,35 @@ impl Words {
 pub struct ParseState {
     /// The request is incomplete while the input has fewer bytes than this.
     bytes_min: usize,
-    /// The word that the input ends in.
+    /// The range of the argument that is only partly received.
     cut: Option<Range<usize>>,
-    /// Words of the request that are not in the input, with the places where they would begin.
+    /// Arguments that were received into separate buffers, with the input offsets at which they
+    /// would start.
     long: Vec<(usize, Attachment)>,
 }
 
 impl ParseState {
-    /// The place that the last word of an incomplete request has in the input, which ends before
-    /// it.
+    /// The input range that the partly received argument would occupy. It extends past the end of
+    /// the input.
     pub fn cut(&self) -> Option<&Range<usize>> {
         self.cut.as_ref()
     }
 
-    /// The caller receives that word elsewhere, and gives it to [`ParseState::put_long`].
+    /// Takes that range, so that the caller can receive the argument into a separate buffer and
+    /// pass it to [`ParseState::put_long`].
     pub fn take_cut(&mut self) -> Option<Range<usize>> {
         self.cut.take()
     }
 
-    /// The word at `start` was received elsewhere. The input goes on with what follows its line
-    /// break.
+    /// Supplies the argument at offset `start` from a separate buffer. The input continues with the
+    /// bytes after the argument's CRLF.
     pub fn put_long(&mut self, start: usize, word: Attachment) {
         self.bytes_min = 0;
         self.cut = None;
         self.long.push((start, word));
     }
 
-    /// The words that are not in the input.
+    /// The separately buffered arguments.
     pub fn long(&self) -> Vec<Attachment> {
         self.long.iter().map(|(_, word)| word.clone()).collect()
     }
@@ -179,19 +184,19 @@ impl ParseState {
         !self.long.is_empty()
     }
 
-    /// Bytes of the words that are not in the input.
+    /// The total size of the separately buffered arguments.
     pub fn long_bytes(&self) -> usize {
         self.long.iter().map(|(_, word)| word.buffer.len()).sum()
     }
 
-    /// To be called once the request is consumed.
+    /// Releases the separately buffered arguments. Call this once the request is consumed.
     pub fn drop_long(&mut self) {
         self.long.clear();
     }
 }
 
-/// Parses the front of `input`. After [`Parsed::Incomplete`], call it again with the same bytes and
-/// more.
+/// Parses one request from the start of `input`. After [`Parsed::Incomplete`], call it again once
+/// more bytes have been appended.
 pub fn parse(
     input: &[u8],
     limits: &Limits,
@@ -265,17 +270,18 @@ fn parse_array(
             return Ok(incomplete(state, end + 2, count - done - 1));
         }
         words.push(start..end);
-        // Like Redis, skips the line break after a word without checking it.
+        // Like Redis, skip the CRLF after an argument without checking it.
         at = end + 2;
     }
     Ok(Parsed::Request { consumed: at })
 }
 
-/// Length of the shortest word in a request: `$0` and two line breaks.
+/// The shortest encoding of an argument: `$0` and two CRLFs.
 const WORD_BYTES_MIN: usize = 6;
 
-/// Notes that the request goes on at `at` with `missing` more words. So a request of many small
-/// words in small pieces is parsed again only when it has grown by a good part of what it lacks.
+/// Records that `missing` more arguments are expected from offset `at`. This way, a request with
+/// many small arguments that trickles in is reparsed only after a substantial part of the remainder
+/// has arrived.
 fn incomplete(state: &mut ParseState, at: usize, missing: i64) -> Parsed {
     state.bytes_min = at + missing as usize * WORD_BYTES_MIN;
     Parsed::Incomplete
@@ -292,7 +298,7 @@ enum Line {
 /// Reads the number that begins at `start` and ends with a line break.
 #[inline(always)]
 fn number_line(input: &[u8], start: usize) -> Line {
-    // The fast path for the usual case: up to 18 digits and a line break.
+    // Fast path for the common case: up to 18 digits followed by CRLF.
     let mut value: i64 = 0;
     let mut at = start;
     while let Some(&byte) = input.get(at) {
@@ -318,7 +324,7 @@ fn unusual_line(input: &[u8], start: usize) -> Line {
     let Some(len) = memchr::memchr(b'\r', line) else {
         return if line.len() > LINE_BYTES_MAX { Line::TooLong } else { Line::Incomplete };
     };
-    // The limit holds whether the line comes in pieces or at once.
+    // The limit applies whether the line arrives in pieces or all at once.
     if len > LINE_BYTES_MAX {
         return Line::TooLong;
     }
@@ -339,7 +345,7 @@ fn parse_inline(input: &[u8], words: &mut Words) -> Result<Parsed, ProtocolError
             Ok(Parsed::Incomplete)
         };
     };
-    // The limit holds whether the line comes in pieces or at once.
+    // The limit applies whether the line arrives in pieces or all at once.
     if len > LINE_BYTES_MAX {
         return Err(ProtocolError::InlineTooLong);
     }

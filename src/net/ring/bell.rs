@@ -1,7 +1,7 @@
 //! Wakes the owner of a ring from other threads.
 //!
-//! A bell rung at any time after a pass has begun ends the next wait at once. So an owner that
-//! reads its mailboxes after each pass and then waits misses no message.
+//! Ringing the bell at any time after a pass has started makes the next wait return immediately. So
+//! an owner that checks its mailboxes after each pass and then waits never misses a message.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -20,7 +20,7 @@ pub struct Doorbell(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     state: AtomicU8,
-    /// The event file that the ring polls.
+    /// The eventfd that the ring polls.
     file: File,
 }
 
@@ -31,7 +31,7 @@ impl Doorbell {
 
     /// Precondition: the message for the owner is already in its mailbox.
     pub fn ring(&self) {
-        // The release publishes the caller's message to the owner, whose next exchange acquires.
+        // Release ordering publishes the caller's message; the owner's next swap acquires it.
         if self.0.state.swap(RUNG, Ordering::AcqRel) == WAITING {
             (&self.0.file)
                 .write_all(&1_u64.to_ne_bytes())
@@ -43,12 +43,12 @@ impl Doorbell {
         &self.0.file
     }
 
-    /// Forgets that the bell was rung. The owner reads its mailboxes after this.
+    /// Clears the rung state. The owner must check its mailboxes afterwards.
     pub(super) fn reset(&self) {
         self.0.state.swap(AWAKE, Ordering::AcqRel);
     }
 
-    /// Notes that the owner is about to wait. Fails if the bell has been rung.
+    /// Marks the owner as about to wait. Fails if the bell has been rung.
     pub(super) fn try_wait(&self) -> Result<(), Rung> {
         let state = &self.0.state;
         match state.compare_exchange(AWAKE, WAITING, Ordering::AcqRel, Ordering::Acquire) {
@@ -57,7 +57,7 @@ impl Doorbell {
         }
     }
 
-    /// Notes that the owner is awake again. If the bell was rung, that stays noted.
+    /// Marks the owner as awake, preserving the rung state if it is set.
     pub(super) fn wake(&self) {
         // A failed exchange means RUNG, which the next pass clears.
         let _rung =
@@ -75,6 +75,6 @@ fn event_file() -> io::Result<File> {
     if fd < 0 {
         return Err(io::Error::last_os_error());
     }
-    // SAFETY: the descriptor is open, new, and owned by nobody else.
+    // SAFETY: the descriptor was just opened, and nothing else owns it.
     Ok(File::from(unsafe { OwnedFd::from_raw_fd(fd) }))
 }

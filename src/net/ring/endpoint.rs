@@ -1,8 +1,8 @@
-//! One socket of a ring, and its output. It knows nothing of the ring itself.
+//! One socket and its output queue. It knows nothing about the ring that owns it.
 //!
-//! Output is a queue of pieces. A send takes a run of pieces from the front. While it is in flight,
-//! these pieces are neither removed nor changed, and their bytes stay where they are even if the
-//! piece itself moves ([`Piece`]). So the addresses that the kernel was given stay valid.
+//! Output is a queue of pieces, and each send covers some pieces from the front. While a send is in
+//! flight, those pieces are neither removed nor modified, and their bytes stay at the same address
+//! even if the [`Piece`] itself moves. The pointers passed to the kernel therefore stay valid.
 
 use std::collections::VecDeque;
 use std::io;
@@ -20,27 +20,27 @@ use super::epoll::Readiness;
 use super::layer::Layer;
 use super::uring::Operations;
 
-/// The most bytes of one send. More would keep the kernel copying for longer than a pass should
-/// take (1 MiB is about 100 µs), and the progress of a slow reader would not be seen.
+/// Maximum bytes per send. With more, the kernel's copy would take too long for one pass (1 MiB
+/// takes about 100 µs), and a slow reader's progress would not be visible.
 pub(super) const SEND_BYTES_MAX: usize = 1 << 20;
 
-/// The most pieces of one send.
+/// Maximum pieces per send.
 const SEND_PIECES_MAX: usize = 128;
 
 static PADDING: [u8; PAYLOAD_ALIGNMENT] = [0; PAYLOAD_ALIGNMENT];
 
-/// The stage of a connection's life.
+/// A connection's lifecycle state.
 #[derive(Debug)]
 pub(super) enum Stage {
     Connecting,
     Open,
-    /// The queued output is sent, then the connection is closed.
+    /// Flushing the queued output before closing.
     Draining,
-    /// Closing. The handle dies once no operation is in flight.
+    /// Closing. The handle becomes invalid once no operation is in flight.
     Closing(Farewell),
 }
 
-/// The event that ends a closing connection.
+/// The final event to report for a closing connection.
 #[derive(Debug)]
 pub(super) enum Farewell {
     Closed(CloseReason),
@@ -55,14 +55,14 @@ pub(super) enum Flow {
 
 /// A part of the output.
 ///
-/// Invariant: a piece never has its bytes inline, because the queue moves its pieces when it grows,
-/// even while the kernel reads their bytes.
+/// Invariant: a piece never stores its bytes inline, because the queue moves its pieces when it
+/// grows, possibly while the kernel is reading them.
 #[derive(Debug)]
 enum Piece {
     Bytes(Vec<u8>),
     Payload(Payload),
     Shared(SharedBytes),
-    /// A number of zeros, which is lower than the alignment of payloads.
+    /// This many zero bytes, always fewer than the payload alignment.
     Padding(usize),
 }
 
@@ -77,7 +77,7 @@ impl Piece {
     }
 }
 
-/// The message header of a send of several pieces, and the vector that it points to.
+/// The `msghdr` for a vectored send, and the iovecs that it points to.
 struct Gather {
     header: libc::msghdr,
     vector: Vec<libc::iovec>,
@@ -90,19 +90,19 @@ pub(super) enum Outgoing {
 }
 
 pub(super) struct Endpoint {
-    /// `None` if no socket could be made. Such a connection is closing.
+    /// `None` if the socket could not be created, in which case the connection is closing.
     pub(super) socket: Option<Socket>,
     pub(super) stage: Stage,
     /// The peer's address, which the kernel reads while it connects.
     pub(super) address: Option<Box<SockAddr>>,
     pub(super) flow: Flow,
     pub(super) layer: Layer,
-    /// The ring has this connection in its list for the driver.
+    /// Whether this connection is in the ring's dirty list.
     pub(super) dirty: bool,
     /// The owner appends its output here. The kernel never reads it.
     pub(super) output: Vec<u8>,
     queue: VecDeque<Piece>,
-    /// Invariant: the bytes of all pieces, less `front_sent`.
+    /// Invariant: the total size of all pieces, minus `front_sent`.
     queue_bytes: usize,
     /// Bytes of the first piece that are already sent.
     front_sent: usize,
@@ -125,7 +125,7 @@ impl Endpoint {
         Self { address, ..Self::new(Some(socket), Stage::Connecting) }
     }
 
-    /// A connection whose socket could not be made.
+    /// A connection whose socket could not be created.
     pub(super) fn failed(error: io::Error) -> Self {
         Self::new(None, Stage::Closing(Farewell::ConnectFailed(error)))
     }
@@ -149,7 +149,7 @@ impl Endpoint {
         }
     }
 
-    /// Precondition: the connection has a socket. Only a closing one may have none.
+    /// Precondition: the connection has a socket. Only a closing connection can lack one.
     pub(super) fn fd(&self) -> RawFd {
         self.socket.as_ref().expect("invariant: an endpoint in use has a socket").as_raw_fd()
     }
@@ -183,7 +183,7 @@ impl Endpoint {
             || matches!(&self.layer, Layer::Tls(tls) if tls.has_unsent(&self.stage))
     }
 
-    /// Appends a header and payloads, each followed by zeros up to the alignment of payloads.
+    /// Appends a header and payloads, each zero-padded to the payload alignment.
     pub(super) fn push_frame(
         &mut self,
         header: Vec<u8>,
@@ -198,13 +198,13 @@ impl Endpoint {
         }
     }
 
-    /// Appends bytes that others hold, too.
+    /// Appends shared bytes without copying them.
     pub(super) fn push_shared(&mut self, bytes: SharedBytes) {
         self.queue_output();
         self.push(Piece::Shared(bytes));
     }
 
-    /// Moves the appended output to the end of the queue. From here on, the bytes do not change.
+    /// Moves the appended output to the end of the queue, where it is immutable.
     fn queue_output(&mut self) {
         if self.output.is_empty() {
             return;
@@ -237,7 +237,7 @@ impl Endpoint {
                     .sending
                     .then_some(Outgoing::Slice(records.as_ptr(), records.len() as u32));
             }
-            // An owner that speaks first has decided for plain text.
+            // If the owner sends first, the connection is plaintext.
             Layer::Undecided(_) if !self.queue.is_empty() => self.layer = Layer::Plain,
             Layer::Undecided(_) | Layer::Plain => {}
         }
@@ -271,8 +271,8 @@ impl Endpoint {
         ptr::from_ref(&gather.header)
     }
 
-    /// Handles the end of a send: removes `sent` bytes from the front. Emptied buffers go to
-    /// `spare`.
+    /// Handles a completed send by removing `sent` bytes from the front. Emptied buffers are passed
+    /// to `spare`.
     pub(super) fn on_sent(&mut self, sent: usize, mut spare: impl FnMut(Vec<u8>)) {
         self.sending = false;
         let sent = match &mut self.layer {
@@ -326,7 +326,7 @@ mod tests {
     fn the_bytes_of_a_piece_stay_where_they_are_when_it_moves() {
         let mut buffer = AlignedVec::new();
         buffer.extend_from_slice(b"payload");
-        // Short ones, since only short bytes could be kept inline.
+        // Use short pieces, since only those could be stored inline.
         let pieces = [
             Piece::Bytes(vec![1]),
             Piece::Payload(Payload::new(buffer)),

@@ -1,9 +1,8 @@
-//! The driver for every Linux: epoll, and a system call for each receive and send.
+//! The fallback driver, which works on any Linux: epoll, with one system call per receive and send.
 //!
-//! Sockets are watched edge-triggered for as long as the ring has them, so requests cost no
-//! `epoll_ctl`. The state that epoll reports ([`Readiness`]) holds until a call returns `EAGAIN`.
-//! Each connection gets a limited number of calls per pass. If it has more to receive or to send,
-//! it goes on in the next pass.
+//! Sockets are registered once, edge-triggered, so requests need no `epoll_ctl`. The state that
+//! epoll reports ([`Readiness`]) is cached until a call returns `EAGAIN`. Each connection gets a
+//! limited number of calls per pass, and any remaining I/O continues in the next pass.
 
 mod calls;
 
@@ -21,50 +20,50 @@ use super::{
 };
 use crate::net::socket::address_of;
 
-/// The most receives of a connection within a pass.
+/// Maximum receives per connection and pass.
 const RECEIVES_PER_PASS: usize = 4;
 
-/// The most connections that a listener accepts within a pass.
+/// Maximum accepts per listener and pass.
 const ACCEPTS_PER_PASS: usize = 256;
 
-/// Length of the receive buffer, as a multiple of that in the shape. Long input takes fewer calls,
-/// and short input touches only the first lines of the buffer.
+/// Size of the receive buffer, as a multiple of the buffer size in [`BufferShape`]. Large input
+/// needs fewer calls, and small input still touches only the first cache lines.
 const BUFFER_FACTOR: usize = 4;
 
-/// Names the bell in events. It counts as a listener, and listeners have the generation that no
-/// connection has.
+/// The doorbell's token in epoll events. Like a listener's, it has a generation that no connection
+/// uses.
 const BELL: Connection = Connection::NONE;
 
 const OUT: u32 = libc::EPOLLOUT as u32;
 
-/// The edges for which a listener and the bell are watched.
+/// The epoll events registered for listeners and the doorbell.
 const EDGES_IN: u32 = (libc::EPOLLIN | libc::EPOLLET) as u32;
 
-/// The edges for which a connection is watched.
+/// The epoll events registered for connections.
 const EDGES: u32 = OUT | EDGES_IN | (libc::EPOLLRDHUP | libc::EPOLLPRI) as u32;
 
-/// After one of these events, a short receive does not mean that nothing is left: the end, an error
-/// or the bytes behind urgent data may have come together with the bytes before.
+/// After any of these events, a short read does not imply that the socket is drained: EOF, an
+/// error, or bytes after urgent data may have arrived together with the earlier bytes.
 const TO_THE_END: u32 =
     (libc::EPOLLRDHUP | libc::EPOLLHUP | libc::EPOLLERR | libc::EPOLLPRI) as u32;
 
-/// The state of a connection, as epoll has reported it.
+/// A connection's readiness, as last reported by epoll.
 #[derive(Debug, Default)]
 pub(super) struct Readiness {
     is_watched: bool,
     /// There may be something to receive.
     is_readable: bool,
-    /// `is_readable` holds even after a short receive.
+    /// Keep `is_readable` set even after a short read.
     is_read_to_the_end: bool,
     /// The peer has closed its side.
     has_ended: bool,
-    /// The connection is in the list `readable`.
+    /// The connection is in the `readable` list.
     is_listed: bool,
     /// There may be room to send.
     is_writable: bool,
 }
 
-/// The state of a listener, as epoll has reported it.
+/// A listener's readiness, as last reported by epoll.
 #[derive(Clone, Copy, Debug, Default)]
 struct Accepting {
     is_watched: bool,
@@ -74,7 +73,7 @@ struct Accepting {
 }
 
 impl Accepting {
-    /// The time until it accepts again; `None` while there is no connection to accept.
+    /// The time until the listener should accept again, or `None` if no connection is pending.
     fn rest(&self) -> Option<Duration> {
         let rest = self
             .rests_until
@@ -91,14 +90,14 @@ pub(super) struct Epoll {
     readable: Vec<u32>,
     /// Indexed by listener.
     accepting: Vec<Accepting>,
-    /// The kernel has `epoll_pwait2`, which takes time-outs below a millisecond.
+    /// The kernel has `epoll_pwait2`, which supports sub-millisecond timeouts.
     takes_brief_times: bool,
 }
 
 impl Epoll {
     pub(super) fn new(shape: BufferShape, bell: &Doorbell) -> io::Result<Self> {
         let file = calls::create()?;
-        // The bell's file is never read: each write to it is an edge, and its count would take
+        // The eventfd is never read: every write triggers an edge, and the counter would take
         // centuries to overflow.
         calls::watch(&file, bell.file().as_raw_fd(), EDGES_IN, BELL)?;
         Ok(Self {
@@ -111,7 +110,7 @@ impl Epoll {
         })
     }
 
-    /// Sends the queued output, and hands out all events.
+    /// Sends the queued output and dispatches all events.
     pub(super) fn pass(
         &mut self,
         ring: &mut Ring,
@@ -121,7 +120,7 @@ impl Epoll {
             self.follow_listeners(ring)?;
         }
         self.follow(ring, handle);
-        // A wait may have brought some already.
+        // The preceding wait may already have fetched events.
         if self.events.is_empty() {
             self.look(Duration::ZERO)?;
         }
@@ -135,7 +134,7 @@ impl Epoll {
         Ok(())
     }
 
-    /// Blocks until there is something for a pass.
+    /// Blocks until there is work for a pass.
     pub(super) fn wait(&mut self, ring: &mut Ring, timeout: Duration) -> io::Result<()> {
         let is_idle = ring.dirty.is_empty()
             && ring.finished.is_empty()
@@ -151,13 +150,12 @@ impl Epoll {
         looked
     }
 
-    /// Fetches new events, and waits for them for at most `timeout`.
+    /// Fetches new events, waiting at most `timeout`.
     fn look(&mut self, timeout: Duration) -> io::Result<()> {
         let is_brief = !timeout.subsec_nanos().is_multiple_of(1_000_000);
         if is_brief && self.takes_brief_times {
             match calls::wait_briefly(&self.file, &mut self.events, timeout) {
-                // Linux 5.11 and newer have this call. A seccomp filter that does not know it may
-                // refuse it.
+                // The call requires Linux 5.11, and an older seccomp filter may reject it.
                 Err(error) if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)) => {
                     self.takes_brief_times = false;
                 }
@@ -173,7 +171,7 @@ impl Epoll {
             let Some(listening) = listener else { continue };
             let accepting = &mut self.accepting[index];
             if listening.is_stopping {
-                // The kernel stops watching a closed socket.
+                // Closing a socket removes it from epoll.
                 *listener = None;
                 *accepting = Accepting::default();
             } else if !mem::replace(&mut accepting.is_watched, true) {
@@ -185,7 +183,7 @@ impl Epoll {
         Ok(())
     }
 
-    /// Carries out what the roles have asked for since the last pass.
+    /// Performs the operations that the roles have requested since the last pass.
     fn follow(&mut self, ring: &mut Ring, handle: &mut impl FnMut(&mut Ring, Event<'_>)) {
         let mut dirty = mem::take(&mut ring.dirty);
         for index in dirty.drain(..) {
@@ -208,11 +206,10 @@ impl Epoll {
         ring.dirty = dirty;
     }
 
-    /// Watches a new connection, after connecting it if necessary.
+    /// Registers a new connection with epoll, first starting its connect if necessary.
     fn begin(&self, connection: Connection, endpoint: &mut Endpoint) -> io::Result<()> {
         match (&endpoint.socket, &endpoint.address) {
-            // Epoll would report an unconnected socket as ended, so it is watched only after this
-            // call.
+            // Epoll reports an unconnected socket as hung up, so register it only after this call.
             (Some(socket), Some(address)) => start_connect(socket, address)?,
             _ => endpoint.epoll.is_writable = true,
         }
@@ -221,7 +218,7 @@ impl Epoll {
         Ok(())
     }
 
-    /// Adds a connection to the list `readable`, if there may be something to receive.
+    /// Adds a connection to the `readable` list if it may have input.
     fn list(&mut self, index: u32, endpoint: &mut Endpoint) {
         let receives = endpoint.receives();
         let epoll = &mut endpoint.epoll;
@@ -259,7 +256,7 @@ impl Epoll {
                     Ok(None) => ring.on_connected(index, handle),
                     Ok(Some(error)) | Err(error) => ring.fail(index, error),
                 }
-                // The driver will examine the connection anyway, and goes on from there.
+                // The connection is already marked dirty, so the driver will get to it.
                 return;
             }
             ring.mark_dirty(index);
@@ -295,7 +292,7 @@ impl Epoll {
         index: u32,
         handle: &mut impl FnMut(&mut Ring, Event<'_>),
     ) -> bool {
-        // A handler may have paused or closed the connection since it was listed.
+        // A handler may have paused or closed the connection since it was added to the list.
         let endpoint = ring.slots[index as usize].endpoint.as_mut();
         let is_due = |endpoint: &&mut Endpoint| endpoint.receives() && endpoint.epoll.is_readable;
         let Some(endpoint) = endpoint.filter(is_due) else { return false };
@@ -308,8 +305,7 @@ impl Epoll {
                 ring.on_ended(ring.connection(index), handle);
             }
             Ok(len) => {
-                // A socket that did not fill the buffer is empty, and the next input is reported by
-                // a new edge.
+                // A short read means that the socket is drained. New input will trigger a new edge.
                 epoll.is_readable = len == self.buffer.len() || epoll.is_read_to_the_end;
                 let may_have_more = epoll.is_readable;
                 ring.on_received(index, &self.buffer[..len], handle);
@@ -363,8 +359,8 @@ impl Epoll {
             Err(error) => match error.raw_os_error() {
                 Some(libc::EAGAIN) => accepting.is_ready = false,
                 Some(libc::ECONNABORTED | libc::EINTR) => return true,
-                // No descriptors or memory are left. For any other error, such as one of the
-                // network, a rest does no harm.
+                // Out of descriptors or memory. Backing off is also harmless for other errors, such
+                // as network errors.
                 _ => accepting.rests_until = Some(Instant::now() + ACCEPT_REST),
             },
         }
@@ -372,7 +368,7 @@ impl Epoll {
     }
 }
 
-/// Sends the queued output of a connection, as much as the kernel takes with one call.
+/// Sends as much of a connection's queued output as the kernel accepts in one call.
 fn send(ring: &mut Ring, index: u32, handle: &mut impl FnMut(&mut Ring, Event<'_>)) {
     let endpoint = ring.endpoint(index);
     if !endpoint.epoll.is_writable {
@@ -385,14 +381,14 @@ fn send(ring: &mut Ring, index: u32, handle: &mut impl FnMut(&mut Ring, Event<'_
         }
         return;
     };
-    // SAFETY: the endpoint keeps the memory that it has given out until it hears of the end of the
-    // send.
+    // SAFETY: the endpoint keeps the memory behind `outgoing` alive until the send is reported as
+    // complete.
     match unsafe { calls::send(fd, &outgoing) } {
         Ok(sent) => ring.on_sent(index, sent, handle),
         Err(error) => {
             endpoint.on_sent(0, drop);
             match error.kind() {
-                // An edge reports when there is room again.
+                // Epoll will report when the socket is writable again.
                 io::ErrorKind::WouldBlock => endpoint.epoll.is_writable = false,
                 io::ErrorKind::Interrupted => ring.mark_dirty(index),
                 _ => ring.fail(index, error),

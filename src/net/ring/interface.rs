@@ -1,4 +1,4 @@
-//! The kernel's interface that a ring uses: the requested one, or the best available.
+//! Chooses between io_uring and epoll: the configured interface, or else the best available.
 
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{BufferShape, CloseReason, Event, Ring, RingError};
 
-/// The kernel's interface that a ring uses.
+/// The kernel I/O interface that a ring uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interface {
     Uring,
@@ -24,10 +24,10 @@ impl Interface {
     }
 }
 
-/// The requested interface.
+/// The configured I/O interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Io {
-    /// io_uring if the kernel permits it and has everything that a ring needs, else epoll.
+    /// io_uring if the kernel allows it and supports all required features, otherwise epoll.
     #[default]
     Auto,
     Uring,
@@ -42,7 +42,7 @@ impl Io {
         Self::NAMES[self as usize]
     }
 
-    /// Parses the name in a setting or an option.
+    /// Parses the value of a setting or an option.
     pub fn named(name: &str) -> Option<Self> {
         let all = [Io::Auto, Io::Uring, Io::Epoll];
         Self::NAMES.iter().zip(all).find_map(|(known, io)| (*known == name).then_some(io))
@@ -58,7 +58,7 @@ impl Io {
     }
 }
 
-/// Why rings cannot use an io_uring here, and what to do about it.
+/// Why io_uring is unavailable, and how to fix that.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoUring {
     #[error(
@@ -87,18 +87,18 @@ impl NoUring {
     }
 }
 
-/// Whether rings can use an io_uring here. The kernel is tried once, and the answer kept.
+/// Checks whether io_uring is usable. The kernel is probed once, and the result is cached.
 pub fn probe() -> Result<(), NoUring> {
     static ANSWER: OnceLock<Result<(), NoUring>> = OnceLock::new();
     ANSWER.get_or_init(|| try_out().map_err(|error| NoUring::because(&error))).clone()
 }
 
-/// The number and length of waits, in the trial, for bytes that have already been sent.
+/// How many times, and for how long each, the probe waits for bytes that it has already sent.
 const TRIAL_ROUNDS: u32 = 100;
 const TRIAL_WAIT: Duration = Duration::from_millis(10);
 
-/// Receives some bytes through a small ring. A kernel may have the system calls, but not every
-/// feature that rings need, and a seccomp filter may permit only some of them.
+/// Receives a few bytes through a small ring. A kernel may have the system calls but lack a
+/// required feature, and a seccomp filter may allow only some of the calls.
 fn try_out() -> io::Result<()> {
     let shape = BufferShape { count: 2, bytes: 64 };
     let mut ring = Ring::through(Interface::Uring, 4, shape).map_err(|error| match error {

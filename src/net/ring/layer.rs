@@ -1,8 +1,8 @@
-//! TLS between the drivers and the roles. A role appends and receives plain bytes, and gets the
-//! same events as without TLS.
+//! The TLS layer between the drivers and the roles. A role sends and receives plaintext, and gets
+//! the same events as without TLS.
 //!
-//! Output waits until the handshake is over, and is then encrypted one send at a time, so a long
-//! value is never copied whole. A failure ends the connection with a [`Failure`] as its error.
+//! Output is held until the handshake completes. It is then encrypted one send at a time, so a
+//! large value is never copied in full. A TLS error closes the connection with a [`Failure`].
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -22,26 +22,26 @@ use crate::tls::{Gate, Port, Refusal, Session, is_hello};
 /// A connection whose handshake takes longer is closed.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The most plain bytes of one send: about 100 µs of encryption.
+/// Maximum plaintext bytes per send, which take about 100 µs to encrypt.
 const SEAL_BYTES_MAX: usize = 256 * 1024;
 
-/// A connection is not received from while so many bytes wait for a step of its handshake.
+/// Reading from a connection pauses while this many bytes are waiting for a handshake step.
 const BACKLOG_BYTES_MAX: usize = 16 * 1024;
 
-/// The error of a connection that TLS has ended.
+/// The error of a connection that was closed by the TLS layer.
 #[derive(Debug, thiserror::Error)]
 #[error("{refusal}")]
 pub struct Failure {
     pub refusal: Refusal,
     pub peer: Option<SocketAddr>,
-    /// The port that has accepted the connection; `None` if this side has dialled.
+    /// The port that accepted the connection, or `None` if this side dialed.
     pub port: Option<Port>,
-    /// The caller has said that it is a node.
+    /// The remote side claimed to be a cluster node.
     pub claims_node: bool,
 }
 
 impl Failure {
-    /// A client that speaks as a node, and has given no proof.
+    /// The error for a client that issued a node-to-node request without peer authentication.
     pub fn unproven(peer: SocketAddr) -> Self {
         Self {
             refusal: Refusal::Unproven,
@@ -52,7 +52,7 @@ impl Failure {
     }
 }
 
-/// A session that other threads work on at times: for a step of its handshake, or as a stand-in.
+/// A TLS session shared with other threads: a handshake worker or the keepalive thread.
 #[derive(Clone)]
 pub struct SharedSession(Arc<Mutex<Session>>);
 
@@ -64,7 +64,7 @@ impl SharedSession {
 
 pub(super) enum Layer {
     Plain,
-    /// The first bytes show whether the caller speaks TLS.
+    /// The first bytes will show whether the remote side uses TLS.
     Undecided(Gate),
     Tls(Box<Tls>),
 }
@@ -73,26 +73,26 @@ pub(super) struct Tls {
     session: SharedSession,
     peer: Option<SocketAddr>,
     port: Option<Port>,
-    /// The other side has sent something, or this one has dialled. A probe of the port has not.
+    /// The remote side has sent something, or this side dialed. False for a bare port probe.
     has_begun: bool,
     is_established: bool,
-    /// `Some` while another thread has the session: the bytes that have come since.
+    /// `Some` while a handshake worker has the session. Holds the bytes received in the meantime.
     backlog: Option<Vec<u8>>,
     /// The other side has closed the socket.
     has_hung_up: bool,
     has_reported_end: bool,
-    /// The session has records of its own to send.
+    /// The session has its own TLS records to send.
     has_records: bool,
     is_closed: bool,
     /// Invariant: unchanged until all are sent, since the kernel may be reading them.
     records: Vec<u8>,
     records_sent: usize,
-    /// The number of plain bytes in `records`.
+    /// The number of plaintext bytes that `records` contains.
     sealed_bytes: usize,
 }
 
 impl Tls {
-    /// The records to send next, made of the first bytes of `plain` if none are left.
+    /// The TLS records to send next. If none are pending, encrypts the start of `plain`.
     ///
     /// Precondition: no send is in flight.
     pub(super) fn next_records<'a>(
@@ -125,7 +125,7 @@ impl Tls {
         &self.records[self.records_sent..]
     }
 
-    /// Handles the end of a send; returns the number of plain bytes that are sent with it.
+    /// Handles a completed send and returns the number of plaintext bytes that are now fully sent.
     pub(super) fn on_sent(&mut self, sent: usize) -> usize {
         self.records_sent += sent;
         if self.records_sent < self.records.len() {
@@ -156,14 +156,14 @@ impl Tls {
 
 /// The state that all TLS connections of a ring share.
 pub(super) struct Handshakes {
-    /// Without them, the ring's own thread does the handshakes.
+    /// If `None`, handshakes run on the ring's own thread.
     shakers: Option<Shakers>,
-    /// At most one result for each step under way.
+    /// Holds at most one result per step in flight.
     results: (flume::Sender<Stepped>, flume::Receiver<Stepped>),
     steps_under_way: usize,
     /// Oldest first. An entry stays for [`HANDSHAKE_TIME_MAX`] at most.
     deadlines: VecDeque<(Instant, Connection)>,
-    /// Decrypted bytes on their way to a role.
+    /// Buffer for decrypted bytes that are about to be passed to a role.
     plain: Vec<u8>,
 }
 
@@ -180,12 +180,12 @@ impl Handshakes {
 
 /// The interface for roles.
 impl Ring {
-    /// Leaves the handshakes of accepted connections to other threads.
+    /// Offloads the TLS handshakes of accepted connections to worker threads.
     pub fn shake_on(&mut self, shakers: Shakers) {
         self.handshakes.shakers = Some(shakers);
     }
 
-    /// Like [`Ring::adopt`], for a caller that must pass a gate.
+    /// Like [`Ring::adopt`], but applies the TLS policy of `gate` to the connection.
     pub fn adopt_through(&mut self, socket: socket2::Socket, gate: Gate) -> Connection {
         let connection = self.adopt(socket);
         match gate.takes_plain {
@@ -195,14 +195,14 @@ impl Ring {
         connection
     }
 
-    /// Begins TLS as the side that has dialled.
+    /// Starts TLS as the client side.
     ///
     /// Precondition: no pass has run since [`Ring::connect`] or [`Ring::adopt`].
     pub fn secure(&mut self, connection: Connection, session: Session) {
         self.begin_tls(connection, None, session);
     }
 
-    /// The session of a connection whose handshake is over.
+    /// The connection's TLS session, once its handshake is complete.
     pub fn session(&mut self, connection: Connection) -> Option<SharedSession> {
         self.tls(connection).filter(|tls| tls.is_established).map(|tls| tls.session.clone())
     }
@@ -239,7 +239,7 @@ impl Ring {
         self.handshakes.deadlines.push_back((Instant::now() + HANDSHAKE_TIME_MAX, connection));
     }
 
-    /// Handles bytes of a connection that is not known to be plain.
+    /// Handles input on a connection that uses, or may use, TLS.
     pub(super) fn on_layer_received(
         &mut self,
         connection: Connection,
@@ -312,7 +312,7 @@ impl Ring {
         self.live(connection).is_some_and(|endpoint| matches!(endpoint.stage, Stage::Open))
     }
 
-    /// Reports that the other side sends no more: once, and behind all that it has sent.
+    /// Reports EOF exactly once, after all data that the peer sent.
     pub(super) fn on_ended(
         &mut self,
         connection: Connection,
@@ -332,7 +332,7 @@ impl Ring {
         }
     }
 
-    /// Goes on with handshakes whose steps are done, and ends those that take too long.
+    /// Resumes handshakes whose steps have finished, and closes those that have timed out.
     pub(super) fn tend_handshakes(&mut self, handle: &mut dyn FnMut(&mut Self, Event<'_>)) {
         while let Ok(Stepped { connection, plain }) = self.handshakes.results.1.try_recv() {
             self.handshakes.steps_under_way -= 1;
@@ -360,7 +360,7 @@ impl Ring {
         }
     }
 
-    /// Ends a connection with TLS, after the alert that tells the other side why.
+    /// Sends a TLS alert with the reason, then closes the connection.
     pub(super) fn refuse(&mut self, connection: Connection, refusal: Refusal) {
         let Some(endpoint) = self.live(connection) else { return };
         let (Layer::Tls(tls), Some(socket)) = (&endpoint.layer, &endpoint.socket) else { return };
@@ -370,7 +370,7 @@ impl Ring {
             failure.claims_node = session.claims_node();
             session.take_records(&mut alert);
             if !alert.is_empty() && tls.records.is_empty() {
-                // The connection ends whether or not the alert arrives.
+                // Best effort: the connection closes whether or not the alert arrives.
                 let _ = send_at_once(socket, &alert);
             }
         }

@@ -1,35 +1,35 @@
-//! All sockets of one core, through the kernel's io_uring or its epoll.
+//! The I/O reactor of one core: all of its sockets, driven by io_uring or epoll.
 //!
-//! A ring owns the sockets given to it and the buffers into which they receive. It must not know
-//! what the bytes mean. One task of its core drives it:
+//! A ring owns its sockets and their receive buffers, and treats all data as opaque bytes. A single
+//! task on its core drives it:
 //!
 //! ```text
 //! loop {
-//!     ring.pass(|ring, event| ...)   sends queued output, hands out events
+//!     ring.pass(|ring, event| ...)   sends queued output, dispatches events
 //!     read the mailboxes, append replies, flush
 //!     nothing happened? ring.wait(until the next tick)
 //! }
 //! ```
 //!
 //! ```text
-//! Ring        what roles see: connections by handle, output by appending, requests (pause, close)
-//!   Endpoint  one connection: its stage, and its output
-//! Driver      carries the requests out and reports events: `uring` or `epoll`
+//! Ring        the roles' interface: connection handles, output buffers, requests (pause, close)
+//!   Endpoint  one connection: its state and its output queue
+//! Driver      performs the requests and reports events: `uring` or `epoll`
 //! ```
 //!
-//! A driver examines only the connections that the ring has marked. In both drivers, all received
-//! bytes pass [`Ring::on_received`], and all output passes [`Endpoint::next_send`]. TLS sits at
-//! these two places (`layer`).
+//! A driver looks only at connections that the ring has marked dirty. With both drivers, all input
+//! goes through [`Ring::on_received`] and all output through [`Endpoint::next_send`]. TLS hooks in
+//! at these two points (`layer`).
 //!
 //! Invariants:
-//! - A slot is reused only when the last operation of the kernel on it has ended. So the kernel
-//!   never reports on, or reads from, a connection that is gone.
-//! - Every connection ends with exactly one [`Event::Closed`], or [`Event::ConnectFailed`] if it
-//!   never was connected, even if its owner has closed it. Its handle is dead from then on. After a
-//!   [`Ring::close`] it has no other events.
-//! - Operations on a dead handle do nothing.
-//! - The owner of a connection limits its queued output by [`Ring::queued_bytes`]. The number of
-//!   sockets limits everything else here.
+//! - A slot is reused only after the kernel has completed its last operation on it. So the kernel
+//!   never reports events for, or reads from, a connection that no longer exists.
+//! - Every connection ends with exactly one [`Event::Closed`] (or [`Event::ConnectFailed`] if it
+//!   never connected), even if its owner closed it. Its handle is invalid from then on. No other
+//!   events follow a [`Ring::close`].
+//! - Operations on an invalid handle do nothing.
+//! - A connection's owner must bound its queued output using [`Ring::queued_bytes`]. Everything
+//!   else here is bounded by the number of sockets.
 
 mod bell;
 mod endpoint;
@@ -64,30 +64,30 @@ use crate::tls::Refusal;
 use endpoint::{Endpoint, Farewell, Flow, Stage};
 use layer::{Handshakes, Layer};
 
-/// The number of buffers kept for reuse, and the size of the largest: at most 32 MiB per core.
+/// The maximum number and size of buffers kept for reuse: at most 32 MiB per core.
 const SPARES_MAX: usize = 1024;
 const SPARE_BYTES_MAX: usize = 32 * 1024;
 
-/// How long a listener rests when the process has no file descriptor or memory for a connection.
-/// Waiting connections are accepted after that.
+/// How long a listener backs off when the process is out of file descriptors or memory. Pending
+/// connections are accepted afterwards.
 const ACCEPT_REST: Duration = Duration::from_millis(50);
 
-/// A connection of a ring. It never names a later connection, even in the same slot.
+/// A handle to a connection. It never refers to a later connection, even one that reuses the slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Connection {
     index: u32,
-    /// Invariant: below [`GENERATIONS`], unless this names no connection.
+    /// Invariant: below [`GENERATIONS`], unless the handle refers to no connection.
     generation: u32,
 }
 
-/// The most uses of a slot. Higher generations never name a connection.
+/// How many times a slot can be used. No connection has this or a higher generation.
 const GENERATIONS: u32 = u32::MAX;
 
 impl Connection {
-    /// Names no connection.
+    /// A handle that refers to no connection.
     pub const NONE: Self = Self { index: u32::MAX, generation: u32::MAX };
 
-    /// Converts the handle to a number, for code that need not know rings.
+    /// Converts the handle to an integer, for code that should not depend on the ring.
     pub fn to_bits(self) -> u64 {
         u64::from(self.generation) << 32 | u64::from(self.index)
     }
@@ -97,7 +97,7 @@ impl Connection {
         Self { index: bits as u32, generation: (bits >> 32) as u32 }
     }
 
-    /// The slot: a small number, without gaps, and reused after [`Event::Closed`].
+    /// The slot index. Indexes are small and dense, and are reused after [`Event::Closed`].
     pub fn index(self) -> usize {
         self.index as usize
     }
@@ -110,7 +110,7 @@ pub struct Listener(u32);
 /// An event on a ring.
 #[derive(Debug)]
 pub enum Event<'a> {
-    /// A new connection. Give its socket to [`Ring::adopt`] of this ring or of another core's.
+    /// A new connection. Pass its socket to [`Ring::adopt`] on this or another core's ring.
     Accepted {
         listener: Listener,
         socket: Socket,
@@ -120,12 +120,12 @@ pub enum Event<'a> {
     Connected {
         connection: Connection,
     },
-    /// The connection could not be opened. Its handle is dead.
+    /// The connection could not be opened. Its handle is now invalid.
     ConnectFailed {
         connection: Connection,
         error: io::Error,
     },
-    /// The bytes are in the ring's own buffer, and are gone when the handler returns.
+    /// The bytes borrow the ring's buffer and are valid only until the handler returns.
     Received {
         connection: Connection,
         bytes: &'a [u8],
@@ -135,11 +135,11 @@ pub enum Event<'a> {
     Ended {
         connection: Connection,
     },
-    /// The kernel has taken all queued output.
+    /// All queued output has been written to the socket.
     Drained {
         connection: Connection,
     },
-    /// The connection is closed and its handle dead.
+    /// The connection is closed, and its handle is now invalid.
     Closed {
         connection: Connection,
         reason: CloseReason,
@@ -151,12 +151,12 @@ pub enum Event<'a> {
 pub enum CloseReason {
     /// Its owner closed it.
     Local,
-    /// A send or a receive has failed, because the peer or the network is gone, or TLS has ended
-    /// the connection with a [`Failure`].
+    /// A send or receive failed because the peer or the network is down, or TLS closed the
+    /// connection with a [`Failure`].
     Failed(io::Error),
 }
 
-/// Why a ring could not be made.
+/// Why a ring could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum RingError {
     #[error("cannot set up an io_uring (Linux 6.1 or newer is needed): {0}")]
@@ -178,24 +178,24 @@ struct Slot {
 
 struct ListeningSocket {
     socket: Socket,
-    /// The driver must end its operations on this socket, and then drop it.
+    /// The driver must finish its operations on this socket and then drop it.
     is_stopping: bool,
 }
 
 /// All sockets of one core, as its roles see them. [`Ring::new`] returns it with its driver, as an
 /// [`OwnedRing`] that derefs to it.
 ///
-/// Architecture invariant: the last field makes this type unsized. An unsized value cannot be
-/// exchanged for another (`mem::swap`), which would be unsound: the kernel reads memory of
-/// connections while the driver lends the ring to its owner's handler.
+/// Architecture invariant: the last field makes this type unsized, which rules out `mem::swap`.
+/// Swapping would be unsound, because the kernel reads connection buffers while the driver lends
+/// the ring to the event handler.
 pub struct Ring<Tail: ?Sized = [()]> {
     slots: Vec<Slot>,
     free: Vec<u32>,
     listeners: Vec<Option<ListeningSocket>>,
     /// The driver must examine the listeners.
     listeners_changed: bool,
-    /// Connections that the driver must examine: they may have output, or a new request of their
-    /// owner.
+    /// Connections that the driver must look at, because they may have new output or a new request
+    /// from their owner.
     dirty: Vec<u32>,
     /// Connections that may be ready to be released.
     finished: Vec<u32>,
@@ -232,7 +232,7 @@ impl Ring {
         listener
     }
 
-    /// Accepts no more connections. Those already accepted stay.
+    /// Stops accepting connections. Existing connections stay open.
     pub fn stop_listening(&mut self, listener: Listener) {
         if let Some(listening) = &mut self.listeners[listener.0 as usize] {
             listening.is_stopping = true;
@@ -240,7 +240,7 @@ impl Ring {
         }
     }
 
-    /// Takes over a connected socket, and receives from it.
+    /// Takes ownership of a connected socket and starts receiving from it.
     pub fn adopt(&mut self, socket: Socket) -> Connection {
         self.insert(Endpoint::open(socket))
     }
@@ -251,7 +251,7 @@ impl Ring {
         self.connect_with(socket::peer_socket(address), address)
     }
 
-    /// Like [`Ring::connect`], for a path that loses large packets.
+    /// Like [`Ring::connect`], but with a small segment size, for a path that drops large packets.
     pub fn connect_in_small_packets(&mut self, address: SocketAddr) -> Connection {
         self.connect_with(socket::peer_socket_of_small_packets(address), address)
     }
@@ -281,15 +281,15 @@ impl Ring {
         Some(&mut endpoint.output)
     }
 
-    /// Sends the appended output with the next pass, in one piece.
+    /// Schedules the appended output to be sent as one piece in the next pass.
     pub fn flush(&mut self, connection: Connection) {
         if self.live(connection).is_some() {
             self.mark_dirty(connection.index);
         }
     }
 
-    /// Sends a header and payloads after the appended output, without copying the payloads. Each
-    /// payload is followed by zeros up to the alignment of payloads.
+    /// Queues a header and payloads after the appended output, without copying the payloads. Each
+    /// payload is zero-padded to the payload alignment.
     pub fn send_frame(
         &mut self,
         connection: Connection,
@@ -304,7 +304,7 @@ impl Ring {
         }
     }
 
-    /// Sends bytes that others hold, too, after the appended output and without copying them.
+    /// Queues shared bytes after the appended output, without copying them.
     pub fn send_shared(&mut self, connection: Connection, bytes: SharedBytes) {
         if let Some(endpoint) = self.live(connection)
             && endpoint.takes_output()
@@ -314,13 +314,13 @@ impl Ring {
         }
     }
 
-    /// Whether the other side has left. The event that says so may be yet to come.
+    /// Whether the peer has hung up, even if the corresponding event has not been delivered yet.
     pub fn has_hung_up(&mut self, connection: Connection) -> bool {
         let endpoint = self.live(connection);
         endpoint.and_then(|it| it.socket.as_ref()).is_none_or(|it| has_hung_up(it.as_fd()))
     }
 
-    /// Bytes of output that the kernel has not taken yet. A closing connection sends none.
+    /// Bytes of output not yet written to the socket. A closing connection has none.
     pub fn queued_bytes(&self, connection: Connection) -> usize {
         match self.slots.get(connection.index()) {
             Some(Slot { generation, endpoint: Some(endpoint) })
@@ -338,7 +338,7 @@ impl Ring {
         self.set_flow(connection, Flow::Paused);
     }
 
-    /// Receives again.
+    /// Resumes receiving.
     pub fn resume(&mut self, connection: Connection) {
         self.set_flow(connection, Flow::Open);
     }
@@ -350,7 +350,8 @@ impl Ring {
         }
     }
 
-    /// Closes at once. Output that is not sent yet is dropped, and a send in flight is cut short.
+    /// Closes the connection immediately. Unsent output is dropped, and a send in flight is
+    /// aborted.
     pub fn close(&mut self, connection: Connection) {
         if self.live(connection).is_some() {
             self.begin_close(connection.index, Farewell::Closed(CloseReason::Local));
@@ -371,8 +372,8 @@ impl Ring {
         }
     }
 
-    /// Another handle of a connection's socket, for somebody who sends on it while the owner of the
-    /// ring does not. The connection does not end before both have let go of it.
+    /// Duplicates a connection's socket, for another thread to send on while the ring's owner does
+    /// not. The connection stays open until both copies are closed.
     pub fn lend(&mut self, connection: Connection) -> Option<Socket> {
         self.live(connection)?.socket.as_ref()?.try_clone().ok()
     }
@@ -385,7 +386,7 @@ impl Ring {
 
 /// The interface for drivers.
 impl Ring {
-    /// The endpoint of a handle; `None` if it is dead or closing.
+    /// The endpoint for a handle, or `None` if the handle is invalid or the connection is closing.
     fn live(&mut self, connection: Connection) -> Option<&mut Endpoint> {
         let slot = self.slots.get_mut(connection.index())?;
         if slot.generation != connection.generation {
@@ -394,12 +395,13 @@ impl Ring {
         slot.endpoint.as_mut().filter(|endpoint| !endpoint.is_closing())
     }
 
-    /// Precondition: the slot is taken. It is while one of its operations is in flight.
+    /// Precondition: the slot is occupied, which is always true while it has an operation in
+    /// flight.
     fn endpoint(&mut self, index: u32) -> &mut Endpoint {
         self.slots[index as usize].endpoint.as_mut().expect("invariant: the slot is taken")
     }
 
-    /// The handle of a slot that is taken.
+    /// The handle for an occupied slot.
     fn connection(&self, index: u32) -> Connection {
         Connection { index, generation: self.slots[index as usize].generation }
     }
@@ -414,8 +416,8 @@ impl Ring {
         self.connection(index)
     }
 
-    /// Lists a connection for the driver. By the time it is examined, it may be gone and its slot
-    /// taken again. That is harmless, since each is examined as it is then.
+    /// Adds a connection to the dirty list. Its slot may be reused before the driver gets to it.
+    /// That is harmless, because the driver acts only on the slot's current state.
     fn mark_dirty(&mut self, index: u32) {
         let endpoint = self.endpoint(index);
         if !endpoint.dirty {
@@ -424,7 +426,7 @@ impl Ring {
         }
     }
 
-    /// Handles the success of a connect.
+    /// Handles a successful connect.
     fn on_connected(&mut self, index: u32, handle: &mut impl FnMut(&mut Self, Event<'_>)) {
         let endpoint = self.endpoint(index);
         if !endpoint.is_closing() {
@@ -435,7 +437,7 @@ impl Ring {
         }
     }
 
-    /// Hands out bytes that a driver has received on an open connection.
+    /// Dispatches bytes that a driver received on an open connection.
     fn on_received(
         &mut self,
         index: u32,
@@ -449,7 +451,7 @@ impl Ring {
         }
     }
 
-    /// Handles the end of a send of `sent` bytes; 0 if the kernel could not try.
+    /// Handles a completed send of `sent` bytes. `sent` is 0 if the send has to be retried.
     fn on_sent(&mut self, index: u32, sent: usize, handle: &mut impl FnMut(&mut Self, Event<'_>)) {
         let Self { slots, spares, .. } = self;
         let endpoint = &mut slots[index as usize].endpoint;
@@ -468,7 +470,7 @@ impl Ring {
         }
     }
 
-    /// Handles an error of the socket.
+    /// Handles a socket error.
     fn fail(&mut self, index: u32, error: io::Error) {
         match self.endpoint(index) {
             Endpoint { layer: Layer::Tls(tls), stage: Stage::Open, .. } if tls.is_shaking() => {
@@ -495,11 +497,11 @@ impl Ring {
         self.finished.push(index);
     }
 
-    /// Frees the closing connections that have no operation in flight. One may be listed twice, and
-    /// its slot taken again in between, which is harmless, since each is examined as it is now.
+    /// Frees the closing connections that have no operation in flight. A slot may be listed twice
+    /// and reused in between. That is harmless, because only its current state is checked.
     ///
-    /// Connections that the handler adds are left to the next pass. Otherwise, a handler that
-    /// connects again whenever a connect fails at once would never leave this one.
+    /// Connections that the handler adds are left for the next pass. Otherwise, a handler that
+    /// retries a connect that fails immediately would loop forever.
     fn release_finished(&mut self, handle: &mut impl FnMut(&mut Self, Event<'_>)) {
         let mut finished = mem::take(&mut self.finished);
         for index in finished.drain(..) {
@@ -509,13 +511,14 @@ impl Ring {
                 |endpoint: &mut Endpoint| endpoint.is_closing() && endpoint.uring.in_flight == 0;
             let Some(mut endpoint) = slot.endpoint.take_if(ready) else { continue };
             slot.generation += 1;
-            // A slot that has reached the last generation stays empty.
+            // A slot that has reached the last generation is never reused.
             if slot.generation < GENERATIONS {
                 self.free.push(index);
             }
             endpoint.drop_unsent(|buffer| keep_spare(&mut self.spares, buffer));
             let Stage::Closing(farewell) = endpoint.stage else { continue };
-            // Closes the socket before the event, so that its owner finds the descriptor free.
+            // Close the socket before the event, so that the descriptor is already free when the
+            // handler runs.
             drop(endpoint.socket);
             let event = match farewell {
                 Farewell::Closed(reason) => Event::Closed { connection, reason },

@@ -1,4 +1,4 @@
-//! A ring with its driver, as the owner of a core has it.
+//! A ring together with its driver, as owned by a core.
 
 use std::io;
 use std::ops::{Deref, DerefMut};
@@ -18,29 +18,29 @@ pub struct BufferShape {
 }
 
 impl Default for BufferShape {
-    /// 16 MiB in all. If a pass needs more buffers than there are, no bytes are lost: the rest
-    /// stays in the sockets until the next pass.
+    /// 16 MiB in total. If a pass runs out of buffers, nothing is lost: the remaining input stays
+    /// in the sockets until the next pass.
     fn default() -> Self {
         Self { count: 1024, bytes: 16 * 1024 }
     }
 }
 
 impl Ring {
-    /// Creates a ring with the default buffers, for the best interface that the kernel has.
+    /// Creates a ring with the default buffers, using the best interface that the kernel supports.
     ///
-    /// Precondition: this is the thread that will use the ring.
+    /// Precondition: called on the thread that will use the ring.
     #[expect(clippy::new_ret_no_self, reason = "a ring goes with its driver, which derefs to it")]
     pub fn new(depth: u32) -> Result<OwnedRing, RingError> {
         Self::with_buffers(depth, BufferShape::default())
     }
 
-    /// Like [`Ring::new`], with other buffers.
+    /// Like [`Ring::new`], but with custom buffers.
     pub fn with_buffers(depth: u32, shape: BufferShape) -> Result<OwnedRing, RingError> {
         Self::through(Io::Auto.choose()?, depth, shape)
     }
 
-    /// Creates a ring for this interface. An io_uring takes `depth` submissions at once. Epoll has
-    /// a single buffer, of a few times the length in `shape`.
+    /// Creates a ring that uses the given interface. With io_uring, `depth` is the size of the
+    /// submission queue. Epoll uses a single buffer, a few times the size in `shape`.
     pub fn through(
         interface: Interface,
         depth: u32,
@@ -55,7 +55,7 @@ impl Ring {
     }
 }
 
-/// A ring and its driver. It stays on the thread that has made it.
+/// A ring and its driver. It must stay on the thread that created it.
 pub struct OwnedRing {
     driver: Driver,
     ring: Ring<[(); 0]>,
@@ -67,10 +67,10 @@ enum Driver {
 }
 
 impl OwnedRing {
-    /// Submits all requests and hands out all events, without blocking; returns the number of
+    /// Submits all requests and dispatches all events without blocking. Returns the number of
     /// events.
     ///
-    /// The handler gets the ring without its driver, so it cannot begin a pass within the pass.
+    /// The handler gets the ring without its driver, so it cannot start a nested pass.
     pub fn pass(&mut self, mut handle: impl FnMut(&mut Ring, Event<'_>)) -> io::Result<usize> {
         let mut delivered = 0;
         let mut handle = |ring: &mut Ring, event: Event<'_>| {
@@ -90,8 +90,8 @@ impl OwnedRing {
         passed.map(|()| delivered)
     }
 
-    /// Blocks this thread until there is an event or the bell is rung, for at most `timeout`.
-    /// Returns at once if there is already something for a pass, such as output.
+    /// Blocks until there is an event, the doorbell is rung, or `timeout` expires. Returns
+    /// immediately if there is already work for a pass, such as pending output.
     ///
     /// Precondition: the owner has read its mailboxes since the last pass.
     pub fn wait(&mut self, timeout: Duration) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! Threads that do the arithmetic of handshakes, so that callers do not hold up a core: a signature
+//! TLS handshake workers. They keep public-key cryptography off the cores, since one signature
 //! takes as long as hundreds of commands.
 
 use std::{io, thread};
@@ -8,19 +8,19 @@ use super::{Connection, Doorbell};
 use crate::limits::GREETINGS_MAX;
 use crate::tls::{Port, Refusal};
 
-/// Steps of clients that wait for their thread. A caller beyond them is closed. That is room for
-/// all of the default `maxclients` at once.
+/// Maximum queued client handshake steps. Connections beyond this are closed. It is enough for the
+/// default `maxclients` to connect at once.
 const CLIENT_STEPS_MAX: usize = 10_240;
 
-/// One thread for the ports of clients and one for the cluster port, so that a crowd of clients
-/// does not delay a link. They end with the last clone.
+/// One thread for the client ports and one for the cluster port, so that a burst of clients does
+/// not delay peer links. The threads exit when the last clone is dropped.
 #[derive(Clone)]
 pub struct Shakers {
     clients: flume::Sender<Step>,
     cluster: flume::Sender<Step>,
 }
 
-/// Received bytes of a handshake, and the way back to their ring.
+/// Received handshake bytes, and the channel for returning the result to their ring.
 pub(super) struct Step {
     pub connection: Connection,
     pub session: SharedSession,
@@ -31,12 +31,12 @@ pub(super) struct Step {
 
 pub(super) struct Stepped {
     pub connection: Connection,
-    /// The plain bytes that have followed the end of the handshake.
+    /// Any plaintext that followed the end of the handshake.
     pub plain: Result<Vec<u8>, Refusal>,
 }
 
 impl Shakers {
-    /// Precondition: the calling thread may run on all CPUs of the node.
+    /// Precondition: the calling thread's affinity includes all of the node's CPUs.
     pub fn start() -> io::Result<Self> {
         Ok(Self {
             clients: start("tls-clients", CLIENT_STEPS_MAX)?,
@@ -44,7 +44,7 @@ impl Shakers {
         })
     }
 
-    /// Returns whether there was room.
+    /// Queues a step. Returns false if the queue is full.
     pub(super) fn try_queue(&self, port: Port, step: Step) -> bool {
         let queue = if port == Port::Cluster { &self.cluster } else { &self.clients };
         queue.try_send(step).is_ok()

@@ -17,10 +17,10 @@ use socket2::Socket;
 use super::*;
 use crate::net::socket::listen_socket;
 
-/// Longer than any machine needs. A test that waits for this long has failed.
+/// Long enough for any machine. A test that waits this long has failed.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Makes a test for each driver from every function.
+/// Generates one test per driver for each function.
 macro_rules! on_every_driver {
     ($($test:ident),+ $(,)?) => {
         mod uring {
@@ -41,7 +41,7 @@ macro_rules! on_every_driver {
 }
 use on_every_driver;
 
-/// Where the kernel refuses an io_uring, only the tests with epoll run, and say so.
+/// If io_uring is unavailable, only the epoll tests run, and the skip is reported.
 fn has_uring() -> bool {
     let answer = probe();
     if let Err(reason) = &answer {
@@ -52,11 +52,11 @@ fn has_uring() -> bool {
 
 #[test]
 fn a_handler_cannot_exchange_the_ring() {
-    // `mem::swap` takes only sized types. A reference to a sized type would be a single address.
+    // `mem::swap` requires a sized type, and a reference to one would be a thin pointer.
     assert_eq!(size_of::<&mut Ring>(), 2 * size_of::<usize>());
 }
 
-/// Runs the owner of a ring on a thread of its own.
+/// Runs a closure with its own ring on a new thread.
 fn on_core<T: Send + 'static>(
     driver: Interface,
     owner: impl FnOnce(&mut OwnedRing) -> T + Send + 'static,
@@ -64,7 +64,7 @@ fn on_core<T: Send + 'static>(
     thread::spawn(move || owner(&mut small_ring(driver)))
 }
 
-/// Few small buffers and a short queue, so that every test runs out of them.
+/// A few small buffers and a short queue, so that every test exhausts them.
 fn small_ring(driver: Interface) -> OwnedRing {
     Ring::through(driver, 16, BufferShape { count: 8, bytes: 1024 }).unwrap()
 }
@@ -75,7 +75,7 @@ fn listen(ring: &mut Ring) -> (Listener, SocketAddr) {
     (ring.listen(socket), address)
 }
 
-/// Alternates passes and short waits until `done`, and gives every event to `handle`.
+/// Alternates passes and short waits until `done`, passing every event to `handle`.
 fn drive<S>(
     ring: &mut OwnedRing,
     state: &mut S,
@@ -134,7 +134,7 @@ impl Echo {
     }
 }
 
-/// Serves `count` connections to their end, and waits when there is nothing to do.
+/// Serves `count` connections until they close, sleeping when idle.
 fn echo_server(driver: Interface, count: usize) -> (SocketAddr, thread::JoinHandle<()>) {
     let (send, receive) = mpsc::channel();
     let server = on_core(driver, move |ring| {

@@ -1,5 +1,5 @@
-//! The fast driver: an io_uring. A core enters the kernel once per pass, however many connections
-//! receive or send.
+//! The io_uring driver. A core makes one system call per pass, however many connections receive or
+//! send.
 //!
 //! The ring uses SINGLE_ISSUER and DEFER_TASKRUN, so completions are processed only within the
 //! owner's own calls. It needs Linux 6.1 or newer.
@@ -25,11 +25,12 @@ use super::endpoint::{Endpoint, Farewell, Outgoing, Stage};
 use super::{BufferShape, CloseReason, Ring, RingError};
 use buffers::{BUFFER_GROUP, Buffers};
 
-/// The number and length of waits in which a dropped ring lets its cancelled operations end.
+/// How many times, and for how long each, a dropped ring waits for its canceled operations to
+/// complete.
 const DROP_ROUNDS: u32 = 50;
 const DROP_WAIT: Duration = Duration::from_millis(20);
 
-/// The microseconds for which a waiting thread asks the network card itself before it sleeps.
+/// The sysctl for how many microseconds a waiting thread polls the NIC before it sleeps.
 const BUSY_POLL: &str = "/proc/sys/net/core/busy_poll";
 
 /// The operation to which a completion belongs. The value is the upper half of its user data.
@@ -42,9 +43,9 @@ enum Operation {
     Cancel,
     Accept,
     CancelAccept,
-    /// The rest of a listener before it accepts again.
+    /// A listener's backoff timer.
     Backoff,
-    /// Polls the event file of the bell.
+    /// Polls the doorbell's eventfd.
     Bell,
 }
 
@@ -70,13 +71,13 @@ impl Operation {
     }
 }
 
-/// The operations under way for a connection.
+/// A connection's in-flight operations.
 #[derive(Debug, Default)]
 pub(super) struct Operations {
     receive: Multishot,
-    /// The receive has brought something since it was armed.
+    /// The receive has delivered data since it was armed.
     has_received: bool,
-    /// Operations whose last completion has not come. The slot is reused only when this is 0.
+    /// Operations whose final completion has not arrived. The slot is reused only when this is 0.
     pub(super) in_flight: u32,
     /// All operations have been cancelled, because the connection is closing.
     are_canceled: bool,
@@ -88,7 +89,7 @@ enum Multishot {
     #[default]
     Idle,
     Armed,
-    /// A cancel is under way. Results that come before it takes effect are still delivered.
+    /// A cancellation is in flight. Results that arrive before it takes effect are still delivered.
     Canceling,
     /// No more results will come.
     Ended,
@@ -99,25 +100,25 @@ pub(super) struct Uring {
     buffers: ManuallyDrop<Buffers>,
     /// Submissions that did not fit into the queue, in order.
     backlog: VecDeque<squeue::Entry>,
-    /// Operations of any kind whose last completion has not come.
+    /// All operations whose final completion has not arrived.
     in_flight: usize,
     /// Reused buffer for the completions of a pass.
     completions: Vec<cqueue::Entry>,
     /// Indexed by listener.
     accepts: Vec<Multishot>,
-    /// Connections that found all buffers filled by others. They receive first in the next pass,
-    /// since the others would otherwise come first each time.
+    /// Connections that found no free buffer. They receive first in the next pass, so that they do
+    /// not starve.
     hungry: Vec<u32>,
 }
 
 impl Uring {
-    /// Creates an io_uring that takes `depth` submissions at once.
+    /// Creates an io_uring with a submission queue of `depth` entries.
     pub(super) fn new(depth: u32, shape: BufferShape, bell: &Doorbell) -> Result<Self, RingError> {
         let uring: IoUring = IoUring::builder()
             .setup_single_issuer()
             .setup_defer_taskrun()
             .setup_coop_taskrun()
-            // The flag shows whether work is left when an enter returns.
+            // This flag shows whether deferred work remains after `io_uring_enter` returns.
             .setup_taskrun_flag()
             // A multishot operation completes many times per submission.
             .setup_cqsize(depth.saturating_mul(4).max(4096))
@@ -126,8 +127,9 @@ impl Uring {
             .map_err(RingError::Setup)?;
         poll_busily(&uring, &std::fs::read_to_string(BUSY_POLL).unwrap_or_default());
         let buffers = Buffers::new(shape);
-        // SAFETY: both go into `Self`, which frees the buffers only after the ring, and only if no
-        // operation is in flight. If this call fails, the kernel does not know the buffers.
+        // SAFETY: both are moved into `Self`, which frees the buffers only after the ring, and only
+        // if no operation is in flight. If this call fails, the buffers are not registered with the
+        // kernel.
         unsafe { buffers.register(&uring.submitter()) }.map_err(RingError::Buffers)?;
         let mut driver = Self {
             uring: ManuallyDrop::new(uring),
@@ -155,15 +157,15 @@ impl Uring {
         waited.map(|_entered| ())
     }
 
-    /// Watches the event file of the bell. The file is never read: a poll reports each write to it,
-    /// and its count would take centuries to overflow.
+    /// Polls the doorbell's eventfd. It is never read: the poll reports every write, and the
+    /// counter would take centuries to overflow.
     fn arm_bell(&mut self, bell: &Doorbell) {
         let fd = Fd(bell.file().as_raw_fd());
         let poll = opcode::PollAdd::new(fd, libc::POLLIN as u32).multi(true).build();
         self.push(poll, Operation::Bell, 0);
     }
 
-    /// Turns what the roles have asked for since the last pass into operations.
+    /// Turns the roles' requests since the last pass into submissions.
     fn follow(&mut self, ring: &mut Ring) {
         if mem::take(&mut ring.listeners_changed) {
             self.follow_listeners(ring);
@@ -304,14 +306,14 @@ impl Uring {
         }
     }
 
-    /// Moves waiting submissions into the queue, as far as there is room.
+    /// Moves backlogged submissions into the queue while there is room.
     fn submit_backlog(&mut self) {
         let mut queue = self.uring.submission();
         while let Some(entry) = self.backlog.front() {
-            // SAFETY: every pointer in an entry leads to memory that lives until the operation's
-            // last completion. An endpoint keeps its pieces and vectors while a send is in flight,
-            // and its address while it connects. The time of a backoff is static. An endpoint
-            // itself is kept until its operations have ended. The descriptor stays open for as
+            // SAFETY: every pointer in an entry refers to memory that lives until the operation's
+            // final completion. An endpoint keeps its pieces and iovecs while a send is in flight,
+            // and its address while it connects. The backoff timespec is static. The endpoint
+            // itself is kept until its operations have completed. The descriptor stays open just as
             // long: a socket is dropped with its endpoint, or after its listener's last operation.
             if unsafe { queue.push(entry) }.is_err() {
                 break;
@@ -330,7 +332,7 @@ impl Uring {
         self.push(all, Operation::CancelAccept, 0);
         for _ in 0..DROP_ROUNDS {
             self.submit_backlog();
-            // An error changes nothing: the count below shows what is left.
+            // Errors can be ignored: the count below shows what is still in flight.
             let _entered = self.enter_and_wait(DROP_WAIT);
             for completion in self.uring.completion() {
                 let (operation, _) = Operation::from_tag(completion.user_data());
@@ -361,7 +363,7 @@ impl Uring {
     }
 }
 
-/// Applies the content of [`BUSY_POLL`]. Epoll follows it by itself, while an io_uring has to ask.
+/// Applies the [`BUSY_POLL`] setting. Epoll honors it automatically, but io_uring has to opt in.
 fn poll_busily(uring: &IoUring, setting: &str) {
     let Ok(micros @ 1..) = setting.trim().parse::<u32>() else { return };
     let mut napi = Napi::new().set_busy_poll_timeout(micros);
@@ -370,7 +372,7 @@ fn poll_busily(uring: &IoUring, setting: &str) {
     }
 }
 
-/// Whether a connection goes on after the driver has examined it.
+/// Whether a connection stays open after the driver has processed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     GoOn,

@@ -34,7 +34,7 @@ fn member(address: &str, founders: &[FreshNode]) -> (String, Answer) {
     (address.to_owned(), answer)
 }
 
-/// The decision of node `own` of the three, if all others are fresh and agree.
+/// The decision of node `own` (one of three) when the others are fresh and agree.
 fn unanimous(own: usize, policy: OnTotalLoss) -> Decision {
     let all = three();
     let others: Vec<_> =
@@ -73,13 +73,13 @@ fn nothing_is_founded_while_a_node_is_silent_or_disagrees() {
     let [a, b, c] = &all[..] else { unreachable!() };
     waits(a, &[fresh(b, &all), silent("c:5001")], "no answer from c:5001");
     waits(a, &[silent("b:5001"), silent("c:5001")], "no answer from b:5001, c:5001");
-    // It has not heard of all yet, or has heard an earlier life, or has a longer list.
+    // The other node has not seen all nodes yet, saw an earlier incarnation, or has a longer list.
     waits(a, &[fresh(b, &all), fresh(c, &all[1..])], "at c:5001");
     let former = [a.clone(), node("b", 9), c.clone()];
     waits(a, &[fresh(b, &all), fresh(c, &former)], "at c:5001");
     let longer = [&all[..], &[node("d", 4)]].concat();
     waits(a, &[fresh(b, &longer), fresh(c, &all)], "at b:5001");
-    // A node without a list has no others to tell of.
+    // A node without a node list reports no other nodes.
     waits(a, &[fresh(b, &all), fresh(c, &[])], "at c:5001");
 }
 
@@ -105,11 +105,11 @@ fn a_cluster_that_is_there_is_joined_and_never_founded_again() {
             assert_eq!(decision, Decision::Join);
         }
     }
-    // A node that is named as a founder takes its place, whichever others are silent.
+    // A node listed as an initial member starts as one, even if others are unreachable.
     let others = [member("a:5001", &all), silent("b:5001")];
     let expected = Decision::Follow { cluster: CLUSTER, founders: all.clone() };
     assert_eq!(decide(c, &others, OnTotalLoss::Unanimous), expected);
-    // A later life of a founder is not a founder.
+    // A restarted initial member is no longer an initial member.
     let others = [member("a:5001", &all), fresh(b, &all)];
     assert_eq!(decide(&node("c", 33), &others, OnTotalLoss::Unanimous), Decision::Join);
 }
@@ -139,7 +139,7 @@ fn a_node_that_is_called_as_a_member_joins_whatever_it_was_told() {
         for alone in [Alone::Founds, Alone::Waits] {
             let former = member("b:5001", &three());
             assert_eq!(decide_alone(&a, &[former], &listened, alone), Decision::Join);
-            // One that has just founded its cluster with this very process.
+            // The peer has just bootstrapped a cluster that includes this process.
             let founders = vec![a.clone(), node("b", 2)];
             let decision = decide_alone(&a, &[member("b:5001", &founders)], &listened, alone);
             assert_eq!(decision, Decision::Follow { cluster: CLUSTER, founders });

@@ -17,7 +17,7 @@ fn follower() -> Raft {
     raft
 }
 
-/// Repeats a message to `raft` every 20 ms, until the time `ms`.
+/// Delivers the same message to `raft` every 20 ms until time `ms`.
 fn busy_until(raft: &mut Raft, said: &crate::raft::message::Message, ms: u64) {
     while raft.now.monotonic_ms + 20 < ms {
         let now = raft.now.monotonic_ms + 20;
@@ -55,7 +55,8 @@ fn what_was_sent_to_a_leader_that_is_busy_is_not_sent_again() {
         again += forwards(&tick_at(&mut raft, ms));
     }
     assert_eq!(again, 0);
-    // A leader that has time again, but does not acknowledge the batch, has not received it.
+    // If the leader is no longer busy and still does not acknowledge the batch, it never received
+    // it.
     for ms in (4 * T..5 * T).step_by(20) {
         raft.set_now(at(ms));
         raft.step(message(1, 2, 1, append((10, 1), 10, vec![])));
@@ -69,7 +70,7 @@ fn a_leader_that_is_busy_for_long_is_asked_for_nothing_more() {
     let mut raft = follower();
     busy_until(&mut raft, &message(1, 2, 1, LEADS), 2 * T);
     let (mut sent, mut given_up) = (0, 0);
-    // Clients come all the time, and give up while the leader is busy.
+    // Requests keep arriving and time out while the leader is busy.
     for ms in (2 * T..20 * T).step_by(20) {
         raft.set_now(at(ms));
         raft.submit(0, Ticket(ms), payload(b"x"));
@@ -97,7 +98,7 @@ fn a_voter_that_is_busy_is_alive_and_has_nothing_by_that() {
     assert_eq!((raft.commit_index(), raft.status().pending_reads), (Index(11), 1));
     busy_until(&mut raft, &message(2, 1, 2, FOLLOWS), 20 * T);
     assert!(raft.is_leader());
-    // The slot of the busy member is not given away, that of the silent one is.
+    // The busy member keeps its node name; the unresponsive member's name can be reused.
     let refusal = raft.admit(applicant("slot-2", 70)).unwrap_err();
     assert!(matches!(refusal, MembershipError::SlotAlive { member: MemberId(2), .. }));
     assert!(raft.admit(applicant("slot-3", 71)).is_ok());
@@ -173,7 +174,7 @@ fn what_a_busy_leader_has_committed_is_run_meanwhile_as_far_as_the_logs_are_equa
     pass(&mut raft, message(1, 2, 1, leads(99)));
     assert_eq!(raft.commit_index(), Index(12));
 
-    // Entries of a former term may still be replaced.
+    // Entries from an earlier term may still be overwritten.
     let mut raft = follower();
     pass(&mut raft, message(1, 2, 1, append((10, 1), 10, vec![noop(11, 1)])));
     pass(&mut raft, message(3, 2, 2, leads(11)));

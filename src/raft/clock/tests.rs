@@ -1,4 +1,4 @@
-//! The clock of the log beside clocks of machines that jump, stand and run apart.
+//! Tests of the log clock with wall clocks that jump, stop and drift.
 
 use super::{DRIFT_SHARE, EARLIEST_MS, LogClock};
 use crate::raft::types::Millis;
@@ -11,8 +11,8 @@ fn at(monotonic_ms: Millis, unix_ms: Millis) -> Now {
     Now { monotonic_ms, unix_ms }
 }
 
-/// A leader that appends once in `pause_ms`, for `for_ms`, on a machine whose wall clock is off by
-/// `skew_ms`: the difference between the clock of the log and the right time at the end.
+/// Simulates a leader that appends every `pause_ms` for `for_ms`, with a wall clock that is off by
+/// `skew_ms`. Returns the final offset of the log clock from the true time.
 fn lead_on(
     clock: &mut LogClock,
     from_ms: Millis,
@@ -40,7 +40,7 @@ fn a_leader_goes_by_its_wall_clock_while_that_goes_at_the_real_rate() {
     }
 }
 
-/// PTTL after PEXPIREAT would otherwise show a millisecond more than the client has given.
+/// Otherwise PTTL after PEXPIREAT would report one millisecond more than the client set.
 #[test]
 fn the_log_has_the_very_millisecond_of_a_steady_wall_clock() {
     for (phase_micros, step_micros) in [(1, 37), (300, 37), (700, 410), (999, 2300)] {
@@ -67,7 +67,7 @@ fn a_wall_clock_that_stands_or_races_is_not_taken_for_a_steady_one() {
 
 #[test]
 fn a_wall_clock_that_jumps_is_approached_by_a_tenth_of_the_time_that_passes() {
-    // The jump, how long it lasts, and how far the log has followed then.
+    // Columns: size of the jump, its duration, and how far the log clock has followed by then.
     let hour_ms = HOUR_MS as i64;
     for (jump_ms, for_ms, followed_ms) in [
         (hour_ms, 2000, 200),
@@ -78,7 +78,7 @@ fn a_wall_clock_that_jumps_is_approached_by_a_tenth_of_the_time_that_passes() {
         (100, 2000, 100),
         (-100, 2000, -100),
     ] {
-        // However often it looks.
+        // The result does not depend on how often the clock is read.
         for pause_ms in [1, 9, 500] {
             let pause_ms = if for_ms > HOUR_MS { 500 } else { pause_ms };
             let mut clock = LogClock::default();
@@ -101,7 +101,7 @@ fn an_hour_ahead_for_two_seconds_leaves_a_fifth_of_a_second() {
 
 #[test]
 fn a_new_leader_goes_on_from_the_last_entry_whatever_its_machine_shows() {
-    // How long nothing was written, and what the wall clock of the new leader is off by.
+    // Columns: time without writes, and the new leader's wall clock skew.
     for (idle_ms, skew_ms) in
         [(0, 0), (10, 60_000), (HOUR_MS, 0), (HOUR_MS, 60_000), (HOUR_MS, -60_000), (0, -60_000)]
     {
@@ -135,7 +135,7 @@ fn a_follower_believes_later_entries_and_earlier_ones_within_the_drift() {
 fn entries_of_others_are_never_gone_behind() {
     let mut clock = LogClock::default();
     clock.lead(at(0, START_MS), 0);
-    // An entry of a leader that followed its wall clock a minute ahead, seen only now.
+    // The first entry seen from a leader whose wall clock was a minute ahead.
     assert_eq!(clock.lead(at(1, START_MS + 1), START_MS + 60_000), START_MS + 60_000);
     assert_eq!(clock.lead(at(1001, START_MS + 1001), START_MS + 60_000), START_MS + 60_900);
 }

@@ -5,7 +5,7 @@ use crate::raft::testing::{
 };
 use crate::raft::types::{Index, MemberId};
 
-/// The voters 1 to `count` without those in `ended`, which have said that they end.
+/// Voters 1 to `count`, of which those in `ended` have announced their shutdown and exited.
 fn without(count: u64, ended: &[u64]) -> Members {
     let mut members = Members::voters(count);
     for id in ended {
@@ -14,7 +14,7 @@ fn without(count: u64, ended: &[u64]) -> Members {
     members
 }
 
-/// A process says that it ends, and then ends.
+/// Announces the shutdown of `id`, then kills it.
 fn end(members: &mut Members, id: u64) {
     members.rafts.iter_mut().for_each(|raft| raft.note_ending(MemberId(id)));
     members.kill(id);
@@ -118,7 +118,7 @@ fn a_learner_that_has_ended_is_dropped() {
 fn a_newcomer_that_is_silent_for_long_is_dropped_and_an_observer_is_not() {
     let mut members = without(3, &[]);
     members.rafts.iter_mut().for_each(|raft| raft.drop_silent_after(Some(10 * T)));
-    // The leader has been in office for longer than that.
+    // Run until the leader's term is older than the timeout.
     members.run(20 * T);
     let newcomer = MemberId(members.get(1).admit(applicant("newcomer", 77)).unwrap().0);
     let observer = members.join_as("observer", true);
@@ -170,7 +170,7 @@ fn leadership_goes_to_nobody_who_is_about_to_end() {
 
 #[test]
 fn as_few_are_dropped_as_let_the_others_survive_the_most() {
-    // Voters, those that answer, dead ones: dropped.
+    // Columns: voters, responsive voters, dead voters, voters to remove.
     for (voters, answering, dead, dropped) in [
         (1, 1, 0, 0),
         (2, 1, 1, 0),

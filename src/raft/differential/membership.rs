@@ -1,9 +1,9 @@
-//! The configuration after each change of the members, through walks of admissions, promotions and
-//! removals, and what the leader commits under each configuration.
+//! Compares the configuration after each membership change, and the commit index under each
+//! configuration, over random sequences of admissions, promotions and removals.
 //!
-//! Our core decides which changes an admission, promotion or removal consists of, by slots. The
-//! reference is given these as its list of single changes, and works out the halves, the learners
-//! and whom to keep track of.
+//! Our core uses node names to decide which single changes make up an admission, promotion or
+//! removal. The reference implementation receives these changes and computes both voter sets, the
+//! learners and the peers to track.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,23 +21,23 @@ use crate::raft::testing::{T, accepted, applicant, at, configuration, leader_of,
 use crate::raft::types::{Configuration, EntryBody, Index, MemberId};
 use crate::raft::{MembershipError, Raft};
 
-/// The leader of [`leader_of`], and the configuration that its log begins with.
+/// The leader created by [`leader_of`], and the index of its initial configuration.
 const LEADER: u64 = 1;
 const FIRST_CONFIGURATION: Index = Index(10);
 
 #[derive(Clone, Debug)]
 enum Event {
-    /// A new process asks for one of the slots, and may never be heard again.
+    /// A new process asks to join under one of the node names. If `silent`, it never responds.
     Admit { slot: u64, silent: bool },
-    /// The member at this position, if there is one, is to be removed.
+    /// Remove the member at this position, if there is one.
     Remove { position: usize },
-    /// The member at this position falls silent, or speaks again.
+    /// The member at this position stops or resumes responding.
     Toggle { position: usize },
-    /// All members that are not silent acknowledge the log, and the leader has a pass.
+    /// All responsive members acknowledge the log, and the leader runs one pass.
     Answer,
-    /// The same, for so long that the silent count as dead.
+    /// Like `Answer`, but for long enough that unresponsive members count as dead.
     PassTime,
-    /// The member at this position dies, and a new process asks for its slot.
+    /// The member at this position dies, and a new process joins under its name.
     Replace { position: usize },
 }
 
@@ -52,7 +52,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// How often each change was compared in a walk.
+/// How many changes of each kind were compared in one run.
 #[derive(Clone, Copy, Debug, Default)]
 struct Seen {
     admitted: u64,
@@ -70,12 +70,12 @@ struct Walk {
     silent: BTreeSet<u64>,
     now_ms: u64,
     boots: u128,
-    /// The last entry that was looked at, and the configuration up to there.
+    /// The last entry examined, and the configuration as of that entry.
     looked_at: Index,
     last: Configuration,
-    /// The changes that each call has asked for, by the index that it returned.
+    /// The changes requested by each call, keyed by the index it returned.
     asked: BTreeMap<u64, Vec<ConfChangeSingle>>,
-    /// The most that the reference would have committed.
+    /// The highest index that the reference would have committed.
     committed: u64,
     seen: Seen,
 }
@@ -167,7 +167,7 @@ impl Walk {
                 let refused = Changer::new(&self.reference).enter_joint(true, &changes).is_err();
                 prop_assert!(refused, "the last voter");
             }
-            // A change goes on, or a majority of those who would remain does not answer.
+            // Another change is in progress, or the remaining voters have no responsive majority.
             Err(_) => {}
         }
         Ok(())
@@ -222,7 +222,7 @@ impl Walk {
         Ok(())
     }
 
-    /// Has the reference make the change that led to `next`.
+    /// Applies the change that produced `next` to the reference.
     fn follow(&mut self, index: Index, next: &Configuration) {
         if self.last.is_joint() {
             self.seen.left += 1;
@@ -243,7 +243,8 @@ impl Walk {
         }
     }
 
-    /// A promotion that nobody asked for: a learner has caught up. The voter of its slot leaves.
+    /// Handles an automatic promotion: a learner has caught up and replaces the voter with the same
+    /// name.
     fn follow_promotion(&mut self, next: &Configuration) {
         let promoted = next.voters.iter().find(|id| !self.last.voters.contains(id));
         let promoted = promoted.expect("a new voter");
@@ -264,7 +265,7 @@ impl Walk {
         prop_assert_eq!(ids(&next.voters), set(expected.get_voters()));
         prop_assert_eq!(ids(&next.voters_outgoing), set(expected.get_voters_outgoing()));
         prop_assert_eq!(ids(&next.learners), set(expected.get_learners()));
-        // Ours never makes a voter a learner again.
+        // Our core never demotes a voter to a learner.
         prop_assert!(expected.get_learners_next().is_empty());
         let tracked: BTreeSet<u64> = self.reference.iter().map(|(id, _)| *id).collect();
         let members: Vec<u64> = next.members.iter().map(|member| member.id.0).collect();
@@ -285,7 +286,7 @@ fn walk(voters: u64, events: &[Event]) -> Result<Seen, TestCaseError> {
     Ok(walk.seen)
 }
 
-/// Chance alone could leave out what matters most: each kind of change, as often as it came up.
+/// Random runs could miss the important cases, so check how often each kind of change occurs.
 #[test]
 fn the_walks_come_upon_every_kind_of_change() {
     let mut runner = TestRunner::deterministic();

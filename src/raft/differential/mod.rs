@@ -1,7 +1,8 @@
-//! The core's arithmetic beside that of the `raft` crate, on inputs made up by chance: quorums and
-//! votes, changes of the configuration, the window of what is in flight.
+//! Differential tests against the `raft` crate (the reference) on random inputs: quorums and votes,
+//! configuration changes, and the in-flight window.
 //!
-//! Where the two differ on purpose, the comparison says so and says what must hold instead.
+//! Where the two differ on purpose, the test documents the difference and checks our own rule
+//! instead.
 
 mod membership;
 mod progress;
@@ -12,7 +13,7 @@ use std::collections::BTreeSet;
 use ::raft::eraftpb::{ConfChangeSingle, ConfChangeType};
 use ::raft::{Changer, ProgressTracker};
 
-/// Enough for any test here, and never the bound that a test is about.
+/// Large enough that no test here reaches it.
 const INFLIGHT_MAX: usize = 256;
 
 fn change(kind: ConfChangeType, id: u64) -> ConfChangeSingle {
@@ -22,7 +23,7 @@ fn change(kind: ConfChangeType, id: u64) -> ConfChangeSingle {
     change
 }
 
-/// The reference's state of a cluster of `voters`.
+/// The reference's state for a cluster of `voters`.
 fn tracker(voters: &BTreeSet<u64>) -> ProgressTracker {
     let mut tracker = ProgressTracker::new(INFLIGHT_MAX);
     for id in voters {
@@ -31,7 +32,7 @@ fn tracker(voters: &BTreeSet<u64>) -> ProgressTracker {
     tracker
 }
 
-/// Changes that alter at most one voter.
+/// Applies changes that affect at most one voter.
 fn change_simply(tracker: &mut ProgressTracker, changes: &[ConfChangeSingle]) {
     let changed = Changer::new(tracker).simple(changes);
     let (configuration, progress) = changed.expect("a change that the reference allows");

@@ -1,10 +1,10 @@
-//! The window of a peer and its positions in the log, whatever that peer answers.
+//! Compares a peer's in-flight window and log positions under arbitrary responses.
 //!
-//! The reference counts messages only, so the bytes are checked against a plain list. Three
-//! differences are meant. After a rejection of entries that were sent ahead, the reference goes
-//! back to the match index, ours no further than to the hint. On a new connection the reference
-//! probes from the match index, ours goes on from where it was probing. And an acknowledgement that
-//! tells nothing new leaves the reference probing, while ours goes on to replicate.
+//! The reference counts only messages, so byte counts are checked against a simple list. There are
+//! three intentional differences. When pipelined entries are rejected, the reference falls back to
+//! the match index, while we go back only to the hint. After a reconnect, the reference probes from
+//! the match index, while we continue probing where we were. And an acknowledgement with no new
+//! information leaves the reference in the probe state, while we switch to replicate.
 
 use std::collections::VecDeque;
 
@@ -16,19 +16,20 @@ use proptest::{prop_assert, prop_assert_eq, prop_oneof, proptest};
 use crate::raft::progress::{Progress, ProgressState};
 use crate::raft::types::{Index, MemberId};
 
-/// An event of a peer. Positions are relative to its progress, so that most events make sense.
+/// An event for one peer. Positions are relative to its progress, so that most events are valid.
 #[derive(Clone, Debug)]
 enum Event {
-    /// Sends this many entries of this size each, if the window takes them.
+    /// Send `entries` entries of the given size, if the window has room.
     Send {
         entries: u64,
         bytes: usize,
     },
-    /// The peer accepts up to an index this far behind the last one sent.
+    /// The peer accepts entries up to `behind` before the last one sent.
     Accept {
         behind: u64,
     },
-    /// The peer rejects an index this far before the next one, with a hint this far before that.
+    /// The peer rejects the index `behind` before the next index, with a hint further back by the
+    /// given distance.
     Reject {
         behind: u64,
         hint: u64,
@@ -50,7 +51,7 @@ struct Pair {
     reference: Reference,
     messages_max: usize,
     bytes_max: usize,
-    /// The plain list: last index and bytes of each message in flight.
+    /// The model of the window: last index and size of each in-flight message.
     inflight: VecDeque<(u64, usize)>,
 }
 
@@ -85,7 +86,7 @@ impl Pair {
         }
     }
 
-    /// As `Sender::send_entries` does.
+    /// Mirrors `Sender::send_entries`.
     fn send(&mut self, entries: u64, bytes: usize) {
         match self.own.state {
             ProgressState::Replicate if self.own.has_room(self.messages_max, self.bytes_max) => {
@@ -105,7 +106,7 @@ impl Pair {
     fn accept(&mut self, behind: u64) {
         let last_sent = match self.own.state {
             ProgressState::Replicate => self.own.next_index.0 - 1,
-            // A probe carries entries from the next index on: here four of them.
+            // A probe carries entries starting at the next index, four in this test.
             _ => self.own.next_index.0 + 3,
         };
         let index = last_sent.saturating_sub(behind);
@@ -132,8 +133,7 @@ impl Pair {
             let (least, most) = (self.reference.next_idx, rejected);
             assert!((least..=most).contains(&self.own.next_index.0), "{:?}", self.own);
         } else {
-            // Ours never goes back into what is known to agree, which the reference does not rule
-            // out.
+            // Unlike the reference, we never move back below the match index.
             let next = self.reference.next_idx.max(self.reference.matched + 1);
             assert_eq!(self.own.next_index.0, next);
         }
@@ -154,7 +154,7 @@ impl Pair {
         prop_assert_eq!(own.inflight_messages(), self.inflight.len());
         let bytes: usize = self.inflight.iter().map(|(_, bytes)| bytes).sum();
         prop_assert_eq!(own.inflight_bytes(), bytes);
-        // By messages alone, as the reference counts.
+        // Count only messages, as the reference does.
         let has_room = own.has_room(self.messages_max, usize::MAX);
         prop_assert_eq!(has_room, !reference.ins.full());
         let fits = self.inflight.is_empty() || bytes < self.bytes_max;

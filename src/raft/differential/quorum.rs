@@ -1,4 +1,4 @@
-//! The value that a quorum has reached, and the state of a vote, in plain and joint configurations.
+//! Compares quorum indexes and vote results in simple and joint configurations.
 
 use std::collections::BTreeSet;
 
@@ -13,17 +13,17 @@ use crate::raft::quorum::{Votes, is_quorum, reached_by_quorum};
 use crate::raft::testing::configuration;
 use crate::raft::types::{Configuration, MemberId};
 
-/// Ids of voters; those above are never in a configuration.
+/// The highest voter id. Higher ids never appear in a configuration.
 const VOTER_ID_MAX: u64 = 12;
 const STRANGER_ID_MAX: u64 = 14;
 
-/// The two halves of a configuration; without the second one it is not joint.
+/// The incoming and outgoing voters. The configuration is joint if the second set is not empty.
 fn halves() -> impl Strategy<Value = (BTreeSet<u64>, BTreeSet<u64>)> {
     let half = || btree_set(1..=VOTER_ID_MAX, 1..=9);
     (half(), prop_oneof![Just(BTreeSet::new()), half()])
 }
 
-/// The same configuration on both sides.
+/// Builds the same configuration for our core and for the reference.
 fn both(incoming: &BTreeSet<u64>, outgoing: &BTreeSet<u64>) -> (Configuration, ProgressTracker) {
     let list = |ids: &BTreeSet<u64>| ids.iter().copied().collect::<Vec<_>>();
     let own = configuration(&list(incoming), &list(outgoing), &[]);
@@ -40,7 +40,7 @@ fn both(incoming: &BTreeSet<u64>, outgoing: &BTreeSet<u64>) -> (Configuration, P
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(4000))]
 
-    /// Few different values, so that many are equal; 0 stands for a voter that never answered.
+    /// Uses few distinct values so that ties are common. 0 means that the voter never responded.
     #[test]
     fn the_commit_index_is_what_the_reference_commits(
         (incoming, outgoing) in halves(),
@@ -65,7 +65,7 @@ proptest! {
         for (id, granted) in answers {
             votes.record(MemberId(id), granted);
             reference.record_vote(id, granted);
-            // The type of the reference is not public; its variants are named as ours.
+            // The reference's type is private, but its variants have the same names as ours.
             let (_, _, expected) = reference.tally_votes();
             let result = votes.result(&own);
             prop_assert_eq!(format!("{result:?}"), format!("{expected:?}"));

@@ -133,7 +133,7 @@ fn learners_and_strangers_never_campaign_but_vote() {
 
 #[test]
 fn a_historical_configuration_makes_nobody_a_voter() {
-    // The log is caught up to a configuration from before the promotion of member 4.
+    // The log ends at a configuration from before member 4 was promoted.
     let mut raft = member_of(4, configuration(&[3], &[], &[]));
     assert_eq!(raft.campaign_now(), Err(CampaignError::NotVoter));
 }

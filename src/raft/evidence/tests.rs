@@ -4,10 +4,10 @@ use crate::raft::recovery::LogId;
 use crate::raft::testing::{at, voter};
 use crate::raft::types::{Index, MemberId, Term};
 
-/// Long after which a quorum counts as lost.
+/// Well past the time at which the quorum counts as lost.
 const LATE: u64 = 10_000;
 
-/// A voter that has heard nobody for long.
+/// A voter that has not heard from any member for a long time.
 fn survivor(id: u64, voters: &[u64]) -> Raft {
     let mut raft = voter(id, voters);
     raft.set_now(at(LATE));
@@ -54,7 +54,7 @@ fn of_two_survivors_the_one_with_the_longer_log_goes_on() {
     assert_eq!(second.make_way_for(MemberId(1), last), Ok(()));
     let made_way = Err(Doubt::MadeWay(MemberId(1)));
     assert_eq!(second.judge(&of_second, &of_second), made_way);
-    // Unless that one has died, too.
+    // Unless the other survivor has died too.
     let all_dead = heard(&[&[(1, Witness::Fresh(6))], &dead[..]].concat());
     assert_eq!(second.judge(&all_dead, &all_dead), Ok(vec![]));
     let longer = LogId { term: Term(1), index: Index(last.index.0 + 1) };

@@ -17,7 +17,7 @@ fn last_index(raft: &Raft) -> u64 {
     raft.status().last_index.0
 }
 
-/// A leader whose member 3 lacks entry 12, which it must not.
+/// A leader that is holding batches back because member 3 lacks entry 12.
 fn held() -> Raft {
     let mut raft = three();
     pass(&mut raft, message(2, 1, 2, forward(1)));

@@ -22,7 +22,7 @@ fn ids(members: &[MemberId]) -> Vec<u64> {
     members.iter().map(|id| id.0).collect()
 }
 
-/// Lets `peers` answer at `ms`, so that the leader has its quorum, and has a pass.
+/// Makes `peers` respond at time `ms`, so that the leader keeps its quorum, and runs one pass.
 fn answer_at(raft: &mut Raft, ms: u64, peers: &[u64], match_index: u64) {
     raft.set_now(at(ms));
     for peer in peers {
@@ -31,8 +31,8 @@ fn answer_at(raft: &mut Raft, ms: u64, peers: &[u64], match_index: u64) {
     tick_at(raft, ms);
 }
 
-/// A leader of 1, 2, 3 whose member 3 has been silent for long, and member 12 in its slot, whose
-/// admission, entry 12, is committed.
+/// The leader of voters 1, 2 and 3. Member 3 has long been unresponsive, and its replacement,
+/// member 12, has been admitted by the committed entry 12.
 fn replacing() -> Raft {
     let mut raft = three();
     for ms in (0..=4 * T).step_by(50) {
@@ -191,7 +191,8 @@ fn a_leader_that_removed_itself_appends_none_of_its_batches_again() {
     raft.take_output();
     raft.remove(MemberId(1)).unwrap();
     raft.take_output();
-    // Both halves have the joint configuration, so the leader begins the one without itself.
+    // Both voter sets have the joint configuration, so the leader appends the final one, which
+    // excludes itself.
     let last = raft.status().last_index.0;
     pass(&mut raft, message(2, 1, 2, accepted(last, 0)));
     pass(&mut raft, message(3, 1, 2, accepted(last, 0)));
@@ -220,7 +221,7 @@ fn a_leader_that_removed_itself_steps_down_when_that_is_committed() {
     assert!(output.messages.iter().any(|message| message.body == Body::TimeoutNow));
 }
 
-/// The successor has learned by then that the leader is no member any more.
+/// By then the successor knows that the leader is no longer a member.
 #[test]
 fn who_is_told_to_follow_a_leader_that_removed_itself_campaigns_at_once() {
     let mut members = Members::voters(3);

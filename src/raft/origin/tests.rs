@@ -129,12 +129,13 @@ fn a_queue_that_moves_on_and_what_is_large_get_more_time() {
     origin.committed(0, Seq(1), 9, 9);
     origin.give_up(10, u64::MAX, 18, &mut given_up);
     assert!(given_up.is_empty());
-    // The first of the others takes a little more than 10 ms, both more than 20.
+    // Of the remaining batches, the first takes just over 10 ms to transfer, and both together over
+    // 20.
     origin.give_up(10, 100, 28, &mut given_up);
     assert!(given_up.is_empty());
     origin.give_up(10, 100, 31, &mut given_up);
     assert_eq!(given_up.iter().map(|it| it.ticket.0).collect::<Vec<_>>(), [2]);
-    // It left an empty batch, and is sent again with what follows.
+    // The aborted batch became an empty one, which is resent along with the later batches.
     let sent = pumped(&mut origin, WINDOW, 31);
     assert_eq!(sent, [(0, 2, vec![]), (0, 3, vec![0; 1000])]);
 }

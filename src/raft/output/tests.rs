@@ -1,4 +1,4 @@
-//! Reads through a whole member.
+//! Tests of reads through the full `Raft` interface.
 
 use crate::raft::message::Body;
 use crate::raft::testing::{
@@ -37,7 +37,8 @@ fn a_read_waits_for_a_quorum_to_answer_a_round_that_began_after_it() {
     assert_eq!((tickets(&output), output.reads[0].index), (vec![1], Index(11)));
 }
 
-/// Sends the leader a read request of `reader` in `term`. Returns true if it needs no round.
+/// Sends the leader a read request from `reader` in `term`. Returns true if it is answered without
+/// a round.
 fn answers_at_once(mut raft: Raft, reader: u64, term: u64) -> bool {
     raft.count_readers(true);
     let output = pass(&mut raft, message(reader, 1, term, Body::ReadIndexRequest { id: 7 }));
@@ -140,7 +141,7 @@ fn no_read_before_an_entry_of_the_own_term_is_committed() {
 #[test]
 fn a_joint_configuration_confirms_with_both_majorities() {
     let mut raft = leader_of(configuration(&[1, 4, 5], &[1, 2, 3], &[]));
-    // It would leave the joint configuration at once, were it not about to hand over.
+    // Without a pending transfer, the leader would leave the joint configuration immediately.
     raft.transfer_leadership(Some(MemberId(4))).unwrap();
     for peer in [2, 4] {
         raft.step(message(peer, 1, 2, accepted(11, 0)));

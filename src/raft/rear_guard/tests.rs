@@ -11,7 +11,7 @@ fn batch(origin: u64, seq: u64) -> EntryBody {
     EntryBody::Batch { origin: MemberId(origin), stream: 0, seq: Seq(seq), payload }
 }
 
-/// The commit indexes in the requests to a member.
+/// The commit indexes in the requests sent to member `to`.
 fn told(output: &Output, to: u64) -> Vec<u64> {
     let commit = |body: &Body| match body {
         Body::AppendRequest { commit_index, .. } => Some(commit_index.0),
@@ -27,7 +27,7 @@ fn guarded_leader(voters: &[u64]) -> Raft {
     raft
 }
 
-/// A leader that has committed entry 12, a batch of member 2, and has yet to apply it.
+/// A leader that has committed entry 12, a batch from member 2, but has not applied it yet.
 fn applying_leader() -> Raft {
     let mut raft = guarded_leader(&[1, 2, 3]);
     let forward = Body::Forward { stream: 0, seq: Seq(1), payload: payload(b"x") };

@@ -7,7 +7,7 @@ use crate::raft::testing::{
 use crate::raft::types::{EntryBody, Index, MemberId, Seq, Term, Ticket};
 use crate::raft::{Output, Raft};
 
-/// The no-leader time-out of the tests' configuration, which is more than four elections.
+/// The no-leader timeout of the test configuration, which exceeds four election timeouts.
 const PATIENCE: u64 = 500;
 
 /// Whether the quorum is lost at `ms`.
@@ -84,20 +84,20 @@ fn who_was_admitted_and_got_nothing_is_stranded_when_its_leader_is_gone() {
     assert!(!is_stranded_at(&mut raft, PATIENCE - 1));
     assert!(is_stranded_at(&mut raft, PATIENCE));
     assert!(!raft.is_quorum_lost(), "it knows of no quorum");
-    // A leader sends it a part of what was there before its admission.
+    // The leader sends only some of the entries that precede its admission.
     let batches = (1..=3).map(|n| entry(n, 1, batch(1, n))).collect();
     pass(&mut raft, message(1, 12, 1, append((0, 0), 3, batches)));
     assert!(!is_stranded_at(&mut raft, 2 * PATIENCE));
     raft.peer_unreachable(MemberId(1));
     assert!(!is_stranded_at(&mut raft, 3 * PATIENCE - 1), "the time runs anew");
     assert!(is_stranded_at(&mut raft, 3 * PATIENCE));
-    // With its admission it may have been promoted, and be all that is left.
+    // Once it has its admission entry, it may have been promoted and may be the only survivor.
     let admitted = Raft::join(config(), MemberId(2), at(0));
     let mut admitted = Raft { log: raft.log.clone(), ..admitted };
     assert!(!is_stranded_at(&mut admitted, 10 * PATIENCE));
 }
 
-/// Its promotion may be committed without its knowledge.
+/// Its promotion may have been committed without its knowledge.
 #[test]
 fn a_learner_that_is_all_that_is_left_goes_on_as_the_only_voter() {
     let mut learner = member_of(4, configuration(&[1, 2, 3], &[], &[4]));
@@ -163,13 +163,12 @@ fn what_clients_still_wait_for_runs_once() {
         raft.submit(0, Ticket(ticket), payload(&[1, ticket as u8]));
         raft.take_output();
     }
-    // The first of them has come back as an entry, uncommitted; the others are lost with the
-    // leader.
+    // The first batch has come back as an uncommitted entry. The others were lost with the leader.
     let tail = vec![entry(11, 2, batch(1, 1))];
     pass(&mut raft, message(2, 1, 2, append((10, 1), 10, tail)));
     raft.set_now(at(1));
     raft.peer_unreachable(MemberId(2));
-    // It stands still until then, which costs its clients no patience.
+    // The member is paused until then, which does not count toward request timeouts.
     tick_at(&mut raft, PATIENCE);
     raft.submit(0, Ticket(4), payload(&[1, 4]));
     raft.set_now(at(PATIENCE + 1));

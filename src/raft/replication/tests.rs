@@ -110,7 +110,7 @@ fn acknowledgements_to_a_former_leader_are_not_sent_in_a_new_term() {
 
 #[test]
 fn entries_of_former_terms_commit_only_with_one_of_this_term() {
-    // Figure 8: entry 11 of term 2 on a majority is not yet safe in term 4.
+    // Figure 8: entry 11 of term 2 is on a majority, but cannot be committed yet in term 4.
     let mut raft = voter(1, &[1, 2, 3, 4, 5]);
     pass(&mut raft, message(2, 1, 2, append((10, 1), 10, vec![noop(11, 2)])));
     raft.become_follower(Term(3), None);
@@ -299,7 +299,7 @@ fn what_a_live_leader_does_not_get_is_given_up_in_time() {
         Body::ReadIndexRequest { id } => Some(id),
         _ => None,
     });
-    // A read whose entry does not come is given up like one that gets no answer.
+    // A read whose entry never arrives times out just like an unanswered one.
     let ready = Body::ReadIndexResponse { id: id.unwrap(), index: Index(11), at_ms: 0 };
     assert!(pass(&mut raft, message(1, 2, 2, ready)).reads.is_empty());
     let mut given_up = Vec::new();
@@ -311,7 +311,7 @@ fn what_a_live_leader_does_not_get_is_given_up_in_time() {
     assert_eq!(raft.leader_id(), Some(MemberId(1)));
     assert_eq!(given_up.iter().map(|it| it.ticket.0).collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!(given_up[0].reason, GiveUpReason::OutcomeUnknown);
-    // An empty batch takes the place of the first, so that those behind it get through.
+    // An empty batch replaces the first one, so that the later ones can be appended.
     raft.submit(0, Ticket(4), payload(b"b"));
     let output = raft.take_output();
     assert_eq!(sent_to(&output, 1), [&forward(2, b"b")]);
@@ -381,8 +381,8 @@ fn absurd_messages_are_ignored() {
     }
 }
 
-/// No leader can have appended these: an id counts that is no member's, or there are more members
-/// than a leader has room for.
+/// No leader could have appended these: they name an id that is not a member, or exceed the maximum
+/// number of members.
 #[test]
 fn a_configuration_that_no_leader_can_have_made_is_not_taken() {
     let sound = configuration(&[1], &[], &[]);
@@ -402,7 +402,7 @@ fn a_configuration_that_no_leader_can_have_made_is_not_taken() {
         let change = EntryBody::Configuration(Arc::new(unsound));
         pass(&mut raft, message(2, 1, 2, append((10, 1), 11, vec![entry(11, 2, change)])));
         assert_eq!(raft.status().last_index == Index(11), taken);
-        // Whichever configuration counts, it is elected and asks for the round of a read.
+        // Whichever configuration is active, the member gets elected and starts a read round.
         raft.campaign_now().unwrap();
         pass(&mut raft, message(2, 1, 3, Body::VoteResponse { granted: true }));
         let last = raft.status().last_index.0;

@@ -8,7 +8,7 @@ use crate::raft::{Output, Raft};
 
 const THREE: MemberId = MemberId(3);
 
-/// The commit indexes that member 3 is told.
+/// The commit indexes sent to member 3.
 fn told(output: &Output) -> Vec<u64> {
     let commit_of = |body: &&Body| match body {
         Body::AppendRequest { commit_index, .. } => Some(commit_index.0),
@@ -17,8 +17,8 @@ fn told(output: &Output) -> Vec<u64> {
     sent_to(output, 3).iter().filter_map(commit_of).collect()
 }
 
-/// Appends the entry `index` at a leader of three, and commits it by the word of member 2. Returns
-/// what member 3 is told with the entry.
+/// Appends entry `index` on the leader of three voters and commits it with member 2's
+/// acknowledgement. Returns the commit indexes sent to member 3 along with the entry.
 fn commit(raft: &mut Raft, index: u64) -> Vec<u64> {
     raft.submit(0, Ticket(index), payload(b"x"));
     let told = told(&raft.take_output());
@@ -27,7 +27,8 @@ fn commit(raft: &mut Raft, index: u64) -> Vec<u64> {
     told
 }
 
-/// A leader of three at the time 20. Member 3 answered at the time 0, and knows of entry 11.
+/// The leader of three voters at time 20. Member 3 last responded at time 0 and knows that entry 11
+/// is committed.
 fn leader() -> Raft {
     let mut raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3]);
     raft.withhold_commits(true);
@@ -43,10 +44,10 @@ fn who_does_not_answer_learns_of_no_further_commit() {
     // Two heartbeats without an answer.
     assert_eq!(told(&tick_at(&mut raft, 40)), [12]);
     assert_eq!(raft.known_to(THREE), Some(Index(12)));
-    // The peer answers, and the leader tells it the commit index at once.
+    // The peer responds, and the leader sends it the commit index immediately.
     let output = pass(&mut raft, message(3, 1, 2, accepted(13, 0)));
     assert_eq!(told(&output), [13]);
-    // The end of a connection counts at once.
+    // A lost connection takes effect immediately.
     raft.peer_unreachable(THREE);
     commit(&mut raft, 14);
     assert_eq!(told(&tick_at(&mut raft, 60)), [13]);
@@ -59,7 +60,7 @@ fn a_new_leader_counts_all_that_was_before_it_as_known() {
     let mut raft = leader_of(configuration(&[1, 2, 3], &[], &[]));
     raft.withhold_commits(true);
     assert_eq!(raft.known_to(THREE), Some(Index(10)));
-    // It has not heard from member 3, and tells it of nothing else.
+    // The leader has not heard from member 3, so it sends no newer commit index.
     pass(&mut raft, message(2, 1, 2, accepted(11, 0)));
     assert_eq!(raft.commit_index(), Index(11));
     assert_eq!(told(&tick_at(&mut raft, 20)), [10]);
@@ -79,7 +80,8 @@ fn what_is_revoked_is_unknown_until_that_is_committed() {
     assert!(revoked);
     assert_eq!(known, Index(11));
     raft.take_output();
-    // It is there after all, and learns nothing of entry 12 before entry 13 is committed.
+    // Member 3 turns out to be alive. It does not learn that entry 12 is committed until entry 13
+    // is.
     raft.peer_connected(THREE);
     assert_eq!(told(&raft.take_output()), [11]);
     let output = pass(&mut raft, message(3, 1, 2, accepted(12, 0)));
@@ -99,13 +101,13 @@ fn a_member_acts_on_what_a_leader_has_committed_in_its_term() {
         (raft.commit_index().0, raft.settled_index().0)
     };
     assert_eq!(hear(1, 1, append((10, 1), 10, vec![noop(11, 1)])), (10, 10));
-    // A new leader may not know of all that is committed.
+    // A new leader may not know everything that is committed.
     assert_eq!(hear(3, 2, append((11, 1), 11, vec![noop(12, 2)])), (11, 10));
     assert_eq!(hear(3, 2, append((12, 2), 12, vec![noop(13, 2)])), (12, 12));
-    // This member has not received all that was committed when the leader spoke.
+    // This member has not yet received all entries up to the leader's commit index.
     assert_eq!(hear(3, 2, append((13, 2), 16, vec![noop(14, 2)])), (14, 12));
     assert_eq!(hear(3, 2, append((14, 2), 19, vec![noop(15, 2), noop(16, 2)])), (16, 16));
-    // Who is busy with an entry settles nothing.
+    // A keepalive does not advance the settled index.
     assert_eq!(hear(3, 2, append((16, 2), 16, vec![noop(17, 2)])), (16, 16));
     assert_eq!(hear(3, 2, Body::Busy { leads: true, commit_index: Index(17) }), (17, 16));
     assert_eq!(leader().settled_index(), Index(11));
@@ -119,7 +121,8 @@ fn a_member_whose_receipts_are_awaited_learns_only_of_what_it_has_acknowledged()
     assert_eq!(commit(&mut raft, 13), [11]);
     assert_eq!(raft.known_to(THREE), Some(Index(11)));
     assert_eq!(told(&pass(&mut raft, message(3, 1, 2, accepted(12, 0)))), [12]);
-    // Entry 13 is revoked by 14, which is committed. No receipt tells it of the one alone.
+    // Entry 13 is revoked by entry 14, which is committed. No acknowledgement lets the member learn
+    // of 13 without 14.
     assert!(raft.revoke(THREE, 2, |_| payload(b"x")));
     raft.take_output();
     pass(&mut raft, message(2, 1, 2, accepted(14, 0)));

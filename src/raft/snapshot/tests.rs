@@ -136,7 +136,7 @@ fn the_state_of_a_snapshot_is_that_of_its_last_entry() {
 #[test]
 fn a_snapshot_of_another_term_at_a_committed_index_changes_nothing() {
     let mut raft = voter(3, &[1, 2, 3]);
-    // Committed in this very pass, and not handed out yet.
+    // Committed in this pass, but not delivered yet.
     raft.step(message(1, 3, 2, append((10, 1), 12, vec![noop(11, 2), noop(12, 2)])));
     let before = raft.clone();
     for (last_index, last_term) in [(11, 1), (12, 3), (12, 2), (10, 1), (3, 9)] {
@@ -169,7 +169,7 @@ fn a_snapshot_of_a_later_term_moves_the_member_to_that_term() {
     assert_eq!(raft.term(), Term(1));
     assert!(raft.install_snapshot(SnapshotState { last_term: Term(7), ..snapshot(40, 0) }));
     assert_eq!(raft.term(), Term(7));
-    // Entries that it appends as a leader must not have an earlier term than those it has.
+    // Entries that it appends as leader must not have a lower term than its existing ones.
     raft.campaign_now().unwrap();
     raft.step(message(1, 3, 8, Body::VoteResponse { granted: true }));
     assert!(raft.is_leader());
@@ -203,7 +203,7 @@ fn a_snapshot_within_the_log_leaves_a_later_configuration_in_force() {
     pass(&mut raft, message(1, 3, 2, append((10, 1), 10, entries)));
     assert!(raft.install_snapshot(snapshot(11, 0)));
     assert!(raft.configuration().is_joint());
-    // With that entry truncated, the configuration of the snapshot is in force again.
+    // Truncating that entry restores the snapshot's configuration.
     pass(&mut raft, message(2, 3, 3, append((11, 2), 11, vec![noop(12, 3)])));
     assert!(!raft.configuration().is_joint());
     assert_eq!(raft.configuration().voters.len(), 3);

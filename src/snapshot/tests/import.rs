@@ -1,4 +1,4 @@
-//! An import goes on under a leader that was loaded from a snapshot.
+//! Tests that an import continues under a leader that was restored from a snapshot.
 
 use super::*;
 use crate::engine::import::{Phase, Reached, Unit};

@@ -1,4 +1,4 @@
-//! Libraries of functions, and damaged chunks of libraries and scripts.
+//! Tests of function libraries in snapshots, and of corrupt library and script chunks.
 
 use super::*;
 
@@ -55,7 +55,7 @@ fn libraries_that_cannot_be_are_refused_and_damage_never_panics() {
     let replaced = |at: usize, good: &[u8], bad: &[u8]| {
         let mut bytes = rkyv::util::AlignedVec::new();
         bytes.extend_from_slice(chunks[at].as_slice());
-        // Inline data of the archive follows the texts, so the last occurrence is replaced.
+        // In the archive, inline data follows the strings, so replace the last occurrence.
         let position = bytes.windows(good.len()).rposition(|it| it == good).unwrap();
         bytes[position..position + bad.len()].copy_from_slice(bad);
         let mut damaged = chunks.clone();

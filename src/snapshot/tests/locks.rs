@@ -1,4 +1,4 @@
-//! Locks, with their tokens, clients and those who wait for them.
+//! Tests of locks in snapshots, including their tokens, holders and waiters.
 
 use super::*;
 

@@ -1,10 +1,10 @@
-//! Any state that was accepted survives a snapshot at linear size, whatever its names are, and the
-//! sender holds only a few chunks of it at a time.
+//! Tests that any valid state survives a snapshot at linear size, whatever names it contains, and
+//! that the sender holds only a few chunks at a time.
 
 use super::*;
 
-/// Commands that leave state of every kind. `K` is a key, `N` any other name, `S` a short odd
-/// string, `#` a number, and `*N` many short items. A suffix keeps the types of keys apart.
+/// Command templates that create every kind of state. `K` is a key, `N` any other name, `S` a short
+/// unusual string, `#` a number, and `*N` many short items. A suffix gives each type its own keys.
 const TEMPLATES: &[&str] = &[
     "SET Ks N",
     "SET Ks N PX 90000",
@@ -58,10 +58,10 @@ const TEMPLATES: &[&str] = &[
 const ODD: [&[u8]; 12] =
     [b"", b" ", b"0 +get", b"0 1", b"\0", b"\r\n", b"\xff\x0b", b"(", b")", b"*", b"-1", b"a|b"];
 
-/// Lengths around the size of a chunk, and around that at which an item is split.
+/// Lengths near the chunk size and near the threshold for splitting an item.
 const LONG: [usize; 5] = [70_000, CHUNK_BYTES, 2 * CHUNK_BYTES, 2 * CHUNK_BYTES + 1, 600_000];
 
-/// Generates commands from a few names, so that they meet in the same keys.
+/// Generates commands from a small set of names, so that they often hit the same keys.
 struct Generator {
     random: Random,
     names: Vec<Vec<u8>>,
@@ -90,7 +90,7 @@ impl Generator {
                 [b'K', suffix] => {
                     words.push([&self.names[self.random.below(2)][..], &[*suffix]].concat());
                 }
-                // Keywords are in capitals throughout.
+                // Keywords are all uppercase.
                 word if word.len() > 1
                     && word.iter().all(|it| matches!(it, b'A'..=b'Z' | b'.')) =>
                 {
@@ -119,7 +119,7 @@ impl Generator {
         filled
     }
 
-    /// Applies an entry. Returns the bytes that it may have left beside the keys.
+    /// Applies an entry. Returns an upper bound on the bytes it added outside the keyspace.
     fn apply(&mut self, engine: &mut Engine) -> usize {
         let (index, words) = (engine.keyspace.entry_index() + 1, self.command());
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
@@ -140,8 +140,8 @@ fn bytes_of(chunks: &[Payload]) -> usize {
     chunks.iter().map(Payload::len).sum()
 }
 
-/// Writes a snapshot in the smallest pieces, and calls `between` after each. Returns the chunks,
-/// and the most bytes of keys and values that one call has made.
+/// Writes a snapshot in the smallest possible steps, calling `between` after each. Returns the
+/// chunks, and the most key and value bytes that a single step produced.
 fn write_in_pieces(
     engine: &mut Engine,
     mut between: impl FnMut(&mut Engine),
@@ -167,7 +167,7 @@ fn engine_of(level: Level) -> Engine {
     engine
 }
 
-/// `PROPTEST_CASES` runs more of them. A failure prints its seed.
+/// Set `PROPTEST_CASES` to run more cases. A failure prints its seed.
 fn config() -> ProptestConfig {
     let config = ProptestConfig::default();
     let is_default = config.cases == 256;

@@ -1,10 +1,10 @@
-//! The cache of scripts is part of a snapshot, and scripts behave alike on nodes with different
-//! histories.
+//! Tests that snapshots include the script cache, and that scripts behave identically on nodes with
+//! different histories.
 
 use super::*;
 use crate::engine::script::Limits;
 
-/// Lowers the limits of scripts, so that tests reach them soon.
+/// Lowers the script limits so that tests reach them quickly.
 fn limited(mut engine: Engine) -> Engine {
     engine.runtime.limits = Limits {
         instructions: 1_200_000,
@@ -31,7 +31,7 @@ fn reloaded_limited(engine: &mut Engine) -> Engine {
     limited(reloaded(engine, 1))
 }
 
-/// Each needs more than the state that is kept allows, and less than the limits.
+/// Each script exceeds the allotment of the reused Lua state but stays within the limits.
 const BEYOND_ALLOTMENT: [&str; 4] = [
     "local s = '' for i = 1, 2000 do s = s .. redis.call('INCR', 'n') end return #s",
     "local t = {} for i = 1, 200 do t[i] = ('x'):rep(20000) .. redis.call('INCR', 'n') end
@@ -42,7 +42,7 @@ const BEYOND_ALLOTMENT: [&str; 4] = [
      return math.random(1000000)",
 ];
 
-/// Scripts of all kinds. Some leave something behind.
+/// A variety of scripts, some of which leave state behind.
 const SCRIPTS: [&str; 16] = [
     "return redis.call('INCR', 'n')",
     "return tostring({}) .. tostring(print) .. tostring(tostring)",
@@ -78,7 +78,7 @@ fn engines_with_different_histories_agree() {
     for round in 0..2 {
         for (number, script) in SCRIPTS.iter().chain(&BEYOND_ALLOTMENT).enumerate() {
             if number % 5 == 4 {
-                // The state of a node that has just joined.
+                // Simulate a node that has just joined.
                 second = reloaded_limited(&mut second);
             }
             let replies = [&mut first, &mut second].map(|engine| eval(engine, script));

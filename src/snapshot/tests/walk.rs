@@ -1,11 +1,11 @@
-//! Snapshots of an engine that goes on while they are written.
+//! Tests of snapshots taken while the engine keeps applying entries.
 
 use super::*;
 use crate::engine::value::Value;
 
 const DATABASES: u8 = 3;
 
-/// What must be equal after a snapshot.
+/// The properties that a snapshot must preserve.
 #[derive(Debug, PartialEq)]
 struct Facts {
     digest: u128,
@@ -29,8 +29,8 @@ fn facts(engine: &Engine) -> Facts {
     }
 }
 
-/// Applies one log entry with commands of every kind that changes keys, and with many keys, so that
-/// tables grow by splits and shrink again.
+/// Applies one log entry with every kind of write command. It uses many keys, so that tables split
+/// and shrink again.
 fn entry(engine: &mut Engine, index: u64, seed: u64) {
     let mut random = Random::new(seed);
     engine.begin_entry(index, START_MS + index * 3);
@@ -78,7 +78,7 @@ fn entry(engine: &mut Engine, index: u64, seed: u64) {
     }
 }
 
-/// Applies some entries, also to a second engine that no walk ever visits.
+/// Applies some entries to both engines. The second one is never snapshotted.
 fn go_on(engines: &mut [Engine; 2], index: &mut u64, random: &mut Random, count: usize) {
     for _ in 0..count {
         *index += 1;
@@ -87,7 +87,7 @@ fn go_on(engines: &mut [Engine; 2], index: &mut u64, random: &mut Random, count:
     }
 }
 
-/// Writes a snapshot of the first engine's present state while both engines go on.
+/// Snapshots the first engine's current state while both engines keep applying entries.
 fn snapshot_on_the_way(
     engines: &mut [Engine; 2],
     index: &mut u64,
@@ -136,7 +136,7 @@ proptest! {
             prop_assert_eq!(loaded.applied_index, Index(mark));
             prop_assert_eq!(facts(&loaded.engine), expected);
         }
-        // The walks must leave no trace.
+        // Taking snapshots must not affect the state.
         prop_assert_eq!(facts(&engines[0]), facts(&engines[1]));
         prop_assert_eq!(probe(&mut engines[0]), probe(&mut engines[1]));
     }
@@ -150,7 +150,7 @@ fn lines(engine: &mut Engine, index: u64, lines: &[&str]) {
     }
 }
 
-/// Runs each way to change, remove or create a key just after a snapshot was begun.
+/// Runs every way of changing, removing or creating a key right after a snapshot starts.
 #[test]
 fn no_command_changes_what_was_marked() {
     let cases = [
@@ -248,8 +248,8 @@ fn no_command_changes_what_was_marked() {
     }
 }
 
-/// If databases are swapped during a walk, keys that it has yet to visit are changed and flushed
-/// under another number, and keys that it has visited move to a database that it has not.
+/// If databases are swapped during a snapshot, unvisited keys are changed and flushed under a
+/// different database number, and visited keys move into an unvisited database.
 #[test]
 fn databases_that_are_swapped_during_a_walk_are_written_as_they_were() {
     for writes in 0..12 {
@@ -303,7 +303,7 @@ fn a_key_is_displaced_once_and_only_while_the_walk_needs_it() {
     );
 }
 
-/// Both strings change between all pieces, first in place and then as a whole.
+/// Both strings change between every two pieces, first in place and then by replacement.
 #[test]
 fn long_strings_are_written_in_pieces_as_they_were() {
     let mut engine = Engine::new(1);

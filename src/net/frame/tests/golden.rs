@@ -1,5 +1,5 @@
-//! Frames that nodes of the first release have sent, byte by byte. They must be understood, and
-//! frames for such nodes must have the same bytes.
+//! Frames captured from the first release. We must still decode them, and must encode exactly the
+//! same bytes for such nodes.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Attachments on their way between two members.
+//! Tests of attachment transfer between two members.
 
 use rkyv::util::AlignedVec;
 
@@ -10,7 +10,7 @@ use crate::engine::command::lookup;
 use crate::limits::ATTACHMENT_KEPT_MS;
 use crate::numbers::Seq;
 
-/// Longer than what a connection takes at once.
+/// More than a socket buffer holds.
 const LEN: usize = 40 << 20;
 
 fn attachment(id: u128, len: usize) -> Attachment {
@@ -20,7 +20,7 @@ fn attachment(id: u128, len: usize) -> Attachment {
     Attachment { id: AttachmentId(id), buffer: buffer.into() }
 }
 
-/// The message of member 9 with a command that has this argument.
+/// A message from member 9 containing a command with this attachment as an argument.
 fn naming(attachment: &Attachment) -> Message {
     let mut batch = Batch::default();
     batch.offer(vec![attachment.clone()]);
@@ -31,7 +31,7 @@ fn naming(attachment: &Attachment) -> Message {
 }
 
 impl Pair {
-    /// The attachments that the acceptor's messages came with.
+    /// The attachments of the messages that the acceptor received.
     fn attached(&self) -> Vec<Attachment> {
         let events = self.events.iter().filter(|(at, _)| *at == 1);
         let payloads = events.filter_map(|(_, event)| match event {
@@ -76,7 +76,7 @@ fn who_lacks_an_attachment_gets_it_with_the_message() {
     let long = attachment(5, 1 << 20);
     pair.dialler.send(&mut pair.ring, naming(&long));
     pair.run(|pair| pair.attached().len() == 1);
-    // It forgets everything. Consensus repeats the message that is lost by that.
+    // The acceptor forgets all attachments and drops the next message, which Raft would retransmit.
     pair.events.clear();
     pair.acceptor.stage = Stage::default();
     pair.dialler.send(&mut pair.ring, naming(&long));
@@ -105,7 +105,7 @@ fn a_sender_that_dies_leaves_nothing_behind() {
     let connection = pair.connection(Purpose::Consensus);
     pair.ring.close(connection);
     pair.run(|pair| pair.is_down(1) && pair.acceptor.stage.is_empty());
-    // The client of the sender need not wait for a member that is gone.
+    // The sender's client does not wait for a disconnected member.
     pair.run(Pair::is_handed_out);
 }
 
@@ -119,14 +119,15 @@ fn a_member_that_does_not_read_is_not_waited_for() {
     assert!(!pair.is_handed_out());
     let start_ms = pair.now_ms();
     while !pair.is_handed_out() {
-        // A node is taken to be awake for a part of a long time between two ticks.
+        // Only part of a long interval between ticks counts as running time, so advance in small
+        // steps.
         pair.skip(20);
         pair.step();
         assert!(pair.now_ms() < start_ms + 10 * HANDING_PATIENCE_MS);
     }
 }
 
-/// A member that is down is not one of the majority that has the attachment.
+/// A member that is down does not count toward the majority that has the attachment.
 #[test]
 fn a_member_that_is_down_does_not_hurry_the_others() {
     let mut pair = Pair::up();
@@ -156,7 +157,7 @@ fn who_hands_out_an_attachment_twice_sends_it_once_and_does_not_keep_it() {
 #[test]
 fn a_client_is_told_although_the_cluster_changes() {
     let mut pair = Pair::usual();
-    // Nobody is there to be waited for.
+    // There are no members to wait for.
     pair.hand_out(&attachment(5, 1 << 20));
     pair.dialler.change_cluster(&mut pair.ring, CLUSTER + 1);
     let events = pair.dialler.take_events();

@@ -1,4 +1,4 @@
-//! Members that do not all reach each other, and members of the first release.
+//! Tests of partial connectivity, including with members of the first release.
 
 use super::*;
 use crate::level::{Feature, Level};
@@ -7,7 +7,7 @@ use crate::net::peer::link::Trial;
 use crate::net::ring::{Listener, OwnedRing};
 use crate::numbers::Seq;
 
-/// Links of several members on one ring. Any two have a path unless it is blocked.
+/// The links of several members that share one ring. Every pair is connected unless blocked.
 struct Web {
     ring: OwnedRing,
     nodes: Vec<Links>,
@@ -17,12 +17,12 @@ struct Web {
     blocked: Vec<(usize, usize)>,
     messages: Vec<(u64, Message)>,
     now_ms: Millis,
-    /// A member that sends nothing of its own accord.
+    /// A suspended member, which sends nothing on its own.
     still: Option<usize>,
 }
 
 impl Web {
-    /// Creates members with ids from 1 on, one for each level.
+    /// Creates one member per level, with ids starting at 1.
     fn new(levels: &[Level]) -> Self {
         let mut ring = Ring::new(64).unwrap();
         let (mut listeners, mut members) = (Vec::new(), Vec::new());
@@ -59,7 +59,7 @@ impl Web {
         self.blocked.contains(&(at, peer)) || self.blocked.contains(&(peer, at))
     }
 
-    /// Takes one step, which counts as 5 ms for the members.
+    /// Runs one step and advances the members' clocks by 5 ms.
     fn step(&mut self) {
         self.now_ms += 5;
         let mut events = Vec::new();
@@ -105,7 +105,7 @@ impl Web {
             }
             Heard::Connected(connection) => {
                 let Some(at) = self.owner(connection) else { return };
-                // The connection attempt remains without an answer.
+                // On a blocked path, the connection attempt goes unanswered.
                 if !self.is_blocked(at, connection) {
                     self.nodes[at].on_connected(&mut self.ring, connection);
                 }
@@ -129,7 +129,7 @@ impl Web {
         self.run("time", |web| web.now_ms > end_ms);
     }
 
-    /// Ends the connections of two members, as the kernel does when it cannot deliver.
+    /// Closes the connections between two members, as a TCP timeout would.
     fn time_out(&mut self, one: usize, other: usize) {
         for (at, id) in [(one, other), (other, one)] {
             let links = &mut self.nodes[at];
@@ -211,12 +211,13 @@ fn members_without_a_path_speak_through_a_third_until_they_have_one() {
 
 #[test]
 fn nothing_is_passed_on_twice_or_to_who_is_not_reached() {
-    // Only 1 - 2 - 3 - 4 are left. From 1 to 4, a message would need two relays.
+    // Only the chain 1 - 2 - 3 - 4 remains. A message from 1 to 4 would need two relays.
     let mut web = Web::new(&[Level::HIGHEST; 4]);
     web.run("links", Web::is_complete);
     web.blocked = vec![(0, 2), (0, 3), (1, 3)];
     web.run("detours", |web| web.via(1, 3) == Some(2) && web.via(2, 4) == Some(3));
-    // No member that 1 and 4 hear hears the other of them, which might stand still.
+    // No neighbor of 1 hears from 4, or vice versa, so each assumes that the other may just be
+    // suspended.
     web.run_for(2 * LINK_SILENCE_MS);
     assert!(web.is_open(1, 4) && web.is_open(4, 1));
     web.time_out(0, 3);
@@ -224,7 +225,7 @@ fn nothing_is_passed_on_twice_or_to_who_is_not_reached() {
     let dropped = web.nodes[0].counters.dropped_messages;
     web.say(1, 4);
     assert_eq!(web.nodes[0].counters.dropped_messages, dropped + 1);
-    // A message that is sent that way all the same is dropped, and its link stays.
+    // A message that is sent along that route anyway is dropped, and the link stays open.
     let connection = web.nodes[0].peers[0].passes_on().unwrap();
     send(&mut web.ring, connection, encode_message(CLUSTER, message(1, 4)));
     web.run("it is dropped", |web| web.nodes[1].counters.dropped_messages > 0);
@@ -240,7 +241,7 @@ fn a_member_of_the_first_release_is_linked_as_ever_and_passes_nothing_on() {
     };
     assert_eq!(levels(&web, 0), [Level::FIRST, Level::HIGHEST]);
     assert_eq!(levels(&web, 1), [Level::FIRST; 2]);
-    // It gets no pulses, and its silence is no error.
+    // The old member gets no pings, and its silence is not an error.
     web.run_for(2 * LINK_SILENCE_MS);
     assert!(web.is_complete() && web.nodes[1].counters.bad_frames == 0);
     assert!(web.reports().iter().flatten().all(|peer| peer.connections == 1));
@@ -269,7 +270,7 @@ fn a_member_that_stands_still_keeps_its_links() {
 fn who_stood_still_blames_nobody() {
     let mut pair = Pair::up();
     let since = pair.now_ms();
-    // Each step skips more time than a link may be silent, while unread input has arrived.
+    // Each step skips past the link timeout while unread input is waiting.
     for _ in 0..5 {
         pair.skip(2 * LINK_SILENCE_MS);
         pair.step();
@@ -292,7 +293,7 @@ fn a_link_opens_when_both_have_got_a_large_frame() {
     link.begin_trial(connection, Trial::Answer, 0);
     assert!(link.is_on_its_way() && link.is_overdue(HANDSHAKE_MS_MAX + 1));
     assert_eq!(link.advance_trial(), Some(Trial::Answer));
-    // After a failed trial, the next attempt changes to small packets, and the one after that back.
+    // Each failed MTU check switches between small and normal packets.
     for expected in [true, false, true] {
         link.begin_trial(connection, Trial::Answer, 0);
         link.overdue(0, 20);

@@ -1,4 +1,4 @@
-//! Which nodes are admitted, which are refused, and what each side logs.
+//! Tests of which peers are accepted or refused, and what each side logs.
 
 use super::*;
 use crate::net::frame::{PREFIX_BYTES, encode_hello, encode_refused, encode_snapshot};
@@ -88,7 +88,7 @@ fn a_member_that_was_away_meets_one_that_its_log_does_not_name() {
     let one = configuration(&[(1, pair.address)]);
     pair.acceptor.set_committed_members(&one);
     pair.run(|pair| pair.is_up(1) && pair.is_up(9));
-    // An older configuration does not cost it the link, and this node does not dial it.
+    // An older configuration does not close the link, and this node does not dial the peer.
     pair.acceptor.set_members(&one);
     assert!(pair.acceptor.is_open(MemberId(9)));
 }
@@ -102,7 +102,7 @@ fn who_has_been_removed_is_told_so_and_who_comes_later_is_not() {
     pair.run(|pair| pair.refusals().any(|refusal| refusal.kind == RefusalKind::Removed));
     let told = pair.refusals().last().unwrap();
     assert_eq!(told.reason, "REMOVED: 9 is no member any more");
-    // The id shows that the member was removed before another was admitted.
+    // Member 12 is known and member 9 is not, so 9 must have been removed.
     let mut pair = Pair::new(identity(1), identity(9), &[1, 12]);
     pair.acceptor.set_committed_members(&configuration(&[(1, address), (12, address)]));
     pair.run(|pair| pair.refusals().any(|refusal| refusal.kind == RefusalKind::Removed));
@@ -113,7 +113,7 @@ fn a_member_that_has_changed_its_cluster_is_deaf_to_the_former_one() {
     let mut pair = Pair::up();
     let peer = pair.acceptor.peers.iter().find(|peer| peer.id == MemberId(9)).unwrap();
     let former = peer.link(Purpose::Consensus).open().unwrap();
-    // One message has been read already, and another one comes too late.
+    // One message has already been read, and another arrives after the switch.
     pair.acceptor.events.push(LinkEvent::Message(message(9, 1)));
     pair.acceptor.change_cluster(&mut pair.ring, CLUSTER + 1);
     let late = encode_message(CLUSTER, message(9, 1)).head;
@@ -135,7 +135,7 @@ fn the_dialler_checks_who_answers() {
     assert!(!pair.is_up(9));
 }
 
-/// The answer to a stranger that sends these bytes, and what is logged about it.
+/// Sends these bytes as an unknown peer. Returns the reply, the log message and the counters.
 fn answer(bytes: &[u8]) -> (Vec<u8>, String, LinkCounters) {
     let mut pair = Pair::new(identity(1), identity(9), &[1, 9]);
     pair.dialler.set_members(&Configuration::default());
@@ -179,7 +179,7 @@ fn a_stranger_is_turned_away_with_one_line() {
         assert!(said.starts_with("closing a connection from 127.0.0.1 to the peer port: "));
         assert!(said.contains(reason), "{said}");
         assert_eq!(counters.bad_frames, 1, "{reason}");
-        // A node of another version can read from the prefix of the answer that it is refused.
+        // A node with another protocol version can see from the reply's prefix that it was refused.
         assert_eq!(!received.is_empty(), reason.starts_with("version"), "{reason}");
     }
 }
@@ -297,7 +297,7 @@ fn a_second_hello_or_garbage_closes_the_link() {
         pair.run(|pair| pair.is_down(1) && pair.acceptor.counters.bad_frames == 1);
         let said = pair.acceptor.complaints.texts().next().unwrap();
         assert!(said.ends_with(reason), "{said}");
-        // The member itself is fine, so it is admitted again.
+        // The member itself is valid, so it can reconnect.
         pair.events.clear();
         pair.run(|pair| pair.is_up(1) && pair.is_up(9));
     }

@@ -1,12 +1,12 @@
-//! Peers whose address is a name.
+//! Tests of peers that are addressed by hostname.
 
 use super::*;
 use crate::net::peer::resolve::Route;
 
 const NAME: &str = "peer.example:4";
 
-/// Member 9, which dials member 1 by its name. The sender provides the results of lookups, and the
-/// receiver reports each lookup that begins.
+/// Member 9, which dials member 1 by hostname. The returned sender supplies lookup results, and the
+/// receiver signals the start of each lookup.
 fn links_by_name() -> (Links, mpsc::Sender<Result<SocketAddr, &'static str>>, mpsc::Receiver<()>) {
     let (answer, answers) = mpsc::channel::<Result<SocketAddr, &'static str>>();
     let (begin, begun) = mpsc::channel();
@@ -31,7 +31,7 @@ fn a_name_is_looked_up_aside_and_again_after_each_failure() {
     pair.dialler = links;
     pair.step();
     begun.recv_timeout(PATIENCE).unwrap();
-    // The lookup blocks. The links do not, and begin no other one.
+    // The lookup blocks, but the links keep running and start no second lookup.
     let start_ms = pair.now_ms();
     pair.run(|pair| pair.now_ms() > start_ms + 100);
     assert!(begun.try_recv().is_err());
@@ -81,7 +81,7 @@ fn the_answer_for_a_member_that_has_moved_on_is_dropped() {
     pair.dialler = links;
     pair.step();
     begun.recv_timeout(PATIENCE).unwrap();
-    // Meanwhile the configuration has another address, which is the right one.
+    // Meanwhile, the configuration changes to the correct address.
     pair.dialler.set_members(&configuration(&[(1, pair.address)]));
     let free = TcpListener::bind("127.0.0.1:0").unwrap();
     answer.send(Ok(free.local_addr().unwrap())).unwrap();

@@ -27,7 +27,7 @@ impl Pair {
         self.acceptor.is_snapshot_open(NINE) && self.dialler.is_snapshot_open(ONE)
     }
 
-    /// A pair whose dialler has opened a snapshot link.
+    /// A pair whose dialer has opened a snapshot link.
     fn with_snapshot_link() -> Self {
         let mut pair = Self::up();
         pair.dialler.open_snapshot(ONE);
@@ -110,7 +110,7 @@ fn one_that_nobody_uses_closes_in_silence_and_opens_again() {
     pair.skip(SNAPSHOT_LINK_IDLE_MS - 5000);
     pair.step();
     assert!(pair.both_open());
-    // Sent frames count as use on both sides.
+    // Sending a frame resets the idle timer on both sides.
     pair.dialler.send_snapshot(&mut pair.ring, chunk(NINE, ONE, 100));
     pair.run(|pair| pair.has(1, is_part));
     pair.skip(SNAPSHOT_LINK_IDLE_MS - 5000);
@@ -138,7 +138,7 @@ fn who_closes_it_ends_what_is_under_way_on_the_other_side() {
 #[test]
 fn the_other_side_closing_an_unused_one_ends_nothing() {
     let mut pair = Pair::with_snapshot_link();
-    // The other side has noticed a little earlier that the link is unused.
+    // The other side closes the idle link slightly earlier.
     pair.skip(SNAPSHOT_LINK_IDLE_MS / 2 + 1);
     pair.step();
     pair.dialler.close_snapshot(&mut pair.ring, ONE);
@@ -159,7 +159,7 @@ fn it_is_opened_to_connected_members_only() {
 #[test]
 fn of_two_that_open_it_at_once_the_newer_goes_on() {
     let mut pair = Pair::up();
-    // The acceptor, member 1, has begun to dial member 9 itself.
+    // The acceptor, member 1, has itself started dialing member 9.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let own = pair.ring.connect(silent.local_addr().unwrap());
     let now_ms = pair.now_ms();
@@ -168,7 +168,7 @@ fn of_two_that_open_it_at_once_the_newer_goes_on() {
     pair.run(Pair::both_open);
     assert_eq!(pair.refusals().count(), 0);
 
-    // Now the acceptor is the newer one, member 9, and its own attempt goes on.
+    // Now the acceptor is the newer member, 9, so its own connection wins.
     let mut pair = Pair::new(identity(9), identity(1), &[1, 9]);
     pair.skip(OLDER_DIALS_MS + 1);
     pair.run(|pair| pair.is_up(1) && pair.is_up(9));

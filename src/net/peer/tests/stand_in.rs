@@ -1,4 +1,4 @@
-//! The link of the stand-in, which speaks for a member while its core is busy.
+//! Tests of the keepalive link.
 
 use super::*;
 use crate::limits::BUSY_MS_MAX;
@@ -14,7 +14,7 @@ fn is_busy(event: &LinkEvent) -> bool {
 }
 
 impl Pair {
-    /// Two members with stand-ins, and their links up. The returned lines speak for the dialler.
+    /// Two connected members that support keepalives. The returned sockets are the dialer's.
     fn spoken_for(level: Level) -> (Self, Lines) {
         let mut pair = Self::usual();
         let lines = Lines::default();
@@ -36,7 +36,7 @@ fn who_is_busy_is_heard_though_it_sends_nothing() {
     assert!(!pair.is_down(1) && !pair.is_down(9));
 }
 
-/// How long the other side may leave unread what the acceptor sends.
+/// The TCP user timeout of the acceptor's Raft link.
 fn patience(pair: &mut Pair) -> Option<Duration> {
     let connection = pair.acceptor.peers[0].consensus.open().unwrap();
     pair.ring.lend(connection).unwrap().tcp_user_timeout().unwrap()

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::net::ring::Connection;
 use crate::net::ring::endpoint::Outgoing;
 
-/// The most events of one call. The next call returns the rest.
+/// Maximum events per call. The next call returns the rest.
 pub(super) const EVENTS_MAX: usize = 1024;
 
 fn result(returned: libc::c_int) -> io::Result<usize> {
@@ -18,11 +18,11 @@ fn result(returned: libc::c_int) -> io::Result<usize> {
 pub(super) fn create() -> io::Result<OwnedFd> {
     // SAFETY: the call takes no pointers.
     let fd = result(unsafe { libc::epoll_create1(libc::EPOLL_CLOEXEC) })?;
-    // SAFETY: the descriptor is open, new, and owned by nobody else.
+    // SAFETY: the descriptor was just opened, and nothing else owns it.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as RawFd) })
 }
 
-/// Watches a file for `edges`, until it is closed. Its events have the name of `connection`.
+/// Registers a file for `edges` until it is closed. Its events carry `connection` as their token.
 pub(super) fn watch(
     epoll: &OwnedFd,
     fd: RawFd,
@@ -36,7 +36,7 @@ pub(super) fn watch(
     result(returned).map(drop)
 }
 
-/// Replaces `events` by new ones. The time-out is rounded up to whole milliseconds.
+/// Replaces `events` with new ones. The timeout is rounded up to whole milliseconds.
 pub(super) fn wait(
     epoll: &OwnedFd,
     events: &mut Vec<libc::epoll_event>,
@@ -46,14 +46,14 @@ pub(super) fn wait(
     let milliseconds = i32::try_from(milliseconds).unwrap_or(i32::MAX);
     events.clear();
     events.reserve(EVENTS_MAX);
-    // SAFETY: the pointer is to room for as many events as the call may write.
+    // SAFETY: the buffer has capacity for as many events as the call may write.
     let returned = unsafe {
         libc::epoll_wait(epoll.as_raw_fd(), events.as_mut_ptr(), EVENTS_MAX as i32, milliseconds)
     };
     take_events(events, returned)
 }
 
-/// Like [`wait`], but with a time-out in nanoseconds. Older kernels do not have this call.
+/// Like [`wait`], but with nanosecond resolution. Older kernels lack this call.
 pub(super) fn wait_briefly(
     epoll: &OwnedFd,
     events: &mut Vec<libc::epoll_event>,
@@ -63,7 +63,7 @@ pub(super) fn wait_briefly(
     let timeout = libc::timespec { tv_sec: seconds, tv_nsec: timeout.subsec_nanos().into() };
     events.clear();
     events.reserve(EVENTS_MAX);
-    // SAFETY: as in `wait`; the time is live and only read, and there is no set of signals.
+    // SAFETY: as in `wait`. The timespec is valid and only read, and the signal mask is null.
     let returned = unsafe {
         libc::syscall(
             libc::SYS_epoll_pwait2,
@@ -92,14 +92,14 @@ fn take_events(events: &mut Vec<libc::epoll_event>, returned: libc::c_int) -> io
 }
 
 pub(super) fn receive(fd: RawFd, buffer: &mut [u8]) -> io::Result<usize> {
-    // SAFETY: the pointer is to this many live bytes.
+    // SAFETY: the pointer is valid for writes of `buffer.len()` bytes.
     let returned =
         unsafe { libc::recv(fd, buffer.as_mut_ptr().cast(), buffer.len(), libc::MSG_DONTWAIT) };
     usize::try_from(returned).map_err(|_| io::Error::last_os_error())
 }
 
 /// # Safety
-/// The pointers of `outgoing`, and all pointers in what they point to, are valid.
+/// All pointers in `outgoing`, including nested ones, must be valid.
 pub(super) unsafe fn send(fd: RawFd, outgoing: &Outgoing) -> io::Result<usize> {
     let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
     // SAFETY: the caller guarantees valid pointers, and the calls only read from them.

@@ -1,4 +1,4 @@
-//! How connections begin, from both sides, and how they are released.
+//! Tests of connecting, accepting and releasing connections.
 
 use std::fs::File;
 use std::os::fd::{FromRawFd, OwnedFd, RawFd};
@@ -53,8 +53,8 @@ fn who_connects_again_whenever_a_connect_fails_still_gets_out_of_a_pass(driver: 
         let free = TcpListener::bind("127.0.0.1:0").unwrap();
         let refusing = free.local_addr().unwrap();
         drop(free);
-        // The kernel refuses the first address later, and the second (the broadcast of loopback) at
-        // once.
+        // The first address fails asynchronously. The second (the loopback broadcast address) fails
+        // immediately.
         for address in [refusing, "127.255.255.255:9".parse().unwrap()] {
             let mut attempts = vec![ring.connect(address)];
             drive(
@@ -95,7 +95,7 @@ fn connecting_connection_can_be_closed(driver: Interface) {
         // A full accept queue leaves the next connect without an answer.
         let socket = listen_socket("127.0.0.1:0".parse().unwrap(), 1).unwrap();
         let address = socket.local_addr().unwrap().as_socket().unwrap();
-        // Closed before the kernel knows of it, and while it connects.
+        // Close once before the connect is submitted, and once while it is in progress.
         for passes in [0, 1] {
             let all: Vec<_> = (0..8).map(|_| ring.connect(address)).collect();
             for _ in 0..passes {
@@ -250,7 +250,7 @@ fn closed_connections_leave_no_descriptor_behind(driver: Interface) {
 fn sockets_of_port(port: u16) -> usize {
     let links = std::fs::read_dir("/proc/self/fd").unwrap();
     let bound = |fd: RawFd| {
-        // By now, a descriptor of another test may be closed, or be no socket.
+        // The descriptor may belong to another test, and may be closed by now or not be a socket.
         let file = std::fs::File::open(format!("/proc/self/fdinfo/{fd}")).ok()?;
         drop(file);
         let duplicate = duplicate(fd)?;
@@ -265,11 +265,11 @@ fn sockets_of_port(port: u16) -> usize {
 fn duplicate(fd: RawFd) -> Option<OwnedFd> {
     // SAFETY: the descriptor is only duplicated; a closed one makes the call fail.
     let copy = unsafe { libc::fcntl(fd, libc::F_DUPFD_CLOEXEC, 0) };
-    // SAFETY: a successful call has made a new descriptor, which is ours.
+    // SAFETY: the call succeeded, so we own the new descriptor.
     (copy >= 0).then(|| unsafe { OwnedFd::from_raw_fd(copy) })
 }
 
-/// Set in a process that runs only one of these tests, since that uses up all descriptors.
+/// Set in a child process that runs just one test, because that test exhausts all file descriptors.
 const ALONE: &str = "MAYFLY_TEST_ALONE";
 
 fn listener_without_descriptors_rests_and_goes_on(driver: Interface) {
@@ -300,7 +300,7 @@ fn run_out_of_descriptors(ring: &mut OwnedRing) {
         event => panic!("{event:?}"),
     };
     drive(ring, &mut accepted, accept, |accepted, _| accepted.len() == 2);
-    // The listener must rest between its attempts.
+    // The listener must back off between attempts.
     let start = Instant::now();
     let mut passes = 0;
     while start.elapsed() < Duration::from_millis(200) {

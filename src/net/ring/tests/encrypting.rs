@@ -1,4 +1,4 @@
-//! Connections with TLS have the events and invariants of plain ones.
+//! Tests that TLS connections have the same events and invariants as plaintext ones.
 
 use std::net::Shutdown;
 
@@ -16,7 +16,8 @@ fn keys() -> Keys {
     Keys::load(Options { secret: "0123456789abcdef".to_owned(), ..Options::default() }).unwrap()
 }
 
-/// Echoes to one caller behind a gate. The thread returns the error of its connection, if any.
+/// An echo server for one client, with the TLS policy of `port`. The thread returns the
+/// connection's error, if any.
 fn echo_behind(driver: Interface, port: Port) -> (SocketAddr, thread::JoinHandle<Option<String>>) {
     let (send, receive) = mpsc::channel();
     let server = on_core(driver, move |ring| {
@@ -71,7 +72,7 @@ fn all_kinds_of_output_wait_for_the_handshake_and_arrive_in_order(driver: Interf
     assert_eq!(server.join().unwrap(), None);
 }
 
-/// Requests and the end come while another thread still checks the handshake.
+/// The requests and EOF arrive while a worker is still processing the handshake.
 fn a_caller_that_ends_at_once_is_answered(driver: Interface) {
     for len in [1, 200_000] {
         let (address, server) = echo_behind(driver, Port::Plain);

@@ -1,4 +1,4 @@
-//! Input: it arrives whole, in order and when it is wanted, and its end is reported.
+//! Tests that input arrives complete, in order and only when wanted, and that EOF is reported.
 
 use std::net::Shutdown;
 
@@ -63,7 +63,7 @@ fn paused_connection_backs_up_and_loses_nothing(driver: Interface) {
             Event::Received { bytes, .. } => received.extend_from_slice(bytes),
             event => panic!("{event:?}"),
         };
-        // The kernel's buffers fill up. Then the sender is refused, although the ring makes passes.
+        // The socket buffers fill up, so the sender would block even though the ring keeps running.
         let mut refusals = 0;
         while refusals < 100 {
             match (&stream).write(&expected[sent..]) {
@@ -101,7 +101,7 @@ fn paused_connection_backs_up_and_loses_nothing(driver: Interface) {
     .unwrap();
 }
 
-/// The bytes of a connection, and how often its end was reported.
+/// The bytes received on a connection, and how many times EOF was reported.
 #[derive(Default)]
 struct Heard {
     bytes: Vec<u8>,
@@ -118,7 +118,7 @@ impl Heard {
     }
 }
 
-/// The bytes and the end arrive before the first pass.
+/// Both the data and EOF arrive before the first pass.
 fn end_that_came_with_the_last_bytes_is_told_once(driver: Interface) {
     on_core(driver, |ring| {
         let (connection, mut stream) = pair(ring);
@@ -163,7 +163,7 @@ fn end_is_told_after_a_pause(driver: Interface) {
     .unwrap();
 }
 
-/// The kernel ends a receive before an urgent byte, although there are more bytes behind it.
+/// The kernel stops a read at an urgent byte, even if more bytes follow it.
 fn bytes_behind_urgent_ones_are_received(driver: Interface) {
     on_core(driver, |ring| {
         let (_, stream) = pair(ring);
@@ -179,7 +179,7 @@ fn bytes_behind_urgent_ones_are_received(driver: Interface) {
     .unwrap();
 }
 
-/// Lengths around those of the buffers, each sent at once and followed by silence.
+/// Lengths close to the buffer sizes, each sent in one write with nothing after it.
 fn input_of_any_length_is_received_without_a_further_edge(driver: Interface) {
     on_core(driver, |ring| {
         let (_, mut stream) = pair(ring);

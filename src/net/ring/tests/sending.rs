@@ -1,4 +1,4 @@
-//! Output: order, slow readers, and closes at any moment.
+//! Tests of output: ordering, slow readers, and closing at any point.
 
 use rkyv::util::AlignedVec;
 
@@ -82,8 +82,7 @@ fn close_after_flush_sends_everything_first(driver: Interface) {
 fn a_second_close_after_flush_changes_nothing(driver: Interface) {
     on_core(driver, |ring| {
         let (connection, mut stream) = pair(ring);
-        // More than the kernel takes at once, so that the second call comes while output is being
-        // sent.
+        // More than the socket buffer holds, so that the second call happens during the send.
         let expected = pattern(5 << 20);
         append(ring, connection, &expected);
         ring.close_after_flush(connection);
@@ -134,7 +133,7 @@ fn peer_that_vanishes_mid_send_closes_the_connection_once(driver: Interface) {
         for _ in 0..10 {
             ring.pass(|_, event| panic!("{event:?} after the end")).unwrap();
         }
-        // The dead handle does nothing, even when its slot is taken again.
+        // The stale handle does nothing, even after its slot is reused.
         let (next, mut stream) = pair(ring);
         assert_eq!(next.index(), connection.index());
         assert!(ring.output(connection).is_none());

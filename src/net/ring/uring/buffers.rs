@@ -1,8 +1,8 @@
 //! The receive buffers of a ring. When bytes arrive, the kernel picks a buffer for them.
 //!
-//! This module owns the buffer ring shared with the kernel, and the memory of the buffers. A buffer
-//! in use is either published to the kernel or lent to one completion. Dropping its [`Loan`]
-//! publishes it again.
+//! This module owns the provided-buffer ring that is shared with the kernel, and the buffers'
+//! memory. A buffer in use is either published to the kernel or lent to one completion. Dropping
+//! its [`Loan`] publishes it again.
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::cell::Cell;
@@ -17,11 +17,11 @@ use io_uring::types::BufRingEntry;
 use crate::net::ring::BufferShape;
 use crate::sys::page_bytes;
 
-/// The buffer group that receives name. A ring has only one.
+/// The buffer group id used by receives. A ring has only one group.
 pub(super) const BUFFER_GROUP: u16 = 0;
 
-/// Distance added between buffers. At a distance of a power of two, the first lines of all buffers
-/// would share a few sets of the processor's caches, and short requests use only first lines.
+/// Padding between buffers. With a power-of-two stride, the first cache lines of all buffers would
+/// map to the same few cache sets, and short requests use only those lines.
 const STAGGER_BYTES: usize = 192;
 
 /// A ring uses this many buffers, plus one for each connection.
@@ -34,7 +34,7 @@ pub(super) struct Buffers {
     memory: NonNull<u8>,
     shape: BufferShape,
     tail: Cell<u16>,
-    /// The buffers from this number on have never been published.
+    /// Buffers with this id or higher have never been published.
     in_use: u16,
 }
 
@@ -52,8 +52,8 @@ impl Buffers {
         buffers
     }
 
-    /// Publishes further buffers if so many connections need them. The kernel takes buffers in
-    /// turn, so with fewer of them each is more likely to be in a cache.
+    /// Publishes more buffers if needed for this many connections. The kernel cycles through all
+    /// published buffers, so using fewer improves the cache hit rate.
     pub(super) fn provide_for(&mut self, connections: usize) {
         while usize::from(self.in_use) < (SPARE_BUFFERS + connections).min(self.shape.count.into())
         {
@@ -65,7 +65,7 @@ impl Buffers {
     /// Registers the buffers with the kernel.
     ///
     /// # Safety
-    /// These buffers outlive the ring of `submitter` and every receive on it.
+    /// These buffers must outlive the ring of `submitter` and every receive on it.
     pub(super) unsafe fn register(&self, submitter: &Submitter<'_>) -> io::Result<()> {
         // SAFETY: the entries are `count` valid, page-aligned slots of a live allocation, and the
         // caller keeps them so for as long as the ring uses them.
@@ -79,10 +79,11 @@ impl Buffers {
         }
     }
 
-    /// Takes the buffer that a completion has named.
+    /// Borrows the buffer that a completion refers to.
     ///
     /// # Safety
-    /// `id` comes from a completion of a receive on this group, and is lent once per completion.
+    /// `id` must come from a receive completion on this group, and must be lent only once per
+    /// completion.
     pub(super) unsafe fn lend(&self, id: u16) -> Loan<'_> {
         assert!(id < self.shape.count);
         Loan { buffers: self, id }

@@ -1,4 +1,4 @@
-//! One pass over an io_uring: a single entry into the kernel, then the events of every completion.
+//! One pass over an io_uring: a single `io_uring_enter`, then the events for all completions.
 
 use std::io;
 use std::mem;
@@ -14,14 +14,14 @@ use crate::net::ring::endpoint::Stage;
 use crate::net::ring::{ACCEPT_REST, Event, Listener, Ring};
 use crate::net::socket::address_of;
 
-/// A pass enters the kernel again while that reports deferred work (Linux 6.13 and newer do about
-/// 20 pieces of it per call), until this many completions have come.
+/// A pass re-enters the kernel while deferred work remains (Linux 6.13 and later run about 20 items
+/// per call), until this many completions have arrived.
 const PASS_COMPLETIONS: usize = 1024;
 
 static BACKOFF: Timespec = Timespec::new().nsec(ACCEPT_REST.subsec_nanos());
 
 impl Uring {
-    /// Submits all requests, runs the kernel's deferred work, and hands out all events.
+    /// Submits all requests, runs the kernel's deferred work, and dispatches all events.
     pub(in crate::net::ring) fn pass(
         &mut self,
         ring: &mut Ring,
@@ -40,9 +40,9 @@ impl Uring {
 
     /// Submits everything, and runs deferred work until none is left or enough has completed.
     ///
-    /// The flag for work that is left is only a hint. The kernel sets it after it has queued the
-    /// work, so another processor may set it when the work is already done, and then it stays set.
-    /// An entry that brings nothing therefore ends the loop.
+    /// The pending-work flag is only a hint. The kernel sets it after queuing the work, so another
+    /// CPU may set it when the work is already done, and it then stays set. The loop therefore also
+    /// ends when a call produces no completions.
     fn enter_until_idle(&mut self) -> io::Result<()> {
         loop {
             self.submit_backlog();
@@ -63,7 +63,7 @@ impl Uring {
         }
     }
 
-    /// One entry into the kernel that does not block.
+    /// One non-blocking `io_uring_enter`.
     fn enter(&mut self) -> io::Result<Entered> {
         let submissions = self.uring.submission().len() as u32;
         // SAFETY: no argument is passed, and the entries of the queue were valid when they were
@@ -126,8 +126,8 @@ impl Uring {
         let is_open = matches!(endpoint.stage, Stage::Open);
         endpoint.uring.has_received |= result > 0;
         if !cqueue::more(completion.flags()) {
-            // If the peer has not closed its side, the receive is armed again: at once, or when the
-            // owner resumes it.
+            // Unless the peer has closed its side, the receive is rearmed, either immediately or
+            // when the owner resumes the connection.
             let is_over = is_open && result == 0;
             ring.endpoint(index).uring.receive =
                 if is_over { Multishot::Ended } else { Multishot::Idle };
@@ -163,7 +163,7 @@ impl Uring {
         self.end_operation(ring, index);
         let sent = usize::try_from(result).unwrap_or(0);
         match -result {
-            // The next pass repeats a send that the kernel could not try.
+            // The next pass retries a send that made no progress.
             ..=0 | libc::EINTR | libc::EAGAIN => ring.on_sent(index, sent, handle),
             errno => {
                 ring.endpoint(index).on_sent(0, drop);
@@ -200,7 +200,7 @@ impl Uring {
         if result >= 0 {
             // SAFETY: the kernel has opened this descriptor for us, and nothing else uses it.
             let socket = unsafe { Socket::from_raw_fd(result) };
-            // Without an address the peer is already gone, and the socket is closed.
+            // If there is no peer address, the peer has already disconnected, so close the socket.
             let peer = socket.peer_addr().ok().and_then(|address| address_of(&address));
             if let Some(peer) = peer.filter(|_| is_wanted) {
                 handle(ring, Event::Accepted { listener: Listener(index), socket, peer });
@@ -212,8 +212,8 @@ impl Uring {
         self.in_flight -= 1;
         match -result {
             ..=0 | libc::ECONNABORTED | libc::EINTR | libc::EAGAIN => self.end_accept(ring, index),
-            // No descriptors or memory are left. For any other error, such as one of the network, a
-            // rest does no harm. Accepting again at once would fail at once.
+            // Out of descriptors or memory, so an immediate retry would fail again. Backing off is
+            // also harmless for other errors, such as network errors.
             _ if is_wanted => {
                 let backoff = opcode::Timeout::new(&BACKOFF).build();
                 self.push(backoff, Operation::Backoff, index);
@@ -222,7 +222,8 @@ impl Uring {
         }
     }
 
-    /// Handles the end of a listener's last operation. It accepts again, or is released.
+    /// Handles the completion of a listener's last operation. The listener is then rearmed or
+    /// released.
     fn end_accept(&mut self, ring: &mut Ring, index: u32) {
         self.accepts[index as usize] = Multishot::Idle;
         ring.listeners_changed = true;
@@ -238,11 +239,12 @@ impl Uring {
     }
 }
 
-/// The result of an entry into the kernel.
+/// The result of `io_uring_enter`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entered {
     Done,
-    /// Interrupted, timed out, or refused until completions have been taken. Nothing is lost.
+    /// The call was interrupted, timed out, or needs completions to be reaped first. Nothing is
+    /// lost.
     Later,
 }
 

@@ -1,5 +1,5 @@
-//! Volatile identity: what a restarted process, or a stranger, must not be able to do, and what a
-//! member that is not yet a voter must not do.
+//! Volatile identity: what a restarted process, a non-member or a member that is not yet a voter
+//! must not be able to do.
 
 use super::*;
 use crate::raft::testing::{Members, append, config, noop};
@@ -15,7 +15,7 @@ fn a_vote_of_who_is_no_voter_elects_nobody() {
     let mut raft =
         crate::raft::testing::member_of(1, configuration(&[1, 2, 3, 4, 5], &[], &[6, 7]));
     raft.campaign_now().unwrap();
-    // Learners, a stranger, and one that was removed.
+    // Learners, a non-member and a removed member.
     for id in [6, 7, 12, 8] {
         raft.step(message(id, 1, 2, Body::VoteResponse { granted: true }));
     }
@@ -89,8 +89,8 @@ fn an_entry_survives_the_restart_of_who_acknowledged_it_and_then_the_death_of_th
     members.get(1).submit(0, Ticket(1), payload(b"x"));
     members.settle();
     let index = members.get(1).commit_index();
-    // The members that lack the entry are back. Two of the three that hold it are restarted, one
-    // after the other.
+    // The members that lack the entry are back. Two of the three that have it restart, one after
+    // the other.
     members.mute.clear();
     for slot in [3, 2] {
         members.kill(slot);
@@ -109,7 +109,7 @@ fn a_survivor_of_three_and_two_fresh_processes_are_no_quorum() {
     let mut members = Members::voters(3);
     members.kill(2);
     let id = members.join("slot-2");
-    // Before the swap: the fresh process holds nothing that counts.
+    // Before the replacement completes, the new process does not count toward any quorum.
     members.kill(1);
     members.run(30 * T);
     assert!(members.leader().is_none());
@@ -183,7 +183,7 @@ fn a_silent_learner_of_a_slot_gives_way_once_nothing_was_heard_of_it() {
     let mut members = Members::voters(3);
     members.kill(3);
     let first = members.join("slot-3");
-    // It was admitted and died before it could say a word.
+    // The process was admitted but died before sending anything.
     members.kill(first);
     let second = members.join("slot-3");
     members.run(10 * T);

@@ -1,5 +1,5 @@
-//! Changes of the voters under trouble: whichever member dies in whichever phase, the survivors
-//! bring the change to its end or go back before it, and every slot has a voter again.
+//! Voter changes under failure: whichever member dies in whichever phase, the survivors complete
+//! the change or roll it back, and every node name ends up with a voter.
 
 use super::*;
 use crate::raft::testing::{Members, append, entry, member_of, noop};
@@ -14,7 +14,7 @@ fn is_uncommitted(raft: &Raft) -> bool {
 
 type Phase = (&'static str, fn(&Raft) -> bool);
 
-/// The phases of a swap, as the leader sees them.
+/// The phases of a replacement, as the leader sees them.
 const PHASES: [Phase; 4] = [
     ("catching up", |raft| !raft.configuration().learners.is_empty()),
     ("joint, not committed", |raft| raft.configuration().is_joint() && is_uncommitted(raft)),
@@ -26,7 +26,7 @@ const PHASES: [Phase; 4] = [
     }),
 ];
 
-/// Five voters, the fifth of which is dead, and its successor, just admitted.
+/// Five voters, the fifth of them dead, plus its newly admitted replacement.
 fn swapping() -> (Members, u64) {
     let mut members = Members::voters(5);
     members.kill(5);
@@ -62,7 +62,7 @@ fn a_leader_may_die_with_an_admission_that_nobody_has() {
     members.run(10 * T);
     let leader = members.leader().unwrap();
     assert!(leader.configuration().members.iter().all(|member| member.boot != 500));
-    // Its index has gone to another entry, so the process must not believe that it is that member.
+    // Another entry now has that index, so the process must not use it as its member id.
     assert!(leader.commit_index() >= admitted);
     for slot in ["slot-1", "slot-5"] {
         assert!(members.join(slot) > admitted.0);
@@ -121,7 +121,7 @@ fn a_learner_under_load_is_promoted_though_it_never_has_everything() {
     members.kill(3);
     let id = members.join("slot-3");
     for ticket in 1..=200 {
-        // There is always a batch under way.
+        // Keep a batch in flight at all times.
         members.get(1).submit(0, Ticket(ticket), payload(&[7; 500]));
         members.run(5);
         if members.get(1).configuration().voters.contains(&MemberId(id)) {
@@ -168,7 +168,8 @@ fn nothing_else_changes_while_joint() {
     let refused = Err(MembershipError::ChangeInProgress);
     assert_eq!(admit(&mut raft, "slot-9", 9), refused);
     assert_eq!(raft.remove(MemberId(2)), refused);
-    // Committed, but not left, because leadership is being handed over.
+    // The joint configuration is committed, but a leadership transfer keeps the leader from leaving
+    // it.
     let mut raft = replacing();
     pass(&mut raft, message(12, 1, 2, accepted(12, 0)));
     raft.transfer_leadership(Some(MemberId(2))).unwrap();
@@ -207,7 +208,7 @@ fn a_joint_configuration_is_not_left_before_it_is_committed() {
     let mut raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3]);
     assert_eq!(raft.remove(MemberId(3)), Ok(Index(12)));
     raft.take_output();
-    // Nor does time alone move it on.
+    // The passage of time does not advance the change either.
     tick_at(&mut raft, 20);
     assert_eq!(raft.status().last_index, Index(12));
     assert!(raft.configuration().is_joint());

@@ -1,4 +1,4 @@
-//! Observers: learners for good, with clients of their own.
+//! Observers: permanent learners that serve clients.
 
 use super::*;
 use crate::raft::RoleKind;
