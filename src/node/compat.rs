@@ -151,6 +151,16 @@ pub mod search {
 }
 
 pub mod session {
+    pub use crate::node::commands::{
+        Buffers, Lookup, Outcome, Redirecting, ReportUse, SWITCH_CHANNEL, Served, Wait, check,
+        check_again, class_of, deny_login, deny_script, describe, end_monitor, finish_redirect,
+        finish_report, finish_survey, is_sentinel, is_subscription, needs_order, note_config,
+        refusal_of_cluster, refusal_of_debug, refusal_of_listener, reset, run, run_sentinel,
+        sentinel_users, switch_message, unknown_command,
+    };
+    pub use crate::node::info::{
+        NodeView, REDIS_VERSION, counted, host_and_port, run_id, text as info_text,
+    };
     pub mod proc {
         pub use crate::node::host::process::{
             CpuSeconds, Memory, cpu_seconds, cpu_seconds_at, memory, operating_system,

@@ -11,12 +11,14 @@
 
 pub mod apply_role;
 pub mod bootstrap;
+pub mod commands;
 mod compat;
 pub mod cores;
 pub mod export;
 pub mod host;
 mod http;
 pub mod import;
+pub mod info;
 pub mod lifecycle;
 pub mod memory;
 pub mod net_role;

@@ -10,10 +10,10 @@ use crate::engine::acl::Acl;
 use crate::net::ring::Doorbell;
 use crate::node::host::clock::Clock;
 use crate::node::host::process;
+use crate::node::info::{self, NodeView};
 use crate::node::overview::Info;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
-use crate::node::session::{self, NodeView};
 use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::node::stats::sampling::{EngineSample, Sampling};
 use crate::raft::Now;
@@ -86,6 +86,6 @@ impl Figures<'_> {
 
     pub fn info(&self, sections: &[&str]) -> Info {
         let sections: Vec<String> = sections.iter().map(ToString::to_string).collect();
-        Info::parse(&session::info_text(&sections, &self.raft, &self.engine, &self.view()))
+        Info::parse(&info::text(&sections, &self.raft, &self.engine, &self.view()))
     }
 }

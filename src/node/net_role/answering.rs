@@ -5,9 +5,10 @@ use crate::net::ring::Ring;
 
 use super::replies::end_if_done;
 use super::{Block, Client, Ending, NetRole};
+use crate::node::commands::{self, Outcome, Wait};
+use crate::node::info::NodeView;
 use crate::node::memory::with_bounded_reply;
 use crate::node::runtime::mailbox::{ClientHandle, ReportRequest, Survey, ToRaft};
-use crate::node::session::{self, NodeView, Outcome, Wait};
 
 impl NetRole {
     /// Runs a command that does not need the engine.
@@ -24,7 +25,7 @@ impl NetRole {
         reply.protocol = client.session.protocol;
         let view = self.view();
         let outcome = with_bounded_reply(&mut reply, 0, |reply| {
-            session::run(command, words, &mut client.session, &view, reply)
+            commands::run(command, words, &mut client.session, &view, reply)
         });
         if command == NodeCommand::Config {
             // A command that changes the logging settings is itself logged by the new ones.
@@ -39,7 +40,7 @@ impl NetRole {
         self.note_reached(client);
         match outcome {
             // Confirmations are messages, like those that follow them, and not replies.
-            Outcome::Replied if session::is_subscription(command) => {
+            Outcome::Replied if commands::is_subscription(command) => {
                 self.put(ring, client, &reply.buffer);
             }
             Outcome::Replied => self.write(ring, client, &reply.buffer),

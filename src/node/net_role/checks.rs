@@ -10,7 +10,8 @@ use crate::level::Level;
 use crate::net::ring::Ring;
 
 use super::{Client, NetRole};
-use crate::node::session::{self, Transaction};
+use crate::node::commands;
+use crate::node::session::Transaction;
 
 /// Clients look for Redis's code `OOM`.
 const SHORT_OF_MEMORY: &str =
@@ -42,7 +43,7 @@ impl NetRole {
             },
         };
         if matches!(spec.handler, Handler::Node(NodeCommand::Config)) {
-            session::note_config(words, &mut client.session);
+            commands::note_config(words, &mut client.session);
         }
         self.counts().reject(stat_slot(id, words.get(1)), &refusal.to_string());
         if matches!(spec.handler, Handler::Session(SessionCommand::Exec)) {
@@ -84,7 +85,7 @@ impl NetRole {
             return Some(denial);
         }
         if client.session.only_listens()
-            && let Some(refusal) = session::refusal_of_listener(spec, words)
+            && let Some(refusal) = commands::refusal_of_listener(spec, words)
         {
             return Some(refusal);
         }
@@ -117,14 +118,15 @@ impl NetRole {
                 self.shared.state().refusal().map(CommandError::text)
             }
             // A node without a cluster receives no messages.
-            Handler::Node(command) if session::is_subscription(command) => {
+            Handler::Node(command) if commands::is_subscription(command) => {
                 self.shared.state().refusal().map(CommandError::text)
             }
-            Handler::Node(NodeCommand::Replicaof) if session::is_sentinel(&client.session) => {
+            Handler::Node(NodeCommand::Replicaof) if commands::is_sentinel(&client.session) => {
                 Some(CommandError::text("ERR a Sentinel cannot make this cluster a replica"))
             }
             Handler::Node(NodeCommand::Debug)
-                if let Some(refusal) = session::refusal_of_debug(&client.session, &self.view()) =>
+                if let Some(refusal) =
+                    commands::refusal_of_debug(&client.session, &self.view()) =>
             {
                 Some(refusal)
             }
@@ -134,7 +136,7 @@ impl NetRole {
                 | NodeCommand::Readonly
                 | NodeCommand::Readwrite),
             ) if let Some(refusal) =
-                session::refusal_of_cluster(command, words, &client.session, &self.view()) =>
+                commands::refusal_of_cluster(command, words, &client.session, &self.view()) =>
             {
                 Some(refusal)
             }

@@ -6,10 +6,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::{Block, Client, NetRole, client_mut};
 use crate::engine::command::lookup;
 use crate::net::ring::{Connection, Ring};
+use crate::node::commands::Wait;
 use crate::node::export::refusal;
 use crate::node::runtime::mailbox::{ClientHandle, Source, ToApply};
 use crate::node::runtime::payloads::transfer::{FromReplica, Request, ToReplica};
-use crate::node::session::{ReplyMode, Wait};
+use crate::node::session::ReplyMode;
 use crate::shared_bytes::SHARED_LEN_MIN;
 
 impl NetRole {

@@ -6,7 +6,8 @@ use crate::net::ring::Ring;
 use crate::tls::{Gate, Port};
 
 use super::{Client, Ending, NetRole, guard};
-use crate::node::session::{self, Face};
+use crate::node::commands;
+use crate::node::session::Face;
 
 impl NetRole {
     /// The gate of the port at `local`. The discovery port is of the same kind as the port that it
@@ -41,7 +42,7 @@ impl NetRole {
             session.authenticated = true;
             session.become_user(user);
         } else if let Some(name) = names.first() {
-            session::deny_login(b"AUTH", name, session, &self.view());
+            commands::deny_login(b"AUTH", name, session, &self.view());
         }
     }
 }

@@ -8,10 +8,10 @@ use crate::limits::MIGRATIONS_MAX;
 use crate::net::ring::{Connection, Ring};
 
 use super::{Block, Client, NetRole};
+use crate::node::commands::Wait;
 use crate::node::export::migrate::{self, Migration, Stage};
 use crate::node::runtime::mailbox::Source;
 use crate::node::runtime::payloads::transfer::Sent;
-use crate::node::session::Wait;
 
 const CHANGED: &str = "ERR keys have changed or gone while they were sent: what is left of them \
                        stays here, and the target has what they were before";

@@ -58,11 +58,12 @@ use crate::net::socket;
 use crate::numbers::{Millis, Stream, Ticket};
 use crate::raft::Now;
 
-use super::session::{self, Face, Session, Wait};
+use crate::node::commands::{self, Wait};
 use crate::node::runtime::mailbox::{Ended, Mailbox, Pending, ToApply, ToNet, ToRaft, Undelivered};
 use crate::node::runtime::pause::Paused;
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
+use crate::node::session::{Face, Session};
 use crate::node::stats::counts::NetCounts;
 use ahead::Ahead;
 use closing::{Closing, SubmittedLock};
@@ -317,7 +318,7 @@ impl NetRole {
                 ToNet::Answer { connection, reply } => self.answer(ring, connection, &reply),
                 ToNet::Report { connection, raft, engine } => {
                     self.finish_wait(ring, connection, |use_, session, view, reply| {
-                        session::finish_report(use_, &raft, &engine, session, view, reply);
+                        commands::finish_report(use_, &raft, &engine, session, view, reply);
                     });
                 }
                 ToNet::Migrated { connection, sent } => {

@@ -12,9 +12,10 @@ use crate::net::ring::{Connection, Ring};
 
 use super::holding::CLUSTER_PREFIX;
 use super::{Client, NetRole};
+use crate::node::commands;
 use crate::node::host::clock::{nanoseconds, unix_seconds};
 use crate::node::runtime::mailbox::{Pending, ToNet, Wants};
-use crate::node::session::{self, AsideWork, Session, Transaction};
+use crate::node::session::{AsideWork, Session, Transaction};
 use crate::node::stats::commandlog::{LogEntry, LogKind};
 use crate::node::stats::latency::RAFT_COMMIT;
 use crate::node::stats::monitor::{Lines, write_line};
@@ -225,7 +226,7 @@ impl NetRole {
         for (connection, denial) in denials {
             let slot = self.clients.get(connection.index()).and_then(Option::as_ref);
             let client = slot.filter(|client| client.connection == connection);
-            session::deny_script(denial, client.map(|client| &client.session), &view);
+            commands::deny_script(denial, client.map(|client| &client.session), &view);
         }
     }
 
@@ -284,6 +285,6 @@ impl NetRole {
 
     /// Ends the MONITOR of a client that has left.
     pub(super) fn end_watch(&self, client: &mut Client) {
-        crate::node::session::end_monitor(&mut client.session, &self.shared);
+        commands::end_monitor(&mut client.session, &self.shared);
     }
 }

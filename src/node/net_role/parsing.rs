@@ -12,7 +12,8 @@ use super::checks::abort;
 use super::guard::is_http;
 use super::replies::end_if_done;
 use super::{Block, Client, Ending, NetRole};
-use crate::node::session::{self, Face, ReplyMode};
+use crate::node::commands;
+use crate::node::session::{Face, ReplyMode};
 use crate::node::stats::commandlog::LogKind;
 
 /// The outcome of [`NetRole::dispatch`].
@@ -155,7 +156,7 @@ impl NetRole {
                 }
             }
             Handler::Node(command) => {
-                if session::needs_order(command, words) && client.outstanding > 0 {
+                if commands::needs_order(command, words) && client.outstanding > 0 {
                     self.block(ring, client, Block::Barrier);
                     return Dispatched::NotYet;
                 }
@@ -194,7 +195,7 @@ impl NetRole {
                 return self.dispatch(ring, client, &words[1..], bytes);
             }
             [name] if is_explicit(name) => CommandError::Arity("raft".into()).to_string(),
-            _ => session::unknown_command(words),
+            _ => commands::unknown_command(words),
         };
         self.refuse_unknown(ring, client, &text)
     }

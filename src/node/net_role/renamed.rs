@@ -11,7 +11,8 @@ use crate::net::ring::Ring;
 
 use super::parsing::Dispatched;
 use super::{Client, NetRole};
-use crate::node::session::{self, Session};
+use crate::node::commands;
+use crate::node::session::Session;
 
 impl NetRole {
     #[inline(never)]
@@ -24,7 +25,7 @@ impl NetRole {
     ) -> Dispatched {
         let Some(spec) = self.settings.renames.find(words[0]) else {
             return match lookup(words[0]) {
-                Some(_) => self.refuse_unknown(ring, client, &session::unknown_command(words)),
+                Some(_) => self.refuse_unknown(ring, client, &commands::unknown_command(words)),
                 None => self.dispatch_unknown(ring, client, words, bytes),
             };
         };

@@ -10,8 +10,10 @@ use crate::numbers::Ticket;
 
 use super::sending::{Letter, Letters, share};
 use super::{Block, Client, Ending, NetRole, client_mut};
+use crate::node::commands::Wait;
+use crate::node::info::NodeView;
 use crate::node::runtime::mailbox::{Ended, HeldLocks, Replies, Segment, Source};
-use crate::node::session::{NodeView, Session, Wait};
+use crate::node::session::Session;
 use crate::node::stats::counts::BufferSizes;
 
 impl NetRole {

@@ -10,8 +10,10 @@ use super::guard::is_http;
 use super::parsing::Dispatched;
 use super::replies::end_if_done;
 use super::{Client, Ending, NetRole};
+use crate::node::commands::{self, Outcome, SWITCH_CHANNEL, Served, switch_message};
+use crate::node::info;
 use crate::node::memory::with_bounded_reply;
-use crate::node::session::{self, Outcome, SWITCH_CHANNEL, Served, switch_message};
+use crate::node::session;
 
 impl NetRole {
     /// Takes a new connection to the discovery port. All its clients stay with this role.
@@ -30,13 +32,13 @@ impl NetRole {
             return Dispatched::Done;
         }
         let mut reply = Reply::new(client.session.protocol);
-        let view = session::NodeView { users: self.users.of(client.session.face), ..self.view() };
-        let served = session::run_sentinel(words, &client.session, &view, &mut reply);
+        let view = info::NodeView { users: self.users.of(client.session.face), ..self.view() };
+        let served = commands::run_sentinel(words, &client.session, &view, &mut reply);
         let outcome = match served {
             Ok(Served::Here(outcome)) => outcome,
             Ok(Served::Ordinary(command)) => {
                 let outcome = with_bounded_reply(&mut reply, 0, |reply| {
-                    session::run(command, words, &mut client.session, &view, reply)
+                    commands::run(command, words, &mut client.session, &view, reply)
                 });
                 // Apply need not know of these subscriptions: their messages do not come from the
                 // log.

@@ -8,8 +8,8 @@ use crate::net::ring::{Connection, Ring};
 use crate::numbers::Stream;
 
 use super::{Block, Ending, NetRole};
+use crate::node::commands;
 use crate::node::runtime::mailbox::{Survey, ToNet};
-use crate::node::session;
 
 /// A request that waits for the answers of other net roles.
 pub(super) struct Surveying {
@@ -52,14 +52,14 @@ impl NetRole {
             match survey {
                 Survey::List { ids, class }
                     if (ids.is_empty() || ids.contains(&session.id))
-                        && class.is_none_or(|class| class == session::class_of(session)) =>
+                        && class.is_none_or(|class| class == commands::class_of(session)) =>
                 {
-                    let buffers = session::Buffers {
+                    let buffers = commands::Buffers {
                         input: client.held_input(),
                         input_free: client.input.capacity() - client.input.len(),
                         output: ring.queued_bytes(client.connection),
                     };
-                    session::describe(session, &buffers, self.now.monotonic_ms, &mut lines);
+                    commands::describe(session, &buffers, self.now.monotonic_ms, &mut lines);
                     matched += 1;
                 }
                 Survey::Kill(filter) if filter.fits(session, self.now.monotonic_ms) => {
@@ -107,7 +107,7 @@ impl NetRole {
                 return self.finish_redirect(ring, done.connection, done.found);
             }
             self.finish_wait(ring, done.connection, |_, _, _, reply| {
-                session::finish_survey(&done.survey, &done.lines, done.matched, reply);
+                commands::finish_survey(&done.survey, &done.lines, done.matched, reply);
             });
         }
     }

@@ -14,8 +14,8 @@ use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 
 use super::{Block, Client, NetRole, client_mut};
+use crate::node::commands::{self, Wait};
 use crate::node::runtime::mailbox::{Invalidations, ToApply, ToNet};
-use crate::node::session::{self, Wait};
 
 impl NetRole {
     /// Reports a changed tracking mode to apply, before any later command.
@@ -86,7 +86,7 @@ impl NetRole {
         let Some(mut client) = self.take(connection) else { return };
         let mut reply = Reply::new(client.session.protocol);
         if let Block::Suspended(Wait::Redirect(redirecting)) = &client.block {
-            session::finish_redirect(redirecting, target, &mut client.session, &mut reply);
+            commands::finish_redirect(redirecting, target, &mut client.session, &mut reply);
         }
         self.note_tracking(&mut client);
         self.put_back(client);

@@ -20,9 +20,10 @@ use crate::net::ring::{Connection, Ring};
 use super::checks::abort;
 use super::parsing::Dispatched;
 use super::{Block, Client, NetRole};
+use crate::node::commands::{self, Outcome};
 use crate::node::memory::with_bounded_reply;
 use crate::node::runtime::mailbox::{Ended, HeldLocks, Source};
-use crate::node::session::{self, Aside, AsideWork, Outcome, Session, Transaction};
+use crate::node::session::{self, Aside, AsideWork, Session, Transaction};
 
 /// An unanswered EXEC of a transaction that has commands of the node itself.
 pub(super) struct Executing {
@@ -124,7 +125,7 @@ impl NetRole {
                 client.session.transaction = None;
                 let view = self.view();
                 let mut reply = Reply::default();
-                session::reset(&mut client.session, &view, &mut reply);
+                commands::reset(&mut client.session, &view, &mut reply);
                 self.note_subscriptions(client);
                 self.note_tracking(client);
                 self.write(ring, client, &reply.buffer);
@@ -269,7 +270,7 @@ impl NetRole {
             let call = self.begin_call(id, &words);
             let view = self.view();
             let outcome = with_bounded_reply(&mut reply, executing.reply.len(), |reply| {
-                session::run(command, &words, &mut client.session, &view, reply)
+                commands::run(command, &words, &mut client.session, &view, reply)
             });
             self.end_call(&call, id, &client.session, &words, &reply.buffer);
             let reply = reply.buffer;

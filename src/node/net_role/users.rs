@@ -15,9 +15,10 @@ use crate::numbers::Millis;
 
 use super::replies::end_if_done;
 use super::{Client, Ending, NetRole};
+use crate::node::commands;
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
-use crate::node::session::{self, Face, Transaction};
+use crate::node::session::{Face, Transaction};
 
 pub(super) struct Users {
     /// The users by which commands are checked.
@@ -36,7 +37,7 @@ impl Users {
         let seed = shared.users.seed(&settings.requirepass, settings.acl_all_channels);
         Self {
             now: own_users(shared, settings),
-            of_discovery: settings.sentinel_requirepass.as_deref().map(session::sentinel_users),
+            of_discovery: settings.sentinel_requirepass.as_deref().map(commands::sentinel_users),
             replicated: Arc::default(),
             is_seeding: is_first && !seed.is_empty(),
             next_seed_ms: 0,
@@ -139,7 +140,7 @@ impl NetRole {
     #[cold]
     pub(super) fn denial(&self, client: &Client, words: &[&[u8]]) -> Option<CommandError> {
         let id = lookup(words[0]).expect("invariant: the command was found by this name");
-        session::check(id, words, &client.session, &self.view()).err()
+        commands::check(id, words, &client.session, &self.view()).err()
     }
 
     /// Brings the configured users to the cluster while it has none. An attempt that is given up is
@@ -196,6 +197,6 @@ impl NetRole {
         }
         let view = self.view();
         let user = &client.session.user;
-        queued.rechecked(user, |id, words| session::check_again(id, words, &client.session, &view))
+        queued.rechecked(user, |id, words| commands::check_again(id, words, &client.session, &view))
     }
 }

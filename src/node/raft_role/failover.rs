@@ -1,9 +1,9 @@
 //! Changes of the leader by Redis's commands: FAILOVER on the leader, and CLUSTER FAILOVER on the
 //! member that is to lead. Also CLUSTER FORGET.
 
+use crate::node::info::{host_and_port, run_id};
 use crate::node::raft_role::admin::{Admin, Refusal};
 use crate::node::runtime::mailbox::{AdminCommand, FailoverTarget};
-use crate::node::session::{host_and_port, run_id};
 use crate::numbers::{MemberId, Millis};
 use crate::raft::{CampaignError, TransferError};
 

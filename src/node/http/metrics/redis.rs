@@ -5,8 +5,8 @@ use crate::engine::CommandStats;
 use crate::engine::command::stat_name;
 use crate::engine::keyspace::DATABASES_DEFAULT;
 use crate::node::http::figures::Figures;
+use crate::node::info;
 use crate::node::overview::Info;
-use crate::node::session;
 use crate::node::stats::commandlog::LogKind;
 use crate::node::stats::counts::Counted;
 use crate::node::stats::report::DatabaseReport;
@@ -30,7 +30,7 @@ pub fn write(out: &mut Exposition, figures: &Figures<'_>, info: &Info) {
     let slow = shared.observed.log(LogKind::Slow).len();
     out.family("redis_slowlog_length", "Entries of SLOWLOG.").value(slow);
     databases(out, &figures.engine.databases);
-    let counted = session::counted(&figures.engine, &figures.view());
+    let counted = info::counted(&figures.engine, &figures.view());
     commands(out, &counted);
     latencies(out, &counted);
     out.family("redis_errors_total", "Error replies by their code.");

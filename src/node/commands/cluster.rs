@@ -4,19 +4,20 @@
 //! its replicas. [`super::appearance`] decides which clients get an answer.
 
 use super::{
-    Arguments, NodeView, Outcome, ReportUse, Session, admin, appearance, failover, help, report,
-    run_id, subcommand, unknown_subcommand,
+    Arguments, NodeView, Outcome, ReportUse, Session, admin, failover, help, report, subcommand,
+    unknown_subcommand,
 };
 use crate::engine::command::NodeCommand;
 use crate::engine::error::CommandError;
 use crate::engine::number::parse_integer;
 use crate::engine::reply::Reply;
 use crate::engine::slot::{SLOT_COUNT, key_slot};
+use crate::node::info::{host_and_port, mode, replicas, run_id};
 use crate::node::runtime::mailbox::AdminCommand;
 use crate::node::stats::report::RaftReport;
-use crate::numbers::{MemberId, Millis};
+use crate::numbers::Millis;
+use crate::raft::Status;
 use crate::raft::types::Member;
-use crate::raft::{PeerStatus, Status};
 
 pub fn run(
     words: Arguments<'_, '_>,
@@ -123,13 +124,6 @@ impl<'a> Node<'a> {
             (true, false) => "online",
         }
     }
-}
-
-/// Splits an address into host and port, without the brackets of IPv6.
-pub fn host_and_port(address: &str) -> (&str, u16) {
-    let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    (host, port.parse().unwrap_or(0))
 }
 
 /// All members. The first one is where to send writes: the leader or, without one, this node, which
@@ -302,25 +296,6 @@ pub fn offset_of(node: &Node<'_>, raft: &RaftReport) -> Option<u64> {
     Some(peer.match_index.0)
 }
 
-/// Another member as ROLE and INFO replication list it.
-pub struct Replica<'a> {
-    pub id: MemberId,
-    pub host: &'a str,
-    pub port: u16,
-    pub match_index: u64,
-}
-
-/// The replicas of this node; none if it does not lead.
-pub fn replicas(raft: &RaftReport) -> Vec<Replica<'_>> {
-    let Some(status) = &raft.status else { return Vec::new() };
-    let replica = |peer: &PeerStatus| {
-        let member = status.configuration.member(peer.id)?;
-        let (host, port) = host_and_port(&member.client_address);
-        Some(Replica { id: peer.id, host, port, match_index: peer.match_index.0 })
-    };
-    status.peers.iter().filter(|peer| peer.id != status.id).filter_map(replica).collect()
-}
-
 /// Every node that takes writes is a master, and its list of replicas shows which one leads. A node
 /// that is cut off from its leader is a replica that looks for its master. One that appears as a
 /// node of Redis Cluster is a replica while it follows.
@@ -336,7 +311,7 @@ pub fn role(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
         reply.integer(commit_index as i64);
         return;
     }
-    if let Some(master) = appearance::master(raft, view) {
+    if let Some(master) = mode::master(raft, view) {
         let (host, port) = host_and_port(&master.client_address);
         reply.array(5);
         reply.bulk(b"slave");

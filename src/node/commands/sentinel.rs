@@ -14,14 +14,15 @@
 
 use super::cluster::{Node, members};
 use super::{
-    Arguments, NodeView, Outcome, REDIS_VERSION, ReportUse, Session, acl, admin, excerpt, failure,
-    help, info, is_word, report, run_id,
+    Arguments, NodeView, Outcome, ReportUse, Session, acl, admin, excerpt, failure, help, info,
+    is_word, report,
 };
 use crate::config::raw;
 use crate::engine::acl::{Acl, DEFAULT_USER};
 use crate::engine::command::{Flags, Handler, NodeCommand, lookup, resolve, spec};
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
+use crate::node::info::{REDIS_VERSION, run_id};
 use crate::node::runtime::mailbox::AdminCommand;
 use crate::node::stats::report::RaftReport;
 
@@ -46,7 +47,7 @@ pub const SWITCH_CHANNEL: &str = "+switch-master";
 /// The message on that channel.
 pub fn switch_message(name: &str, former: &str, leader: &str) -> String {
     let place = |address| {
-        let (host, port) = super::host_and_port(address);
+        let (host, port) = info::host_and_port(address);
         format!("{host} {port}")
     };
     format!("{name} {} {}", place(former), place(leader))

@@ -16,10 +16,15 @@ use std::sync::Arc;
 
 use super::*;
 use crate::config::Settings;
+use crate::engine::acl::Acl;
 use crate::engine::command::{Handler, SessionCommand};
+use crate::engine::reply::Protocol;
 use crate::net::peer::PeerReport;
+use crate::node::runtime::settings::SharedSettings;
+use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
-use crate::numbers::{Index, MemberId, Term};
+use crate::node::session::{Face, ReplyMode, Transaction};
+use crate::numbers::{Boot, Index, MemberId, Millis, Term};
 use crate::raft::types::{Configuration, Member};
 use crate::raft::{LogId, PeerStatus, ProgressState, RoleKind, Status};
 

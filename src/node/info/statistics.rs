@@ -3,7 +3,7 @@
 //! The engine counts the commands that it runs, for clients of all nodes. The net roles count those
 //! that they run or refuse themselves.
 
-use super::{NodeView, info::Fields};
+use super::{Fields, NodeView};
 use crate::config::percentiles;
 use crate::engine::command::stat_name;
 use crate::engine::histogram::Histogram;

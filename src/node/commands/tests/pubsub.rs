@@ -3,7 +3,7 @@
 use super::*;
 use crate::engine::pubsub::Topic;
 use crate::node::runtime::mailbox::ClientClass;
-use crate::node::session::pubsub::SubscriptionChange;
+use crate::node::session::subscriptions::SubscriptionChange;
 
 #[test]
 fn each_name_is_confirmed_with_the_count_of_its_kind() {

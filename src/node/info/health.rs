@@ -1,8 +1,7 @@
 //! INFO health: one line for each question that an operator asks before acting. And INFO timeline,
 //! from which the live page of any node draws the last minutes of this one.
 
-use super::cluster::host_and_port;
-use super::{NodeView, info::Fields};
+use super::{Fields, NodeView, host_and_port};
 use crate::node::lifecycle::readiness::{self};
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::state::NodeState;

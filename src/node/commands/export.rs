@@ -1,6 +1,5 @@
 //! REPLCONF, SYNC and PSYNC: a client becomes a [replica](crate::node::export) of this node.
 
-use super::info::Fields;
 use super::{
     Arguments, NodeView, Outcome, SHOWN_BYTES_MAX, Session, Wait, excerpt, failure, is_word,
 };
@@ -16,24 +15,6 @@ const HOST_BYTES_MAX: usize = 255;
 
 /// The first major version of Valkey in which fields of hashes expire.
 const VALKEY_WITH_FIELD_DEADLINES: i64 = 9;
-
-/// The state of a client that has sent one of these commands.
-#[derive(Clone, Debug, Default)]
-pub struct Replica {
-    request: Request,
-    /// Apply has its request.
-    pub is_fed: bool,
-    /// Bytes from apply since the output was last empty.
-    pub queued_bytes: usize,
-    /// An acknowledged offset that apply does not know of yet.
-    pub reached: Option<u64>,
-}
-
-impl Session {
-    pub fn is_replica(&self) -> bool {
-        self.replica.as_ref().is_some_and(|replica| replica.is_fed)
-    }
-}
 
 /// REPLCONF
 pub fn configure(
@@ -129,11 +110,4 @@ pub fn sync(
         request.field_deadlines = FieldDeadlines::Redis;
     }
     Ok(Outcome::Wait(Wait::Sync(Box::new(request))))
-}
-
-/// The fields of INFO about these replicas. They are not among the `slave` fields, where a tool
-/// would take them for members that can lead.
-pub fn fields(replicas: &[String]) -> Fields {
-    let lines = replicas.iter().enumerate();
-    lines.map(|(number, line)| (format!("export{number}"), line.clone())).collect()
 }

@@ -5,13 +5,20 @@
 //! read and write calls, the traffic of replication, partial resynchronisation, and times over
 //! `maxmemory`. Forks and saves are shown as never done, since tools ask for them.
 
+mod health;
+mod members;
+pub(crate) mod mode;
+mod recovery;
+mod replication;
+pub(crate) mod statistics;
+mod view;
+
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::cluster::{host_and_port, replicas};
-use super::{
-    Arguments, NodeView, REDIS_VERSION, ReportUse, appearance, health, recovery, replication,
-    run_id, statistics,
-};
+pub(crate) use self::members::replicas;
+pub use self::members::{host_and_port, run_id};
+pub use self::statistics::counted;
+pub use self::view::NodeView;
 use crate::level::Level;
 use crate::limits::TICK_MS;
 use crate::node::host::process;
@@ -25,6 +32,9 @@ use crate::node::stats::report::{DatabaseReport, EngineReport, RaftReport};
 use crate::numbers::{MemberId, Millis};
 use crate::raft::types::Member;
 use crate::raft::{PeerStatus, ProgressState, RoleKind, Status};
+
+/// The Redis version whose replies and errors are given, for clients that check it.
+pub const REDIS_VERSION: &str = "7.2.4";
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -87,7 +97,7 @@ static SECTIONS: &[Section] = &[
         fields: latency_stats,
     },
     section("cluster", "Cluster", |sources| {
-        fields([("cluster_enabled", u8::from(appearance::is_of_cluster(sources.view)))])
+        fields([("cluster_enabled", u8::from(mode::is_of_cluster(sources.view)))])
     }),
     section("keyspace", "Keyspace", keyspace),
     section("raft", "Raft", raft),
@@ -99,11 +109,6 @@ static SECTIONS: &[Section] = &[
         fields: |sources| health::timeline(sources.view),
     },
 ];
-
-pub fn ask(arguments: Arguments<'_, '_>) -> ReportUse {
-    let lower = |argument: &&[u8]| String::from_utf8_lossy(argument).to_lowercase();
-    ReportUse::Info { sections: arguments.iter().map(lower).collect() }
-}
 
 pub fn text(
     sections: &[String],
@@ -152,7 +157,7 @@ fn server(sources: &Sources<'_>) -> Fields {
         ("redis_git_dirty", "0".to_owned()),
         ("server_name", "mayfly".to_owned()),
         ("mayfly_version", VERSION.to_owned()),
-        ("redis_mode", appearance::mode(sources.view).to_owned()),
+        ("redis_mode", mode::mode(sources.view).to_owned()),
         ("os", process::operating_system()),
         ("arch_bits", usize::BITS.to_string()),
         ("monotonic_clock", "POSIX clock_gettime".to_owned()),
@@ -404,7 +409,7 @@ fn replication(sources: &Sources<'_>) -> Fields {
         Some(_) => "waiting-for-sync",
         None => "no-failover",
     };
-    let master = appearance::master(raft, sources.view);
+    let master = mode::master(raft, sources.view);
     let role = if raft.is_cut_off || master.is_some() { "slave" } else { "master" };
     let mut all =
         fields([("role", role.to_owned()), ("connected_slaves", replicas.len().to_string())]);
@@ -418,7 +423,7 @@ fn replication(sources: &Sources<'_>) -> Fields {
         let value = format!("ip={ip},port={port},state={state},offset={offset},lag={lag}");
         all.push((format!("slave{number}"), value));
     }
-    all.extend(super::export::fields(&sources.engine.replicas));
+    all.extend(replication::exports(&sources.engine.replicas));
     let source = replication::fields(sources.view);
     match master {
         Some(master) if source.is_empty() => all.extend(followed(master, commit_index)),

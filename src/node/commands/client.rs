@@ -3,8 +3,8 @@
 use std::io::Write;
 
 use super::{
-    Arguments, NodeView, Outcome, ReplyMode, Session, Wait, excerpt, failure, help, is_word,
-    subcommand, tracking, unknown_subcommand,
+    Arguments, NodeView, Outcome, Session, Wait, excerpt, failure, help, is_word, subcommand,
+    tracking, unknown_subcommand,
 };
 use crate::engine::command::{Handler, NodeCommand, spec};
 use crate::engine::error::CommandError;
@@ -13,6 +13,7 @@ use crate::engine::pubsub::Topic;
 use crate::engine::reply::{Protocol, Reply};
 use crate::node::runtime::mailbox::{ClientClass, KillFilter, KillReply, Survey};
 use crate::node::runtime::pause::Paused;
+use crate::node::session::ReplyMode;
 use crate::numbers::Millis;
 
 /// Sizes of a client's buffers, in bytes.

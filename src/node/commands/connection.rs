@@ -5,17 +5,16 @@ use std::sync::atomic::Ordering;
 
 use super::acl::deny_login;
 use super::client::checked_name;
-use super::{
-    Arguments, Face, NodeView, Outcome, REDIS_VERSION, ReplyMode, Session, appearance, excerpt,
-    failure, is_word,
-};
+use super::{Arguments, NodeView, Outcome, Session, excerpt, failure, is_word};
 use crate::engine::acl::DEFAULT_USER;
 use crate::engine::error::CommandError;
 use crate::engine::keyspace::database_among;
 use crate::engine::number::parse_integer;
 use crate::engine::reply::{Protocol, Reply};
+use crate::node::info::{REDIS_VERSION, mode};
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
+use crate::node::session::{Face, ReplyMode};
 
 const WRONG_PASSWORD: CommandError =
     CommandError::text("WRONGPASS invalid username-password pair or user is disabled.");
@@ -157,10 +156,10 @@ fn greet(session: &Session, view: &NodeView<'_>, reply: &mut Reply) {
     reply.bulk(b"id");
     reply.integer(session.id as i64);
     reply.bulk(b"mode");
-    reply.bulk(if is_data { appearance::mode(view).as_bytes() } else { b"sentinel" });
+    reply.bulk(if is_data { mode::mode(view).as_bytes() } else { b"sentinel" });
     if is_data {
         reply.bulk(b"role");
-        reply.bulk(appearance::role(view).as_bytes());
+        reply.bulk(mode::role(view).as_bytes());
     }
     reply.bulk(b"modules");
     reply.array(0);

@@ -3,13 +3,14 @@
 use std::fmt::Write;
 
 use super::{
-    Arguments, NodeView, Outcome, ReportUse, Session, excerpt, failure, help, report, statistics,
-    subcommand, unknown_subcommand,
+    Arguments, NodeView, Outcome, ReportUse, Session, excerpt, failure, help, report, subcommand,
+    unknown_subcommand,
 };
 use crate::engine::command::NodeCommand;
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
 use crate::node::host::clock::unix_seconds;
+use crate::node::info::statistics;
 use crate::node::stats::latency::{
     COMMAND, EVICTION_CYCLE, EXPIRE_CYCLE, Event, FAST_COMMAND, RAFT_COMMIT, SNAPSHOT_INSTALL,
 };

@@ -1,55 +1,9 @@
-//! REPLICAOF and SLAVEOF: the whole cluster follows another server, or ceases to. Also the fields
-//! of INFO about that.
+//! The fields of INFO replication about the source of an import, and about Redis replicas.
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::info::Fields;
-use super::{Arguments, NodeView, Outcome, is_word};
-use crate::config::raw;
-use crate::engine::error::CommandError;
-use crate::engine::import::{Phase, Source};
-use crate::engine::number::parse_integer;
-
-/// REPLICAOF. It goes through the log, so that all nodes know.
-pub fn replica_of(
-    arguments: Arguments<'_, '_>,
-    view: &NodeView<'_>,
-) -> Result<Outcome, CommandError> {
-    let [host, port] = arguments else { return Err(CommandError::Syntax) };
-    if let Some(refusal) = view.shared.state().refusal() {
-        return Err(CommandError::text(refusal));
-    }
-    let words = |words: &[&[u8]]| {
-        let command = std::iter::once(&b"raft.import"[..]).chain(words.iter().copied());
-        Ok(Outcome::ThroughLog(command.map(<[u8]>::to_vec).collect()))
-    };
-    if is_word(host, "NO") && is_word(port, "ONE") {
-        return words(&[b"STOP"]);
-    }
-    let number = parse_integer(port).filter(|port| (0..=65535).contains(port));
-    let number = number.ok_or(CommandError::text("ERR Invalid master port"))?;
-    let address = match host.contains(&b':') {
-        true => format!("[{}]:{number}", String::from_utf8_lossy(host)),
-        false => format!("{}:{number}", String::from_utf8_lossy(host)),
-    };
-    if address == view.shared.client_address || view.shared.importing.is_member(&address) {
-        return Err(CommandError::text(
-            "ERR that is a node of this cluster: REPLICAOF names a server to import from, and \
-             members join by RAFT.CLUSTER JOIN",
-        ));
-    }
-    let [user, password] = ["masteruser", "masterauth"].map(|name| view.settings.get(name));
-    let number = number.to_string();
-    words(&[b"FOLLOW", host, number.as_bytes(), user.as_bytes(), &raw::bytes(&password)])
-}
-
-/// The value of `replicaof` in CONFIG GET.
-pub fn followed(view: &NodeView<'_>) -> String {
-    let import = view.shared.importing.state();
-    import.source().map_or(String::new(), |Source { host, port, .. }| {
-        format!("{} {port}", String::from_utf8_lossy(host))
-    })
-}
+use super::{Fields, NodeView};
+use crate::engine::import::Phase;
 
 /// The fields of INFO about the source, with Redis's names where it has them. Tools wait for the
 /// end of an import by `master_link_status:up`, and compare `slave_repl_offset` with the offset of
@@ -93,4 +47,11 @@ pub fn fields(view: &NodeView<'_>) -> Fields {
         ("import_failure", text(&progress.failure)),
     ]);
     all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+/// The fields of INFO about these replicas. They are not among the `slave` fields, where a tool
+/// would take them for members that can lead.
+pub fn exports(replicas: &[String]) -> Fields {
+    let lines = replicas.iter().enumerate();
+    lines.map(|(number, line)| (format!("export{number}"), line.clone())).collect()
 }

@@ -22,13 +22,9 @@
 //! `cluster-enabled` ends the guessing: with `yes` or `no`, each client is told the same by HELLO,
 //! INFO, ROLE and CLUSTER.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use super::{Arguments, NodeView, Session, is_word};
 use crate::engine::command::{NodeCommand, lookup, resolve, spec};
 use crate::engine::error::CommandError;
-use crate::node::stats::report::RaftReport;
-use crate::raft::types::Member;
 
 /// Libraries that ask CLUSTER to find out whether there is one, by the names that they give. That
 /// of StackExchange.Redis may have a suffix.
@@ -38,34 +34,6 @@ const LIBRARIES: [&[u8]; 3] = [b"rueidis", b"valkey", b"SE.Redis"];
 const INSIGHT: &[u8] = b"redisinsight";
 
 const DISABLED: CommandError = CommandError::text("ERR This instance has cluster support disabled");
-
-/// Whether all clients are told that this is a node of Redis Cluster.
-pub fn is_of_cluster(view: &NodeView<'_>) -> bool {
-    view.settings.cluster_enabled() == Some(true)
-}
-
-/// The mode in HELLO and INFO.
-pub fn mode(view: &NodeView<'_>) -> &'static str {
-    if is_of_cluster(view) { "cluster" } else { "standalone" }
-}
-
-/// Whether followers call themselves replicas.
-fn has_replicas(view: &NodeView<'_>) -> bool {
-    is_of_cluster(view) || view.settings.get("follower-role") == "replica"
-}
-
-/// The role in HELLO. Clients look there for a node that takes writes, which every node does.
-pub fn role(view: &NodeView<'_>) -> &'static str {
-    let follows = has_replicas(view) && !view.shared.raft.leads.load(Relaxed);
-    if follows { "replica" } else { "master" }
-}
-
-/// The leader, if this node appears as its replica: CLUSTER shows followers as such.
-pub fn master<'a>(raft: &'a RaftReport, view: &NodeView<'_>) -> Option<&'a Member> {
-    let status = raft.status.as_ref().filter(|_| has_replicas(view))?;
-    let leader = status.leader_id.filter(|leader| *leader != status.id)?;
-    status.configuration.member(leader)
-}
 
 /// Remembers whether a CONFIG command, which may have been denied, asks for the databases.
 pub fn note_config(words: Arguments<'_, '_>, session: &mut Session) {

@@ -1,0 +1,113 @@
+//! The Pub/Sub subscriptions of one client.
+
+use std::collections::BTreeSet;
+
+use super::{Face, Session};
+use crate::engine::pubsub::Topic;
+use crate::engine::reply::{Protocol, Reply};
+
+/// The names that a client has subscribed to.
+#[derive(Clone, Debug, Default)]
+pub struct Subscriptions {
+    channels: BTreeSet<Vec<u8>>,
+    patterns: BTreeSet<Vec<u8>>,
+    shards: BTreeSet<Vec<u8>>,
+    /// Changes that the apply role does not know yet, oldest first.
+    changes: Vec<SubscriptionChange>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SubscriptionChange {
+    pub topic: Topic,
+    pub name: Vec<u8>,
+    pub subscribes: bool,
+}
+
+impl Subscriptions {
+    pub fn is_empty(&self) -> bool {
+        self.channels.is_empty() && self.patterns.is_empty() && self.shards.is_empty()
+    }
+
+    pub fn has(&self, topic: Topic, name: &[u8]) -> bool {
+        match topic {
+            Topic::Channel => self.channels.contains(name),
+            Topic::Pattern => self.patterns.contains(name),
+            Topic::Shard => self.shards.contains(name),
+        }
+    }
+
+    pub fn len(&self, topic: Topic) -> usize {
+        match topic {
+            Topic::Channel => self.channels.len(),
+            Topic::Pattern => self.patterns.len(),
+            Topic::Shard => self.shards.len(),
+        }
+    }
+
+    /// Ends all subscriptions.
+    pub fn clear(&mut self) {
+        for topic in [Topic::Channel, Topic::Pattern, Topic::Shard] {
+            for name in std::mem::take(self.of(topic)) {
+                self.note(topic, name, false);
+            }
+        }
+    }
+
+    pub fn take_changes(&mut self) -> Vec<SubscriptionChange> {
+        std::mem::take(&mut self.changes)
+    }
+
+    pub fn patterns(&self) -> impl Iterator<Item = &[u8]> {
+        self.patterns.iter().map(Vec::as_slice)
+    }
+
+    pub(crate) fn of(&mut self, topic: Topic) -> &mut BTreeSet<Vec<u8>> {
+        match topic {
+            Topic::Channel => &mut self.channels,
+            Topic::Pattern => &mut self.patterns,
+            Topic::Shard => &mut self.shards,
+        }
+    }
+
+    pub(crate) fn note(&mut self, topic: Topic, name: Vec<u8>, subscribes: bool) {
+        self.changes.push(SubscriptionChange { topic, name, subscribes });
+    }
+
+    /// The number that a confirmation shows. Redis counts channels and patterns together.
+    fn count(&self, topic: Topic) -> usize {
+        match topic {
+            Topic::Channel | Topic::Pattern => self.channels.len() + self.patterns.len(),
+            Topic::Shard => self.shards.len(),
+        }
+    }
+
+    pub(crate) fn confirm(&self, kind: &str, topic: Topic, name: Option<&[u8]>, reply: &mut Reply) {
+        reply.push(3);
+        reply.bulk(kind.as_bytes());
+        match name {
+            Some(name) => reply.bulk(name),
+            None => reply.null(),
+        }
+        reply.count(self.count(topic));
+    }
+}
+
+impl Session {
+    /// Whether its user may receive everything that it has subscribed to. The messages of the
+    /// discovery port are open to all.
+    pub fn is_allowed_to_listen(&self) -> bool {
+        let Subscriptions { channels, patterns, shards, .. } = &self.subscriptions;
+        if self.face == Face::Discovery {
+            return true;
+        }
+        let is_allowed = |name: &Vec<u8>| self.user.allows_channel(name, false);
+        channels.iter().chain(shards).all(is_allowed)
+            && patterns.iter().all(|pattern| self.user.allows_channel(pattern, true))
+    }
+
+    /// Whether the client has subscriptions in RESP2. It takes everything it gets for a message, so
+    /// it may send only a few commands.
+    pub fn only_listens(&self) -> bool {
+        self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty()
+    }
+}
