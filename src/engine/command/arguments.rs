@@ -1,5 +1,5 @@
-//! The arguments of commands for COMMAND DOCS. The row of a command has them as a text
-//! ([`CommandSpec::takes`]) of this form:
+//! Argument descriptions for COMMAND DOCS. Each command's row has them as a string
+//! ([`CommandSpec::takes`]) in this syntax:
 //!
 //! ```text
 //! arguments = argument...
@@ -47,7 +47,7 @@ static ARGUMENTS: LazyLock<BTreeMap<String, Vec<Argument>>> = LazyLock::new(|| {
     found
 });
 
-/// The arguments of a command by its full name, `container|name` for a subcommand.
+/// Looks up a command's arguments by its full name (`container|name` for a subcommand).
 pub fn arguments_of(name: &str) -> &'static [Argument] {
     ARGUMENTS.get(name).map_or(&[], Vec::as_slice)
 }
@@ -61,7 +61,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Reads arguments up to the end of the text, or up to and with a closing parenthesis.
+    /// Parses arguments up to the end of the text, or up to and including a closing parenthesis.
     fn arguments(&mut self) -> Vec<Argument> {
         let mut found = Vec::new();
         loop {
@@ -77,7 +77,7 @@ impl Reader {
         let start = self.rest;
         let mut last = self.word();
         let mut name = "";
-        // A name may hold a colon itself.
+        // A name may itself contain a colon.
         while self.takes(":") {
             name = &start[..start.len() - self.rest.len() - 1];
             last = self.word();
@@ -154,7 +154,7 @@ mod tests {
         assert_eq!((v.kind, v.deprecated_since), ("unix-time", Some("7")));
     }
 
-    /// A command that needs arguments has a description of them, and one that takes none has none.
+    /// A command has an argument description if it requires arguments, and none if it takes none.
     #[test]
     fn every_command_with_arguments_has_them_described() {
         let is_wrong = |name: &str, arity: i16, words: i16| {
@@ -170,7 +170,7 @@ mod tests {
                     wrong.push(name);
                 }
             }
-            // Commands that nodes send each other need no description.
+            // Internal commands need no description.
             let is_internal = spec.name.starts_with("raft.");
             if spec.subcommands.is_empty() && !is_internal && is_wrong(spec.name, spec.arity, 1) {
                 wrong.push(spec.name.to_owned());
@@ -179,7 +179,7 @@ mod tests {
         assert!(wrong.is_empty(), "{wrong:?}");
     }
 
-    /// Only a oneof and a block have parts. An argument that is a token has its word.
+    /// Only `oneof` and `block` arguments have children, and every token argument has a keyword.
     #[test]
     fn arguments_are_whole() {
         fn check(command: &str, argument: &Argument) {

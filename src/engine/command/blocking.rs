@@ -1,4 +1,4 @@
-//! Lets a command wait until it has something to reply with, and CLIENT UNBLOCK.
+//! Support for blocking commands, and CLIENT UNBLOCK.
 
 use std::collections::BTreeSet;
 
@@ -14,21 +14,22 @@ use crate::engine::value::{Kind, Value};
 use crate::level::Feature;
 use crate::numbers::Millis;
 
-/// The reason for which a command may wait.
+/// What a command can block on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Awaited {
     List,
     SortedSet,
-    /// Entries of a stream, if the client says BLOCK.
+    /// New stream entries, with BLOCK.
     Stream,
-    /// The end of a lock, if the client says WAIT.
+    /// The release of a lock, with WAIT.
     Lock,
-    /// Entries for a group, or the end of the group or its stream, if the client says BLOCK.
+    /// Entries for a consumer group, or the deletion of the group or its stream, with BLOCK.
     Group,
 }
 
 impl Awaited {
-    /// Whether a change that leaves `value` behind may end the wait. `None`: the key is gone.
+    /// Whether the client might be unblocked now that the key holds `value` (`None` if it was
+    /// deleted).
     pub fn may_be(self, value: Option<&Value>) -> bool {
         matches!(
             (self, value),
@@ -41,7 +42,7 @@ impl Awaited {
     }
 }
 
-/// The end of a wait that begins at `now_ms`, for a time-out in seconds; 0 is for ever.
+/// The deadline for a timeout in seconds that starts at `now_ms`. A timeout of 0 never expires.
 pub fn deadline_of_seconds(argument: &[u8], now_ms: Millis) -> Result<Millis, CommandError> {
     let seconds = parse_float(argument).filter(|seconds| !seconds.is_nan());
     let millis = seconds.map(|seconds| (seconds * 1000.0).ceil());
@@ -52,7 +53,7 @@ pub fn deadline_of_seconds(argument: &[u8], now_ms: Millis) -> Result<Millis, Co
     }
 }
 
-/// The same for a time-out in milliseconds.
+/// Like [`deadline_of_seconds`], for a timeout in milliseconds.
 pub fn deadline_of_millis(argument: &[u8], now_ms: Millis) -> Result<Millis, CommandError> {
     let millis = integer(argument);
     let millis =
@@ -74,8 +75,8 @@ fn deadline(millis: i64, now_ms: Millis) -> Result<Millis, CommandError> {
 const OUT_OF_RANGE: CommandError = CommandError::text("ERR timeout is out of range");
 
 impl Context<'_> {
-    /// Notes what the command is about to take, if its client has waited for it and it may have to
-    /// return.
+    /// If the command is being retried for a blocked client, records what it is about to pop, in
+    /// case that must be put back.
     #[inline]
     pub fn note_taken<K: Kind>(&mut self, key: &[u8], elements: impl FnOnce(&K) -> Elements) {
         if self.is_retry
@@ -87,9 +88,10 @@ impl Context<'_> {
         }
     }
 
-    /// Lets the client wait until one of `keys` changes. Then the command is run again with
-    /// `arguments`. Returns false if nothing may wait, as in a transaction: then the command has to
-    /// reply. Precondition: the command has changed nothing that it must not change again.
+    /// Blocks the client until one of `keys` changes, and then retries the command with
+    /// `arguments`. Returns false if blocking is not allowed, as in a transaction, in which case
+    /// the command must reply. Precondition: whatever the command has changed so far is safe to
+    /// repeat.
     pub fn wait_for(
         &mut self,
         keys: &[&[u8]],
@@ -119,7 +121,7 @@ impl Context<'_> {
     }
 }
 
-/// CLIENT UNBLOCK: ends the wait of a client of the node that sent the command.
+/// CLIENT UNBLOCK: unblocks a client on the node that sent the command.
 pub(super) fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let how = match arguments {
         [_] => Unserved::TimedOut,

@@ -57,7 +57,7 @@ const NAMES: [&str; 21] = [
 ];
 
 impl CommandSpec {
-    /// The categories of the row, or else of the group, and those that follow from flags.
+    /// The row's own categories, or else those of its group, plus the ones implied by its flags.
     pub fn categories(&self) -> Categories {
         let of_flags = [
             (Flags::READONLY, Categories::READ),
@@ -81,7 +81,7 @@ impl CommandSpec {
 
     fn categories_of_group(&self) -> Categories {
         match (self.docs.group, self.handler) {
-            // Only the subcommands of a container are in categories.
+            // A container has no categories; only its subcommands do.
             _ if !self.subcommands.is_empty() => Categories::empty(),
             ("generic" | "server", Handler::Engine(_)) => Categories::KEYSPACE,
             ("sorted-set", _) => Categories::SORTEDSET,

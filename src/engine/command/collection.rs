@@ -1,4 +1,4 @@
-//! Random picks and scans, for the commands of hashes and sets.
+//! Random sampling and scanning, shared by the hash and set commands.
 
 use indexmap::IndexSet;
 
@@ -9,25 +9,26 @@ use crate::engine::random::Random;
 use crate::engine::reply::Reply;
 use crate::hashing::SecretState;
 
-/// Redis's default for COUNT of a scan.
+/// Redis's default COUNT for a scan.
 const SCAN_COUNT: usize = 10;
 
-/// The most elements that a negative count may ask for. Redis has no bound and dies of it.
+/// The maximum number of elements that a negative count may request. Redis has no limit, and can be
+/// crashed this way.
 const REPEATED_PICKS_MAX: u64 = 1 << 24;
 
 const OUT_OF_RANGE: CommandError = CommandError::text("ERR value is out of range");
 
-/// How many random elements are wanted.
+/// The number of random elements requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Picks {
-    /// This many different elements, or all if there are fewer.
+    /// This many distinct elements, or all if there are fewer.
     Distinct(usize),
-    /// Exactly this many elements, each drawn from all.
+    /// Exactly this many elements, sampled with replacement.
     Repeated(usize),
 }
 
 impl Picks {
-    /// Reads the count of a command, which is negative for repeated picks.
+    /// Parses a count argument. A negative count allows repeats.
     pub fn parse(argument: &[u8]) -> Result<Self, CommandError> {
         let count = negatable(argument)?;
         if count < 0 && count.unsigned_abs() > REPEATED_PICKS_MAX {
@@ -37,7 +38,7 @@ impl Picks {
         Ok(if count < 0 { Self::Repeated(picks) } else { Self::Distinct(picks) })
     }
 
-    /// As [`Picks::parse`], for commands that reply with two strings for each pick.
+    /// Like [`Picks::parse`], for commands that return two strings per element.
     pub fn parse_pairs(argument: &[u8]) -> Result<Self, CommandError> {
         match Self::parse(argument)? {
             Self::Distinct(count) if count as u64 > i64::MAX as u64 / 2 => Err(OUT_OF_RANGE),
@@ -45,8 +46,8 @@ impl Picks {
         }
     }
 
-    /// The indices of the elements picked from `len`. Repeated picks are drawn on demand, and all
-    /// nodes must take all of them.
+    /// The indices of the elements picked out of `len`. Repeated picks are generated lazily, so
+    /// every node must consume the whole iterator.
     pub fn draw(self, random: &mut Random, len: usize) -> impl ExactSizeIterator<Item = usize> {
         let (count, distinct) = match self {
             Self::Repeated(count) => (count, None),
@@ -57,7 +58,7 @@ impl Picks {
 }
 
 fn draw_distinct(random: &mut Random, count: usize, len: usize) -> Vec<usize> {
-    // Drawing again is cheap while at least two thirds are not drawn yet.
+    // Rejection sampling is cheap while at least two thirds of the elements remain.
     if count < len / 3 {
         let mut picks = IndexSet::with_capacity_and_hasher(count, SecretState);
         while picks.len() < count {
@@ -75,7 +76,7 @@ fn draw_distinct(random: &mut Random, count: usize, len: usize) -> Vec<usize> {
     indices
 }
 
-/// MATCH and COUNT of a scan.
+/// The MATCH and COUNT options of a scan.
 pub struct ScanOptions<'a> {
     pub pattern: Option<&'a [u8]>,
     pub count: usize,
@@ -94,7 +95,8 @@ impl<'a> ScanOptions<'a> {
                     options.count = count;
                 }
                 [name, argument] if is_word(name, "MATCH") => {
-                    // `*` fits all members, even the empty one, which no other pattern fits.
+                    // `*` matches every member, including the empty one, which no other pattern
+                    // matches.
                     options.pattern = Some(argument).filter(|pattern| **pattern != *b"*");
                 }
                 _ => return Err(CommandError::Syntax),
@@ -104,8 +106,8 @@ impl<'a> ScanOptions<'a> {
     }
 }
 
-/// Reads a cursor: digits, which may follow a plus sign. Redis 7.0 also reads an empty cursor as 0,
-/// and lets a negative one wrap around. Later versions refuse both, as is done here.
+/// Parses a cursor: digits with an optional `+`. Redis 7.0 also treats an empty cursor as 0 and
+/// wraps a negative one. We reject both, as later versions do.
 pub fn parse_cursor(argument: &[u8]) -> Result<u64, CommandError> {
     let digits = argument.strip_prefix(b"+").unwrap_or(argument);
     let is_number = !digits.is_empty() && digits.iter().all(u8::is_ascii_digit);
@@ -115,7 +117,7 @@ pub fn parse_cursor(argument: &[u8]) -> Result<u64, CommandError> {
     value.filter(|_| is_number).ok_or(CommandError::text("ERR invalid cursor"))
 }
 
-/// The reply to a scan: the next cursor, and the strings found.
+/// Writes the reply to a scan: the next cursor and the strings found.
 pub fn write_scan<T: AsRef<[u8]>>(reply: &mut Reply, next: u64, found: &[T]) {
     reply.array(2);
     reply.bulk(itoa::Buffer::new().format(next).as_bytes());

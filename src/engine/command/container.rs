@@ -1,4 +1,4 @@
-//! Replies that all commands with subcommands share, whether the engine or the node runs them.
+//! Replies shared by all container commands, whether the engine or the node runs them.
 
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
@@ -10,7 +10,7 @@ pub fn help(reply: &mut Reply, container: &str, lines: &[&str]) {
     lines.iter().for_each(|line| reply.simple(line));
 }
 
-/// The error for a subcommand with too many words, or with unknown ones.
+/// The error for a subcommand with too many or unknown arguments.
 pub fn unknown_options(container: &str, subcommand: &str) -> CommandError {
     let text = format!(
         "ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {container} \

@@ -2,7 +2,7 @@
 //!
 //! Only work that is out of proportion to the arguments and the reply is listed here. Removing data
 //! is free, since each element can be removed only once. Estimates read keys without side effects,
-//! and return little for a command line that is going to fail.
+//! and return a small number for a command that is going to fail.
 
 use std::collections::BTreeSet;
 
@@ -15,19 +15,20 @@ use crate::engine::value::Value;
 use crate::engine::work::steps_of_bytes;
 use crate::glob;
 
-/// Computes steps from all words after the name of the command. Precondition: the arity is right.
+/// Estimates the steps from the command's arguments. Precondition: the arity has been checked.
 type Estimate = fn(&Context<'_>, &[&[u8]]) -> u64;
 
-/// How the work of a command is known.
+/// How the work of a command is determined.
 #[derive(Clone, Copy)]
 pub(in crate::engine) enum Cost {
-    /// It is proportional to the arguments and the reply.
+    /// The work is proportional to the arguments and the reply.
     Plain,
-    /// The handler reports it: a search in one value, which may stop early.
+    /// The handler reports the work. Used for searches within one value, which may stop early.
     Metered,
-    /// It is linear in the data, so only repeating the command can exceed the limit.
+    /// The work is linear in the data, so only repeating the command can exceed the limit.
     Linear(Estimate),
-    /// It is a product of arguments and data, so even a single command is checked.
+    /// The work is the product of argument count and data size, so even a single command is
+    /// checked.
     Product(Estimate),
     /// Like `Product`, but the estimate is only an upper bound. The handler reports the work.
     Bounded(Estimate),
@@ -134,7 +135,7 @@ fn bytes_of(words: &[&[u8]]) -> usize {
     words.iter().map(|word| word.len()).sum()
 }
 
-/// A count or an offset; 0 if the word is none.
+/// Parses a count or offset, or returns 0 if the argument is not one.
 fn size(word: &[u8]) -> usize {
     parse_integer(word).and_then(|number| usize::try_from(number).ok()).unwrap_or(0)
 }
@@ -144,13 +145,13 @@ fn counted<'a, 'b>(words: &'a [&'b [u8]]) -> &'a [&'b [u8]] {
     words[1..].get(..size(words[0])).unwrap_or_default()
 }
 
-/// Copying or looking up every element of a value.
+/// The cost of copying or looking up every element of a value.
 fn pass(context: &Context<'_>, key: &[u8]) -> u64 {
     let (elements, bytes) = measure(context, key);
     elements + steps_of_bytes(bytes)
 }
 
-/// Reading a string, which is faster than copying it.
+/// The cost of reading a string, which is cheaper than copying it.
 fn read(context: &Context<'_>, key: &[u8]) -> u64 {
     steps_of_bytes(measure(context, key).1) / 4
 }
@@ -159,7 +160,7 @@ fn key_count(context: &Context<'_>) -> u64 {
     context.keyspace.len(context.database) as u64
 }
 
-/// Hashing the keys of one segment of the table, to find their order.
+/// The cost of hashing the keys of one table segment in order to sort them.
 fn segment(context: &Context<'_>) -> u64 {
     let (keys, bytes) = context.keyspace.segment_load(context.database);
     keys as u64 / 6 + steps_of_bytes(bytes) / 8
@@ -168,7 +169,7 @@ fn segment(context: &Context<'_>) -> u64 {
 fn scan(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     let count = words[1..].chunks_exact(2).rfind(|pair| is_word(pair[0], "COUNT"));
     let count = count.map_or(10, |pair| size(pair[1]) as u64).min(key_count(context));
-    // A step covers another segment for every few hundred keys.
+    // A scan step covers one more segment for every few hundred keys.
     count / 2 + (1 + count / 512) * segment(context)
 }
 
@@ -187,7 +188,7 @@ fn flush(context: &Context<'_>, _: &[&[u8]]) -> u64 {
     databases * (2 + databases / 32) + watched * (8 + databases / 16)
 }
 
-/// A payload of a collection can hold an element in every other byte.
+/// A collection payload can hold one element per two bytes.
 fn restore(payload: &[u8]) -> u64 {
     let is_string = payload.first() == Some(&0);
     payload.len() as u64 / if is_string { 8 } else { 2 }
@@ -198,7 +199,7 @@ fn comparison(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     if words[1..].iter().any(is_of_digest) { read(context, words[0]) } else { 0 }
 }
 
-/// Padding a string with zeros up to `offset`.
+/// The cost of zero-padding a string up to `offset`.
 fn growth(context: &Context<'_>, key: &[u8], offset: usize) -> u64 {
     match offset {
         // Short padding is not worth a lookup, and a string cannot be longer than 512 MiB.
@@ -218,7 +219,8 @@ fn bitfield(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     growth(context, words[0], offsets.max().unwrap_or(0))
 }
 
-/// Converting a long double takes time in the square of its digits, including the exponent's zeros.
+/// Converting a long double is quadratic in its digits, including the zeros implied by the
+/// exponent.
 fn float(text: &[u8]) -> u64 {
     let mark = text.iter().take(6000).rposition(|byte| matches!(byte | 0x20, b'e' | b'p'));
     let exponent = mark.map_or(0, |at| {
@@ -228,7 +230,7 @@ fn float(text: &[u8]) -> u64 {
     (text.len() as u64 + exponent).min(5000).pow(2) / 2000
 }
 
-/// The increment is the last word, and a field of a hash comes before it.
+/// The increment is the last argument. For a hash, the field precedes it.
 fn floats(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     let of_old = match value(context, words[0]) {
         Some(Value::String(string)) => float(string.as_bytes(&mut Digits::default())),
@@ -247,12 +249,12 @@ fn increx(context: &Context<'_>, words: &[&[u8]]) -> u64 {
 
 fn lcs(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     let (a, b) = (measure(context, words[0]).1, measure(context, words[1]).1);
-    // The command refuses a larger table, but only after it has copied the strings.
+    // The command rejects a larger table, but only after copying the strings.
     let cells = (a + 1).saturating_mul(b + 1).min(super::string::VALUE_LEN_MAX / 4);
     cells as u64 / 32 + steps_of_bytes(a + b)
 }
 
-/// Finding an index: past whole chunks from the nearer end, then within one chunk.
+/// The cost of seeking to an index: skip whole chunks from the nearer end, then search one chunk.
 fn list_seek(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     let index = parse_integer(words[1]).map_or(0, i64::unsigned_abs);
     if index < 64 {
@@ -277,7 +279,7 @@ fn expired_fields(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     }
 }
 
-/// Each pick with a negative count walks through a compact encoding.
+/// With a negative count, each pick scans the compact encoding.
 fn picks(words: &[&[u8]]) -> u64 {
     let count = words.get(1).and_then(|count| parse_integer(count));
     count.map_or(0, |count| count.clamp(-(1 << 24), 0).unsigned_abs())
@@ -286,7 +288,7 @@ fn picks(words: &[&[u8]]) -> u64 {
 fn bitop(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     let lens = || words[2..].iter().map(|key| measure(context, key).1);
     let longest = lens().max().unwrap_or(0);
-    // AND clears the part of the result that lies beyond a shorter source.
+    // AND clears the part of the result beyond the end of a shorter source.
     let least = if is_word(words[0], "AND") { longest } else { 0 };
     steps_of_bytes(longest) + sum(lens().map(|len| steps_of_bytes(len.max(least)) / 4))
 }
@@ -304,7 +306,7 @@ fn pfadd(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     }
 }
 
-/// Reading the registers of HyperLogLogs.
+/// The cost of reading HyperLogLog registers.
 fn registers(context: &Context<'_>, keys: &[&[u8]]) -> u64 {
     keys.iter().map(|key| 5 + measure(context, key).1 as u64 / 32).sum()
 }

@@ -1,7 +1,7 @@
-//! COMMAND: the table of commands, as clients, proxies and scripts ask for it.
+//! COMMAND: describes the command table to clients, proxies and scripts.
 //!
-//! A script may store what it is told. So it is told of the commands of the cluster's level only,
-//! and a change of these facts about a released command needs a level.
+//! A script can store these replies. They therefore cover only the commands of the cluster's level,
+//! and changing the description of a released command requires a new level.
 
 use super::options::is_word;
 use super::table::{self, resolve};
@@ -11,8 +11,8 @@ use crate::engine::reply::Reply;
 use crate::glob::glob_match_nocase;
 use crate::level::Level;
 
-/// Answers a subcommand of COMMAND, or `command` itself. Returns `None` for those that have texts
-/// for people.
+/// Answers COMMAND or one of its subcommands. Returns `None` for the subcommands that return
+/// human-readable text.
 pub fn answer(
     name: &str,
     arguments: &[&[u8]],
@@ -58,7 +58,7 @@ pub fn find(name: &[u8], level: Level) -> Option<Found> {
     }
 }
 
-/// The command of this name, if the level has it.
+/// Looks up a command by name, if it exists at this level.
 pub(in crate::engine) fn known(name: &[u8], level: Level) -> Option<&'static CommandSpec> {
     lookup(name).map(spec).filter(|spec| spec.level <= level)
 }
@@ -68,7 +68,7 @@ pub fn all(level: Level) -> impl Iterator<Item = Found> {
     table::all().filter(move |spec| spec.level <= level).map(|spec| Found { spec, container: None })
 }
 
-/// The commands with these names, without unknown ones; all if no name is given.
+/// The named commands, skipping unknown ones, or all commands if `names` is empty.
 pub fn named(names: &[&[u8]], level: Level) -> Vec<Found> {
     match names {
         [] => all(level).collect(),
@@ -152,7 +152,7 @@ fn flag_names(flags: Flags) -> Vec<&'static str> {
     NAMES.iter().filter(|(flag, _)| flags.contains(*flag)).map(|(_, name)| *name).collect()
 }
 
-/// Writes the key specifications in the form of Redis 7.0.
+/// Writes the key specifications in Redis 7.0's format.
 fn write_key_specs(spec: &CommandSpec, reply: &mut Reply) {
     let specs = spec.key_specs();
     reply.set(specs.len());
@@ -220,7 +220,7 @@ fn get_keys(
     };
     let no_keys = || Err(CommandError::text("ERR The command has no key arguments"));
     let has_keys = |spec: &CommandSpec| {
-        // Commands of Pub/Sub have shard channels in the place of keys.
+        // Pub/Sub commands have shard channels instead of keys.
         let has_places = spec.keys != Keys::NONE && !spec.flags.contains(Flags::PUBSUB);
         has_places || spec.flags.contains(Flags::MOVABLE_KEYS)
     };
@@ -281,7 +281,7 @@ fn list(arguments: &[&[u8]], level: Level, reply: &mut Reply) -> Result<(), Comm
     Ok(())
 }
 
-/// The full names of the commands and subcommands that `fits` holds for.
+/// The full names of the commands and subcommands that satisfy `fits`.
 fn all_names(level: Level, fits: impl Fn(&str, &CommandSpec) -> bool) -> Vec<String> {
     let mut names = Vec::new();
     for command in all(level) {

@@ -1,6 +1,6 @@
-//! The keys of a command line: their places, and the use of each, in the form of Redis's key
-//! specifications (<https://redis.io/docs/latest/develop/reference/key-specs/>). Permissions on
-//! keys, tracking, COMMAND and COMMAND GETKEYSANDFLAGS ask here.
+//! Key specifications: where a command's keys are and how each is accessed, in Redis's model
+//! (<https://redis.io/docs/latest/develop/reference/key-specs/>). Used by ACL key permissions,
+//! client tracking, COMMAND and COMMAND GETKEYSANDFLAGS.
 
 use bitflags::bitflags;
 
@@ -8,17 +8,17 @@ use super::{CommandSpec, Flags, Keys};
 use crate::engine::number::parse_integer;
 
 bitflags! {
-    /// The use of a key: one of the first four, and the use of its value.
+    /// How a command accesses a key: one of the first four flags, plus what it does with the value.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct KeyAccess: u8 {
-        /// The command leaves the value as it is. It may change metadata.
+        /// The command does not modify the value, but may change metadata.
         const RO = 1;
         const RW = 1 << 1;
         /// The command replaces the value without reading it.
         const OW = 1 << 2;
         /// The command removes the key.
         const RM = 1 << 3;
-        /// The command returns or copies data of the value, or uses it otherwise.
+        /// The command returns, copies or otherwise uses the value's data.
         const ACCESS = 1 << 4;
         const UPDATE = 1 << 5;
         /// The command adds to the value, and neither changes nor removes data.
@@ -28,7 +28,7 @@ bitflags! {
 }
 
 impl KeyAccess {
-    /// In the words and the order of COMMAND GETKEYSANDFLAGS.
+    /// The flag names, in the order of COMMAND GETKEYSANDFLAGS.
     pub const NAMES: [(Self, &'static str); 8] = [
         (Self::RO, "RO"),
         (Self::RW, "RW"),
@@ -56,15 +56,15 @@ impl KeyAccess {
     }
 }
 
-/// Names for the usual uses of keys.
+/// Common combinations of access flags.
 pub(super) mod access {
     use super::KeyAccess;
 
-    /// Reads metadata, and no data of the value.
+    /// Reads only metadata.
     pub const LOOK: KeyAccess = KeyAccess::RO;
     pub const READ: KeyAccess = KeyAccess::RO.union(KeyAccess::ACCESS);
     pub const OVERWRITE: KeyAccess = KeyAccess::OW.union(KeyAccess::UPDATE);
-    /// Makes a key that is not there.
+    /// Creates a key that does not exist.
     pub const MAKE: KeyAccess = KeyAccess::OW.union(KeyAccess::INSERT);
     pub const REMOVE: KeyAccess = KeyAccess::RM.union(KeyAccess::DELETE);
     pub const READ_REMOVE: KeyAccess = REMOVE.union(KeyAccess::ACCESS);
@@ -76,52 +76,53 @@ pub(super) mod access {
     pub const DELETE: KeyAccess = KeyAccess::RW.union(KeyAccess::DELETE);
     /// Moves a part of the value to the client or elsewhere.
     pub const TAKE: KeyAccess = DELETE.union(KeyAccess::ACCESS);
-    /// Reads the value, and may keep a result beside it.
+    /// Reads the value, and may cache a result in it.
     pub const READ_AND_CACHE: KeyAccess = KeyAccess::RW.union(KeyAccess::ACCESS);
 }
 
-/// A place of keys in a command line.
+/// Describes one group of keys among a command's arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeySpec {
     pub begin: Begin,
     pub find: Find,
-    /// `None`: the words there are names of channels.
+    /// `None` if these arguments are channel names.
     pub access: Option<KeyAccess>,
-    /// The use depends on other words, and may be less.
+    /// The actual access depends on other arguments and may be narrower.
     pub is_variable: bool,
     /// The specification may miss keys.
     pub is_incomplete: bool,
 }
 
-/// The place of the first key.
+/// How to find the first key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begin {
     Index(i16),
-    /// Behind this word. The search begins at a position, which counts from the end if negative.
+    /// After this keyword. The search starts at the given position, counted from the end if
+    /// negative.
     Keyword(&'static str, i16),
     Unknown,
 }
 
-/// The places of the other keys.
+/// How to find the remaining keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Find {
-    /// Up to `last`, counted from the first one, or from the end if it is negative. If it is -1 a
-    /// limit above 1 says which part of the words that follow are keys.
+    /// Up to `last`, counted from the first key, or from the end if negative. If `last` is -1 and
+    /// `limit` is above 1, only the first `1 / limit` of the remaining arguments are keys.
     Range {
         last: i16,
         step: i16,
         limit: i16,
     },
-    /// The number of keys stands first, then the keys.
+    /// A key count, followed by the keys.
     Number,
-    /// The number of keys stands first, then the keys, each with a value behind it.
+    /// A key count, followed by key-value pairs.
     NumberOfPairs,
     Unknown,
 }
 
 const ONE: Find = Find::Range { last: 0, step: 1, limit: 0 };
 const TO_END: Find = Find::Range { last: -1, step: 1, limit: 0 };
-/// Half of the words, before as many ids.
+/// The first half of the remaining arguments. The second half holds ids.
 const HALF: Find = Find::Range { last: -1, step: 1, limit: 2 };
 
 impl KeySpec {
@@ -134,32 +135,32 @@ impl KeySpec {
         Self::new(Begin::Index(position), ONE, access)
     }
 
-    /// All words from a position on.
+    /// All arguments from a position on.
     pub const fn rest(position: i16, access: KeyAccess) -> Self {
         Self::new(Begin::Index(position), TO_END, access)
     }
 
-    /// The keys behind their number, which is at a position.
+    /// A key count at a position, followed by the keys.
     pub const fn counted(position: i16, access: KeyAccess) -> Self {
         Self::new(Begin::Index(position), Find::Number, access)
     }
 
-    /// The keys behind their number, each with a value behind it.
+    /// A key count at a position, followed by key-value pairs.
     pub const fn counted_pairs(position: i16, access: KeyAccess) -> Self {
         Self::new(Begin::Index(position), Find::NumberOfPairs, access)
     }
 
-    /// The key behind an option. The search for the option begins at a position.
+    /// The key after an option. The search for the option begins at `start`.
     pub const fn option(word: &'static str, start: i16, access: KeyAccess) -> Self {
         Self::new(Begin::Keyword(word, start), ONE, access)
     }
 
-    /// All words behind an option that comes last. The search begins at the end.
+    /// All arguments after a final option. The search begins at the end.
     pub const fn last_option(word: &'static str, access: KeyAccess) -> Self {
         Self::new(Begin::Keyword(word, -2), TO_END, access)
     }
 
-    /// The keys behind the word STREAMS, with as many ids behind them.
+    /// The keys after STREAMS, which are followed by as many ids.
     pub const fn streams(start: i16) -> Self {
         Self::new(Begin::Keyword("STREAMS", start), HALF, access::READ)
     }
@@ -169,7 +170,7 @@ impl KeySpec {
         Self::new(Begin::Unknown, Find::Unknown, access)
     }
 
-    /// Marks that the use depends on other words. `access` is the most.
+    /// Marks the access as dependent on other arguments. `access` is the widest case.
     pub const fn variable(mut self) -> Self {
         self.is_variable = true;
         self
@@ -180,14 +181,14 @@ impl KeySpec {
         self
     }
 
-    /// Adds the keys that are in this place of `argv`. Returns false if their number makes no
-    /// sense.
+    /// Adds the keys that this specification matches in `argv`. Returns false if the key count is
+    /// invalid.
     fn find_in(&self, argv: &[&[u8]], found: &mut Vec<(usize, KeyAccess)>) -> bool {
         let Some(access) = self.access else { return true };
         let argc = argv.len() as i64;
         let first = match self.begin {
             Begin::Index(index) => i64::from(index),
-            // Commands with such an option have a finder.
+            // These commands have a `KeyFinder` instead.
             Begin::Keyword(_, ..0) | Begin::Unknown => return true,
             Begin::Keyword(word, start) => {
                 let words = argv.iter().enumerate().skip(start as usize);
@@ -216,10 +217,10 @@ impl KeySpec {
     }
 }
 
-/// Finds the keys of a command line, with their uses, where specifications cannot.
+/// Finds a command's keys and their access flags when key specifications cannot.
 pub type KeyFinder = fn(&[&[u8]]) -> Vec<(usize, KeyAccess)>;
 
-/// The positions of the keys in `argv`, which starts with the name of the command, with their uses.
+/// The positions and access flags of the keys in `argv`, which starts with the command name.
 pub fn key_accesses(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
     let spec = argv.get(1).and_then(|name| spec.subcommand(name)).unwrap_or(spec);
     if let Some(find) = spec.key_finder {
@@ -239,7 +240,7 @@ pub fn keys_of(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<usize> {
 }
 
 impl CommandSpec {
-    /// The places of keys, as COMMAND shows them.
+    /// The key specifications, as COMMAND shows them.
     pub fn key_specs(&self) -> Vec<KeySpec> {
         match self.key_specs {
             [] => self.range().into_iter().collect(),
@@ -247,7 +248,7 @@ impl CommandSpec {
         }
     }
 
-    /// The one place of a command that has its keys in one range.
+    /// The single specification of a command whose keys form one range.
     fn range(&self) -> Option<KeySpec> {
         let Keys { first, last, step } = self.keys;
         if first <= 0 {
@@ -255,7 +256,7 @@ impl CommandSpec {
         }
         let last = if last < 0 { last } else { last - first };
         let access = match self.access {
-            // Shard channels are where keys would be.
+            // These positions hold shard channels rather than keys.
             _ if self.flags.contains(Flags::PUBSUB) => None,
             None if self.is_write() => Some(access::READ_UPDATE),
             None => Some(access::READ),

@@ -81,7 +81,7 @@ impl Lengths {
     }
 }
 
-/// `len` bytes that are equal in both strings, from the positions `a` and `b` on.
+/// A run of `len` bytes common to both strings, starting at positions `a` and `b`.
 #[derive(Clone, Copy)]
 struct Match {
     a: usize,
@@ -89,8 +89,8 @@ struct Match {
     len: usize,
 }
 
-/// The runs of bytes that make up the longest common subsequence, from the last to the first. If
-/// there are several, the choice is Redis's: it leaves out a byte of `b` rather than one of `a`.
+/// The runs that make up the longest common subsequence, last to first. Ties are broken as in
+/// Redis, by skipping a byte of `b` rather than of `a`.
 fn matches(a: &[u8], b: &[u8], lengths: &Lengths) -> Vec<Match> {
     let mut matches: Vec<Match> = Vec::new();
     let (mut i, mut j) = (a.len(), b.len());

@@ -1,12 +1,12 @@
-//! The command set: the facts on each command, and the code that runs it.
+//! The command set: the metadata and handler of each command.
 //!
-//! Each family module ends in its table, with a row ([`CommandSpec`]) for each command; [`table`]
-//! joins them. A row holds all facts on its command that other modules ask for, so that they need
-//! not name the command.
+//! Each family module ends with a table that has one row ([`CommandSpec`]) per command, and
+//! [`table`] joins these tables. A row holds everything that other modules need to know about its
+//! command, so that they do not have to match on command names.
 //!
-//! To add a command: write its handler and its row in the file of its family, its tests beside it,
-//! a line in `tests/formats/entries.txt` if it writes, and one in the grammar of the differential
-//! test. A command that came after the first release gives its level ([`CommandSpec::since`]).
+//! To add a command, put its handler and row in its family's file, with tests alongside. Add a line
+//! to the grammar of the differential test and, if it writes, to `tests/formats/entries.txt`. A
+//! command added after the first release must declare its level ([`CommandSpec::since`]).
 
 mod acl;
 mod administration;
@@ -103,8 +103,8 @@ pub use table::{
 };
 pub(in crate::engine) use table::{cost, is_heavy};
 
-/// The number of a command, which nodes send each other in place of its name. It never changes once
-/// it is released: see [`table`].
+/// The number that nodes exchange instead of a command's name. It never changes once released; see
+/// [`table`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CommandId(pub u16);
 
@@ -134,13 +134,13 @@ bitflags! {
         const NO_ASYNC_LOADING = 1 << 28;
         /// The command runs only if the configuration allows it. COMMAND does not show this flag.
         const PROTECTED = 1 << 29;
-        /// No flag of Redis: the command goes through the log although it changes no key.
+        /// Not a Redis flag: the command goes through the log even though it modifies no key.
         const LOGGED = 1 << 19;
     }
 }
 
-/// The positions of the keys in a command line, counted from 1 behind the name. `last` counts from
-/// the end if it is negative. All zero: no keys.
+/// The positions of a command's keys, where 1 is the first argument after the name. A negative
+/// `last` counts from the end. All zeros means no keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keys {
     pub first: i16,
@@ -154,24 +154,24 @@ impl Keys {
     pub const ALL: Self = Self { first: 1, last: -1, step: 1 };
 }
 
-/// Runs a command against the keyspace: writes its reply, or returns the error to reply with.
-/// `arguments` lacks the command's name; their number has been checked against the arity.
+/// Runs a command against the keyspace. Writes the reply, or returns the error to reply with.
+/// `arguments` excludes the command name, and the arity has already been checked.
 pub type EngineHandler = fn(&mut Context<'_>, &[&[u8]]) -> Result<(), CommandError>;
 
-/// The part of the program that runs a command.
+/// The component that runs a command.
 #[derive(Clone, Copy)]
 pub enum Handler {
-    /// The engine: through the log if the flags say WRITE or LOGGED, else against the state at a
-    /// read index.
+    /// The engine: through the log if the command has the WRITE or LOGGED flag, otherwise at a read
+    /// index.
     Engine(EngineHandler),
-    /// The node that holds the client, from what it knows of the connection and of itself.
+    /// The client's node, using only connection state and node-local state.
     Node(NodeCommand),
-    /// Both: the node keeps the queued commands and the state of the session, and sends through the
-    /// log what all nodes must know of it.
+    /// Both: the node keeps the session state and queued commands, and sends the replicated part
+    /// through the log.
     Session(SessionCommand),
 }
 
-/// Commands on the session of a client that also change replicated state, by their names.
+/// Session commands that also change replicated state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionCommand {
     Discard,
@@ -182,7 +182,7 @@ pub enum SessionCommand {
     Watch,
 }
 
-/// Commands that never enter the engine, by their names.
+/// Commands that never reach the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeCommand {
     Acl,
@@ -233,14 +233,14 @@ pub enum NodeCommand {
     Sync,
     Time,
     Unsubscribe,
-    /// Any command of Redis that has no meaning here.
+    /// Any Redis command that does not apply to Mayfly.
     Unsupported,
     Wait,
     Waitaof,
 }
 
 impl Flags {
-    /// Joins `flags`, for constants.
+    /// The union of `flags`, usable in constants.
     pub const fn of(flags: &[Self]) -> Self {
         let mut all = Self::empty();
         let mut position = 0;
@@ -254,68 +254,68 @@ impl Flags {
 
 /// Everything that a handler may use.
 pub struct Context<'a> {
-    /// All databases. Its clock, which decides expiry, is that of the entry being applied; for
-    /// reads, that of the last entry applied.
+    /// All databases. The keyspace clock, which determines expiry, is the time of the entry being
+    /// applied or, for a read, of the last applied entry.
     pub keyspace: &'a mut Keyspace,
     /// The database that the client has selected.
     pub database: u8,
     pub reply: &'a mut Reply,
-    /// Seeded by the entry: the same picks on every node.
+    /// Seeded from the log entry, so every node draws the same numbers.
     pub random: &'a mut Random,
-    /// The one string of RAFT.WRITE and RAFT.READ, outside of all databases.
+    /// The single string used by RAFT.WRITE and RAFT.READ, which is not in any database.
     pub register: &'a mut Vec<u8>,
-    /// The leader's clock for this command, since the Unix epoch; at least the keyspace's clock.
+    /// The leader's Unix time for this command. Never earlier than the keyspace clock.
     pub now_ms: Millis,
     /// The level of the cluster. Options of later levels are syntax errors.
     pub level: Level,
-    /// The session of the client, if the command may leave something behind for it.
+    /// The client's session, if the command may create session state.
     pub session: Option<SessionId>,
     /// The client of that session.
     pub(in crate::engine) caller: Option<Caller>,
     pub(in crate::engine) command: CommandId,
-    /// The user that each command of a script is checked for. `None`: they are not checked.
+    /// The user whose ACL applies to a script's commands, or `None` if they are not checked.
     pub(in crate::engine) user: Option<Arc<User>>,
-    /// The command comes from the source of an import, which has run it already.
+    /// The command comes from an import source, which has already run it.
     pub(in crate::engine) is_imported: bool,
-    /// The command has waited and is run again. It may go on waiting.
+    /// The command was blocked and is being retried. It may block again.
     pub(in crate::engine) is_retry: bool,
     /// The steps that the request has taken.
     pub(in crate::engine) work: Work,
-    /// The command has no reply yet, and its client waits.
+    /// The command has blocked its client instead of replying.
     pub(in crate::engine) waits: bool,
-    /// The new time at which a waiting command is run again. `None`: the time stays.
+    /// A new retry time for a blocked command, or `None` to keep the current one.
     pub(in crate::engine) next_try_ms: Option<Millis>,
-    /// What a command that has waited takes for its client.
+    /// What a retried command pops for its blocked client.
     pub(in crate::engine) taken: Option<Taken>,
     pub(in crate::engine) waiting: &'a mut BlockedClients,
-    /// The session of a command that has waited. Its locks may end with it.
+    /// The session of a retried command. Locks that the command acquires may be tied to it.
     pub(in crate::engine) waiter: Option<SessionId>,
     pub(in crate::engine) locks: &'a mut Locks,
     /// The users of the cluster.
     pub(in crate::engine) acl: &'a mut Arc<Acl>,
-    /// The clients of this node that subscribe: not replicated.
+    /// This node's Pub/Sub subscribers. Not replicated.
     pub(in crate::engine) subscribers: &'a mut Subscribers,
-    /// The clients of this node that track what they read: not replicated.
+    /// This node's client-side caching state. Not replicated.
     pub(in crate::engine) tracking: &'a mut Tracking,
-    /// The commands that scripts run or are denied: not replicated.
+    /// The commands that scripts run or are denied. Not replicated.
     pub(in crate::engine) witness: &'a mut ScriptLog,
     pub(in crate::engine) stats: &'a mut EngineStats,
-    /// The cached scripts and the libraries of functions.
+    /// The script cache and the function libraries.
     pub(in crate::engine) scripts: &'a mut Scripts,
-    /// The Lua states of this node: not replicated.
+    /// This node's Lua states. Not replicated.
     pub(in crate::engine) runtime: &'a mut Runtime,
     /// The member whose clients sent the batch.
     pub(in crate::engine) origin: MemberId,
-    /// The settings that all nodes share. Changed by `put_settings`.
+    /// The cluster-wide settings. Change them with `put_settings`.
     pub settings: &'a mut Settings,
     pub(in crate::engine) settings_changed: &'a mut bool,
-    /// The server that the cluster follows, if any. Code that changes this calls `follow_import`.
+    /// The import state. Call `follow_import` after changing it.
     pub(in crate::engine) import: &'a mut Import,
     pub(in crate::engine) import_changed: &'a mut bool,
     pub(in crate::engine) quarantine: &'a mut Quarantine,
     pub(in crate::engine) crash: &'a fn(Crash),
     pub(in crate::engine) checkpoints: &'a mut Checkpoints,
-    /// Set by a command, for the script that may have called it.
+    /// A failure that a command reports to the script that called it, if any.
     pub(in crate::engine) incident: &'a mut Option<Incident>,
     pub(in crate::engine) panics: &'a mut Panics,
     pub(in crate::engine) write_panics: &'a mut u64,
@@ -330,14 +330,14 @@ impl Context<'_> {
         self.follow_import();
     }
 
-    /// Reports an event of a key in the client's database. Precondition: the row of the command
-    /// names the event.
+    /// Raises a keyspace event in the client's database. Precondition: the command's row lists the
+    /// event.
     #[inline]
     pub fn notify(&self, class: EventClasses, event: &'static str, key: &[u8]) {
         self.notify_of(class, event, self.database, key);
     }
 
-    /// Reports an event of a key in any database, with the same precondition.
+    /// Like [`Context::notify`], in any database.
     #[inline]
     pub fn notify_of(&self, class: EventClasses, event: &'static str, database: u8, key: &[u8]) {
         debug_assert!(

@@ -5,7 +5,7 @@ use crate::engine::keyspace::database_among;
 use crate::engine::number::integer;
 use crate::numbers::Millis;
 
-/// Reads a number that can be negated. `i64::MIN` cannot, and has an error of its own.
+/// Parses a number that can be negated. `i64::MIN` cannot, and gets its own error.
 pub fn negatable(argument: &[u8]) -> Result<i64, CommandError> {
     match integer(argument)? {
         i64::MIN => Err(CommandError::text(
@@ -16,7 +16,7 @@ pub fn negatable(argument: &[u8]) -> Result<i64, CommandError> {
     }
 }
 
-/// Whether an argument is this word, in letters of any case. Precondition: `word` is in upper case.
+/// Whether an argument equals this keyword, ignoring case. Precondition: `word` is in upper case.
 #[inline]
 pub fn is_word(argument: &[u8], word: &str) -> bool {
     argument.eq_ignore_ascii_case(word.as_bytes())
@@ -25,17 +25,17 @@ pub fn is_word(argument: &[u8], word: &str) -> bool {
 const OUT_OF_RANGE: CommandError =
     CommandError::text("ERR value is out of range, value must between -2147483648 and 2147483647");
 
-/// Reads the number of a database.
+/// Parses a database number.
 pub fn database(argument: &[u8], count: usize) -> Result<u8, CommandError> {
     check_database(i32::try_from(integer(argument)?).map_err(|_| OUT_OF_RANGE)?, count)
 }
 
-/// Checks that `number` is that of one of `count` databases.
+/// Checks that `number` is a valid index for `count` databases.
 pub fn check_database(number: i32, count: usize) -> Result<u8, CommandError> {
     database_among(number, count).ok_or(CommandError::DatabaseOutOfRange)
 }
 
-/// The unit of a time, and the moment from which it counts.
+/// The unit of a time argument, and whether it is relative or absolute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimeForm {
     SecondsFromNow,
@@ -45,7 +45,7 @@ pub enum TimeForm {
 }
 
 impl TimeForm {
-    /// The form that the options of SET and GETEX name.
+    /// Maps an expiry option of SET or GETEX to its form.
     pub fn of_option(option: &[u8]) -> Option<Self> {
         match option {
             [b'E' | b'e', b'X' | b'x'] => Some(Self::SecondsFromNow),
@@ -56,7 +56,7 @@ impl TimeForm {
         }
     }
 
-    /// The time since the Unix epoch in milliseconds, which may be past or even negative.
+    /// Converts to Unix time in milliseconds. The result may be in the past, or even negative.
     pub fn absolute(
         self,
         argument: &[u8],
@@ -74,7 +74,7 @@ impl TimeForm {
         time.checked_mul(scale).and_then(|time| time.checked_add(base)).ok_or(invalid)
     }
 
-    /// As [`TimeForm::absolute`], but refuses a time that is not positive.
+    /// Like [`TimeForm::absolute`], but rejects a time that is not positive.
     pub fn deadline(
         self,
         argument: &[u8],

@@ -11,8 +11,8 @@ fn id(argument: &[u8]) -> Result<u64, CommandError> {
     u64::from_str_radix(digits, 16).map_err(|_| CommandError::Syntax)
 }
 
-/// `LIST`, `CLEAR [id]` and `RESUME` are for operators. `ADD id summary` is appended by a survivor
-/// when it recovers.
+/// `LIST`, `CLEAR [id]` and `RESUME` are for operators. A surviving node appends `ADD id summary`
+/// during recovery.
 fn quarantine(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let Context { quarantine, reply, origin, .. } = context;
     match arguments {

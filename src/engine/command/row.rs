@@ -1,7 +1,7 @@
-//! [`CommandSpec`], the row of a command: it holds all facts on the command, beside its code.
+//! [`CommandSpec`], a row of the command table: a command's handler and all its metadata.
 //!
-//! [`CommandSpec::engine`] and its kin take the facts that every command has. Methods add the
-//! others:
+//! Constructors such as [`CommandSpec::engine`] take the fields that every command has. Builder
+//! methods set the rest:
 //!
 //! ```text
 //! CommandSpec::engine("getset", 3, GROW_FAST, Keys::FIRST, getset,
@@ -16,9 +16,9 @@ use super::keys::{KeyAccess, KeyFinder, KeySpec};
 use super::{EngineHandler, Flags, Handler, Keys, NodeCommand, SessionCommand};
 use crate::level::Level;
 
-/// All facts on a command.
+/// A command's handler and metadata.
 ///
-/// The fields that each run of a command reads stand first, in one line of the cache.
+/// The fields that are read on every call come first, so that they share a cache line.
 #[repr(C, align(64))]
 pub struct CommandSpec {
     /// In lower case. A subcommand has only the part after `|`.
@@ -26,38 +26,39 @@ pub struct CommandSpec {
     pub handler: Handler,
     pub subcommands: &'static [CommandSpec],
     pub flags: Flags,
-    /// The number of words, with the name. If negative, the least number.
+    /// The argument count, including the name. A negative value is a minimum.
     pub arity: i16,
     pub keys: Keys,
-    /// The level of the cluster from which on the command can stand in the log.
+    /// The lowest cluster level at which the command may appear in the log.
     pub level: Level,
     pub docs: Docs,
-    /// The command is too short to be timed alone, as all with the flag FAST are.
+    /// The command is too fast to be timed individually. This is true of all FAST commands.
     pub is_brief: bool,
-    /// The command changes keys, and still reports `keymiss` for those that it does not find.
+    /// The command raises `keymiss` for missing keys even though it is a write.
     pub tells_misses: bool,
-    /// The command is for Redis itself and its tests.
+    /// The command is internal to Redis and its tests.
     pub is_of_system: bool,
-    /// The command changes keys, and still replies with what they hold.
+    /// The command returns stored data even though it is a write.
     returns_data: bool,
-    /// The command changes keys, and may allocate much more than the size of its arguments.
+    /// The command is a write that may allocate much more than the size of its arguments.
     amplifies: bool,
-    /// The options without which the command changes nothing. Empty: it needs none.
+    /// The command writes only if one of these options is given. Empty if there is no such
+    /// condition.
     changes_with: &'static [&'static str],
-    /// The use of each key. `None`: it follows from the flags.
+    /// How the keys are accessed, or `None` to derive this from the flags.
     pub(super) access: Option<KeyAccess>,
-    /// The places of the keys. Empty: `keys` has them, and `access` holds for all.
+    /// The key specifications. If empty, `keys` and `access` describe all keys.
     pub(super) key_specs: &'static [KeySpec],
     pub(super) key_finder: Option<KeyFinder>,
-    /// ACL categories. `None`: those of its group.
+    /// The ACL categories, or `None` to use those of the command's group.
     pub(super) own_categories: Option<Categories>,
     pub(in crate::engine) awaits: Option<Awaited>,
-    /// The words that name channels, for permissions on them.
+    /// Which arguments are channel names, for ACL checks.
     pub(in crate::engine) channels: Channels,
-    /// The arguments, in the form that [`super::arguments`] reads.
+    /// The argument description, in the syntax of [`super::arguments`].
     pub(super) arguments: &'static str,
-    /// The events that the command reports for keys, beside those of the keyspace (`new`,
-    /// `expired`).
+    /// The keyspace events that the command raises, excluding those raised by the keyspace itself
+    /// (`new`, `expired`).
     pub(super) events: &'static [&'static str],
     /// Hints for proxies and cluster clients.
     pub tips: &'static [&'static str],
@@ -66,7 +67,7 @@ pub struct CommandSpec {
 
 const _: () = assert!(std::mem::offset_of!(CommandSpec, docs) <= 64);
 
-/// The documentation that COMMAND DOCS gives.
+/// The documentation that COMMAND DOCS returns.
 pub struct Docs {
     pub group: &'static str,
     pub since: &'static str,
@@ -74,7 +75,7 @@ pub struct Docs {
     pub complexity: &'static str,
 }
 
-/// The words of a command line that name channels, on which the user needs permission.
+/// Which arguments are channel names that require ACL permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Channels {
     None,
@@ -82,14 +83,14 @@ pub(in crate::engine) enum Channels {
     One,
     /// All arguments.
     All,
-    /// All arguments, which are patterns. The user needs permission on each, word for word.
+    /// All arguments, as patterns. Each must match an allowed pattern literally.
     Patterns,
 }
 
-/// The successor of a command that is out of date.
+/// The replacement for a deprecated command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Superseded {
-    /// The version of Redis that brought it.
+    /// The Redis version that introduced the replacement.
     pub since: &'static str,
     pub replaced_by: &'static str,
 }
@@ -164,7 +165,7 @@ impl CommandSpec {
         Self::new(name, arity, flags, Handler::Node(command), docs)
     }
 
-    /// A command on the session of its client.
+    /// A command that acts on its client's session.
     pub const fn session(
         name: &'static str,
         arity: i16,
@@ -201,56 +202,57 @@ impl CommandSpec {
         self
     }
 
-    /// Sets the use of each key, if that is more or less than the flags say.
+    /// Sets how the keys are accessed, if the flags do not imply it.
     pub(super) const fn uses(mut self, access: KeyAccess) -> Self {
         self.access = Some(access);
         self
     }
 
-    /// Sets the places of the keys, each with its use: for keys of several places or uses.
+    /// Sets explicit key specifications, for keys in several ranges or with different access.
     pub(super) const fn keys_at(mut self, specs: &'static [KeySpec]) -> Self {
         self.key_specs = specs;
         self
     }
 
-    /// Sets a function that finds the keys. The specifications then only describe them.
+    /// Sets a function that finds the keys. The key specifications are then only descriptive.
     pub(super) const fn keys_by(mut self, finder: KeyFinder) -> Self {
         self.key_finder = Some(finder);
         self
     }
 
-    /// Sets the events that the command reports. In tests [`super::Context::notify`] checks them.
+    /// Sets the events that the command raises. In tests, [`super::Context::notify`] checks against
+    /// them.
     pub(super) const fn notifies(mut self, events: &'static [&'static str]) -> Self {
         self.events = events;
         self
     }
 
-    /// Sets the reason for which the client of the command may have to wait.
+    /// Sets what the command can block on.
     pub(super) const fn awaits(mut self, awaited: Awaited) -> Self {
         self.awaits = Some(awaited);
         self.flags = self.flags.union(Flags::BLOCKING);
         self
     }
 
-    /// Sets the words that name channels.
+    /// Sets which arguments are channel names.
     pub(super) const fn channels(mut self, channels: Channels) -> Self {
         self.channels = channels;
         self
     }
 
-    /// Lets a command that changes keys report `keymiss` for those that it does not find.
+    /// Makes a write command raise `keymiss` for missing keys.
     pub(super) const fn misses(mut self) -> Self {
         self.tells_misses = true;
         self
     }
 
-    /// Marks a command as short that lacks the flag FAST in Redis.
+    /// Marks a command as fast even though Redis does not flag it FAST.
     pub(super) const fn brief(mut self) -> Self {
         self.is_brief = true;
         self
     }
 
-    /// Sets the ACL categories in place of those of the group. Those that follow from flags stay.
+    /// Overrides the group's ACL categories. Categories implied by flags are kept.
     pub(super) const fn in_categories(mut self, categories: Categories) -> Self {
         self.own_categories = Some(categories);
         self
@@ -261,17 +263,17 @@ impl CommandSpec {
         self
     }
 
-    /// Sets the tip that equal calls may have different replies.
+    /// Adds the command tip for nondeterministic output.
     pub(super) const fn varies(self) -> Self {
         self.tips(&["nondeterministic_output"])
     }
 
-    /// Sets the tip that the parts of the reply come in any order.
+    /// Adds the command tip for nondeterministic output order.
     pub(super) const fn unordered(self) -> Self {
         self.tips(&["nondeterministic_output_order"])
     }
 
-    /// Names the successor, and the version of Redis that brought it.
+    /// Names the command's replacement, and the Redis version that introduced it.
     pub(super) const fn superseded(
         mut self,
         since: &'static str,
@@ -281,7 +283,7 @@ impl CommandSpec {
         self
     }
 
-    /// Marks a command that changes keys and replies with what they hold.
+    /// Marks a write command that also returns stored data.
     pub(super) const fn returns_data(mut self) -> Self {
         self.returns_data = true;
         self
@@ -294,8 +296,8 @@ impl CommandSpec {
         self
     }
 
-    /// Names the options of which the command needs one to change anything. Without them it runs as
-    /// a read, on the node that is asked alone.
+    /// Lists the options that make the command a write. Without any of them it runs as a read, only
+    /// on the client's node.
     pub(super) const fn changes_with(mut self, options: &'static [&'static str]) -> Self {
         self.changes_with = options;
         self
@@ -306,18 +308,18 @@ impl CommandSpec {
         self
     }
 
-    /// Sets the level. Commands without this are of the first release.
+    /// Sets the level that introduced the command. The default is level 1.
     pub(super) const fn since(mut self, level: Level) -> Self {
         self.level = level;
         self
     }
 
-    /// The subcommand of this name, in letters of any case.
+    /// Looks up a subcommand by name, ignoring case.
     pub fn subcommand(&self, name: &[u8]) -> Option<&'static CommandSpec> {
         self.subcommands.iter().find(|spec| spec.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// Whether the command runs code of its client, which can call any other command.
+    /// Whether the command runs client-supplied code, which can call any other command.
     #[inline]
     pub fn runs_script(&self) -> bool {
         self.flags.contains(Flags::NO_MANDATORY_KEYS)
@@ -330,13 +332,13 @@ impl CommandSpec {
             || self.subcommands.iter().any(|subcommand| subcommand.amplifies)
     }
 
-    /// The subcommands that clients can see. DEBUG hides its own, as in Redis: rules of ACL and
-    /// INFO treat them as arguments.
+    /// The subcommands that clients can see. As in Redis, DEBUG's are hidden: ACL rules and INFO
+    /// treat them as arguments.
     pub fn shown_subcommands(&self) -> &'static [CommandSpec] {
         if self.name == "debug" { &[] } else { self.subcommands }
     }
 
-    /// Whether the reply may be of any size.
+    /// Whether the reply can be arbitrarily large.
     #[inline]
     pub fn gives_data(&self) -> bool {
         self.flags.intersects(Flags::READONLY.union(Flags::NO_MANDATORY_KEYS)) || self.returns_data
@@ -346,16 +348,16 @@ impl CommandSpec {
         self.flags.contains(Flags::WRITE)
     }
 
-    /// Whether a command line that begins with this command and goes on with `next` may change
-    /// anything. Of a container, that depends on the subcommand.
+    /// Whether this command may write, given its first argument `next`. For a container, that
+    /// depends on the subcommand.
     pub fn writes(&self, next: Option<&&[u8]>) -> bool {
         let is_logged = |spec: &Self| spec.flags.intersects(Flags::WRITE.union(Flags::LOGGED));
         let subcommand = || next.and_then(|name| self.subcommand(name));
         is_logged(self) || subcommand().is_some_and(is_logged)
     }
 
-    /// Like [`CommandSpec::writes`], for a whole command line. A key or a value that reads like an
-    /// option counts as one.
+    /// Like [`CommandSpec::writes`], but considers all arguments. A key or value that looks like an
+    /// option is treated as one.
     pub fn changes(&self, words: &[&[u8]]) -> bool {
         let is_option = |word: &&[u8]| {
             self.changes_with.iter().any(|option| word.eq_ignore_ascii_case(option.as_bytes()))
@@ -364,46 +366,47 @@ impl CommandSpec {
             && (self.changes_with.is_empty() || words.iter().skip(2).any(is_option))
     }
 
-    /// Whether such a command line reads keys and changes none.
+    /// Whether this command, with first argument `next`, reads keys without modifying any.
     pub fn only_reads(&self, next: Option<&&[u8]>) -> bool {
         let spec = next.and_then(|name| self.subcommand(name)).unwrap_or(self);
         spec.flags.contains(Flags::READONLY)
     }
 
-    /// Whether the engine runs such a command line. It runs some subcommands of containers that the
-    /// node answers.
+    /// Whether the engine runs this command, given its first argument `next`. Some containers that
+    /// the node answers have subcommands that the engine runs.
     pub fn is_of_engine(&self, next: Option<&&[u8]>) -> bool {
         let is_engine = |spec: &Self| matches!(spec.handler, Handler::Engine(_));
         let subcommand = || next.and_then(|name| self.subcommand(name));
         is_engine(self) || subcommand().is_some_and(is_engine)
     }
 
-    /// Whether the client of such a command line may have to wait for its reply.
+    /// Whether this command may block its client.
     pub fn may_block(&self, words: &[&[u8]]) -> bool {
-        // The name of a key or a group may be BLOCK, too. Then the reply comes at once.
+        // A key or group named BLOCK is a harmless false positive: the reply just comes
+        // immediately.
         let says_block = || words.iter().skip(1).any(|word| word.eq_ignore_ascii_case(b"BLOCK"));
         let says =
             |word: &str| words.iter().skip(4).any(|it| it.eq_ignore_ascii_case(word.as_bytes()));
         match self.awaits {
             None => false,
             Some(Awaited::List | Awaited::SortedSet) => true,
-            // A lock that ends with the connection needs the session of the client, as a wait does.
+            // Like blocking, ONCLOSE needs the client's session.
             Some(Awaited::Lock) => says("WAIT") || says("ONCLOSE"),
             Some(Awaited::Stream | Awaited::Group) => says_block(),
         }
     }
 
-    /// Whether locks may end with the session of a client that has sent the command.
+    /// Whether the command can acquire locks that are tied to the client's session.
     pub fn may_lock(&self) -> bool {
         self.awaits == Some(Awaited::Lock)
     }
 
-    /// Whether the command, or a subcommand, reports this event.
+    /// Whether the command or one of its subcommands raises this event.
     pub(super) fn has_event(&self, event: &str) -> bool {
         self.events.contains(&event) || self.subcommands.iter().any(|it| it.has_event(event))
     }
 
-    /// Whether the command takes `argc` words, with its name.
+    /// Whether `argc`, which includes the name, satisfies the arity.
     pub fn accepts(&self, argc: usize) -> bool {
         let wanted = usize::from(self.arity.unsigned_abs());
         if self.arity < 0 { argc >= wanted } else { argc == wanted }

@@ -1,7 +1,7 @@
-//! Joins the tables of all families and finds commands in them.
+//! The command table: joins the tables of all families, and looks up commands.
 //!
-//! Commands are numbered in the order of their levels, then of their names. The commands of a level
-//! are fixed by its release, and those of a new level come behind them, so released numbers stay.
+//! Commands are numbered by level and then by name. A level's commands are frozen when it is
+//! released, and later levels come after them, so released ids never change.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -58,30 +58,29 @@ static FAMILIES: &[&[CommandSpec]] = &[
     transaction::COMMANDS,
 ];
 
-/// No command has a longer name; longer words are not looked up.
+/// The maximum length of a command name. Longer names are not looked up.
 const NAME_LEN_MAX: usize = 24;
 
-/// At most a quarter full with 256 commands, so that most names are found at their first slot.
+/// With 256 commands the table is a quarter full, so most lookups hit the first slot.
 const SLOTS: usize = 1024;
 const SLOT_EMPTY: u16 = u16::MAX;
 
 struct Table {
-    /// By id: the position of a command is its id.
+    /// Indexed by command id.
     specs: Vec<&'static CommandSpec>,
-    /// By id.
+    /// Indexed by command id.
     traits: Vec<Traits>,
-    /// The commands and subcommands that are counted apart: each command at its id, and all
-    /// subcommands behind them.
+    /// Everything that has its own statistics: each command at its id, followed by all subcommands.
     stats: Vec<(&'static CommandSpec, Option<&'static CommandSpec>)>,
-    /// Ids by the hash of the name in lower case, with linear probing.
+    /// A hash table from lower-case name to id, with linear probing.
     slots: [u16; SLOTS],
     fingerprint: u64,
 }
 
-/// Facts that are derived from a specification once.
+/// Properties precomputed from a [`CommandSpec`].
 #[derive(Clone, Copy)]
 struct Traits {
-    /// The position of its first subcommand in `stats`; 0 without any.
+    /// The position of the first subcommand in `stats`, or 0 if there are none.
     subcommands_at: u16,
     is_brief: bool,
     cost: Cost,
@@ -128,9 +127,9 @@ fn traits_of(
     (traits, stats)
 }
 
-/// The first slot for a name: a hash of its length and of two words of it, which may overlap, in
-/// lower case. That may also change bytes that are no letters. It does no harm, since the
-/// comparison that follows is exact.
+/// The first slot to probe for a name. Hashes the length and two possibly overlapping machine
+/// words, after a cheap case fold. The fold can also alter non-letters, which is harmless because
+/// the final comparison is exact.
 #[inline]
 fn slot_of(name: &[u8]) -> usize {
     let word = |at: usize, len: usize| {
@@ -156,7 +155,7 @@ pub fn command_count() -> usize {
     TABLE.specs.len()
 }
 
-/// The command of this name, in letters of any case.
+/// Looks up a command by name, ignoring case.
 #[inline]
 pub fn lookup(name: &[u8]) -> Option<CommandId> {
     if name.len() > NAME_LEN_MAX {
@@ -182,7 +181,7 @@ pub fn spec(id: CommandId) -> &'static CommandSpec {
     TABLE.specs[usize::from(id.0)]
 }
 
-/// Whether the command is so short that reading the clock for it alone is not worthwhile.
+/// Whether the command is too fast to be worth timing individually.
 #[inline]
 pub fn brief(id: CommandId) -> bool {
     TABLE.traits[usize::from(id.0)].is_brief
@@ -193,13 +192,13 @@ pub(in crate::engine) fn cost(id: CommandId) -> Cost {
     TABLE.traits[usize::from(id.0)].cost
 }
 
-/// Whether even a single such command can exceed a budget of memory or work.
+/// Whether a single call of this command can exceed a memory or work budget.
 #[inline]
 pub(in crate::engine) fn is_heavy(id: CommandId) -> bool {
     TABLE.traits[usize::from(id.0)].is_heavy
 }
 
-/// The slot in which a command line is counted: that of its subcommand, if it has a known one.
+/// The statistics slot for a command, or for its subcommand if `next` names one.
 #[inline(always)]
 pub fn stat_slot(id: CommandId, next: Option<&&[u8]>) -> u16 {
     match TABLE.traits[usize::from(id.0)].subcommands_at {
@@ -229,26 +228,26 @@ pub fn stat_name(slot: usize) -> String {
     }
 }
 
-/// All commands, by their ids.
+/// All commands, in id order.
 pub fn all() -> impl Iterator<Item = &'static CommandSpec> {
     TABLE.specs.iter().copied()
 }
 
-/// The hash of the names of the commands of the first level. Nodes with different ones must not
-/// send each other numbers of commands. For commands of later levels, the level itself is enough.
+/// A hash of the level-1 command names. Nodes with different fingerprints must not exchange command
+/// ids. For later commands, comparing levels is enough.
 pub fn fingerprint() -> u64 {
     TABLE.fingerprint
 }
 
-/// The command or subcommand of a full name, as in `config|get`.
+/// Looks up a command or subcommand by its full name, such as `config|get`.
 pub fn named(name: &str) -> Option<&'static CommandSpec> {
     let (command, subcommand) = name.split_once('|').unwrap_or((name, ""));
     let command = spec(lookup(command.as_bytes())?);
     if subcommand.is_empty() { Some(command) } else { command.subcommand(subcommand.as_bytes()) }
 }
 
-/// The subcommand that `arguments` name, or `spec` itself, with the remaining arguments. Their
-/// number has been checked.
+/// Returns the subcommand that `arguments` names, or `spec` itself, with the remaining arguments.
+/// The result's arity has been checked.
 #[inline]
 pub fn resolve<'a, 'b>(
     spec: &'static CommandSpec,

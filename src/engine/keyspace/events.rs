@@ -23,7 +23,7 @@ pub(super) struct Events {
 /// Modified keys, regardless of database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changed {
-    /// Any key may have changed.
+    /// Records that any key may have changed.
     pub is_all: bool,
     pub keys: Vec<SmallBytes>,
 }

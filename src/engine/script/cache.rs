@@ -1,4 +1,4 @@
-//! The scripts that are known by their SHA1, which is replicated state, with the libraries.
+//! The script cache, keyed by SHA1, and the function libraries. Both are replicated state.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use super::library::Libraries;
 use super::shebang::ScriptFlags;
 use crate::limits::{SCRIPT_CACHE_BYTES_MAX, SCRIPTS_OF_EVAL_MAX};
 
-/// The value of each byte as a hexadecimal digit, or a mark.
+/// Maps each byte to its value as a hexadecimal digit, or to a sentinel.
 const VALUES: [u8; 256] = {
     let mut values = [NO_DIGIT; 256];
     let mut digit = 0;
@@ -32,10 +32,10 @@ impl Sha {
         Self(Sha1::digest(source).into())
     }
 
-    /// How many digits its name has.
+    /// The length of a SHA1 in hexadecimal digits.
     pub const DIGITS: usize = 40;
 
-    /// 40 hexadecimal digits of either case.
+    /// Parses 40 hexadecimal digits of either case.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let mut sha = [0; 20];
         if text.len() != Self::DIGITS {
@@ -57,12 +57,12 @@ impl fmt::Display for Sha {
     }
 }
 
-/// The command that has brought a script into the cache.
+/// The command that added a script to the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ScriptOrigin {
-    /// EVAL: the script may be dropped when there are too many.
+    /// EVAL: the script can be evicted.
     Eval,
-    /// SCRIPT LOAD: it stays until SCRIPT FLUSH.
+    /// SCRIPT LOAD: the script stays until SCRIPT FLUSH.
     Load,
 }
 
@@ -71,12 +71,12 @@ pub struct Script {
     pub source: Arc<[u8]>,
     pub flags: ScriptFlags,
     pub origin: ScriptOrigin,
-    /// When it was last run or loaded, as [`Scripts::uses`] counts.
+    /// The value of [`Scripts::uses`] when the script was last run or loaded.
     pub used: u64,
 }
 
-/// Scripts: at most [`SCRIPT_CACHE_BYTES_MAX`], and [`SCRIPTS_OF_EVAL_MAX`] scripts that EVAL has
-/// brought, of which the least recently used goes.
+/// The script cache. It holds at most [`SCRIPT_CACHE_BYTES_MAX`] bytes, and at most
+/// [`SCRIPTS_OF_EVAL_MAX`] scripts added by EVAL, which are evicted in LRU order.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Scripts {
     by_sha: BTreeMap<Sha, Script>,
@@ -86,7 +86,7 @@ pub struct Scripts {
     pub libraries: Libraries,
 }
 
-/// Bytes that a script counts beside its source.
+/// Accounted overhead of a script, in addition to its source.
 const OVERHEAD: usize = 256;
 
 impl Scripts {
@@ -94,7 +94,7 @@ impl Scripts {
         self.by_sha.get(sha)
     }
 
-    /// The script, which is marked as used if `notes`.
+    /// Looks up a script, and marks it as used if `notes` is set.
     pub fn touch(&mut self, sha: &Sha, notes: bool) -> Option<&Script> {
         let script = self.by_sha.get_mut(sha)?;
         if notes {
@@ -104,7 +104,7 @@ impl Scripts {
         Some(script)
     }
 
-    /// Lets a known script stay until SCRIPT FLUSH. Returns false when it is unknown.
+    /// Pins a cached script until SCRIPT FLUSH. Returns false if it is not cached.
     pub fn keep(&mut self, sha: &Sha) -> bool {
         let Some(script) = self.by_sha.get_mut(sha) else { return false };
         if script.origin == ScriptOrigin::Eval {
@@ -114,8 +114,8 @@ impl Scripts {
         true
     }
 
-    /// Adds a script that is not known. Returns false when there is no room even without those that
-    /// EVAL has brought.
+    /// Adds a script that is not cached yet. Returns false if it would not fit even after evicting
+    /// all EVAL scripts.
     pub fn insert(
         &mut self,
         sha: Sha,
@@ -136,7 +136,7 @@ impl Scripts {
         self.put(sha, script)
     }
 
-    /// Puts a script back as it was. Returns false if it was there.
+    /// Restores a script unchanged. Returns false if it is already cached.
     pub fn restore(&mut self, sha: Sha, script: Script) -> bool {
         self.put(sha, script)
     }
@@ -176,12 +176,12 @@ impl Scripts {
         self.by_sha.is_empty()
     }
 
-    /// Bytes that all scripts count, with their overhead.
+    /// The accounted size of all scripts.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// How often a script was used.
+    /// The total number of script uses, which serves as the LRU clock.
     pub fn uses(&self) -> u64 {
         self.uses
     }

@@ -1,4 +1,4 @@
-//! The commands that a script runs.
+//! Runs commands on behalf of a script.
 
 use std::ops::Range;
 
@@ -20,19 +20,19 @@ use crate::engine::work::{Scope, Work, steps_of_bytes};
 use crate::level::Feature;
 use crate::limits::SCRIPT_MEMORY_MAX;
 
-/// The charge for a command, in instructions, beside its work in the VM. That is less than its time
-/// is worth: scripts that delete by a pattern run millions of commands.
+/// Instructions charged per command, in addition to its work in the VM. This is deliberately below
+/// its real cost, because scripts that delete by pattern run millions of commands.
 const COMMAND_COST: u64 = 10;
 const COMMAND_COST_AT_FIRST: u64 = 100;
 
-/// The words of a command that its own charge covers, and the charge for each further one.
+/// The number of arguments included in a command's base charge, and the charge for each extra one.
 const ARGS_INCLUDED: usize = 5;
 const ARG_COST: u64 = 3;
 
-/// The capacity that a buffer keeps.
+/// The maximum buffer capacity retained between scripts.
 const BUFFER_KEPT: usize = 4096;
 
-/// Empty buffers that a script leaves to the next one.
+/// Empty buffers, reused from one script to the next.
 #[derive(Default)]
 pub struct Buffers {
     reply: Vec<u8>,
@@ -43,44 +43,44 @@ pub struct Buffers {
 /// A command that has run.
 #[derive(Clone, Copy)]
 struct Recorded {
-    /// The end of its reply among the recorded ones.
+    /// The end offset of its reply in the recorded replies.
     end: usize,
-    /// The steps of its work. They cannot be computed again, since the keys have changed.
+    /// Its work in steps. This cannot be recomputed, since the keys have changed.
     steps: u64,
 }
 
-/// Runs commands for one script, and keeps their replies in case the script has to begin anew.
+/// Runs commands for one script, and records their replies in case the script must be restarted.
 pub struct Caller<'a, 'b> {
     context: &'a mut Context<'b>,
-    /// The database that the script has selected, for itself alone.
+    /// The database that the script has selected. This does not affect its client.
     database: u8,
     read_only: bool,
-    /// The cluster has a level at which a command never runs twice for one call, nor after a limit
-    /// has ended the run.
+    /// Whether the cluster's level guarantees that a call never runs its command twice, or after a
+    /// limit has stopped the run.
     runs_once: bool,
-    /// Memory is above its limit: commands that may take more are refused until the script has
-    /// written.
+    /// Memory is over the limit, so commands that may allocate are rejected unless the script has
+    /// already written.
     refuses_growth: bool,
     reply: Reply,
-    /// The replies so far, while the script may have to begin anew, and where each ends.
+    /// The replies so far and where each ends, recorded while a restart is still possible.
     recorded: Vec<u8>,
     ends: Vec<Recorded>,
-    /// How many of these replies the script has been given again.
+    /// The number of recorded replies that have been replayed.
     replayed: usize,
-    /// Where the last reply is, if it is a recorded one.
+    /// The range of the last reply, if it was replayed.
     given_again: Option<Range<usize>>,
     records: bool,
     recorded_max: usize,
     has_checkpoint: bool,
     /// The script's share of the headroom, as of its start.
     share_bytes: usize,
-    /// Why a command has ended the script for good.
+    /// Why a command has aborted the script permanently.
     abort: Option<Stop>,
-    /// The script has got a reply that differs from node to node.
+    /// Whether the script has received a reply that differs between nodes.
     has_own_reply: bool,
-    /// The cluster has a level at which a script pays for the work of its commands.
+    /// Whether the cluster's level charges scripts for the work of their commands.
     pays_for_work: bool,
-    /// The work of the request before the script.
+    /// The work that the request had done before the script started.
     outer_work: Work,
 }
 
@@ -126,13 +126,13 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
     }
 
-    /// Returns true if the script may change the state. Below level 3 every script may, since its
-    /// reads draw from the entry's random numbers.
+    /// Whether the script may change replicated state. Below level 3 every script may, because its
+    /// reads consume the log entry's random numbers.
     pub fn may_write(&self) -> bool {
         !self.read_only || !self.context.level.has(Feature::WholeScripts)
     }
 
-    /// Why a command has ended the script. Running it again in a fresh state would not help.
+    /// Why a command has aborted the script. Retrying in a fresh state would not help.
     pub fn abort(&self) -> Option<Stop> {
         self.abort
     }
@@ -150,8 +150,8 @@ impl<'a, 'b> Caller<'a, 'b> {
             buffer.shrink_to(BUFFER_KEPT);
             buffer
         }
-        // A transaction counts only what is the same on all nodes. That excludes instructions of
-        // Lua unless they reach the limit, and scripts that one node alone may end.
+        // A transaction is charged only for work that is the same on all nodes. That excludes Lua
+        // instructions unless they hit the limit, and scripts that a single node may kill.
         if self.has_checkpoint {
             let context = &self.context;
             let steps = if is_stopped { context.work_left() } else { context.work.spent() };
@@ -170,14 +170,14 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
     }
 
-    /// Lets the script begin anew. What it has replied, behind `start`, is dropped.
+    /// Prepares to restart the script, dropping any reply it has written after `start`.
     pub fn restart(&mut self, start: usize) {
         self.context.reply.truncate(start);
         self.database = self.context.database;
         self.replayed = 0;
     }
 
-    /// Records no further replies, since the script will not begin anew again.
+    /// Stops recording replies, since the script will not be restarted again.
     pub fn stop_recording(&mut self) {
         self.records = false;
     }
@@ -186,8 +186,8 @@ impl<'a, 'b> Caller<'a, 'b> {
         self.context
     }
 
-    /// The command of this name, if the cluster is at its level. Nodes of a former release do not
-    /// know the others, and a script must get the same answers on all nodes.
+    /// Looks up a command, if it exists at the cluster's level. Older nodes do not know later
+    /// commands, and a script must get the same answers on all nodes.
     pub fn find(&self, name: &[u8]) -> Option<CommandId> {
         lookup(name).filter(|id| spec(*id).level <= self.context.level)
     }
@@ -213,13 +213,13 @@ impl<'a, 'b> Caller<'a, 'b> {
         write(&mut self.reply);
     }
 
-    /// Runs a command, or gives its recorded reply again: see [`Caller::reply`].
+    /// Runs a command or replays its recorded reply. [`Caller::reply`] returns the result.
     pub fn run(&mut self, host: &Host, words: &[&[u8]]) -> mlua::Result<()> {
         if let Some(stop) = self.abort {
             return Err(host.stop(stop));
         }
-        // The script's handler of errors runs even then. In the fresh state there may be no error,
-        // and the reply to a command of the handler would go to another one.
+        // A script's error handler still runs after a limit has stopped it. The retry in a fresh
+        // state may not fail, and would then replay the handler's replies to the wrong commands.
         if self.records
             && self.runs_once
             && let Some(stop) = host.stopped()
@@ -243,7 +243,8 @@ impl<'a, 'b> Caller<'a, 'b> {
             Ok((id, _)) if self.pays_for_work => self.estimate(id, &words[1..]),
             _ => 0,
         };
-        // If the kept state cannot pay, the command has not run, and a fresh state runs it.
+        // If the kept state cannot afford this, the command is not run until the retry in a fresh
+        // state.
         host.charge(estimated)?;
         self.context.work.add(estimated);
         let spent = self.context.work.spent();
@@ -262,7 +263,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         if !self.runs_once {
             host.charge(reply_cost)?;
         }
-        // Recorded before a limit can end the run: the command must not run again.
+        // Record the reply before a limit can stop the run, so that the command is not run twice.
         if self.records {
             self.recorded.extend_from_slice(&self.reply.buffer);
             self.ends.push(Recorded { end: self.recorded.len(), steps: estimated + metered });
@@ -277,14 +278,14 @@ impl<'a, 'b> Caller<'a, 'b> {
         Ok(())
     }
 
-    /// Why the last command ends the script, if it does.
+    /// Why the last command aborts the script, if it does.
     #[inline]
     fn find_abort(&mut self) -> Option<Stop> {
         let failure = self.context.checkpoints.failure().filter(|_| self.has_checkpoint);
         match (self.context.incident.take(), failure) {
             (None, None) => self.reply.has_overflowed().then_some(Stop::Budget),
             (Some(Incident::Panic), None) if self.has_checkpoint => {
-                // The panic was in a read, but it undoes the writes of the script.
+                // The panic occurred in a read, but it rolls back the script's writes.
                 self.context.count_panic_in_write();
                 Some(Stop::Panic)
             }
@@ -293,8 +294,8 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
     }
 
-    /// Repeats what a command did to the run itself: its charge, and the choice of a database.
-    /// Nodes differ in how many replies they give again, so a script must not notice.
+    /// Replays a command's effects on the script itself: its charge and any SELECT. Nodes differ in
+    /// how many replies they replay, so this must be invisible to the script.
     fn repeat(&mut self, host: &Host, words: &[&[u8]]) -> mlua::Result<()> {
         let is_exact = self.context.level.has(Feature::WholeScripts);
         let was_refused = is_exact && self.reply().starts_with(b"-");
@@ -353,7 +354,7 @@ impl<'a, 'b> Caller<'a, 'b> {
                 } else {
                     context.call(&command, reply);
                 }
-                // From here on a limit may end the script on some nodes only.
+                // From here on, a limit might stop the script on some nodes but not on others.
                 if self.has_checkpoint && matches!(resolved.name, "idletime" | "freq") {
                     (self.has_own_reply, self.has_checkpoint) = (true, false);
                     context.commit();
@@ -373,7 +374,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         Ok(())
     }
 
-    /// A script that has written goes on: to stop it half-way would be worse.
+    /// A script that has already written may continue, since stopping it halfway would be worse.
     fn check_growth(&mut self, spec: &CommandSpec) -> Result<(), CommandError> {
         if spec.flags.contains(Flags::DENYOOM) {
             return Err(CommandError::OutOfMemory);
@@ -382,7 +383,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         Ok(())
     }
 
-    /// Answers commands about connections, as far as the answer is the same on every node.
+    /// Answers connection commands whose reply is the same on every node.
     fn answer(
         &mut self,
         command: NodeCommand,
@@ -431,7 +432,8 @@ fn cost_of(reply: &[u8]) -> u64 {
     reply.len() as u64 / 16
 }
 
-/// Whether a script may run a command at all: every command of every script passes here.
+/// Checks whether a script may run a command at all. Every command of every script passes through
+/// here.
 pub fn check_call(
     context: &mut Context<'_>,
     (id, spec): (CommandId, &CommandSpec),

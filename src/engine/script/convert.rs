@@ -1,5 +1,5 @@
-//! Turns replies of commands into values of Lua, and values of Lua into replies, as
-//! <https://redis.io/docs/latest/develop/programmability/lua-api/#data-type-conversion> says.
+//! Converts between command replies and Lua values, as specified in
+//! <https://redis.io/docs/latest/develop/programmability/lua-api/#data-type-conversion>.
 
 use mlua::{Function, Lua, Table, Value};
 
@@ -8,11 +8,11 @@ use crate::engine::number::parse_integer;
 use crate::engine::reply::{Protocol, Reply};
 use crate::sys;
 
-/// A table that is nested deeper cannot be a reply.
+/// The maximum nesting depth of a table returned as a reply.
 const DEPTH_MAX: usize = 1000;
 
-/// The value of the first reply in `bytes`, which is removed from them. Precondition: a [`Reply`]
-/// wrote them.
+/// Converts the first reply in `bytes` and advances past it. Precondition: a [`Reply`] wrote the
+/// bytes.
 pub fn value_of(lua: &Lua, bytes: &mut &[u8]) -> mlua::Result<Value> {
     let kind = bytes[0];
     let line = line(bytes);
@@ -86,20 +86,20 @@ fn text<'a>(bytes: &mut &'a [u8], len: usize) -> &'a [u8] {
     text
 }
 
-/// Lua writes numbers with 14 digits, so integers below this have no exponent.
+/// Lua prints numbers with 14 digits, so integers below this have no exponent.
 const PLAIN_INTEGERS: f64 = 1e14;
 
 /// Metered work for printing any other number.
 const FLOAT_WORK: usize = 100;
 
-/// Returns the number as an integer if Lua prints both alike, which excludes -0.
+/// Returns the number as an integer if both print the same in Lua. This excludes -0.
 pub fn plain_integer(number: f64) -> Option<i64> {
     let integer = number as i64;
     let is_same = (integer as f64).to_bits() == number.to_bits();
     (is_same && number.abs() < PLAIN_INTEGERS).then_some(integer)
 }
 
-/// A double as `%.17g` prints it, which is how numbers become arguments of commands.
+/// Formats a double like `%.17g`, which is how numbers become command arguments.
 pub fn format_number(out: &mut Vec<u8>, number: f64) {
     if let Some(integer) = plain_integer(number) {
         return out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
@@ -133,11 +133,11 @@ pub fn format_number(out: &mut Vec<u8>, number: f64) {
 pub struct Writer<'a> {
     pub reply: &'a mut Reply,
     pub host: &'a Host,
-    /// Gives the keys of a table in order.
+    /// Returns the keys of a table in order.
     pub keys_of: &'a Function,
 }
 
-/// The reply that a table stands for.
+/// The reply type that a table represents.
 enum Tagged {
     Error(Vec<u8>),
     Status(mlua::String),
@@ -162,7 +162,7 @@ impl Tagged {
 }
 
 impl Writer<'_> {
-    /// The text of the error that the script returns, if it is one.
+    /// The error text, if the script's return value is an error reply.
     pub fn error_of(value: &Value) -> mlua::Result<Option<Vec<u8>>> {
         let Value::Table(table) = value else { return Ok(None) };
         Ok(match tag_of(table)? {
@@ -243,7 +243,7 @@ impl Writer<'_> {
     }
 }
 
-/// As C casts a double to an integer of 64 bits on x86.
+/// Converts like a C cast from double to a 64-bit integer on x86.
 pub fn truncate(number: f64) -> i64 {
     let range = -9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0;
     if range.contains(&number) { number as i64 } else { i64::MIN }

@@ -1,5 +1,5 @@
-//! The way from a script to the commands: [`Bridge`] brings values, here they become
-//! words of commands, and replies become values.
+//! The fast path from scripts to commands. Turns the values from [`Bridge`] into command arguments,
+//! and replies back into values.
 
 use mlua::{Function, Lua, Table};
 use smallvec::SmallVec;
@@ -12,14 +12,14 @@ use crate::engine::number::parse_integer;
 use crate::engine::reply::{Protocol, Reply};
 use crate::sys::{Bridge, End, Service, Token};
 
-/// The functions of the table `redis` that the bridge leads to, by their numbers there.
+/// The functions of the `redis` table that use the bridge, indexed by their bridge number.
 const FUNCTIONS: [&str; 3] = ["call", "pcall", "acl_check_cmd"];
 pub const CALL: u8 = 0;
 const ASK: u8 = 2;
 
-/// Runs before the prelude in the state that is kept. A function of the host has no code to dump,
-/// and is no body of a coroutine; one of Lua, as the first release has it in a fresh state, is
-/// both. So scripts that ask for that are left to a fresh state.
+/// Runs before the prelude in the kept state. A host function cannot be dumped or used as a
+/// coroutine body, but the Lua function that the first release uses in a fresh state can. Scripts
+/// that try either are therefore retried in a fresh state.
 const BEFORE_PRELUDE: &str = "
 local give_up = ...
 local create, pcall = coroutine.create, pcall
@@ -29,18 +29,18 @@ function coroutine.create(body)
     return done and thread or give_up()
 end";
 
-/// What a state has for it.
+/// A Lua state's entry points for the fast path.
 pub struct Direct {
     bridge: Bridge,
-    /// Functions of Lua that run a script, and a function of a library.
+    /// Lua functions that run a script and a library function, respectively.
     enter: Function,
     enter_library: Function,
-    /// The callback of the library that was called last.
+    /// Returns the library callback that was called last.
     last_called: Function,
     failure: Function,
 }
 
-/// Readies the state that is kept. Called before the prelude.
+/// Prepares the kept state. Called before the prelude.
 pub fn prepare(lua: &Lua, host: &Host) -> mlua::Result<()> {
     let host = host.clone();
     let give_up =
@@ -49,7 +49,7 @@ pub fn prepare(lua: &Lua, host: &Host) -> mlua::Result<()> {
 }
 
 impl Direct {
-    /// Takes the parts that the prelude and the environment of libraries have for it.
+    /// Collects the entry points exported by the prelude and the library environment.
     pub fn new(lua: &Lua, api: &Table, prelude: &Table, library: &Table) -> mlua::Result<Self> {
         let (bridge, functions) = Bridge::new::<{ FUNCTIONS.len() }>(lua)?;
         let redis: Table = prelude.get("redis")?;
@@ -65,7 +65,7 @@ impl Direct {
         })
     }
 
-    /// Runs a script, or the function of this name of a library, and writes its reply.
+    /// Runs a script, or the named function of a library, and writes its reply.
     pub fn run(
         &self,
         lua: &Lua,
@@ -90,7 +90,7 @@ impl Direct {
         Ok(end)
     }
 
-    /// The callback of the library that was called last, if it came to that.
+    /// The library callback that was called last, if any.
     pub fn last_called(&self) -> mlua::Result<Option<Function>> {
         self.last_called.call(())
     }
@@ -100,15 +100,15 @@ impl Direct {
 pub struct Exchange<'r, 'a, 'b> {
     caller: &'r mut Caller<'a, 'b>,
     host: &'r Host,
-    /// The place in the reply to the last command of what is given next.
+    /// Read offset into the last command's reply.
     at: usize,
     step: Step,
-    /// Instructions to charge for the result, if all of it is taken. How much is taken of another
-    /// one depends on the order of its keys, which may differ from node to node.
+    /// Instructions to charge for the result once all of it has been accepted. A partial result is
+    /// not charged, because how far it got depends on key order, which may differ between nodes.
     owed: u64,
 }
 
-/// What is given next of a reply that is a table with a name for its value in Lua.
+/// What to emit next for a reply that becomes a tagged table in Lua.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Value,
@@ -120,7 +120,7 @@ enum Step {
     FailureText,
     Ignores,
     Ignored,
-    /// A text with a format.
+    /// A verbatim string.
     Format,
     FormatText,
     String,
@@ -131,7 +131,7 @@ const NO_ARGUMENTS: &str = "ERR Please specify at least one argument for this re
 const BAD_ARGUMENT: &str = "ERR Lua redis lib command arguments must be strings or integers";
 const NO_COMMAND: &str = "ERR Invalid command passed to redis.acl_check_cmd()";
 
-/// Ends a script, whose client gets the reason from the host.
+/// Aborts a script. The host supplies the actual reason to the client.
 const STOPPED: &str = "ERR stopped";
 
 impl<'r, 'a, 'b> Exchange<'r, 'a, 'b> {
@@ -164,7 +164,7 @@ impl<'r, 'a, 'b> Exchange<'r, 'a, 'b> {
         }
     }
 
-    /// The words of a command with numbers among them.
+    /// Runs a command whose arguments include numbers.
     fn run_with_numbers(&mut self, function: u8, arguments: &[Token<'_>]) {
         // Strings are not copied: the same long one may be passed thousands of times.
         let (mut blob, mut ends) = (Vec::new(), SmallVec::<[usize; 8]>::new());
@@ -188,8 +188,8 @@ impl<'r, 'a, 'b> Exchange<'r, 'a, 'b> {
 
 impl Service for Exchange<'_, '_, '_> {
     fn call(&mut self, function: u8, arguments: &[Token<'_>], is_deep: bool) -> bool {
-        // The state that is kept may let a script go deeper than a fresh one, where it would then
-        // not meet the commands that it has run here.
+        // The kept state may allow deeper recursion than a fresh one, and a retry would then never
+        // reach the commands already run here.
         if is_deep && self.host.leaves_doubts() {
             self.host.stop(Stop::Memory);
             self.refuse(STOPPED);
@@ -269,14 +269,14 @@ impl Service for Exchange<'_, '_, '_> {
     }
 }
 
-/// The first three bytes of a text with a format.
+/// The three-byte format of a verbatim string.
 fn format_of(reply: &[u8]) -> &[u8] {
     let start = memchr::memchr(b'\n', reply).map_or(reply.len(), |end| end + 1);
     let text = &reply[start..];
     &text[..text.len().min(3)]
 }
 
-/// The value at the start of a reply without its tag, or the beginning of a table, and its length.
+/// The first token of a reply (an untagged value or the start of a table) and its length.
 fn first_token(reply: &[u8]) -> (Token<'_>, usize) {
     let end = memchr::memchr(b'\n', reply).expect("invariant: a whole reply");
     let line = &reply[1..end - 1];

@@ -8,7 +8,7 @@ use super::lib;
 use super::vm::PRELUDE_NAME;
 use crate::sys;
 
-/// The message of Lua when an allocation fails.
+/// Lua's message for a failed allocation.
 const NO_MEMORY: &str = "not enough memory";
 
 pub fn is_memory(error: &Error) -> bool {
@@ -19,8 +19,8 @@ pub fn is_memory(error: &Error) -> bool {
     }
 }
 
-/// Whether the error ends the script: an allocation has failed, or a state that leaves doubts has
-/// reached a depth that is not the same in a fresh one.
+/// Whether the error aborts the script: either an allocation failed, or the kept state hit a depth
+/// limit that may differ in a fresh state.
 pub fn is_final(host: &Host, raised: &Value) -> bool {
     if let Value::String(text) = raised {
         sys::lua::count(text.as_bytes().len() / 16);
@@ -33,13 +33,13 @@ pub fn is_final(host: &Host, raised: &Value) -> bool {
     }
 }
 
-/// Whether a message of Lua tells of too many calls within each other.
+/// Whether a Lua error message is about excessive nesting.
 pub fn is_about_depth(message: &[u8]) -> bool {
     let known = ["stack overflow", "error in error handling", "too many syntax levels"];
     known.iter().any(|text| memchr::memmem::find(message, text.as_bytes()).is_some())
 }
 
-/// Turns the error that ended a script into a table with its text and the place where it arose.
+/// Converts the error that ended a script into a table with its text and source position.
 pub fn failure(lua: &Lua, error: Value) -> mlua::Result<Table> {
     if let Some(host) = lua.app_data_ref::<Host>()
         && is_final(&host, &error)
@@ -66,7 +66,7 @@ pub fn failure(lua: &Lua, error: Value) -> mlua::Result<Table> {
             failure.raw_set("trace", trace)?;
             break;
         }
-        // Each tail call is a level.
+        // Each tail call counts as a stack level.
         sys::lua::spend(20)?;
         level += 1;
     }

@@ -12,8 +12,8 @@ const NO_NAME: CommandError = CommandError::text(
      one character long",
 );
 
-/// FCALL and FCALL_RO. The library is run anew for each call, so a value that a function leaves in
-/// a local variable of the library does not last.
+/// FCALL and FCALL_RO. The library is re-run for each call, so its local variables do not persist
+/// between calls.
 pub fn fcall(context: &mut Context<'_>, words: Arguments<'_, '_>, is_ro: bool) -> Outcome {
     let found = context.scripts.libraries.function(words[0]);
     let (library, function) = found.ok_or(CommandError::text("ERR Function not found"))?;
@@ -44,7 +44,7 @@ pub fn load_library(context: &mut Context<'_>, code: &[u8], replaces: bool) -> O
     Ok(())
 }
 
-/// The name that the code gives its library.
+/// The library name declared in the code.
 fn name_of(code: &[u8]) -> Result<String, CommandError> {
     let head = shebang::of_library(code)?;
     let Some(name) = head.name.filter(|name| is_name(name)) else { return Err(NO_NAME) };
@@ -55,7 +55,7 @@ fn name_of(code: &[u8]) -> Result<String, CommandError> {
     Ok(String::from_utf8_lossy(name).into_owned())
 }
 
-/// Runs the code and returns its library, without adding it to the others.
+/// Runs the code and returns its library, without registering it.
 fn read_library(context: &mut Context<'_>, code: &[u8]) -> Result<Library, CommandError> {
     let name = name_of(code)?;
     let job = Job::Library { sha: Sha::of(code), source: code };
@@ -64,7 +64,7 @@ fn read_library(context: &mut Context<'_>, code: &[u8]) -> Result<Library, Comma
     Library::new(&name, code, functions).ok_or(none)
 }
 
-/// The libraries in a payload of FUNCTION DUMP.
+/// The libraries in a FUNCTION DUMP payload.
 fn read_payload(context: &mut Context<'_>, payload: &[u8]) -> Result<Libraries, CommandError> {
     let codes = rdb::at_level(payload, context.level)
         .and_then(|payload| rdb::load_libraries_within(payload, context.room().bytes()));
@@ -80,7 +80,7 @@ fn read_payload(context: &mut Context<'_>, payload: &[u8]) -> Result<Libraries, 
     Ok(libraries)
 }
 
-/// The treatment of the present libraries when others are restored.
+/// What FUNCTION RESTORE does with the existing libraries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestorePolicy {
     Flush,
@@ -88,7 +88,7 @@ pub enum RestorePolicy {
     Replace,
 }
 
-/// FUNCTION RESTORE: all of the payload or nothing.
+/// FUNCTION RESTORE. Restores either the whole payload or nothing.
 pub fn restore(context: &mut Context<'_>, payload: &[u8], policy: RestorePolicy) -> Outcome {
     let restored = read_payload(context, payload)?;
     let mut all = match policy {

@@ -1,5 +1,5 @@
-//! The state that a state of Lua and the host share about the running script: its limits, its
-//! random numbers, its clock.
+//! The state shared between Lua and the host for the running script: its limits, random numbers and
+//! clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
@@ -8,7 +8,7 @@ use crate::engine::reply::Protocol;
 use crate::numbers::Millis;
 use crate::sys;
 
-/// Why a script was ended.
+/// Why a script was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stop {
     #[error("ERR Script was stopped: it has run for too many instructions")]
@@ -23,45 +23,46 @@ pub enum Stop {
     Panic,
 }
 
-/// The script that runs.
+/// The running script.
 #[derive(Clone, Copy, Debug)]
 pub struct Running {
     pub is_of_library: bool,
-    /// Only a script that cannot change the state may be ended by one node alone.
+    /// A single node may kill a script only if it cannot change replicated state.
     pub may_write: bool,
 }
 
-/// Is called again and again while a script runs, and then with `None`. Returns whether to end it.
+/// Called periodically while a script runs, and with `None` afterwards. Returns whether to kill the
+/// script.
 pub type Look = fn(Option<Running>) -> bool;
 
-/// Handles share the same state.
+/// A handle to the shared state. Clones refer to the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Host(Arc<State>);
 
-/// One thread uses it at a time, so the order of these accesses is the program's.
+/// Only one thread uses this at a time, so the atomics need no ordering.
 #[derive(Debug, Default)]
 struct State {
-    /// Instructions that are left.
+    /// The remaining instruction budget.
     left: AtomicU64,
-    /// Units of metered work that count as one of them.
+    /// Units of metered work per instruction.
     work_per_step: AtomicU64,
     stopped: AtomicU8,
     /// The state of `math.random`: 48 bits.
     random: AtomicU64,
     now_ms: AtomicU64,
-    /// The protocol that `redis.setresp` has chosen.
+    /// The protocol selected by `redis.setresp`.
     is_resp3: AtomicBool,
-    /// Whether a script that reaches the depth limit of the stack runs again in a fresh state.
+    /// Whether a script that hits the stack depth limit is retried in a fresh state.
     leaves_doubts: AtomicBool,
     /// The script has logged something.
     has_logged: AtomicBool,
     is_of_library: AtomicBool,
     may_write: AtomicBool,
-    /// Bytes of the errors that the host has raised since the last collection.
+    /// The size of the errors raised by the host since the last garbage collection.
     error_bytes: AtomicUsize,
 }
 
-/// At this price, the default limit allows for 200 MB of errors.
+/// At this rate, the default limit allows 200 MB of errors.
 const WORK_PER_ERROR_BYTE: usize = 5;
 
 /// Source: POSIX, `lrand48`.
@@ -71,7 +72,7 @@ const MASK: u64 = (1 << 48) - 1;
 const SEED_LOW: u64 = 0x330e;
 
 impl Host {
-    /// A script begins.
+    /// Resets the state for a new script.
     pub fn begin(&self, instructions: u64, seed: u64, now_ms: Millis) {
         self.0.left.store(instructions, Ordering::Relaxed);
         self.0.stopped.store(0, Ordering::Relaxed);
@@ -85,7 +86,7 @@ impl Host {
         self.0.may_write.store(running.may_write, Ordering::Relaxed);
     }
 
-    /// Shows the script to the node, which may end it.
+    /// Reports the running script to the node, which may kill it.
     pub fn show(&self, look: Look) -> mlua::Result<()> {
         let is_of_library = self.0.is_of_library.load(Ordering::Relaxed);
         let may_write = self.0.may_write.load(Ordering::Relaxed);
@@ -93,7 +94,7 @@ impl Host {
         if is_killed { Err(self.stop(Stop::Killed)) } else { Ok(()) }
     }
 
-    /// The protocol of the replies that the script is given.
+    /// The protocol of the replies that the script receives.
     pub fn protocol(&self) -> Protocol {
         match self.0.is_resp3.load(Ordering::Relaxed) {
             true => Protocol::Resp3,
@@ -105,8 +106,8 @@ impl Host {
         self.0.is_resp3.store(protocol == Protocol::Resp3, Ordering::Relaxed);
     }
 
-    /// From here on, a script is not to be ended here if the place might differ from that in a
-    /// fresh state.
+    /// From now on, retry a script in a fresh state instead of failing it, whenever the point of
+    /// failure might differ there.
     pub fn leave_doubts(&self) {
         self.0.leaves_doubts.store(true, Ordering::Relaxed);
     }
@@ -130,12 +131,12 @@ impl Host {
         self.0.now_ms.load(Ordering::Relaxed)
     }
 
-    /// The instructions that are left.
+    /// The remaining instruction budget.
     pub fn left(&self) -> u64 {
         self.0.left.load(Ordering::Relaxed)
     }
 
-    /// Takes this many of the instructions that are left.
+    /// Deducts `instructions` from the budget.
     pub fn charge(&self, instructions: u64) -> mlua::Result<()> {
         let left = self.0.left.load(Ordering::Relaxed);
         self.0.left.store(left.saturating_sub(instructions), Ordering::Relaxed);
@@ -145,7 +146,7 @@ impl Host {
         Ok(())
     }
 
-    /// Charges for the work that the meter has counted, and grants it what is left.
+    /// Charges the work that the meter has counted, and grants the meter the remaining budget.
     pub fn settle(&self) -> mlua::Result<()> {
         if sys::lua::is_exhausted() {
             return Err(self.stop(Stop::Instructions));
@@ -156,13 +157,13 @@ impl Host {
         Ok(())
     }
 
-    /// Lets the meter use the instructions that are left, at this rate.
+    /// Grants the meter the remaining budget, converted at this rate.
     pub fn grant(&self, work_per_step: u64) {
         self.0.work_per_step.store(work_per_step, Ordering::Relaxed);
         sys::lua::grant(self.left().saturating_mul(work_per_step));
     }
 
-    /// Notes the size of an error that the host has raised. It stays allocated, outside of Lua's
+    /// Records the size of an error raised by the host. The error stays allocated, outside Lua's
     /// memory limit, until the next garbage collection.
     pub fn note_error(&self, bytes: usize) {
         sys::lua::count(bytes * WORK_PER_ERROR_BYTE);
@@ -177,9 +178,9 @@ impl Host {
         self.0.error_bytes.store(0, Ordering::Relaxed);
     }
 
-    /// Ends the script with the returned error, which the script cannot catch.
+    /// Stops the script with the returned error, which the script cannot catch.
     pub fn stop(&self, stop: Stop) -> mlua::Error {
-        // Whatever fails while a metered script is unwound is a consequence of the first reason.
+        // Keep the first reason: any failure while a metered script unwinds is a consequence of it.
         let stop = match sys::lua::interrupt() {
             true => self.stopped().unwrap_or(Stop::Instructions),
             false => stop,
@@ -206,7 +207,7 @@ impl Host {
         }
     }
 
-    /// The next random number of 31 bits.
+    /// The next 31-bit random number.
     pub fn draw(&self) -> u32 {
         let last = self.0.random.load(Ordering::Relaxed);
         let next = last.wrapping_mul(MULTIPLIER).wrapping_add(INCREMENT) & MASK;
@@ -214,7 +215,7 @@ impl Host {
         (next >> 17) as u32
     }
 
-    /// As `srand48` does it.
+    /// Seeds the generator like `srand48`.
     pub fn seed(&self, seed: u32) {
         self.0.random.store(u64::from(seed) << 16 | SEED_LOW, Ordering::Relaxed);
     }

@@ -1,4 +1,4 @@
-//! The functions and values of the host that the prelude builds the environment of scripts from.
+//! The host functions and values from which the prelude builds the script environment.
 
 use mlua::{Lua, Table, Value};
 
@@ -9,7 +9,7 @@ use super::{Sha, lib, shebang};
 use crate::engine::reply::Protocol;
 use crate::sys;
 
-/// Lines that one script may log; more are dropped.
+/// The maximum number of lines that one script may log. The rest are dropped.
 const LOG_LINES_MAX: usize = 100;
 
 /// Longer lines are truncated.
@@ -52,7 +52,7 @@ fn add_limits(lua: &Lua, host: &Host, api: &Table) -> mlua::Result<()> {
     let charge = move |_: &Lua, instructions: f64| of.charge(instructions as u64);
     api.set("charge", lua.create_function(charge)?)?;
     let of = host.clone();
-    // Tells `pcall` whether the error ends the whole script.
+    // Lets `pcall` check whether an error aborts the whole script.
     let stopped = move |_: &Lua, raised: Value| {
         if is_final(&of, &raised) {
             of.stop(Stop::Memory);
@@ -92,8 +92,8 @@ fn add_limits(lua: &Lua, host: &Host, api: &Table) -> mlua::Result<()> {
     api.set("log", lua.create_function(log)?)
 }
 
-/// Charges for matching a pattern from `from` on, at most `times` times; without a bound if that is
-/// negative.
+/// Charges for up to `times` matches of a pattern, starting at `from`. A negative `times` means no
+/// limit.
 fn weigh(
     lua: &Lua,
     (text, pattern, kind, from, times): (mlua::String, mlua::String, mlua::String, f64, f64),
@@ -114,7 +114,7 @@ fn weigh(
     lib::weigh(lua, &text, &pattern, start, search)
 }
 
-/// Functions of two numbers; most of them use the first alone.
+/// Math functions. All take two numbers, but most use only the first.
 fn mathematics(lua: &Lua) -> mlua::Result<Table> {
     type Named = (&'static str, fn(f64, f64) -> f64);
     const FUNCTIONS: [Named; 14] = [

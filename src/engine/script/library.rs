@@ -1,4 +1,4 @@
-//! Libraries of functions, which are replicated state: their code, and the functions in them.
+//! Function libraries: their code and their registered functions. They are replicated state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use super::shebang::ScriptFlags;
 use crate::engine::error::CommandError;
 use crate::limits::{LIBRARIES_MAX, LIBRARY_BYTES_MAX};
 
-/// A function as its library has registered it.
+/// A function registered by a library.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LibraryFunction {
     pub name: String,
@@ -22,12 +22,13 @@ pub struct Library {
     pub code: Arc<[u8]>,
     /// The SHA1 of the code.
     pub sha: Sha,
-    /// In the order of their names, which differ in more than case.
+    /// Sorted by name. Names are unique even when case is ignored.
     pub functions: Vec<LibraryFunction>,
 }
 
 impl Library {
-    /// `None` without any function, and if a name cannot be that of a library or of a function.
+    /// Returns `None` if there are no functions, or if the library or a function has an invalid
+    /// name.
     pub fn new(name: &str, code: &[u8], mut functions: Vec<LibraryFunction>) -> Option<Self> {
         functions.sort_by(|left, right| left.name.cmp(&right.name));
         let are_names = functions.iter().all(|function| is_name(function.name.as_bytes()));
@@ -44,7 +45,7 @@ impl Library {
     }
 }
 
-/// Bytes that a library, and each of its functions, counts beside its texts.
+/// Accounted overhead of a library and of each function, in addition to their strings.
 const OVERHEAD: usize = 128;
 
 /// Whether a library or a function can have this name.
@@ -69,12 +70,12 @@ impl From<LibraryError> for CommandError {
     }
 }
 
-/// At most [`LIBRARIES_MAX`], of [`LIBRARY_BYTES_MAX`] in all. No two have functions of the same
-/// name, whatever its case.
+/// At most [`LIBRARIES_MAX`] libraries, totalling at most [`LIBRARY_BYTES_MAX`]. Function names are
+/// unique across libraries, ignoring case.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Libraries {
     by_name: BTreeMap<String, Library>,
-    /// The library of each function, by the name in lower case.
+    /// Maps each lower-case function name to its library.
     owners: BTreeMap<String, String>,
     bytes: usize,
 }
@@ -84,7 +85,7 @@ impl Libraries {
         self.by_name.get(std::str::from_utf8(name).ok()?)
     }
 
-    /// A function by its name in any case, with its library.
+    /// Looks up a function and its library, ignoring case.
     pub fn function(&self, name: &[u8]) -> Option<(&Library, &LibraryFunction)> {
         let name = std::str::from_utf8(name).ok()?.to_ascii_lowercase();
         let library = self.by_name.get(self.owners.get(&name)?)?;
@@ -93,11 +94,11 @@ impl Libraries {
         Some((library, function))
     }
 
-    /// Adds a library. With `replaces` it may take the place of the one of its name.
+    /// Adds a library. If `replaces` is set, it may replace one of the same name.
     ///
     /// # Errors
     ///
-    /// Nothing is changed then.
+    /// On error, nothing is changed.
     pub fn insert(&mut self, library: Library, replaces: bool) -> Result<(), LibraryError> {
         let previous = self.by_name.get(&library.name);
         if previous.is_some() && !replaces {
@@ -123,7 +124,7 @@ impl Libraries {
         Ok(())
     }
 
-    /// Returns false if there is none of that name.
+    /// Returns false if there is no such library.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         let name = std::str::from_utf8(name).unwrap_or_default();
         let Some(library) = self.by_name.remove(name) else { return false };
@@ -134,7 +135,7 @@ impl Libraries {
         true
     }
 
-    /// In the order of their names.
+    /// Sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = &Library> {
         self.by_name.values()
     }
@@ -151,7 +152,7 @@ impl Libraries {
         self.owners.len()
     }
 
-    /// Bytes that all libraries count.
+    /// The accounted size of all libraries.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

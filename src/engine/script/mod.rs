@@ -1,55 +1,53 @@
-//! Scripts: Lua 5.1 that runs commands as a part of one log entry, with the same outcome on every
-//! node.
+//! Lua 5.1 scripting. A script runs within one log entry, with the same outcome on every node.
 //!
-//! [`Scripts`] is the replicated state: the sources that are known by their SHA1, and the libraries
-//! of functions. [`Runtime`] is the node's own: states of Lua with compiled functions, which may be
-//! thrown away at any time.
+//! [`Scripts`] is the replicated state: script sources by SHA1, and function libraries. [`Runtime`]
+//! is node-local: Lua states with compiled functions, which can be discarded at any time.
 //!
 //! # Why the outcome is the same everywhere
-//! - **Time and chance** come with the entry: TIME and `os.clock` stand still while a script runs,
-//!   `math.random` is seeded by the entry.
-//! - **Addresses** are never seen. Our build of Lua (`src/build`) prints none and hashes objects by
-//!   ids, and `tostring` numbers objects in the order in which they are shown. `pairs` sorts keys,
-//!   and refuses a table with several tables or functions as keys. From level 4, `next` sorts only
-//!   small tables, and takes others in the order of their slots.
+//! - **Time and randomness** come from the log entry. TIME and `os.clock` are frozen while a script
+//!   runs, and `math.random` is seeded from the entry.
+//! - **Addresses** are never exposed. Our Lua build (`src/build`) prints none and hashes objects by
+//!   id, and `tostring` numbers objects in the order in which they are printed. `pairs` sorts keys,
+//!   and rejects a table that has several tables or functions as keys. From level 4, `next` sorts
+//!   only small tables, and iterates over larger ones in slot order.
 //! - **Work** inside Lua's VM and libraries is metered from level 4 ([`crate::sys::lua`]): hash
-//!   collisions, copied and compared bytes, compiling, errors, and in long scripts cache misses. It
-//!   counts towards the same limit as instructions.
-//! - **Nothing is left** for the next script: globals and libraries are sealed, and `reset` renews
-//!   what a script may set.
-//! - **Garbage** is not seen. While a script runs none is collected, or (see below) what weak
-//!   tables hold is kept; there are no finalizers.
-//! - **Limits.** How much memory a state holds depends on what ran in it before, which differs from
-//!   node to node. So a script runs first with small allotments of memory and instructions, in a
-//!   state that is kept. Within them its outcome is the one that it has without any limit. If it
-//!   exceeds them that run counts for nothing: the script begins anew in a fresh state with the
-//!   true limits, and is handed the replies of the commands that it has run already instead of
-//!   running them twice. A fresh state has no history, so all nodes that come that far see the same
-//!   end; and a script that fits the allotments fits the limits, which are several times as large.
-//! - **Two ways to the commands.** The kept state calls them through [`crate::sys::Bridge`], which
-//!   takes a third of the time. In a cluster with nodes of the first release, a fresh state does
-//!   what theirs does, to the instruction and the byte. Where a script could tell the two apart
-//!   (the depth of the stack, functions of the host as bodies of coroutines), the kept state leaves
-//!   it to a fresh one.
-//! - **Short scripts** run without a state of Lua, as far as that gives the same result
-//!   (`evaluator`).
-//! - **Users** are those of the entry. The name of a user who may not do everything comes with the
-//!   script, and every command is checked for that user; one who is gone may run none.
-//! - **Mathematics** is done by a library of our own instead of the machine's. For `^` the program
-//!   has a `pow` of its own, which Lua is linked to. The C code is built without fused
-//!   multiply-add, and converts numbers that are out of range as x86-64 does.
+//!   collisions, bytes copied and compared, compilation, errors and, in long scripts, cache misses.
+//!   It counts towards the same limit as instructions.
+//! - **Nothing carries over** to the next script. Globals and libraries are read-only, and `reset`
+//!   restores anything that a script can set.
+//! - **Garbage collection** is unobservable. Either none happens while a script runs or, in a fresh
+//!   state (see below), the contents of weak tables are retained. There are no finalizers.
+//! - **Limits.** A Lua state's memory use depends on what it ran before, which differs between
+//!   nodes. A script therefore first runs in the *kept* state, which is reused, with small
+//!   allotments of memory and instructions. Within those, its outcome is the same as without
+//!   limits. If it exceeds them, the run is discarded and the script restarts in a *fresh* state
+//!   with the real limits. Commands that already ran are not repeated; their replies are replayed.
+//!   A fresh state has no history, so all nodes that reach it get the same outcome. The real limits
+//!   are several times the allotments, so a script that fits the allotments also fits the limits.
+//! - **Two call paths.** The kept state calls commands through [`crate::sys::Bridge`], which is
+//!   three times as fast. In a cluster with first-release nodes, a fresh state matches their
+//!   instruction and byte counts exactly. Where a script could observe the difference (stack depth,
+//!   or host functions as coroutine bodies), the kept state defers to a fresh one.
+//! - **Short scripts** run in a bytecode evaluator (`evaluator`) instead of Lua, whenever that
+//!   gives the same result.
+//! - **ACLs** are checked as of the log entry. If the client's user is restricted, its name is sent
+//!   with the script and every command is checked against it. A deleted user can run no commands.
+//! - **Math** uses a bundled library instead of the system's, and Lua's `^` is linked to our own
+//!   `pow`. The C code is built without fused multiply-add, and converts out-of-range numbers as
+//!   x86-64 does.
 //!
 //! # What differs from Redis
-//! PUBLISH within a script replies 0: the number of receivers differs from node to node. Commands
-//! that tell of the server tell what is the same on all nodes (`told.rs`); those that tell of a
-//! connection are refused. The read-only forms put no script into the cache, since they run on one
-//! node. What a script has done stays if it raises an error, and is taken back if a limit ends it
-//! (`engine::rollback`). SCRIPT KILL ends only a script that is declared not to write: each node
-//! runs at its own speed, so another one may have finished the script already.
+//! PUBLISH returns 0 inside a script, because the number of receivers differs between nodes. Server
+//! information commands report only what is the same on all nodes (`server_info`), and commands
+//! that describe a connection are rejected. The read-only variants do not add scripts to the cache,
+//! since they run on one node.
 //!
-//! The node of the client that runs a script notes the commands that it was denied for its user,
-//! for ACL LOG, and, while a client monitors, those that it has run
-//! ([`crate::engine::script_log`]).
+//! A script's writes are kept if it raises an error, and rolled back if a limit stops it
+//! (`engine::rollback`). SCRIPT KILL only kills scripts declared as non-writing: nodes run at
+//! different speeds, so another node may already have finished the script.
+//!
+//! The client's node records the commands that a script was denied, for ACL LOG, and while MONITOR
+//! is active, the commands that it ran ([`crate::engine::script_log`]).
 
 mod cache;
 mod call;
@@ -91,32 +89,33 @@ use call::{Buffers, Caller};
 use host::{Host, Stop};
 use vm::{Attempt, Kind, Outcome, Vm};
 
-/// The flags in the first line of a script; `None` if that line is invalid.
+/// The flags in a script's shebang line, or `None` if that line is invalid.
 pub fn flags_of(source: &[u8]) -> Option<ScriptFlags> {
     shebang::of_script(source).ok().map(|shebang| shebang.flags)
 }
 
-/// The states of Lua of a node.
+/// A node's Lua states.
 #[derive(Default)]
 pub struct Runtime {
-    /// Kept from script to script.
+    /// The kept state, which is reused between scripts.
     warm: Option<Box<Vm>>,
     /// Reused by each script.
     buffers: Buffers,
     pub(crate) limits: Limits,
 }
 
-/// The limits of scripts, the same on all nodes: see [`crate::limits`]. Tests have smaller ones.
+/// Script limits, which are the same on all nodes; see [`crate::limits`]. Tests use smaller ones.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub instructions: u64,
-    /// The same once the cluster has [`Feature::FreeScripts`], besides its setting.
+    /// The instruction limit once the cluster has [`Feature::FreeScripts`], in addition to
+    /// `script-max-instructions`.
     pub long_instructions: u64,
     pub memory: usize,
-    /// In the state that is kept.
+    /// The allotments for the kept state.
     pub allotted_instructions: u64,
     pub allotted_memory: usize,
-    /// Instructions of the VM that count as one.
+    /// The number of VM instructions charged as one.
     pub instructions_per_step: u32,
     pub look: Look,
 }
@@ -136,7 +135,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// The limits of a library while it is loaded.
+    /// The limits for loading a library.
     fn of_library(self) -> Self {
         let instructions = LIBRARY_INSTRUCTIONS_MAX.min(self.instructions);
         Self {
@@ -155,7 +154,7 @@ impl Runtime {
         self.limits.look = look;
     }
 
-    /// Bytes that the kept state holds.
+    /// The memory used by the kept state.
     pub fn bytes(&self) -> usize {
         self.warm.as_ref().map_or(0, |vm| vm.bytes())
     }
@@ -165,7 +164,7 @@ impl Runtime {
         self.warm = None;
     }
 
-    /// Tells the node that no script runs any more.
+    /// Notifies the node that no script is running any more.
     pub(in crate::engine) fn end_script(&self) {
         (self.limits.look)(None);
     }
@@ -177,19 +176,19 @@ impl Runtime {
     }
 }
 
-/// Charges for work of a library that the VM does not see, one instruction for each element or some
-/// bytes. Needed where a script can make something grow beyond what it holds, such as the text of a
-/// table whose parts are shared. The error ends the script and must be handed on.
+/// Charges for library work that the VM does not see, at one instruction per element or per few
+/// bytes. This is needed wherever a result can be larger than the script's own data, such as the
+/// serialization of a table with shared parts. An error stops the script and must be propagated.
 pub(in crate::engine::script) fn charge(lua: &Lua, instructions: u64) -> mlua::Result<()> {
     let Some(host) = lua.app_data_ref::<Host>() else { return Ok(()) };
     host.charge(instructions)
 }
 
-/// The version of Redis whose commands scripts find.
+/// The Redis version reported to scripts.
 const VERSION: &str = "7.2.4";
 const VERSION_NUMBER: u32 = 0x0007_0204;
 
-/// A job for a state of Lua.
+/// A job for a Lua state.
 pub(in crate::engine::script) enum Job<'a> {
     Script {
         sha: Sha,
@@ -207,7 +206,7 @@ pub(in crate::engine::script) enum Job<'a> {
         sha: Sha,
         source: &'a [u8],
     },
-    /// Calls a function of the library of this source.
+    /// Calls a function in the library with this source.
     Function {
         sha: Sha,
         source: &'a [u8],
@@ -218,9 +217,9 @@ pub(in crate::engine::script) enum Job<'a> {
 }
 
 impl Job<'_> {
-    /// A call like `return f()` takes the place of its caller, so the VM does not know the line any
-    /// more. Finds it by the text, among these lines, of which the first is 1; `None` if several
-    /// fit.
+    /// A tail call such as `return f()` replaces its caller's frame, so the VM loses the line
+    /// number. This recovers it by searching the source lines in `among` (counted from 1). Returns
+    /// `None` if several lines match.
     fn line_of_tail_call(&self, among: RangeInclusive<usize>) -> Option<usize> {
         let lines = || {
             let lines = (1..).zip(self.source().split(|byte| *byte == b'\n'));
@@ -356,7 +355,7 @@ fn keys_and_arguments<'a, 'b>(
         .ok_or(CommandError::text("ERR Number of keys can't be greater than number of args"))
 }
 
-/// Checks a script that is not known yet, and returns its flags.
+/// Validates a script that is not cached yet, and returns its flags.
 fn check(context: &mut Context<'_>, sha: Sha, source: &[u8]) -> Result<ScriptFlags, CommandError> {
     let flags = shebang::of_script(source)?.flags;
     run(context, &Job::Compile { sha, source }, ScriptFlags::NO_WRITES, true)?;
@@ -378,7 +377,7 @@ fn run_script(
 
 /// Whether a script with these flags may be run now.
 fn permit(context: &Context<'_>, flags: ScriptFlags, is_ro: bool) -> Result<(), CommandError> {
-    // A script without a line of flags may be run either way.
+    // A script without a shebang may be run by both the read-only and the normal commands.
     if flags.contains(ScriptFlags::NO_SHEBANG) {
         return Ok(());
     }
@@ -395,7 +394,7 @@ fn permit(context: &Context<'_>, flags: ScriptFlags, is_ro: bool) -> Result<(), 
     Ok(())
 }
 
-/// Runs a job in the state that is kept, and again in a fresh one if it exceeds the limits there.
+/// Runs a job in the kept state, and retries it in a fresh one if it exceeds the allotments.
 /// Returns the functions that a library has registered.
 fn run(
     context: &mut Context<'_>,
@@ -415,7 +414,8 @@ fn run(
     let buffers = std::mem::take(&mut runtime.buffers);
     let recorded_max = runtime.limits.allotted_memory;
     let is_whole = context.level.has(Feature::WholeScripts);
-    // Later commands must draw the same numbers on a node that kills the script.
+    // Give the script its own generator, so that later commands draw the same numbers even on a
+    // node that kills it.
     let outer_random = is_whole.then(|| std::mem::replace(context.random, Random::new(seed)));
     let mut caller = Caller::new(context, read_only, may_grow, (buffers, recorded_max));
     let mut attempt = runtime.warm(level).attempt(job, &mut caller, seed);

@@ -1,5 +1,5 @@
-//! What scripts are told of the server: only what is the same on every node, since a script may
-//! write it into a key. Counts and clients of one node are left out, or shown as none.
+//! Server information for scripts. A script can write it to a key, so it includes only what is the
+//! same on every node. Per-node counters and clients are omitted or reported as empty.
 
 use std::fmt::Write;
 
@@ -13,8 +13,8 @@ use crate::level::Feature;
 
 type Result = std::result::Result<(), CommandError>;
 
-/// Answers a command that otherwise the node answers. `words` is the whole command, `name` that of
-/// its subcommand, or of itself without one.
+/// Answers a command that the node would normally answer. `words` is the whole command, and `name`
+/// is its subcommand's name, or its own if it has no subcommand.
 pub fn answer(
     context: &Context<'_>,
     command: NodeCommand,
@@ -37,7 +37,7 @@ pub fn answer(
     }
     match (command, name) {
         (NodeCommand::Info, _) => info(context, &words[1..], reply),
-        // Nothing is ever saved to a disk: what the entry finds is as safe as it will be.
+        // There is no disk, so the data is always as durable as it will get.
         (NodeCommand::Lastsave, _) => reply.integer((context.now_ms / 1000) as i64),
         (NodeCommand::Command, "docs") => docs(context, &words[2..], reply),
         (NodeCommand::Command, _) => {
@@ -55,7 +55,7 @@ pub fn answer(
         }
         (NodeCommand::Slowlog | NodeCommand::Commandlog, "get") => reply.array(0),
         (NodeCommand::Slowlog | NodeCommand::Commandlog, "len") => reply.integer(0),
-        // The logs that a script sees are empty already. Those of the nodes stay.
+        // The logs that scripts see are always empty, and the nodes' real logs are left alone.
         (NodeCommand::Slowlog | NodeCommand::Commandlog, "reset") => reply.ok(),
         (NodeCommand::Memory, "doctor") => reply.verbatim(match context.keyspace.denies_growth() {
             true => "The data have reached maxmemory: writes that need more are refused.\n",
@@ -77,7 +77,7 @@ pub fn answer(
     Ok(())
 }
 
-/// COMMAND GETKEYS with the errors of level 2.
+/// COMMAND GETKEYS, with the error texts of level 2.
 fn former_keys(context: &Context<'_>, words: &[&[u8]], reply: &mut Reply) -> Result {
     let command = describe::known(words[0], context.level);
     let command = command.ok_or(CommandError::text("ERR Invalid command specified"))?;
@@ -96,7 +96,7 @@ fn former_keys(context: &Context<'_>, words: &[&[u8]], reply: &mut Reply) -> Res
     Ok(())
 }
 
-/// COMMAND DOCS, without the texts for people: their wording differs between releases.
+/// COMMAND DOCS without the human-readable texts, whose wording differs between releases.
 fn docs(context: &Context<'_>, names: &[&[u8]], reply: &mut Reply) {
     let commands = describe::named(names, context.level);
     reply.map(commands.len());
@@ -109,7 +109,7 @@ fn docs(context: &Context<'_>, names: &[&[u8]], reply: &mut Reply) {
     }
 }
 
-/// INFO: the sections that are asked for, or all.
+/// INFO, with the requested sections or all of them.
 fn info(context: &Context<'_>, wanted: &[&[u8]], reply: &mut Reply) {
     let all = ["all", "default", "everything"];
     let is_all = wanted.is_empty()

@@ -1,4 +1,4 @@
-//! The first line of a script, which may set its flags: `#!lua flags=no-writes`.
+//! The shebang line, which can set a script's flags: `#!lua flags=no-writes`.
 
 use bitflags::bitflags;
 
@@ -14,7 +14,7 @@ bitflags! {
         const ALLOW_STALE = 1 << 2;
         const NO_CLUSTER = 1 << 3;
         const ALLOW_CROSS_SLOT_KEYS = 1 << 4;
-        /// The script has no such line.
+        /// The script has no shebang.
         const NO_SHEBANG = 1 << 5;
     }
 }
@@ -39,11 +39,12 @@ pub fn says_it_only_reads(source: &[u8]) -> bool {
 
 pub struct Shebang<'a> {
     pub flags: ScriptFlags,
-    /// The text to compile: from the end of the first line on, so that lines keep their numbers.
+    /// The source to compile. It starts at the end of the first line, so that line numbers are
+    /// preserved.
     pub body: &'a [u8],
 }
 
-/// Reads the first line of a script for EVAL.
+/// Parses the shebang of an EVAL script.
 pub fn of_script(source: &[u8]) -> Result<Shebang<'_>, CommandError> {
     if !source.starts_with(b"#!") {
         return Ok(Shebang { flags: ScriptFlags::NO_SHEBANG, body: source });
@@ -70,16 +71,16 @@ pub fn of_script(source: &[u8]) -> Result<Shebang<'_>, CommandError> {
     Ok(Shebang { flags, body })
 }
 
-/// The first line of a library.
+/// The shebang of a library.
 pub struct LibraryHead<'a> {
     pub engine: &'a [u8],
-    /// `None` if it is there and empty.
+    /// `None` if the name is given but empty.
     pub name: Option<&'a [u8]>,
-    /// As [`Shebang::body`].
+    /// See [`Shebang::body`].
     pub body: &'a [u8],
 }
 
-/// Reads the first line of a library.
+/// Parses the shebang of a library.
 pub fn of_library(code: &[u8]) -> Result<LibraryHead<'_>, CommandError> {
     if !code.starts_with(b"#!") {
         return Err(CommandError::text("ERR Missing library metadata"));

@@ -1,4 +1,4 @@
-//! A state of Lua: its setup, the running of scripts in it, and the limits that end them.
+//! A Lua state: its setup, script execution, and limit enforcement.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,37 +38,36 @@ const PRELUDE_METERED: &str = concat!(
     include_str!("exports.lua")
 );
 
-/// Runs behind the prelude: the loading and calling of libraries of functions.
+/// Runs after the prelude, and implements loading and calling function libraries.
 const LIBRARY: &str = concat!(include_str!("library.lua"), include_str!("direct_library.lua"));
 
-/// The same two as [`Kind::FreshAtFirst`] has them.
+/// The prelude and library code for [`Kind::FreshAtFirst`].
 const PRELUDE_AT_FIRST: &str = concat!(include_str!("prelude.lua"), include_str!("exports.lua"));
 const LIBRARY_AT_FIRST: &str = concat!(
     include_str!("library.lua"),
     "return { environment = environment, load = load, call = call }"
 );
 
-/// Runs behind the prelude: the matching of patterns.
+/// Runs after the prelude, and implements pattern matching.
 const PATTERN: &str = include_str!("pattern.lua");
 
-/// Errors of scripts are never traced to chunks of this name.
+/// Script errors are never attributed to chunks with this name.
 pub const PRELUDE_NAME: &str = "=prelude";
 
-/// The states of Lua, which run the same scripts with the same outcome.
+/// The kinds of Lua state. A script has the same outcome in each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Runs one script after the other within the allotments.
+    /// Reused between scripts, and limited to the allotments.
     Kept,
-    /// Has run nothing before, and runs with the true limits.
+    /// Used for a single run, with the real limits.
     Fresh,
-    /// The same for clusters with nodes of the first release, which count each instruction of the
-    /// prelude and each byte as it does.
+    /// A fresh state for clusters with first-release nodes. It counts prelude instructions and
+    /// bytes exactly as those nodes do.
     FreshAtFirst,
 }
 
 impl Kind {
-    /// Instructions between two checks of the limits. In a fresh state garbage is collected at some
-    /// of them.
+    /// Instructions between limit checks. In a fresh state, some checks also collect garbage.
     fn look_every(self) -> u32 {
         match self {
             Self::Kept => 1000,
@@ -77,57 +76,56 @@ impl Kind {
         }
     }
 
-    /// Scales an amount of work that a fresh state allows. The kept state allows less, since its
-    /// counts depend a little on earlier scripts.
+    /// Scales a fresh state's work allowance to this kind. The kept state gets less, since its
+    /// counts depend slightly on earlier scripts.
     fn share_of(self, work: u64) -> u64 {
         if self == Self::Kept { work * 2 / 5 } else { work }
     }
 }
 
-/// Calls within each other that Lua has room for in any state. Beyond 16,384 it depends on former
-/// scripts.
+/// A call depth that every Lua state supports. Beyond 16,384, the limit depends on earlier scripts.
 const DEPTH_SURE: usize = 12_000;
 
-/// Between two scripts a state is collected when it holds this much more than twice what was left
-/// the last time. More would no longer fit into the caches of a core.
+/// Garbage is collected between scripts once a state holds this much more than twice its size after
+/// the last collection. A larger value would overflow the CPU caches.
 const GARBAGE_KEPT: usize = 1 << 20;
 
-/// A fresh state collects garbage when it holds this part of its limit, as a divisor, and twice
-/// what was left the last time.
+/// A fresh state collects garbage once it reaches both its memory limit divided by this, and twice
+/// its size after the last collection.
 const GARBAGE_SHARE: usize = 5;
 
 pub struct Vm {
     lua: Lua,
     meter: Meter,
     host: Host,
-    /// Those of libraries that a script can change.
+    /// The library settings that a script can change.
     settings: Arc<lib::Settings>,
     kind: Kind,
     limits: Limits,
     /// The limits of the current run.
     current: Limits,
-    /// A way to the commands that takes less time.
+    /// The fast path for calling commands.
     direct: Option<Direct>,
     start: Function,
-    /// Runs a library of functions; the next one calls a function of a library.
+    /// Runs a function library. The next field calls one of a library's functions.
     load_library: Function,
     call_function: Option<Function>,
     library_environment: Table,
-    /// The keys of a table in the order in which scripts see them.
+    /// Returns the keys of a table in the order in which scripts see them.
     keys_of: Function,
     environment: Table,
     compiled: BTreeMap<Sha, Function>,
-    /// Holds a shortcut for each compiled script that is short enough.
+    /// The evaluator's program for each compiled script that is short enough.
     programs: BTreeMap<Sha, Program>,
     scratch: Scratch,
     /// Bytes held after the last collection.
     kept: usize,
 }
 
-/// The end of one run.
+/// The outcome of one run.
 pub enum Attempt {
     Done(Outcome),
-    /// The run exceeded the limits of that state.
+    /// The run exceeded this state's limits.
     Exceeded(Stop),
 }
 
@@ -139,20 +137,20 @@ pub enum Outcome {
     Failed(String),
 }
 
-/// For the collection of garbage while a script runs.
+/// Schedules garbage collection while a script runs.
 struct Collector {
     strengthen: Function,
     weaken: Function,
-    /// Bytes held at the last check, and bytes at which the next collection is due.
+    /// Memory in use at the last check, and the threshold for the next collection.
     held: AtomicUsize,
     due: AtomicUsize,
     first: usize,
-    /// Bytes that a script allocates before the first collection. A collection changes where a key
-    /// goes that is inserted again, so a script that fits the kept state must never meet one.
+    /// Bytes that a script may allocate before the first collection. A collection affects which
+    /// slot a reinserted key gets, so a script that fits in the kept state must never trigger one.
     grace: Option<usize>,
 }
 
-/// The names of the sources of scripts and of libraries in errors.
+/// The chunk names of scripts and libraries, as shown in errors.
 const SCRIPT_NAME: &str = "@user_script";
 const LIBRARY_NAME: &str = "@user_function";
 
@@ -167,7 +165,7 @@ impl Vm {
         vm
     }
 
-    /// Whether this state runs scripts as a cluster of that level does.
+    /// Whether this state runs scripts as required at that level.
     pub fn is_for(&self, level: Level) -> bool {
         self.meter.is_metered() == level.has(Feature::MeteredLua)
     }
@@ -252,8 +250,8 @@ impl Vm {
             _ => self.limits,
         };
         let instructions = match self.kind {
-            // A script that fits the allotments must fit the cluster's limit, which includes the
-            // price of memory: a fresh state charges for each 16 bytes.
+            // A script that fits the allotments must also fit the cluster's limit, which includes
+            // memory: a fresh state charges for every 16 bytes.
             Kind::Kept => {
                 let max = caller.context().settings.unsigned(SettingId::ScriptMaxInstructions);
                 let bytes = usize::try_from(max).unwrap_or(usize::MAX);
@@ -266,9 +264,9 @@ impl Vm {
         if self.try_evaluator(job, caller) {
             return Attempt::Done(Outcome::Replied);
         }
-        // A shortcut that has given up must leave no charge behind.
+        // Discard any charges made before the evaluator bailed out.
         self.host.begin(instructions, seed, now_ms);
-        // A script that is compiled or a library that is loaded stays in the state.
+        // A compiled script or a loaded library stays in the state.
         let loads = matches!(job, Job::Compile { .. } | Job::Library { .. });
         let may_write = loads || caller.may_write();
         self.host.set_running(Running { is_of_library: job.is_of_library(), may_write });
@@ -299,12 +297,12 @@ impl Vm {
         attempt
     }
 
-    /// Returns whether the shortcut has run the script and written its reply.
+    /// Returns whether the evaluator ran the script and wrote its reply.
     fn try_evaluator(&mut self, job: &Job<'_>, caller: &mut Caller<'_, '_>) -> bool {
         let Job::Script { sha, keys, arguments, .. } = job else { return false };
         let Some(program) = self.programs.get_mut(sha) else { return false };
         let allotment = self.host.left().min(self.current.allotted_memory as u64);
-        // Below this level a script that begins anew is charged less.
+        // Below this level, a restarted script is charged less.
         if allotment < SHORTCUT_ALLOTMENT_MIN || !caller.context().level.has(Feature::WholeScripts)
         {
             return false;
@@ -323,7 +321,7 @@ impl Vm {
         self.programs.get(sha)
     }
 
-    /// Writes the lines of the script to the log, if its run counts.
+    /// Writes the script's log lines to the server log, unless this run is being discarded.
     fn log(&self, counts: bool) {
         let Some(mut lines) = self.lua.app_data_mut::<Lines>() else { return };
         for (level, line) in lines.0.drain(..).filter(|_| counts) {
@@ -335,8 +333,8 @@ impl Vm {
         }
     }
 
-    /// Collects garbage, and leaves the collector stopped. Objects of the host are let go of in one
-    /// collection and freed in the next.
+    /// Collects garbage and leaves the collector stopped. Host objects take two cycles: one to
+    /// finalize them and one to free them.
     fn collect(&mut self) -> mlua::Result<()> {
         self.lua.gc_collect()?;
         self.lua.gc_stop();
@@ -375,7 +373,7 @@ impl Vm {
         }
     }
 
-    /// Sees to it that the function of the job is among the compiled ones.
+    /// Compiles the job's source unless it is already cached.
     fn compile(&mut self, job: &Job<'_>) -> mlua::Result<()> {
         // Scripts and libraries share the map: their sources differ in the first line.
         let (sha, source) = (job.sha(), job.source());
@@ -412,7 +410,7 @@ impl Vm {
         Ok(list)
     }
 
-    /// Calls the script, or a function of the library. Returns `None` if its reply is written.
+    /// Calls the script or library function. Returns `None` if its reply has already been written.
     fn call(
         &self,
         job: &Job<'_>,
@@ -437,7 +435,7 @@ impl Vm {
         }
         self.lua.scope(|scope| {
             let run = |lua: &Lua, (asks, count, words): (bool, usize, Variadic<Value>)| {
-                // The size of the answer is checked once it is made.
+                // The result's size is checked after it has been built.
                 lua.set_memory_limit(0)?;
                 let answer = answer(lua, &self.host, caller, asks, (count, &words));
                 lua.set_memory_limit(limit)?;
@@ -495,7 +493,7 @@ impl Vm {
         })
     }
 
-    /// Has the limits checked from the next instruction on.
+    /// Installs the hook that checks the limits, starting with the next instruction.
     fn watch(&self) -> mlua::Result<()> {
         let every = self.kind.look_every();
         let triggers = HookTriggers::new().every_nth_instruction(every);
@@ -508,8 +506,8 @@ impl Vm {
             host.settle()?;
             host.show(look)?;
             if is_fresh {
-                // The kept state does not model the cache, so a fresh one begins only once the
-                // script is well beyond what the kept state allows.
+                // The kept state does not model cache misses, so a fresh state starts doing so only
+                // once the script is well past the kept state's allotment.
                 let made = u64::from(every) + work / Kind::Kept.share_of(SCRIPT_WORK_PER_STEP);
                 if progress.fetch_add(made, Ordering::Relaxed)
                     > allotted_instructions.saturating_mul(9) / 8
@@ -543,14 +541,14 @@ impl Vm {
                 }
             },
             (false, Value::Table(failure)) => text_of(job, failure, called.as_ref())?,
-            // Only an allocation that fails keeps the handler of errors from making a table.
+            // The error handler always returns a table, unless an allocation fails.
             (false, _) => return Err(self.host.stop(Stop::Memory)),
         };
         Ok(Outcome::Failed(String::from_utf8_lossy(&text).into_owned()))
     }
 }
 
-/// Whether the script came to its end, its result or error, and the function that was called.
+/// Whether the script completed, its result or error, and the function that was called.
 type End = (bool, Value, Option<Function>);
 
 /// The text of the error that ended a script.
@@ -573,7 +571,7 @@ fn text_of(job: &Job<'_>, failure: &Table, called: Option<&Function>) -> mlua::R
     Ok([&*text, format!(" script: {}{trace}", job.name()).as_bytes()].concat())
 }
 
-/// The functions that a library has registered, as `library.lua` notes them.
+/// The functions that a library has registered, as recorded by `library.lua`.
 fn functions_of(registered: &Table) -> mlua::Result<Vec<LibraryFunction>> {
     let of = |function: mlua::Result<Table>| {
         let function = function?;
@@ -623,8 +621,9 @@ fn look_at_memory(lua: &Lua, host: &Host) -> mlua::Result<()> {
     Ok(())
 }
 
-/// Runs a command. Returns the value of the reply, or the text of the error. The words are `count`
-/// values, or a table of so many. With `asks`, only tells whether the client may run it.
+/// Runs a command, and returns its reply as a value or its error text. The arguments are either
+/// `count` values or a table of that many. With `asks`, only checks whether the client may run the
+/// command.
 fn answer(
     lua: &Lua,
     host: &Host,
@@ -674,7 +673,7 @@ fn answer(
     }
 }
 
-/// Adds a word of a command. Returns false if the value cannot be one.
+/// Appends a command argument. Returns false if the value is not a valid argument.
 fn push_arg(blob: &mut Vec<u8>, value: &Value) -> bool {
     match value {
         Value::String(text) => blob.extend_from_slice(&text.as_bytes()),
@@ -685,7 +684,7 @@ fn push_arg(blob: &mut Vec<u8>, value: &Value) -> bool {
     true
 }
 
-/// `loadstring`: the function, or nothing and the reason.
+/// Implements `loadstring`: returns the function, or nil and an error message.
 pub fn compile(
     lua: &Lua,
     (source, name): (mlua::String, mlua::String),

@@ -1,4 +1,4 @@
-//! Places: sorted sets whose scores stand for longitude and latitude.
+//! Geospatial commands, on sorted sets whose scores encode longitude and latitude.
 
 mod search;
 mod table;
@@ -20,7 +20,7 @@ pub use table::COMMANDS;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
-/// Reads a point from its two words.
+/// Parses a longitude and a latitude.
 fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point> {
     let (longitude, latitude) = (float(longitude)?, float(latitude)?);
     Point::new(longitude, latitude).ok_or_else(|| {
@@ -29,7 +29,7 @@ fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point> {
     })
 }
 
-/// Reads the name of a unit. Returns its length in metres.
+/// Parses a unit name and returns its length in metres.
 fn unit(argument: &[u8]) -> Result<f64> {
     match argument.to_ascii_lowercase().as_slice() {
         b"m" => Ok(1.0),

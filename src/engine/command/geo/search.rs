@@ -1,9 +1,8 @@
-//! GEOSEARCH, GEORADIUS and their kin: they find the members in an area, and reply with them or
-//! store them.
+//! GEOSEARCH, GEORADIUS and their variants, which return or store the members within an area.
 //!
-//! The commands differ in the places of centre and shape among their arguments, and in their
-//! options. As in Redis, the type of the key is checked first, then one word after the other. This
-//! order decides which error a client sees.
+//! The commands differ in their options and in where the centre and shape appear among the
+//! arguments. As in Redis, the key's type is checked first and then the arguments from left to
+//! right, which determines the error that a client sees.
 
 use super::super::Context;
 use super::super::sorted_set::{collect, store};
@@ -16,7 +15,7 @@ use crate::engine::types::geo::{Area, Point, Shape};
 use crate::engine::types::sorted_set::SortedSet;
 use crate::engine::work::Work;
 
-/// The form of the arguments, which depends on the command.
+/// The argument syntax, which depends on the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
     /// Centre and radius come first. The result may be stored.
@@ -38,7 +37,7 @@ enum Order {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Center {
     Place(Point),
-    /// The place of a member; `None` if there is no sorted set at the key.
+    /// A member's position, or `None` if there is no sorted set at the key.
     Member(Option<Point>),
 }
 
@@ -46,15 +45,15 @@ enum Center {
 #[derive(Clone, Copy, Debug)]
 struct Request<'a> {
     center: Option<Center>,
-    /// The shape, and the metres of the unit in which it was given.
+    /// The shape, and the length in metres of the unit it was given in.
     shape: Option<(Shape, f64)>,
     with_distance: bool,
     with_hash: bool,
     with_point: bool,
     order: Order,
-    /// The most members to return. 0: all.
+    /// The maximum number of members to return, or 0 for all.
     count: usize,
-    /// Any members will do, not only the nearest.
+    /// ANY: return the first matches rather than the nearest.
     any: bool,
     target: Option<&'a [u8]>,
     stores_distance: bool,
@@ -72,7 +71,7 @@ fn number(argument: &[u8], error: &'static str) -> Result<f64> {
     parse_float(argument).ok_or(CommandError::text(error))
 }
 
-/// A radius and its unit.
+/// Parses a radius and its unit.
 fn circle(radius: &[u8], name: &[u8]) -> Result<(Shape, f64)> {
     let radius = number(radius, "ERR need numeric radius")?;
     if radius < 0.0 {
@@ -82,7 +81,7 @@ fn circle(radius: &[u8], name: &[u8]) -> Result<(Shape, f64)> {
     Ok((Shape::Circle(radius * metres), metres))
 }
 
-/// Width, height and their unit.
+/// Parses a width, a height and their unit.
 fn rectangle(width: &[u8], height: &[u8], name: &[u8]) -> Result<(Shape, f64)> {
     let width = number(width, "ERR need numeric width")?;
     let height = number(height, "ERR need numeric height")?;
@@ -93,7 +92,7 @@ fn rectangle(width: &[u8], height: &[u8], name: &[u8]) -> Result<(Shape, f64)> {
     Ok((Shape::Rectangle(width * metres, height * metres), metres))
 }
 
-/// The place of a member of the searched set.
+/// The position of a member of the searched set.
 fn place_of(set: Option<&SortedSet>, member: &[u8]) -> Result<Center> {
     let Some(set) = set else { return Ok(Center::Member(None)) };
     match set.score(member) {
@@ -155,8 +154,8 @@ impl<'a> Request<'a> {
         Ok(self)
     }
 
-    /// Reads an option for the centre or the shape. Returns the words behind it. Each of the two
-    /// may be given several times, but only in one way.
+    /// Parses a centre or shape option and returns the remaining arguments. Such an option may be
+    /// repeated, but not mixed with its alternative.
     fn parse_area<'b>(
         &mut self,
         set: Option<&SortedSet>,
@@ -260,7 +259,7 @@ impl<'a> Request<'a> {
             }
         }
         let order = match self.order {
-            // COUNT picks the nearest ones, unless ANY lets it take any.
+            // COUNT without ANY selects the nearest members.
             Order::None if self.count > 0 && !self.any => Order::NearestFirst,
             order => order,
         };
@@ -328,7 +327,7 @@ impl<'a> Request<'a> {
 }
 
 impl Form {
-    /// Whether centre and shape are options.
+    /// Whether the centre and shape are given as options.
     fn is_search(self) -> bool {
         matches!(self, Self::Search | Self::SearchStore)
     }
@@ -347,7 +346,7 @@ fn by_radius(context: &mut Context<'_>, arguments: &[&[u8]], form: Form) -> Resu
 fn by_member(context: &mut Context<'_>, arguments: &[&[u8]], form: Form) -> Result {
     let set = context.keyspace.read::<SortedSet>(context.database, arguments[0])?;
     let center = place_of(set, arguments[1])?;
-    // Without a set, the radius is not even looked at.
+    // If the key is missing, the radius is not even parsed.
     let shape = set.map(|_| circle(arguments[2], arguments[3])).transpose()?;
     let request = Request::new(Some(center), shape, None);
     let request = request.parse(form, set, &arguments[4..])?;
@@ -368,7 +367,7 @@ fn by_options(
     keep(context, stored, "geosearchstore")
 }
 
-/// Stores the result, if there is one to store, and replies with the number of its members.
+/// Stores the result, if any, and replies with its size.
 fn keep(
     context: &mut Context<'_>,
     stored: Option<(&[u8], SortedSet)>,

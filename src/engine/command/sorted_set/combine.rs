@@ -1,4 +1,4 @@
-//! Unions, intersections and differences of sorted sets and sets. The members of a set have the
+//! Unions, intersections and differences of sorted sets and sets. Members of a plain set have the
 //! score 1.
 
 use std::cell::OnceCell;
@@ -44,8 +44,8 @@ enum Source<'a> {
     /// There is no such key.
     Nothing,
     SortedSet(&'a SortedSet),
-    /// A set, and its members as text: a set of integers does not hold them in this form. They
-    /// are listed only when needed, and only once for a key that is repeated.
+    /// A set and its members as strings, which an intset does not store. The list is built lazily,
+    /// and shared if a key is repeated.
     Set(&'a Set, Rc<OnceCell<Vec<Member<'a>>>>),
 }
 
@@ -55,18 +55,17 @@ struct Input<'a> {
     /// An earlier input, other than the first, has the same key.
     is_repeated: bool,
     weight: f64,
-    /// AGGREGATE COUNT: each member counts as one, whatever its score.
+    /// AGGREGATE COUNT: each member counts as 1, regardless of its score.
     ignores_scores: bool,
 }
 
 type Inputs<'a> = SmallVec<[Input<'a>; 4]>;
 
-/// Scored members, in the order of a sorted set.
+/// Members and their scores, in sorted set order.
 type Combined<'a> = Vec<(&'a [u8], f64)>;
 
 impl Aggregate {
-    /// Joins two scores. If `right` is not a number, the sum is 0, and `left` is both the least and
-    /// the greatest.
+    /// Aggregates two scores. If `right` is NaN, SUM gives 0, and MIN and MAX give `left`.
     fn join(self, left: f64, right: f64) -> f64 {
         match self {
             Self::Sum => number_or_zero(left + right),
@@ -85,8 +84,7 @@ impl Input<'_> {
         }
     }
 
-    /// The weighted score of a member, to be joined to another one. It is not a number if it is
-    /// zero times infinity.
+    /// The weighted score of a member, for aggregation. Zero times infinity gives NaN.
     fn score(&self, member: &[u8]) -> Option<f64> {
         let score = match &self.source {
             Source::Nothing => None,
@@ -100,7 +98,7 @@ impl Input<'_> {
         if self.ignores_scores { self.weight } else { score * self.weight }
     }
 
-    /// The members with their weighted scores, for a union or to begin an intersection.
+    /// The members with their weighted scores, for a union or the first input of an intersection.
     fn members(&self) -> impl Iterator<Item = (&[u8], f64)> {
         let (scored, plain) = match &self.source {
             Source::Nothing => (None, None),
@@ -113,8 +111,8 @@ impl Input<'_> {
     }
 }
 
-/// Replaces a score that is not a number by 0: the sum of opposite infinities, and zero times
-/// infinity in [`Input::members`].
+/// Replaces NaN with 0. NaN arises from adding opposite infinities, and from zero times infinity in
+/// [`Input::members`].
 fn number_or_zero(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
@@ -130,7 +128,7 @@ fn source<'a>(value: &'a Value, room: &mut Room) -> Result<Source<'a>, CommandEr
     }
 }
 
-/// Splits `numkeys key [key ...]` from the options behind it, and looks the keys up.
+/// Splits `numkeys key [key ...]` from the options that follow, and looks up the keys.
 fn inputs<'a, 'b, 'c>(
     keyspace: &'a Keyspace,
     database: u8,
@@ -168,7 +166,7 @@ fn inputs<'a, 'b, 'c>(
     Ok((inputs, options))
 }
 
-/// The facts that decide which options may follow the keys.
+/// Determines which options may follow the keys.
 #[derive(Clone, Copy, Debug)]
 struct Options {
     operation: Operation,
@@ -223,7 +221,7 @@ impl Options {
     }
 }
 
-/// Combines the inputs. Changes their order, unless it matters.
+/// Combines the inputs, reordering them if the operation allows it.
 fn combine<'a>(
     inputs: &'a mut Inputs<'_>,
     operation: Operation,
@@ -232,7 +230,7 @@ fn combine<'a>(
     work: &Work,
 ) -> Result<Combined<'a>, CommandError> {
     if operation != Operation::Difference {
-        // The smallest first, as Redis does: sums of doubles depend on their order.
+        // Smallest first, as in Redis, because floating-point sums depend on the order.
         inputs.sort_by_key(Input::len);
     }
     let mut combined = match operation {
@@ -272,7 +270,7 @@ fn intersection<'a>(
     work: &Work,
 ) -> impl Iterator<Item = (&'a [u8], f64)> {
     let (first, others) = inputs.split_first().expect("invariant: at least one key was given");
-    // The members of a set are listed before the first is looked at.
+    // A plain set's members are collected into a list up front.
     if let Source::Set(set, _) = &first.source {
         work.add(set.len() as u64 / 8);
     }

@@ -1,7 +1,7 @@
-//! The commands of sorted sets.
+//! Sorted set commands.
 //!
-//! Arguments are checked in Redis's order, which decides what error a client sees: the words of the
-//! command first, then the type of the key.
+//! Arguments are validated before the key's type. This is Redis's order, and it determines the
+//! error that a client sees.
 
 mod combine;
 mod pick;
@@ -117,7 +117,7 @@ pub fn add_scored<'a>(
 }
 
 impl AddOptions {
-    /// Reads the options. Returns them with the pairs of score and member that follow them.
+    /// Parses the options, and returns them with the score-member pairs that follow.
     fn parse<'a, 'b>(
         mut self,
         words: &'a [&'b [u8]],
@@ -211,7 +211,7 @@ fn zrem(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandErr
     Ok(())
 }
 
-/// Reports that members were taken from a set, and removes the key if `is_empty`.
+/// Raises the event for members removed from a sorted set, and deletes the key if `is_empty`.
 fn taken(context: &mut Context<'_>, event: &'static str, key: &[u8], is_empty: bool) {
     context.notify(EventClasses::SORTED_SET, event, key);
     if is_empty {

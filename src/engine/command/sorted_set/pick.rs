@@ -21,12 +21,12 @@ enum End {
     Max,
 }
 
-/// The form of popped members in a reply.
+/// How popped members are laid out in the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Layout {
     Flat,
     Pairs,
-    /// As [`Layout::Flat`], in an array that the caller has begun.
+    /// Like [`Layout::Flat`], but the caller has already written the array header.
     Bare,
 }
 
@@ -117,7 +117,7 @@ fn pop(
     Ok(())
 }
 
-/// The arguments of ZMPOP, and those of BZMPOP behind the time-out.
+/// The arguments of ZMPOP, or of BZMPOP after the timeout.
 struct MultiPop<'a, 'b> {
     keys: &'a [&'b [u8]],
     end: End,
@@ -125,7 +125,7 @@ struct MultiPop<'a, 'b> {
 }
 
 impl<'a, 'b> MultiPop<'a, 'b> {
-    /// `words` begin with the number of keys.
+    /// `words` starts with the key count.
     fn parse(words: &'a [&'b [u8]]) -> Result<Self, CommandError> {
         let positive = |text: &[u8], error: &'static str| {
             parse_integer(text)
@@ -158,8 +158,8 @@ impl<'a, 'b> MultiPop<'a, 'b> {
         Ok(Self { keys, end, count })
     }
 
-    /// Pops from the first key that has a sorted set and replies with it. Returns false, without a
-    /// reply, if there is none.
+    /// Pops from the first key that holds a sorted set and replies with the result. If there is
+    /// none, returns false without replying.
     fn run(&self, context: &mut Context<'_>) -> Result<bool, CommandError> {
         for key in self.keys {
             if context.keyspace.read::<SortedSet>(context.database, key)?.is_some() {
@@ -197,7 +197,7 @@ pub(super) fn bzpopmax(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result
     pop_waiting(context, arguments, End::Max)
 }
 
-/// `arguments` are the keys and the time-out.
+/// `arguments` holds the keys and the timeout.
 fn pop_waiting(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
@@ -245,7 +245,7 @@ pub(super) fn zrandmember(
     };
     let positions = picks.draw(context.random, set.len());
     if positions.len() >= set.len() {
-        // Walking to each of them would cost more than listing all.
+        // Seeking to each pick would cost more than listing all members.
         let entries: Vec<_> = set.entries().collect();
         let picked = positions.map(|position| entries[position]);
         write_members(context.reply, picked, scores);
@@ -267,7 +267,7 @@ pub(super) fn zscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<()
     let mut matcher = context.matcher(options.pattern);
     let next = set.scan(cursor, options.count, |member, score| {
         if matcher.matches(member) {
-            // The scores of a scan are strings in RESP3, too.
+            // ZSCAN returns scores as strings even in RESP3.
             let mut text = Vec::new();
             format_double(&mut text, score);
             found.extend([Cow::Borrowed(member), Cow::Owned(text)]);

@@ -33,7 +33,7 @@ pub(super) enum Scores {
     Shown,
 }
 
-/// The facts on a range that the name of a command fixes. `None` is left to the options.
+/// The range properties implied by the command name. Those that are `None` come from the options.
 #[derive(Clone, Copy, Debug)]
 struct Preset {
     by: Option<By>,
@@ -56,7 +56,7 @@ struct Request<'a> {
     direction: Direction,
     scores: Scores,
     offset: i64,
-    /// The most members to return. Negative: all.
+    /// The maximum number of members to return, or negative for all.
     limit: i64,
 }
 
@@ -65,7 +65,7 @@ impl Preset {
         Self { by: Some(by), direction: Some(direction), takes_with_scores: true }
     }
 
-    /// `words` are the two ends of the range and the options.
+    /// `words` holds the two ends of the range, followed by the options.
     fn parse<'a>(self, words: &[&'a [u8]]) -> Result<Request<'a>, CommandError> {
         let (mut by, mut direction) = (self.by, self.direction);
         let mut scores = Scores::Hidden;
@@ -98,7 +98,7 @@ impl Preset {
                 "ERR syntax error, WITHSCORES not supported in combination with BYLEX",
             ));
         }
-        // A reversed range by score or member names its greater end first; by rank it does not.
+        // A reversed score or member range gives its maximum first. A reversed rank range does not.
         let (min, max) = match direction {
             Direction::Reverse if by != By::Rank => (words[1], words[0]),
             _ => (words[0], words[1]),
@@ -159,7 +159,7 @@ fn score_span<'a>(min: &[u8], max: &[u8]) -> Result<Span<'a>, CommandError> {
             _ => (false, text),
         };
         let number = number.trim_ascii_start();
-        // Unlike a score, a bound may be empty, which means 0, or beyond all doubles.
+        // Unlike a score, a bound may be empty (meaning 0) or overflow a double.
         let score = if number.is_empty() { Some(0.0) } else { parse_float(number) };
         let score = score.or_else(|| std::str::from_utf8(number).ok()?.parse().ok());
         match score {
@@ -183,7 +183,7 @@ fn member_span<'a>(min: &'a [u8], max: &'a [u8]) -> Result<Span<'a>, CommandErro
     Ok(Span::Member(bound(min)?, bound(max)?))
 }
 
-/// Writes members and, if wanted, their scores: side by side for RESP2, in pairs for RESP3.
+/// Writes members, with their scores if requested: flat in RESP2, as pairs in RESP3.
 pub(super) fn write_members<'a>(
     reply: &mut Reply,
     members: impl ExactSizeIterator<Item = (&'a [u8], f64)>,
@@ -288,8 +288,8 @@ pub fn collect<'a>(
     Ok(set)
 }
 
-/// Replaces the value at `target` by a result, and replies with its length. An empty result is not
-/// stored.
+/// Stores a result at `target` and replies with its length. An empty result deletes the key
+/// instead.
 pub fn store(context: &mut Context<'_>, target: &[u8], set: SortedSet, event: &'static str) {
     context.work.add_result(2 * set.len(), set.bytes());
     context.reply.count(set.len());

@@ -1,4 +1,4 @@
-//! XCLAIM and XAUTOCLAIM: entries that are pending for one consumer become pending for another.
+//! XCLAIM and XAUTOCLAIM, which transfer pending entries from one consumer to another.
 
 use super::{Result, millis_since, no_group, parse_id, parse_start, write_entry, write_id};
 use crate::engine::command::Context;
@@ -15,9 +15,9 @@ use crate::numbers::Millis;
 struct Options<'a, 'b> {
     min_idle_ms: i64,
     ids: &'a [&'b [u8]],
-    /// The time at which the entries count as delivered; `None`: now.
+    /// The delivery time to set, or `None` for now.
     at_ms: Option<i64>,
-    /// How often the entries count as delivered.
+    /// The delivery count to set.
     retry_count: Option<u64>,
     force: bool,
     just_id: bool,
@@ -25,7 +25,7 @@ struct Options<'a, 'b> {
 }
 
 impl<'a, 'b> Options<'a, 'b> {
-    /// `words` begin with the time for which entries must have been idle.
+    /// `words` starts with the minimum idle time.
     fn parse(words: &'a [&'b [u8]], now_ms: Millis) -> Result<Self> {
         let min_idle_ms = number(words[0], "ERR Invalid min-idle-time argument for XCLAIM")?;
         let words = &words[1..];
@@ -74,20 +74,20 @@ impl<'a, 'b> Options<'a, 'b> {
         Ok(())
     }
 
-    /// The time at which the entries count as delivered. Clients may compute it by a clock of their
-    /// own, so a time in the future, or a negative one, means now.
+    /// The delivery time to set. Clients may derive it from their own clocks, so a future or
+    /// negative time means now.
     fn delivered_ms(&self, now_ms: Millis) -> Millis {
         let at_ms = self.at_ms.and_then(|at_ms| Millis::try_from(at_ms).ok());
         at_ms.filter(|at_ms| *at_ms <= now_ms).unwrap_or(now_ms)
     }
 }
 
-/// Reads an integer, with an error of its own.
+/// Parses an integer, failing with `error`.
 fn number(word: &[u8], error: &'static str) -> Result<i64> {
     integer(word).map_err(|_| CommandError::text(error))
 }
 
-/// Reads the argument of CLAIM: the time for which an entry must have been pending.
+/// Parses the argument of CLAIM, the minimum idle time.
 pub(super) fn idle_of_reader(word: &[u8], of_group: bool) -> Result<Millis> {
     if !of_group {
         return Err(CommandError::text(
@@ -108,8 +108,7 @@ fn is_idle(delivery: &Delivery, min_idle_ms: i64, now_ms: Millis) -> bool {
     millis_since(delivery.at_ms, now_ms) >= min_idle_ms
 }
 
-/// The count of deliveries after one more. From the second level on, that of XNACK FATAL is the
-/// highest.
+/// Increments a delivery count. From level 2 on, it saturates at the value that XNACK FATAL sets.
 pub(super) fn one_more(count: u64, level: Level) -> u64 {
     match level >= Level::SECOND_RELEASE {
         true => count.saturating_add(1).min(DELIVERIES_MAX),
@@ -160,7 +159,7 @@ pub(super) fn xclaim(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     }
     context.reply.fill_array(header, written);
     if (options.at_ms.is_some() || options.force) && context.level >= Level::SECOND_RELEASE {
-        // Waiting clients may claim entries that now count as older, or are pending only now.
+        // Blocked clients may be able to claim entries that are now older or newly pending.
         context.keyspace.tell_waiters(context.database, key);
     }
     context.keyspace.tell_trackers(key);
@@ -178,14 +177,13 @@ struct Search {
     just_id: bool,
 }
 
-/// The most entries that XAUTOCLAIM claims without COUNT.
+/// XAUTOCLAIM's default COUNT.
 const AUTOCLAIM_COUNT_DEFAULT: usize = 100;
 
-/// How many pending entries are looked at for each one that may be claimed. So a call is short even
-/// if few are idle.
+/// Pending entries to examine per requested entry. This keeps a call short even if few are idle.
 const AUTOCLAIM_ATTEMPTS_PER_COUNT: usize = 10;
 
-/// The greatest COUNT, as in Redis.
+/// The maximum COUNT, as in Redis.
 const AUTOCLAIM_COUNT_MAX: i64 = i64::MAX / 16;
 
 impl Search {

@@ -1,4 +1,4 @@
-//! Estimates of work for the commands of streams ([`super::super::cost`]).
+//! Work estimates for stream commands ([`super::super::cost`]).
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,8 @@ fn steps_per_entry(stream: &Stream) -> u64 {
     1 + stream.groups.len() as u64 / 2
 }
 
-/// XADD and XTRIM with DELREF or ACKED. Repeats their search, up to the work limit.
+/// XADD and XTRIM with DELREF or ACKED. The estimate runs the same search as the command, up to the
+/// work limit.
 pub fn trim(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     let (key, options) = (words[0], &words[1..]);
     if !follows_references(options) {
@@ -37,7 +38,7 @@ pub fn trim(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     };
     let trim = trim.filter(|trim| trim.references != References::Kept);
     let Some((trim, stream)) = trim.zip(stream(context, key)) else { return 0 };
-    // XADD may trim one more entry than there is to trim now.
+    // XADD adds an entry first, so it may trim one more than could be trimmed now.
     let (per_entry, mut wanted) = (steps_per_entry(stream), trim.count_max(stream.log.len() + 1));
     let (left, mut steps) = (context.work_left(), per_entry);
     if trim.references == References::Removed {
@@ -61,7 +62,7 @@ pub fn delete(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     per_id.saturating_mul(words.len() as u64 - 3)
 }
 
-/// XREADGROUP with CLAIM may search all pending entries again each time that a key is repeated.
+/// XREADGROUP with CLAIM may rescan all pending entries for each occurrence of a key.
 pub fn claim(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     if !words.iter().any(|word| is_word(word, "CLAIM")) {
         return 0;

@@ -1,4 +1,4 @@
-//! XDELEX and XACKDEL, and the options of XADD and XTRIM on the references to a deleted entry.
+//! XDELEX and XACKDEL, and the XADD and XTRIM options that control references to deleted entries.
 
 use super::{Result, Threshold, Trim, parse_id, split_ids};
 use crate::engine::command::Context;
@@ -8,15 +8,15 @@ use crate::engine::keyspace::Removed;
 use crate::engine::notifications::EventClasses;
 use crate::engine::types::stream::{Stream, StreamId};
 
-/// The treatment of references to a deleted entry, which groups have in their pending lists.
+/// What to do with references to a deleted entry in the groups' pending lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum References {
-    /// The references stay.
+    /// KEEPREF: keep the references.
     #[default]
     Kept,
-    /// The references go with the entry.
+    /// DELREF: remove the references along with the entry.
     Removed,
-    /// The entry stays until all groups have read and acknowledged it.
+    /// ACKED: keep the entry until all groups have read and acknowledged it.
     Awaited,
 }
 
@@ -31,16 +31,16 @@ impl References {
     }
 }
 
-/// The reply for an id.
+/// The result code for one id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Absent = -1,
     Deleted = 1,
-    /// A group needs it.
+    /// Not deleted, because a group still needs the entry.
     Kept = 2,
 }
 
-/// Reads the ids to delete, and the treatment of references.
+/// Parses the ids to delete and the reference option.
 fn parse<'a, 'b>(mut words: &'a [&'b [u8]]) -> Result<(&'a [&'b [u8]], References)> {
     let (mut ids, mut references) = (None, None);
     while let [word, rest @ ..] = words {
@@ -90,15 +90,15 @@ pub(super) fn xackdel(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result 
             return (Outcome::Absent, false);
         }
         match delete(stream, id, references) {
-            // The entry was deleted before.
+            // The entry had already been deleted.
             Outcome::Absent => (Outcome::Deleted, false),
             outcome => (outcome, outcome == Outcome::Deleted),
         }
     })
 }
 
-/// Calls `delete` for each id and replies with the outcomes. `delete` also returns whether the
-/// stream has lost the entry.
+/// Calls `delete` for each id and replies with the outcomes. `delete` also returns whether it
+/// removed the entry from the stream.
 fn delete_all(
     context: &mut Context<'_>,
     key: &[u8],
@@ -129,7 +129,7 @@ fn delete_all(
 }
 
 impl Trim {
-    /// How many entries may be dropped from a stream of this length.
+    /// The maximum number of entries to trim from a stream of this length.
     pub(super) fn count_max(self, len: usize) -> usize {
         match self.threshold {
             Threshold::Length(kept) => len.saturating_sub(kept).min(self.limit),
@@ -137,10 +137,10 @@ impl Trim {
         }
     }
 
-    /// The entries that are old enough to be dropped, from the front.
+    /// The entries that are old enough to be trimmed, oldest first.
     pub(super) fn candidates(self, stream: &Stream) -> impl Iterator<Item = StreamId> {
-        // A group has yet to read all that follows. The search ends there, however long the stream
-        // is that a slow group leaves behind.
+        // Stop at the slowest group's position, since it has not read anything later. This bounds
+        // the search however large that group's backlog is.
         let read_by_all = match self.references {
             References::Awaited => stream.groups.values().map(|group| group.last_id()).min(),
             References::Removed | References::Kept => None,
@@ -153,8 +153,8 @@ impl Trim {
         stream.log.range(StreamId::MIN, StreamId::MAX).map(|entry| entry.id).take_while(is_old)
     }
 
-    /// Drops entries from the front, or all that no group needs. Returns how many, and their ids
-    /// if their references were looked at.
+    /// Trims entries from the front or, with ACKED, those that no group needs. Returns their
+    /// number, and their ids if references were checked.
     pub(super) fn apply(self, stream: &mut Stream) -> (usize, Removed) {
         if self.references == References::Kept {
             let count = match self.threshold {
@@ -174,8 +174,8 @@ impl Trim {
             if self.references == References::Removed {
                 stream.forget_references(*id);
             }
-            // Such an entry may come from the middle. It counts as deleted by its id, since no
-            // group can count entries past a gap.
+            // An entry from the middle is removed as by XDEL, because groups cannot count entries
+            // across a gap.
             if stream.log.first_id() == Some(*id) {
                 stream.log.trim_to_len(stream.log.len() - 1, 1);
             } else {

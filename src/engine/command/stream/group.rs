@@ -1,4 +1,4 @@
-//! XGROUP, XACK and XPENDING: groups of consumers, and their pending entries.
+//! XGROUP, XACK and XPENDING: consumer groups and their pending entries.
 
 use super::{
     Result, millis_since, no_group, no_such_group, notify_group, parse_end, parse_id, parse_start,
@@ -14,7 +14,7 @@ use crate::engine::types::stream::{Group, Stream, StreamId};
 use crate::engine::work::Work;
 use crate::numbers::Millis;
 
-/// The options behind the id of XGROUP CREATE and SETID.
+/// The options after the id in XGROUP CREATE and SETID.
 #[derive(Default)]
 struct Options {
     mkstream: bool,
@@ -52,8 +52,8 @@ const NO_STREAM: CommandError = CommandError::text(
      the MKSTREAM option to create an empty stream automatically.",
 );
 
-/// The stream at a key, for subcommands that do not make one. A change of its groups does not count
-/// for WATCH.
+/// The stream at a key, for subcommands that do not create it. Changes to its groups do not trigger
+/// WATCH.
 fn stream_of<'a>(context: &'a mut Context<'_>, key: &[u8]) -> Result<&'a mut Stream> {
     context.keyspace.change_quietly::<Stream>(context.database, key)?.ok_or(NO_STREAM)
 }
@@ -71,7 +71,7 @@ pub(super) fn create(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     if stream.is_none() && !options.mkstream {
         return Err(NO_STREAM);
     }
-    // Repeated options can be more words than Redis takes.
+    // Repeated options can exceed the argument count that Redis accepts.
     if arguments.len() > 6 {
         return Err(unknown_options("XGROUP", "CREATE"));
     }
@@ -166,7 +166,7 @@ pub(super) fn help(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Never called: the table refuses XGROUP without a subcommand.
+/// Never called: the command table rejects XGROUP without a subcommand.
 pub(super) fn xgroup(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Err(CommandError::Arity("xgroup".into()))
 }
@@ -187,7 +187,7 @@ pub(super) fn xack(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// The long form of XPENDING.
+/// The arguments of the extended form of XPENDING.
 struct Filter<'a> {
     idle_ms: i64,
     start: StreamId,
@@ -197,7 +197,7 @@ struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
-    /// `None`: the command has the short form.
+    /// Returns `None` for the summary form.
     fn parse(words: &[&'a [u8]]) -> Result<Option<Self>> {
         if words.is_empty() {
             return Ok(None);

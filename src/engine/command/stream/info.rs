@@ -1,4 +1,4 @@
-//! XINFO: facts on streams, groups and consumers.
+//! XINFO: information about streams, groups and consumers.
 
 use super::{Result, millis_since, no_such_group, write_entries, write_entry, write_id};
 use crate::engine::command::Context;
@@ -11,15 +11,15 @@ use crate::engine::reply::Reply;
 use crate::engine::types::stream::{Consumer, Group, Producers, Stream, StreamId};
 use crate::numbers::Millis;
 
-/// How many entries, pending entries of a group and pending entries of a consumer XINFO STREAM FULL
-/// shows without COUNT.
+/// The default COUNT of XINFO STREAM FULL. It limits the entries shown, and the pending entries per
+/// group and per consumer.
 const FULL_COUNT_DEFAULT: usize = 10;
 
 fn stream_of<'a>(keyspace: &'a Keyspace, database: u8, key: &[u8]) -> Result<&'a Stream> {
     keyspace.read::<Stream>(database, key)?.ok_or(CommandError::NoSuchKey)
 }
 
-/// How many entries of each kind to show; `None` without FULL.
+/// How many entries of each kind to show, or `None` without FULL.
 fn full_count(words: &[&[u8]]) -> Result<Option<usize>> {
     match words {
         [] => Ok(None),
@@ -43,8 +43,8 @@ pub(super) fn stream(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     reply.map(of_producers + if full.is_some() { 9 } else { 10 });
     reply.bulk(b"length");
     reply.count(log.len());
-    // Redis shows the size of its radix tree: one key for each block of entries, and at least one
-    // node more.
+    // Emulate the size of Redis's radix tree: one key per block of entries, and at least one more
+    // node.
     reply.bulk(b"radix-tree-keys");
     reply.count(log.full_blocks());
     reply.bulk(b"radix-tree-nodes");
@@ -67,7 +67,7 @@ pub(super) fn stream(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Writes the limits and the counts of the names that the stream remembers.
+/// Writes the limits and counters of the stream's idempotent producers.
 fn write_producers(reply: &mut Reply, producers: &Producers, now_ms: Millis) {
     let (limits, counts) = (producers.limits(), producers.counts());
     let (names, entries) = producers.tracked(now_ms);
@@ -230,7 +230,7 @@ pub(super) fn help(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Never called: the table refuses XINFO without a subcommand.
+/// Never called: the command table rejects XINFO without a subcommand.
 pub(super) fn xinfo(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Err(CommandError::Arity("xinfo".into()))
 }

@@ -1,8 +1,8 @@
-//! The commands of streams. Those on the entries themselves are in this file.
+//! Stream commands. This file has those that act on the entries themselves.
 //!
-//! Time comes from the context, so it is the same on every node. The id `*` is the leader's clock
-//! at the log entry, or the next id behind the last one if the clock is not ahead of it. Deliveries
-//! have the time of the log entry, too.
+//! Time comes from the context, so it is the same on every node. The id `*` uses the log entry's
+//! timestamp, or follows the stream's last id if the clock is not ahead of it. Deliveries also use
+//! the log entry's timestamp.
 
 mod claim;
 pub(super) mod cost;
@@ -39,7 +39,7 @@ const ID_TOO_SMALL: CommandError = CommandError::text(
     "ERR The ID specified in XADD is equal or smaller than the target stream top item",
 );
 
-/// The id of a new entry, as the client gives it.
+/// The id argument of XADD.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NewId {
     /// `*`
@@ -55,19 +55,18 @@ enum Threshold {
     MinId(StreamId),
 }
 
-/// How far to trim. Trimming is always exact, and only LIMIT stops it early. With `~` Redis may
-/// keep more entries than asked, up to the end of a block, and stops after 10,000 of them. That
-/// cannot be done here: the ends of blocks depend on earlier deletions and loads, which differ from
-/// node to node.
+/// How far to trim. Trimming is always exact, and only LIMIT stops it early. With `~`, Redis may
+/// stop at a block boundary, and trims at most 10,000 entries. We cannot do that, because block
+/// boundaries depend on earlier deletions and snapshot loads, which differ between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Trim {
     threshold: Threshold,
-    /// The number of entries that one command may drop.
+    /// The maximum number of entries that one command may trim.
     limit: usize,
     references: References,
 }
 
-/// The options of XADD before the id, or all words of XTRIM.
+/// The options of XADD (before the id) or XTRIM.
 #[derive(Debug, Default)]
 struct Options {
     threshold: Option<Threshold>,
@@ -78,8 +77,8 @@ struct Options {
 }
 
 impl Options {
-    /// Reads the option at the head of `words`, and returns the words behind it; `None` if there is
-    /// none.
+    /// Parses the option at the start of `words` and returns the remaining arguments, or `None` if
+    /// there is no option.
     fn take<'a, 'b>(
         &mut self,
         words: &'a [&'b [u8]],
@@ -185,8 +184,8 @@ fn max_len(word: &[u8]) -> Result<usize> {
 
 type Arguments<'a, 'b> = &'a [&'b [u8]];
 
-/// Splits `count` ids from the words behind them. The errors are for a count that is no positive
-/// integer, and for one that exceeds the words.
+/// Splits off the first `count` arguments as ids. The two errors are for a count that is not a
+/// positive integer, and for one that exceeds the arguments.
 fn split_ids<'a, 'b>(
     count: &[u8],
     words: Arguments<'a, 'b>,
@@ -197,7 +196,7 @@ fn split_ids<'a, 'b>(
     words.split_at_checked(count).ok_or(CommandError::text(too_many))
 }
 
-/// Reads an id. If it has only the milliseconds, `seq` is the rest.
+/// Parses an id, using `seq` if the sequence number is omitted.
 fn parse_id(word: &[u8], seq: u64) -> Result<StreamId> {
     let mut parts = word.splitn(2, |&byte| byte == b'-');
     let ms = parts.next().and_then(parse_number).ok_or(INVALID_ID)?;
@@ -208,12 +207,13 @@ fn parse_id(word: &[u8], seq: u64) -> Result<StreamId> {
     Ok(StreamId { ms, seq })
 }
 
-/// The id of the entry that a word names, if it can name one.
+/// Parses an argument as an entry id, if possible.
 pub(in crate::engine) fn stream_id(word: &[u8]) -> Option<StreamId> {
     parse_id(word, 0).ok()
 }
 
-/// Reads a number of an id. Unlike elsewhere, white space, a plus sign and zeros may lead it.
+/// Parses one part of an id. Unlike other integers, it may have leading whitespace, a `+` or
+/// leading zeros.
 fn parse_number(word: &[u8]) -> Option<u64> {
     std::str::from_utf8(word.trim_ascii_start()).ok()?.parse().ok()
 }
@@ -253,8 +253,8 @@ fn write_id(reply: &mut Reply, id: StreamId) {
     reply.bulk(&text[..len]);
 }
 
-/// Reports a change of a group. The stream has not changed for WATCH, but clients that track the
-/// key must drop what XINFO has shown them.
+/// Raises the event for a group change. WATCH is not triggered, but tracking clients are
+/// invalidated because they may have cached XINFO output.
 fn notify_group(context: &mut Context<'_>, event: &'static str, key: &[u8]) {
     context.keyspace.tell_trackers(key);
     context.notify(EventClasses::STREAM, event, key);
@@ -268,14 +268,14 @@ fn no_group(key: &[u8], group: &[u8], rest: &str) -> CommandError {
     CommandError::Text(text.into())
 }
 
-/// The error of subcommands for a group that does not exist, of a stream that does.
+/// The error that subcommands return when the stream exists but the group does not.
 fn no_such_group(key: &[u8], group: &[u8]) -> CommandError {
     let (key, group) = (String::from_utf8_lossy(key), String::from_utf8_lossy(group));
     let text = format!("NOGROUP No such consumer group '{group}' for key name '{key}'");
     CommandError::Text(text.into())
 }
 
-/// The time since `at_ms`; 0 if that is not past.
+/// The time elapsed since `at_ms`, or 0 if it is in the future.
 fn millis_since(at_ms: Millis, now_ms: Millis) -> i64 {
     i64::try_from(now_ms.saturating_sub(at_ms)).unwrap_or(i64::MAX)
 }
@@ -294,7 +294,7 @@ fn write_parts(reply: &mut Reply, entry: &Entry<'_>) {
     }
 }
 
-/// The arguments of XADD behind the key.
+/// The arguments of XADD after the key.
 struct Addition<'a, 'b> {
     id: NewId,
     fields: &'a [&'b [u8]],
@@ -344,7 +344,7 @@ fn xadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, now_ms) = (arguments[0], context.now_ms);
     let Addition { id, fields, trim, existing_only, label } =
         Addition::parse(&arguments[1..], context.level)?;
-    // The source of an import has found that the entry is new, and names its id.
+    // An import source has already checked that the entry is new, and supplies its id.
     let is_imported = context.is_imported;
     if label.is_some() && id != NewId::Clock && !is_imported {
         return Err(producer::ID_GIVEN);
@@ -383,7 +383,7 @@ fn xadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 impl Trim {
-    /// Reads the words of XTRIM after the key.
+    /// Parses the arguments of XTRIM after the key.
     fn parse(mut words: &[&[u8]], level: Level) -> Result<Self> {
         let mut options = Options::default();
         while !words.is_empty() {
@@ -397,7 +397,7 @@ impl Trim {
 
 fn xtrim(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let trim = Trim::parse(&arguments[1..], context.level)?;
-    // A stream without entries stays: its last id must not be given again.
+    // An empty stream is not deleted, because its last id must not be reused.
     let key = arguments[0];
     let stream = context.keyspace.change_quietly::<Stream>(context.database, key)?;
     let (removed, entries) = stream.map(|stream| trim.apply(stream)).unwrap_or_default();
@@ -502,7 +502,7 @@ fn xrevrange(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Reads COUNT. A number below 1 means no entries at all.
+/// Parses COUNT. A number below 1 selects no entries.
 fn count_option(words: &[&[u8]]) -> Result<usize> {
     let mut count = usize::MAX;
     let mut pairs = words.chunks_exact(2);

@@ -1,5 +1,5 @@
-//! The options IDMP and IDMPAUTO of XADD, by which a stream knows entries that are sent again, and
-//! XCFGSET. DUMP leaves out the names that a stream remembers.
+//! Idempotent producers: XADD's IDMP and IDMPAUTO options, which let a stream detect duplicate
+//! entries, and XCFGSET. DUMP omits the remembered entry names.
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -10,11 +10,11 @@ use crate::engine::error::CommandError;
 use crate::engine::number::integer;
 use crate::engine::types::stream::{Limits, Stream};
 
-/// The producer of an entry, and its name for the entry.
+/// An entry's producer, and the name (idempotent id) that the producer gave it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Label<'a> {
     pub producer: &'a [u8],
-    /// `None`: the name is made from the fields.
+    /// `None` if the name is derived from the fields.
     name: Option<&'a [u8]>,
 }
 
@@ -25,7 +25,7 @@ pub(super) const ID_GIVEN: CommandError =
     CommandError::text("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
 
 impl<'b> Label<'b> {
-    /// Reads one of the options at the head of `words`. `None` if there is none.
+    /// Parses IDMP or IDMPAUTO at the start of `words`. Returns `None` if neither is there.
     pub fn take<'a>(
         label: &mut Option<Self>,
         words: &'a [&'b [u8]],
@@ -65,7 +65,7 @@ fn not_empty<'a>(word: &'a [u8], error: &'static str) -> Result<&'a [u8]> {
     if word.is_empty() { Err(CommandError::text(error)) } else { Ok(word) }
 }
 
-/// Reads a limit that is at least 1.
+/// Parses a limit, which must be at least 1.
 fn limit(word: &[u8], name: &str, max: u64, unit: &str) -> Result<u64> {
     let value = u64::try_from(integer(word)?).ok().filter(|value| (1..=max).contains(value));
     value.ok_or_else(|| {

@@ -1,4 +1,4 @@
-//! XREAD and XREADGROUP: entries behind an id, or those that were not delivered to a group yet.
+//! XREAD and XREADGROUP, which read the entries after an id, or those not yet delivered to a group.
 
 use super::{
     Result, claim, millis_since, no_group, notify_group, parse_id, write_entries, write_entry,
@@ -24,24 +24,24 @@ use crate::numbers::Millis;
 struct Request<'a, 'b> {
     /// The group and the consumer in it, for XREADGROUP.
     reader: Option<(&'b [u8], &'b [u8])>,
-    /// The most entries of each stream.
+    /// The maximum number of entries per stream.
     count: usize,
     /// Entries are delivered without becoming pending.
     noack: bool,
     /// Entries that have been pending for this long are delivered before new ones.
     claim_ms: Option<Millis>,
-    /// The time-out, if the client is ready to wait for entries.
+    /// The timeout argument of BLOCK, if given.
     block: Option<&'b [u8]>,
     keys: &'a [&'b [u8]],
     ids: &'a [&'b [u8]],
 }
 
-/// Where reading a stream begins.
+/// Where to start reading a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Start {
-    /// Behind this id. For a group, only entries that are pending for the consumer.
+    /// After this id. For a group, this reads only the consumer's pending entries.
     After(StreamId),
-    /// `>`: behind the last entry that was delivered to the group.
+    /// `>`: after the last entry delivered to the group.
     Undelivered,
 }
 
@@ -114,7 +114,7 @@ impl<'a, 'b> Request<'a, 'b> {
         Ok(request)
     }
 
-    /// The keys, each with the place to read from.
+    /// The keys, each with its start position.
     fn streams(&self, context: &Context<'_>) -> Result<Vec<(&'b [u8], Start)>> {
         let pairs = self.keys.iter().zip(self.ids);
         pairs.map(|(key, id)| Ok((*key, self.start(context, key, id)?))).collect()
@@ -142,7 +142,7 @@ impl<'a, 'b> Request<'a, 'b> {
                  <group> <consumer> option.",
             )),
             _ => match parse_id(id, 0)? {
-                // To Redis the greatest id is the same as `>`.
+                // Redis treats the maximum id like `>`.
                 StreamId::MAX if self.reader.is_some() => Ok(Start::Undelivered),
                 id => Ok(Start::After(id)),
             },
@@ -172,8 +172,8 @@ impl<'a, 'b> Request<'a, 'b> {
         Ok(())
     }
 
-    /// Whether the reply has the stream. It always has the history of a consumer, even an empty
-    /// one.
+    /// Whether the stream appears in the reply. A consumer's history always does, even if it is
+    /// empty.
     fn serves(&self, stream: &Stream, start: Start) -> bool {
         let last = stream.log.last_entry_id();
         match (start, self.reader) {
@@ -187,7 +187,7 @@ impl<'a, 'b> Request<'a, 'b> {
         }
     }
 
-    /// The ids that the reader claims: the oldest of those that are pending for long enough.
+    /// The ids to claim: the oldest entries that have been pending long enough.
     fn claimable(
         &self,
         log: &StreamLog,
@@ -222,9 +222,9 @@ impl<'a, 'b> Request<'a, 'b> {
         Ok(next_ms)
     }
 
-    /// Lets the client wait, if it asked for that and may. When the command is run again, it has
-    /// the ids of this call in place of `$`. `until_ms` is the end of the wait, if the client
-    /// claims and waits already.
+    /// Blocks the client, if it asked to and blocking is allowed. For the retry, `$` is replaced
+    /// with the id that it resolves to now. `until_ms` is the timeout deadline of a CLAIM reader
+    /// that is already blocked.
     fn wait(
         &self,
         context: &mut Context<'_>,
@@ -281,8 +281,8 @@ fn begin_stream(reply: &mut Reply, key: &[u8]) {
     reply.bulk(key);
 }
 
-/// Ends the streams of a reply: pairs in an array for RESP2, a map for RESP3, and a null if there
-/// are none.
+/// Fills in the reply header: an array of pairs in RESP2, a map in RESP3, or a null if no stream
+/// had entries.
 fn end_streams(reply: &mut Reply, header: Deferred, served: usize) {
     match (served, reply.protocol) {
         (0, _) => reply.null_array(),
@@ -355,7 +355,7 @@ pub(super) fn xreadgroup(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
     Ok(())
 }
 
-/// Writes an entry, how long it was pending, and how often it was delivered.
+/// Writes an entry with its idle time and delivery count.
 fn write_delivered(reply: &mut Reply, entry: &Entry<'_>, idle_ms: i64, count: u64) {
     reply.array(4);
     write_parts(reply, entry);
@@ -398,7 +398,7 @@ impl Reader<'_> {
         reply.fill_array(header, written);
     }
 
-    /// Delivers pending entries of any consumer. They stay pending, with NOACK too.
+    /// Delivers pending entries of any consumer. They stay pending even with NOACK.
     fn claim(&mut self, reply: &mut Reply, claimed: &[StreamId]) {
         for id in claimed {
             let Some((entry, delivery)) = self.log.get(*id).zip(self.group.delivery(*id)) else {
@@ -412,8 +412,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Delivers the pending entries of the consumer once more. A deleted entry is shown by its id
-    /// alone.
+    /// Redelivers the consumer's pending entries. For a deleted entry, only the id is returned.
     fn read_history(self, reply: &mut Reply, after: StreamId, count: usize) {
         let Self { log, group, consumer, now_ms, level } = self;
         let known = group.consumer(&consumer).map(|(_, known)| known);

@@ -1,4 +1,4 @@
-//! XNACK: a consumer gives pending entries back, for others to claim.
+//! XNACK: a consumer releases pending entries for others to claim.
 
 use super::{Result, no_group, parse_id, split_ids};
 use crate::engine::command::Context;
@@ -7,28 +7,28 @@ use crate::engine::error::CommandError;
 use crate::engine::number::integer;
 use crate::engine::types::stream::{DELIVERIES_MAX, Stream, StreamId};
 
-/// The reason for giving entries back.
+/// Why the entries are released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
-    /// The consumer has not tried them. The delivery does not count.
+    /// The consumer did not process them, so the delivery is not counted.
     Silent,
-    /// The consumer has failed.
+    /// The consumer failed to process them.
     Fail,
-    /// Every consumer would fail.
+    /// No consumer can process them.
     Fatal,
 }
 
 struct Request {
     mode: Mode,
     ids: Vec<StreamId>,
-    /// The count of deliveries to set, whatever the mode.
+    /// The delivery count to set, overriding the mode.
     retry_count: Option<u64>,
-    /// Entries that are not pending become so.
+    /// Also add entries that are not pending.
     force: bool,
 }
 
 impl Request {
-    /// `words` begin with the mode.
+    /// `words` starts with the mode.
     fn parse(words: &[&[u8]]) -> Result<Self> {
         let mode = match words[0] {
             word if is_word(word, "SILENT") => Mode::Silent,
@@ -72,7 +72,7 @@ impl Request {
         Ok(Self { mode, ids, retry_count, force })
     }
 
-    /// The count of deliveries of an entry that was delivered `count` times.
+    /// The new delivery count for an entry that has been delivered `count` times.
     fn count_after(&self, count: u64) -> u64 {
         self.retry_count.unwrap_or(match self.mode {
             Mode::Silent => count.saturating_sub(1),
@@ -91,7 +91,7 @@ pub(super) fn xnack(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let mut released = 0;
     for id in &request.ids {
         let count = match group.delivery(*id) {
-            // The entry was given back before.
+            // The entry has already been released.
             Some(delivery) if delivery.is_released() => continue,
             Some(delivery) => delivery.count,
             None if request.force && log.get(*id).is_some() => 0,

@@ -1,8 +1,8 @@
-//! Reads the main function of a script from the bytes into which Lua 5.1 has compiled it.
+//! Decodes the main function of a script from Lua 5.1 bytecode.
 
 use super::values::{Global, Value};
 
-/// The instructions that the shortcut runs. `Other` leaves the script to Lua.
+/// The instructions that the evaluator supports. `Other` falls back to Lua.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     Move,
@@ -37,7 +37,7 @@ pub enum Arithmetic {
     Remainder,
 }
 
-/// The operands have Lua's names. For a jump, `b` is its target.
+/// The operands use Lua's names. For a jump, `b` is the target.
 #[derive(Clone, Copy, Debug)]
 pub struct Instruction {
     pub operation: Operation,
@@ -46,14 +46,14 @@ pub struct Instruction {
     pub c: u16,
 }
 
-/// An operand below this names a register, and the others name constants.
+/// Operands below this are registers, and the rest are constants.
 pub const REGISTERS: usize = 256;
 
 #[derive(Debug, Default)]
 pub struct Code {
     pub instructions: Vec<Instruction>,
     pub constants: Vec<Value>,
-    /// The constants that are texts.
+    /// The string constants.
     pub literals: Vec<Literal>,
     pub registers: usize,
 }
@@ -61,11 +61,11 @@ pub struct Code {
 #[derive(Debug)]
 pub struct Literal {
     pub text: Box<[u8]>,
-    /// Caches [`Global::named`] for the text.
+    /// Caches [`Global::named`] for this string.
     pub names: Option<(Global, Global)>,
 }
 
-/// Lua 5.1 in its usual format, little-endian, with the sizes of a machine with 64 bits.
+/// The standard Lua 5.1 bytecode header for a 64-bit little-endian machine.
 const HEADER: &[u8] = b"\x1bLua\x51\x00\x01\x04\x08\x04\x08\x00";
 
 impl Code {
@@ -73,7 +73,7 @@ impl Code {
     pub fn read(dump: &[u8]) -> Option<Self> {
         let mut reader = Reader(dump.strip_prefix(HEADER)?);
         let _source = reader.text()?;
-        // Its first and last line, and its numbers of outer values, parameters and registers.
+        // The first and last line, and the numbers of upvalues, parameters and registers.
         let [.., registers] = reader.bytes::<12>()?;
         let mut code = Self { registers: registers.into(), ..Self::default() };
         for at in 0..reader.word()? {
@@ -96,7 +96,7 @@ impl Code {
     }
 }
 
-/// Source of the numbers and the layout: `lopcodes.h` of Lua 5.1.
+/// The opcodes and layout are those of `lopcodes.h` in Lua 5.1.
 fn decode(word: u32, at: u32) -> Option<Instruction> {
     const JUMP_BIAS: u32 = (1 << 17) - 1;
     let (b, c, long) = (word >> 23, word >> 14 & 0x1ff, word >> 14);
@@ -123,10 +123,10 @@ fn decode(word: u32, at: u32) -> Option<Instruction> {
         25 => (Operation::AtMost, b),
         26 => (Operation::Test, b),
         27 => (Operation::TestAndMove, b),
-        // A tail call is followed by the return of all its results.
+        // A tail call is always followed by a return of all its results.
         28 | 29 => (Operation::Call, b),
         30 => (Operation::Return, b),
-        // Lists of more than 50 values are filled in several parts.
+        // Lists of more than 50 values are filled in several batches, which is not supported.
         34 if c == 1 => (Operation::FillList, b),
         _ => (Operation::Other, b),
     };

@@ -1,12 +1,14 @@
-//! Runs short scripts, such as rate limits and locks, without a state of Lua.
+//! The bytecode evaluator: runs short scripts, such as rate limiters and locks, without entering
+//! Lua.
 //!
-//! Every node runs every script, and to enter Lua, make KEYS and ARGV and collect them again takes
-//! longer than such a script's commands. So Lua only compiles it, and its instructions run here:
-//! commands, conditions, arithmetic, joined texts and lists.
+//! Every node runs every script. For a short one, entering Lua and creating and collecting KEYS and
+//! ARGV takes longer than its commands. So Lua only compiles the script, and this module interprets
+//! the bytecode. It supports commands, conditions, arithmetic, string concatenation and lists.
 //!
-//! The shortcut ends with the result that Lua would have, or gives up: at any error, at any other
-//! instruction or function, and at its small bounds. The script then begins anew in Lua, and is
-//! handed the replies of the commands that it has run. So nodes need not take the same way.
+//! The evaluator either produces the same result as Lua or bails out: on any error, on any
+//! unsupported instruction or function, and at its own small limits. The script then restarts in
+//! Lua, and the replies of commands that have already run are replayed. Nodes therefore need not
+//! take the same path.
 
 mod code;
 #[cfg(test)]
@@ -21,16 +23,16 @@ use crate::sys::{Service, Token};
 use code::{Code, Instruction, Operation, REGISTERS};
 use values::{Global, Heap, Span, Value, Values};
 
-/// Runs of a script that go straight to Lua after the shortcut has given up on it.
+/// After the evaluator bails out of a script, this many runs go straight to Lua.
 const RESTS: u8 = 15;
 
-/// The shortcut of one script.
+/// A script decoded for the evaluator.
 pub struct Program {
     code: Code,
     rests: u8,
 }
 
-/// The memory of a run, which all scripts reuse.
+/// Working memory, reused by all scripts.
 pub struct Scratch {
     registers: [Value; REGISTERS],
     heap: Heap,
@@ -47,7 +49,7 @@ impl Program {
         Code::read(&script.dump(true)).map(|code| Self { code, rests: 0 })
     }
 
-    /// Returns whether the script has come to its end, and the service has taken its result.
+    /// Returns whether the script finished and the service accepted its result.
     pub fn run(
         &mut self,
         Scratch { registers, heap }: &mut Scratch,
@@ -75,7 +77,7 @@ struct Machine<'a> {
     registers: &'a mut [Value; REGISTERS],
     values: Values<'a>,
     next: usize,
-    /// The register behind the result of the last call. A count of 0 means all values up to here.
+    /// The register after the last call's result. A count of 0 means all values up to here.
     top: usize,
 }
 
@@ -118,7 +120,8 @@ impl Machine<'_> {
         *self.registers.get(operand).unwrap_or_else(|| &self.code.constants[operand - REGISTERS])
     }
 
-    /// Skips the jump behind a condition unless that is as wanted. Returns whether it did.
+    /// Skips the jump that follows a test, unless the outcome is `wanted`. Returns whether it
+    /// skipped.
     fn skip_unless(&mut self, holds: bool, wanted: usize) -> bool {
         let skips = holds != (wanted != 0);
         self.next += usize::from(skips);
@@ -150,8 +153,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Calls the function in `a` with `b - 1` arguments for `c - 1` results. Each function here has
-    /// exactly one.
+    /// Calls the function in `a` with `b - 1` arguments, expecting `c - 1` results. Every supported
+    /// function returns exactly one.
     fn call(&mut self, service: &mut impl Service, [a, b, c]: [usize; 3]) -> Option<()> {
         let Value::Global(function) = self.at(a) else { return None };
         let arguments = &self.registers[a + 1..if b == 0 { self.top } else { a + b }];

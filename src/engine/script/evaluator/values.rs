@@ -1,5 +1,5 @@
-//! The values of a script on the shortcut, and what Lua makes of them. Each function returns `None`
-//! where Lua would raise an error, or where its result is not certain.
+//! The evaluator's values, and Lua's operations on them. Each function returns `None` if Lua would
+//! raise an error or if Lua's result is uncertain.
 
 use std::ops::Range;
 
@@ -9,8 +9,8 @@ use crate::engine::script::convert::plain_integer;
 use crate::limits::{SHORTCUT_TEXT_BYTES_MAX, SHORTCUT_VALUES_MAX};
 use crate::sys::{Service, Token};
 
-/// Each content is an integer of 64 bits, so that the compiler keeps a value in two registers of
-/// the processor. To copy a value with smaller parts stalls it.
+/// Every payload is a 64-bit integer, so that the compiler keeps a value in two CPU registers.
+/// Copying a value with smaller fields causes pipeline stalls.
 #[derive(Clone, Copy, Debug)]
 pub enum Value {
     Nil,
@@ -18,14 +18,14 @@ pub enum Value {
     True,
     /// The bits of a float that is not NaN.
     Number(u64),
-    /// Texts, by their place among the literals, in KEYS, in ARGV, and in the heap.
+    /// Strings, by position in the literals, KEYS, ARGV or the heap.
     Literal(usize),
     Key(usize),
     Argument(usize),
     Text(Span),
-    /// A table of values in the heap, none of which is nil. It never changes.
+    /// An immutable table in the heap. None of its values is nil.
     List(Span),
-    /// The table of a reply such as OK.
+    /// The table for a status reply such as OK.
     Status,
     Global(Global),
 }
@@ -52,12 +52,12 @@ impl From<f64> for Value {
     }
 }
 
-/// A range in the heap: its start in the upper half, its end in the lower one.
+/// A range in the heap, with the start in the upper 32 bits and the end in the lower 32.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Span(u64);
 
 impl Span {
-    /// Returns `None` if it would end behind `max`.
+    /// Returns `None` if the range would extend beyond `max`.
     fn within(start: usize, len: usize, max: usize) -> Option<Self> {
         (start + len <= max).then_some(Self((start as u64) << 32 | (start + len) as u64))
     }
@@ -67,7 +67,7 @@ impl Span {
     }
 }
 
-/// The tables and functions of the environment that the shortcut knows.
+/// The global tables and functions that the evaluator supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
 pub enum Global {
@@ -106,10 +106,10 @@ impl Global {
     }
 }
 
-/// Lua runs a script whose result has lists nested deeper than this.
+/// Results with lists nested deeper than this fall back to Lua.
 const DEPTH_MAX: u32 = 4;
 
-/// The texts and lists that a script has made.
+/// The strings and lists that a script has created.
 #[derive(Default)]
 pub struct Heap {
     texts: Vec<u8>,
@@ -157,7 +157,7 @@ impl Heap {
     }
 }
 
-/// All that the values of one run refer to.
+/// The storage that the values of one run refer to.
 pub struct Values<'a> {
     pub literals: &'a [Literal],
     pub keys: &'a [&'a [u8]],
@@ -180,7 +180,7 @@ impl Values<'_> {
         }
     }
 
-    /// Converts a number, or a text of decimal digits, to a float.
+    /// Converts a number, or a string of decimal digits, to a float.
     pub fn number(&self, value: Value) -> Option<f64> {
         if let Some(number) = value.as_number() {
             return Some(number);
@@ -254,7 +254,7 @@ impl Values<'_> {
         self.heap.text(&joined)
     }
 
-    /// Calls a function that runs no command.
+    /// Calls a function that does not run a command.
     pub fn call(&mut self, function: Global, arguments: &[Value]) -> Option<Value> {
         Some(Value::from(match (function, arguments) {
             (Global::ToString, [_]) => return self.join(arguments),
@@ -272,7 +272,7 @@ impl Values<'_> {
         }))
     }
 
-    /// Gives the result of the script to the service. Returns whether that has taken all of it.
+    /// Passes the script's result to the service. Returns whether the service accepted all of it.
     pub fn give(&self, value: Value, service: &mut impl Service, depth: u32) -> bool {
         let Value::List(span) = value else { return service.take(self.token(value)) };
         let list = &self.heap.lists[span.range()];

@@ -1,10 +1,10 @@
-//! `bit`: operations on 32-bit integers, as of Lua BitOp 1.
+//! `bit`: operations on 32-bit integers, compatible with Lua BitOp 1.
 
 use mlua::Lua;
 
 use super::call::{Args, Front, set};
 
-/// 1.5 * 2^52. Its sum with an integer of up to 51 bits has that integer in the lowest bits of the
+/// 1.5 * 2^52. Adding it to an integer of up to 51 bits leaves that integer in the low bits of the
 /// mantissa.
 const ROUNDING: f64 = 6_755_399_441_055_744.0;
 
@@ -23,7 +23,7 @@ fn result(bits: u32) -> f64 {
 
 fn fold(args: &Args<'_>, operation: fn(u32, u32) -> u32) -> mlua::Result<f64> {
     let mut all = argument(args, 1)?;
-    // Of several arguments that are no numbers the last one is reported.
+    // If several arguments are not numbers, the last one is reported.
     for number in (2..=args.count()).rev() {
         all = operation(all, argument(args, number)?);
     }

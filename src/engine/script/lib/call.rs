@@ -1,5 +1,5 @@
-//! The interface between scripts and the libraries: any number of arguments, which [`mlua`] alone
-//! would bound, and errors with the texts and positions of Lua's own libraries.
+//! The calling convention for library functions. It supports any number of arguments, which
+//! [`mlua`] alone does not, and errors with the same texts and positions as Lua's own libraries.
 
 use std::fmt;
 
@@ -7,14 +7,14 @@ use mlua::{Function, Lua, Table, Value};
 
 use super::convert;
 
-/// Arguments up to this number are handed over as they are.
+/// Up to this many arguments are passed directly.
 const DIRECT: usize = 4;
 
-/// The most results of one call. Lua 5.1 has place for 8000 values in all arguments and results.
+/// The maximum number of results per call. Lua 5.1 allows 8000 arguments and results in total.
 pub const RESULTS_MAX: usize = 7900;
 
-/// Called once for each library function. `raw` gets the number of arguments and either these or,
-/// if they are more than four, a table of them.
+/// Creates the wrapper for one library function. `raw` receives the argument count, followed by the
+/// arguments or, if there are more than four, a table of them.
 const FRONT: &str = "
 local select = select
 return function(raw)
@@ -27,7 +27,7 @@ return function(raw)
     end
 end";
 
-/// The name of the functions of [`Front`] on the stack: that of functions of the host.
+/// The chunk name of [`Front`] wrappers, which makes them look like host functions on the stack.
 pub const FRONT_NAME: &str = "=[C]";
 
 /// The error of a library function: a Lua string.
@@ -35,7 +35,7 @@ pub const FRONT_NAME: &str = "=[C]";
 #[error("{}", String::from_utf8_lossy(.0))]
 pub struct Raised(Vec<u8>);
 
-/// The text of an error that a library function has raised; `None` for any other error.
+/// The text of an error raised by a library function, or `None` for any other error.
 pub fn raised_message(error: &mlua::Error) -> Option<&[u8]> {
     match error {
         mlua::Error::CallbackError { cause, .. } => raised_message(cause),
@@ -43,17 +43,17 @@ pub fn raised_message(error: &mlua::Error) -> Option<&[u8]> {
     }
 }
 
-/// The position of a library function on the stack of calls.
+/// The position of a library function on the call stack.
 #[derive(Clone, Copy, Debug)]
 pub enum Seat {
-    /// The script calls it directly.
+    /// Called directly by the script.
     Direct,
-    /// A [`Front`] calls it; it is known by this name.
+    /// Called through a [`Front`] wrapper, under this name.
     Behind(&'static str),
 }
 
 impl Seat {
-    /// The level of the function that the script calls.
+    /// The stack level of the function that the script calls.
     fn level(self) -> usize {
         match self {
             Self::Direct => 0,
@@ -61,7 +61,7 @@ impl Seat {
         }
     }
 
-    /// An error with the position of the caller in front.
+    /// An error prefixed with the caller's position.
     pub fn fail(self, lua: &Lua, text: impl AsRef<[u8]>) -> mlua::Error {
         let position = lua.inspect_stack(self.level() + 1, |caller| {
             let line = caller.current_line()?;
@@ -73,7 +73,7 @@ impl Seat {
         mlua::Error::external(Raised(message))
     }
 
-    /// The error of argument `number`, from 1.
+    /// An error about argument `number`, counted from 1.
     pub fn bad_argument(self, lua: &Lua, number: usize, text: impl fmt::Display) -> mlua::Error {
         let name = self.name(lua);
         self.fail(lua, format!("bad argument #{number} to '{name}' ({text})"))
@@ -87,7 +87,7 @@ impl Seat {
         self.fail(lua, message)
     }
 
-    /// The name by which the caller calls the function.
+    /// The name under which the function was called.
     fn name(self, lua: &Lua) -> String {
         let name = lua.inspect_stack(self.level(), |called| {
             called.names().name.map(|name| name.into_owned())
@@ -95,7 +95,7 @@ impl Seat {
         if let Some(name) = name.flatten() {
             return name;
         }
-        // A call in tail position leaves no trace of the name behind a front.
+        // A tail call to a wrapper leaves no name on the stack.
         let is_tail_call = lua
             .inspect_stack(self.level() + 1, |caller| caller.source().what == "tail")
             .unwrap_or(false);
@@ -128,7 +128,7 @@ impl<'a> Args<'a> {
         self.count
     }
 
-    /// Argument `number`, from 1 on; nil if there is none.
+    /// Argument `number`, counted from 1, or nil if it is missing.
     pub fn value(&self, number: usize) -> mlua::Result<Value> {
         if number > self.count {
             return Ok(Value::Nil);
@@ -145,7 +145,7 @@ impl<'a> Args<'a> {
         self.seat.type_error(self.lua, number, expected, found)
     }
 
-    /// A number or the text of one.
+    /// A number, or a string that converts to one.
     pub fn number(&self, number: usize) -> mlua::Result<f64> {
         let value = self.value(number)?;
         match convert::to_number(self.lua, &value)? {
@@ -159,12 +159,12 @@ impl<'a> Args<'a> {
         Ok(convert::to_integer(self.number(number)?))
     }
 
-    /// `default` where the argument is missing or nil.
+    /// Returns `default` if the argument is missing or nil.
     pub fn integer_or(&self, number: usize, default: i64) -> mlua::Result<i64> {
         if self.value(number)?.is_nil() { Ok(default) } else { self.integer(number) }
     }
 
-    /// A string or a number as text.
+    /// A string, or a number converted to a string.
     pub fn string(&self, number: usize) -> mlua::Result<mlua::String> {
         let value = self.value(number)?;
         match convert::to_string(self.lua, &value)? {
@@ -177,7 +177,7 @@ impl<'a> Args<'a> {
         self.seat.fail(self.lua, text)
     }
 
-    /// An error as the VM itself raises it: without a position in a library.
+    /// An error like those that the VM raises itself, without a position prefix.
     pub fn fail_in_vm(&self, text: &str) -> mlua::Error {
         mlua::Error::external(Raised(text.into()))
     }
@@ -193,8 +193,8 @@ impl<'a> Args<'a> {
 
 type Direct = (Value, Value, Value, Value);
 
-/// Sets `library[name]` to a function of at most four arguments. It cannot tell a missing one from
-/// nil.
+/// Sets `library[name]` to a function of at most four arguments. The function cannot distinguish a
+/// missing argument from nil.
 pub fn set<R: mlua::IntoLuaMulti>(
     lua: &Lua,
     library: &Table,
@@ -209,8 +209,8 @@ pub fn set<R: mlua::IntoLuaMulti>(
     library.raw_set(name, function)
 }
 
-/// Makes library functions that take any number of arguments. Where such a function is called in
-/// tail position, its errors lack the position of the caller, which Lua has forgotten.
+/// Wraps library functions that take any number of arguments. If such a function is tail-called,
+/// its errors lack the caller's position, because Lua has discarded it.
 #[derive(Clone)]
 pub struct Front(Function);
 

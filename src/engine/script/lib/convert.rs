@@ -16,7 +16,7 @@ pub fn type_name(value: &Value) -> &'static str {
     }
 }
 
-/// A number or the text of one.
+/// A number, or a string that converts to one.
 pub fn to_number(lua: &Lua, value: &Value) -> mlua::Result<Option<f64>> {
     match value {
         Value::Integer(number) => Ok(Some(*number as f64)),
@@ -26,7 +26,7 @@ pub fn to_number(lua: &Lua, value: &Value) -> mlua::Result<Option<f64>> {
     }
 }
 
-/// A string or a number as text.
+/// A string, or a number converted to a string.
 pub fn to_string(lua: &Lua, value: &Value) -> mlua::Result<Option<mlua::String>> {
     match value {
         Value::String(text) => Ok(Some(text.clone())),
@@ -36,7 +36,7 @@ pub fn to_string(lua: &Lua, value: &Value) -> mlua::Result<Option<mlua::String>>
     }
 }
 
-/// The integer part; a number that does not fit becomes the smallest integer, as on x86-64.
+/// Truncates to an integer. Out-of-range numbers become `i64::MIN`, as on x86-64.
 pub fn to_integer(number: f64) -> i64 {
     let fits = (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&number);
     if fits { number as i64 } else { i64::MIN }

@@ -1,4 +1,4 @@
-//! `cjson`: JSON, as of lua-cjson 2.1.
+//! `cjson`: JSON, compatible with lua-cjson 2.1.
 
 mod decode;
 mod encode;
@@ -10,12 +10,12 @@ use mlua::{Lua, Table, Value};
 
 use super::call::{Args, set};
 
-/// The treatment of numbers that JSON has no text for.
+/// How to handle numbers that JSON cannot represent.
 const REFUSED: u8 = 0;
 const WRITTEN: u8 = 1;
 const WRITTEN_AS_NULL: u8 = 2;
 
-/// The settings of one instance. Its functions share them, and have to be `Send`.
+/// The settings of one instance. They are shared by its functions, which must be `Send`.
 #[derive(Debug)]
 pub struct Settings {
     encode_sparse_convert: AtomicBool,
@@ -46,7 +46,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Goes back to the settings of a new instance.
+    /// Restores the default settings.
     pub fn reset(&self) {
         let new = Self::default();
         self.encode_sparse_convert.store(new.encode_sparse_convert.into_inner(), Relaxed);
@@ -61,7 +61,7 @@ impl Settings {
     }
 }
 
-/// Refuses more arguments than a setting has.
+/// Fails if there are more than `count` arguments.
 fn at_most(args: &Args<'_>, count: usize) -> mlua::Result<()> {
     if args.count() > count {
         return Err(args.bad_argument(count + 1, "found too many arguments"));
@@ -69,7 +69,7 @@ fn at_most(args: &Args<'_>, count: usize) -> mlua::Result<()> {
     Ok(())
 }
 
-/// Sets an integer unless the argument is nil; returns the setting.
+/// Sets an integer setting unless the argument is nil, and returns its value.
 fn integer(
     args: &Args<'_>,
     number: usize,
@@ -80,7 +80,7 @@ fn integer(
         let given = args.integer(number)? as i32;
         if !range.contains(&given) {
             let (least, most) = (range.start(), range.end());
-            // The error names the first argument, whichever is wrong.
+            // The error always names the first argument, no matter which one is wrong.
             let text = format!("expected integer between {least} and {most}");
             return Err(args.bad_argument(1, text));
         }
@@ -89,8 +89,8 @@ fn integer(
     Ok(Value::Number(f64::from(setting.load(Relaxed))))
 }
 
-/// The position of the first argument among the names of options; a boolean stands for one of the
-/// first two. `None` if it is nil: the setting stays.
+/// The index of the first argument in `names`. A boolean selects one of the first two. Returns
+/// `None` for nil, which leaves the setting unchanged.
 fn choice(args: &Args<'_>, names: &[&str]) -> mlua::Result<Option<u8>> {
     match args.value(1)? {
         Value::Nil => Ok(None),

@@ -1,15 +1,16 @@
-//! The keys of a table in an order that does not depend on addresses, without a handle for each.
+//! Lists a table's keys in an order that is independent of addresses, without holding an mlua
+//! handle per key.
 
 use mlua::{IntoLua, Lua, Table, Value};
 
 use crate::limits::SCRIPT_TEXT_BYTES_MAX;
 use crate::sys;
 
-/// [`Keys::bytes`] that a serializer may hold at once. A table that contains itself is copied at
-/// each level. Keys beyond this size would not fit into the result.
+/// The limit on the total [`Keys::bytes`] that a serializer may hold, since a table that contains
+/// itself is copied at each level. Keys beyond this size would not fit in the result anyway.
 pub const HELD_BYTES_MAX: usize = 2 * SCRIPT_TEXT_BYTES_MAX;
 
-/// A key whose order all nodes agree on. Numbers come before booleans, and these before strings.
+/// A key that all nodes order the same way: numbers first, then booleans, then strings.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Key {
     Number(f64),
@@ -28,7 +29,7 @@ impl Key {
 
     fn compare(&self, other: &Self) -> std::cmp::Ordering {
         let (left, right) = (self.rank(), other.rank());
-        // No key is NaN.
+        // Keys are never NaN.
         left.0.cmp(&right.0).then(left.1.total_cmp(&right.1)).then(left.2.cmp(right.2))
     }
 }
@@ -45,13 +46,12 @@ impl IntoLua for &Key {
 
 /// The keys of a table.
 pub struct Keys {
-    /// In order.
     pub ordered: Vec<Key>,
     /// The approximate size of `ordered`.
     pub bytes: usize,
     /// How many other keys there are: tables, functions, threads and userdata.
     pub others: usize,
-    /// The first, in order, of the names of their types.
+    /// The alphabetically first type name among those keys.
     pub other_type: Option<&'static str>,
 }
 
@@ -69,7 +69,7 @@ pub fn keys(table: &Table) -> mlua::Result<Keys> {
             Value::String(text) => keys.ordered.push(Key::String((*text.as_bytes()).into())),
             _ => {
                 let name = super::convert::type_name(&key);
-                // The name of the first one met would depend on addresses.
+                // Which one comes first in the table depends on addresses, so take the minimum.
                 keys.other_type = Some(keys.other_type.map_or(name, |other| other.min(name)));
                 keys.others += 1;
             }

@@ -1,14 +1,14 @@
-//! Charges for work and bytes that the VM does not count, so that no script gets them for nothing.
+//! Charges scripts for library work and bytes that the VM does not count.
 
 use mlua::Lua;
 
 use crate::limits::SCRIPT_TEXT_BYTES_MAX;
 use crate::sys;
 
-/// Work is charged in portions of this size.
+/// Work is charged in batches of this size.
 const CHARGED_AT_ONCE: u64 = 4096;
 
-/// A value costs as much time as some instructions of the VM do.
+/// Processing one value takes as long as this many VM instructions.
 const INSTRUCTIONS_PER_VALUE: u64 = 16;
 
 /// This many bytes are as much work as one instruction.
@@ -29,9 +29,10 @@ impl<'a> Meter<'a> {
     ///
     /// # Errors
     ///
-    /// Those of [`charge`](super::super::charge).
+    /// See [`charge`](super::super::charge).
     pub fn value(&mut self, bytes: usize) -> mlua::Result<()> {
-        // The unpaid rest is lost if the call fails, so the meter gets a share at once.
+        // The unpaid remainder is lost if the call fails, so charge part of it to the VM's meter
+        // now.
         sys::lua::spend(10 + bytes / 4)?;
         self.unpaid += INSTRUCTIONS_PER_VALUE + (bytes / BYTES_PER_INSTRUCTION) as u64;
         if self.unpaid < CHARGED_AT_ONCE {
@@ -40,20 +41,20 @@ impl<'a> Meter<'a> {
         super::super::charge(self.lua, std::mem::take(&mut self.unpaid))
     }
 
-    /// Charges for the rest.
+    /// Charges the unpaid remainder.
     ///
     /// # Errors
     ///
-    /// Those of [`charge`](super::super::charge).
+    /// See [`charge`](super::super::charge).
     pub fn finish(self) -> mlua::Result<()> {
         super::super::charge(self.lua, self.unpaid)
     }
 }
 
-/// The error for texts that [`is_too_long`] refuses.
+/// The error for results that fail [`is_too_long`].
 pub const TOO_LONG: &str = "Cannot serialise, the result is too long";
 
-/// Whether a text of this many bytes is longer than a library may make.
+/// Whether a string of this length exceeds what a library may produce.
 pub fn is_too_long(bytes: usize) -> bool {
     bytes > SCRIPT_TEXT_BYTES_MAX
 }

@@ -1,4 +1,4 @@
-//! `cmsgpack`: MessagePack, as of lua-cmsgpack 0.4.
+//! `cmsgpack`: MessagePack, compatible with lua-cmsgpack 0.4.
 
 use std::rc::Rc;
 
@@ -14,14 +14,14 @@ use crate::limits::SCRIPT_NESTING_MAX;
 /// Tables nested deeper than this are packed as nil.
 const NESTING_MAX: usize = 16;
 
-/// Slots of the stack that a function of Lua 5.1 may use, with its arguments and results.
+/// The stack slots available to a Lua 5.1 function, including its arguments and results.
 const STACK_SLOTS: usize = 8000;
 
 const TOO_MANY_RESULTS: &str = "stack overflow (too many return values at once; \
      use unpack_one or unpack_limit instead.)";
 const TOO_DEEP_ARRAY: &str = "stack overflow (in function mp_decode_to_lua_array)";
 
-/// Why a value is not packed.
+/// Why a value cannot be packed.
 enum Failure {
     TooLong,
     Lua(mlua::Error),
@@ -40,7 +40,7 @@ fn written<T>(result: Result<T, impl std::fmt::Debug>) -> T {
 
 struct Packer<'a> {
     out: ByteBuf,
-    /// Bytes of the keys of the open maps.
+    /// The total size of the keys of all open maps.
     held: usize,
     meter: Meter<'a>,
 }
@@ -74,7 +74,7 @@ impl Packer<'_> {
     }
 
     fn number(&mut self, number: f64) {
-        // The limits of integers are exact as doubles, the upper one excluded.
+        // The integer limits are exactly representable as doubles. The upper one is exclusive.
         let is_integer = number.trunc() == number && is_i64(number);
         if is_integer {
             written(encode::write_sint(&mut self.out, number as i64));
@@ -128,8 +128,7 @@ impl Packer<'_> {
         }
     }
 
-    /// Packs the keys that have no order of their own, in the order of the packed bytes of key and
-    /// value.
+    /// Packs the keys that have no natural order, sorted by the packed bytes of key and value.
     fn others(&mut self, table: &Table, depth: usize) -> Result<(), Failure> {
         let start = self.out.as_slice().len();
         let mut pairs: Vec<Vec<u8>> = Vec::new();
@@ -182,7 +181,7 @@ fn pack(args: &Args<'_>) -> mlua::Result<mlua::String> {
     lua.create_string(packer.out.as_slice())
 }
 
-/// Why bytes are not unpacked.
+/// Why the input cannot be unpacked.
 enum Unreadable {
     Missing,
     BadFormat,
@@ -211,7 +210,7 @@ impl Unreadable {
     }
 }
 
-/// One thing that is read: a value, or the head of what is nested.
+/// A scalar value, or the header of an array or map.
 enum Token<'a> {
     Nil,
     Boolean(bool),
@@ -257,7 +256,7 @@ impl<'a> Reader<'a> {
     }
 
     fn string(&mut self, length_bytes: usize) -> Result<Token<'a>, Unreadable> {
-        // Nothing is returned of an incomplete one, and the error is the same.
+        // A truncated string yields no partial value, and the same error as any other truncation.
         let length = self.unsigned(length_bytes)? as usize;
         self.take(length).map(Token::String)
     }
@@ -273,7 +272,7 @@ impl<'a> Reader<'a> {
             Marker::U8 => self.unsigned(1).map(|number| Token::Number(number as f64)),
             Marker::U16 => self.unsigned(2).map(|number| Token::Number(number as f64)),
             Marker::U32 => self.unsigned(4).map(|number| Token::Number(number as f64)),
-            // The upper half of the unsigned 64-bit numbers becomes negative.
+            // Unsigned 64-bit numbers above `i64::MAX` wrap to negative.
             Marker::U64 | Marker::I64 => self.integer(8),
             Marker::I8 => self.integer(1),
             Marker::I16 => self.integer(2),
@@ -293,12 +292,12 @@ impl<'a> Reader<'a> {
             Marker::FixMap(length) => Ok(Token::Map(u32::from(length))),
             Marker::Map16 => self.unsigned(2).map(|length| Token::Map(length as u32)),
             Marker::Map32 => self.unsigned(4).map(|length| Token::Map(length as u32)),
-            // The library has no values for binary data, extensions and reserved markers.
+            // The library does not support binary data, extensions or reserved markers.
             _ => Err(Unreadable::BadFormat),
         }
     }
 
-    /// Reads one value with all that is nested in it.
+    /// Reads one value, including everything nested in it.
     fn value(&mut self) -> Result<Value, Unreadable> {
         let mut levels: Vec<Level> = Vec::new();
         loop {
@@ -319,7 +318,7 @@ impl<'a> Reader<'a> {
                 }
             };
             let mut is_opened = matches!(token, Token::Array(_) | Token::Map(_));
-            // Closes the tables that are full, and adds each to the one around it.
+            // Close the completed tables, adding each to its parent.
             loop {
                 if !is_opened {
                     let Some(level) = levels.last_mut() else { return Ok(value) };
@@ -369,7 +368,7 @@ impl Level {
 enum Unpacked {
     /// Where the next value begins.
     Next(f64),
-    /// The value at an index of the table of all results: one handle serves them all.
+    /// An index into the table of all results, so that they share one handle.
     Value { results: Rc<Table>, index: usize },
 }
 

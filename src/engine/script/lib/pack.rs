@@ -1,4 +1,4 @@
-//! `struct`: numbers and strings as the bytes of C structures.
+//! `struct`: packs numbers and strings into C structure layouts, and unpacks them.
 
 use mlua::{IntoLua, Lua, Value, Variadic};
 
@@ -12,7 +12,7 @@ const INTEGER_BYTES_MAX: i32 = 32;
 /// The alignment of `!` without a number, in bytes.
 const ALIGNMENT_DEFAULT: i32 = 8;
 
-/// A format while it is read.
+/// A format string being parsed.
 struct Format<'a> {
     rest: &'a [u8],
     is_big_endian: bool,
@@ -69,17 +69,17 @@ impl<'a> Format<'a> {
         number.ok_or_else(|| args.fail("integral size overflow"))
     }
 
-    /// How many bytes of padding go before `item` at this position.
+    /// The padding needed before `item` at this position.
     fn padding(&self, item: &Item, position: u64) -> u64 {
         if item.size == 0 || item.option == b'c' {
             return 0;
         }
         let size = item.size.min(self.alignment);
-        // Sizes that are no power of 2 are accepted, with the result that the masks give.
+        // Sizes that are not powers of 2 are accepted, and get whatever the masks produce.
         (size - (position & (size - 1))) & (size - 1)
     }
 
-    /// Applies an option that is no value but changes how the next ones are read.
+    /// Applies an option that produces no value but affects the following ones.
     fn control(&mut self, args: &Args<'_>, option: u8) -> mlua::Result<()> {
         match option {
             b' ' => {}
@@ -154,8 +154,8 @@ fn present_string(args: &Args<'_>, number: usize) -> mlua::Result<mlua::String> 
     Err(args.bad_argument(number, "string expected, got nil"))
 }
 
-/// Converts a double to an integer of 64 bits as C on x86-64 does: cut off; a number that does not
-/// fit becomes 0 if it is too large, else the highest bit alone.
+/// Converts a double to a 64-bit integer like C on x86-64, by truncation. An out-of-range number
+/// becomes 0 if it is too large, and `1 << 63` otherwise.
 fn integer_bits(number: f64) -> u64 {
     const TOP: f64 = 9_223_372_036_854_775_808.0;
     if number >= TOP {
@@ -281,7 +281,7 @@ fn unpack(args: &Args<'_>) -> mlua::Result<Variadic<Unpacked>> {
     Ok(Variadic::from(results))
 }
 
-/// The data from `position` on, which must have `size` bytes at least.
+/// The data starting at `position`, which must be at least `size` bytes long.
 fn window<'a>(args: &Args<'_>, data: &'a [u8], position: u64, size: u64) -> mlua::Result<&'a [u8]> {
     let length = data.len() as u64;
     if size > length || position > length - size {
@@ -302,7 +302,7 @@ fn previous_size(args: &Args<'_>, previous: Option<Unpacked>) -> mlua::Result<u6
     size.map(integer_bits).ok_or_else(|| args.fail("format 'c0' needs a previous size"))
 }
 
-/// Of more than 8 bytes only the lowest 8 count.
+/// Only the lowest 8 bytes are used.
 fn unsigned(bytes: &[u8], is_big_endian: bool) -> u64 {
     let add = |number: u64, byte: &u8| number << 8 | u64::from(*byte);
     if is_big_endian { bytes.iter().fold(0, add) } else { bytes.iter().rev().fold(0, add) }
@@ -310,7 +310,7 @@ fn unsigned(bytes: &[u8], is_big_endian: bool) -> u64 {
 
 fn signed(bytes: &[u8], is_big_endian: bool) -> f64 {
     let mut number = unsigned(bytes, is_big_endian);
-    // The shift is one modulo 64 also for more than 8 bytes, as the machine has it.
+    // For more than 8 bytes the shift count wraps modulo 64, as it does in hardware.
     let mask = u64::MAX.wrapping_shl((bytes.len() as u32).wrapping_mul(8).wrapping_sub(1));
     if number & mask != 0 {
         number |= mask;

@@ -1,45 +1,46 @@
-//! Charges for the matching of Lua patterns.
+//! Charges for Lua pattern matching.
 //!
-//! The matcher of Lua is C code whose steps are not counted, and a short pattern can take
-//! practically for ever. So a search is first done here, by the same rules, to count its steps
-//! (<https://www.lua.org/manual/5.1/manual.html#5.4.1>); Lua's own matcher repeats it for the
-//! result. An error in a pattern ends the count, since Lua's own matcher gets no further either.
+//! Lua's matcher is C code whose steps are not counted, and a short pattern can run almost forever.
+//! Each search is therefore first run here, with the same rules
+//! (<https://www.lua.org/manual/5.1/manual.html#5.4.1>), to count its steps. Lua's matcher then
+//! repeats it to produce the result. Counting stops at an error in the pattern, since Lua's matcher
+//! stops there too.
 
 use mlua::Lua;
 
 use super::super::charge;
 
-/// A step takes about as much time as an instruction of the VM. They are charged in portions.
+/// Steps are charged in batches of this size. A step takes about as long as a VM instruction.
 const CHARGED_AT_ONCE: u64 = 4096;
 
-/// Lua allows no more captures.
+/// Lua's limit on captures.
 const CAPTURES_MAX: usize = 32;
 
-/// The deepest nesting of a match, as in later versions of Lua: the matcher of 5.1 has no bound and
-/// would exhaust the stack.
+/// The recursion limit, taken from later Lua versions. The 5.1 matcher has none and would overflow
+/// the stack.
 const DEPTH_MAX: usize = 200;
 
-/// The length that marks a capture of a position.
+/// The length that marks a position capture.
 const POSITION: usize = usize::MAX;
 
 /// How many matches are searched for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Search {
-    /// `string.find` and `string.match`: until it is found.
+    /// `string.find` and `string.match`: stop at the first match.
     Once,
     /// `string.gsub`: at most this many.
     Times(u64),
-    /// `string.gmatch`, for which `^` is no anchor.
+    /// `string.gmatch`: all matches. Here `^` is not an anchor.
     All,
 }
 
 const ESCAPE: u8 = b'%';
 
-/// Why a match cannot go on.
+/// Why matching cannot continue.
 enum End {
-    /// The pattern cannot be matched any further.
+    /// The pattern is malformed.
     Malformed,
-    /// The script has ended, or the pattern is too complex for Lua.
+    /// The script was stopped, or the pattern is too complex for Lua.
     Stopped(mlua::Error),
 }
 
@@ -53,17 +54,17 @@ struct Matcher<'a> {
     lua: &'a Lua,
     subject: &'a [u8],
     pattern: &'a [u8],
-    /// Start and length of each; the length is `None` while the capture is open.
+    /// The start and length of each capture. The length is `None` while it is open.
     captures: Vec<(usize, Option<usize>)>,
     unpaid: u64,
     depth: usize,
 }
 
-/// Charges for the search from `start` on.
+/// Charges for a search that begins at `start`.
 ///
 /// # Errors
 ///
-/// Those of [`charge`], and that the pattern is too complex.
+/// Fails if [`charge`] does, or if the pattern is too complex.
 pub fn weigh(
     lua: &Lua,
     subject: &[u8],
@@ -71,7 +72,7 @@ pub fn weigh(
     start: usize,
     search: Search,
 ) -> mlua::Result<()> {
-    // For the matcher of Lua, a pattern ends at the first zero byte.
+    // Lua's matcher treats a NUL as the end of the pattern.
     let pattern = pattern.split(|byte| *byte == 0).next().unwrap_or_default();
     let anchored = pattern.strip_prefix(b"^").filter(|_| search != Search::All);
     let (is_anchored, pattern) = (anchored.is_some(), anchored.unwrap_or(pattern));
@@ -107,7 +108,7 @@ impl Matcher<'_> {
         charge(self.lua, std::mem::take(&mut self.unpaid)).map_err(End::Stopped)
     }
 
-    /// The first match that starts at `at` or behind it; only at it if `is_anchored`.
+    /// The first match at or after `at`, or exactly at `at` if `is_anchored`.
     fn first(&mut self, at: usize, is_anchored: bool) -> Result<Option<(usize, usize)>, End> {
         let last = if is_anchored { at } else { self.subject.len() };
         for start in at..=last {
@@ -119,7 +120,8 @@ impl Matcher<'_> {
         Ok(None)
     }
 
-    /// The end of the match of the rest of the pattern, from `item` on, at `at`.
+    /// Matches the pattern from `item` against the subject at `at`, and returns the end of the
+    /// match.
     fn matches(&mut self, at: usize, item: usize) -> Found {
         if self.depth == DEPTH_MAX {
             return Err(End::Stopped(mlua::Error::external(TooComplex)));
@@ -198,7 +200,7 @@ impl Matcher<'_> {
         Ok(found)
     }
 
-    /// Matches a former capture again.
+    /// Matches a back reference to an earlier capture.
     fn back_reference(&mut self, at: usize, digit: u8) -> Found {
         let number = usize::from(digit - b'0').checked_sub(1);
         let capture = number.and_then(|number| self.captures.get(number));
@@ -209,7 +211,7 @@ impl Matcher<'_> {
         Ok((self.subject[at..end] == self.subject[start..start + len]).then_some(end))
     }
 
-    /// Where the set of a frontier pattern ends, if there is a frontier here.
+    /// If there is a frontier at `at`, returns the end of the frontier pattern's set.
     fn frontier(&mut self, at: usize, set: usize) -> Found {
         if self.pattern.get(set) != Some(&b'[') {
             return Err(End::Malformed);
@@ -286,7 +288,7 @@ impl Matcher<'_> {
                 if byte(at)? == b'^' {
                     at += 1;
                 }
-                // A bracket in the first place does not close the set.
+                // A `]` in the first position does not close the set.
                 loop {
                     let each = byte(at)?;
                     at += if each == ESCAPE { 2 } else { 1 };
@@ -317,7 +319,7 @@ impl Matcher<'_> {
         })
     }
 
-    /// Whether the set between these brackets has the byte.
+    /// Whether the set between these brackets contains the byte.
     fn set_has(&self, open: usize, close: usize, byte: u8) -> bool {
         let pattern = self.pattern;
         let is_negated = pattern[open + 1] == b'^';
@@ -345,7 +347,7 @@ impl Matcher<'_> {
     }
 }
 
-/// Whether the class of this letter has the byte; any other character stands for itself.
+/// Whether the byte is in the class that this letter names. Any other character matches itself.
 fn is_of_class(byte: u8, class: u8) -> bool {
     let is_of = match class.to_ascii_lowercase() {
         b'a' => byte.is_ascii_alphabetic(),
@@ -369,7 +371,8 @@ mod tests {
 
     use super::*;
 
-    /// The result of Lua's own matcher: start, from 0 on, and end. All errors are alike.
+    /// The result of Lua's own matcher, as a zero-based start and end. Errors are not
+    /// distinguished.
     fn found_by_lua(
         lua: &Lua,
         subject: &[u8],
@@ -402,10 +405,10 @@ mod tests {
                         %f\\[%w\\]){0,7}\\$?",
         ) {
             let lua = Lua::new();
-            // A pattern without any of these is a plain text for `string.find`.
+            // `string.find` treats a pattern without any of these as a plain string.
             prop_assume!(pattern.contains(['^', '$', '*', '+', '?', '.', '(', '[', '%', '-']));
             let (subject, pattern) = (subject.as_bytes(), pattern.as_bytes());
-            // Lua reports an open capture only once it has found the rest.
+            // Lua reports an unclosed capture only after the rest has matched.
             let theirs = found_by_lua(&lua, subject, pattern);
             let ours = found_here(&lua, subject, pattern);
             prop_assert!(ours == theirs || (ours.is_ok() && theirs.is_err()));

@@ -399,7 +399,7 @@ impl<'a> Entry<'a> {
         self.count
     }
 
-    /// Fields and values in turn.
+    /// Alternating fields and values.
     pub fn fields(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let (mut common, mut packed) = (self.common, self.packed);
         (0..self.count).map(move |index| match &mut common {

@@ -1,4 +1,4 @@
-//! JSON as Lua values.
+//! Decodes JSON into Lua values.
 
 use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
@@ -46,9 +46,9 @@ impl Token<'_> {
 
 /// A table that is being filled.
 enum Level {
-    /// With the index of the next value.
+    /// An array, and the index of its next value.
     Array(Table, usize),
-    /// With the key of the next value.
+    /// An object, and the key of its next value.
     Object(Table, mlua::String),
 }
 
@@ -57,7 +57,7 @@ struct Decoder<'a> {
     lua: &'a Lua,
     text: &'a [u8],
     position: usize,
-    /// Where the last token begins, or the error in it.
+    /// The position of the last token, or of the error within it.
     token_position: usize,
     takes_invalid_numbers: bool,
     depth_max: usize,
@@ -65,7 +65,6 @@ struct Decoder<'a> {
     meter: Meter<'a>,
 }
 
-/// The value that `text` stands for.
 pub fn decode(args: &Args<'_>, settings: &Settings, text: &[u8]) -> mlua::Result<Value> {
     if let [0, _, ..] | [_, 0, ..] = text {
         return Err(args.fail("JSON parser does not support UTF-16 or UTF-32"));
@@ -118,7 +117,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// The value of a token, or `None` where it begins a level that is not empty.
+    /// The value of a token, or `None` if it opens a non-empty array or object.
     fn value(&mut self, token: Token<'a>) -> mlua::Result<Option<Value>> {
         let value = match token {
             Token::Null => Value::NULL,
@@ -171,7 +170,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// A key with the colon behind it.
+    /// Parses a key and the colon after it.
     fn key(&mut self, token: Token<'a>) -> mlua::Result<mlua::String> {
         let Token::String(key) = token else {
             return Err(self.unexpected("object key string", &token));
@@ -183,8 +182,8 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Adds a value to its level. Returns the level's table if it ends here, and keeps it if it
-    /// goes on.
+    /// Adds a value to the current array or object. Returns its table if it ends here, and keeps it
+    /// open otherwise.
     fn add(&mut self, level: Level, value: Value) -> mlua::Result<Option<Value>> {
         match level {
             Level::Array(table, index) => {
@@ -217,7 +216,7 @@ impl<'a> Decoder<'a> {
         self.args.fail(text)
     }
 
-    /// The byte at a position; 0 after the end. The first 0 counts as the end.
+    /// The byte at a position, or 0 past the end. A NUL counts as the end of the input.
     fn at(&self, position: usize) -> u8 {
         self.text.get(position).copied().unwrap_or(0)
     }
@@ -268,8 +267,8 @@ impl<'a> Decoder<'a> {
         Token::Invalid("invalid token")
     }
 
-    /// Whether the text looks like a number that JSON does not have: hexadecimal, with a leading
-    /// zero or a plus, infinite, or NaN.
+    /// Whether the text looks like a number that JSON forbids: hexadecimal, with a leading zero or
+    /// `+`, infinite, or NaN.
     fn is_invalid_number(&self) -> bool {
         if self.at(self.position) == b'+' {
             return true;
@@ -295,7 +294,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Notes an error in the token at this position.
+    /// Records a token error at this position.
     fn invalid(&mut self, position: usize, what: &'static str) -> Token<'a> {
         self.token_position = position;
         Token::Invalid(what)
@@ -333,7 +332,8 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Adds the character of the escape at `position`; returns where the escape ends.
+    /// Appends the character for the escape sequence at `position`, and returns where the sequence
+    /// ends.
     fn escape(&self, position: usize, text: &mut Vec<u8>) -> Result<usize, &'static str> {
         let byte = match self.at(position + 1) {
             byte @ (b'"' | b'\\' | b'/') => byte,
@@ -367,7 +367,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// The unit of `\uXXXX`.
+    /// Parses the UTF-16 code unit of `\uXXXX`.
     fn utf16(&self, position: usize) -> Option<u16> {
         let digits = self.text.get(position..position + 6)?.strip_prefix(b"\\u")?;
         digits.iter().try_fold(0, |unit, &digit| {
@@ -377,7 +377,7 @@ impl<'a> Decoder<'a> {
     }
 }
 
-/// The number at the beginning as C's `strtod` reads it, and how many bytes it has.
+/// Parses a leading number like C's `strtod`, and returns it with its length.
 fn leading_number(text: &[u8]) -> Option<(f64, usize)> {
     let sign = usize::from(matches!(text.first(), Some(b'-' | b'+')));
     let (magnitude, length) = leading_magnitude(&text[sign..])?;
@@ -442,7 +442,7 @@ fn exponent(text: &[u8], mark: u8) -> usize {
     }
 }
 
-/// The hexadecimal number behind `0x`, and its length.
+/// Parses the hexadecimal number after `0x`, and returns it with its length.
 fn leading_hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
     let whole = digits(text, u8::is_ascii_hexdigit);
     let mut length = whole;
@@ -461,7 +461,7 @@ fn leading_hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
         if mantissa >> 58 == 0 {
             mantissa = mantissa << 4 | digit;
         } else {
-            // More digits than a double can show only count as zero or not zero.
+            // Digits beyond a double's precision only set the sticky bit.
             mantissa |= u64::from(digit != 0);
             scale += 4;
         }

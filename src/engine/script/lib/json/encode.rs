@@ -1,4 +1,4 @@
-//! Lua values as JSON.
+//! Encodes Lua values as JSON.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::vec;
@@ -24,12 +24,11 @@ struct Encoder<'a> {
     settings: &'a Settings,
     out: Vec<u8>,
     levels: Vec<Level>,
-    /// For each open object, the bytes of its keys and of those of the objects around it.
+    /// For each open object, the total size of its keys and those of the enclosing objects.
     held: Vec<usize>,
     meter: Meter<'a>,
 }
 
-/// The JSON of `value`.
 pub fn encode(args: &Args<'_>, settings: &Settings, value: Value) -> mlua::Result<mlua::String> {
     let (out, levels, meter) = (Vec::new(), Vec::new(), Meter::new(args.lua()));
     let mut encoder = Encoder { args, settings, out, levels, held: Vec::new(), meter };
@@ -50,7 +49,7 @@ impl Encoder<'_> {
         self.fail(format!("Cannot serialise {type_name}: {why}"))
     }
 
-    /// Writes a value, or the head of one that others are nested in.
+    /// Writes a scalar, or the opening of an array or object.
     fn value(&mut self, value: &Value) -> mlua::Result<()> {
         let before = self.out.len();
         match value {
@@ -157,7 +156,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// The highest index if the table is written as an array; not above 0 otherwise.
+    /// The highest index if the table is to be written as an array, and 0 or less otherwise.
     fn array_length(&self, table: &Table) -> mlua::Result<i64> {
         let (mut length, mut items, mut is_array) = (0, 0i64, true);
         let walked = table.for_each(|key: Value, _: Value| {
@@ -168,7 +167,7 @@ impl Encoder<'_> {
             };
             if index < 1.0 || index.trunc() != index {
                 is_array = false;
-                // This error only ends the walk.
+                // This error only serves to stop the iteration.
                 return Err(mlua::Error::StackError);
             }
             // Lua-cjson keeps the index in an `int`.
