@@ -27,11 +27,12 @@ fn main() {
     }
 }
 
-/// Makes cargo watch all sources, except those of tests.
+/// Makes cargo watch all sources except tests and documentation.
 fn watch(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let path = entry.path();
-        if path.file_stem().is_some_and(|name| name == "tests") {
+        let is_documentation = path.ends_with("manual") || path.extension() == Some("md".as_ref());
+        if is_documentation || path.file_stem().is_some_and(|name| name == "tests") {
             continue;
         }
         if path.is_dir() {

@@ -1,3 +1,3 @@
 //! The specification of the Raft core. This module contains only documentation.
 //!
-#![doc = include_str!("SPECIFICATION.md")]
+#![cfg_attr(doc, doc = include_str!("SPECIFICATION.md"))]

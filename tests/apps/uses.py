@@ -1,4 +1,4 @@
-"""The example of the page of uses, among many clients, while the leader dies."""
+"""Runs the example in the manual's recipes with many clients while the leader is killed."""
 
 import os
 import re
@@ -6,7 +6,7 @@ import threading
 
 from common import FOLDER, PORTS, Threads, expect, kill_the_leader, say, wait_until
 
-PAGE = os.path.join(FOLDER, "../../src/USES.md")
+PAGE = os.path.join(FOLDER, "../../src/manual/recipes.md")
 TURNS = 20
 JOBS = 100
 

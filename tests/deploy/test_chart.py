@@ -70,7 +70,7 @@ class Chart(unittest.TestCase):
             ({"resources": {"limits": {"memory": None}}}, "memory"),
             ({"terminationGracePeriodSeconds": 17}, "at least 13 above preStopSeconds"),
             ({"config": {"port": 1}}, "config.port: the chart sets this itself"),
-            ({"config": {"requirepass": "p"}}, "would stand in a ConfigMap"),
+            ({"config": {"requirepass": "p"}}, "would be stored in a ConfigMap"),
             ({"config": {"on-majority-loss": "recover"}}, "could both serve"),
             ({"auth": {"password": "a\nb"}}, "password"),
             ({"auth": {"password": "p", "existingSecret": "s"}}, "exclude each other"),

@@ -3,7 +3,8 @@
 //! [`rules`] has the rules for one file, [`circles`] the one for all modules together. [`source`]
 //! splits a Rust file into code and comments. [`samples`] shows that each rule can fail. [`value`]
 //! checks properties of the consensus core that other checks depend on. [`mutants`] checks the
-//! patches of the mutants, since changes of the sources can break them.
+//! patches of the mutants, since changes of the sources can break them. [`links`] checks the links
+//! in Markdown files.
 //!
 //! A violation is printed as `file:line: rule`.
 
@@ -11,6 +12,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod circles;
+mod links;
 mod mutants;
 mod rules;
 mod samples;

@@ -1,41 +1,41 @@
-# Nodes of the cluster. Three survive the loss of one, five the loss of two.
+# Number of nodes. Three tolerate the loss of one; five tolerate the loss of two.
 replicas: 3
 
 image:
-  # Required: where you have pushed the image of tuning/container/Containerfile.
+  # Required: where you pushed the image built from tuning/container/Containerfile.
   repository: ""
-  # Empty is the chart's appVersion.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The node fits its log and buffers into limits.memory, and refuses writes near it. There is no
-# limit on CPU, since a quota stops the leader's heartbeats, too.
+# The node sizes its log and buffers to fit limits.memory, and refuses writes near that limit.
+# There is no CPU limit, because throttling would also delay the leader's heartbeats.
 resources:
   requests:
     cpu: "1"
   limits:
     memory: 1Gi
 
-# Directives of `mayfly node --help`, each as it would stand in the file.
+# Settings from `mayfly node --help`, written as in a configuration file.
 config:
-  # One thread that is not pinned. `auto` pins threads to the first CPUs that it sees, which is
-  # right only where the static CPU manager gives the pod CPUs of its own.
+  # `folded` runs a single unpinned thread. `auto` pins threads to the first available CPUs, so use
+  # it only if the static CPU manager gives the pod exclusive CPUs.
   layout: folded
 
 auth:
-  # A Secret of yours with the keys users.conf, cluster-secret and http-password. Without one, the
-  # chart makes a Secret with random values and keeps them through upgrades.
+  # Your own Secret, with the keys users.conf, cluster-secret and http-password. If empty, the chart
+  # creates a Secret with random values and keeps them across upgrades.
   existingSecret: ""
-  # The password of the default user in the chart's own Secret. Empty is a random one.
+  # The default user's password in the Secret that the chart creates. Random if empty.
   password: ""
 
 tls:
-  # A Secret with tls.crt, tls.key and ca.crt. With it, clients and nodes speak only TLS.
+  # A Secret with tls.crt, tls.key and ca.crt. If set, clients and nodes must use TLS.
   existingSecret: ""
   # Whether clients need a certificate: "yes", "no" or "optional".
   authClients: "no"
-  # Seconds between two looks for renewed certificates.
+  # How often to check for renewed certificates, in seconds.
   reloadSeconds: 60
 
 service:
@@ -44,24 +44,24 @@ service:
   annotations: {}
 clusterDomain: cluster.local
 
-# A deleted pod serves on for this long, while the Service stops sending it new clients.
+# How long a deleted pod keeps serving while the Service stops sending it new clients.
 preStopSeconds: 5
-# A stop usually takes a second. A node uses the rest of this time only while too few others hold
-# the data, so allow what a new pod needs to start and load it.
+# Shutdown usually takes a second. A node waits longer only while too few others have the data, so
+# allow enough time for a new pod to start and load it.
 terminationGracePeriodSeconds: 120
 
 spread:
-  # Two nodes of three on one machine end together, and the majority with them.
+  # If two of three nodes share a machine, losing that machine loses the majority.
   onePerMachine: true
-  # DoNotSchedule insists on even zones, and needs a zone label on every machine.
+  # DoNotSchedule enforces an even spread over zones, and needs a zone label on every machine.
   zones: ScheduleAnyway
 
 networkPolicy:
   enabled: true
-  # Peers of a NetworkPolicy that may reach the client port: by default the pods of this namespace.
+  # NetworkPolicy peers that may reach the client port. By default, all pods in this namespace.
   clients:
     - podSelector: {}
-  # Likewise for the HTTP port: by default the pods of every namespace.
+  # The same for the HTTP port. By default, all pods in all namespaces.
   monitors:
     - namespaceSelector: {}
 

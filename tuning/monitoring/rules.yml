@@ -1,6 +1,6 @@
-# Alert rules for Prometheus. They take the targets of one job, in one namespace if there is such a
-# label, for one cluster. "critical": requests fail or data is in doubt. "warning": the cluster
-# serves, and needs attention.
+# Prometheus alert rules. The targets of one job (within one namespace, if that label exists) are
+# treated as one cluster. "critical" means that requests are failing or data is at risk, and
+# "warning" that the cluster is serving but needs attention.
 groups:
   - name: mayfly
     rules:
@@ -11,8 +11,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
           description: >-
-            The process has ended, its machine is cut off, or the password of the scrape is wrong.
-            Start the node with the same line as before. It gets the data from the others.
+            The process has exited, its machine is unreachable, or the scrape password is wrong.
+            Restart the node with the same command; it copies the data from its peers.
 
       - alert: MayflyClusterDown
         expr: >-
@@ -22,8 +22,8 @@ groups:
         annotations:
           summary: "No node of {{ $labels.job }} can be scraped"
           description: >-
-            Restart nothing that still runs, since it may hold the last copy. If all processes have
-            ended, the data has ended with them: begin with a backup.
+            Do not restart any node that is still running, since it may hold the last copy of the
+            data. If all processes have exited, the data is lost; restore from a backup.
 
       - alert: MayflyNoLeader
         expr: max by (namespace, job) (mayfly_has_leader) == 0
@@ -32,47 +32,47 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no leader"
           description: >-
-            No request is served. An election needs a majority of the voters, and paths between
-            their cluster ports. "mayfly status" shows who is missing.
+            No requests are being served. An election needs a majority of the voters to reach each
+            other on their cluster ports. "mayfly status" shows which are missing.
 
       - alert: MayflyQuorumLost
         expr: mayfly_quorum_lost == 1 unless on (namespace, job) mayfly_is_leader == 1
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has lost the majority"
+          summary: "{{ $labels.instance }} has lost its quorum"
           description: >-
-            Do not restart this node: it holds the data. Mend the network. If the other voters have
-            ended for good, go on with RAFT.CLUSTER FORCE-RECOVER, as "mayfly status" says.
+            Do not restart this node: it holds the data. Fix the network or, if the other voters are
+            gone for good, run the RAFT.CLUSTER FORCE-RECOVER command that "mayfly status" shows.
 
       - alert: MayflyVoterGone
         expr: max by (namespace, job) (mayfly_voters_gone and mayfly_is_leader == 1) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The leader of {{ $labels.job }} misses {{ $value }} of its voters"
+          summary: "The leader of {{ $labels.job }} cannot reach {{ $value }} of its voters"
           description: >-
-            The cluster serves, but survives fewer failures. Restart no other node. Start the
-            missing one again, or take it away with RAFT.NODE REMOVE. "mayfly status" names it.
+            The cluster is serving, but tolerates fewer failures. Do not restart any other node.
+            Restart the missing one, or remove it with RAFT.NODE REMOVE. "mayfly status" names it.
 
       - alert: MayflyNodeNotServing
         expr: mayfly_serves == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} runs and serves no request"
+          summary: "{{ $labels.instance }} is running but not serving requests"
           description: >-
-            The node is joining, cut off or removed. Its /readyz gives the reason.
+            The node is joining, is partitioned, or has been removed. Its /readyz gives the reason.
 
       - alert: MayflyNodeStuck
         expr: redis_up == 0 and mayfly_term
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "A core of {{ $labels.instance }} does not answer"
+          summary: "An event loop of {{ $labels.instance }} is not responding"
           description: >-
-            A command runs for very long, or the machine has no CPU time left. Look at SLOWLOG when
-            the node answers again.
+            A command is running for a very long time, or the machine is out of CPU. Check SLOWLOG
+            once the node responds again.
 
       - alert: MayflyLeaderFlapping
         expr: max by (namespace, job) (increase(mayfly_leader_changes_total[15m])) > 5
@@ -81,27 +81,28 @@ groups:
         annotations:
           summary: "{{ $labels.job }} keeps changing its leader"
           description: >-
-            Each change is a pause for all clients. Look for throttled CPUs and lost packets, or
-            raise raft.election-timeout.
+            Each leader change pauses all clients. Look for CPU throttling and packet loss, or raise
+            raft.election-timeout.
 
       - alert: MayflyMemberBehind
         expr: mayfly_commit_lag_entries > 10000 and mayfly_link_up == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.name }} lacks {{ $value }} committed entries"
+          summary: "{{ $labels.name }} is {{ $value }} committed entries behind"
           description: >-
-            Its clients wait, and it may need a snapshot. Check its CPU and its path to the leader.
+            Its clients are delayed, and it may need a snapshot. Check its CPU and its network path
+            to the leader.
 
       - alert: MayflySlowCommits
         expr: histogram_quantile(0.99, rate(mayfly_commit_duration_seconds_bucket[5m])) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Writes at {{ $labels.instance }} wait {{ $value | humanizeDuration }}"
+          summary: "Writes at {{ $labels.instance }} take {{ $value | humanizeDuration }}"
           description: >-
-            One batch in a hundred waits longer than 100 ms. If the time of apply is high too,
-            SLOWLOG names the commands. Otherwise check the network and the CPUs.
+            The p99 commit latency is above 100 ms. If the apply duration is also high, SLOWLOG
+            shows the slow commands. Otherwise, check the network and the CPUs.
 
       - alert: MayflyPathBroken
         expr: mayfly_link_relayed == 1
@@ -110,8 +111,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reaches {{ $labels.name }} only through a third node"
           description: >-
-            Requests are served, but snapshots take no detour. Mend the path between the two cluster
-            ports.
+            Requests are being served, but snapshots cannot be relayed. Fix the network path between
+            the two cluster ports.
 
       - alert: MayflyMemoryHigh
         expr: redis_memory_used_bytes / mayfly_memory_limit_bytes > 0.8
@@ -120,17 +121,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
           description: >-
-            Near the limit it refuses writes. Delete keys, set maxmemory, or restart node by node
-            with more memory.
+            The node will refuse writes near its limit. Delete keys, set maxmemory, or do a rolling
+            restart with more memory.
 
       - alert: MayflyOutOfMemory
         expr: mayfly_memory_short == 1
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no memory left, and refuses writes"
+          summary: "{{ $labels.instance }} is out of memory and refusing writes"
           description: >-
-            Reads and deletions still work. Delete keys, or restart node by node with more memory.
+            Reads and deletes still work. Delete keys, or do a rolling restart with more memory.
 
       - alert: MayflyMaxmemoryNear
         expr: >-
@@ -139,39 +140,39 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has filled {{ $value | humanizePercentage }} of maxmemory"
+          summary: "{{ $labels.job }} is at {{ $value | humanizePercentage }} of maxmemory"
           description: >-
-            Nothing is evicted, so writes are refused at the limit. Raise maxmemory, delete keys, or
-            choose another maxmemory-policy.
+            Eviction is off, so writes will be refused at the limit. Raise maxmemory, delete keys,
+            or choose another maxmemory-policy.
 
       - alert: MayflyDataDiffers
         expr: max by (namespace, job) (max_over_time(mayfly_data_differs[15m])) == 1
         labels: {severity: critical}
         annotations:
-          summary: "Members of {{ $labels.job }} have held different data"
+          summary: "The data diverged between members of {{ $labels.job }}"
           description: >-
-            A member that differs from the majority starts again by itself. The logs name it. Check
-            the memory of its machine.
+            A member that differs from the majority restarts itself and reloads the data. The logs
+            name it. Check its machine for faulty RAM.
 
       - alert: MayflyClockOff
         expr: abs(mayfly_clock_offset_seconds) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.instance }} is {{ $value }} s off the cluster's"
+          summary: "The clock of {{ $labels.instance }} is {{ $value }} s off the cluster clock"
           description: >-
-            Keys and locks end by the cluster's clock, so EXPIREAT may act early or late. Check the
-            time service of the machines.
+            Keys and locks expire by the cluster clock, so EXPIREAT may fire early or late. Check
+            time synchronization on all machines.
 
       - alert: MayflyUpgradeUnfinished
         expr: max by (namespace, job) (mayfly_level_max - mayfly_level) > 0
         for: 1h
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.job }} runs below the level of its newest program"
+          summary: "{{ $labels.job }} is running below the level of its newest binary"
           description: >-
-            New commands stay off. raft_level_held_by in INFO names the older node, or the one with
-            "raft.upgrade hold".
+            New commands remain disabled. raft_level_held_by in INFO names the node that is older or
+            has "raft.upgrade hold".
 
       - alert: MayflyCertificateExpires
         expr: mayfly_certificate_expiry_timestamp_seconds - time() < 7 * 86400
@@ -179,6 +180,6 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}
+            The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
           description: >-
-            After that, new TLS connections to this node fail. Replace the certificate.
+            Once it expires, new TLS connections to this node will fail. Replace the certificate.

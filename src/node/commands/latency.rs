@@ -115,7 +115,7 @@ fn diagnosis(name: &str, event: &Event) -> String {
         }
         FAST_COMMAND => {
             "Commands that do little took long: the process lacked its CPU or its memory. See \
-             tuning/README.md, and whether the machine swaps or is shared."
+             src/manual/tuning.md, and whether the machine swaps or is shared."
         }
         EXPIRE_CYCLE => {
             "Many keys were due at once. Spread their times of expiry with a random part."

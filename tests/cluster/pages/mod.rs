@@ -1,10 +1,12 @@
-//! Runs the commands of the README and the manual, and checks that they do what these pages say. A
-//! shell runs them word for word, on machines of the test's own, so that a page can keep its
-//! addresses and ports. Words that a page leaves to its reader are filled in.
+//! Runs the commands in the README and the manual, and checks that they do what the pages say. A
+//! shell runs them verbatim in network namespaces, so the pages can use fixed addresses and ports.
+//! Placeholders are filled in.
 
+mod examples;
 mod page;
 mod shell;
 
+use mayfly::level::Level;
 use rustix::process::Signal;
 
 use crate::process::Process;
@@ -12,13 +14,13 @@ use crate::wait::{self, LONG};
 use page::Page;
 use shell::Shells;
 
-/// The client command for a page that names only the command of the server.
+/// The redis-cli command line that sends `command` to `address`.
 fn ask(address: &str, command: &str) -> String {
     let (host, port) = address.split_once(':').unwrap();
     format!("redis-cli -h {host} -p {port} {command}")
 }
 
-/// Starts the line of the first machine on all three, each with its own address.
+/// Runs the first machine's command line on all three, each with its own address.
 fn start_three(shells: &Shells, line: &str) -> Vec<Process> {
     let start = |place| shells.start(place, &on_machine(shells, line, place)).0;
     (0..3).map(start).collect()
@@ -34,7 +36,7 @@ fn stop(mut process: Process) {
     assert!(process.wait("it ends").success());
 }
 
-/// Moves the data of a redis-server at 10.0.0.3:6379 into the cluster at `address`.
+/// Migrates the data of a redis-server at 10.0.0.3:6379 into the cluster at `address`.
 fn move_in(shells: &Shells, page: &Page, address: &str) {
     let options = "--port 6379 --save '' --protected-mode no";
     let (redis, _lines) = shells.start(2, &format!("redis-server {options}"));
@@ -47,15 +49,22 @@ fn move_in(shells: &Shells, page: &Page, address: &str) {
     stop(redis);
 }
 
+/// Starts a local cluster and waits until it is ready.
+fn start_local(shells: &Shells, line: &str) -> Process {
+    let (local, lines) = shells.start(0, line);
+    wait::until_true("ready", LONG, || lines.try_recv().is_ok_and(|line| line.ends_with("ready")));
+    local
+}
+
 #[test]
 fn the_readme_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
     let page = Page::read("README.md");
-    let (local, lines) = shells.start(0, page.command("cargo run --release -- local"));
-    wait::until_true("ready", LONG, || lines.try_recv().is_ok_and(|line| line.ends_with("ready")));
+    stop(start_local(&shells, page.command("cargo run --release -- local")));
+    let local = start_local(&shells, page.command("mayfly local"));
     shells.run_until(0, page.command("redis-cli -p 5002 set"), "OK");
     shells.run_until(0, page.command("redis-cli -p 5003 get"), "hello");
-    let status = page.command("cargo run --release -- status");
+    let status = page.command("mayfly status");
     wait::until_true("the state of all nodes", LONG, || shells.run(0, status).contains(":5003"));
     stop(local);
 
@@ -67,7 +76,7 @@ fn the_readme_can_be_typed() {
         shells.run_until(place, &ask(&address(place), ready), "OK");
     }
     shells.run_until(0, &ask(&address(1), "SET kept safe"), "OK");
-    // "Restart node by node": twice, so that no process is left that saw the write.
+    // Two rolling restarts, so that no process that saw the write is left.
     for place in [0, 1, 2, 0, 1, 2] {
         stop(nodes.remove(0));
         nodes.push(shells.start(place, &on_machine(&shells, line, place)).0);
@@ -78,17 +87,10 @@ fn the_readme_can_be_typed() {
     let help = shells.run(0, page.command("mayfly node --help"));
     assert!(help.contains("--peers"), "{help}");
     page.check_complete(&[
-        (
-            "cargo run --release -p mayfly-loadgen -- failover",
-            "loadgen/tests has a test that does the same",
-        ),
-        (
-            "docker run --rm -p 5001-5003:5001-5003 $(docker build -q -f \
-             tuning/container/Containerfile .)",
-            "it needs Docker, and builds everything anew in a container",
-        ),
+        ("cargo install", "it builds for minutes"),
+        ("cargo run --release -p mayfly-loadgen -- failover", "loadgen/tests does the same"),
+        ("docker run", "it needs Docker; tests/deploy runs the image without it"),
         ("tests/run", "it runs this test"),
-        ("cargo test", "it runs the tests"),
         ("cargo doc --open", "it opens a browser"),
     ]);
 }
@@ -96,26 +98,81 @@ fn the_readme_can_be_typed() {
 #[test]
 fn the_page_on_tls_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
-    let page = Page::read("tuning/security.md");
+    let page = Page::read("src/manual/security.md");
     shells.run(0, page.command("mayfly certificates"));
-    let (local, lines) = shells.start(0, page.command("mayfly local"));
-    wait::until_true("ready", LONG, || lines.try_recv().is_ok_and(|line| line.ends_with("ready")));
+    let local = start_local(&shells, page.command("mayfly local"));
     shells.run_until(0, page.command("redis-cli"), "OK");
     stop(local);
     page.check_complete(&[]);
 }
 
 #[test]
-fn the_manual_can_be_typed() {
+fn the_page_on_upgrades_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
-    let page = Page::read("tuning/operations.md");
+    let page = Page::read("src/manual/upgrade.md");
+    let (node, _lines) = shells.start(0, "mayfly node --init-now --raft.upgrade hold");
+    shells.run_until(0, page.command("redis-cli -p 5001 RAFT.WAIT_READY"), "OK");
+    let levels = || shells.run(0, page.command("redis-cli -p 5001 INFO"));
+    assert!(levels().contains("raft_level:1\r"), "{}", levels());
+    shells.run_until(0, page.command("redis-cli -p 5001 CONFIG SET"), "OK");
+    let raised = format!("raft_level:{0}\r\nraft_level_max:{0}\r", Level::HIGHEST);
+    wait::until_true("the highest level", LONG, || levels().contains(&raised));
+    let version = shells.run(0, page.command("mayfly --version"));
+    assert!(version.starts_with("mayfly 0."), "{version}");
+    stop(node);
+    page.check_complete(&[]);
+}
+
+#[test]
+fn the_page_on_backups_can_be_typed() {
+    let Some(shells) = Shells::open() else { return };
+    let page = Page::read("src/manual/backup.md");
+    let node = |command: &str| ask("127.0.0.1:5001", command);
+    let (original, _lines) = shells.start(0, "mayfly node --init-now");
+    shells.run_until(0, &node("SET kept safe"), "OK");
+    shells.run_until(0, &node(page.command("CONFIG SET quorum-reads no")), "OK");
+    let saved = shells.run(0, page.command("redis-cli -p 5001 --rdb"));
+    assert!(saved.contains("finished with success"), "{saved}");
+    stop(original);
+    let (restored, _lines) = shells.start(0, page.command("mayfly node --init --load"));
+    shells.run_until(0, &node("GET kept"), "safe");
+
+    let replica = |command: &str| ask("127.0.0.1:6380", command);
+    let (redis, _lines) = shells.start(0, page.command("redis-server"));
+    shells.run_until(0, &node("SET later too"), "OK");
+    shells.run_until(0, &replica("GET later"), "too");
+    wait::until_true("the replica has caught up", LONG, || {
+        let info = shells.run(0, &node(page.command("INFO replication")));
+        info.contains("port=6380,state=online") && info.contains("behind=0")
+    });
+    shells.run_until(0, &replica(page.command("REPLICAOF NO ONE")), "OK");
+    shells.run_until(0, &replica("GET kept"), "safe");
+    // Redis refuses to exit while it writes its first append-only file.
+    wait::until_true("the copy is on disk", LONG, || {
+        let info = shells.run(0, &replica("INFO persistence"));
+        info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
+    });
+    stop(redis);
+
+    let (watcher, changes) = shells.start(0, page.command("redis-cli -p 5001 --replica"));
+    wait::until_true("a change in the stream", LONG, || {
+        shells.run(0, &node("INCR counter"));
+        changes.try_iter().any(|line| line.starts_with("\"SET\",\"counter\""))
+    });
+    drop(watcher);
+    move_in(&shells, &page, "127.0.0.1:5001");
+    stop(restored);
+    page.check_complete(&[("REPLCONF capa eof", "replicas send it, not readers")]);
+}
+
+#[test]
+fn the_page_on_operations_can_be_typed() {
+    let Some(shells) = Shells::open() else { return };
+    let page = Page::read("src/manual/operations.md");
     start_by_hand(&shells, &page);
     lose_a_majority(&shells, &page);
     use_a_file(&shells, &page);
-    let (local, lines) = shells.start(0, page.command("mayfly local --respawn"));
-    wait::until_true("ready", LONG, || lines.try_recv().is_ok_and(|line| line.ends_with("ready")));
-    move_in(&shells, &page, "127.0.0.1:5001");
-    page.command("REPLICAOF NO ONE");
+    let local = start_local(&shells, page.command("mayfly local --respawn"));
     assert_eq!(shells.run(0, &ask("127.0.0.1:5001", page.command("RAFT.QUARANTINE LIST"))), "");
     let status = shells.run(0, &format!("{} 127.0.0.1:5001", page.command("mayfly status")));
     assert!(status.contains("leader"), "{status}");
@@ -126,13 +183,13 @@ fn the_manual_can_be_typed() {
     page.check_complete(&[("DEBUG CRASH-IN-APPLY segv", "tests/cluster/crashes.rs sends it")]);
 }
 
-/// "Or step by step", "Probes", "Grow and shrink".
+/// Covers "One node at a time", "Check readiness" and "Add and remove nodes".
 fn start_by_hand(shells: &Shells, page: &Page) {
     let at = |port: u16, command: &str| ask(&format!("127.0.0.1:{port}"), command);
     let start = |line| shells.start(0, page.command(line)).0;
     let first = start("mayfly node --port 5001 --init");
     let second = start("mayfly node --port 5002 --join");
-    let bare = page.command("mayfly node --port 5003 ");
+    let bare = page.command("mayfly node --port 5003");
     let third = shells.start(0, bare).0;
     let (_, join) = bare.split_once("# waits for ").expect("what it waits for");
     shells.run_until(0, &at(5003, join), "OK");
@@ -145,7 +202,7 @@ fn start_by_hand(shells: &Shells, page: &Page) {
         shells.run_until(0, &at(port, ready), "OK");
     }
     shells.run_until(0, &at(5004, "SET greeting hello"), "OK");
-    // "The same line again is right for these, too."
+    // The page says that these commands are safe to reuse for a restart.
     stop(first);
     let first = start("mayfly node --port 5001 --init");
     shells.run_until(0, &at(5001, "GET greeting"), "hello");
@@ -184,7 +241,7 @@ fn field(shells: &Shells, page: &Page, address: &str, name: &str) -> String {
     value.unwrap_or_else(|| panic!("no {name}: {text}")).trim_end().to_owned()
 }
 
-/// "After the loss of a majority".
+/// Covers "Recover from a lost majority".
 fn lose_a_majority(shells: &Shells, page: &Page) {
     let line = page.command("mayfly node --bind");
     let mut nodes = start_three(shells, line);
@@ -214,7 +271,7 @@ fn lose_a_majority(shells: &Shells, page: &Page) {
     }
 }
 
-/// "Each can stand in a file", "Settings".
+/// Covers "Change settings".
 fn use_a_file(shells: &Shells, page: &Page) {
     let help = shells.run(0, page.command("mayfly node --help"));
     assert!(help.contains("--peers"), "{help}");
@@ -225,8 +282,6 @@ fn use_a_file(shells: &Shells, page: &Page) {
     shells.run_until(0, &ask("127.0.0.1:5001", page.command("CONFIG REWRITE")), "OK");
     let text = shells.read("mayfly.conf");
     assert!(text.contains("maxmemory 100mb") || text.contains("maxmemory 104857600"), "{text}");
-    let upgrade = page.command("CONFIG SET raft.upgrade auto");
-    shells.run_until(0, &ask("127.0.0.1:5001", upgrade), "OK");
     stop(node);
     shells.write("redis.conf", "port 5001\nappendonly yes\nsave 900 1\n");
     let (node, _lines) = shells.start(0, page.command("mayfly node redis.conf --init"));

@@ -1,5 +1,4 @@
-//! A page of the documentation as a list of commands: the lines of its code blocks, and the
-//! commands that it quotes within its text.
+//! Extracts the commands from a documentation page, and tracks which of them a test has run.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -21,28 +20,48 @@ fn read(name: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(name)).unwrap()
 }
 
-/// Whether quoted text begins with a command of the server, in the capitals of the pages.
+/// Whether quoted text starts with a server command, which the pages write in upper case.
 fn is_command(text: &str, names: &BTreeSet<String>) -> bool {
     let first = text.split(' ').next().unwrap_or_default();
     let is_name = first.starts_with("RAFT.") || names.contains(&first.to_lowercase());
     is_name && first.chars().all(|c| c.is_ascii_uppercase() || "._".contains(c))
 }
 
+/// Splits a page into the commands in its `sh` and `redis` blocks, and the text outside all blocks.
+fn split(text: &str) -> (BTreeSet<String>, String) {
+    let (mut commands, mut prose) = (BTreeSet::new(), String::new());
+    for (number, part) in text.split("```").enumerate() {
+        if number % 2 == 0 {
+            prose.push_str(part);
+        } else if let Some(("sh" | "redis", block)) = part.split_once('\n') {
+            let joined = block.replace("\\\n", "");
+            let lines = joined.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+            commands.extend(lines.filter(|parts| !parts.is_empty()).map(|parts| parts.join(" ")));
+        }
+    }
+    (commands, prose)
+}
+
 impl Page {
+    /// Reads a page of procedures, where commands quoted in the text are steps too.
     pub fn read(name: &'static str) -> Self {
         let names: BTreeSet<String> = table::all().map(|spec| spec.name.to_lowercase()).collect();
-        let text = read(name);
-        let blocks = text.lines().filter_map(|line| line.strip_prefix("    "));
-        // A quotation may go on in the next line.
-        let flat = text.replace('\n', " ");
+        let (mut commands, prose) = split(&read(name));
+        // A quoted command may continue on the next line.
+        let flat = prose.replace('\n', " ");
         let quoted = flat.split('`').skip(1).step_by(2).filter(|quoted| {
             PROGRAMS.iter().any(|program| quoted.starts_with(program)) || is_command(quoted, &names)
         });
-        let commands = blocks.chain(quoted).map(str::to_owned).collect();
+        commands.extend(quoted.map(str::to_owned));
         Self { name, commands, run: RefCell::default() }
     }
 
-    /// Returns the command that begins with `start`, and notes that it is run.
+    /// Reads only the code blocks of a page.
+    pub fn read_blocks(name: &'static str) -> Self {
+        Self { name, commands: split(&read(name)).0, run: RefCell::default() }
+    }
+
+    /// Returns the command that begins with `start`, and marks it as run.
     pub fn command(&self, start: &str) -> &str {
         let mut found = self.commands.iter().filter(|command| command.starts_with(start));
         let exact = self.commands.get(start);
@@ -53,14 +72,18 @@ impl Page {
         command
     }
 
-    /// Fails unless each command was run, or is left out for a reason.
+    /// Fails unless every command was run or is in `left_out`, which pairs the start of a command
+    /// with the reason for not running it.
     pub fn check_complete(&self, left_out: &[(&str, &str)]) {
         let mut known = self.run.borrow().clone();
-        for (command, reason) in left_out {
-            assert!(self.commands.contains(*command), "{}: no '{command}', {reason}", self.name);
-            assert!(known.insert((*command).to_owned()), "'{command}' is run, and left out");
+        for (start, reason) in left_out {
+            let found: Vec<_> = self.commands.iter().filter(|it| it.starts_with(start)).collect();
+            assert!(!found.is_empty(), "{}: no '{start}' to leave out ({reason})", self.name);
+            for command in found {
+                assert!(known.insert(command.clone()), "'{command}' is both run and left out");
+            }
         }
         let forgotten: Vec<_> = self.commands.difference(&known).collect();
-        assert!(forgotten.is_empty(), "{}: nobody runs {forgotten:#?}", self.name);
+        assert!(forgotten.is_empty(), "{}: no test runs {forgotten:#?}", self.name);
     }
 }

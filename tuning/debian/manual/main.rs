@@ -1,5 +1,5 @@
-//! Writes man pages and shell completions from the descriptions by which the programs parse their
-//! command lines, so that neither can miss an option.
+//! Writes man pages and shell completions from the binaries' own command-line definitions, so that
+//! they always cover every option.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -16,8 +16,8 @@ fn main() {
     let folder = Arg::new("FOLDER").required(true).value_parser(value_parser!(PathBuf));
     let mut own = Command::new("mayfly-manual")
         .about(env!("CARGO_PKG_DESCRIPTION"))
-        .arg(folder.help("Folder to fill, in the layout of /usr/share"))
-        .arg(Arg::new("DATE").required(true).help("Date of the pages, as YYYY-MM-DD"));
+        .arg(folder.help("Output directory, laid out like /usr/share"))
+        .arg(Arg::new("DATE").required(true).help("Date shown in the man pages, as YYYY-MM-DD"));
     let matches = own.get_matches_mut();
     let share: &PathBuf = matches.get_one("FOLDER").expect("invariant: it is required");
     let date: &String = matches.get_one("DATE").expect("invariant: it is required");
@@ -32,9 +32,9 @@ fn main() {
     }
 }
 
-/// The load generator parses each of its modes apart. Here they become subcommands.
+/// The load generator has a separate parser for each mode. Here they become subcommands.
 fn loadgen() -> Command {
-    // The parent needs -h for the host, and its subcommands inherit the lack of clap's own flag.
+    // The parent uses -h for the host, which disables clap's help flag in its subcommands too.
     let help = Arg::new("help").short('h').long("help").action(ArgAction::Help).help("Print help");
     BenchOptions::command()
         .subcommand(FailoverOptions::command().name("failover").arg(&help))
@@ -72,6 +72,6 @@ fn write_completions(mut program: Command, share: &Path) -> io::Result<()> {
 }
 
 fn write(path: &Path, text: &[u8]) -> io::Result<()> {
-    fs::create_dir_all(path.parent().expect("invariant: each file lies in a folder"))?;
+    fs::create_dir_all(path.parent().expect("invariant: each path has a parent"))?;
     fs::write(path, text)
 }

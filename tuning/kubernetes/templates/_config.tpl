@@ -6,11 +6,11 @@
 {{- end }}
 {{- end }}
 
-{{/* All directives but the list of nodes. A change of these restarts the pods. */}}
+{{/* All settings except the peer list. Changing any of them restarts the pods. */}}
 {{- define "mayfly.config" -}}
-{{- /* After shutdown-timeout a node needs up to 11 s to hand over and leave. */ -}}
-{{- $patience := sub .Values.terminationGracePeriodSeconds (add .Values.preStopSeconds 12) -}}
-{{- if lt $patience 1 }}
+{{- /* After shutdown-timeout a node needs up to 11 s to transfer leadership and exit. */ -}}
+{{- $timeout := sub .Values.terminationGracePeriodSeconds (add .Values.preStopSeconds 12) -}}
+{{- if lt $timeout 1 }}
 {{- fail "terminationGracePeriodSeconds must be at least 13 above preStopSeconds" }}
 {{- end -}}
 bind * -::*
@@ -19,7 +19,7 @@ cluster-secret-file /etc/mayfly/auth/cluster-secret
 http-bind * -::*
 http-port 9121
 http-password-file /etc/mayfly/auth/http-password
-shutdown-timeout {{ $patience }}
+shutdown-timeout {{ $timeout }}
 {{- if .Values.tls.existingSecret }}
 port 0
 tls-port 6379
@@ -37,9 +37,9 @@ port 6379
 {{- if has $name $own }}
 {{- fail (printf "config.%s: the chart sets this itself" $name) }}
 {{- else if has $name (list "requirepass" "masterauth" "user" "cluster-secret") }}
-{{- fail (printf "config.%s would stand in a ConfigMap: use auth.existingSecret" $name) }}
+{{- fail (printf "config.%s would be stored in a ConfigMap: use auth.existingSecret" $name) }}
 {{- else if and (eq $name "on-majority-loss") (eq (toString $value) "recover") }}
-{{- fail "config.on-majority-loss: with recover, a pod behind a partition and its successor could both serve" }}
+{{- fail "config.on-majority-loss: with recover, a partitioned pod and its replacement could both serve clients" }}
 {{- end }}
 {{ $name }} {{ include "mayfly.value" $value }}
 {{- end }}

@@ -4,7 +4,7 @@
 {{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" -}}
 {{- end }}
 
-{{/* The domain in which each pod has its name. */}}
+{{/* The DNS domain of the pods. */}}
 {{- define "mayfly.domain" -}}
 {{ include "mayfly.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
@@ -18,7 +18,7 @@ app.kubernetes.io/name: mayfly
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* Ends within the labels, so that a template can add its own. */}}
+{{/* Ends inside the labels block, so that a template can append its own labels. */}}
 {{- define "mayfly.metadata" -}}
 namespace: {{ .Release.Namespace | quote }}
 labels:

@@ -9,12 +9,12 @@ spec:
     matchLabels: {{- include "mayfly.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    # Nodes ask each other for admission at the client port.
+    # Nodes send join requests to each other's client port.
     - ports: [{port: 6379}, {port: 16379}, {port: 9121}]
       from:
         - podSelector:
             matchLabels: {{- include "mayfly.selector" . | nindent 14 }}
-    {{- /* An empty list gets no rule, since a rule without peers admits everybody. */}}
+    {{- /* An empty list gets no rule, since a rule without peers allows all traffic. */}}
     {{- with .Values.networkPolicy.clients }}
     - ports: [{port: 6379}]
       from: {{- toYaml . | nindent 8 }}

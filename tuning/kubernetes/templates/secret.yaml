@@ -2,7 +2,7 @@
 {{- fail "auth.password and auth.existingSecret exclude each other" }}
 {{- end }}
 {{- if not .Values.auth.existingSecret }}
-{{- /* A pod with other secrets than its cluster cannot join, so an upgrade keeps them. */}}
+{{- /* A pod with different secrets could not join the cluster, so upgrades keep them. */}}
 {{- $data := (lookup "v1" "Secret" .Release.Namespace (include "mayfly.name" .)).data | default dict }}
 {{- $password := .Values.auth.password | default (get $data "password" | b64dec) | default (randAlphaNum 32) -}}
 apiVersion: v1

@@ -8,7 +8,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  # The alert rules take each job of a namespace for one cluster.
+  # The alert rules treat each job in a namespace as one cluster.
   jobLabel: app.kubernetes.io/instance
   selector:
     matchLabels:
@@ -23,7 +23,7 @@ spec:
         credentials:
           name: {{ include "mayfly.secret" . }}
           key: http-password
-      # A pod keeps its name, and has a new address at every start.
+      # A pod keeps its name but gets a new address at every start.
       relabelings:
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
 {{- end }}

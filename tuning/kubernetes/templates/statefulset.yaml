@@ -6,7 +6,7 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "mayfly.name" . }}-nodes
-  # The nodes found their cluster together: none is ready before all have started.
+  # The nodes bootstrap together, so none is ready until all have started.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
@@ -54,7 +54,7 @@ spec:
             - /etc/mayfly/config/mayfly.conf
             - --name=$(POD_NAME)
             - --announce-address=$(POD_NAME).{{ include "mayfly.domain" . }}
-            # Sandboxed runtimes do not show the control group, where a node would look itself.
+            # Sandboxed runtimes hide the cgroup from which a node would read its limit.
             - --memory-limit=$(MEMORY_LIMIT)
           env:
             - name: POD_NAME
@@ -67,13 +67,13 @@ spec:
             - {name: client, containerPort: 6379}
             - {name: cluster, containerPort: 16379}
             - {name: http, containerPort: 9121}
-          # A restart costs a copy of the data, so only a minute without life is a reason for one.
+          # A restart discards a copy of the data, so wait for a full minute of failures.
           livenessProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # /rollz would take all three nodes out of the Service as soon as one is away.
+          # /rollz would take all three nodes out of the Service as soon as one is down.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 1
@@ -94,7 +94,7 @@ spec:
       volumes:
         - name: config
           configMap: {name: {{ include "mayfly.name" . }}}
-        # 288 is the mode 0440: the node reads as a member of fsGroup.
+        # 288 is mode 0440: the node reads the files as a member of fsGroup.
         - name: auth
           secret: {secretName: {{ include "mayfly.secret" . }}, defaultMode: 288}
         {{- with .Values.tls.existingSecret }}

@@ -1,0 +1,72 @@
+//! The manual's pages that have examples rather than procedures. Only their code blocks are run.
+
+use super::page::Page;
+use super::shell::Shells;
+use super::{ask, start_local, stop};
+use crate::wait::{self, LONG};
+
+#[test]
+fn the_examples_for_a_local_cluster_can_be_typed() {
+    let Some(shells) = Shells::open() else { return };
+    let index = Page::read_blocks("src/manual/README.md");
+    let local = start_local(&shells, index.command("mayfly local"));
+
+    let concepts = Page::read_blocks("src/manual/concepts.md");
+    let status = concepts.command("mayfly status");
+    wait::until_true("all members", LONG, || shells.run(0, status).contains("3 of 3"));
+
+    let guarantees = Page::read_blocks("src/manual/guarantees.md");
+    assert_eq!(shells.run(0, guarantees.command("redis-cli -p 5001 set")), "OK");
+    assert_eq!(shells.run(0, guarantees.command("redis-cli -p 5003 get")), "green");
+
+    let recipes = Page::read_blocks("src/manual/recipes.md");
+    let token = shells.run(0, recipes.command("redis-cli -p 5001 LOCK"));
+    assert!(token.parse::<u64>().is_ok(), "{token}");
+    assert_eq!(shells.run(0, recipes.command("redis-cli -p 5002 UNLOCK")), "1");
+    assert_eq!(shells.run(0, recipes.command("redis-cli -p 5001 INCREX")), "1\n1");
+
+    let install = Page::read_blocks("src/manual/install.md");
+    assert_eq!(shells.run(0, install.command("redis-cli")), "PONG");
+    assert!(shells.run(0, install.command("mayfly --version")).starts_with("mayfly 0."));
+    stop(local);
+
+    let comparison = Page::read_blocks("src/manual/comparison.md");
+    let local = start_local(&shells, comparison.command("mayfly local"));
+    shells.run_until(0, &ask("127.0.0.1:6379", "SET key value"), "OK");
+    stop(local);
+
+    for page in [index, concepts, guarantees, recipes, comparison] {
+        page.check_complete(&[]);
+    }
+    install.check_complete(&[
+        ("cargo", "it builds for minutes"),
+        ("docker", "it needs Docker; tests/deploy runs the image without it"),
+        ("sudo", "it changes the machine; tests/deploy installs the package and the unit"),
+    ]);
+}
+
+#[test]
+fn the_page_on_monitoring_can_be_typed() {
+    let Some(shells) = Shells::open() else { return };
+    let page = Page::read_blocks("src/manual/monitoring.md");
+    let (node, _lines) = shells.start(0, page.command("mayfly node"));
+    let status = page.command("mayfly status");
+    wait::until_true("a leader", LONG, || shells.run(0, status).contains("leader"));
+    let health = shells.run(0, page.command("redis-cli"));
+    assert!(health.contains("health_http_port:25001"), "{health}");
+    assert!(health.contains("health_may_restart:no"), "{health}");
+    stop(node);
+    page.check_complete(&[]);
+}
+
+#[test]
+fn the_page_on_kubernetes_can_be_typed() {
+    let Some(shells) = Shells::open() else { return };
+    let page = Page::read_blocks("src/manual/kubernetes.md");
+    shells.run(0, page.command("mayfly certificates"));
+    for file in ["tls/node.crt", "tls/node.key", "tls/ca.crt"] {
+        assert!(shells.read(file).starts_with("-----BEGIN "), "{file}");
+    }
+    let reason = "it needs a real cluster; tests/deploy runs the chart in simulated pods";
+    page.check_complete(&[("docker", reason), ("helm", reason), ("kubectl", reason)]);
+}
