@@ -1,7 +1,7 @@
-//! One core: a thread, a ring with all its sockets, and the roles placed on it.
+//! The event loop of one core: a thread, a ring with all its sockets, and the roles placed on it.
 //!
-//! One task drives them, pass by pass: it hands the events of the ring to the roles, each role
-//! takes its turn, and all output leaves with the next entry into the kernel.
+//! Each pass dispatches the ring's events to the roles and lets each role run once. All output is
+//! submitted with the next system call.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -21,31 +21,35 @@ use crate::node::raft_role::RaftRole;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
 
-/// All of a core but the apply role, which may run passes of the others from within a script.
+/// A core without its apply role. That role is kept outside, because a long script runs passes of
+/// the other roles while it holds the apply role.
 pub struct Core {
     pub ring: OwnedRing,
     pub clock: Clock,
     /// When the latest pass began.
     pub now: Now,
-    /// The core has a CPU of its own, and gets work from other cores.
-    pub looks_around: bool,
+    /// The core has its own CPU and receives work from other cores, so it polls briefly before it
+    /// sleeps.
+    pub polls_before_sleep: bool,
     pub shared: Arc<Shared>,
     pub net: Option<NetRole>,
     pub raft: Option<RaftRole>,
-    /// The last value of [`Shared::memory_returns`] that this core has acted on.
+    /// The last value of
+    /// [`memory_returns`](crate::node::runtime::status::RaftStatus::memory_returns) that this core
+    /// has acted on.
     pub memory_returns: u64,
-    /// Accept clients. On one core only.
+    /// The client port; empty on all cores but one.
     pub client_listeners: Vec<Listener>,
-    /// Accept clients of the discovery port. On the same core.
+    /// The Sentinel port; on the same core as the client port.
     pub sentinel_listeners: Vec<Listener>,
-    /// Accept peers. On the core of the raft role.
+    /// The cluster port; on the raft role's core.
     pub peer_listeners: Vec<Listener>,
 }
 
 impl Core {
-    /// Runs until the process ends. Nothing here awaits: a core sleeps in its own ring, and every
-    /// event, every doorbell and the next tick wake it (for the reasons see "glommio" in the crate
-    /// documentation).
+    /// Runs until the process exits. Nothing here awaits: the core sleeps in its own ring until an
+    /// event, a doorbell or the next tick. Parking in glommio instead would cost about a dozen
+    /// system calls.
     pub fn run(self, mut apply: Option<ApplyRole>) {
         let core = Rc::new(RefCell::new(self));
         if let Some(apply) = &apply {
@@ -57,7 +61,7 @@ impl Core {
             if Self::pass(&core, apply.as_mut())
                 || apply.as_mut().is_some_and(ApplyRole::use_idle_time)
             {
-                worked_at = core.borrow().looks_around.then(Instant::now);
+                worked_at = core.borrow().polls_before_sleep.then(Instant::now);
             } else if worked_at
                 .is_some_and(|at| at.elapsed().as_micros() < LOOK_AROUND_MICROS.into())
             {
@@ -74,7 +78,7 @@ impl Core {
         self.ring.wait(Duration::from_millis(longest_ms))
     }
 
-    /// One pass; returns whether there was anything to do.
+    /// Runs one pass; returns whether there was any work.
     fn pass(core: &RefCell<Self>, mut apply: Option<&mut ApplyRole>) -> bool {
         let mut worked = core.borrow_mut().take_events();
         if let Some(apply) = &mut apply {
@@ -104,7 +108,7 @@ impl Core {
         let mut owners =
             Owners { net, raft, shared, client_listeners, sentinel_listeners, peer_listeners, now };
         let passed = ring.pass(|ring, event| {
-            // Output that was sent is no sign that there is more to do.
+            // A completed send does not imply more work.
             events += usize::from(!matches!(event, Event::Drained { .. }));
             owners.on_event(ring, event);
         });
@@ -116,7 +120,7 @@ impl Core {
         events > 0
     }
 
-    /// Returns freed memory to the system. Each thread has to do this for itself.
+    /// Returns freed memory to the operating system. Each thread must do this for its own heap.
     fn give_memory_back_if_asked(&mut self) {
         let asked = self.shared.raft.memory_returns.load(Ordering::Relaxed);
         if std::mem::replace(&mut self.memory_returns, asked) != asked {
@@ -124,8 +128,8 @@ impl Core {
         }
     }
 
-    /// Closes the listeners of a node that stops, so that its ports are free at once: after the end
-    /// of the process, the kernel takes its time to dismantle a ring and its sockets.
+    /// Closes the listeners during shutdown to free the ports immediately. After the process exits,
+    /// the kernel can take a while to tear down a ring and its sockets.
     fn stop_listening_if_stopping(&mut self) {
         if matches!(self.shared.state(), NodeState::Stopped | NodeState::Wrong) {
             let clients = self.client_listeners.drain(..).chain(self.sentinel_listeners.drain(..));
@@ -148,10 +152,10 @@ impl Core {
     }
 }
 
-/// Ends the process: without its ring a core serves no client, and the cluster goes on without this
-/// node.
+/// Exits the process: a core cannot serve clients without its ring, and the cluster survives the
+/// loss of this node.
 fn refused_by_kernel(error: &std::io::Error) -> ! {
-    log::error!("the kernel refuses the sockets of a core: {error}");
+    log::error!("socket I/O failed on a core, exiting: {error}");
     std::process::abort()
 }
 
@@ -210,7 +214,7 @@ impl Owners<'_> {
         }
     }
 
-    /// Handles a connection that TLS has ended, ahead of its end.
+    /// Reports a TLS failure on a connection, before the event that closes it.
     fn on_refused(&mut self, connection: Connection, failure: &Failure) {
         self.shared.refusals.log(failure, self.now.monotonic_ms);
         if failure.port.is_some() {

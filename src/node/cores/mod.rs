@@ -56,7 +56,7 @@ impl Plan {
         let shared = shared.observing(config.observer).with_users(users).through(interface);
         let memory = Memory::find(&config.settings, &layout);
         let shared = shared.succeeding(may_succeed).on_machine(findings, memory);
-        // Clients may come before the raft role has begun its search for a cluster.
+        // Clients may connect before the raft role has started looking for a cluster.
         if !matches!(config.start, Start::Uninitialised) {
             shared.set_state(NodeState::Joining);
         }
@@ -130,7 +130,7 @@ impl Cores {
 const NO_PREEMPTION: Duration = Duration::from_secs(3600);
 
 fn executor(number: usize) -> Result<LocalExecutor, GlommioError<()>> {
-    // The thread is already pinned, if it is to be.
+    // If the layout pins this core, the thread is already pinned.
     LocalExecutorBuilder::new(Placement::Unbound)
         .name(&format!("core-{number}"))
         .ring_depth(EXECUTOR_RING_DEPTH)
@@ -139,8 +139,8 @@ fn executor(number: usize) -> Result<LocalExecutor, GlommioError<()>> {
         .make()
 }
 
-/// Starts the thread of a core: first its ring, then its roles once all cores are ready. With
-/// epoll, and where glommio cannot start, it is a plain thread.
+/// Starts a core's thread, which creates its ring and then, once all cores are ready, its roles. It
+/// runs without a glommio executor under epoll, or if glommio fails to start.
 fn start_core(number: usize, core: CorePlan, plan: Plan) -> Result<Starting, NodeError> {
     let (doorbell_sender, doorbell) = flume::bounded(1);
     let (wiring, wiring_receiver) = flume::bounded(1);
@@ -161,7 +161,7 @@ fn start_core(number: usize, core: CorePlan, plan: Plan) -> Result<Starting, Nod
         };
         // The receiver waits for this before anything else can happen.
         let _ = doorbell_sender.send(Ok(ring.doorbell()));
-        // Another core has failed if there is no wiring.
+        // The channel is closed if another core has failed to start.
         let Ok(wiring) = wiring_receiver.recv() else { return };
         let live = move || {
             let (core, apply) = assemble(number, core, plan, ring, wiring);
@@ -172,7 +172,7 @@ fn start_core(number: usize, core: CorePlan, plan: Plan) -> Result<Starting, Nod
             Interface::Uring => match executor(number) {
                 Ok(executor) => executor.run(async move { live() }),
                 Err(error) => {
-                    log::info!("core {number} is a plain thread: {error}");
+                    log::info!("core {number} runs without a glommio executor: {error}");
                     live();
                 }
             },

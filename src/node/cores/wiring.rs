@@ -100,7 +100,7 @@ fn begin(role: &mut RaftRole, start: Start, settings: &SharedSettings) {
     }
 }
 
-/// Builds the roles of a core on its ring.
+/// Builds the roles of a core.
 pub(super) fn assemble(
     number: usize,
     core: CorePlan,
@@ -149,7 +149,7 @@ pub(super) fn assemble(
     let core = Core {
         ring,
         now: clock.now(),
-        looks_around: core.cpu.is_some() && layout.cores.len() > 1,
+        polls_before_sleep: core.cpu.is_some() && layout.cores.len() > 1,
         clock,
         shared,
         net,

@@ -1,11 +1,11 @@
-//! The part of a replica's stream that is not sent yet, or may have to be sent again.
+//! The part of a replication stream that has not been sent yet or may have to be resent.
 
 use std::collections::VecDeque;
 
-/// A backlog grows by blocks, so that it is never copied as a whole.
+/// A backlog grows in blocks, so growing never copies it.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// Offsets count the bytes from the begin of the stream.
+/// Offsets count bytes from the start of the replication stream.
 #[derive(Default)]
 pub(super) struct Backlog {
     /// Invariant: all but the last one are full.
@@ -19,7 +19,7 @@ impl Backlog {
         self.end
     }
 
-    /// Whether everything from this offset on is here.
+    /// Whether the backlog holds everything from `offset` on.
     pub fn reaches(&self, offset: u64) -> bool {
         (self.start..=self.end).contains(&offset)
     }
@@ -38,13 +38,14 @@ impl Backlog {
         }
     }
 
-    /// Some bytes from this offset on. Precondition: the backlog has the byte there.
+    /// Returns the bytes from `offset` to the end of their block. Precondition: the backlog holds
+    /// that offset.
     pub fn read(&self, offset: u64) -> &[u8] {
         let position = (offset - self.start) as usize;
         &self.blocks[position / BLOCK_BYTES][position % BLOCK_BYTES..]
     }
 
-    /// Frees the whole blocks before this offset, which is at most the end.
+    /// Frees the blocks that lie entirely before `offset`, which must not exceed the end.
     pub fn forget_before(&mut self, offset: u64) {
         while self.start + BLOCK_BYTES as u64 <= offset {
             self.blocks.pop_front();

@@ -1,4 +1,4 @@
-//! All replicas of a node: their admission, and the order of their snapshots.
+//! The Redis replicas of this node: admits them and schedules their snapshots.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -15,21 +15,21 @@ use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::{FromReplica, Request};
 use crate::numbers::Millis;
 
-/// The id of each stream begins with "mayfly" in hexadecimal digits.
+/// Every replication id starts with "mayfly" in hexadecimal.
 const ID_START: &str = "6d6179666c79";
 
-/// An import takes these words as final. So a cluster that names itself as its source, by another
-/// address or through its own replica, keeps its data.
+/// An import treats this text as a permanent error. That protects the data of a cluster that is
+/// pointed at itself, through another address or through its own replica.
 const IMPORTS: &str = "a cluster feeds no replicas while it follows another server";
 
-const OTHER_CLUSTER: &str = "this replica holds the data of another cluster, perhaps the last \
-    copy: to replace them, send it REPLICAOF NO ONE and then REPLICAOF again";
+const OTHER_CLUSTER: &str = "this replica holds the data of another cluster, possibly the last copy; to overwrite it, \
+     send the replica REPLICAOF NO ONE and then REPLICAOF again";
 
 pub struct Feeds {
     /// In the order of their requests.
     replicas: Vec<Replica>,
     pub limit: OutputLimit,
-    /// Bytes of memory that the node can spare, whatever the limit says.
+    /// The free memory of the node, which also bounds the output for replicas.
     pub spare_bytes: usize,
     /// The monotonic clock.
     pub now_ms: Millis,
@@ -45,7 +45,7 @@ impl Feeds {
         self.replicas.is_empty()
     }
 
-    /// Whether a snapshot has the walk over the keyspace.
+    /// Whether a replica's snapshot is using the snapshot iterator.
     pub fn is_writing(&self) -> bool {
         self.position(Phase::Writing).is_some()
     }
@@ -70,7 +70,7 @@ impl Feeds {
             (FromReplica::Asks(request), _) => {
                 self.admit(engine, *request, Link::new(client, net.clone()));
             }
-            // The replica was given up meanwhile.
+            // The replica has been dropped in the meantime.
             (_, None) => {}
             (FromReplica::Drained(bytes), Some(replica)) => replica.on_drained(bytes, now_ms),
             (FromReplica::Reached(offset), Some(replica)) => replica.on_reached(offset),
@@ -79,7 +79,7 @@ impl Feeds {
     }
 
     fn admit(&mut self, engine: &Engine, request: Request, link: Link) {
-        // The seed of the keys stays with the data, also through a forced recovery.
+        // The hash seed identifies the dataset, and survives a forced recovery.
         let lineage = format!("{ID_START}{}", &digits_of(engine.keyspace.hash_seed())[..12]);
         let known = request.position.as_ref().map_or(&[][..], |(id, _)| id);
         if known.starts_with(ID_START.as_bytes()) && !known.starts_with(lineage.as_bytes()) {
@@ -88,7 +88,8 @@ impl Feeds {
         if engine.import().is_active() && !request.only_snapshot {
             return link.refuse(IMPORTS);
         }
-        // Two servers can have the id of one stream, and must not take it from each other in turn.
+        // Two replicas can present the same replication id, and must not keep taking the stream
+        // from each other.
         for replica in self.replicas.iter_mut().filter(|replica| !replica.is_connected()) {
             if let Some(offset) = replica.offset_for(&request) {
                 return replica.resume(request, link, offset, self.now_ms);
@@ -105,13 +106,13 @@ impl Feeds {
         self.replicas.push(Replica::new(request, link, id, mark, self.now_ms));
     }
 
-    /// Writes a piece of a snapshot; returns whether there was anything to do. Precondition: no
-    /// walk for another purpose is under way.
+    /// Writes the next piece of a snapshot; returns whether there was any work. Precondition:
+    /// nothing else is using the snapshot iterator.
     pub fn write_piece(&mut self, engine: &mut Engine) -> bool {
         if let Some(writing) = self.position(Phase::Writing) {
             return self.replicas[writing].write_piece(&mut engine.keyspace);
         }
-        // The effects so far are in the snapshot, and only for other replicas.
+        // The new snapshot will contain the effects so far, so only the other replicas get them.
         self.distribute(&mut engine.keyspace);
         let Some(next) = self.position(Phase::Queued) else { return false };
         self.replicas[next].begin_snapshot(engine);
@@ -123,7 +124,7 @@ impl Feeds {
         true
     }
 
-    /// Sends the new effects, and gives up the replicas that are over a limit.
+    /// Sends the new effects, and drops the replicas that exceed a limit.
     pub fn turn(&mut self, engine: &mut Engine, is_short_of_memory: bool) {
         if engine.import().is_active() {
             self.end_where(&mut engine.keyspace, IMPORTS, Replica::wants_stream);
@@ -145,7 +146,7 @@ impl Feeds {
             displaced_max = displaced_max.max(self.bytes_max());
         }
         if keyspace.displaced_bytes_beside_largest() > displaced_max || keyspace.is_walk_aborted() {
-            self.end_snapshot(keyspace, "too much has changed since its snapshot began");
+            self.end_snapshot(keyspace, "its snapshot exceeded the copy-on-write limit");
         }
         self.replicas.retain(|replica| replica.phase != Phase::Ended);
         self.set_recording(keyspace);
@@ -157,7 +158,7 @@ impl Feeds {
 
     fn set_recording(&self, keyspace: &mut Keyspace) {
         match self.replicas.iter().any(Replica::follows) {
-            // The buffer of effects is copied once more, into the backlog of a replica.
+            // Half, because the effects are copied once more into a replica's backlog.
             true => keyspace.record_effects(self.bytes_max().min(self.spare_bytes / 2)),
             false => keyspace.stop_recording(),
         }
@@ -173,7 +174,7 @@ impl Feeds {
         }
     }
 
-    /// Gives up the replica whose snapshot is being written, if any.
+    /// Drops the replica whose snapshot is being written, if any.
     pub fn end_snapshot(&mut self, keyspace: &mut Keyspace, reason: &str) {
         self.end_where(keyspace, reason, |replica| replica.phase == Phase::Writing);
     }
@@ -188,14 +189,14 @@ impl Feeds {
         }
     }
 
-    /// A line of INFO for each replica, with all effects so far counted.
+    /// Returns each replica's INFO line, with offsets that include all effects so far.
     pub fn describe(&mut self, keyspace: &mut Keyspace) -> Vec<String> {
         self.distribute(keyspace);
         self.replicas.iter().map(Replica::describe).collect()
     }
 }
 
-/// 40 hexadecimal digits that do not reveal the number.
+/// Hashes the number into 40 hexadecimal digits, which do not reveal it.
 fn digits_of(number: u64) -> String {
     format!("{:x}", Sha1::digest(number.to_le_bytes()))
 }

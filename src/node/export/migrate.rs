@@ -1,10 +1,10 @@
-//! Sends keys to another server that speaks Redis's protocol, on a thread of its own, since it
-//! blocks.
+//! MIGRATE: sends keys to another Redis-compatible server. The transfer blocks, so it has its own
+//! thread.
 //!
-//! MIGRATE has three steps. The keys are read at a read index. They are sent by RESTORE. Then those
-//! that the other server has taken are removed through the log, unless they have changed since they
-//! were read. So no change is lost, and at no time is a key on neither side. A key that has changed
-//! stays, and the other server has its former value.
+//! The keys are read at a read index, sent with RESTORE, and then deleted through the log. A key is
+//! deleted only if the target has accepted it and it has not changed since it was read; otherwise
+//! it stays here, and the target may hold its older value. No write is lost, and every key is
+//! always on at least one side.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -28,19 +28,19 @@ pub struct Migration {
     pub keys: Vec<Vec<u8>>,
     /// COPY: the keys stay here too.
     pub copies: bool,
-    /// REPLACE: the target's own keys of the same names are overwritten.
+    /// REPLACE: existing keys on the target are overwritten.
     pub replaces: bool,
     pub stage: Stage,
 }
 
-/// The server that gets the keys, as the client names it.
+/// The destination server, as given by the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     pub host: String,
     pub port: String,
     pub credentials: Credentials,
     pub database: i64,
-    /// Limit of the connection attempt, and of each wait for the target.
+    /// The timeout for connecting and for each reply.
     pub timeout: Duration,
 }
 
@@ -50,7 +50,8 @@ pub enum Stage {
     Reading,
     /// A thread sends the values.
     Sending,
-    /// The keys that the target has taken are removed here. `failure` is reported to the client.
+    /// The keys that the target has accepted are being deleted here. `failure` is reported to the
+    /// client afterwards.
     Releasing { failure: Option<String> },
 }
 
@@ -60,13 +61,13 @@ pub struct Dumped {
     pub key: Vec<u8>,
     /// The version of the entry, in decimal digits.
     pub version: Vec<u8>,
-    /// Time to live; 0 is no limit.
+    /// The time to live; 0 if the key does not expire.
     pub ttl_ms: u64,
     pub payload: Vec<u8>,
 }
 
 impl Sent {
-    /// Notes the answer of the target. Only the first refusal is reported.
+    /// Records the target's reply. Only the first error is kept.
     fn note(&mut self, value: &Dumped, refusal: Option<String>) {
         match refusal {
             None => self.taken.push((value.key.clone(), value.version.clone())),
@@ -75,11 +76,10 @@ impl Sent {
     }
 }
 
-/// Keys sent before their replies are read. The bound spares the target from buffering many
-/// replies.
+/// The pipeline depth, which bounds the replies that the target has to buffer.
 const UNANSWERED_MAX: usize = 64;
 
-/// Parses the keys that the engine has read. Precondition: `reply` answers RAFT.DUMP.
+/// Parses the keys that the engine has read. Precondition: `reply` is the reply to RAFT.DUMP.
 pub fn dumped(reply: &[u8]) -> Vec<Dumped> {
     let limits = Limits {
         words_max: i64::MAX,
@@ -103,10 +103,10 @@ pub fn dumped(reply: &[u8]) -> Vec<Dumped> {
     values.iter().map(value).collect()
 }
 
-/// Sends the values on a thread of its own, which answers by [`ToNet::Migrated`].
+/// Sends the values from a new thread, which reports back with [`ToNet::Migrated`].
 ///
 /// # Errors
-/// The thread cannot be started.
+/// Fails if the thread cannot be started.
 pub fn start(
     target: Target,
     replaces: bool,
@@ -129,7 +129,7 @@ fn send(target: &Target, replaces: bool, values: &[Dumped]) -> Sent {
     sent
 }
 
-/// Sends the values. Keys that were taken before an error are in `sent`, too.
+/// Sends the values. On an error, `sent` still lists the keys that were accepted before it.
 fn try_send(
     target: &Target,
     replaces: bool,
@@ -156,7 +156,8 @@ fn try_send(
         for value in values {
             restore(&mut client, value, &value.payload)?;
         }
-        // Valkey calls itself Redis to its clients, so only a refusal shows that it may be one.
+        // Valkey identifies itself as Redis, so only a rejected payload suggests that the target is
+        // Valkey.
         let mut again = Vec::new();
         for value in values {
             let refusal = refused(client.receive())?;
@@ -199,7 +200,7 @@ fn ask(client: &mut Client, words: &[&str]) -> Result<(), SendError> {
     }
 }
 
-/// The error text with which the target refuses, if it does.
+/// Returns the text of an error reply, or `None` for any other reply.
 fn refused(reply: Result<Reply, ClientError>) -> Result<Option<String>, SendError> {
     match reply {
         Ok(Reply::Error(text)) => Ok(Some(text)),

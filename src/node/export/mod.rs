@@ -1,15 +1,17 @@
-//! Replicas of Redis's kind, which any node feeds from the entries that it applies.
+//! Replication to Redis and Valkey replicas. Any node can feed them from the entries that it
+//! applies.
 //!
 //! 1. A client sends SYNC or PSYNC. Its net role first runs a command through consensus, so that
-//!    the snapshot has every write that was acknowledged before. Then it hands the client to apply.
-//! 2. Apply writes snapshots one at a time, as background work, and no faster than they are read.
-//!    A snapshot for a member goes first, and ends that for a replica.
-//! 3. From the moment of its snapshot on, the [effects](crate::engine::effects) of each entry are
-//!    added to the replica's backlog, as one transaction. They depend on no leader.
-//! 4. Each replica has a stream of its own, with its own id and offsets. The backlog outlives a
-//!    broken connection for a while, so that PSYNC can go on at the same node.
+//!    the snapshot contains every write acknowledged so far, and then hands the client to the apply
+//!    role.
+//! 2. The apply role writes one snapshot at a time in the background, no faster than the replica
+//!    reads it. A snapshot for a cluster member has priority and aborts one for a replica.
+//! 3. From the snapshot on, the [effects](crate::engine::effects) of each entry are appended to the
+//!    replica's backlog as one transaction. They are the same whichever node leads.
+//! 4. Each replica has its own replication id and offsets. The backlog outlives a broken connection
+//!    for a while, so PSYNC can resume at the same node.
 //!
-//! A replica that would miss anything is closed, and asks for a new snapshot.
+//! A replica that would miss a change is disconnected, and then asks for a new snapshot.
 
 pub use super::compat::export::*;
 
@@ -22,8 +24,8 @@ mod tests;
 
 pub use feeds::Feeds;
 
-/// The error for a request that cannot be served now. At any code but this one and LOADING, a
-/// redis-server forgets its position and tries SYNC.
+/// Builds the error for a request that cannot be served now. With any code other than NOMASTERLINK
+/// or LOADING, a redis-server discards its position and falls back to SYNC.
 pub fn refusal(reason: &str) -> String {
     format!("NOMASTERLINK {reason}")
 }

@@ -1,4 +1,4 @@
-//! One replica: its snapshot, its stream, and their limits.
+//! One Redis replica: its snapshot, its replication stream, and their limits.
 
 use std::collections::VecDeque;
 
@@ -21,13 +21,13 @@ use crate::shared_bytes::SharedBytes;
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
 pub(super) const OVER_LIMIT: &str =
-    "more bytes wait for it than client-output-buffer-limit allows a replica";
+    "its pending output exceeds client-output-buffer-limit for replicas";
 
-/// The connection of a replica, through its net role.
+/// A replica's connection, which its net role owns.
 pub(super) struct Link {
     client: ClientHandle,
     net: Mailbox<ToNet>,
-    /// Bytes that the kernel has not taken yet.
+    /// Bytes handed to the net role but not yet to the kernel.
     inflight: usize,
 }
 
@@ -61,11 +61,11 @@ impl Link {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Its snapshot has not begun.
+    /// Waiting for its snapshot to start.
     Queued,
     Writing,
-    /// The snapshot is written. A replica finds its mark only if nothing follows, so the stream
-    /// waits for the first acknowledgement.
+    /// The snapshot has been written. A replica recognises the EOF mark only if nothing follows it,
+    /// so streaming waits for the first acknowledgement.
     Loading,
     Online,
     Ended,
@@ -73,21 +73,21 @@ pub(super) enum Phase {
 
 pub(super) struct Replica {
     request: Request,
-    /// The id of its stream.
+    /// The replication id.
     id: String,
-    /// The end of its snapshot: 40 bytes that no client can know before the snapshot begins.
+    /// The EOF mark of the snapshot: 40 bytes that no client can predict.
     mark: String,
     /// `None` after the connection has broken.
     link: Option<Link>,
     pub phase: Phase,
     writer: Option<FileWriter>,
-    /// Pieces of the snapshot that wait for its length to be known, and their bytes.
+    /// Pieces of the snapshot, buffered until its length is known.
     held: VecDeque<SharedBytes>,
     held_bytes: usize,
     backlog: Backlog,
     sent: u64,
     reached: u64,
-    /// When it last took bytes, or had none to take.
+    /// When the replica last made progress, or had nothing to read.
     moved_ms: Millis,
     pinged_ms: Millis,
     over_soft_since_ms: Option<Millis>,
@@ -136,13 +136,14 @@ impl Replica {
         format!("{}:{}", self.request.host, self.request.port)
     }
 
-    /// Whether it has not been sent the begin of its snapshot, and so takes empty lines and errors.
+    /// Whether its snapshot has not started yet. Until then it accepts keepalive newlines and
+    /// errors.
     fn awaits_snapshot(&self) -> bool {
         self.phase == Phase::Queued || (self.phase == Phase::Writing && !self.request.takes_mark)
     }
 
     pub fn begin_snapshot(&mut self, engine: &mut Engine) {
-        log::info!("writes a snapshot for the replica {}", self.name());
+        log::info!("starting a snapshot for replica {}", self.name());
         let Request { field_deadlines, only_functions, takes_mark, .. } = self.request;
         let link = self.link.as_mut().expect("invariant: a queued replica is connected");
         if self.request.position.is_some() {
@@ -194,8 +195,8 @@ impl Replica {
             && !std::mem::replace(&mut self.lacks_field_deadlines, true)
         {
             log::warn!(
-                "the replica {} gets fields of hashes without their deadlines, since it may not \
-                 know them: these fields end there only while it follows this cluster",
+                "replica {} may not support hash field TTLs, so fields are sent without them; \
+                 they expire there only while it follows this cluster",
                 self.name()
             );
         }
@@ -251,10 +252,10 @@ impl Replica {
     }
 
     pub fn on_closed(&mut self, keyspace: &mut Keyspace, now_ms: Millis) {
-        log::info!("the replica {} has left", self.name());
+        log::info!("replica {} disconnected", self.name());
         (self.link, self.moved_ms) = (None, now_ms);
         if !self.can_resume() {
-            self.end(keyspace, "it has left");
+            self.end(keyspace, "it has disconnected");
         }
     }
 
@@ -263,7 +264,7 @@ impl Replica {
         self.follows() && has_snapshot && self.request.position.is_some()
     }
 
-    /// The offset from which this stream serves the request, if it can.
+    /// The offset at which a partial resynchronisation can serve the request, if one is possible.
     pub fn offset_for(&self, request: &Request) -> Option<u64> {
         let (id, next) = request.position.as_ref().filter(|_| !request.only_snapshot)?;
         let offset = u64::try_from(*next).ok()?.checked_sub(1)?;
@@ -272,20 +273,20 @@ impl Replica {
         (is_same && self.can_resume() && self.backlog.reaches(offset)).then_some(offset)
     }
 
-    /// Goes on over another connection.
+    /// Resumes the stream on a new connection.
     pub fn resume(&mut self, request: Request, mut link: Link, offset: u64, now_ms: Millis) {
         link.say(&format!("+CONTINUE {}\r\n", self.id));
         (self.request, self.link, self.phase) = (request, Some(link), Phase::Online);
         (self.sent, self.reached, self.moved_ms) = (offset, offset, now_ms);
-        log::info!("the replica {} goes on at offset {offset}", self.name());
+        log::info!("replica {} resumed at offset {offset}", self.name());
     }
 
-    /// Bytes that wait for room in the connection.
+    /// Bytes that are queued because the connection is full.
     pub fn waiting_bytes(&self) -> u64 {
         self.backlog.end() - self.sent + self.held_bytes as u64
     }
 
-    /// The reason to give it up, if there is one.
+    /// Returns why the replica must be dropped, if it must.
     pub fn fault(&mut self, limit: OutputLimit, now_ms: Millis) -> Option<&'static str> {
         let is_over = |max: u64| max > 0 && self.waiting_bytes() > max;
         let is_over_hard = is_over(limit.hard);
@@ -295,7 +296,7 @@ impl Replica {
         if is_over_hard || self.over_soft_since_ms.is_some_and(is_late) {
             return Some(OVER_LIMIT);
         }
-        (now_ms > self.moved_ms + REPLICA_PATIENCE_MS).then_some("it does not read")
+        (now_ms > self.moved_ms + REPLICA_PATIENCE_MS).then_some("it has stopped reading")
     }
 
     pub fn end(&mut self, keyspace: &mut Keyspace, reason: &str) {
@@ -303,13 +304,13 @@ impl Replica {
             keyspace.end_walk();
         }
         if let Some(link) = self.link.take() {
-            log::warn!("closing the replica {}: {reason}", self.name());
+            log::warn!("disconnecting replica {}: {reason}", self.name());
             if self.awaits_snapshot() { link.refuse(reason) } else { link.tell(ToReplica::Close) }
         }
         self.phase = Phase::Ended;
     }
 
-    /// Its line in INFO, with Redis's names of the states.
+    /// The replica's INFO line, with Redis's state names.
     pub fn describe(&self) -> String {
         let state = match self.phase {
             _ if self.link.is_none() => "disconnected",

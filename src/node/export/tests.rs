@@ -24,7 +24,7 @@ impl Bench {
         Self { engine: engine(), feeds, net: Mailbox::new(sender, None), sent }
     }
 
-    /// Does all work; returns what the clients were sent, and how they were ended.
+    /// Runs until idle; returns what each client was sent and how its connection ended.
     fn settle(&mut self) -> String {
         self.feeds.turn(&mut self.engine, false);
         while self.feeds.write_piece(&mut self.engine) {

@@ -1,4 +1,4 @@
-//! Time as the roles see it: read once per pass of a core.
+//! The clocks of a node. A core reads them once per pass.
 
 use std::sync::LazyLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -7,7 +7,7 @@ use crate::numbers::Millis;
 use crate::raft::Now;
 use crate::sys;
 
-/// A jump of the wall clock by less than this is not reported. The log makes up for it in seconds.
+/// Smaller jumps of the wall clock are not reported, since the log clock catches up within seconds.
 const JUMP_MS: u64 = 500;
 
 /// Nanoseconds since an arbitrary moment of this process, to measure durations.
@@ -32,7 +32,7 @@ impl Clock {
     }
 
     pub fn now(&self) -> Now {
-        // A clock before 1970 counts as 1970; the log's own clock never goes back anyway.
+        // A time before 1970 counts as 1970. The log clock never goes backwards anyway.
         let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Now {
             monotonic_ms: self.origin.elapsed().as_millis() as u64,
@@ -41,17 +41,17 @@ impl Clock {
     }
 }
 
-/// What the machine shows besides the time that passes: suspensions and jumps of its wall clock.
+/// Detects machine suspensions and jumps of the wall clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Machine {
-    /// How long the machine was suspended, as far as that was noticed.
+    /// The total time for which the machine is known to have been suspended.
     suspended_ms: Millis,
-    /// How far the wall clock is ahead of the time that has passed.
+    /// The wall clock minus the elapsed time, as last seen.
     ahead_ms: Option<i64>,
 }
 
 impl Machine {
-    /// Returns by how much the wall clock has jumped since the last call, if it has.
+    /// Returns the size of the jump if the wall clock has jumped since the last call.
     pub fn look(&mut self, now: Now) -> Option<i64> {
         self.look_at(now, sys::suspended().as_millis() as u64)
     }
@@ -64,9 +64,8 @@ impl Machine {
         Some(ahead_ms - before_ms).filter(|jump_ms| jump_ms.unsigned_abs() >= JUMP_MS)
     }
 
-    /// Adds the time for which the machine was suspended: deadlines that ended meanwhile have
-    /// ended, as they have for the rest of the world. Time-outs between nodes do not count that
-    /// time.
+    /// Adds the time spent suspended, so that keys whose TTL ran out meanwhile expire. Timeouts
+    /// between nodes do not count that time.
     pub fn awake(&self, now: Now) -> Now {
         Now { monotonic_ms: now.monotonic_ms + self.suspended_ms, ..now }
     }
@@ -83,7 +82,7 @@ fn jumps_of_the_wall_clock_are_told_and_suspensions_are_none() {
         (at(3000, 8_603_400), 0, None),
         (at(4000, 5_004_000), 0, Some(-3_600_400)),
         (at(5000, 5_605_000), 600_000, None),
-        // A suspension that is noticed late is no jump back.
+        // A suspension that is noticed late must not look like a backward jump.
         (at(6000, 5_606_000), 599_999, None),
     ] {
         assert_eq!(machine.look_at(now, suspended_ms), jump_ms, "{now:?}");

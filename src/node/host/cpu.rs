@@ -1,4 +1,4 @@
-//! Finds the CPU quota and the time of a wake, by which `--layout auto` chooses.
+//! The inputs of `--layout auto`: the CPU quota and the cross-core wake-up latency.
 
 use std::io;
 use std::thread;
@@ -6,29 +6,30 @@ use std::time::{Duration, Instant};
 
 use crate::sys;
 
-/// A request crosses cores four times. With slower wakes that adds a millisecond on a quiet node.
+/// A request crosses cores four times, so slower wake-ups would add a millisecond on an idle node.
 const WAKE_MAX: Duration = Duration::from_micros(250);
 
 const ROUNDS: usize = 21;
 
-/// Long enough for a CPU to fall asleep.
+/// Long enough for a CPU to enter an idle state.
 const REST: Duration = Duration::from_micros(200);
 
-/// The CPUs that a quota of the control group can keep busy. A core that exceeds the quota stops
-/// all others for the rest of its period.
+/// Returns as many of the CPUs as the cgroup's quota can keep busy. Exceeding the quota would
+/// throttle all cores for the rest of the period.
 pub fn within_quota(cpus: &[usize]) -> &[usize] {
     let count = thread::available_parallelism().map_or(usize::MAX, usize::from);
     &cpus[..count.min(cpus.len())]
 }
 
-/// Measures a wake between two CPUs. Returns true above [`WAKE_MAX`], and false if that fails.
+/// Whether a wake-up between the two CPUs takes longer than [`WAKE_MAX`]; false if it cannot be
+/// measured.
 pub fn is_slow(cpus: [usize; 2]) -> bool {
     let Ok(wake) = time_of_a_wake(cpus) else { return false };
-    log::info!("a core wakes another in {} µs", wake.as_micros());
+    log::info!("cross-core wake-up latency is {} µs", wake.as_micros());
     wake > WAKE_MAX
 }
 
-/// The median time from a message to the moment when a sleeping thread has it.
+/// The median time that it takes a message to reach a sleeping thread.
 fn time_of_a_wake([from, to]: [usize; 2]) -> io::Result<Duration> {
     let (sender, receiver) = flume::bounded(ROUNDS);
     let waking = thread::Builder::new().spawn(move || {

@@ -1,10 +1,10 @@
-//! Which role runs on which CPU. Pure: the CPUs and the request come in, a [`Layout`] comes out.
+//! Decides which role runs on which CPU. A pure function from the available CPUs and the options to
+//! a [`Layout`].
 //!
-//! A node has one raft role, one apply role and one or more net roles. Each core of the layout is
-//! one executor with one or more of them. With three or more CPUs each role has its own. With
-//! fewer, all share one, because waking a parked executor of another core costs more than the work
-//! that would move there. Cores are pinned when the node has its CPUs to itself or was told which
-//! to use.
+//! A node has one raft role, one apply role and one or more net roles. A core is a thread that runs
+//! one or more of them. With three or more CPUs, each role gets its own core. With fewer, all roles
+//! share one, because waking another core costs more than the work that it would take over. Cores
+//! are pinned if the node has its CPUs to itself or the options name them.
 
 use std::fmt;
 
@@ -13,16 +13,16 @@ use crate::numbers::Stream;
 
 use crate::limits::NET_CORES_MAX;
 
-/// Limit of net roles unless `--cores` asks for more. A few keep one apply role busy.
+/// The most net roles unless `--cores` asks for more. A few are enough to saturate the apply role.
 const NET_CORES_DEFAULT_MAX: usize = 8;
 
-/// From this number of CPUs on, each role has its own.
+/// With at least this many CPUs, each role gets its own.
 const SPLIT_CORES_MIN: usize = 3;
 
-/// The executors of a node.
+/// The cores of a node.
 ///
-/// Invariants: raft and apply stand on one core each; net roles are numbered from 0 without a gap;
-/// no two cores have the same CPU; no core is without a role.
+/// Invariants: the raft and apply roles are each on exactly one core; net roles are numbered from 0
+/// without gaps; no two cores share a CPU; every core has a role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Layout {
     pub cores: Vec<CorePlan>,
@@ -37,38 +37,37 @@ pub struct CorePlan {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Roles {
-    /// The stream number of the net role that runs here.
+    /// The number of the net role that runs here.
     pub net: Option<Stream>,
     pub raft: bool,
     pub apply: bool,
 }
 
-/// Why the CPUs do not allow the request. The text says what to do.
+/// Why the requested placement is impossible on the available CPUs.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
     #[error("{option} names CPU {cpu}, but this process may run on CPUs {} only", Cpus(.available))]
     NotAvailable { option: &'static str, cpu: usize, available: Vec<usize> },
     #[error(
-        "--cores {asked} is more than there is: this process may run on {} CPUs ({})",
+        "--cores {asked} is too high: this process may run on {} CPUs ({})",
         .available.len(),
         Cpus(.available)
     )]
     TooFew { asked: usize, available: Vec<usize> },
-    #[error("--layout split has three roles to separate; --cores {0} is too few for it")]
+    #[error("--layout split needs at least three cores, but --cores is {0}")]
     SplitNeedsThree(usize),
     #[error(
-        "--cores and --layout choose CPUs by number, --raft-core, --apply-core and --net-cores by \
-         name; use one way"
+        "--cores and --layout cannot be combined with --raft-core, --apply-core or --net-cores"
     )]
     TwoWays,
-    #[error("this process may run on no CPU at all")]
+    #[error("this process has no CPU in its affinity mask")]
     NoCpu,
 }
 
-/// Displays CPU numbers in the form that options take.
+/// Displays CPU numbers in the syntax of the options.
 struct Cpus<'a>(&'a [usize]);
 
-/// Precondition: `available` is in ascending order, each CPU once.
+/// Precondition: `available` is sorted and has no duplicates.
 pub fn plan(available: &[usize], request: &PlacementRequest) -> Result<Layout, PlacementError> {
     if available.is_empty() {
         return Err(PlacementError::NoCpu);
@@ -158,7 +157,7 @@ fn split_unpinned() -> Layout {
     Layout { cores: roles.map(|roles| CorePlan { cpu: None, roles }).to_vec() }
 }
 
-/// Places each role on its CPU. Roles with the same CPU share an executor.
+/// Places each role on its CPU. Roles on the same CPU share a core.
 fn pinned(raft: usize, apply: usize, nets: &[usize]) -> Layout {
     let mut cores: Vec<CorePlan> = Vec::new();
     let mut on = |cpu: usize, add: &dyn Fn(&mut Roles)| {
@@ -178,7 +177,7 @@ fn pinned(raft: usize, apply: usize, nets: &[usize]) -> Layout {
 }
 
 impl Layout {
-    /// The number of net roles. Their stream numbers start from 0.
+    /// The number of net roles, which are numbered from 0.
     pub fn net_count(&self) -> usize {
         self.cores.iter().filter(|core| core.roles.net.is_some()).count()
     }
@@ -297,7 +296,7 @@ mod tests {
         check(
             &cpus(2),
             &by_count(Some(8), auto),
-            "--cores 8 is more than there is: this process may run on 2 CPUs (0-1)",
+            "--cores 8 is too high: this process may run on 2 CPUs (0-1)",
         );
     }
 

@@ -1,17 +1,18 @@
-//! Finds traces of a process that has served at the ports of this node lately. The kernel remembers
-//! connections for a minute after a process has closed them or ended.
+//! Detects whether another process has recently used this node's ports. The kernel keeps closed
+//! connections in TIME_WAIT for a minute, even after their process has exited.
 //!
-//! A node that finds such traces may take the place of a member. At a first start there are none.
+//! If so, this node may be the replacement of a cluster member. A first start finds no such
+//! connections.
 
 use std::fs;
 
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTENS: &str = "0A";
 
-/// Whether connections with one of these ports at either end are left. Precondition: no process
-/// listens there yet, so they are a predecessor's.
+/// Whether any connection has one of these ports at either end. Precondition: nothing listens on
+/// them yet, so such connections belong to a predecessor.
 pub fn are_left(ports: &[u16]) -> bool {
-    // Without the table, or without IPv6, there is nothing to find.
+    // The table is missing without `/proc` or without IPv6.
     let table = |path| fs::read_to_string(path).unwrap_or_default();
     ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().any(|path| names_one_of(&table(path), ports))
 }
@@ -59,7 +60,7 @@ mod tests {
 
     #[test]
     fn a_server_that_was_left_by_its_end_leaves_traces() {
-        // A free port can have the traces of another test's connection.
+        // A free port may still have another test's connections in TIME_WAIT.
         let mut free = std::iter::repeat_with(|| {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             (listener.local_addr().unwrap().port(), listener)

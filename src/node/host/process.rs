@@ -1,10 +1,10 @@
-//! Figures that the kernel reports about this process. They are read when INFO asks.
+//! The resource usage of this process, read from `/proc` on demand.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Clock ticks per second in `/proc`. The kernel's interface fixes this number, whatever its own
-/// rate.
+/// USER_HZ, the unit of times in `/proc`. It is part of the kernel's ABI and independent of the
+/// real tick rate.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Sizes in bytes.
@@ -20,12 +20,12 @@ pub struct Memory {
 pub struct CpuSeconds {
     pub user: f64,
     pub system: f64,
-    /// CPU time of child processes that have ended.
+    /// CPU time of child processes that have exited.
     pub children_user: f64,
     pub children_system: f64,
 }
 
-/// Reads the memory figures. An unreadable one is 0, so that INFO does not fail.
+/// Reads the memory usage. An unreadable value is reported as 0, so that INFO never fails.
 pub fn memory() -> Memory {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
@@ -60,7 +60,8 @@ pub fn cpu_seconds_at(stat: &Path) -> CpuSeconds {
     parse_cpu_seconds(&fs::read_to_string(stat).unwrap_or_default())
 }
 
-/// The second field may have any characters, so fields are counted from its closing parenthesis.
+/// The second field, the command name, can contain any character, so fields are counted from its
+/// closing parenthesis.
 fn parse_cpu_seconds(stat: &str) -> CpuSeconds {
     let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
     let seconds = |position: usize| {

@@ -1,7 +1,7 @@
-//! Compares the machine's settings with the recommendations of `tuning/settings.conf`, at every
-//! start. These are the read-only checks of `tuning/tune check`.
+//! Compares the machine's settings with the recommendations in `tuning/settings.conf` at startup,
+//! like `tuning/tune check`.
 //!
-//! Only the profile `safe` is checked, which suits every machine. Nothing here writes.
+//! Only the `safe` profile is checked, since it suits every machine. Nothing is changed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ const SETTINGS: &str = include_str!("../../../tuning/settings.conf");
 pub struct Finding {
     pub name: &'static str,
     pub path: PathBuf,
-    /// The present content of its file.
+    /// The current content of the setting's file.
     pub value: String,
     pub want: &'static str,
     pub is_required: bool,
@@ -32,7 +32,7 @@ impl std::fmt::Display for Finding {
     }
 }
 
-/// One section of `settings.conf`. The head of that file explains each line.
+/// One section of `settings.conf`. The file's header explains the fields.
 #[derive(Debug)]
 struct Setting {
     name: &'static str,
@@ -48,7 +48,8 @@ struct Setting {
 
 static ALL: LazyLock<Vec<Setting>> = LazyLock::new(|| parse(SETTINGS));
 
-/// All settings of this machine that differ. Settings that it does not have are skipped.
+/// Returns the settings that differ from the recommendation. Settings that this kernel lacks are
+/// skipped.
 pub fn findings() -> Vec<Finding> {
     find_in(Path::new("/"), &ALL)
 }
@@ -88,7 +89,7 @@ fn parse(text: &'static str) -> Vec<Setting> {
 
 fn find_in(root: &Path, settings: &[Setting]) -> Vec<Finding> {
     let mut findings = Vec::new();
-    // Only `tune` can fill in the names in braces.
+    // Only `tune` can expand placeholders in braces.
     let looked_at = settings.iter().filter(|s| s.is_safe && !s.path.contains('{'));
     for setting in looked_at {
         for file in expand(root, setting.path) {

@@ -28,8 +28,7 @@ use tokio::task::JoinHandle;
 
 pub use self::figures::Source;
 use self::routes::Site;
-use crate::config::{HttpConfig, HttpPort, NodeConfig};
-use crate::node::lifecycle::preflight::{PortRole, PreflightError, listen_all};
+use crate::config::HttpConfig;
 
 /// Connections at each address. One more closes the oldest, so that idle ones cannot keep a probe
 /// out, for which a supervisor would kill the node.
@@ -44,30 +43,6 @@ const IDLE_MAX: Duration = Duration::from_secs(75);
 
 /// The pause after a failed accept, which mostly means that the process has no file left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// Opens the HTTP port, if the node has one.
-pub fn listen(config: &mut NodeConfig) -> Result<Vec<Socket>, PreflightError> {
-    let open = |port| listen_all(&config.http.bind, PortRole::Http, port, config.tcp_backlog);
-    let opened = match config.http.port {
-        HttpPort::Off => return Ok(Vec::new()),
-        HttpPort::Required(port) => open(port),
-        HttpPort::Preferred(port) => open(port).or_else(|_| open(0)),
-    };
-    let sockets = opened.map_err(|error| match error {
-        PreflightError::NoSuchAddress { .. } | PreflightError::NoAddress => {
-            PreflightError::NoHttpAddress
-        }
-        error => error,
-    })?;
-    if let Some(address) = sockets[0].local_addr().ok().and_then(|it| it.as_socket()) {
-        log::info!("page, metrics and probes at http://{address}/");
-        config.show_http_port(address.port());
-    }
-    if config.http.password.is_none() && config.http.bind.iter().any(|it| !it.ip.is_loopback()) {
-        log::warn!("no http-password is set: other machines get only the probes of the HTTP port");
-    }
-    Ok(sockets)
-}
 
 /// Starts the thread, which ends with the process.
 ///

@@ -1,8 +1,8 @@
-//! `--load`: the node that creates a cluster fills it from a snapshot file.
+//! `--load`: the node that bootstraps a cluster fills it from an RDB file.
 //!
-//! The file goes through the log as an import, so later members get its data like any other. Until
-//! all of it is applied, the node serves no client and admits no member. If the file cannot be read
-//! to its end, the process exits. So nobody ever sees a part of it.
+//! The file is imported through the log, so later members receive its data in the usual way. Until
+//! all of it is applied, the node serves no client and admits no member, and if the file cannot be
+//! read completely, the process exits. A partial load is therefore never visible.
 
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read};
@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
 
-use super::propose::{Idle, Proposer, Tend, tell};
+use super::propose::{Idle, Periodic, Proposer, tell};
 use super::session::SessionError;
-use super::{LOOK, load};
+use super::{POLL_INTERVAL, load};
 use crate::engine::import::Import;
 use crate::engine::rdb::file::Feed;
 use crate::node::runtime::importing::Loading;
@@ -20,11 +20,11 @@ use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::shared::{Ending, Shared};
 use crate::node::runtime::state::NodeState;
 
-/// Begins to load the file, on a thread of its own.
+/// Starts a thread that loads the file.
 ///
-/// Precondition: this node has just created its cluster, and does not serve yet.
+/// Precondition: this node has just bootstrapped its cluster and is not serving yet.
 pub fn begin_loading(shared: &Arc<Shared>, path: &str) {
-    shared.importing.lock().loading = Loading::UnderWay;
+    shared.importing.lock().loading = Loading::InProgress;
     let (own, own_path) = (Arc::clone(shared), path.to_owned());
     let work = move || run(&own, &own_path);
     if let Err(error) = thread::Builder::new().name("load".to_owned()).spawn(work) {
@@ -41,8 +41,8 @@ fn run(shared: &Arc<Shared>, path: &str) {
                 shared.importing.lock().loading = Loading::Done;
                 return;
             }
-            // The roles do not run yet, or have given a unit up.
-            Err(SessionError::Over) => thread::sleep(LOOK),
+            // The roles are not running yet, or a proposal was aborted.
+            Err(SessionError::Over) => thread::sleep(POLL_INTERVAL),
             Err(SessionError::Lost(why) | SessionError::Failed(why)) => {
                 return shared.end(Ending::NotLoaded(format!("{path}: {why}")));
             }
@@ -54,7 +54,7 @@ fn attempt(shared: &Arc<Shared>, path: &str) -> Result<(), SessionError> {
     if !shared.apply.has_cluster_settings.load(Ordering::Acquire) {
         return Err(SessionError::Over);
     }
-    // The number of databases comes with a second offer, which must be ahead of the keys.
+    // The number of databases is set by a second settings proposal, which must precede the keys.
     shared.importing.net.get().ok_or(SessionError::Over)?.send(ToNet::OfferSettings);
     let mut file = OpenFile(BufReader::new(File::open(path).map_err(unreadable)?));
     change(shared, &[b"FOLLOW", b"file", b"0", b"", b""], Import::is_active)?;
@@ -64,28 +64,28 @@ fn attempt(shared: &Arc<Shared>, path: &str) -> Result<(), SessionError> {
     change(shared, &[b"STOP"], |import| !import.is_active())
 }
 
-/// Changes the import, and waits until that is applied.
+/// Proposes a change of the import state and waits until it is applied.
 fn change(
     shared: &Shared,
-    words: &[&[u8]],
+    arguments: &[&[u8]],
     is_applied: fn(&Import) -> bool,
 ) -> Result<(), SessionError> {
     let importing = &shared.importing;
     let mut known = importing.lock();
-    let given_up = known.given_up;
-    tell(importing.net.get().ok_or(SessionError::Over)?, words);
+    let aborted = known.aborted;
+    tell(importing.net.get().ok_or(SessionError::Over)?, arguments);
     while !is_applied(&known.import) {
-        if known.given_up != given_up {
+        if known.aborted != aborted {
             return Err(SessionError::Over);
         }
-        known = importing.wait(known, LOOK);
+        known = importing.wait(known, POLL_INTERVAL);
     }
     Ok(())
 }
 
 fn unreadable(error: io::Error) -> SessionError {
     SessionError::Failed(match error.kind() {
-        ErrorKind::UnexpectedEof => "the file ends before its snapshot does".to_owned(),
+        ErrorKind::UnexpectedEof => "the file is truncated".to_owned(),
         _ => error.to_string(),
     })
 }
@@ -100,9 +100,9 @@ impl Feed for OpenFile {
     }
 }
 
-/// A file expects no reports.
-impl Tend for OpenFile {
-    fn tend(&mut self, _: &Import) -> Result<(), SessionError> {
+/// A file needs no acknowledgements.
+impl Periodic for OpenFile {
+    fn periodic(&mut self, _: &Import) -> Result<(), SessionError> {
         Ok(())
     }
 }

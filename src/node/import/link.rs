@@ -1,14 +1,14 @@
-//! The connection to the source. It is lost if the source is silent for too long, and it reports to
-//! the source as a replica must.
+//! The connection to the source: reads with a timeout, and sends the acknowledgements that Redis
+//! expects of a replica.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::propose::Tend;
+use super::propose::Periodic;
 use super::session::SessionError;
-use super::{LOOK, Shared};
+use super::{POLL_INTERVAL, Shared};
 use crate::client;
 use crate::engine::import::{Import, Phase};
 use crate::engine::rdb::file::Feed;
@@ -21,26 +21,27 @@ const READ_BYTES: usize = 256 << 10;
 /// The longest line of the handshake.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
-/// The longest wait for the connection, and for each step of its TLS handshake.
+/// The timeout for connecting and for each step of the TLS handshake.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 
-/// How often a replica reports to its source.
-const TELL: Duration = Duration::from_secs(1);
+/// The interval between acknowledgements.
+const ACK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Link {
     stream: Stream,
     shared: Arc<Shared>,
     session: u64,
-    /// Received bytes. Those before `start` are taken.
+    /// Received bytes. Those before `start` have been consumed.
     received: Vec<u8>,
     start: usize,
     /// How long the source may be silent.
-    patience: Duration,
+    timeout: Duration,
     heard: Instant,
-    told: Instant,
-    /// Reports name the applied offset. Before that, they only say that this replica is alive.
+    quoted: Instant,
+    /// Acknowledgements carry the applied offset. Until this is set, they are only keepalives.
     pub acknowledges: bool,
-    /// The source has asked for a report as soon as this offset is applied.
+    /// The source has asked for an acknowledgement (GETACK), which is due once this offset is
+    /// applied.
     pub asked_at: Option<u64>,
 }
 
@@ -54,24 +55,24 @@ impl Link {
         session: u64,
         (host, port): (&str, u16),
         dialler: Option<&Dialler>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, SessionError> {
         let address = match host.contains(':') {
             true => format!("[{host}]:{port}"),
             false => format!("{host}:{port}"),
         };
-        let mut last = lost(format!("{address} is no address that is known"));
+        let mut last = lost(format!("cannot resolve {address}"));
         for resolved in resolve(&address) {
-            let limit = patience.min(CONNECT_MAX);
+            let limit = timeout.min(CONNECT_MAX);
             let opened = TcpStream::connect_timeout(&resolved, limit).and_then(|socket| {
                 socket.set_read_timeout(Some(limit))?;
-                socket.set_write_timeout(Some(patience))?;
+                socket.set_write_timeout(Some(timeout))?;
                 socket.set_nodelay(true)?;
                 Stream::open(socket, dialler, host)
             });
             match opened {
                 Ok(stream) => {
-                    return Self::new(shared, session, stream, patience).map_err(lost);
+                    return Self::new(shared, session, stream, timeout).map_err(lost);
                 }
                 Err(error) => last = lost(format!("cannot connect to {resolved}: {error}")),
             }
@@ -83,9 +84,9 @@ impl Link {
         shared: &Arc<Shared>,
         session: u64,
         stream: Stream,
-        patience: Duration,
+        timeout: Duration,
     ) -> std::io::Result<Self> {
-        stream.socket().set_read_timeout(Some(LOOK))?;
+        stream.socket().set_read_timeout(Some(POLL_INTERVAL))?;
         let now = Instant::now();
         Ok(Self {
             stream,
@@ -93,19 +94,19 @@ impl Link {
             session,
             received: Vec::new(),
             start: 0,
-            patience,
+            timeout,
             heard: now,
-            told: now,
+            quoted: now,
             acknowledges: false,
             asked_at: None,
         })
     }
 
-    pub fn send(&mut self, words: &[&[u8]]) -> Result<(), SessionError> {
-        self.stream.write_all(&client::encode(words)).map_err(lost)
+    pub fn send(&mut self, arguments: &[&[u8]]) -> Result<(), SessionError> {
+        self.stream.write_all(&client::encode(arguments)).map_err(lost)
     }
 
-    /// Received bytes that are not taken yet.
+    /// Received bytes that have not been consumed yet.
     pub fn bytes(&self) -> &[u8] {
         &self.received[self.start..]
     }
@@ -118,7 +119,7 @@ impl Link {
         }
     }
 
-    /// Reads the available bytes, or waits for them for [`LOOK`]; returns whether there were any.
+    /// Reads the available bytes, waiting up to [`POLL_INTERVAL`] for some; returns whether there were any.
     pub fn read_some(&mut self) -> Result<bool, SessionError> {
         if self.start > 0 {
             self.received.drain(..self.start);
@@ -137,8 +138,8 @@ impl Link {
                 Ok(true)
             }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                if self.heard.elapsed() > self.patience {
-                    return Err(lost("the source has been silent for too long"));
+                if self.heard.elapsed() > self.timeout {
+                    return Err(lost("timed out waiting for data from the source"));
                 }
                 Ok(false)
             }
@@ -147,8 +148,8 @@ impl Link {
         }
     }
 
-    /// The next line, without its end. Empty lines are skipped: the source sends them while it
-    /// makes a snapshot.
+    /// Returns the next line without its terminator. Skips the empty lines that the source sends as
+    /// keepalives while it prepares a snapshot.
     pub fn line(
         &mut self,
         wait: &mut impl FnMut() -> Result<(), SessionError>,
@@ -162,7 +163,7 @@ impl Link {
                 }
             }
             if self.bytes().len() > LINE_BYTES_MAX {
-                return Err(lost("the source does not speak the protocol of Redis"));
+                return Err(lost("the source does not speak the Redis protocol"));
             }
             self.read_some()?;
             wait()?;
@@ -170,15 +171,16 @@ impl Link {
     }
 }
 
-impl Tend for Link {
-    /// Reports to the source once a second, and when an offset that it has asked for is applied.
-    fn tend(&mut self, import: &Import) -> Result<(), SessionError> {
+impl Periodic for Link {
+    /// Acknowledges once a second, and as soon as an offset that the source has asked about is
+    /// applied.
+    fn periodic(&mut self, import: &Import) -> Result<(), SessionError> {
         let reached = import.reached();
         let is_asked = self.asked_at.is_some_and(|at| reached.offset >= at);
-        if !is_asked && self.told.elapsed() < TELL {
+        if !is_asked && self.quoted.elapsed() < ACK_INTERVAL {
             return Ok(());
         }
-        self.told = Instant::now();
+        self.quoted = Instant::now();
         if !self.acknowledges {
             return self.stream.write_all(b"\n").map_err(lost);
         }
@@ -207,7 +209,7 @@ impl Feed for Link {
             if filled < buffer.len() {
                 self.read_some()?;
                 let import = self.shared.importing.state();
-                self.tend(&import)?;
+                self.periodic(&import)?;
                 if import.session() != self.session {
                     return Err(SessionError::Over);
                 }

@@ -1,10 +1,10 @@
-//! Loads the snapshot of the source. It replaces all data of the cluster.
+//! Loads the source's snapshot, which replaces all data in the cluster.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::link::Link;
-use super::propose::{Proposer, Tend, id_of};
+use super::propose::{Periodic, Proposer, id_of};
 use super::session::SessionError;
 use crate::engine::batch::Batch;
 use crate::engine::command::CommandId;
@@ -23,8 +23,8 @@ enum End {
     Mark(Vec<u8>),
 }
 
-/// Reads the snapshot, which shows the source at the given position of its history; returns the
-/// position reached once all of it is applied.
+/// Loads the snapshot taken at the given replication position; returns the position once all of it
+/// is applied.
 pub fn run(
     shared: &Arc<Shared>,
     proposer: &mut Proposer,
@@ -33,8 +33,9 @@ pub fn run(
 ) -> Result<Reached, SessionError> {
     let transfer = &shared.importing.transfer;
     let line = link.line(&mut || proposer.check().map(drop))?;
-    let end = end_of(&line)
-        .ok_or_else(|| SessionError::Lost(format!("no snapshot begins with {line}")))?;
+    let end = end_of(&line).ok_or_else(|| {
+        SessionError::Lost(format!("expected a snapshot, but the source sent {line}"))
+    })?;
     if let End::Length(length) = &end {
         transfer.total_bytes.store(*length, Ordering::Relaxed);
     }
@@ -42,7 +43,7 @@ pub fn run(
     let read = transfer.read_bytes.load(Ordering::Relaxed);
     match end {
         End::Length(length) if length != read => {
-            let why = format!("the snapshot has {read} bytes in place of {length}");
+            let why = format!("the snapshot has {read} bytes instead of the announced {length}");
             return Err(SessionError::Lost(why));
         }
         End::Length(_) => {}
@@ -50,7 +51,9 @@ pub fn run(
             let mut found = vec![0; MARK_BYTES];
             link.fill(&mut found)?;
             if found != mark {
-                return Err(SessionError::Lost("the snapshot does not end where it should".into()));
+                return Err(SessionError::Lost(
+                    "the snapshot does not end with its EOF mark".into(),
+                ));
             }
         }
     }
@@ -59,25 +62,26 @@ pub fn run(
     proposer.settle(link)?;
     link.acknowledges = true;
     link.asked_at = Some(0);
-    log::info!("import: the snapshot of {read} bytes is applied");
+    log::info!("import: applied a snapshot of {read} bytes");
     Ok(reached)
 }
 
-/// Proposes the content of a snapshot in place of all data. Returns the database that is selected
-/// for the first command behind it.
+/// Proposes replacing all data with the content of a snapshot. Returns the database that is
+/// selected for the first command after it.
 pub fn replace_data(
     proposer: &mut Proposer,
-    feed: &mut (impl Feed<Error = SessionError> + Tend),
+    feed: &mut (impl Feed<Error = SessionError> + Periodic),
 ) -> Result<u8, SessionError> {
     let mut loader = Loader::new(proposer);
-    // These go with the first keys, so a snapshot that is refused before those deletes nothing.
+    // These are proposed together with the first keys, so a snapshot that is rejected earlier
+    // deletes nothing.
     loader.push("flushall", 0, &[]);
     loader.push("function", 0, &[b"FLUSH"]);
     let mut reader = FileReader::new(feed);
     loop {
         let item = reader.next_item().map_err(|error| match error {
             FileError::Feed(error) => error,
-            // A snapshot that was damaged on its way may arrive intact next time.
+            // A snapshot that was corrupted in transit may arrive intact next time.
             FileError::Checksum | FileError::Damaged => SessionError::Lost(error.to_string()),
             error => SessionError::Failed(error.to_string()),
         })?;
@@ -93,12 +97,12 @@ pub fn replace_data(
 }
 
 fn end_of(line: &str) -> Option<End> {
-    let told = line.strip_prefix('$')?;
-    match told.strip_prefix("EOF:") {
+    let quoted = line.strip_prefix('$')?;
+    match quoted.strip_prefix("EOF:") {
         Some(mark) => {
             Some(End::Mark(mark.as_bytes().to_vec())).filter(|_| mark.len() == MARK_BYTES)
         }
-        None => told.parse().ok().map(End::Length),
+        None => quoted.parse().ok().map(End::Length),
     }
 }
 
@@ -136,10 +140,10 @@ impl<'a> Loader<'a> {
         self.batch.bytes() >= IMPORT_UNIT_BYTES || self.count >= IMPORT_UNIT_COMMANDS
     }
 
-    fn flush(&mut self, tend: &mut impl Tend) -> Result<(), SessionError> {
+    fn flush(&mut self, periodic: &mut impl Periodic) -> Result<(), SessionError> {
         if self.count > 0 {
             let reached = Reached { phase: Phase::Loading, ..Reached::default() };
-            self.proposer.propose(reached, &self.batch, self.count, tend)?;
+            self.proposer.propose(reached, &self.batch, self.count, periodic)?;
             self.batch.clear();
             self.count = 0;
         }
@@ -168,26 +172,29 @@ impl<'a> Loader<'a> {
         let database = database_among(part.database, self.databases);
         let database = database.ok_or_else(|| {
             let (database, count) = (part.database, self.databases);
-            let why = format!("the source has keys in database {database}, here are {count}");
+            let why = format!(
+                "the source has keys in database {database}, but this cluster has only {count} \
+                 databases"
+            );
             SessionError::Failed(why)
         })?;
         let at_ms = part.deadline_ms.unwrap_or(0).to_string();
         self.count += 1;
         if part.goes_on {
-            let words: [&[u8]; 3] = [&part.key, at_ms.as_bytes(), &part.payload];
-            self.batch.push(self.extend, database, &words);
+            let arguments: [&[u8]; 3] = [&part.key, at_ms.as_bytes(), &part.payload];
+            self.batch.push(self.extend, database, &arguments);
             return Ok(());
         }
         let idle = part.idle_seconds.map(|seconds| seconds.to_string());
         let used = part.use_counter.map(|count| count.to_string());
-        let mut words: Vec<&[u8]> =
+        let mut arguments: Vec<&[u8]> =
             vec![&part.key, at_ms.as_bytes(), &part.payload, b"REPLACE", b"ABSTTL"];
         if let Some(seconds) = &idle {
-            words.extend([&b"IDLETIME"[..], seconds.as_bytes()]);
+            arguments.extend([&b"IDLETIME"[..], seconds.as_bytes()]);
         } else if let Some(count) = &used {
-            words.extend([&b"FREQ"[..], count.as_bytes()]);
+            arguments.extend([&b"FREQ"[..], count.as_bytes()]);
         }
-        self.batch.push(self.restore, database, &words);
+        self.batch.push(self.restore, database, &arguments);
         Ok(())
     }
 }

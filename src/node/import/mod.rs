@@ -1,30 +1,29 @@
-//! REPLICAOF as the import path: the leader follows another server as its replica would, on a
-//! thread of its own, and proposes the received commands as writes of the cluster.
+//! Imports from Redis or Valkey with REPLICAOF: a thread on the leader follows the source like a
+//! replica, and proposes the commands that it receives.
 //!
-//! The source and the position reached are replicated state ([`crate::engine::import`]), and the
-//! position changes in the same entry as the data. So the next leader goes on from there, and
-//! nothing is applied twice:
+//! The source's address and the replication position are replicated state
+//! ([`crate::engine::import`]), and the position advances in the same entry as the data. The next
+//! leader resumes from there, so nothing is applied twice:
 //!
-//! 1. While there is a source, the leader begins a session with a random number, and waits until
-//!    that is applied: from then on, proposals of earlier sessions are refused.
-//! 2. It asks the source to go on from the position reached (PSYNC). If the source cannot, its
-//!    snapshot is read (`load`), and replaces the keys of all databases and the functions.
-//! 3. The commands that follow are parsed (`stream`) and proposed in units (`propose`). Each unit
-//!    is a transaction that also sets the position reached. At most
-//!    [`crate::limits::IMPORT_WINDOW_BYTES`] of units are under way; beyond that nothing is read
-//!    from the source.
-//! 4. The source is told the position that is applied, which a majority has: WAIT on the source
-//!    waits for that.
+//! 1. The leader starts a session with a random id and waits until that is applied. From then on,
+//!    proposals from earlier sessions are rejected.
+//! 2. It asks the source to resume from the stored position (PSYNC). If the source cannot, its
+//!    snapshot (`load`) replaces all keys and functions.
+//! 3. The commands that follow are parsed (`stream`) and proposed in units (`propose`). A unit is a
+//!    transaction that also advances the position. While [`crate::limits::IMPORT_WINDOW_BYTES`] are
+//!    in flight, nothing more is read from the source.
+//! 4. Only applied, and therefore committed, offsets are acknowledged. WAIT on the source thus
+//!    waits for a majority of this cluster.
 //!
-//! A session ends with its connection, with leadership, when a unit is given up, and when another
-//! source is named. The next one begins after a pause, which grows. A write of the source that
-//! fails here ends the import for good.
+//! A session ends when the connection or the leadership is lost, when a unit is aborted, or when
+//! the source changes. The next one starts after an exponential backoff. If a write from the source
+//! fails here, the import stops permanently.
 
 mod file;
-mod forms;
 mod link;
 mod load;
 mod propose;
+mod rewrite;
 mod session;
 mod stream;
 
@@ -42,14 +41,14 @@ use crate::node::runtime::shared::Shared;
 pub use file::begin_loading;
 
 /// How often the thread checks whether this node leads, and whether its session is over.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The first and the longest pause between two sessions.
-const PAUSE: Duration = Duration::from_millis(200);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The initial and the maximum backoff between sessions.
+const BACKOFF: Duration = Duration::from_millis(200);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
-/// Takes over an import state that was just applied, and starts the import thread if needed.
-/// Returns whether the source is another one than before.
+/// Publishes an import state that was just applied, and starts the import thread if needed. Returns
+/// whether the source has changed.
 pub fn adopt(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, import: &Import) -> bool {
     let importing = &shared.importing;
     let mut known = importing.lock();
@@ -57,15 +56,15 @@ pub fn adopt(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, import: &Impo
     known.import.clone_from(import);
     known.databases = settings.databases();
     let is_unattended =
-        import.is_active() && !known.is_running && known.loading != Loading::UnderWay;
+        import.is_active() && !known.is_running && known.loading != Loading::InProgress;
     known.is_running |= is_unattended;
     drop(known);
     importing.news.notify_all();
     if is_unattended {
         let (shared, settings) = (Arc::clone(shared), Arc::clone(settings));
-        let attend = move || attend(&shared, &settings);
-        if let Err(error) = thread::Builder::new().name("import".to_owned()).spawn(attend) {
-            log::error!("cannot start a thread that follows a source: {error}");
+        let run_sessions = move || run_sessions(&shared, &settings);
+        if let Err(error) = thread::Builder::new().name("import".to_owned()).spawn(run_sessions) {
+            log::error!("cannot start the import thread: {error}");
             importing.lock().is_running = false;
         }
     }
@@ -78,8 +77,8 @@ pub fn note_read_only(shared: &Shared, is_read_only: bool) {
 }
 
 /// Runs sessions, one after the other, while this node leads and there is a source.
-fn attend(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) {
-    let mut pause = PAUSE;
+fn run_sessions(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) {
+    let mut pause = BACKOFF;
     let importing = &shared.importing;
     while let Some(epoch) = wait_for_work(shared) {
         let began = Instant::now();
@@ -87,12 +86,12 @@ fn attend(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) {
         if let Err(error) = &ended {
             log::warn!("import: {error}");
         }
-        // A session that lasted is no failed attempt, nor is one that was ended by another.
-        if ended.is_ok() || began.elapsed() > PAUSE_MAX {
-            pause = PAUSE;
+        // Reset the backoff after a session that lasted long or was replaced by another.
+        if ended.is_ok() || began.elapsed() > BACKOFF_MAX {
+            pause = BACKOFF;
         }
         let until = Instant::now() + pause;
-        pause = (pause * 2).min(PAUSE_MAX);
+        pause = (pause * 2).min(BACKOFF_MAX);
         let mut known = importing.lock();
         while known.import.epoch() == epoch && known.import.is_active() {
             let left = until.saturating_duration_since(Instant::now());
@@ -102,12 +101,12 @@ fn attend(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) {
             known = importing.wait(known, left);
         }
         if known.import.epoch() != epoch {
-            pause = PAUSE;
+            pause = BACKOFF;
         }
     }
 }
 
-/// Waits until this node has a source to follow; `None` ends the thread.
+/// Waits until this node leads and has a source. `None` means that the thread should exit.
 fn wait_for_work(shared: &Shared) -> Option<u64> {
     let importing = &shared.importing;
     let mut known = importing.lock();
@@ -120,6 +119,6 @@ fn wait_for_work(shared: &Shared) -> Option<u64> {
         if !has_failed && shared.raft.leads.load(Ordering::Acquire) {
             return Some(known.import.epoch());
         }
-        known = importing.wait(known, LOOK);
+        known = importing.wait(known, POLL_INTERVAL);
     }
 }

@@ -1,11 +1,11 @@
-//! Proposes commands from the source in units, and keeps count of them until they are applied.
+//! Proposes the source's commands in units, and tracks the units until they are applied.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::session::SessionError;
-use super::{LOOK, Shared};
+use super::{POLL_INTERVAL, Shared};
 use crate::engine::batch::Batch;
 use crate::engine::command::{CommandId, lookup};
 use crate::engine::import::{Import, Reached, Unit};
@@ -23,31 +23,31 @@ pub struct Proposer {
     session: u64,
     /// The number of the next unit.
     number: u64,
-    /// Incremented when units are given up. This is its value at the begin of the session.
-    given_up: u64,
-    /// Units under way, and their bytes and commands in all.
-    under_way: VecDeque<UnderWay>,
+    /// The count of aborted units when the session started. Any increase ends the session.
+    aborted: u64,
+    /// The units in flight. The next two fields are their totals.
+    in_flight: VecDeque<InFlight>,
     bytes: usize,
     commands: usize,
 }
 
-struct UnderWay {
+struct InFlight {
     number: u64,
     bytes: usize,
     commands: usize,
 }
 
-/// Work that must go on while a session waits.
-pub trait Tend {
-    /// Called about every [`LOOK`].
-    fn tend(&mut self, import: &Import) -> Result<(), SessionError>;
+/// Periodic work that must continue while a session waits.
+pub trait Periodic {
+    /// Called about every [`POLL_INTERVAL`].
+    fn periodic(&mut self, import: &Import) -> Result<(), SessionError>;
 }
 
-/// For waits without such work.
+/// No periodic work.
 pub struct Idle;
 
-impl Tend for Idle {
-    fn tend(&mut self, _: &Import) -> Result<(), SessionError> {
+impl Periodic for Idle {
+    fn periodic(&mut self, _: &Import) -> Result<(), SessionError> {
         Ok(())
     }
 }
@@ -56,15 +56,15 @@ pub fn id_of(name: &str) -> CommandId {
     lookup(name.as_bytes()).expect("invariant: it is in the table")
 }
 
-/// Puts RAFT.IMPORT with these arguments into the log.
-pub fn tell(net: &Mailbox<ToNet>, words: &[&[u8]]) {
+/// Proposes RAFT.IMPORT with these arguments.
+pub fn tell(net: &Mailbox<ToNet>, arguments: &[&[u8]]) {
     let mut batch = Batch::default();
-    batch.push(id_of("raft.import"), 0, words);
+    batch.push(id_of("raft.import"), 0, arguments);
     net.send(ToNet::Import(Box::new(Units { batch, count: 1 })));
 }
 
 impl Proposer {
-    /// Begins a session, and waits until that is applied; returns the import as it is then.
+    /// Starts a session and waits until that is applied; returns the import state at that point.
     pub fn begin(shared: &Arc<Shared>) -> Result<(Self, Import), SessionError> {
         let net = shared.importing.net.get().ok_or(SessionError::Over)?.clone();
         let mut proposer = Self {
@@ -74,8 +74,8 @@ impl Proposer {
             // The number is read back as a signed integer, so it must be positive.
             session: (random_id() as u64 >> 1).max(1),
             number: 0,
-            given_up: shared.importing.lock().given_up,
-            under_way: VecDeque::new(),
+            aborted: shared.importing.lock().aborted,
+            in_flight: VecDeque::new(),
             bytes: 0,
             commands: 0,
         };
@@ -84,7 +84,7 @@ impl Proposer {
         Ok((proposer, import))
     }
 
-    /// The level of the cluster, which all proposals have to keep to.
+    /// The level of the cluster, which limits the commands that may be proposed.
     pub fn level(&self) -> Level {
         self.shared.level()
     }
@@ -104,14 +104,14 @@ impl Proposer {
         self.tell(&[b"ATTACH", self.session.to_string().as_bytes()]);
         let mut known = importing.lock();
         while known.import.session() != self.session {
-            let is_over = known.given_up != self.given_up
+            let is_over = known.aborted != self.aborted
                 || known.import.epoch() != epoch
                 || !known.import.is_active()
                 || !self.shared.raft.leads.load(Ordering::Acquire);
             if is_over {
                 return Err(SessionError::Over);
             }
-            known = importing.wait(known, LOOK);
+            known = importing.wait(known, POLL_INTERVAL);
         }
         Ok(known.import.clone())
     }
@@ -121,24 +121,24 @@ impl Proposer {
         self.tell(&[b"DETACH", self.session.to_string().as_bytes()]);
     }
 
-    /// Reports an error that the next session would meet again.
+    /// Reports a permanent error, which ends the import.
     pub fn fail(&self, why: &str) {
         self.tell(&[b"FAIL", self.session.to_string().as_bytes(), why.as_bytes()]);
     }
 
-    fn tell(&self, words: &[&[u8]]) {
-        tell(&self.net, words);
+    fn tell(&self, arguments: &[&[u8]]) {
+        tell(&self.net, arguments);
     }
 
-    /// Fails if the session is over, because another has replaced it or one of its units was given
-    /// up, or if one of its commands has failed.
+    /// Fails if another session has replaced this one, if one of its units was aborted, or if one
+    /// of its commands has failed.
     pub fn check(&self) -> Result<Import, SessionError> {
         let known = self.shared.importing.lock();
         if let Some(why) = known.import.divergence() {
             return Err(SessionError::Failed(why));
         }
         let is_on = known.import.session() == self.session
-            && known.given_up == self.given_up
+            && known.aborted == self.aborted
             && self.shared.raft.leads.load(Ordering::Acquire);
         if is_on { Ok(known.import.clone()) } else { Err(SessionError::Over) }
     }
@@ -149,59 +149,59 @@ impl Proposer {
         reached: Reached,
         commands: &Batch,
         count: u32,
-        tend: &mut impl Tend,
+        periodic: &mut impl Periodic,
     ) -> Result<(), SessionError> {
         if commands.bytes() > TRANSACTION_BYTES_MAX {
             let (bytes, max) = (commands.bytes(), TRANSACTION_BYTES_MAX);
-            let why = format!("a transaction of {bytes} bytes is more than the {max} that fit");
+            let why = format!("a transaction of {bytes} bytes exceeds the limit of {max}");
             return Err(SessionError::Failed(why));
         }
-        self.wait_until(tend, |it| {
+        self.wait_until(periodic, |it| {
             it.bytes < IMPORT_WINDOW_BYTES && it.commands < IMPORT_WINDOW_COMMANDS
         })?;
         let unit = Unit { session: self.session, number: self.number, reached };
-        let words = unit.words();
-        let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        let arguments = unit.words();
+        let arguments: Vec<&[u8]> = arguments.iter().map(Vec::as_slice).collect();
         let mut batch = Batch::default();
-        batch.push_unit(self.command, &words, commands, count);
-        // A unit without commands takes room in the window, too.
+        batch.push_unit(self.command, &arguments, commands, count);
+        // An empty unit also counts against the window.
         let (number, bytes, commands) = (self.number, batch.bytes(), count as usize + 1);
         self.bytes += bytes;
         self.commands += commands;
-        self.under_way.push_back(UnderWay { number, bytes, commands });
+        self.in_flight.push_back(InFlight { number, bytes, commands });
         self.number += 1;
         self.net.send(ToNet::Import(Box::new(Units { batch, count: 1 })));
         Ok(())
     }
 
     /// Waits until all units are applied.
-    pub fn settle(&mut self, tend: &mut impl Tend) -> Result<(), SessionError> {
-        self.wait_until(tend, |it| it.under_way.is_empty())
+    pub fn settle(&mut self, periodic: &mut impl Periodic) -> Result<(), SessionError> {
+        self.wait_until(periodic, |it| it.in_flight.is_empty())
     }
 
     fn wait_until(
         &mut self,
-        tend: &mut impl Tend,
+        periodic: &mut impl Periodic,
         is_so: impl Fn(&Self) -> bool,
     ) -> Result<(), SessionError> {
         loop {
             let import = self.check()?;
             self.note_applied(import.progress().units);
-            tend.tend(&import)?;
+            periodic.periodic(&import)?;
             if is_so(self) {
                 return Ok(());
             }
             let importing = &self.shared.importing;
             let known = importing.lock();
             if known.import.progress().units == import.progress().units {
-                drop(importing.wait(known, LOOK));
+                drop(importing.wait(known, POLL_INTERVAL));
             }
         }
     }
 
     fn note_applied(&mut self, units: u64) {
-        while self.under_way.front().is_some_and(|first| first.number < units) {
-            let first = self.under_way.pop_front().expect("invariant: just seen");
+        while self.in_flight.front().is_some_and(|first| first.number < units) {
+            let first = self.in_flight.pop_front().expect("invariant: just seen");
             self.bytes -= first.bytes;
             self.commands -= first.commands;
         }

@@ -18,19 +18,19 @@ pub enum SessionError {
     /// Another session, of this node or another one, has taken its place.
     #[error("the session is over")]
     Over,
-    /// The import goes on with another session.
+    /// A temporary failure: a new session retries.
     #[error("{0}")]
     Lost(String),
-    /// Another session would end in the same way, so the import ends.
-    #[error("cannot go on: {0}")]
+    /// A permanent failure: the import ends.
+    #[error("cannot continue: {0}")]
     Failed(String),
 }
 
-/// The first version of Valkey whose snapshots have the format that is read here.
+/// The first Valkey version with the snapshot format that Mayfly reads.
 const VALKEY_VERSION: &[u8] = b"9.0.0";
 
-/// The longest part of a reply that an error repeats.
-const TOLD_BYTES_MAX: usize = 200;
+/// The most bytes of a reply that an error message quotes.
+const QUOTED_BYTES_MAX: usize = 200;
 
 pub fn run(shared: &Arc<Shared>, settings: &SharedSettings) -> Result<(), SessionError> {
     let (mut proposer, import) = match Proposer::begin(shared) {
@@ -41,8 +41,7 @@ pub fn run(shared: &Arc<Shared>, settings: &SharedSettings) -> Result<(), Sessio
     let ended = follow(shared, settings, &mut proposer, source, import.reached());
     match ended {
         Err(SessionError::Over) => {
-            // The session may have ended because a unit was given up, and not only because of a new
-            // leader.
+            // Needed if an aborted unit has ended the session, since then no new leader reports it.
             proposer.detach();
             Ok(())
         }
@@ -75,7 +74,7 @@ fn follow(
         settings.locks().keys().for_replication(),
         Duration::from_secs(seconds),
     )?;
-    greet(shared, proposer, &mut link, source)?;
+    handshake(shared, proposer, &mut link, source)?;
     let offset = (reached.offset + 1).to_string();
     let (replid, offset) = match reached.phase {
         Phase::Following => (reached.replid.as_slice(), offset.as_bytes()),
@@ -83,8 +82,8 @@ fn follow(
     };
     link.send(&[b"PSYNC", replid, offset])?;
     let reply = link.line(&mut || proposer.check().map(drop))?;
-    let words: Vec<&str> = reply.split(' ').collect();
-    match words[..] {
+    let parts: Vec<&str> = reply.split(' ').collect();
+    match parts[..] {
         ["+FULLRESYNC", replid, offset] => {
             let offset = offset.parse().map_err(|_| unexpected("PSYNC", &reply))?;
             log::info!("import: reading the snapshot of {host}:{} ({reply})", source.port);
@@ -93,7 +92,7 @@ fn follow(
             stream::run(proposer, &mut link, reached)
         }
         ["+CONTINUE", ref replid @ ..] if reached.phase == Phase::Following => {
-            log::info!("import: going on at {offset} ({reply})", offset = reached.offset);
+            log::info!("import: resuming at offset {offset} ({reply})", offset = reached.offset);
             let mut reached = reached.clone();
             if let Some(replid) = replid.first() {
                 reached.replid = replid.as_bytes().to_vec();
@@ -106,15 +105,15 @@ fn follow(
     }
 }
 
-/// Introduces this replica, and tells the source which formats it understands.
-fn greet(
+/// Performs the replication handshake, which announces the supported formats.
+fn handshake(
     shared: &Shared,
     proposer: &Proposer,
     link: &mut Link,
     source: &Source,
 ) -> Result<(), SessionError> {
-    let mut ask = |words: &[&[u8]]| {
-        link.send(words)?;
+    let mut ask = |arguments: &[&[u8]]| {
+        link.send(arguments)?;
         link.line(&mut || proposer.check().map(drop))
     };
     let reply = ask(&[b"PING"])?;
@@ -132,9 +131,8 @@ fn greet(
             return Err(unexpected("AUTH", &reply));
         }
     }
-    // No port is announced: a Sentinel of the source would dial it, and treat this node as a
-    // replica that it may promote or point back at the source.
-    // A source that does not know one of these options ignores it.
+    // No listening port is announced: a Sentinel that monitors the source would connect to it, and
+    // might promote or reconfigure this node. A source ignores options that it does not know.
     ask(&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"])?;
     // Without it, Valkey sends snapshots in an old format that has no expiring fields.
     ask(&[b"REPLCONF", b"version", VALKEY_VERSION])?;
@@ -144,11 +142,11 @@ fn greet(
 }
 
 fn unexpected(command: &str, reply: &str) -> SessionError {
-    let told: String = reply.chars().take(TOLD_BYTES_MAX).collect();
-    SessionError::Lost(format!("the source answers {command} by {told}"))
+    let quoted: String = reply.chars().take(QUOTED_BYTES_MAX).collect();
+    SessionError::Lost(format!("the source replied to {command} with {quoted}"))
 }
 
-/// The error for a source that does not send its data. It is final if the source never does.
+/// Classifies a source's refusal to synchronise as temporary or permanent.
 fn refused(reply: &str) -> SessionError {
     match unexpected("PSYNC", reply) {
         SessionError::Lost(why)

@@ -1,9 +1,8 @@
-//! The commands that follow the snapshot: the writes of the source, in the form that its replicas
-//! get.
+//! The replication stream: the source's writes that follow its snapshot.
 
-use super::forms::rewritten;
 use super::link::Link;
-use super::propose::{Proposer, Tend};
+use super::propose::{Periodic, Proposer};
+use super::rewrite::rewritten;
 use super::session::SessionError;
 use crate::engine::batch::Batch;
 use crate::engine::command::{CommandId, Flags, Handler, lookup, resolve, spec};
@@ -14,14 +13,14 @@ use crate::level::Level;
 use crate::limits::{IMPORT_UNIT_BYTES, IMPORT_UNIT_COMMANDS, TRANSACTION_BYTES_MAX};
 use crate::net::resp::{Authentication, Limits, ParseState, Parsed, Words, parse};
 
-/// The source has its own limits. Here, a command must fit into a unit.
+/// The source enforces its own limits. Here a command only has to fit into a unit.
 const LIMITS: Limits = Limits {
     words_max: i64::MAX,
     bulk_bytes_max: TRANSACTION_BYTES_MAX as i64,
     authentication: Authentication::Done,
 };
 
-/// Applies the commands of the source from the position reached, until the session ends.
+/// Proposes the source's commands from the given position until the session ends.
 pub fn run(proposer: &mut Proposer, link: &mut Link, reached: Reached) -> Result<(), SessionError> {
     let mut state = ParseState::default();
     let mut found = Words::default();
@@ -47,18 +46,18 @@ pub fn run(proposer: &mut Proposer, link: &mut Link, reached: Reached) -> Result
                 gathered.flush(proposer, link)?;
                 link.read_some()?;
                 let import = proposer.check()?;
-                link.tend(&import)?;
+                link.periodic(&import)?;
             }
             Err(error) => return Err(SessionError::Lost(error.to_string())),
         }
     }
 }
 
-/// Commands that are not proposed yet.
+/// Commands that have not been proposed yet.
 struct Gathered {
     batch: Batch,
     count: u32,
-    /// The position in the source's history that these commands reach.
+    /// The replication position after these commands.
     reached: Reached,
     /// The offset of the last proposal.
     proposed_offset: u64,
@@ -86,7 +85,9 @@ impl Gathered {
 
     fn flush(&mut self, proposer: &mut Proposer, link: &mut Link) -> Result<(), SessionError> {
         if self.batch.bytes() > TRANSACTION_BYTES_MAX {
-            return Err(SessionError::Failed("a transaction is more than fits".to_owned()));
+            return Err(SessionError::Failed(
+                "a transaction from the source is too large".to_owned(),
+            ));
         }
         if self.is_open || self.reached.offset == self.proposed_offset {
             return Ok(());
@@ -98,10 +99,10 @@ impl Gathered {
         Ok(())
     }
 
-    /// Takes a command; returns whether it asks for a report of the applied offset.
-    fn take(&mut self, words: &[&[u8]], level: Level) -> Result<bool, SessionError> {
+    /// Adds a command; returns whether it asks for an acknowledgement.
+    fn take(&mut self, arguments: &[&[u8]], level: Level) -> Result<bool, SessionError> {
         let is = |at: usize, word: &str| {
-            words.get(at).is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
+            arguments.get(at).is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
         };
         if is(0, "ping") {
             return Ok(false);
@@ -110,10 +111,12 @@ impl Gathered {
             return Ok(is(1, "getack"));
         }
         if is(0, "select") {
-            let database = words.get(1).and_then(|word| parse_integer(word)).unwrap_or(-1);
+            let database = arguments.get(1).and_then(|word| parse_integer(word)).unwrap_or(-1);
             let known = database_among(database, self.databases);
             self.reached.database = known.ok_or_else(|| {
-                let why = format!("the source writes to database {database}, which is not here");
+                let why = format!(
+                    "the source writes to database {database}, which this cluster does not have"
+                );
                 SessionError::Failed(why)
             })?;
             return Ok(false);
@@ -122,31 +125,31 @@ impl Gathered {
             self.is_open = is(0, "multi");
             return Ok(false);
         }
-        let id = command_of(words, level)?;
-        let arguments = rewritten(spec(id).name, &words[1..]);
-        self.batch.push(id, self.reached.database, arguments.as_deref().unwrap_or(&words[1..]));
+        let id = command_of(arguments, level)?;
+        let changed = rewritten(spec(id).name, &arguments[1..]);
+        self.batch.push(id, self.reached.database, changed.as_deref().unwrap_or(&arguments[1..]));
         self.count += 1;
         Ok(false)
     }
 }
 
-/// Finds the command in the table. The import ends at a command that is unknown or cannot be
-/// applied, since its effect would be lost.
-fn command_of(words: &[&[u8]], level: Level) -> Result<CommandId, SessionError> {
+/// Looks the command up. An unknown or unsupported command ends the import, because its effect
+/// would be lost.
+fn command_of(arguments: &[&[u8]], level: Level) -> Result<CommandId, SessionError> {
     let shown = || {
-        let words = words.iter().take(3).map(|word| {
+        let arguments = arguments.iter().take(3).map(|word| {
             let word = &word[..word.len().min(64)];
             String::from_utf8_lossy(word).into_owned()
         });
-        words.collect::<Vec<_>>().join(" ")
+        arguments.collect::<Vec<_>>().join(" ")
     };
     let failed = |why: &str| SessionError::Failed(format!("{why}: '{}'", shown()));
-    let known = lookup(words[0]).filter(|id| spec(*id).level <= level);
+    let known = lookup(arguments[0]).filter(|id| spec(*id).level <= level);
     let id = known.ok_or_else(|| failed("the source sends an unknown command"))?;
-    let (resolved, _) = resolve(spec(id), &words[1..])
-        .map_err(|_| failed("the source sends a command in a form that is not known"))?;
+    let (resolved, _) = resolve(spec(id), &arguments[1..])
+        .map_err(|_| failed("the source sends a command with unsupported arguments"))?;
     if spec(id).runs_script() {
-        return Err(failed("the source sends scripts in place of what they write"));
+        return Err(failed("the source replicates scripts verbatim instead of their effects"));
     }
     let is_applied = matches!(resolved.handler, Handler::Engine(_))
         && resolved.flags.intersects(Flags::WRITE.union(Flags::LOGGED).union(Flags::MAY_REPLICATE))
@@ -166,8 +169,8 @@ mod tests {
     }
 
     fn take(gathered: &mut Gathered, line: &str) -> Result<bool, SessionError> {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        gathered.take(&words, Level::FIRST)
+        let arguments: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        gathered.take(&arguments, Level::FIRST)
     }
 
     #[test]
@@ -220,15 +223,15 @@ mod tests {
     fn what_would_be_lost_ends_the_import_by_name() {
         for (line, why) in [
             ("VADD v VALUES 1 1 e", "unknown command: 'VADD v VALUES'"),
-            ("SET k", "a form that is not known: 'SET k'"),
-            ("FUNCTION NOPE x", "a form that is not known"),
-            ("EVAL x 0", "scripts in place of what they write"),
-            ("FCALL x 0", "scripts in place of what they write"),
+            ("SET k", "unsupported arguments: 'SET k'"),
+            ("FUNCTION NOPE x", "unsupported arguments"),
+            ("EVAL x 0", "scripts verbatim instead of their effects"),
+            ("FCALL x 0", "scripts verbatim instead of their effects"),
             ("GET k", "cannot be applied"),
             ("CONFIG SET a b", "cannot be applied"),
             ("RAFT.WRITE x", "cannot be applied"),
             ("RAFT.IMPORT STOP", "cannot be applied"),
-            ("SELECT 16", "writes to database 16, which is not here"),
+            ("SELECT 16", "writes to database 16, which this cluster does not have"),
             ("SELECT x", "writes to database -1"),
         ] {
             match take(&mut gathered(), line) {

@@ -1,8 +1,8 @@
-//! Waits for a port that is still taken: a node tries for a while before it gives up.
+//! Retries binding a port that is still in use, up to a timeout.
 //!
-//! The kernel frees the ports of a killed node only once it has reclaimed its memory, which can
-//! take seconds. And a port in the range of outgoing connections may be the local end of one, which
-//! the kernel keeps for a minute after the connection has ended.
+//! The kernel frees the ports of a killed node only after reclaiming its memory, which can take
+//! seconds. A port in the ephemeral range may also be held by an outgoing connection, and then by
+//! its TIME_WAIT state for a minute.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -10,29 +10,28 @@ use std::time::{Duration, Instant};
 use super::preflight::PreflightError;
 use crate::signals::Signals;
 
-/// How long to wait for a port on which a process listens.
-const LISTENED_PATIENCE: Duration = Duration::from_secs(5);
+/// How long to wait for a port that another process listens on.
+const LISTENER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long to wait for a port that is the end of a connection: TIME_WAIT of the kernel, and some
-/// more.
-const CONNECTED_PATIENCE: Duration = Duration::from_secs(65);
+/// How long to wait for a port that a connection holds: TIME_WAIT plus a margin.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(65);
 
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Calls `listen` again while the port is in use and may still become free.
 ///
 /// Precondition: this is the only thread.
-pub fn listen_patiently<T>(
+pub fn listen_with_retry<T>(
     mut listen: impl FnMut() -> Result<T, PreflightError>,
 ) -> Result<T, PreflightError> {
     let mut result = listen();
     let Err(PreflightError::PortInUse { role, port }) = &result else { return result };
-    let patience = if is_listened_on(*port) { LISTENED_PATIENCE } else { CONNECTED_PATIENCE };
-    let (name, seconds) = (role.name(), patience.as_secs());
+    let timeout = if is_listened_on(*port) { LISTENER_TIMEOUT } else { CONNECTION_TIMEOUT };
+    let (name, seconds) = (role.name(), timeout.as_secs());
     log::warn!("{name} {port} is in use; trying again for {seconds} s");
     let failed = |source| PreflightError::SystemCall { call: "wait for signals", source };
     let signals = Signals::of_stop().map_err(failed)?;
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     while matches!(result, Err(PreflightError::PortInUse { .. })) && Instant::now() < deadline {
         signals.wait(PAUSE).map_err(failed)?;
         if signals.stop_requested() {
@@ -43,7 +42,7 @@ pub fn listen_patiently<T>(
     result
 }
 
-/// Whether a server has the port, and not a connection, as far as the kernel tells.
+/// Whether the port is held by a listener rather than by a connection, according to `/proc`.
 fn is_listened_on(port: u16) -> bool {
     let lists = ["/proc/net/tcp", "/proc/net/tcp6"].map(fs::read_to_string);
     let is_hidden = lists.iter().all(Result::is_err);
@@ -83,9 +82,9 @@ mod tests {
     #[test]
     fn only_a_port_in_use_is_tried_again() {
         let mut results = vec![Ok(7), Err(in_use()), Err(in_use())];
-        assert_eq!(listen_patiently(|| results.pop().unwrap()).unwrap(), 7);
+        assert_eq!(listen_with_retry(|| results.pop().unwrap()).unwrap(), 7);
         let mut results = vec![Ok(7), Err(PreflightError::NoAddress)];
-        let result = listen_patiently(|| results.pop().unwrap());
+        let result = listen_with_retry(|| results.pop().unwrap());
         assert!(matches!(result, Err(PreflightError::NoAddress)));
     }
 }

@@ -1,9 +1,9 @@
-//! Checks of the machine before the first thread starts, with advice where they fail.
+//! Startup checks, which run before the first thread starts: file limits, CPUs, memory and
+//! addresses.
 //!
-//! Whatever must stop a node stops it here, with one clear line: files, CPUs, addresses. A node
-//! starts without what it can do without, and a line of the log says what is missing and what that
-//! costs. The listening sockets opened here are handed to the node, so no other process can take a
-//! port in between.
+//! A fatal problem stops the node here, with one line that says what to do. If an optional feature
+//! is missing, the node starts anyway and logs the cost. The listening sockets opened here are
+//! handed to the node, so no other process can take a port in between.
 
 use std::fmt::Display;
 use std::io;
@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use socket2::Socket;
 
-use super::ports::listen_patiently;
-use crate::config::{BindAddress, NodeConfig, PlacementRequest, Presence, SystemCheck};
+use crate::config::HttpPort;
+use crate::config::{BindAddress, HttpPort, NodeConfig, PlacementRequest, Presence, SystemCheck};
 use crate::logging;
 use crate::net::ring::{self, Interface, Io, NoUring};
 use crate::net::{socket, unix};
@@ -26,18 +26,17 @@ use crate::node::host::system_check::{self, Finding};
 use crate::node::memory::{Memory, MemoryError};
 use crate::sys::{self, Limit, Resource};
 
-/// Files a node needs besides one for each client: standard streams, listeners, rings and event
-/// counters of up to 66 cores, links to peers.
+/// File descriptors needed in addition to one per client: standard streams, listeners, the rings
+/// and eventfds of up to 66 cores, and peer connections.
 const FILES_RESERVED: u64 = 512;
 
-/// Locked memory that the runtime (glommio) of cores with an io_uring needs.
+/// The locked memory that glommio needs for cores that use io_uring.
 const LOCKED_BYTES_WANTED: u64 = 512 << 10;
 
-/// How often a node checks whether its supervisor lives, where the kernel does not report its end.
+/// How often to poll the supervisor process if the kernel cannot signal its exit.
 const SUPERVISOR_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A node that has passed all checks. Only a bug or a fault of the machine can keep it from
-/// starting.
+/// A node that has passed all startup checks.
 #[derive(Debug)]
 pub struct Prepared {
     pub config: NodeConfig,
@@ -45,11 +44,11 @@ pub struct Prepared {
     pub listeners: Listeners,
     /// Empty without an HTTP port.
     pub http: Vec<Socket>,
-    /// The interface to the sockets of all its cores.
+    /// Whether the cores use io_uring or epoll.
     pub interface: Interface,
     /// Names of the machine's settings that are not as recommended.
     pub findings: Vec<&'static str>,
-    /// Another process has served at the ports of this node lately. This one may take its place.
+    /// Another process has recently used this node's ports, so this one may be its replacement.
     pub may_succeed: bool,
 }
 
@@ -57,7 +56,7 @@ pub struct Prepared {
 #[derive(Debug, Default)]
 pub struct Listeners {
     pub clients: Vec<Socket>,
-    /// Empty without a discovery port.
+    /// Empty without a Sentinel port.
     pub sentinels: Vec<Socket>,
     pub peers: Vec<Socket>,
 }
@@ -82,9 +81,9 @@ pub enum PreflightError {
     #[error("{role} {port} is in use; choose another with {option}", role = .role.name(),
         option = .role.option())]
     PortInUse { role: PortRole, port: u16 },
-    #[error("a stop was asked for before the ports were free")]
+    #[error("stopped while waiting for the ports to become free")]
     Stopped,
-    #[error("{ip} is no address of this machine; choose another with --bind")]
+    #[error("{ip} is not an address of this machine; choose another with --bind")]
     NoSuchAddress { ip: IpAddr },
     #[error("{role} {port} is reserved for root; choose one above 1023 with {option}",
         role = .role.name(), option = .role.option())]
@@ -93,7 +92,7 @@ pub enum PreflightError {
     Listen { address: SocketAddr, source: io::Error },
     #[error("cannot listen on {path} (--unixsocket): {source}")]
     UnixSocket { path: String, source: io::Error },
-    #[error("no address of --bind is one of this machine's")]
+    #[error("none of the addresses in --bind belongs to this machine")]
     NoAddress,
     #[error("--http-bind names an address that this machine does not have")]
     NoHttpAddress,
@@ -144,7 +143,7 @@ pub fn prepare(mut config: NodeConfig) -> Result<Prepared, PreflightError> {
         tie_to(supervisor)?;
     }
     let layout = plan_layout(&config)?;
-    // The runtime has other means, which are slower.
+    // glommio falls back to a slower mechanism.
     if let Err(error) = sys::register_membarrier() {
         log::debug!("membarrier cannot be registered: {error}");
     }
@@ -157,10 +156,36 @@ pub fn prepare(mut config: NodeConfig) -> Result<Prepared, PreflightError> {
         log::info!("{why}");
     }
     let may_succeed = predecessor::are_left(&[config.port, config.cluster_port]);
-    let listeners = listen_patiently(|| listen(&config))?;
-    let http = listen_patiently(|| crate::node::http::listen(&mut config))?;
+    let listeners = listen_with_retry(|| listen(&config))?;
+    let http = listen_with_retry(|| listen_http(&mut config))?;
     let findings = check_system(config.system_check)?;
     Ok(Prepared { config, layout, listeners, http, interface, findings, may_succeed })
+}
+
+/// Opens the HTTP port, if the node has one.
+fn listen_http(config: &mut NodeConfig) -> Result<Vec<Socket>, PreflightError> {
+    let open = |port| listen_all(&config.http.bind, PortRole::Http, port, config.tcp_backlog);
+    let opened = match config.http.port {
+        HttpPort::Off => return Ok(Vec::new()),
+        HttpPort::Required(port) => open(port),
+        HttpPort::Preferred(port) => open(port).or_else(|_| open(0)),
+    };
+    let sockets = opened.map_err(|error| match error {
+        PreflightError::NoSuchAddress { .. } | PreflightError::NoAddress => {
+            PreflightError::NoHttpAddress
+        }
+        error => error,
+    })?;
+    if let Some(address) = sockets[0].local_addr().ok().and_then(|it| it.as_socket()) {
+        log::info!("live page, metrics and probes at http://{address}/");
+        config.show_http_port(address.port());
+    }
+    if config.http.password.is_none() && config.http.bind.iter().any(|it| !it.ip.is_loopback()) {
+        log::warn!(
+            "no http-password is set: other machines can reach only the probes on the HTTP port"
+        );
+    }
+    Ok(sockets)
 }
 
 /// Places the roles on the CPUs that this process may use. Cores are not pinned where the machine
@@ -182,30 +207,30 @@ fn plan_layout(config: &NodeConfig) -> Result<Layout, PreflightError> {
     if layout.cores.iter().all(|core| core.cpu.is_none()) {
         return Ok(layout);
     }
-    // Setting the affinity to what it is already changes nothing, and shows whether it may be set.
+    // Setting the current affinity again is a harmless test of whether pinning is permitted.
     if let Err(error) = available.and_then(|cpus| sys::run_on(&cpus)) {
         log::warn!(
-            "this process may not choose its CPUs ({error}): no core is pinned, and replies can \
-             take longer"
+            "cannot set the CPU affinity ({error}); cores are not pinned, which may increase \
+             latency"
         );
         layout.cores.iter_mut().for_each(|core| core.cpu = None);
     }
     Ok(layout)
 }
 
-/// The reason why sockets go through epoll although an io_uring was preferred, and what it costs.
+/// Explains why epoll is used although io_uring was preferred; `None` if that is not the case.
 pub fn epoll_instead(io: Io) -> Option<String> {
     let reason = ring::probe().err().filter(|_| io == Io::Auto)?;
     Some(through_epoll(&reason))
 }
 
-/// The same text for a given reason.
+/// The log line for falling back to epoll.
 pub fn through_epoll(reason: &dyn Display) -> String {
-    format!("{reason}. Sockets go through epoll, which takes more CPU time for each request")
+    format!("{reason}. Falling back to epoll, which takes more CPU time per request")
 }
 
-/// Compares the machine's settings with those of `tuning/settings.conf`. A difference is a warning
-/// if the setting is required there, and only information if it is recommended.
+/// Compares the machine's settings with `tuning/settings.conf`. A difference is logged as a warning
+/// for a required setting, and as information for a recommended one.
 fn check_system(strictness: SystemCheck) -> Result<Vec<&'static str>, PreflightError> {
     if strictness == SystemCheck::Off {
         return Ok(Vec::new());
@@ -230,8 +255,8 @@ fn failed(call: &'static str) -> impl FnOnce(io::Error) -> PreflightError {
 fn tie_to(supervisor: u32) -> Result<(), PreflightError> {
     if let Err(error) = sys::die_with_parent() {
         log::info!(
-            "the kernel does not report the end of the supervisor ({error}): the node checks for \
-             it"
+            "cannot request a signal when the supervisor exits ({error}); polling for that \
+             instead"
         );
         let watch = move || {
             while parent_id() == supervisor {
@@ -240,9 +265,9 @@ fn tie_to(supervisor: u32) -> Result<(), PreflightError> {
             std::process::exit(1)
         };
         let thread = thread::Builder::new().name("supervisor".to_owned()).spawn(watch);
-        thread.map_err(failed("follow the end of the supervisor"))?;
+        thread.map_err(failed("watch the supervisor"))?;
     }
-    // The parent may have ended before the call above took effect.
+    // The parent may have exited before the call above took effect.
     if parent_id() != supervisor {
         return Err(PreflightError::Orphan(supervisor));
     }
@@ -256,7 +281,7 @@ fn start_log(config: &NodeConfig) -> Result<(), PreflightError> {
     })
 }
 
-/// Fits the defaults into the available memory, and warns where explicit settings do not fit.
+/// Scales the defaults to the available memory, and warns if explicit settings exceed it.
 fn fit_memory(config: &mut NodeConfig, layout: &Layout) -> Result<(), MemoryError> {
     let memory = Memory::find(&config.settings, layout);
     config.settings.fit_memory(memory.limit.bytes);
@@ -270,8 +295,8 @@ fn fit_memory(config: &mut NodeConfig, layout: &Layout) -> Result<(), MemoryErro
     Ok(())
 }
 
-/// Raises the limit of locked memory as far as the machine permits. A core that still lacks some
-/// runs without the runtime.
+/// Raises the locked memory limit as far as permitted. If that is not enough, cores run without
+/// glommio.
 fn allow_locked_memory() {
     let resource = Resource::LockedMemory;
     let Ok(limit) = sys::limit(resource) else { return };
@@ -282,32 +307,35 @@ fn allow_locked_memory() {
         .any(|hard| sys::set_limit(resource, Limit { soft: *hard, hard: *hard }).is_ok());
 }
 
-/// Makes room for `maxclients`; where the machine has less, lowers `maxclients` and says so.
+/// Raises the open file limit for `maxclients`. If that fails, lowers `maxclients` with a warning.
 fn allow_files(config: &mut NodeConfig) -> Result<(), PreflightError> {
     let wanted = config.settings.tunables().maxclients as u64;
     let allowed = allow_clients(wanted)?;
     if let Err(error) =
         sys::reserve_files((allowed + FILES_RESERVED).try_into().unwrap_or(u16::MAX))
     {
-        log::debug!("the table of open files grows with the clients: {error}");
+        log::debug!(
+            "cannot preallocate the file descriptor table; it will grow as clients connect: \
+             {error}"
+        );
     }
     if allowed < wanted {
         config.settings.lower_maxclients(allowed);
         log::warn!(
-            "maxclients is lowered from {wanted} to {allowed}, all that the limit of open files \
-             allows; raise it (ulimit -n) to {} to have them",
+            "maxclients is lowered from {wanted} to {allowed} because of the open file limit; \
+             raise it (ulimit -n) to {} to avoid this",
             wanted + FILES_RESERVED
         );
     }
     Ok(())
 }
 
-/// Raises the limit of open files as far as `wanted` clients need it and the machine permits;
-/// returns how many of them may connect. Used for `maxclients`, at the start and when it changes.
+/// Raises the open file limit for `wanted` clients, as far as permitted; returns how many clients
+/// fit. Called at startup and when `maxclients` changes.
 pub fn allow_clients(wanted: u64) -> Result<u64, PreflightError> {
     let resource = Resource::OpenFiles;
     let needed = wanted.saturating_add(FILES_RESERVED);
-    // If the limit cannot be read, it shows when clients come: those above it have to wait.
+    // If the limit cannot be read, assume that it suffices. Clients beyond it wait to be accepted.
     let Ok(limit) = sys::limit(resource) else { return Ok(wanted) };
     if limit.soft >= needed {
         return Ok(wanted);
@@ -350,7 +378,7 @@ fn listen(config: &NodeConfig) -> Result<Listeners, PreflightError> {
     })
 }
 
-pub(in crate::node) fn listen_all(
+fn listen_all(
     bind: &[BindAddress],
     role: PortRole,
     port: u16,
@@ -368,8 +396,8 @@ pub(in crate::node) fn listen_all(
     if listeners.is_empty() { Err(PreflightError::NoAddress) } else { Ok(listeners) }
 }
 
-/// SO_REUSEADDR lets a node start while connections of its predecessor time out, and still finds
-/// a live listener. SO_REUSEPORT would not find one: two nodes would share the port in silence.
+/// SO_REUSEADDR allows binding while a predecessor's connections are in TIME_WAIT, but still fails
+/// if another process listens. With SO_REUSEPORT, two nodes would silently share the port.
 fn listen_on(address: SocketAddr, role: PortRole, backlog: i32) -> io::Result<Socket> {
     let socket = socket::listen_socket(address, backlog)?;
     if role == PortRole::Peer {
@@ -414,7 +442,7 @@ mod tests {
             let refusal = listen_all(&bind, role, port, 1).unwrap_err();
             assert_eq!(refusal.to_string(), expected);
         }
-        // Not on the port just freed: it may be given to any new connection meanwhile.
+        // Not the port just freed, which any new connection may have taken in the meantime.
         listen_all(&bind, PortRole::Client, 0, 1).unwrap();
     }
 

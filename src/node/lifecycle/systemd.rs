@@ -1,8 +1,8 @@
-//! `supervised systemd`: tells the service manager when the node is ready.
+//! `supervised systemd`: notifies the service manager when the node is ready.
 //!
-//! Ready means that PING gets PONG, so `systemctl restart` returns when the next node may follow.
-//! The end is not announced: a node may start anew within its process, which the manager would then
-//! kill.
+//! Ready means that PING returns PONG, so `systemctl restart` returns when the next node may be
+//! restarted. Shutdown is not announced, because a node may restart under the same process id, and
+//! systemd would then kill it.
 
 use std::ffi::{OsStr, OsString};
 use std::os::linux::net::SocketAddrExt;
@@ -15,10 +15,10 @@ use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
 
-/// How often the state is looked at while the node starts.
-const LOOK: Duration = Duration::from_millis(50);
+/// How often readiness is polled during startup.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The socket of the manager, if the node is to tell one.
+/// The notification socket, if the node should notify systemd.
 fn manager(settings: &SharedSettings) -> Option<OsString> {
     let is_asked = matches!(settings.get("supervised").as_str(), "systemd" | "auto");
     env::var_os("NOTIFY_SOCKET").filter(|_| is_asked)
@@ -35,7 +35,7 @@ pub fn begin(shared: &Arc<Shared>, settings: &SharedSettings) -> io::Result<()> 
         match settings.get("supervised").as_str() {
             "systemd" => log::warn!("systemd supervision requested, but NOTIFY_SOCKET not found"),
             "upstart" => {
-                log::warn!("supervised is not kept as it was asked for: only systemd is told")
+                log::warn!("ignoring the value of supervised: only systemd is supported")
             }
             _ => {}
         }
@@ -44,11 +44,11 @@ pub fn begin(shared: &Arc<Shared>, settings: &SharedSettings) -> io::Result<()> 
     let shared = Arc::clone(shared);
     let work = move || {
         while shared.ping_refusal().is_some() {
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
         let has_given_up = matches!(shared.state(), NodeState::Stopping | NodeState::Stopped);
         if !has_given_up && let Err(error) = tell_ready(&socket) {
-            log::warn!("cannot tell systemd at {}: {error}", socket.display());
+            log::warn!("cannot notify systemd at {}: {error}", socket.display());
         }
     };
     thread::Builder::new().name("supervised".to_owned()).spawn(work).map(drop)

@@ -1,5 +1,4 @@
-//! Reads certificates and secrets again, at SIGHUP and by `tls-auto-reload-interval`, on a thread
-//! of its own.
+//! A thread that reloads certificates and secrets on SIGHUP and every `tls-auto-reload-interval`.
 
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
@@ -12,7 +11,7 @@ use signal_hook::consts::SIGHUP;
 use crate::node::runtime::settings::SharedSettings;
 use crate::tls::Locks;
 
-/// The unit of the interval, which CONFIG SET may change at any time.
+/// How often the interval is read, since CONFIG SET may change it at any time.
 const STEP: Duration = Duration::from_secs(1);
 
 /// Starts the thread, which ends with the process.
@@ -21,29 +20,29 @@ pub fn begin(settings: Arc<SharedSettings>) -> io::Result<()> {
     hang_ups.set_read_timeout(Some(STEP))?;
     signal_hook::low_level::pipe::register(SIGHUP, writer)?;
     let watch = move || {
-        let (mut read_at, mut told) = (Instant::now(), String::new());
+        let (mut read_at, mut last_error) = (Instant::now(), String::new());
         loop {
             let is_asked = hang_ups.read(&mut [0; 64]).is_ok();
             let seconds = settings.get("tls-auto-reload-interval").parse().unwrap_or(0);
             if is_asked {
-                told.clear();
+                last_error.clear();
             }
             if is_asked || seconds > 0 && read_at.elapsed() >= STEP * seconds {
                 read_at = Instant::now();
-                told = reload(&settings.locks(), &told);
+                last_error = reload(&settings.locks(), &last_error);
             }
         }
     };
     thread::Builder::new().name("reload".to_owned()).spawn(watch).map(drop)
 }
 
-/// Returns the error, if any. It is logged unless it was `told` the last time.
-fn reload(locks: &Locks, told: &str) -> String {
+/// Returns the error text, or an empty string. The same error is not logged twice in a row.
+fn reload(locks: &Locks, last_error: &str) -> String {
     let reloaded = locks.reload().map_err(|error| error.to_string());
     match &reloaded {
         Ok(true) => log::info!("certificates and secrets are reloaded"),
-        Err(error) if error != told => {
-            log::warn!("the former certificates and secrets stay in force: {error}");
+        Err(error) if error != last_error => {
+            log::warn!("reload failed; keeping the previous certificates and secrets: {error}");
         }
         Ok(false) | Err(_) => {}
     }

@@ -1,5 +1,4 @@
-//! The memory that this process may take: the limit of its control groups, and never more than the
-//! machine has.
+//! Finds the memory limit of this process: that of its cgroups, capped by the machine's memory.
 
 use std::fs;
 use std::path::Path;
@@ -28,13 +27,12 @@ pub struct MemoryLimit {
     pub source: Source,
 }
 
-/// The files that hold the limit of a control group. Above `memory.high` the kernel slows a group
-/// down so much that this counts as a limit too.
+/// The files that hold a cgroup's limit. Above `memory.high` the kernel throttles so heavily that
+/// it counts as a limit too.
 const FILES_OF_V2: &[&str] = &["memory.max", "memory.high"];
 const FILES_OF_V1: &[&str] = &["memory.limit_in_bytes"];
 
-/// The lowest limit of all control groups of this process, or the memory of the machine. `root` is
-/// `/` except in tests.
+/// The lowest of the cgroup limits and the machine's memory. `root` is `/` except in tests.
 pub fn find(root: &Path) -> MemoryLimit {
     let machine = memory_of_machine(root);
     let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
@@ -53,10 +51,10 @@ fn memory_of_machine(root: &Path) -> u64 {
     kilobytes.map_or(u64::MAX, |kilobytes| kilobytes * 1024)
 }
 
-/// The lowest limit from the group of a line `id:controllers:path` up to the root.
+/// The lowest limit of a cgroup and its ancestors, given its line `id:controllers:path`.
 ///
-/// In a container the path may be that of the host, while only the group itself is mounted, as the
-/// root. So missing folders are skipped, and the root is always read.
+/// A container may see the host's path while only its own cgroup is mounted, as the root. Missing
+/// directories are therefore skipped, and the root is always read.
 fn limit_of_line(root: &Path, line: &str) -> Option<u64> {
     let mut fields = line.splitn(3, ':').skip(1);
     let (controllers, path) = (fields.next()?, fields.next()?);

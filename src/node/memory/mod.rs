@@ -1,5 +1,5 @@
-//! The memory of a node: how much there is, how much the settings let the node use, and what
-//! happens when it runs out.
+//! The memory of a node: its limit, the worst case that the settings allow, and what happens near
+//! the limit.
 
 mod limit;
 mod pressure;
@@ -18,7 +18,7 @@ use crate::limits::{
 };
 use crate::node::host::placement::Layout;
 
-/// The memory of a node, and the number of roles that each take a part of it.
+/// The memory limit of a node, and the number of roles that share it.
 #[derive(Clone, Copy, Debug)]
 pub struct Memory {
     pub limit: MemoryLimit,
@@ -34,7 +34,7 @@ impl Default for Memory {
     }
 }
 
-/// The most memory that the settings let a node use, by purpose.
+/// The worst-case memory use that the settings allow, by purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reach {
     /// Keys and values, up to `maxmemory`, or up to the limit without it.
@@ -43,11 +43,11 @@ pub struct Reach {
     pub log: u64,
     /// Writes that are accepted and not acknowledged yet.
     pub writes: u64,
-    /// A snapshot in transfer, and the former values that it has yet to write.
+    /// A snapshot in transit, and the old values that copy-on-write keeps for it.
     pub snapshot: u64,
     /// One client at its limits.
     pub client: u64,
-    /// The program, and the receive buffers of its cores.
+    /// The binary, and the receive buffers of the cores.
     pub program: u64,
 }
 
@@ -58,19 +58,18 @@ impl Reach {
     }
 }
 
-/// Why the memory does not suffice for the node.
+/// The memory limit is too low for the node to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemoryError {
     #[error(
-        "{} MB of memory ({}) are too few: this node needs {} MB without data (cores: {cores}); \
+        "{} MB of memory ({}) is not enough: this node needs {} MB without data (cores: {cores}); \
          raise the limit, or lower --cores", .limit.bytes >> 20, .limit.source.name(), .needed >> 20
     )]
     TooLittle { limit: MemoryLimit, needed: u64, cores: u64 },
 }
 
 impl Memory {
-    /// The memory that control groups and the machine leave to this process, or that of
-    /// `memory-limit`.
+    /// Finds the limit from `memory-limit`, or else from the cgroups and the machine.
     pub fn find(settings: &Settings, layout: &Layout) -> Self {
         let limit = match settings.memory_limit() {
             Some(bytes) => MemoryLimit { bytes, source: Source::Setting },
@@ -93,8 +92,8 @@ impl Memory {
         };
         let data = match maxmemory {
             0 => self.limit.bytes.saturating_sub(others.sum()),
-            // Eviction lags a little, an allocation is larger than its counted size, and a snapshot
-            // keeps former values.
+            // Eviction lags a little, allocations exceed their accounted size, and a snapshot keeps
+            // old values.
             _ => maxmemory.saturating_add(maxmemory / 3 + EVICTION_SLACK_BYTES as u64),
         };
         Reach { data, ..others }
@@ -109,8 +108,8 @@ impl Memory {
         NODE_BYTES + self.cores * RING_BYTES
     }
 
-    /// Fails if the memory does not suffice for the program. Returns a warning if the settings
-    /// allow more than there is.
+    /// Fails if even an empty node does not fit. Returns a warning if the settings allow more
+    /// memory use than the limit.
     pub fn check(&self, reach: &Reach) -> Result<Option<String>, MemoryError> {
         let Self { limit, cores, .. } = *self;
         let needed = self.program() + self.program() / 4;
@@ -130,9 +129,9 @@ impl Memory {
         let [data, log, writes, snapshot, client, program] =
             [data, log, writes, snapshot, client, program].map(|bytes| bytes >> 20);
         Ok(Some(format!(
-            "this node may come to take {} MB and has {} MB ({}): data {data}, log {log}, \
-             writes {writes}, snapshot {snapshot}, a client {client}, program {program}; \
-             {advice}",
+            "the settings allow this node to use {} MB, but it has only {} MB ({}): data {data}, \
+             log {log}, writes {writes}, snapshot {snapshot}, one client {client}, binary \
+             {program}; {advice}",
             reach.sum() >> 20,
             limit.bytes >> 20,
             limit.source.name(),
@@ -172,7 +171,7 @@ mod tests {
         }
         let text = check(400, "300mb").unwrap().unwrap();
         assert!(text.contains("has 400 MB (cgroup): data 408, log 50"), "{text}");
-        // Its advice must be right.
+        // Following the advice must silence the warning.
         let advised = text.rsplit_once("maxmemory to ").unwrap().1;
         assert_eq!(check(400, advised), Ok(None), "{advised}");
         let text = check(100, "4gb").unwrap().unwrap();

@@ -1,5 +1,5 @@
-//! Notices when the node is about to run out of memory, in time to refuse commands that need more.
-//! Otherwise the kernel would end the process, with all its data.
+//! Detects that the node is about to run out of memory, early enough to refuse commands that need
+//! more. Otherwise the OOM killer would end the process and lose its data.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -10,11 +10,12 @@ use crate::sys::page_bytes;
 
 #[derive(Debug)]
 pub struct Pressure {
-    /// Memory is short above the first of these, and no longer short below the second.
+    /// Hysteresis: memory becomes short above `short_above`, and stays so until it falls below the
+    /// next threshold.
     short_above: u64,
     enough_below: u64,
     limit: u64,
-    /// Bytes taken at the last measurement.
+    /// Bytes in use at the last measurement.
     last_taken: u64,
     /// `/proc/self/statm`.
     file: Option<File>,
@@ -23,8 +24,8 @@ pub struct Pressure {
 }
 
 impl Pressure {
-    /// `limit`: bytes that the process may take. `outstanding`: bytes of writes that it may already
-    /// have accepted when it begins to refuse.
+    /// `limit` is the memory limit of the process. `outstanding` is the most bytes of writes that
+    /// it may already have accepted when it starts refusing.
     pub fn new(limit: u64, outstanding: u64) -> Self {
         let reserve = (limit / MEMORY_RESERVE_SHARE).min(MEMORY_RESERVE_BYTES_MAX);
         let short_above = limit.saturating_sub(reserve + outstanding.min(reserve));
@@ -39,7 +40,7 @@ impl Pressure {
         }
     }
 
-    /// Measures from time to time; returns whether memory is short, if that has changed.
+    /// Measures periodically; returns whether memory is short, but only when that changes.
     pub fn look(&mut self, now_ms: Millis) -> Option<bool> {
         if now_ms < self.next_look_ms {
             return None;
@@ -65,7 +66,7 @@ impl Pressure {
         self.is_short
     }
 
-    /// Bytes that only this process can free. The kernel can drop the pages of files by itself.
+    /// Resident bytes, excluding file-backed pages, which the kernel can reclaim by itself.
     pub fn taken(&self) -> Option<u64> {
         let mut buffer = [0; 128];
         let len = self.file.as_ref()?.read_at(&mut buffer, 0).ok()?;

@@ -39,8 +39,8 @@ fn resident_bytes() -> u64 {
     GAUGE.taken().unwrap_or(0)
 }
 
-/// The allocator keeps freed memory for seconds, and may place the next block elsewhere. Budgets
-/// count only live memory, so that must end once half of the limit is resident.
+/// The allocator keeps freed memory for seconds and may place the next block elsewhere. Budgets
+/// count only live memory, so freed memory is purged once half of the limit is resident.
 #[cold]
 fn purge_if_tight(event: LargeBlock) {
     let limit = LIMIT_BYTES.load(Relaxed);

@@ -41,7 +41,7 @@ fn the_leader_of_the_latest_term_counts() {
 fn a_voter_that_does_not_serve_forbids_a_restart() {
     let unlinked = "raft_node9:id=3,state=connecting";
     for (leader, third, state) in [
-        (unlinked, Err("nobody listens there".to_owned()), "gone"),
+        (unlinked, Err("connection refused".to_owned()), "gone"),
         (unlinked, Ok(info(7, "")), "gone"),
         (unlinked, Ok(info(3, "raft_dbid:c2")), "gone"),
         (unlinked, Ok(info(3, "")), "cut_off"),

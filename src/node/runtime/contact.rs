@@ -1,5 +1,4 @@
-//! Talks to another node at its client port, and says why that fails in words that help an
-//! operator. The calls block.
+//! Blocking requests to another node's client port, with errors that an operator can act on.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -10,7 +9,7 @@ use crate::config::{Tunables, raw};
 use crate::net::resolve::look_up;
 use crate::tls::{Keys, Locks};
 
-/// The user as which a node asks others, and the keys with which it calls them.
+/// The user, password and TLS keys with which a node connects to other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Credentials {
     /// Empty for the default user.
@@ -21,7 +20,7 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// The credentials that the settings of the node give.
+    /// Takes the credentials from the node's settings.
     pub fn of(settings: &Tunables) -> Self {
         let Tunables { masteruser, masterauth, requirepass, locks, .. } = settings;
         let password = if masterauth.is_empty() { requirepass } else { masterauth };
@@ -38,18 +37,18 @@ impl Credentials {
     }
 }
 
-/// Why no node can be talked to at an address.
+/// Why a request to another node has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Unreachable {
-    #[error("this name cannot be looked up: {0}")]
+    #[error("cannot resolve the host name: {0}")]
     Name(io::Error),
-    #[error("nobody listens there")]
+    #[error("connection refused")]
     Absent,
-    #[error("no answer in time")]
+    #[error("timed out")]
     Silent,
-    #[error("it closes the connection; name the port of its clients")]
+    #[error("it closed the connection; check that this is its client port")]
     Closed,
-    #[error("it speaks another protocol; name the port of its clients")]
+    #[error("it speaks another protocol; check that this is its client port")]
     Foreign,
     #[error("{0}")]
     Other(io::Error),
@@ -71,7 +70,7 @@ impl From<ClientError> for Unreachable {
 }
 
 impl Unreachable {
-    /// Whether this proves that no process runs there. A broken path does not.
+    /// Whether the error proves that no process runs at the address. A network failure does not.
     pub fn is_absence(&self) -> bool {
         match self {
             Self::Absent => true,
@@ -82,8 +81,8 @@ impl Unreachable {
     }
 }
 
-/// Connects to the first address of a name that accepts, and authenticates if need be. `timeout`
-/// bounds each attempt, and later each request.
+/// Connects to the first of the name's addresses that accepts, and authenticates if needed.
+/// `timeout` applies to each attempt and to each later request.
 pub fn contact(
     address: &str,
     credentials: &Credentials,
@@ -100,8 +99,8 @@ pub fn contact(
     Err(failure)
 }
 
-/// Connects to the announced port of a node, with a proof if there is one. Where proofs are
-/// optional, a connection without follows on one that has failed.
+/// Connects to a node's announced port, with peer authentication if it is configured. If peer
+/// authentication is optional and fails, retries without it.
 pub fn connect(
     address: SocketAddr,
     host: &str,
@@ -125,8 +124,7 @@ fn open(
 ) -> Result<Client, ClientError> {
     let mut client = connect(address, host, &credentials.locks.keys(), timeout)?;
     if let Some(command) = credentials.command() {
-        // A server that needs no password answers with an error and serves the next requests all
-        // the same.
+        // A server without a password replies with an error, but still serves the next requests.
         let words: Vec<Vec<u8>> = command.into_iter().map(raw::bytes).collect();
         client.send(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
         client.receive()?;
@@ -144,7 +142,7 @@ pub fn ask(
     Ok(contact(address, credentials, timeout)?.call(words)?)
 }
 
-/// Connects to a node; `None` if that fails. `timeout` bounds each attempt, and later each request.
+/// Like [`contact`], but logs a failure at debug level and returns `None`.
 pub fn try_contact(address: &str, credentials: &Credentials, timeout: Duration) -> Option<Client> {
     let unreachable = |error: &Unreachable| log::debug!("cannot reach {address}: {error}");
     contact(address, credentials, timeout).inspect_err(unreachable).ok()
@@ -188,7 +186,7 @@ mod tests {
         let absent = contact(&address, &Credentials::default(), Duration::from_secs(10));
         let Err(absent) = absent else { panic!("somebody listens") };
         assert!(absent.is_absence());
-        assert_eq!(absent.to_string(), "nobody listens there");
+        assert_eq!(absent.to_string(), "connection refused");
     }
 
     #[test]

@@ -7,17 +7,16 @@ use std::time::{Duration, Instant};
 use super::mailbox::{Mailbox, ToNet};
 use crate::engine::import::Import;
 
-/// The state that the roles of the node share with the import thread.
 #[derive(Default)]
 pub struct Importing {
     pub(in crate::node) known: Mutex<Known>,
     /// Notified when `known` changes.
     pub(in crate::node) news: Condvar,
-    /// Client writes are refused. Read for each write.
+    /// Client writes are refused. Checked on every write.
     pub(in crate::node) refuses_writes: AtomicBool,
     /// Client addresses of the members: a node must not follow its own cluster.
     members: Mutex<Vec<String>>,
-    /// The net role that puts units into the log.
+    /// The net role that proposes the imported units.
     pub(in crate::node) net: OnceLock<Mailbox<ToNet>>,
     pub transfer: Transfer,
 }
@@ -26,8 +25,8 @@ pub struct Importing {
 pub(in crate::node) struct Known {
     /// The import as this node has applied it.
     pub(in crate::node) import: Import,
-    /// Incremented when units are given up.
-    pub(in crate::node) given_up: u64,
+    /// Incremented when proposed units are aborted.
+    pub(in crate::node) aborted: u64,
     /// The import thread exists.
     pub(in crate::node) is_running: bool,
     pub(in crate::node) loading: Loading,
@@ -40,16 +39,17 @@ pub(in crate::node) struct Known {
 pub(in crate::node) enum Loading {
     #[default]
     No,
-    UnderWay,
+    InProgress,
     Done,
 }
 
-/// Counts what the session of this node has received, for INFO.
+/// The progress of this node's session, for INFO.
 #[derive(Default)]
 pub struct Transfer {
     /// Time of the last input, in milliseconds since the start of the node, plus 1; 0 without any.
     last_io_ms: AtomicU64,
-    /// Bytes read of the source's snapshot, and its size; 0 if the source does not tell that.
+    /// Bytes of the source's snapshot read so far. `total_bytes` is 0 if the source does not
+    /// announce the size.
     pub read_bytes: AtomicU64,
     pub total_bytes: AtomicU64,
 }
@@ -68,13 +68,14 @@ impl Transfer {
 }
 
 impl Importing {
-    /// Sets the net role that puts units into the log. Its doorbell may be rung by any thread.
+    /// Sets the net role that proposes the imported units. The mailbox must be usable from any
+    /// thread.
     pub fn set_net(&self, net: Mailbox<ToNet>) {
         // It fails only if the net role is set already.
         let _ = self.net.set(net);
     }
 
-    /// Whether client writes are refused, as far as this node has applied the log.
+    /// Whether client writes are refused, as of the last applied entry.
     #[inline]
     pub fn refuses_writes(&self) -> bool {
         self.refuses_writes.load(Ordering::Relaxed)
@@ -82,10 +83,10 @@ impl Importing {
 
     /// Whether the file of `--load` is being read.
     pub fn is_loading(&self) -> bool {
-        self.lock().loading == Loading::UnderWay
+        self.lock().loading == Loading::InProgress
     }
 
-    /// Whether this node has read such a file, and applied all of it.
+    /// Whether this node has loaded and applied the whole file of `--load`.
     pub fn has_loaded(&self) -> bool {
         self.lock().loading == Loading::Done
     }
@@ -95,9 +96,9 @@ impl Importing {
         self.lock().import.clone()
     }
 
-    /// Ends the session whose units were given up.
+    /// Ends the session, because some of its units were aborted.
     pub fn note_given_up(&self) {
-        self.lock().given_up += 1;
+        self.lock().aborted += 1;
         self.news.notify_all();
     }
 
@@ -112,7 +113,7 @@ impl Importing {
     }
 
     pub(in crate::node) fn lock(&self) -> MutexGuard<'_, Known> {
-        // Each change is complete, so the state is sound even if a thread died holding the lock.
+        // No update can stop halfway, so a poisoned lock still guards a valid state.
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -1,11 +1,12 @@
-//! A thread that tells the other members when the core of the raft role is busy.
+//! The keepalive thread, which tells the other members when the raft role's core is busy, so that a
+//! long command does not trigger an election.
 //!
-//! It checks at the pace of heartbeats when that core last began a pass, and sends nothing if that
-//! was recently. This costs the core a few stores per pass.
+//! At the heartbeat interval it checks when that core last started a pass, and sends nothing if
+//! that was recently. This costs the core a few stores per pass.
 //!
-//! It counts a core as busy only while the core uses CPU time, and for [`BUSY_MS_MAX`] at most. So
-//! a core that sleeps, hangs or loops for ever is replaced, and so is a stopped process, in which
-//! this thread does not run either.
+//! A core counts as busy only while it uses CPU time, and for at most [`BUSY_MS_MAX`]. A node whose
+//! core sleeps, hangs or loops forever is therefore treated as failed, as is a stopped process, in
+//! which this thread does not run either.
 
 use std::io;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
@@ -23,29 +24,32 @@ use crate::raft::message::Body;
 use crate::raft::{Config, Raft};
 use crate::sys::CpuClock;
 
-/// The facts that the core of the raft role publishes for the thread that speaks for it.
+/// What the raft role's core publishes for the keepalive thread.
 #[derive(Default)]
 pub struct Keepalive {
     pub lines: Lines,
     core: OnceLock<CpuClock>,
-    /// When that core last began a pass, by the clock of the node.
+    /// When that core last started a pass, on the node's monotonic clock.
     passed_ms: AtomicU64,
-    /// Twice the term of this member, and one more while it leads.
-    standing: AtomicU64,
+    /// The term shifted left by one, with the lowest bit set while this member leads.
+    term_and_role: AtomicU64,
     commit_index: AtomicU64,
     /// The silence after which the other members elect a leader.
     election_timeout_ms: AtomicU64,
     heartbeat_interval_ms: AtomicU64,
-    /// The core was busy when the thread looked last, and answers later.
+    /// The core was busy at the last check, so it is alive but will answer late.
     pub is_busy: AtomicBool,
 }
 
 impl Keepalive {
-    /// Makes the calling thread the core to speak for.
+    /// Registers the calling thread as the core to watch.
     pub fn follow_this_thread(&self) {
         match CpuClock::of_this_thread() {
             Ok(clock) => _ = self.core.set(clock),
-            Err(error) => log::warn!("nobody can tell whether this core works: {error}"),
+            Err(error) => log::warn!(
+                "cannot read the raft core's CPU clock; long commands may trigger elections: \
+                 {error}"
+            ),
         }
     }
 
@@ -55,8 +59,8 @@ impl Keepalive {
 
     /// Publishes term, leadership and commit index. Called whenever they may have changed.
     pub fn publish(&self, raft: &Raft) {
-        // The order matters for `word`.
-        self.standing.store(raft.term().0 << 1 | u64::from(raft.is_leader()), Release);
+        // `message` relies on the order of these stores.
+        self.term_and_role.store(raft.term().0 << 1 | u64::from(raft.is_leader()), Release);
         self.commit_index.store(raft.commit_index().0, Release);
     }
 
@@ -65,24 +69,25 @@ impl Keepalive {
         self.heartbeat_interval_ms.store(settings.heartbeat_interval_ms, Relaxed);
     }
 
-    /// The pause between two checks. It is so short that the first message after a heartbeat comes
-    /// well within an election time-out.
-    fn pause_ms(&self) -> Millis {
+    /// The interval between checks, short enough for the first keepalive to arrive well within an
+    /// election timeout of the last heartbeat.
+    fn interval_ms(&self) -> Millis {
         let timeout_ms = self.election_timeout_ms.load(Relaxed);
         self.heartbeat_interval_ms.load(Relaxed).min(timeout_ms / 8).max(1)
     }
 
-    /// The message to send for the core. `None` while its parts change: a commit index of a later
-    /// leadership must not be sent under an earlier term.
-    fn word(&self) -> Option<(Term, Body)> {
-        let standing = self.standing.load(Acquire);
-        let (leads, commit_index) = (standing & 1 == 1, Index(self.commit_index.load(Acquire)));
-        let is_whole = self.standing.load(Relaxed) == standing;
-        is_whole.then_some((Term(standing >> 1), Body::Busy { leads, commit_index }))
+    /// The keepalive message. `None` during an update, because a commit index from a later term
+    /// must not be sent with an earlier one.
+    fn message(&self) -> Option<(Term, Body)> {
+        let term_and_role = self.term_and_role.load(Acquire);
+        let (leads, commit_index) =
+            (term_and_role & 1 == 1, Index(self.commit_index.load(Acquire)));
+        let is_whole = self.term_and_role.load(Relaxed) == term_and_role;
+        is_whole.then_some((Term(term_and_role >> 1), Body::Busy { leads, commit_index }))
     }
 }
 
-/// The results of the last checks of the core.
+/// The core's CPU time, and when it last advanced.
 #[derive(Default)]
 struct Watch {
     worked: Duration,
@@ -90,7 +95,7 @@ struct Watch {
 }
 
 impl Watch {
-    /// Whether to report the core as busy. `worked` is the time that it has run on a CPU.
+    /// Whether to report the core as busy. `worked` is its total CPU time.
     fn is_busy(
         &mut self,
         now_ms: Millis,
@@ -101,20 +106,20 @@ impl Watch {
         if worked != self.worked {
             (self.worked, self.worked_ms) = (worked, now_ms);
         }
-        // A core that works may have to wait for its CPU, if many threads share it.
+        // A running core may have to wait for a CPU that many threads share.
         let works = now_ms.saturating_sub(self.worked_ms) < timeout_ms / 4;
         let away_ms = now_ms.saturating_sub(passed_ms);
         works && (timeout_ms / 4..BUSY_MS_MAX).contains(&away_ms)
     }
 }
 
-/// Starts the thread, which ends with the node.
+/// Starts the thread, which exits with the node.
 ///
-/// Precondition: the calling thread may run on all CPUs of the node, not on that of a core alone.
+/// Precondition: the calling thread is not pinned, since the new thread inherits its affinity.
 pub fn begin(shared: &Arc<Shared>, clock: Clock) -> io::Result<()> {
     let shared = Arc::downgrade(shared);
     thread::Builder::new()
-        .name("stand-in".to_owned())
+        .name("keepalive".to_owned())
         .spawn(move || watch(&shared, clock))
         .map(drop)
 }
@@ -123,19 +128,19 @@ fn watch(shared: &Weak<Shared>, clock: Clock) {
     let mut watch = Watch::default();
     while let Some(shared) = shared.upgrade() {
         let keepalive = &shared.keepalive;
-        let pause_ms = keepalive.pause_ms();
+        let interval_ms = keepalive.interval_ms();
         if let Some(core) = keepalive.core.get() {
             let passed_ms = keepalive.passed_ms.load(Relaxed);
             let timeout_ms = keepalive.election_timeout_ms.load(Relaxed);
             let now_ms = clock.now().monotonic_ms;
             let is_busy = watch.is_busy(now_ms, passed_ms, core.now(), timeout_ms);
             keepalive.is_busy.store(is_busy, Relaxed);
-            if is_busy && let Some((term, busy)) = keepalive.word() {
+            if is_busy && let Some((term, busy)) = keepalive.message() {
                 keepalive.lines.say(term, &busy);
             }
         }
         drop(shared);
-        thread::sleep(Duration::from_millis(pause_ms));
+        thread::sleep(Duration::from_millis(interval_ms));
     }
 }
 

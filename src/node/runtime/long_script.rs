@@ -1,8 +1,8 @@
-//! A script that runs for longer than `busy-reply-threshold`: other clients get `BUSY`, and may end
-//! it if that changes nothing that nodes must agree on.
+//! Handles a script that runs longer than `busy-reply-threshold`: other clients get `BUSY`, and may
+//! kill the script if that cannot affect replicated state.
 //!
-//! The script holds the thread of the apply role. So the other roles of that core take their turns
-//! from within the script, as if apply had a core of its own.
+//! The script occupies the apply role's thread, so a hook inside the script runs passes of the
+//! other roles on that core.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::engine::command::{CommandSpec, Flags};
 use crate::engine::error::CommandError;
 use crate::engine::script::Running;
 
-/// The time of the script between two passes of the other roles.
+/// How long the script runs between two passes of the other roles.
 const BETWEEN_PASSES: Duration = Duration::from_millis(1);
 
 const BUSY: u8 = 1;
@@ -35,13 +35,13 @@ impl LongScript {
         self.0.load(Relaxed) != 0
     }
 
-    /// The answer to a command while the script runs; `None` if it takes its usual way.
+    /// The reply to a command while a long script runs; `None` if the command is handled as usual.
     #[cold]
     pub fn answer(&self, spec: &CommandSpec, words: &[&[u8]]) -> Option<Result<(), CommandError>> {
         let state = self.0.load(Relaxed);
         let meant = words.get(1).and_then(|name| spec.subcommand(name)).unwrap_or(spec);
         let is_allowed = meant.flags.contains(Flags::ALLOW_BUSY) && meant.name != "kill";
-        // Other nodes use the commands of consensus, which do not depend on the script.
+        // Other nodes send RAFT.* commands, which do not depend on the script.
         if state == 0 || is_allowed || spec.name.starts_with("raft.") {
             return None;
         }
@@ -76,12 +76,13 @@ thread_local! {
     static OVERSEER: RefCell<Option<Overseer>> = const { RefCell::new(None) };
 }
 
-/// Oversees the scripts of the calling thread. `pass` gives the other roles of its core a turn.
+/// Watches the scripts that run on the calling thread. `pass` runs the other roles of its core
+/// once.
 pub fn oversee(shared: Arc<Shared>, settings: Live, pass: impl FnMut() + 'static) {
     OVERSEER.set(Some(Overseer { shared, settings, pass: Box::new(pass), seen: None }));
 }
 
-/// Stops overseeing in a forked process, which must not touch the sockets of its parent.
+/// Stops watching in a forked process, which must not touch its parent's sockets.
 pub fn abandon() {
     std::mem::forget(OVERSEER.take());
 }
@@ -109,7 +110,10 @@ impl Overseer {
         self.settings.refresh();
         let threshold = Duration::from_millis(self.settings.busy_reply_ms);
         if !script.is_busy() && !threshold.is_zero() && now - *began >= threshold {
-            log::warn!("a script has run for {} ms: clients get BUSY", (now - *began).as_millis());
+            log::warn!(
+                "a script has been running for {} ms; replying BUSY to other clients",
+                (now - *began).as_millis()
+            );
             let kind = (OF_LIBRARY * u8::from(is_of_library)) | (MAY_WRITE * u8::from(may_write));
             script.0.store(BUSY | kind, Relaxed);
         }

@@ -1,9 +1,9 @@
 //! The messages between the roles of a node. They go through flume channels in batches: one message
 //! per pass and destination, never one per command.
 //!
-//! A mailbox is bounded by what may be outstanding: a net role stops parsing when the batches it
-//! waits for reach `--uncommitted-bytes-max`, and each batch causes a fixed number of messages.
-//! Sending therefore never blocks and never fails while the node lives.
+//! The channels are bounded by backpressure: a net role stops parsing when its batches in flight
+//! reach `--uncommitted-bytes-max`, and each batch causes a fixed number of messages. Sending
+//! therefore never blocks, and never fails while the node runs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -56,7 +56,7 @@ impl<T> Mailbox<T> {
     }
 
     pub fn send(&self, message: T) {
-        // The receiver is gone only while the node stops, and then no role waits for the message.
+        // The receiver is gone only during shutdown, when the message no longer matters.
         let _ = self.sender.send(message);
         if let Some(doorbell) = &self.doorbell {
             doorbell.ring();
@@ -75,85 +75,89 @@ pub struct ClientHandle {
 pub enum ToRaft {
     /// The writes of a pass, to be committed.
     Submit { stream: Stream, ticket: Ticket, payload: Payload },
-    /// The other members are to have these attachments before their batch is submitted; answered by
-    /// [`ToNet::HandedOut`].
+    /// Pre-replicate these attachments to the other members before their batch is submitted;
+    /// answered by [`ToNet::HandedOut`].
     HandOut { client: ClientHandle, attachments: Vec<Attachment> },
     /// A pass that has only reads needs a read index.
     Read { stream: Stream, ticket: Ticket },
     /// An administrator's command; answered by [`ToNet::Answer`].
     Admin { client: ClientHandle, protocol: Protocol, command: AdminCommand },
-    /// A client asks for a report on the node. The raft role adds its part, and apply answers.
+    /// A client needs a report on the node, as for INFO. The raft role adds its part and forwards
+    /// the request to the apply role, which answers.
     Report(ReportRequest),
-    /// Progress of apply with the snapshot that it was ordered to make.
+    /// The apply role's progress in building a snapshot.
     SnapshotMaking { number: u64, news: MakingNews },
-    /// Apply has read a chunk of a snapshot, or found it damaged.
+    /// The apply role has read a snapshot chunk, or found it corrupt.
     SnapshotRead { transfer: u64, result: Result<SnapshotProgress, SnapshotError> },
-    /// The end of an attempt to join a cluster.
+    /// The result of an attempt to join a cluster.
     Joined(Result<Admission, JoinError>),
-    /// The results of asking the other listed nodes.
+    /// The results of polling the nodes listed in `--peers`.
     Polled(Listed),
-    /// The listed nodes found this cluster.
+    /// The listed nodes have agreed to bootstrap this cluster.
     Found { cluster: ClusterId, founders: Vec<FreshNode> },
-    /// The node is told to stop, and the main thread asks for its standing in the cluster.
+    /// During shutdown, the main thread asks for this node's view of the cluster.
     Standing(flume::Sender<Standing>),
-    /// Progress of a survivor's search for proof that the lost voters are dead.
+    /// Progress of the liveness probe that precedes an automatic recovery.
     Witnesses(News),
-    /// Apply has looked at a part of the state, as all members do at that entry.
+    /// The apply role's digest for a consistency check, which all members compute at the same
+    /// entry.
     Finding(Finding),
-    /// Clients wait at these members, which are silent, or have elements that must return.
+    /// These unreachable members have blocked clients to skip, or undelivered elements to put back.
     PassOver(Vec<MemberId>),
-    /// The members whose clients wait or have just been served; sent when they change.
+    /// The members whose clients are blocked or have just been unblocked; sent when that set
+    /// changes.
     Waiting(Vec<MemberId>),
-    /// A committed entry has ended the wait of a client of this member.
+    /// A committed entry has unblocked a client of this member.
     Served(MemberId),
-    /// Wakes the raft role, which has asked for that: apply has survived more entries.
+    /// The wake-up that the raft role has asked for: the apply role has survived more entries.
     Survived,
     /// The answer to [`ToApply::DryRun`].
     DryRun(DryRun),
-    /// Leave in good order: hand leadership over, then stop.
+    /// Shut down gracefully: transfer leadership, then stop.
     Stop,
 }
 
-/// What became of a copy of this process that applied the rest of the log.
+/// The outcome of applying the rest of the log in a forked copy of this process.
 pub enum DryRun {
     Survived,
-    /// It crashed at this entry; in this request, if in one.
+    /// The copy crashed at this entry, and in this request if it was running one.
     Crashed(Index, Option<crate::engine::quarantine::Request>),
-    /// No copy could be made or watched.
+    /// Forking or waiting for the copy has failed.
     Failed(std::io::Error),
 }
 
-/// The findings, so far, of asking the other nodes of a list.
+/// The results so far of polling the nodes listed in `--peers`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listed {
     /// The nodes without a cluster, this one included.
     pub seen: Vec<FreshNode>,
-    /// Whether one of them is in a cluster, or a member of one has called this node.
+    /// A listed node belongs to a cluster, or a cluster member has connected to this node.
     pub sees_cluster: bool,
-    /// Whether this node wants to be in a cluster, by its options or because it was called.
+    /// This node wants to join a cluster, because of its options or because a member has connected
+    /// to it.
     pub is_looking: bool,
-    /// As far as can be told no node has data: this one waits for others, or for an administrator.
+    /// No reachable node has data, so this one waits for the others or for an operator.
     pub waits_for_others: bool,
-    /// The reason, for the operator, why this node is not in a cluster yet.
+    /// Why this node is not in a cluster yet, for the operator.
     pub waiting: String,
 }
 
-/// Orders of the raft role to apply about a snapshot to be made. Each snapshot has a number.
+/// The raft role's instructions to the apply role for building a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MakingOrder {
-    /// Begin a snapshot of the present state. One that is under way is given up. So many were given
-    /// up in a row because too much changed.
+    /// Start a snapshot of the current state, aborting any that is in progress. `given_up` counts
+    /// the consecutive snapshots that exceeded the copy-on-write limit.
     Begin { given_up: u32 },
-    /// Up to `bytes` of chunks may be made, counted from the begin of the snapshot.
+    /// Flow control: the chunks of this snapshot may total up to `bytes`.
     Grant { bytes: u64 },
     /// The snapshot is not needed any more.
     End,
 }
 
-/// Progress of apply with such a snapshot.
+/// The apply role's progress in building a snapshot.
 #[derive(Debug, PartialEq, Eq)]
 pub enum MakingNews {
-    /// The snapshot shows the state after `last_index`. No chunk is made before a grant.
+    /// The snapshot holds the state after `last_index`. No chunk is built before a grant.
     Begun { last_index: Index },
     /// The next chunks.
     Made {
@@ -162,11 +166,11 @@ pub enum MakingNews {
         estimated_bytes: usize,
         is_complete: bool,
     },
-    /// Too much has changed since the snapshot was begun. No more chunks follow.
+    /// The snapshot has exceeded the copy-on-write limit and is aborted. No more chunks follow.
     GivenUp,
 }
 
-/// Progress of apply in reading a snapshot.
+/// The apply role's progress in reading a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotProgress {
     Reading,
@@ -198,20 +202,22 @@ pub enum JoinError {
 /// Administrators' commands, named as in RedisRaft.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminCommand {
-    /// RAFT.CLUSTER INIT `[id]` `[NOW]`. With NOW, also if members of a cluster take this node for
-    /// one of theirs.
+    /// RAFT.CLUSTER INIT `[id]` `[NOW]`. NOW bootstraps even if a running cluster still expects a
+    /// member at this address.
     Init { cluster: Option<ClusterId>, at_once: bool },
     /// RAFT.CLUSTER JOIN address...
     Join { addresses: Vec<String> },
-    /// RAFT.CLUSTER STATE, as the nodes of a list ask each other.
+    /// RAFT.CLUSTER STATE, with which the nodes listed in `--peers` poll each other.
     State,
     /// RAFT.CLUSTER FORCE-RECOVER cluster last-log-id ACCEPT-DATA-LOSS
     ForceRecover { cluster: ClusterId, last: LogId },
-    /// RAFT.CLUSTER MAKE-WAY cluster id last-log-id, as a survivor asks another.
+    /// RAFT.CLUSTER MAKE-WAY cluster id last-log-id, sent by a survivor that wants to recover the
+    /// cluster.
     MakeWay { cluster: ClusterId, id: MemberId, last: LogId },
-    /// RAFT.NODE ENDS id boot `[ASK]`, sent by a node that is told to stop.
+    /// RAFT.NODE ENDS id boot `[ASK]`, sent by a node that is shutting down.
     Ends { id: MemberId, boot: Boot, asks: bool },
-    /// RAFT.NODE ADD, sent by a process that wants to join, with the highest level that it can do.
+    /// RAFT.NODE ADD, sent by a process that wants to join, with the highest level that it
+    /// supports.
     Admit(Applicant, Level),
     /// RAFT.NODE REMOVE id
     Remove { id: MemberId },
@@ -221,9 +227,9 @@ pub enum AdminCommand {
     Failover { target: Option<FailoverTarget>, timeout_ms: Option<Millis> },
     /// FAILOVER ABORT
     AbortFailover,
-    /// CLUSTER FAILOVER, with FORCE or TAKEOVER, or without
+    /// CLUSTER FAILOVER `[FORCE|TAKEOVER]`
     TakeOver { force: bool },
-    /// SENTINEL FAILOVER: another member is to lead, or this one if it does not
+    /// SENTINEL FAILOVER: a leader transfers leadership, and a follower takes it over.
     HandOver,
     /// CLUSTER FORGET id, in lower case
     Forget { node: String },
@@ -237,13 +243,13 @@ pub enum AdminCommand {
     ResetStats,
     /// RAFT.WAIT_READY timeout `[SERVES|ROLL]`
     WaitReady { timeout_ms: Millis, goal: Ready },
-    /// WAIT replicas timeout; a `timeout_ms` of 0 is no limit.
+    /// WAIT replicas timeout; a `timeout_ms` of 0 waits forever.
     AwaitReplicas { wanted: usize, timeout_ms: Millis },
     /// RAFT.DEBUG DIGEST
     Digest,
 }
 
-/// The member that FAILOVER is to make the leader, by its client address.
+/// The client address of the member that FAILOVER should make the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailoverTarget {
     pub host: String,
@@ -252,49 +258,50 @@ pub struct FailoverTarget {
 
 /// Messages to the apply role.
 pub enum ToApply {
-    /// A pass of a net role, in the order of its tickets. It always arrives before the decision of
-    /// the raft role on the ticket.
+    /// One pass of a net role, in ticket order. It always arrives before the raft role's decision
+    /// on that ticket.
     Pending(Box<Pending>),
     /// The decisions of consensus in one pass.
     Run(Box<Run>),
-    /// An order about a snapshot for other members.
+    /// An instruction for building a snapshot for other members.
     MakeSnapshot { number: u64, order: MakingOrder },
-    /// The snapshot of another member begins; one that was being read is dropped.
+    /// A snapshot from another member starts. It replaces any that is partly read.
     BeginSnapshot { transfer: u64 },
     /// The next chunk of that snapshot.
     ReadSnapshot { transfer: u64, payload: Payload },
-    /// Consensus goes on from the snapshot that was read, and so must the engine. With the level of
-    /// the cluster at the end of the snapshot.
+    /// Consensus has accepted the snapshot, so the engine must install it too. `level` is the
+    /// cluster's level at the snapshot's last entry.
     InstallSnapshot { transfer: u64, level: Level },
     /// The snapshot being received is dropped.
     DropSnapshot,
-    /// This node goes on alone after a forced recovery: its new cluster begins with the entry at
-    /// `index`.
+    /// This node is the only voter after a forced recovery. The new cluster starts with the entry
+    /// at `index`.
     Recovered { index: Index },
-    /// Try whether these entries, which follow the last run, can be applied without a crash.
+    /// Test in a forked copy whether these entries, which follow the last run, can be applied
+    /// without a crash.
     DryRun(Vec<crate::raft::types::Entry>),
-    /// This node has been removed, and may never get the entry that says so.
+    /// This node has been removed, and may never receive the entry that removes it.
     Removed,
-    /// These members are silent or have left, and this node leads. With the last entry that each
-    /// can know to be committed.
+    /// On the leader: the members that are unreachable or have left, each with the highest commit
+    /// index that it can have learned.
     Silent(Vec<(MemberId, Index)>),
     /// Reset the statistics of commands and keys.
     ResetStats,
     /// A client wants the digest of the state.
     Digest { client: ClientHandle, protocol: Protocol },
-    /// Run a read on this node's present state, without consensus, and answer the client.
+    /// Run a read on the local state, bypassing consensus, and answer the client.
     Execute { client: ClientHandle, protocol: Protocol, database: u8, words: Vec<Vec<u8>> },
     /// Clients of a net role have changed their subscriptions.
     Subscriptions(Vec<Change>),
-    /// News of a client that is a replica of Redis's kind.
+    /// An event on a Redis replica's connection.
     Replica(ClientHandle, FromReplica),
-    /// A client begins or ceases to track what it reads.
+    /// A client has turned tracking on or off.
     Tracking(tracking::Change),
     /// The maximum number of keys that are remembered for tracking clients; 0 is no limit.
     TrackedKeysMax(usize),
     /// A client asks about the subscriptions of this node (PUBSUB).
     Pubsub { client: ClientHandle, protocol: Protocol, question: Question },
-    /// A client asks for a report on the node; with the part of the raft role.
+    /// A client's request for a report on the node, with the raft role's part.
     Report(ReportRequest, Box<RaftReport>),
 }
 
@@ -304,8 +311,8 @@ pub struct ReportRequest {
     pub client: ClientHandle,
 }
 
-/// The commands that one net role took from its clients in one pass and that must be answered in
-/// order.
+/// The commands that one net role has parsed in one pass, in the order in which they must be
+/// answered.
 #[derive(Default)]
 pub struct Pending {
     pub stream: Stream,
@@ -317,33 +324,33 @@ pub struct Pending {
     pub reads: Batch,
     /// Replies that the net role has already made, in the order of their steps.
     pub canned: Vec<u8>,
-    /// Sessions whose end this pass reports to all nodes, in [`Source::Quiet`] steps.
+    /// Closed sessions that this pass reports to all nodes, in [`Source::Quiet`] steps.
     pub ended: Vec<Ended>,
-    /// Elements that this pass returns, in [`Source::Quiet`] steps.
+    /// Undelivered elements that this pass puts back, in [`Source::Quiet`] steps.
     pub returned: Vec<Undelivered>,
-    /// The pass has a choice of keys to evict.
+    /// The pass proposes keys to evict.
     pub evicts: bool,
-    /// The pass has units of an import.
+    /// The pass proposes imported commands.
     pub imports: bool,
     /// Bytes of the batch, as counted against `uncommitted-bytes-max`.
     pub bytes: usize,
-    /// A client gets no more than this many bytes of replies from this pass: the hard limit of its
-    /// output, at which it is closed anyway. 0 is no limit.
+    /// The most reply bytes that one client can get from this pass; 0 for no limit. It is the hard
+    /// output buffer limit, beyond which the client is disconnected anyway.
     pub reply_bytes_max: usize,
     /// When the pass was submitted, in nanoseconds; 0 if its writes are not timed.
     pub submitted: u64,
-    /// Reused buffers for the replies, and for their division among clients.
+    /// Reused buffers: the replies, and the segments that divide them among the clients.
     pub replied: Vec<u8>,
     pub segments: Vec<Segment>,
 }
 
 impl Pending {
-    /// A reply that is written into the reused buffer.
+    /// Returns an empty reply that writes into the reused buffer.
     pub fn reply_room(&mut self) -> Reply {
         Reply::borrowing(std::mem::take(&mut self.replied))
     }
 
-    /// Takes the buffers of replies back once those are sent.
+    /// Takes the reply buffers back for reuse, once they have been sent.
     pub fn keep_room(&mut self, mut bytes: Vec<u8>, mut segments: Vec<Segment>) {
         bytes.clear();
         segments.clear();
@@ -373,7 +380,7 @@ pub enum Wants {
     Commit,
     /// Its read index is confirmed and applied.
     ReadIndex,
-    /// It is the first of its queue.
+    /// All earlier passes of its net role have run.
     Turn,
 }
 
@@ -383,16 +390,16 @@ pub struct Step {
     pub connection: Connection,
     pub protocol: Protocol,
     pub source: Source,
-    /// The number of commands; for canned replies, of bytes.
+    /// The number of commands, or the number of bytes for canned replies.
     pub count: u32,
     /// The client tracks the keys that these commands read.
     pub tracks: bool,
-    /// These reads may be left [`Undone`]. The client has no later command but more reads of the
-    /// same pass.
+    /// These reads may be deferred ([`Undone`]), because the client's only later commands are reads
+    /// in the same pass.
     pub may_stay: bool,
 }
 
-/// Where the next commands of a pass are.
+/// Where the commands of a step are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// In the log entry.
@@ -405,12 +412,11 @@ pub enum Source {
     Quiet,
 }
 
-/// A session that has ended: all nodes forget its watches and waits.
+/// A closed session. All nodes drop its watches and blocked commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ended {
     pub session: u64,
-    /// The report is repeated if its pass is given up, because a session that seemed to live on
-    /// would do harm.
+    /// Retry the report if its pass is aborted, because a leftover session would do harm.
     pub insists: bool,
     pub locks: HeldLocks,
 }
@@ -418,19 +424,20 @@ pub struct Ended {
 /// What the end of a session does to its locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeldLocks {
-    /// It has none, or goes on.
+    /// Nothing: the session holds no locks, or its connection stays open.
     Stay,
-    /// Those end that are bound to the connection.
+    /// The locks that are bound to the connection are released.
     End,
-    /// And the one that the client asked for last, since it did not get the reply.
+    /// Like `End`, and also releases the lock that the client requested last, since it never got
+    /// the reply.
     EndUnanswered,
 }
 
-/// Elements that were taken for a waiting client which is gone: all nodes put them back.
+/// Elements that were popped for a blocked client that has disconnected. All nodes put them back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Undelivered {
     pub session: u64,
-    /// The entry that served the client.
+    /// The entry that unblocked the client.
     pub index: u64,
 }
 
@@ -440,7 +447,7 @@ pub struct Run {
     pub committed: Vec<Committed>,
     pub reads: Vec<ReadReady>,
     pub given_up: Vec<GivenUp>,
-    /// Up to here, replies with elements may go to the clients that have waited for them.
+    /// Clients that were unblocked by entries up to this index may be sent their elements.
     pub settled: Index,
 }
 
@@ -453,41 +460,41 @@ impl Run {
 /// Messages to a net role.
 pub enum ToNet {
     Replies(Box<Replies>),
-    /// The other members have the attachments of this client, as far as they can be reached.
+    /// All reachable members have this client's attachments.
     HandedOut(Connection),
-    /// Waiting clients whose wait has ended, and how.
+    /// Clients that have been unblocked, each with its outcome.
     Served(Vec<(Connection, Served)>),
     /// Commands of its clients that were slow or had large replies.
     Notable(Vec<(Connection, Notable)>),
-    /// Lines of MONITOR about commands that scripts of its clients have run. Empty if some are
-    /// lost.
+    /// MONITOR lines for the commands that its clients' scripts have run. Empty if some lines were
+    /// dropped.
     ScriptLines(Vec<u8>),
     /// Commands that scripts of its clients were denied.
     ScriptDenials(Vec<(Connection, ScriptDenial)>),
-    /// Lines of MONITOR for its clients.
+    /// MONITOR lines for its monitoring clients.
     Monitored(Lines),
-    /// The changed users of the cluster.
+    /// The cluster's ACL users after a change.
     Users(Arc<Acl>),
     /// Messages for subscribed clients.
     Published(Box<Queued<Published>>),
-    /// Output for a client that is a replica of Redis's kind, or its end.
+    /// Output for a Redis replica, or the instruction to close its connection.
     Replica(Connection, ToReplica),
     /// Invalidations for tracking clients.
     Invalidations(Box<Queued<Invalidations>>),
-    /// This client tracks, and the client to which it has redirected its invalidations is gone.
+    /// This tracking client's REDIRECT target has disconnected.
     RedirectBroken(Connection),
-    /// Elements that this node did not hand over, since it has loaded a snapshot.
+    /// Popped elements that this node did not deliver, because it has installed a snapshot.
     Undelivered(Vec<Undelivered>),
-    /// Tell all nodes to skip the waiting clients of these members.
+    /// Propose that all nodes skip the blocked clients of these members.
     PassOver(Vec<MemberId>),
-    /// Keys to evict, as chosen by this node when it had applied the entry `index`.
+    /// Keys to evict, chosen by this node at the applied index `index`.
     Evict {
         index: Index,
         victims: Vec<Victim>,
     },
     /// Commands read from the source that the cluster follows.
     Import(Box<Units>),
-    /// This node leads, and the cluster has no settings yet, as far as it knows: propose its own.
+    /// Propose this leader's settings, since the cluster does not seem to have any yet.
     OfferSettings,
     /// Put this voter's memory report into the log.
     ReportMemory(MemoryReport),
@@ -502,7 +509,7 @@ pub enum ToNet {
         raft: Box<RaftReport>,
         engine: Box<EngineReport>,
     },
-    /// Another member leads now: the client addresses of the former and the new leader.
+    /// The leader has changed: the client addresses of the old and the new one.
     LeaderMoved {
         former: String,
         leader: String,
@@ -557,13 +564,13 @@ pub struct KillFilter {
     pub reply: KillReply,
 }
 
-/// Redis's classes of clients, as far as there are such clients here.
+/// The client classes of Redis that exist in Mayfly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientClass {
     Normal,
     /// Subscribed to something.
     Pubsub,
-    /// Fed since SYNC or PSYNC.
+    /// Has sent SYNC or PSYNC.
     Replica,
 }
 
@@ -579,18 +586,18 @@ pub enum KillReply {
 
 /// The replies to one [`Pending`], which comes back to have its buffers reused.
 pub struct Replies {
-    /// The pass was given up: its commands did not run, as far as is known.
+    /// The pass was aborted, so its commands are not known to have run.
     pub given_up: bool,
     pub bytes: Vec<u8>,
-    /// Long values that belong between these bytes.
+    /// Large values that are spliced into `bytes` without copying.
     pub lent: Vec<Lent>,
     pub segments: Vec<Segment>,
     pub undone: Vec<Undone>,
     pub pending: Pending,
 }
 
-/// The last commands of a client in a pass. They did not run, since the client is owed as much as
-/// it may leave unread.
+/// A client's last commands in a pass, deferred because its unread replies have reached their
+/// limit.
 pub struct Undone {
     pub connection: Connection,
     pub steps: Vec<Step>,
@@ -604,7 +611,7 @@ impl Undone {
         Self { connection, steps: Vec::new(), reads: Batch::default(), canned: Vec::new() }
     }
 
-    /// Adds the commands of a step, which are the next of `reads`.
+    /// Adds the commands of a step, taking them from the front of `reads`.
     pub fn add_reads(&mut self, step: Step, reads: &mut Prefetched<'_>) {
         reads.move_next(step.count as usize, &mut self.reads);
         self.steps.push(step);
@@ -616,8 +623,8 @@ impl Undone {
     }
 }
 
-/// The next `len` bytes of replies, and what is lent between them, belong to this client and answer
-/// `steps` of its steps.
+/// The part of [`Replies`] that belongs to one client: the next `len` bytes, with the values
+/// spliced into them, which answer `steps` of its steps.
 #[derive(Clone, Copy, Debug)]
 pub struct Segment {
     pub connection: Connection,
@@ -625,18 +632,19 @@ pub struct Segment {
     pub len: usize,
     /// The replies exceeded [`Pending::reply_bytes_max`] and are incomplete.
     pub cut: bool,
-    /// The last command has no reply yet: its client waits, and `steps` does not count it.
+    /// The client is blocked on its last command, which has no reply yet and is not counted in
+    /// `steps`.
     pub waits: bool,
 }
 
-/// Invalidations, each with the client that tracks.
+/// Invalidations, each with its tracking client.
 pub type Invalidations = Vec<(Subscriber, Invalidation)>;
 
-/// Messages or invalidations on their way from apply to a net role.
+/// Pub/Sub messages or invalidations in flight from the apply role to a net role.
 pub struct Queued<T> {
     pub content: T,
     bytes: usize,
-    /// Bytes of everything on its way to the same role.
+    /// The total bytes in flight to that net role.
     queued: Arc<AtomicUsize>,
 }
 

@@ -19,8 +19,8 @@ pub fn abort_on_panic() {
     }));
 }
 
-/// Decides whether panics of this thread unwind, until it is dropped. A panic that reaches it was
-/// not caught, and aborts the process.
+/// Sets whether panics on this thread unwind, until it is dropped. A panic that unwinds through it
+/// was not caught, and aborts the process.
 pub struct Scope {
     outer: bool,
 }

@@ -16,14 +16,15 @@ pub enum Paused {
 
 #[derive(Debug, Default)]
 pub struct Pause {
-    /// The end of the pause on the monotonic clock; 0 without one. All net roles read it once a
-    /// pass.
+    /// When the pause ends, on the monotonic clock; 0 if there is no pause. Each net role reads it
+    /// once per pass.
     until_ms: AtomicU64,
     what: Mutex<Option<Paused>>,
 }
 
 impl Pause {
-    /// Begins a pause. As in Redis, it neither shortens one under way nor limits it to writes.
+    /// Starts a pause. As in Redis, it can extend a running pause, but never shortens it or narrows
+    /// it to writes.
     pub fn begin(&self, until_ms: Millis, paused: Paused, now_ms: Millis) {
         let mut what = lock(&self.what);
         let present = what.filter(|_| self.until_ms.load(Relaxed) > now_ms);

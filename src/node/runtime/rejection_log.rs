@@ -1,4 +1,5 @@
-//! Logs the callers that lack a certificate or a proof, at a rate that no caller can raise.
+//! Logs connections that fail TLS or peer authentication, with a rate limit that no caller can
+//! defeat.
 
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
@@ -8,8 +9,8 @@ use crate::net::ring::Failure;
 use crate::numbers::Millis;
 use crate::tls::Port;
 
-/// The lines of the last [`COMPLAINT_MS`]: host, reason and time. The same host and reason are not
-/// logged twice in that time, and nothing is logged beyond [`COMPLAINTS_MAX`] lines.
+/// The host, reason and time of the lines logged in the last [`COMPLAINT_MS`]. Within that window,
+/// duplicates are suppressed and at most [`COMPLAINTS_MAX`] lines are logged.
 #[derive(Default)]
 pub struct Refusals(Mutex<Vec<(Option<IpAddr>, String, Millis)>>);
 
@@ -30,7 +31,7 @@ impl Refusals {
         }
         let peer = failure.peer.map_or("nowhere".to_owned(), |peer| peer.to_string());
         let line = match failure.port {
-            None => format!("no secure link to the node at {peer}: {reason}"),
+            None => format!("cannot establish a secure connection to the node at {peer}: {reason}"),
             Some(Port::Cluster) => format!("refusing {peer} at the cluster port: {reason}"),
             Some(Port::Plain | Port::Tls) => format!("refusing {peer} at a client port: {reason}"),
         };

@@ -1,7 +1,7 @@
-//! The discovery ports of the other members, for SENTINEL SENTINELS.
+//! Learns the Sentinel ports of the other members, for SENTINEL SENTINELS.
 //!
-//! The configuration of the cluster does not have them. A process keeps its port for life, so a
-//! node with such a port asks each new member once (RAFT.CLUSTER SENTINEL), on a thread of its own.
+//! These ports are not part of the cluster configuration. A process never changes its port, so a
+//! background thread asks each new member once (RAFT.CLUSTER SENTINEL).
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -15,11 +15,11 @@ use crate::numbers::Boot;
 use crate::raft::types::Member;
 
 /// How long a member may take to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The first and the longest pause before members that have not answered are asked again.
-const PAUSE: Duration = Duration::from_millis(200);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The initial and the maximum backoff before asking a member again.
+const BACKOFF: Duration = Duration::from_millis(200);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub struct Sentinels {
@@ -32,7 +32,7 @@ pub struct Sentinels {
 struct Known {
     boot: Boot,
     client_address: String,
-    /// `None` until the member has answered; 0 if it has no discovery port.
+    /// `None` until the member has answered; 0 if it has no Sentinel port.
     port: Option<u16>,
 }
 
@@ -48,19 +48,19 @@ impl Sentinels {
         self.news.notify_all();
     }
 
-    /// The other members that are known to have a discovery port, with that port.
+    /// The other members that are known to have a Sentinel port, with that port.
     pub fn ports(&self) -> Vec<(Boot, u16)> {
         let with_port = |it: &Known| Some((it.boot, it.port.filter(|port| *port != 0)?));
         self.lock().iter().filter_map(with_port).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Known>> {
-        // Each change is complete, so the list is sound even if a thread died holding the lock.
+        // No update can stop halfway, so a poisoned lock still guards a valid list.
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Starts the thread that asks, if this node has a discovery port.
+/// Starts the thread, if this node has a Sentinel port.
 pub fn begin(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) -> io::Result<()> {
     if settings.get("sentinel-port") == "0" {
         return Ok(());
@@ -72,7 +72,7 @@ pub fn begin(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) -> io::Result
 
 fn ask_members(shared: &Shared, mut settings: Live) {
     let sentinels = &shared.sentinels;
-    let mut pause = PAUSE;
+    let mut pause = BACKOFF;
     loop {
         settings.refresh();
         let seen = sentinels.lock().clone();
@@ -84,14 +84,14 @@ fn ask_members(shared: &Shared, mut settings: Live) {
         }
         let waited = sentinels.news.wait_timeout_while(sentinels.lock(), pause, |now| *now == seen);
         let is_same = waited.unwrap_or_else(PoisonError::into_inner).1.timed_out();
-        pause = if is_same { (pause * 2).min(PAUSE_MAX) } else { PAUSE };
+        pause = if is_same { (pause * 2).min(BACKOFF_MAX) } else { BACKOFF };
     }
 }
 
 fn port_at(address: &str, credentials: &Credentials) -> Option<u16> {
-    match ask(address, credentials, PATIENCE, &["RAFT.CLUSTER", "SENTINEL"]).ok()? {
+    match ask(address, credentials, TIMEOUT, &["RAFT.CLUSTER", "SENTINEL"]).ok()? {
         Reply::Integer(port) => port.try_into().ok(),
-        // The first release does not know the question.
+        // The first release does not have this subcommand.
         Reply::Error(text) if text.starts_with("RAFT.CLUSTER supports") => Some(0),
         _ => None,
     }

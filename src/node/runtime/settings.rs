@@ -13,14 +13,14 @@ use crate::tls::Locks;
 
 pub struct SharedSettings {
     settings: Mutex<Settings>,
-    /// The settings at the start. The node may have adopted the defaults of a new level before it
-    /// brings its own values for that level.
+    /// The settings at startup. They are kept because the node may adopt a new level's defaults
+    /// before it has proposed its own values for that level.
     at_start: Settings,
     /// The setting `databases`, which each SELECT reads.
     databases: AtomicUsize,
     /// The configuration file, for CONFIG REWRITE.
     file: Option<PathBuf>,
-    /// The settings of the cluster were adopted, so this node brings none of its own any more.
+    /// The node has adopted the cluster-wide settings, and no longer proposes its own.
     adopted: AtomicBool,
     /// Incremented by each change.
     version: AtomicU64,
@@ -44,7 +44,7 @@ impl SharedSettings {
         self.lock().get(name).expect("invariant: the node asks for settings that there are")
     }
 
-    /// Whether this is a node of Redis Cluster to every client; `None` if that depends on the
+    /// The `cluster-enabled` setting; `None` if it is unset, in which case the mode depends on the
     /// client.
     pub fn cluster_enabled(&self) -> Option<bool> {
         self.lock().cluster_enabled()
@@ -64,8 +64,8 @@ impl SharedSettings {
         self.lock().matching(patterns)
     }
 
-    /// Changes all of these settings or, on an error, none. Settings of the cluster are only
-    /// checked, and returned to be changed through the log.
+    /// Changes all of these settings or, on an error, none. Cluster-wide settings are only
+    /// validated, and are returned for the caller to propose.
     pub fn set_all<'a>(
         &self,
         changes: &[(&'a str, &'a str)],
@@ -75,8 +75,8 @@ impl SharedSettings {
         Ok(of_cluster)
     }
 
-    /// Takes over the settings of the cluster. Until the cluster has any, this node keeps its own,
-    /// and brings them along should it lead.
+    /// Adopts the cluster-wide settings. Until the cluster has any, this node keeps its own, and
+    /// proposes them if it becomes the leader.
     pub fn adopt(&self, cluster: &settings::Settings, level: Level) {
         if !cluster.is_founded() {
             return;
@@ -86,15 +86,17 @@ impl SharedSettings {
         let is_first = !self.adopted.swap(true, Ordering::AcqRel);
         for (name, own, new) in changes {
             if is_first {
-                log::warn!("the cluster has {name} '{new}', not '{own}' as this node was told");
+                log::warn!(
+                    "the cluster has {name} '{new}', not '{own}' as this node was told; using '{new}'"
+                );
             } else {
-                log::info!("the cluster has {name} '{new}' now");
+                log::info!("cluster setting {name} is now '{new}'");
             }
         }
         self.version.fetch_add(1, Ordering::Release);
     }
 
-    /// The settings that this node brings to a cluster of this level that has none yet.
+    /// The settings that this node proposes to a cluster at this level that has none yet.
     pub fn brought(&self, level: Level) -> Vec<(&'static str, String)> {
         self.at_start.brought(level)
     }
@@ -104,7 +106,7 @@ impl SharedSettings {
         self.file.as_ref().map_or(String::new(), |path| path.display().to_string())
     }
 
-    /// Writes the present settings into the configuration file, and the users if they belong there.
+    /// Writes the current settings to the configuration file, and also the ACL users if given.
     pub fn rewrite(&self, users: Option<&Acl>) -> Result<(), RewriteError> {
         let settings = self.lock().clone();
         let path = self.file.as_deref().ok_or(RewriteError::NoFile)?;
@@ -117,12 +119,12 @@ impl SharedSettings {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Settings> {
-        // Settings change all at once, so they are whole even if a thread died holding them.
+        // Settings are replaced in one step, so a poisoned lock still guards valid ones.
         self.settings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// One role's copy of the settings that can change.
+/// One role's cached copy of the settings that can change at run time.
 pub struct Live {
     shared: Arc<SharedSettings>,
     seen: u64,
@@ -136,7 +138,7 @@ impl Live {
         Self { shared, seen, tunables }
     }
 
-    /// Takes changes over; returns whether there were any.
+    /// Picks up changes; returns whether there were any.
     pub fn refresh(&mut self) -> bool {
         let version = self.shared.version.load(Ordering::Acquire);
         let changed = version != self.seen;

@@ -1,5 +1,5 @@
-//! State that all roles of a node may read: the identity of the node, and numbers that one role
-//! publishes for the others. Commands take no lock on it.
+//! State that every thread of a node can read: its identity, the [status](super::status) that each
+//! role publishes, and the shared parts of features. The command path takes no lock on it.
 
 use std::fs::File;
 use std::io::Read;
@@ -27,12 +27,13 @@ use crate::node::runtime::importing::Importing;
 use crate::node::runtime::keepalive::Keepalive;
 
 pub struct Shared {
-    /// The stable name whose place in the cluster this process takes.
+    /// The node name. It is stable across restarts, and identifies the member that this process
+    /// replaces.
     pub slot: String,
     pub boot: Boot,
     /// This node takes part in its cluster as an observer.
     pub observer: bool,
-    /// Another process has served at its ports lately. This one may take its place.
+    /// Another process has recently used this node's ports, so this one may be its replacement.
     pub may_succeed: bool,
     /// `host:port` at which clients and peers reach this node.
     pub client_address: String,
@@ -40,24 +41,24 @@ pub struct Shared {
     pub port: u16,
     /// One line that says which CPU runs which role.
     pub layout: String,
-    /// The interface to the sockets of all its cores.
+    /// Whether the cores use io_uring or epoll.
     pub interface: Interface,
     /// Names of the machine's settings that are not as recommended.
     pub findings: Vec<&'static str>,
     pub started: Instant,
-    /// The time of `started` since the Unix epoch, by the clock of the machine.
+    /// `started` as Unix time, by the machine's wall clock.
     pub started_unix_ms: Millis,
     pub raft: RaftStatus,
     pub apply: ApplyStatus,
     pub net: NetStatus,
     pub exit: ExitRequest,
     state: AtomicU8,
-    /// Why the cluster does not admit this process yet. Written by the thread that joins, read for
+    /// Why the cluster has not admitted this process yet. Written by the join thread and shown by
     /// INFO.
     join_refusal: Mutex<String>,
-    /// What the process does once the node has stopped by itself.
+    /// Set when the node stops itself.
     ending: Mutex<Option<Ending>>,
-    /// The memory limit of the process, and its division.
+    /// The memory limit of the process.
     pub memory: Memory,
     pub clients: ClientCounters,
     pub observed: Observed,
@@ -70,14 +71,14 @@ pub struct Shared {
     pub refusals: Refusals,
 }
 
-/// What the process does after its node has stopped by itself.
+/// What the process does after the node has stopped itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// It starts anew with the same program and options, as a process without a past.
+    /// Restart with the same binary and options, and no state.
     Anew,
-    /// It exits because no cluster admits it, for this reason.
+    /// Exit, because no cluster has admitted the node, for this reason.
     NotAdmitted(String),
-    /// It exits because it cannot read the file of `--load`, for this reason.
+    /// Exit, because the file of `--load` cannot be read, for this reason.
     NotLoaded(String),
 }
 
@@ -131,7 +132,7 @@ impl Shared {
         self
     }
 
-    /// Sets whether another process has served at its ports lately.
+    /// Sets whether another process has recently used this node's ports.
     pub fn succeeding(mut self, may_succeed: bool) -> Self {
         self.may_succeed = may_succeed;
         self
@@ -143,19 +144,19 @@ impl Shared {
         self
     }
 
-    /// Sets the interface to the sockets.
+    /// Sets whether the cores use io_uring or epoll.
     pub fn through(mut self, interface: Interface) -> Self {
         self.interface = interface;
         self
     }
 
-    /// Sets the findings about the machine, and its memory.
+    /// Sets the results of the system check, and the memory limit.
     pub fn on_machine(mut self, findings: Vec<&'static str>, memory: Memory) -> Self {
         (self.findings, self.memory) = (findings, memory);
         self
     }
 
-    /// Why the cluster does not admit this process yet; empty if it does, or does not answer.
+    /// Why the cluster has not admitted this process yet; empty if it has, or has not answered.
     pub fn join_refusal(&self) -> String {
         self.join_refusal.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -164,8 +165,8 @@ impl Shared {
         *self.join_refusal.lock().unwrap_or_else(PoisonError::into_inner) = reason.to_owned();
     }
 
-    /// The error that PING gets in place of PONG, with a code that the usual probes of Redis know:
-    /// they send the node no clients, and do not kill it.
+    /// The error that PING returns instead of PONG, if any. The usual Redis health probes know
+    /// these codes: they route no clients to the node, but do not kill it.
     pub fn ping_refusal(&self) -> Option<&'static str> {
         match self.state() {
             NodeState::Uninitialized | NodeState::Joining
@@ -175,7 +176,8 @@ impl Shared {
             }
             NodeState::Wrong => Some(BEGINS_ANEW),
             NodeState::Removed => Some("MASTERDOWN this node has been removed from its cluster"),
-            // PONG also from a survivor of a lost quorum, since a probe must not kill it.
+            // A survivor of a lost quorum also replies PONG, because a liveness probe must not kill
+            // it.
             _ => None,
         }
     }
@@ -194,13 +196,13 @@ impl Shared {
         }
     }
 
-    /// Takes what [`Self::end`] has set. A process that was also told to stop does not start again.
+    /// Takes what [`Self::end`] has set. A stop request from outside cancels a restart.
     pub fn take_ending(&self, is_told_to_stop: bool) -> Option<Ending> {
         let ending = self.ending.lock().unwrap_or_else(PoisonError::into_inner).take();
         ending.filter(|ending| !is_told_to_stop || *ending != Ending::Anew)
     }
 
-    /// This process as the other nodes of a list see it.
+    /// This process as it describes itself to the nodes listed in `--peers`.
     pub fn fresh_node(&self) -> FreshNode {
         FreshNode {
             slot: self.slot.clone(),
@@ -223,14 +225,14 @@ impl Shared {
     }
 }
 
-/// A random number from the operating system, for a boot or a cluster id.
+/// A random number from the operating system, for an incarnation id or a cluster id.
 pub fn random_id() -> u128 {
     let mut bytes = [0; 16];
     fill_randomly(&mut bytes);
     u128::from_ne_bytes(bytes)
 }
 
-/// Fills `bytes` with randomness of the operating system.
+/// Fills `bytes` with random bytes from the operating system.
 pub fn fill_randomly(bytes: &mut [u8]) {
     let from_file =
         |bytes: &mut [u8]| File::open("/dev/urandom").and_then(|mut file| file.read_exact(bytes));

@@ -146,7 +146,7 @@ pub struct ClientCounters {
     pub connected: AtomicUsize,
     /// Clients with at least one subscription.
     pub subscribed: AtomicUsize,
-    /// Waiting clients (BLPOP and its kin).
+    /// Clients that are blocked in BLPOP and similar commands.
     pub blocked: AtomicUsize,
     /// Clients with CLIENT TRACKING on.
     pub tracking: AtomicUsize,
@@ -157,14 +157,14 @@ pub struct ClientCounters {
     pub output_bytes: AtomicU64,
     pub output_limit_closed: AtomicU64,
     pub query_limit_closed: AtomicU64,
-    /// Clients closed because all together held too much.
+    /// Clients disconnected by `maxmemory-clients`.
     pub evicted: AtomicU64,
-    /// Bytes in the buffers of all clients, as the net roles have last summed them up.
+    /// The total bytes in client buffers, as last measured.
     pub buffer_bytes: AtomicU64,
 }
 
 impl ClientCounters {
-    /// Resets all counters but the present numbers of clients.
+    /// Resets the cumulative counters, and keeps the gauges.
     pub fn reset(&self) {
         let Self {
             connected: _,

@@ -1,5 +1,4 @@
-//! The parts of user management that belong to one node: the users of its configuration, and its
-//! log of what its clients were denied.
+//! The node-local parts of access control: the users from the configuration, and the ACL log.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -13,7 +12,7 @@ use crate::numbers::Millis;
 
 use crate::config::acl_file::UserLines;
 
-/// Equal denials that are no further apart than this share one entry.
+/// Identical denials within this interval share one entry.
 const ENTRY_AGE_MAX_MS: Millis = 60_000;
 
 /// The users of the configuration, and this node's log and counters of denials.
@@ -41,13 +40,13 @@ impl OwnUsers {
         Self { lines, file, ..Self::default() }
     }
 
-    /// The users that this node brings to a cluster that has none yet.
+    /// The users that this node proposes to a cluster that has none yet.
     pub fn seed(&self, requirepass: &str, all_channels: bool) -> Seed {
         Seed { requirepass: raw::bytes(requirepass), all_channels, users: self.lines.clone() }
     }
 }
 
-/// The denials to clients of this node, the latest first.
+/// The denied commands and logins of this node's clients, newest first.
 #[derive(Default)]
 pub struct AclLog(Mutex<Log>);
 
@@ -68,8 +67,8 @@ struct Entry {
 }
 
 impl AclLog {
-    /// Adds `count` equal denials. `now_ms` is since the Unix epoch. Beyond `len_max` entries the
-    /// oldest are removed.
+    /// Records `count` identical denials at the Unix time `now_ms`, keeping the newest `len_max`
+    /// entries.
     pub fn note(
         &self,
         denied: Denied,
@@ -114,7 +113,7 @@ impl AclLog {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Log> {
-        // Each change is complete, so the log is sound even if a thread died holding the lock.
+        // No update can stop halfway, so a poisoned lock still guards a valid log.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

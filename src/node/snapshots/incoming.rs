@@ -1,8 +1,8 @@
 //! The snapshot that this node is receiving, if any.
 //!
-//! This module keeps its identity, and how much of it has arrived and been read. Apply reads the
-//! chunks. The raft role passes them on and acknowledges them. At the end, consensus decides
-//! whether the state that apply has built replaces the present one.
+//! This module tracks which snapshot it is, and how much of it has arrived and been read. The raft
+//! role forwards the chunks to the apply role and acknowledges them. At the end, consensus decides
+//! whether the state that the apply role has built replaces the current one.
 
 use crate::net::frame::{SnapshotBody, SnapshotMessage};
 use crate::numbers::{Index, MemberId};
@@ -16,10 +16,9 @@ pub use crate::node::compat::incoming::Incoming;
 #[derive(Default)]
 pub struct IncomingSnapshot {
     receiving: Option<Receiving>,
-    /// The number of the newest transfer. Apply uses it to tell chunks of different transfers
-    /// apart.
+    /// The number of the newest transfer, by which the apply role tells transfers apart.
     number: u64,
-    /// Who began the newest transfer, until one has ended with a whole snapshot.
+    /// The sender of the newest transfer; cleared when a snapshot has arrived completely.
     begun_by: Option<MemberId>,
     pub received: u64,
     /// Last index and size of the newest snapshot that was read to its end.
@@ -38,11 +37,11 @@ struct Receiving {
 /// What to do with a chunk that has arrived.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Arrived {
-    /// It begins a snapshot, again if its sender has given up the one before.
+    /// It starts a snapshot. `is_again` is set if its sender has aborted the previous one.
     First { transfer: u64, is_again: bool },
-    /// Apply must read it.
+    /// Forward it to the apply role.
     Next { transfer: u64, payload: Payload },
-    /// Drop it: it belongs to a snapshot that was given up.
+    /// Drop it: it belongs to an aborted snapshot.
     Stray,
 }
 
@@ -83,14 +82,15 @@ impl IncomingSnapshot {
         Ok(Arrived::Next { transfer: self.number, payload })
     }
 
-    /// Notes that apply has read one more chunk; returns the acknowledgement for the sender.
+    /// Records that the apply role has read one more chunk; returns the acknowledgement for the
+    /// sender.
     pub fn read(&mut self, transfer: u64, to_from: MemberId) -> Option<SnapshotMessage> {
         let receiving = self.receiving.as_mut().filter(|_| transfer == self.number)?;
         receiving.read += 1;
         self.acknowledgement(to_from)
     }
 
-    /// The message that tells the sender how much is read. `me` is this node.
+    /// The acknowledgement of all chunks read so far. `me` is this node.
     pub fn acknowledgement(&self, me: MemberId) -> Option<SnapshotMessage> {
         let receiving = self.receiving.as_ref()?;
         Some(SnapshotMessage {
@@ -112,8 +112,8 @@ impl IncomingSnapshot {
         Some((from, state))
     }
 
-    /// Ends a transfer whose snapshot is no longer needed, because this node knows all its entries
-    /// to be committed. Returns the sender and the last index of the snapshot.
+    /// Ends a transfer that has become unnecessary, because this node's commit index has reached
+    /// the snapshot's last index. Returns the sender and that index.
     pub fn take_overtaken(&mut self, commit_index: Index) -> Option<(MemberId, Index)> {
         let overtaken = self.receiving.take_if(|it| it.state.last_index <= commit_index)?;
         Some((overtaken.from, overtaken.state.last_index))

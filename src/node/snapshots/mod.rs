@@ -1,5 +1,5 @@
-//! The transfer of snapshots between nodes: those that a leader sends, and the one that this node
-//! receives. Their content is defined in [`crate::snapshot`].
+//! Snapshot transfer between nodes, on the sending and on the receiving side. [`crate::snapshot`]
+//! defines the format.
 
 pub mod incoming;
 pub mod outgoing;

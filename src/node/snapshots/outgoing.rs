@@ -1,23 +1,21 @@
-//! Snapshots that this node, as leader, sends to members which need entries that are gone from its
-//! log.
+//! The snapshots that the leader sends to members that need entries it has already compacted.
 //!
-//! This module keeps the members that need a snapshot, the progress of those that are being sent
-//! one, and the part of the log that they need afterwards. It neither sends messages nor makes
-//! snapshots: [`OutgoingSnapshots::next_order`] returns the next order to apply, and
-//! [`OutgoingSnapshots::next_message`] the next message.
+//! This module tracks which members need a snapshot, the progress of each transfer, and the log
+//! entries that the receivers will need afterwards. It does no I/O:
+//! [`OutgoingSnapshots::next_order`] returns the next instruction for the apply role, and
+//! [`OutgoingSnapshots::next_message`] the next message to send.
 //!
 //! # A round
-//! One snapshot is made at a time. It serves the members that are ready when it begins; others wait
-//! for the next one. Apply begins it and reports its last entry. First comes the chunk of consensus
-//! for that entry, then the chunks of the engine as they are made. Each chunk goes to every
-//! receiver, and is dropped when all have read it. Apply makes at most [`SNAPSHOT_WINDOW_BYTES`]
-//! more than the slowest receiver has read, so no node holds more than that.
+//! One snapshot is built at a time, in a *round* that serves all members that are ready when it
+//! starts; others wait for the next round. The apply role starts it and reports its last index. The
+//! first chunk holds the consensus state at that index, and the engine's chunks follow as they are
+//! built. A chunk is dropped once every receiver has read it. The apply role stays at most
+//! [`SNAPSHOT_WINDOW_BYTES`] ahead of the slowest receiver, which bounds the memory on both sides.
 //!
-//! A receiver leaves the round if its link breaks, or if it reads nothing of what it was sent for
-//! [`SNAPSHOT_STALL_MS`]. The round ends with its last receiver. Apply gives a round up when it has
-//! to hold too many former values for it. A new one begins after a pause, which grows with each
-//! round in a row that is given up, as does what apply may hold. So clients that change much cannot
-//! keep members from joining.
+//! A receiver is dropped from the round if its link breaks or if it stalls for
+//! [`SNAPSHOT_STALL_MS`], and the round ends with its last receiver. The apply role aborts a round
+//! that exceeds the copy-on-write limit. Each consecutive abort raises both the backoff before the
+//! next round and that limit, so heavy writes cannot keep members from joining.
 
 use std::collections::VecDeque;
 
@@ -43,14 +41,13 @@ pub struct OutgoingSnapshots {
     round: Option<Round>,
     /// The number of the newest round.
     number: u64,
-    /// How many rounds apply has given up since a member has last read a whole snapshot.
+    /// How many rounds were aborted since a member last read a complete snapshot.
     given_up: u32,
     /// No round begins before this.
     next_round_ms: Millis,
-    /// Orders for apply, each with the number of its round.
+    /// Instructions for the apply role, each with the number of its round.
     orders: VecDeque<(u64, MakingOrder)>,
-    /// Members that have read their snapshot and whose log is still far from the end of the
-    /// leader's.
+    /// Members that have read their snapshot but are still far behind the leader's log.
     catching_up: Vec<CatchingUp>,
     pub created: u64,
     pub newest: Option<Newest>,
@@ -61,12 +58,12 @@ pub struct OutgoingSnapshots {
 pub struct Newest {
     pub last_index: Index,
     pub bytes: u64,
-    /// Time from its begin until a member had read it.
+    /// The time from the start of the snapshot until a member had read it.
     pub made_in_ms: Millis,
 }
 
 enum Round {
-    /// Apply has not reported the last entry yet. These members are to receive the snapshot.
+    /// The apply role has not reported the last index yet. These members will receive the snapshot.
     Beginning(Vec<MemberId>),
     Sending(Sending),
 }
@@ -80,9 +77,9 @@ struct Sending {
     /// The size of all chunks made.
     made_bytes: u64,
     is_complete: bool,
-    /// The limit, in bytes, for the chunks of apply.
+    /// How many bytes of chunks the apply role may build in total.
     granted: u64,
-    /// The size of the chunk of consensus, which apply does not make.
+    /// The size of the consensus chunk, which the apply role does not build.
     head_bytes: u64,
     estimated_bytes: usize,
     receivers: Vec<Receiver>,
@@ -95,7 +92,7 @@ struct Receiver {
     sent_bytes: u64,
     read: u64,
     read_bytes: u64,
-    /// When it last read a chunk, or got one after it had read all earlier ones.
+    /// When it last read a chunk, or was sent one while it had none outstanding.
     progress_ms: Millis,
 }
 
@@ -105,12 +102,12 @@ struct CatchingUp {
     snapshot_bytes: usize,
 }
 
-/// The part of the log that must stay for members that are receiving a snapshot or catching up.
+/// The log entries to retain for members that are receiving a snapshot or catching up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pin {
-    /// Entries after this one must stay.
+    /// Entries after this index must be retained.
     pub after: Index,
-    /// The size of the largest snapshot among theirs.
+    /// The size of the largest of these members' snapshots.
     pub snapshot_bytes: usize,
 }
 
@@ -121,7 +118,7 @@ impl OutgoingSnapshots {
         self.wanted.push(peer);
     }
 
-    /// Ends everything that is under way for `peer`.
+    /// Cancels everything that is pending for `peer`.
     pub fn forget(&mut self, peer: MemberId) {
         self.wanted.retain(|wanted| *wanted != peer);
         self.catching_up.retain(|catching_up| catching_up.peer != peer);
@@ -133,7 +130,7 @@ impl OutgoingSnapshots {
         self.end_if_without_receivers();
     }
 
-    /// Ends everything, because this node no longer leads.
+    /// Cancels everything, because this node is no longer the leader.
     pub fn forget_all(&mut self) {
         self.wanted.clear();
         self.catching_up.clear();
@@ -141,25 +138,26 @@ impl OutgoingSnapshots {
         self.end_round();
     }
 
-    /// Whether a snapshot is being made or sent.
+    /// Whether a snapshot is being built or sent.
     pub fn is_busy(&self) -> bool {
         self.round.is_some()
     }
 
-    /// Whether members still need the log because of their snapshot.
+    /// Whether log entries are still retained for a snapshot's receivers.
     pub fn is_waited_for(&self) -> bool {
         self.round.is_some() || !self.catching_up.is_empty()
     }
 
-    /// Whether apply is beginning a snapshot. Until it has, it is unknown where the log must begin.
+    /// Whether the apply role is still starting a snapshot. Until it has, the entries to retain are
+    /// unknown.
     pub fn is_beginning(&self) -> bool {
         matches!(self.round, Some(Round::Beginning(_)))
     }
 
     /// Begins a round if there is none and a member is ready for it.
     ///
-    /// `is_there` tells whether a member is connected and was heard lately. No snapshot is made for
-    /// a member that cannot receive it.
+    /// `is_there` says whether a member is connected and has responded recently. No snapshot is
+    /// built for a member that cannot receive it.
     pub fn begin_if_wanted(
         &mut self,
         raft: &Raft,
@@ -178,7 +176,7 @@ impl OutgoingSnapshots {
         self.wanted = others;
         let ready: Vec<MemberId> = ready;
         if !ready.is_empty() {
-            // Nobody wanted one for long after the last was given up: much may have changed.
+            // The last abort was long ago, and the load may have changed, so reset the backoff.
             if now_ms >= self.next_round_ms + SNAPSHOT_PAUSE_MS_MAX {
                 self.given_up = 0;
             }
@@ -188,7 +186,7 @@ impl OutgoingSnapshots {
         }
     }
 
-    /// The next order to apply, and the number of its round.
+    /// The next instruction for the apply role, and the number of its round.
     pub fn next_order(&mut self) -> Option<(u64, MakingOrder)> {
         if let Some(Round::Sending(sending)) = &mut self.round
             && let Some(bytes) = sending.grant()
@@ -203,8 +201,8 @@ impl OutgoingSnapshots {
         number == self.number && self.round.is_some()
     }
 
-    /// Handles the begin of a snapshot by apply. `state` is the part of consensus; `None` if this
-    /// node no longer leads or its log no longer reaches back that far.
+    /// Handles the apply role's report that a snapshot has started. `state` is the consensus state
+    /// at its last index; `None` if this node no longer leads or has compacted that entry.
     pub fn begun(&mut self, number: u64, state: Option<SnapshotState>, now_ms: Millis) {
         if !self.is_current(number) {
             return;
@@ -218,7 +216,7 @@ impl OutgoingSnapshots {
         let last_index = state.last_index;
         if self.given_up == 0 {
             for peer in &peers {
-                log::info!("sending member {peer} a snapshot up to {last_index}");
+                log::info!("sending member {peer} a snapshot at index {last_index}");
             }
         }
         self.created += 1;
@@ -238,7 +236,7 @@ impl OutgoingSnapshots {
         }));
     }
 
-    /// Adds chunks that apply has made for a round.
+    /// Adds chunks that the apply role has built for a round.
     pub fn made(
         &mut self,
         number: u64,
@@ -256,7 +254,8 @@ impl OutgoingSnapshots {
         sending.is_complete = is_complete;
     }
 
-    /// Ends a round that apply has given up; returns the members that have part of it.
+    /// Ends a round that the apply role has aborted; returns the members that have received part of
+    /// it.
     pub fn give_up(&mut self, number: u64, now_ms: Millis) -> Vec<MemberId> {
         if !self.is_current(number) {
             return Vec::new();
@@ -341,8 +340,7 @@ impl OutgoingSnapshots {
         stalled
     }
 
-    /// The part of the log that must stay. Members whose log reaches beyond `near_end` need
-    /// nothing.
+    /// The log entries to retain. Members whose log extends past `near_end` count as caught up.
     pub fn pin(&mut self, raft: &Raft, near_end: Index) -> Option<Pin> {
         let after_of = |it: &CatchingUp| match raft.peer_status(it.peer) {
             // It has read the snapshot, and has not reported yet that it is installed.
@@ -367,8 +365,8 @@ impl OutgoingSnapshots {
         })
     }
 
-    /// Ends all transfers, because the log can no longer wait for their receivers: they need newer
-    /// snapshots. Returns the members that are being sent one.
+    /// Cancels all transfers, because the log can no longer be retained for their receivers, which
+    /// now need a newer snapshot. Returns those receivers.
     pub fn take_outrun(&mut self) -> Vec<MemberId> {
         self.catching_up.clear();
         match self.end_round() {
@@ -399,7 +397,7 @@ impl OutgoingSnapshots {
 }
 
 impl Sending {
-    /// The new limit for apply, if it is well above the present one.
+    /// The new grant for the apply role, if it is well above the current one.
     fn grant(&mut self) -> Option<u64> {
         let read = self.receivers.iter().map(|it| it.read_bytes).min()?;
         let bytes = (read + SNAPSHOT_WINDOW_BYTES as u64).saturating_sub(self.head_bytes);
@@ -427,7 +425,7 @@ impl Receiver {
         Self { peer, sent: 0, sent_bytes: 0, read: 0, read_bytes: 0, progress_ms: now_ms }
     }
 
-    /// An empty window takes a chunk of any size.
+    /// An empty window accepts a chunk of any size.
     fn has_room(&self, chunk: &Payload) -> bool {
         let unread = self.sent_bytes - self.read_bytes;
         unread == 0 || unread + chunk.len() as u64 <= SNAPSHOT_WINDOW_BYTES as u64

@@ -157,7 +157,7 @@ fn a_file_from_any_node_has_all_data() {
 fn a_replica_goes_on_after_a_break_and_begins_anew_after_a_gap() {
     let cluster = Cluster::start_many(1, Layout::Split, "");
     let (node, mut client, replica) = (&cluster.nodes[0], cluster.client(0), Server::start());
-    let snapshots = || node.log().matches("a snapshot for the replica").count();
+    let snapshots = || node.log().matches("a snapshot for replica").count();
     run(&mut client, &["ACL SETUSER copy on >secret +psync +replconf +ping"]);
     assert_eq!(replica.call("CONFIG SET masteruser copy masterauth secret"), Value::ok());
     replica.follow(node.port);

@@ -9,8 +9,8 @@ fn value(key: &str, ttl_ms: u64) -> Dumped {
     Dumped { key: key.as_bytes().to_vec(), version, ttl_ms, payload: b"x".to_vec() }
 }
 
-/// A server that sends these replies, one for each request, and then closes. It returns the
-/// requests.
+/// Starts a server that sends these replies, one per request, and then closes the connection. Its
+/// thread returns the requests.
 fn target(replies: &'static [&'static str]) -> (Target, JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port().to_string();

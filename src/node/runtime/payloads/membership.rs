@@ -3,7 +3,7 @@
 use crate::numbers::{Boot, MemberId};
 use crate::raft::{LogId, Witness};
 
-/// The goals that a client can wait for.
+/// The conditions that RAFT.WAIT_READY can wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ready {
     /// The node serves its clients.
@@ -12,14 +12,15 @@ pub enum Ready {
     Roll,
 }
 
-/// The leader's answer to a member that is told to stop.
+/// The leader's answer to a member that wants to shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permission {
-    /// The member may end: the cluster goes on without it, or waiting would not help.
+    /// The member may exit: the cluster keeps its quorum, or waiting would not help.
     Go,
-    /// The member must leave the cluster, which then goes on: no missing voter could still return.
+    /// The member must leave the cluster so that the others keep a quorum. None of the missing
+    /// voters can return.
     Leave,
-    /// The member must wait: too few of the others hold the data, and more will.
+    /// The member must wait until enough of the others hold the data.
     Wait,
 }
 
@@ -36,7 +37,7 @@ impl Permission {
     }
 }
 
-/// The standing of a node in its cluster when it is told to stop.
+/// A node's view of its cluster, on which it bases a graceful shutdown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
     pub id: MemberId,
@@ -49,21 +50,21 @@ pub struct Standing {
     pub others: Vec<String>,
     /// Other voters to which this node has no link.
     pub missing: Vec<MemberId>,
-    /// Whether the other voters to which it has links are a quorum. It can tell no more by itself.
+    /// The other voters that it is connected to form a quorum. Without the leader, that is all it
+    /// can know.
     pub is_dispensable: bool,
-    /// Whether enough voters may live, although it hears no leader: they can be suspended.
+    /// There is no leader, but enough voters may merely be suspended for one to be elected later.
     pub may_have_leader_again: bool,
 }
 
-/// The answers at the address of each voter, in two rounds.
+/// What answered at each voter's address, in two rounds of probing.
 #[derive(Debug)]
 pub struct Testimony {
     pub before: Vec<(MemberId, Witness)>,
     pub after: Vec<(MemberId, Witness)>,
-    /// A voter that has gone on in a cluster without this node.
+    /// A voter that has already recovered the cluster without this node.
     pub gone_on: Option<MemberId>,
-    /// For the raft role to answer which survivors must give way, if nothing else stands against
-    /// it.
+    /// Where the raft role sends its verdict, if it decides to recover.
     pub verdict: flume::Sender<Verdict>,
 }
 
@@ -73,12 +74,12 @@ pub struct Verdict {
     pub survivors: Vec<MemberId>,
 }
 
-/// Progress of the search, for the raft role.
+/// Progress of the liveness probe, for the raft role.
 #[derive(Debug)]
 pub enum News {
     Heard(Testimony),
-    /// All survivors have given way to this node, with this end of its log.
+    /// All other survivors have yielded to this node, whose log ends here.
     Clear(LogId),
-    /// The search has ended without proof.
+    /// The probe could not confirm that the lost voters are dead.
     Ended,
 }

@@ -4,33 +4,34 @@ use crate::engine::batch::Batch;
 use crate::engine::rdb::FieldDeadlines;
 use crate::shared_bytes::SharedBytes;
 
-/// The wishes and abilities that a client has stated by REPLCONF, SYNC and PSYNC.
+/// The options and capabilities that a replica has sent with REPLCONF, SYNC and PSYNC.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
     /// The address at which the replica serves, for INFO and the log.
     pub host: String,
     pub port: u16,
-    /// The client takes a snapshot that ends with a mark. Others need its length first.
+    /// The replica accepts a snapshot that ends with an EOF mark (`capa eof`). Others need its
+    /// length first.
     pub takes_mark: bool,
     pub field_deadlines: FieldDeadlines,
     pub only_snapshot: bool,
     pub only_functions: bool,
-    /// The arguments of PSYNC: the id of a stream, and the number of the next byte, from 1.
+    /// The arguments of PSYNC: the replication id, and the 1-based offset of the next byte.
     pub position: Option<(Vec<u8>, i64)>,
 }
 
-/// Messages of a net role to apply about one client.
+/// Messages from a net role to the apply role about one replica.
 #[derive(Debug)]
 pub enum FromReplica {
     Asks(Box<Request>),
-    /// The kernel has taken this many more bytes.
+    /// This many more bytes have been written to the socket.
     Drained(usize),
     /// REPLCONF ACK
     Reached(u64),
     Closed,
 }
 
-/// Messages of apply to a net role about one client.
+/// Messages from the apply role to a net role about one replica.
 #[derive(Debug)]
 pub enum ToReplica {
     Send(SharedBytes),
@@ -39,14 +40,15 @@ pub enum ToReplica {
     Close,
 }
 
-/// The outcome of sending: keys and versions that the target has taken, and why others are missing.
+/// The outcome of MIGRATE: the keys that the target has accepted, with their versions, and the
+/// first error.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Sent {
     pub taken: Vec<(Vec<u8>, Vec<u8>)>,
     pub failure: Option<SendError>,
 }
 
-/// With Redis's texts.
+/// The errors of MIGRATE, with Redis's texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
     #[error("IOERR error or timeout connecting to the client")]
@@ -59,7 +61,7 @@ pub enum SendError {
     Refused(String),
 }
 
-/// Commands that a net role puts into the log. Each is a whole unit.
+/// Imported commands for a net role to propose. Each is a complete unit.
 pub struct Units {
     pub batch: Batch,
     pub count: u32,

@@ -99,7 +99,7 @@ fn granted(outgoing: &mut OutgoingSnapshots) -> Vec<u64> {
     orders(outgoing).into_iter().map(bytes).collect()
 }
 
-/// A round that has begun for all learners, and the size of the chunk of consensus.
+/// Starts a round for all learners; also returns the size of the consensus chunk.
 fn sending(raft: &Raft) -> (OutgoingSnapshots, u64) {
     let mut outgoing = OutgoingSnapshots::default();
     learners_of(raft).into_iter().for_each(|peer| outgoing.want(peer));
@@ -166,7 +166,7 @@ fn no_more_is_sent_than_the_window_until_it_is_read() {
     let raft = leader_with_a_learner_behind();
     let (peer, last_index) = (learner_of(&raft), raft.commit_index());
     let (mut outgoing, _) = sending(&raft);
-    // Apply writes a large value whole, even beyond its limit.
+    // The apply role writes a large value in one piece, even beyond its grant.
     outgoing.made(1, chunks(9, CHUNK), 0, true);
     assert_eq!(sent_to(&mut outgoing, peer), [0, 1, 2, 3]);
     outgoing.on_read(peer, last_index, 3, 1);
@@ -268,7 +268,7 @@ fn a_broken_link_ends_one_transfer_and_the_round_with_the_last() {
     outgoing.forget(second);
     assert_eq!(orders(&mut outgoing), [(1, MakingOrder::End)]);
     assert!(!outgoing.is_busy());
-    // Chunks that apply had made by then come too late, even if another round has begun.
+    // Chunks that were built before the abort are ignored, even if another round has started.
     outgoing.want(first);
     outgoing.begin_if_wanted(&raft, 0, |_| true);
     outgoing.made(1, chunks(1, 10), 0, true);
@@ -306,7 +306,7 @@ fn what_apply_gives_up_ends_for_all_and_leaves_nothing_to_order() {
     assert_eq!(orders(&mut outgoing), []);
 }
 
-/// The pauses grow, until nobody has wanted a snapshot for a while.
+/// The backoff grows, and resets once no snapshot has been requested for a while.
 #[test]
 fn a_round_that_was_given_up_is_repeated_after_longer_and_longer_pauses() {
     let raft = leader_with_a_learner_behind();
@@ -384,7 +384,7 @@ fn a_lost_leadership_ends_the_round_at_every_stage() {
     outgoing.forget_all();
     assert_eq!(sent(&mut outgoing), []);
     assert_eq!(orders(&mut outgoing), [(1, MakingOrder::End)]);
-    // It ended before apply had reported the last entry.
+    // The round ended before the apply role had reported the last index.
     let mut outgoing = OutgoingSnapshots::default();
     outgoing.want(learner_of(&raft));
     outgoing.begin_if_wanted(&raft, 0, |_| true);

@@ -1,8 +1,8 @@
-//! Forms of commands that a source sends its replicas, and that clients may not send here.
+//! Rewrites commands that a source replicates in a form that Mayfly does not accept from clients.
 
 use crate::engine::number::parse_integer;
 
-/// The arguments of the command `name` in a form that does the same here; `None` if they stay.
+/// Returns equivalent arguments that Mayfly accepts; `None` if no rewrite is needed.
 pub fn rewritten<'a>(name: &str, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
     match name {
         "xadd" | "xtrim" => without_limit(arguments),
@@ -12,7 +12,8 @@ pub fn rewritten<'a>(name: &str, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>
     }
 }
 
-/// A source turns `~` into the exact bound that it has reached, and leaves LIMIT standing.
+/// A source replaces `~` with the exact bound that it trimmed to, but keeps LIMIT, which is invalid
+/// without `~`.
 fn without_limit<'a>(arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
     let mut at = 1;
     loop {
@@ -29,7 +30,7 @@ fn without_limit<'a>(arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
     }
 }
 
-/// Redis 8 takes options behind the fields, each of which is `width` words.
+/// Redis 8 accepts options after the fields. Each field takes `width` arguments.
 fn with_fields_last<'a>(arguments: &[&'a [u8]], width: usize) -> Option<Vec<&'a [u8]>> {
     let at = 1 + arguments.iter().skip(1).position(|word| word.eq_ignore_ascii_case(b"FIELDS"))?;
     let count = usize::try_from(parse_integer(arguments.get(at + 1)?)?).ok()?;
@@ -54,7 +55,7 @@ fn options_are_rewritten_and_data_that_look_like_them_are_not() {
         ("hsetex", "h FIELDS 9223372036854775807 f v", None),
         ("hpexpireat", "h 7 FIELDS 1 f XX", Some("h 7 XX FIELDS 1 f")),
     ] {
-        let words = |line: &'static str| line.split(' ').map(str::as_bytes).collect::<Vec<_>>();
-        assert_eq!(rewritten(name, &words(line)), expected.map(words), "{name} {line}");
+        let arguments = |line: &'static str| line.split(' ').map(str::as_bytes).collect::<Vec<_>>();
+        assert_eq!(rewritten(name, &arguments(line)), expected.map(arguments), "{name} {line}");
     }
 }
