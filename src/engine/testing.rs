@@ -1,4 +1,4 @@
-//! For tests of command families: runs command lines against an engine and compares replies.
+//! Test helpers that run commands against an engine and check the replies.
 
 use std::ops::ControlFlow;
 
@@ -10,7 +10,7 @@ use super::random::Random;
 use super::reply::{Protocol, Reply, ReplyBound};
 use crate::level::Level;
 
-/// The clock of a fresh test engine: any time at all.
+/// The initial clock of a test engine. The value is arbitrary.
 pub const START_MS: u64 = 1_700_000_000_000;
 
 /// An empty engine at its first entry.
@@ -21,12 +21,12 @@ pub fn engine() -> Engine {
     engine
 }
 
-/// Runs a command of which each word is given, in database 0, and returns its reply.
+/// Runs a command, given as separate arguments, in database 0 and returns its reply.
 pub fn run_words(engine: &mut Engine, protocol: Protocol, words: &[&[u8]]) -> Vec<u8> {
     run_words_in(engine, 0, protocol, words)
 }
 
-/// [`run_words`] in a database of choice.
+/// Like [`run_words`], in the given database.
 pub fn run_words_in(
     engine: &mut Engine,
     database: u8,
@@ -41,8 +41,8 @@ pub fn run_words_in(
     reply.buffer
 }
 
-/// Runs a command line. Words are separated by spaces; one in double quotes may hold spaces and the
-/// escapes `\r \n \t \0 \" \\ \xHH`.
+/// Runs a command line. Arguments are separated by spaces. A double-quoted argument may contain
+/// spaces and the escapes `\r \n \t \0 \" \\ \xHH`.
 pub fn run_line(engine: &mut Engine, protocol: Protocol, line: &str) -> Vec<u8> {
     let words = words(line);
     let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
@@ -106,7 +106,8 @@ pub fn exec(engine: &mut Engine, lines: &[&str]) -> String {
     run_batch(engine, &transaction(&commands), ReplyBound::None)
 }
 
-/// Ends the walk of the keyspace, and returns database, key and digest of its entries, sorted.
+/// Runs the snapshot iterator to completion, and returns the database, key and digest of each
+/// entry, sorted.
 pub fn walked(engine: &mut Engine) -> Vec<(u8, Vec<u8>, u128)> {
     let mut walked = Vec::new();
     let mut visit = |database, entry: &Entry| {
@@ -118,14 +119,14 @@ pub fn walked(engine: &mut Engine) -> Vec<(u8, Vec<u8>, u128)> {
     walked
 }
 
-/// Moves the clock of the engine with a new log entry.
+/// Advances the engine's clock with a new log entry.
 pub fn advance(engine: &mut Engine, millis: u64) {
     let at_ms = engine.keyspace.clock_ms() + millis;
     let index = engine.keyspace.entry_index() + 1;
     engine.begin_entry(index, at_ms);
 }
 
-/// The words of a command line, as [`run_line`] takes it.
+/// Splits a command line into arguments, as [`run_line`] does.
 pub fn words(line: &str) -> Vec<Vec<u8>> {
     let mut words = Vec::new();
     let mut bytes = line.bytes().peekable();

@@ -1,16 +1,17 @@
-//! Rules in, rules out; the commands that they allow; and that a printed user reads back the same.
+//! Tests of parsing and printing rules, the commands that they allow, and round trips of printed
+//! users.
 
 use proptest::prelude::*;
 
 use super::{Acl, DEFAULT_USER, Denial, Seed, User, parse_line};
 use crate::engine::command::lookup;
 
-/// The words of a line; a part in parentheses is one word.
+/// Splits a line into arguments. A parenthesized part is one argument.
 fn words(line: &str) -> Vec<&[u8]> {
     line.split(' ').filter(|word| !word.is_empty()).map(str::as_bytes).collect()
 }
 
-/// The text of ACL LIST behind the flags of a fresh user with these rules, or the error.
+/// The ACL LIST text after the flags for a new user with these rules, or the error.
 fn set(rules: &str) -> String {
     let mut acl = Acl::default();
     match acl.set_user(b"u", &words(rules)) {
@@ -25,7 +26,7 @@ fn set(rules: &str) -> String {
     }
 }
 
-/// A look at all others for each of them would take minutes.
+/// A quadratic implementation would take minutes.
 #[test]
 fn users_may_have_as_many_rules_as_fit_into_a_request() {
     const COUNT: usize = 100_000;
@@ -80,7 +81,7 @@ fn rules_on_commands_are_kept_in_order_without_those_that_others_replace() {
     }
 }
 
-/// The results of redis-server for these rules.
+/// The expected results come from redis-server.
 #[test]
 fn keys_channels_passwords_and_selectors_are_those_of_redis() {
     let cases = [
@@ -130,7 +131,7 @@ fn keys_channels_passwords_and_selectors_are_those_of_redis() {
     }
 }
 
-/// The errors of redis-server for these rules.
+/// The expected errors come from redis-server.
 #[test]
 fn mistakes_are_told_in_the_words_of_redis_and_change_nothing() {
     const UNKNOWN: &str = "Unknown command or category name in ACL";
@@ -249,7 +250,7 @@ fn users_may_do_what_one_of_their_selectors_allows() {
         ("+select|1", "select 0", "select"),
         ("+select|1 -@connection", "select 1", "select"),
         ("+GET|K allkeys", "get k", "ok"),
-        // No user is kept from authenticating as another one.
+        // Every user may authenticate as another user.
         ("", "auth a b", "ok"),
         ("", "hello", "ok"),
         ("", "reset", "ok"),
@@ -267,7 +268,7 @@ fn users_may_do_what_one_of_their_selectors_allows() {
         ("+@all &a*", "psubscribe a1", "&a1"),
         ("+@all &a*", "unsubscribe b", "ok"),
         ("+@all", "pubsub channels", "ok"),
-        // Selectors: all of a command has to be allowed by one of them.
+        // Selectors: a single one must allow the whole command.
         ("+get ~a (+set ~b)", "get a", "ok"),
         ("+get ~a (+set ~b)", "set b 1", "ok"),
         ("+get ~a (+set ~b)", "set a 1", "~a"),
@@ -395,7 +396,8 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// A printed user reads back the same, in its permissions and in the meaning of further rules.
+    /// A printed user parses back to one with the same permissions, which reacts to further rules
+    /// in the same way.
     #[test]
     fn a_printed_user_reads_back_the_same(
         rules in prop::collection::vec(any_rule(), 0..14),
@@ -403,7 +405,7 @@ proptest! {
     ) {
         let mut acl = Acl::default();
         for rule in &rules {
-            // Some rules do not go together; then the user stays as it was.
+            // Some rules conflict, in which case the user is unchanged.
             let _ = acl.set_user(b"u", &[rule.as_bytes()]);
         }
         let selector = format!("({})", inner.join(" "));

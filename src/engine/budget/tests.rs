@@ -18,7 +18,8 @@ use crate::numbers::MemberId;
 const OK: &str = "+OK\r\n";
 const SCRIPT_OVER_BUDGET: &str = "-OOM Script was stopped and rolled back";
 
-/// An engine whose only voter has 64 MiB. A command may allocate 14 MiB, a script a third of that.
+/// An engine whose only voter has 64 MiB. A command may allocate 14 MiB, and a script a third of
+/// that.
 fn small() -> Engine {
     let mut engine = engine();
     report(&mut engine, 1, 64, false);

@@ -55,7 +55,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 0..300)
 }
 
-/// Value and deadline, 0 for none, of all keys that were not yet removed.
+/// The value and deadline (0 for none) of each key that has not been removed.
 type Model = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
 
 fn live(model: &Model, clock: u64) -> Model {
@@ -294,7 +294,7 @@ fn random_picks_reach_every_key_of_a_small_database() {
     assert_eq!(picked.len(), 10);
 }
 
-/// Known values: a change of them would change what SCAN cursors mean within a cluster.
+/// Golden values: changing them would change the meaning of SCAN cursors within a cluster.
 #[test]
 fn hashes_do_not_depend_on_the_build() {
     let keyspace = Keyspace::new(42);

@@ -1,4 +1,4 @@
-//! Tests of the events of commands and their order, and of the text of their classes.
+//! Tests of the events that commands raise, their order, and the parsing of event classes.
 
 use super::*;
 use crate::engine::Engine;
@@ -6,8 +6,8 @@ use crate::engine::pubsub::{Change, Subscriber, Topic};
 use crate::engine::reply::Protocol;
 use crate::engine::testing::{self, advance, engine, run_line, run_words_in};
 
-/// Command lines, each with the events that redis-server 7.0.15 has for it, and a `#` where the
-/// state begins anew. Where Redis 7.2 is known to differ, the events are those of 7.2.
+/// Commands, each with the events that redis-server 7.0.15 raises for it. A `#` resets the state.
+/// Where Redis 7.2 is known to differ, the events are those of 7.2.
 const EVENTS: &str = include_str!("tests/events.txt");
 
 fn everything() -> EventClasses {
@@ -23,7 +23,7 @@ fn subscribe(engine: &mut Engine, pattern: &str) {
     });
 }
 
-/// An engine that tells of all events.
+/// An engine with all events enabled.
 fn telling() -> Engine {
     let mut engine = engine();
     engine.keyspace.set_event_classes(everything());
@@ -39,8 +39,8 @@ fn messages(engine: &mut Engine) -> Vec<String> {
     messages.map(|it| format!("{} {}", text(it.channel), text(it.payload))).collect()
 }
 
-/// The events since the last call, each as `event key`, behind the database unless that is 0.
-/// Panics unless each is told on both channels, that of its key first.
+/// The events since the last call as `event key`, prefixed with the database unless it is 0. Panics
+/// unless each was published on both channels, keyspace first.
 #[track_caller]
 fn events(engine: &mut Engine) -> String {
     let messages = messages(engine);
@@ -143,7 +143,7 @@ fn a_write_that_meets_a_due_key_tells_of_its_end_first() {
     assert_eq!(events(&mut engine), "expired k, new k, append k");
 }
 
-/// Redis tells the same, but `expired` only when it comes across the key.
+/// Redis raises the same events, but raises `expired` only when it next finds the key.
 #[test]
 fn a_string_that_ends_in_the_past_tells_of_its_end_at_once() {
     let cases = [

@@ -1,4 +1,4 @@
-//! Tests of subscriptions and of the messages that are gathered for them.
+//! Tests of subscriptions and of the messages queued for them.
 
 use super::*;
 use crate::engine::reply::Protocol;
@@ -12,7 +12,7 @@ fn change(subscriber: Subscriber, topic: Topic, name: &str, subscribes: bool) ->
     Change { subscriber, topic, name: name.into(), subscribes }
 }
 
-/// `(topic, name, payload, receivers)` of all messages that were gathered for a net role.
+/// The `(topic, name, payload, receivers)` of all messages queued for a net role.
 fn taken(subscribers: &mut Subscribers, stream: Stream) -> Vec<(Topic, String, String, Vec<u64>)> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let published = subscribers.take_published(stream).unwrap_or_default();
@@ -59,7 +59,7 @@ fn who_unsubscribes_leaves_nothing_behind() {
     let mut subscribers = Subscribers::default();
     let who = subscriber(1, 4);
     for topic in [Topic::Channel, Topic::Pattern, Topic::Shard] {
-        // Unknown names and second times change nothing.
+        // Unknown names and repeated requests change nothing.
         subscribers.apply(change(who, topic, "a", false));
         subscribers.apply(change(who, topic, "a", true));
         subscribers.apply(change(who, topic, "a", true));

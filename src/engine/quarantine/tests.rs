@@ -7,7 +7,7 @@ use crate::engine::reply::Reply;
 use crate::engine::testing::{check, engine, words};
 use crate::numbers::MemberId;
 
-/// A command, or a transaction of several with `|` between them.
+/// A command, or a transaction of several commands separated by `|`.
 fn batch(line: &str) -> Batch {
     let mut batch = Batch::default();
     for command in line.split('|').map(words) {

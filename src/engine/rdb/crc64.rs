@@ -1,16 +1,16 @@
-//! CRC-64 as Redis has it: the polynomial of Jones, 0xad93d23594c935a9, bits reflected, from 0.
+//! Redis's CRC-64: the Jones polynomial 0xad93d23594c935a9, reflected, with an initial value of 0.
 //!
-//! The crates `crc` and `crc-fast` compute the same. But a file of Redis is read in pieces, mostly
-//! of a few bytes: 10 bytes take 11 ns here and 38 ns with `crc`, and 16 bytes take three times as
-//! long with `crc-fast` as here. Only long pieces are faster with them: 2.3 and 11 GB/s.
+//! The `crc` and `crc-fast` crates compute the same checksum, but are slower on the few-byte pieces
+//! in which an RDB file is mostly read. 10 bytes take 11 ns here and 38 ns with `crc`, and 16 bytes
+//! take three times as long with `crc-fast`. They win only on long inputs, at 2.3 and 11 GB/s.
 
 /// The polynomial with its bits reflected.
 const POLYNOMIAL: u64 = 0x95ac_9329_ac4b_c9b5;
 
-/// How many bytes one step processes: some 1.5 GB/s against 0.4 byte by byte.
+/// Bytes processed per step. This gives about 1.5 GB/s, compared with 0.4 GB/s byte by byte.
 const STEP: usize = 8;
 
-/// `TABLES[i][byte]`: what `byte` becomes when `i` bytes follow it.
+/// `TABLES[i][byte]` is the CRC of `byte` followed by `i` zero bytes.
 static TABLES: [[u64; 256]; STEP] = tables();
 
 const fn tables() -> [[u64; 256]; STEP] {
@@ -43,7 +43,7 @@ pub fn checksum(bytes: &[u8]) -> u64 {
     update(0, bytes)
 }
 
-/// The checksum of data whose checksum is `crc`, with `bytes` behind it.
+/// Extends the checksum `crc` with `bytes`.
 pub fn update(mut crc: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<STEP>();
     for word in words {

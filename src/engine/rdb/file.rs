@@ -1,5 +1,5 @@
-//! Reads a whole snapshot file of Redis or Valkey, as a replica is sent it, piece by piece: the
-//! content is handed on as payloads that RESTORE takes, and never held as a whole.
+//! A streaming reader for Redis and Valkey RDB files, such as the one sent to a replica. It yields
+//! the content as RESTORE payloads and never holds the whole file in memory.
 //!
 //! ```text
 //! "REDIS" and 4 digits, or "VALKEY" and 3: the version
@@ -8,11 +8,10 @@
 //! the opcode of the end, CRC-64 of all before (8)
 //! ```
 //!
-//! Values are not unpacked here. Their bytes are copied as they are, with a footer behind them, and
-//! only interpreted as far as is needed to find the end. A collection of more than [`PART_BYTES`]
-//! is cut into parts, each of which is a payload of its own with the same key. Whatever the bytes,
-//! reading ends with the end of the file or an error, and holds no more than one part, or one
-//! string, or one stream.
+//! Values are not decoded here. They are parsed only far enough to find their end, and copied
+//! verbatim with a footer appended. A collection larger than [`PART_BYTES`] is split into several
+//! payloads with the same key. For any input, reading ends at the end of the file or with an error,
+//! and buffers at most one part, one string or one stream.
 
 mod value;
 
@@ -22,21 +21,22 @@ use super::{
 };
 use crate::numbers::Millis;
 
-/// Bytes after which a part of a collection ends: reading a part delays everything else. Packed
-/// elements may be a few hundred times as large when they are unpacked.
+/// The size at which a collection is split, since loading a part blocks everything else. Compressed
+/// elements can expand a few hundred times.
 pub const PART_BYTES: usize = 256 << 10;
 
-/// Bytes of a string, or of another value that cannot be cut into parts, with its surroundings:
-/// Redis has no longer strings by default.
+/// The size limit for a string or other unsplittable value, including framing. By default, Redis
+/// does not allow longer strings.
 pub const WHOLE_BYTES_MAX: usize = 520 << 20;
 
-/// Bytes of a string that are requested at once: a wrong length then takes no memory.
+/// Strings are read in pieces of this size, so that a corrupt length cannot cause a huge
+/// allocation.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// The first version whose files end with a checksum.
 const VERSION_SUMMED: u16 = 5;
 
-/// The source of the bytes of a file.
+/// The source of a file's bytes.
 pub trait Feed {
     type Error;
 
@@ -52,10 +52,10 @@ impl<F: Feed> Feed for &mut F {
     }
 }
 
-/// Why a file cannot be read. Keys are shown as far as they are text.
+/// Why a file cannot be read. Keys are included to the extent that they are valid text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FileError<E> {
-    /// The bytes did not come.
+    /// Reading from the feed failed.
     #[error(transparent)]
     Feed(E),
     #[error("this is no snapshot of Redis or Valkey")]
@@ -78,37 +78,36 @@ pub enum FileError<E> {
     TooLarge(String),
 }
 
-/// The items of a file, in its order.
+/// An item of an RDB file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
-    /// A name and a value that describe the source.
+    /// A metadata field that describes the source.
     Aux { name: Vec<u8>, value: Vec<u8> },
-    /// The code of a library of functions.
+    /// The code of a function library.
     Library(Vec<u8>),
-    /// A value, or the first or a further part of one.
+    /// A value, or one part of a value.
     Part(Part),
-    /// The end, with a right checksum or none.
+    /// The end of the file. The checksum was correct or absent.
     End,
 }
 
 /// A value, or a part of one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Part {
-    /// The number of the database at the source, which may have more of them.
+    /// The database number on the source, which may have more databases than this cluster.
     pub database: u64,
     pub key: Vec<u8>,
-    /// In the form that RESTORE takes.
+    /// A RESTORE payload.
     pub payload: Vec<u8>,
-    /// This continues the value of the part before.
+    /// Whether this continues the previous part's value.
     pub goes_on: bool,
-    /// When the key expires, since the Unix epoch.
+    /// When the key expires, as Unix time.
     pub deadline_ms: Option<Millis>,
     pub idle_seconds: Option<u64>,
-    /// The counter of the LFU policies.
+    /// The LFU counter.
     pub use_counter: Option<u8>,
 }
 
-/// Opcodes.
 pub(super) mod opcode {
     pub const SLOT_INFO: u8 = 244;
     pub const FUNCTION: u8 = 245;
@@ -121,11 +120,11 @@ pub(super) mod opcode {
     pub const EXPIRE_TIME: u8 = 253;
     pub const SELECT_DB: u8 = 254;
     pub const END: u8 = 255;
-    /// Opcodes are at least this; types of values are below.
+    /// The lowest opcode. Smaller bytes are value types.
     pub const FIRST: u8 = 200;
 }
 
-/// Values that only modules understand.
+/// The value types of modules.
 const MODULE_KINDS: [u8; 2] = [6, 7];
 
 type Result<T, F> = std::result::Result<T, FileError<<F as Feed>::Error>>;
@@ -135,11 +134,11 @@ pub struct FileReader<F> {
     input: Input<F>,
     /// The version of the file.
     version: u16,
-    /// The properties of the next value, without the value itself.
+    /// The metadata collected for the next value.
     next: Part,
-    /// The rest of a value that is cut into parts.
+    /// The remainder of a value that is being split into parts.
     open: Option<value::Open>,
-    /// The head of the file was read, which tells its version.
+    /// Whether the file header, which has the version, has been read.
     is_begun: bool,
 }
 
@@ -154,12 +153,12 @@ impl<F: Feed> FileReader<F> {
         }
     }
 
-    /// The feed. After [`Item::End`] it has given the file and nothing behind it.
+    /// Returns the feed. After [`Item::End`], exactly the file's bytes have been consumed from it.
     pub fn into_feed(self) -> F {
         self.input.feed
     }
 
-    /// The feed, for callers that have to write to it, too.
+    /// The feed, for callers that also need to write to it.
     pub fn feed_mut(&mut self) -> &mut F {
         &mut self.input.feed
     }
@@ -183,7 +182,7 @@ impl<F: Feed> FileReader<F> {
                 }
                 opcode::EXPIRE_TIME_MS => {
                     let at_ms = i64::from_le_bytes(self.input.array()?);
-                    // A time before the epoch is past in any case.
+                    // A time before the epoch has passed anyway.
                     self.next.deadline_ms = Some(at_ms.max(1).unsigned_abs());
                 }
                 opcode::IDLE => self.next.idle_seconds = Some(self.input.length()?),
@@ -219,11 +218,10 @@ impl<F: Feed> FileReader<F> {
         Ok(())
     }
 
-    /// Skips the data that a module keeps beside keys, if there is none: many write that. Else
-    /// fails.
+    /// Skips a module's auxiliary data if it is empty, as it is for many modules. Fails otherwise.
     fn skip_module(&mut self) -> Result<(), F> {
         let id = self.input.length()?;
-        // Its form, and when it is to be read.
+        // The type of the "when" field, and when the data is to be loaded.
         self.input.lengths(2)?;
         match self.input.length()? {
             0 => Ok(()),
@@ -244,7 +242,7 @@ impl<F: Feed> FileReader<F> {
         self.part(false)
     }
 
-    /// The next part of the value that is open.
+    /// Reads the next part of the open value.
     fn part(&mut self, goes_on: bool) -> Result<Part, F> {
         let Self { input, open, next, version, .. } = self;
         let value = open.as_mut().expect("invariant: a value is read");
@@ -255,7 +253,7 @@ impl<F: Feed> FileReader<F> {
             error => error,
         })?;
         let body = input.end_taking();
-        // Clusters of the first level take the value, too, unless its type is newer.
+        // Pick a version that level-1 clusters accept, unless the type requires a newer one.
         let version = match body[0] {
             kind::HASH_DEADLINES => VERSION_VALKEY,
             kind::STREAM_LISTPACKS_4.. => *version,
@@ -276,22 +274,22 @@ impl<F: Feed> FileReader<F> {
         }
         let crc = self.input.crc;
         let stored = u64::from_le_bytes(self.input.array()?);
-        // 0: the source computes no checksum.
+        // 0 means that the source has checksums disabled.
         if stored != 0 && stored != crc { Err(FileError::Checksum) } else { Ok(Item::End) }
     }
 }
 
-/// The name of a module type, 9 characters of 6 bits above 10 bits of version.
+/// Decodes a module type name: nine 6-bit characters above a 10-bit version.
 fn module_name(id: u64) -> String {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     (0..9).map(|at| char::from(LETTERS[(id >> (58 - 6 * at) & 63) as usize])).collect()
 }
 
-/// Takes bytes from a feed, sums them up, and keeps those of a value.
+/// Reads from a feed, updates the checksum, and captures the bytes of the current value.
 struct Input<F> {
     feed: F,
     crc: u64,
-    /// The bytes of the value that is read.
+    /// The bytes of the current value.
     taken: Vec<u8>,
     takes: bool,
 }
@@ -332,7 +330,7 @@ impl<F: Feed> Input<F> {
         (0..count).try_for_each(|_| self.length().map(drop))
     }
 
-    /// Takes `len` bytes, behind those of the value so far.
+    /// Reads `len` bytes and appends them to the current value.
     fn take(&mut self, len: u64) -> Result<(), F> {
         let too_large = || FileError::TooLarge(String::new());
         let mut missing = usize::try_from(len).map_err(|_| too_large())?;
@@ -351,7 +349,7 @@ impl<F: Feed> Input<F> {
         Ok(())
     }
 
-    /// A string of a value.
+    /// Reads a string that is part of a value.
     fn string(&mut self) -> Result<(), F> {
         use super::form::{INT_8, INT_16, INT_32, LZF};
         match self.length_or_form()? {
@@ -368,7 +366,7 @@ impl<F: Feed> Input<F> {
         }
     }
 
-    /// A string that is no part of a value, unpacked.
+    /// Reads and decodes a string that is not part of a value.
     fn text(&mut self) -> Result<Vec<u8>, F> {
         self.taken = Vec::new();
         self.takes = true;

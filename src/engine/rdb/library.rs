@@ -1,15 +1,15 @@
-//! Libraries of functions as FUNCTION DUMP gives them: each an opcode and its code, then the footer
-//! of every payload.
+//! The FUNCTION DUMP payload: an opcode and the code for each library, followed by the usual
+//! footer.
 
 use super::read::Input;
 use super::write::Writer;
 use super::{Bytes, RdbError, Result, VERSION, body_of, close};
 use crate::limits::LIBRARIES_MAX;
 
-/// The opcode before the code of a library.
+/// The opcode that precedes a library's code.
 const FUNCTION: u8 = 245;
 
-/// The payload with the code of these libraries.
+/// Builds a payload from the code of these libraries.
 pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut writer = Writer::default();
     for code in codes {
@@ -19,12 +19,12 @@ pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     close(writer.into_bytes(), VERSION)
 }
 
-/// The code of each library in a payload of [`dump_libraries`], here or in Redis.
+/// Extracts each library's code from a payload made by [`dump_libraries`] or by Redis.
 pub fn load_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>> {
     load_libraries_within(payload, usize::MAX)
 }
 
-/// The same within `room` bytes of memory.
+/// Like [`load_libraries`], but limited to `room` bytes of memory.
 pub fn load_libraries_within(payload: &[u8], room: usize) -> Result<Vec<Vec<u8>>> {
     let mut input = Input::within(body_of(payload)?.0, room);
     let mut codes = Vec::new();
@@ -41,7 +41,7 @@ pub fn load_libraries_within(payload: &[u8], room: usize) -> Result<Vec<Vec<u8>>
 mod tests {
     use super::*;
 
-    /// The payload of redis-server 7.0 for one library.
+    /// A payload with one library, from redis-server 7.0.
     const OF_REDIS: &[u8] = b"\xf58#!lua name=d\nredis.register_function('d',function() end)\n\
         \x00)\x81\xe8\xfdF\xb6?\xda";
 

@@ -1,16 +1,16 @@
-//! Values in the form that DUMP gives and RESTORE takes: that of Redis's snapshot files, one value
-//! at a time. Knows neither keys nor RESP.
+//! The RDB serialization of single values, as used by DUMP and RESTORE. This module knows nothing
+//! about keys or RESP.
 //!
 //! ```text
 //! type (1 byte), value, version of the format (2), CRC-64 of all before (8)
 //! ```
 //!
-//! Values are written in the plain forms, which every Redis since 7.0 reads and packs by its own
-//! settings. They are read in the packed forms, too, of any Redis since 2.6. Zipmaps, modules, and
-//! forms that only release candidates wrote are refused as a whole. [`file`] takes whole files
-//! apart into such values. Numbers are little-endian unless told otherwise. Whatever the bytes,
-//! reading ends with a value or an error, and takes no more memory than the bytes and their
-//! unpacked form need.
+//! Values are written in the plain encodings, which Redis 7.0 and later can read and then compact
+//! according to their own settings. The reader also accepts the compact encodings of any Redis
+//! since 2.6. It rejects zipmaps, module types, and encodings that only release candidates wrote.
+//! [`file`] splits whole RDB files into such values. Numbers are little-endian unless noted
+//! otherwise. For any input, reading ends with a value or an error, and uses no more memory than
+//! the input and its decoded form need.
 
 mod crc64;
 pub mod file;
@@ -30,38 +30,36 @@ use std::borrow::Cow;
 use super::value::Value;
 use crate::level::{Feature, Level};
 
-/// The version that is written: that of Redis 7.0, which would refuse a newer one.
+/// The RDB version that we write. This is the version of Redis 7.0, which rejects newer ones.
 const VERSION: u16 = 10;
 
-/// The version for a hash with fields that expire: that of Redis 7.4, the first that has them. An
-/// older one refuses it.
+/// The version for a hash with field TTLs, which Redis 7.4 introduced. Older servers reject it.
 const VERSION_EXPIRING: u16 = 12;
 
-/// The version of Redis 8.6, whose streams remember their producers.
+/// The version of Redis 8.6, which added stream producers.
 const VERSION_PRODUCERS: u16 = 13;
 
-/// The newest version that is read: that of Redis 8.8.
+/// The newest version that we read, that of Redis 8.8.
 const VERSION_NEWEST: u16 = 14;
 
-/// The version that Valkey writes from 9.0 on. Its form of hashes with fields that expire is its
-/// own.
+/// The version that Valkey 9.0 writes. It has its own encoding for hashes with field TTLs.
 const VERSION_VALKEY: u16 = 80;
 
-/// The newest version of Valkey that is read. Types that came after 9.0 are refused.
+/// The newest Valkey version that we read. Types added after 9.0 are rejected.
 const VERSION_VALKEY_NEWEST: u16 = 82;
 
-/// Bytes of the version and the checksum.
+/// The size of the version and checksum.
 pub const FOOTER_BYTES: usize = 10;
 
-/// Types of values: the first byte.
+/// Value types, stored in the first byte.
 mod kind {
     pub const STRING: u8 = 0;
     pub const LIST: u8 = 1;
     pub const SET: u8 = 2;
-    /// With scores in decimal digits.
+    /// Scores are decimal strings.
     pub const ZSET: u8 = 3;
     pub const HASH: u8 = 4;
-    /// With scores of 8 bytes.
+    /// Scores are 8-byte doubles.
     pub const ZSET_2: u8 = 5;
     pub const LIST_ZIPLIST: u8 = 10;
     pub const SET_INTSET: u8 = 11;
@@ -75,36 +73,37 @@ mod kind {
     pub const STREAM_LISTPACKS_2: u8 = 19;
     pub const SET_LISTPACK: u8 = 20;
     pub const STREAM_LISTPACKS_3: u8 = 21;
-    /// Valkey's, with a deadline behind each value (8), -1 for none. In release candidates of Redis
-    /// the number had another meaning.
+    /// Valkey's hash with field TTLs: each value is followed by an 8-byte deadline, or -1 for none.
+    /// Redis release candidates used this number for something else.
     pub const HASH_DEADLINES: u8 = 22;
-    /// With deadlines of fields: the first one (8), then with each field its own less the first
-    /// one, plus 1; 0 for none.
+    /// A hash with field TTLs: the earliest deadline (8 bytes), then for each field its deadline
+    /// minus the earliest plus 1, or 0 for none.
     pub const HASH_METADATA: u8 = 24;
-    /// With deadlines of fields: the first one (8), then fields, values, and deadlines.
+    /// A listpack hash with field TTLs: the earliest deadline (8 bytes), then fields, values and
+    /// deadlines.
     pub const HASH_LISTPACK_EX: u8 = 25;
-    /// With the producers behind the groups.
+    /// Adds the producers after the groups.
     pub const STREAM_LISTPACKS_4: u8 = 26;
-    /// The same, with the entries that were given back behind the consumers of each group.
+    /// Also adds each group's released (XNACK) entries after its consumers.
     pub const STREAM_LISTPACKS_5: u8 = 27;
 }
 
-/// The first two bits of a length, or all eight.
+/// Length encodings, identified by the top two bits of the first byte, or by all eight.
 mod length {
     pub const BITS_6: u8 = 0;
     pub const BITS_14: u8 = 1;
-    /// Followed by 4 bytes, the high one first.
+    /// Followed by 4 big-endian bytes.
     pub const BITS_32: u8 = 0x80;
-    /// Followed by 8 bytes, the high one first.
+    /// Followed by 8 big-endian bytes.
     pub const BITS_64: u8 = 0x81;
-    /// The other six bits tell the form of a string.
+    /// The other six bits select a special string encoding.
     pub const STRING_FORM: u8 = 3;
 }
 
-/// A source of values, read byte by byte: numbers, and lengths in their coded form.
+/// A byte source that can decode numbers and RDB lengths.
 trait Bytes {
     type Error;
-    /// The error for bytes in no known form.
+    /// The error for malformed input.
     const DAMAGED: Self::Error;
 
     fn array<const N: usize>(&mut self) -> std::result::Result<[u8; N], Self::Error>;
@@ -113,7 +112,7 @@ trait Bytes {
         self.array().map(|[byte]| byte)
     }
 
-    /// A length, or the form of a string.
+    /// Reads a length, or a special string encoding.
     fn length_or_form(&mut self) -> std::result::Result<std::result::Result<u64, u8>, Self::Error> {
         let first = self.byte()?;
         Ok(Ok(match (first >> 6, first) {
@@ -131,7 +130,7 @@ trait Bytes {
     }
 }
 
-/// Forms of a string other than its bytes.
+/// The special string encodings.
 mod form {
     pub const INT_8: u8 = 0;
     pub const INT_16: u8 = 1;
@@ -139,7 +138,7 @@ mod form {
     pub const LZF: u8 = 3;
 }
 
-/// Why bytes are not a value.
+/// Why a payload cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RdbError {
     #[error("the version or the checksum is wrong")]
@@ -152,10 +151,11 @@ pub enum RdbError {
 
 type Result<T> = std::result::Result<T, RdbError>;
 
-/// A value that was read.
+/// A decoded value.
 #[derive(Debug)]
 pub enum Loaded<'a> {
-    /// A string, where it was read from if it was not packed: it may be as long as the payload.
+    /// A string, which can be as long as the payload and is therefore borrowed unless it had to be
+    /// decoded.
     String(Cow<'a, [u8]>),
     Other(Value),
 }
@@ -169,13 +169,13 @@ impl From<Loaded<'_>> for Value {
     }
 }
 
-/// The value with its type, version and checksum.
+/// Serializes a value with its type, version and checksum.
 pub fn dump(value: &Value) -> Vec<u8> {
     let version = if value.field_deadline() == 0 { VERSION } else { VERSION_EXPIRING };
     close(write::value(value), version)
 }
 
-/// What stands in the payload of [`dump`] before and behind the bytes of a long string.
+/// The bytes that precede and follow a long string in its [`dump`] payload.
 pub fn around_string(bytes: &[u8]) -> (Vec<u8>, [u8; FOOTER_BYTES]) {
     let head = write::head_of_string(bytes.len());
     let mut footer = [0; FOOTER_BYTES];
@@ -187,24 +187,24 @@ pub fn around_string(bytes: &[u8]) -> (Vec<u8>, [u8; FOOTER_BYTES]) {
     (head, footer)
 }
 
-/// Puts version and checksum behind the body of a payload.
+/// Appends the version and checksum to a payload body.
 fn close(mut bytes: Vec<u8>, version: u16) -> Vec<u8> {
     bytes.extend_from_slice(&version.to_le_bytes());
     bytes.extend_from_slice(&crc64::checksum(&bytes).to_le_bytes());
     bytes
 }
 
-/// Reads a payload that [`dump`] has made, here or in Redis.
+/// Decodes a payload made by [`dump`] or by Redis.
 pub fn load(payload: &[u8]) -> Result<Value> {
     load_in_place(payload).map(Value::from)
 }
 
-/// The same, with a string left where it is.
+/// Like [`load`], but borrows a string instead of copying it.
 pub fn load_in_place(payload: &[u8]) -> Result<Loaded<'_>> {
     load_within(payload, usize::MAX)
 }
 
-/// The same within `room` bytes of memory.
+/// Like [`load_libraries`], but limited to `room` bytes of memory.
 pub fn load_within(payload: &[u8], room: usize) -> Result<Loaded<'_>> {
     let (body, version) = body_of(payload)?;
     if body.first().is_some_and(|kind| !has_kind(version, *kind)) {
@@ -213,8 +213,8 @@ pub fn load_within(payload: &[u8], room: usize) -> Result<Loaded<'_>> {
     read::value(body, room)
 }
 
-/// Whether a type has in this version the meaning that is known here. From 22 on, Redis and Valkey
-/// use the same numbers for different types.
+/// Whether this type number has the meaning that we expect in this version. From 22 on, Redis and
+/// Valkey use the same numbers for different types.
 fn has_kind(version: u16, kind: u8) -> bool {
     match kind {
         ..kind::HASH_DEADLINES => true,
@@ -224,14 +224,14 @@ fn has_kind(version: u16, kind: u8) -> bool {
     }
 }
 
-/// The payload, unless its version is one that some nodes of a cluster of this level refuse.
+/// Returns the payload, unless some nodes at this cluster level would reject its version.
 pub fn at_level(payload: &[u8], level: Level) -> Result<&[u8]> {
     let [v0, v1, ..] = *payload.last_chunk::<FOOTER_BYTES>().ok_or(RdbError::Footer)?;
     let is_old = matches!(u16::from_le_bytes([v0, v1]), 0..=VERSION_EXPIRING | VERSION_VALKEY);
     if is_old || level.has(Feature::NewerSources) { Ok(payload) } else { Err(RdbError::Footer) }
 }
 
-/// The body of a payload whose version and checksum are right, and the version.
+/// Verifies a payload's version and checksum, and returns its body and version.
 fn body_of(payload: &[u8]) -> Result<(&[u8], u16)> {
     let Some((body, footer)) = payload.split_last_chunk::<FOOTER_BYTES>() else {
         return Err(RdbError::Footer);

@@ -1,18 +1,18 @@
-//! Redis's packed collections: listpacks, ziplists before 7.0, and intsets.
+//! Redis's compact collections: listpacks, ziplists (before 7.0) and intsets.
 
 use super::read::Input;
 use super::{Bytes, RdbError, Result};
 
-/// Goes over a packed sequence from its front.
+/// Iterates forward over a packed sequence.
 pub(super) trait Items: Sized {
     /// Checks the header of a sequence.
     fn items(bytes: &[u8]) -> Result<Sequence<'_, Self>>;
 
-    /// The next item; `None` at the end mark.
+    /// The next item, or `None` at the end marker.
     fn next<'a>(input: &mut Input<'a>) -> Result<Option<Item<'a>>>;
 }
 
-/// An item is bytes, or an integer that stands for its digits.
+/// A byte string, or an integer that represents its decimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Item<'a> {
     Bytes(&'a [u8]),
@@ -37,10 +37,10 @@ impl<'a> Item<'a> {
     }
 }
 
-/// Takes an item as bytes.
+/// A callback that receives an item as bytes.
 pub(super) type Visit<'v> = dyn FnMut(&[u8]) -> Result<()> + 'v;
 
-/// Takes two items that belong together, such as a field and its value.
+/// A callback that receives a pair of items, such as a field and its value.
 pub(super) type VisitPair<'v> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'v;
 
 pub(super) struct Sequence<'a, T> {
@@ -53,7 +53,7 @@ impl<'a, T: Items> Sequence<'a, T> {
         Self { input: Input::new(bytes), form: std::marker::PhantomData }
     }
 
-    /// The next item; `None` at the end, which must be that of the bytes.
+    /// The next item, or `None` at the end marker, which must be the last byte.
     pub fn next(&mut self) -> Result<Option<Item<'a>>> {
         match T::next(&mut self.input)? {
             None if !self.input.is_empty() => Err(RdbError::Format),
@@ -61,7 +61,7 @@ impl<'a, T: Items> Sequence<'a, T> {
         }
     }
 
-    /// An item that must be there.
+    /// The next item, which must exist.
     pub fn item(&mut self) -> Result<Item<'a>> {
         self.next()?.ok_or(RdbError::Format)
     }
@@ -84,8 +84,8 @@ impl<'a, T: Items> Sequence<'a, T> {
 
 const END: u8 = 0xff;
 
-/// Header: the number of all bytes (4) and of the items (2, which may say that it is unknown); then
-/// items, each with its size behind it for going backwards; then a byte 255.
+/// Layout: the total size (4 bytes), the item count (2 bytes, possibly "unknown"), the items, and
+/// the byte 255. Each item is followed by its size, for backward traversal.
 pub(super) enum Listpack {}
 
 impl Items for Listpack {
@@ -126,7 +126,7 @@ impl Items for Listpack {
     }
 }
 
-/// How many bytes the size of an item takes behind it.
+/// The number of bytes in an item's trailing size field.
 fn back_len(size: usize) -> usize {
     match size {
         0..128 => 1,
@@ -137,8 +137,8 @@ fn back_len(size: usize) -> usize {
     }
 }
 
-/// Header: the number of all bytes (4), where the last item is (4), the number of items (2); then
-/// items, each after the size of the one before it; then a byte 255.
+/// Layout: the total size (4 bytes), the offset of the last item (4), the item count (2), the
+/// items, and the byte 255. Each item is preceded by the size of the previous one.
 pub(super) enum Ziplist {}
 
 impl Items for Ziplist {
@@ -174,7 +174,7 @@ impl Items for Ziplist {
     }
 }
 
-/// Skips a header that begins with the number of all bytes and has `more` bytes after it.
+/// Skips a header that consists of the total size and `more` further bytes.
 fn header(bytes: &[u8], more: usize) -> Result<&[u8]> {
     let mut input = Input::new(bytes);
     if u32::from_le_bytes(input.array()?) as usize != bytes.len() {
@@ -188,7 +188,8 @@ fn integer_24([low, middle, high]: [u8; 3]) -> i64 {
     i64::from(i32::from_le_bytes([0, low, middle, high]) >> 8)
 }
 
-/// The size of a member (4 bytes), their number (4), the members in rising order.
+/// Layout: the member size (4 bytes), the member count (4 bytes), and the members in ascending
+/// order.
 pub(super) fn intset(bytes: &[u8], visit: &mut Visit<'_>) -> Result<()> {
     let mut input = Input::new(bytes);
     let size = u32::from_le_bytes(input.array()?);
@@ -250,7 +251,7 @@ impl ListpackWriter {
         self.end_item(start);
     }
 
-    /// Writes the size of the item, in 7 bits a byte, of which all but the first byte are marked.
+    /// Writes the item's size with 7 bits per byte, setting the high bit in all but the first.
     fn end_item(&mut self, start: usize) {
         let size = self.bytes.len() - start;
         let len = back_len(size);

@@ -1,4 +1,4 @@
-//! Reads values in all known forms.
+//! Decodes values in all supported RDB encodings.
 
 use std::borrow::Cow;
 
@@ -11,16 +11,17 @@ use crate::engine::types::sorted_set::{SortedSet, SortedSetEncoding};
 use crate::engine::value::Value;
 use crate::numbers::Millis;
 
-/// No string is longer, however it was packed: Redis's proto-max-bulk-len by default.
+/// The maximum decoded string length, which is Redis's default `proto-max-bulk-len`.
 const STRING_BYTES_MAX: usize = 512 << 20;
 
-/// A chunk of a quicklist that is one long element, not a listpack.
+/// A quicklist node that holds one large element instead of a listpack.
 const CHUNK_PLAIN: u64 = 1;
 const CHUNK_PACKED: u64 = 2;
 
-/// Reads type and value, which fill `bytes`.
+/// Reads a type and a value, which must span all of `bytes`.
 pub(super) fn value(bytes: &[u8], room: usize) -> Result<Loaded<'_>> {
-    // A collection takes up to twice its size while it grows, and its unpacked input once more.
+    // A growing collection needs up to twice its size, and its decompressed input needs as much
+    // again.
     let room = if bytes.first() == Some(&kind::STRING) { room } else { room / 3 };
     let mut input = Input::within(bytes, room);
     let value = match input.byte()? {
@@ -30,8 +31,8 @@ pub(super) fn value(bytes: &[u8], room: usize) -> Result<Loaded<'_>> {
     if input.rest.is_empty() { Ok(value) } else { Err(RdbError::Format) }
 }
 
-/// The memory that a value may take beyond the bytes that it is read from: four strings of the
-/// longest kind. A few bytes can stand for very many, which would end every node at once.
+/// The memory that a value may use beyond the size of its payload: four maximum-length strings. A
+/// few bytes can expand enormously, which would otherwise crash every node at once.
 const UNPACKED_BYTES_MAX: usize = 4 * STRING_BYTES_MAX;
 
 pub(super) struct Input<'a> {
@@ -68,7 +69,7 @@ impl<'a> Input<'a> {
         Ok(())
     }
 
-    /// A check of the counted size of a collection that is being read.
+    /// Returns a function that checks the accounted size of a collection being read.
     pub fn size_check(&self) -> impl Fn(usize) -> Result<()> + use<> {
         let room = self.room;
         move |bytes| if bytes <= room { Ok(()) } else { Err(RdbError::TooLarge) }
@@ -84,7 +85,7 @@ impl<'a> Input<'a> {
         Ok(taken)
     }
 
-    /// Accounts for unpacked bytes that are not in the input.
+    /// Accounts for decoded bytes that are not in the input.
     pub fn unpack(&mut self, len: usize) -> Result<()> {
         self.unpacked_left = self.unpacked_left.checked_sub(len).ok_or(RdbError::Format)?;
         self.allocate(len)
@@ -116,7 +117,7 @@ impl<'a> Input<'a> {
         })
     }
 
-    /// Visits the strings of a list, whose number stands before them.
+    /// Visits each string of a count-prefixed list.
     fn strings(&mut self, visit: &mut Visit<'_>) -> Result<()> {
         for _ in 0..self.length()? {
             visit(&self.string()?)?;
@@ -173,7 +174,7 @@ impl<'a> Input<'a> {
                 }
             }
         }
-        // No key holds an empty list; the same goes for the other collections.
+        // A key cannot hold an empty list, or any other empty collection.
         if list.is_empty() { Err(RdbError::Format) } else { Ok(Value::List(Box::new(list))) }
     }
 
@@ -205,7 +206,7 @@ impl<'a> Input<'a> {
         if hash.is_empty() { Err(RdbError::Format) } else { Ok(Value::Hash(hash)) }
     }
 
-    /// Deadlines that are past are accepted: code that reads the value knows the time.
+    /// Past deadlines are accepted, and left for the caller, which knows the time.
     fn expiring_hash(&mut self, kind: u8) -> Result<Value> {
         let first = match kind {
             kind::HASH_DEADLINES => 0,
@@ -279,7 +280,7 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// A number in digits after their count; three counts stand for a number without digits.
+    /// Reads a length-prefixed decimal number. Three special lengths encode NaN and the infinities.
     fn short_decimal(&mut self) -> Result<f64> {
         match self.byte()? {
             253 => Ok(f64::NAN),
@@ -290,22 +291,22 @@ impl<'a> Input<'a> {
     }
 }
 
-/// An element that is in a collection twice, or cannot be in it, is damage.
+/// A duplicate or invalid element means that the payload is corrupt.
 fn new_only(is_new: bool) -> Result<()> {
     if is_new { Ok(()) } else { Err(RdbError::Format) }
 }
 
-/// A score in digits. `f64` parses all that Redis writes here, `inf` included.
+/// Parses a decimal score. `f64` accepts everything that Redis writes here, including `inf`.
 fn decimal(digits: &[u8]) -> Result<f64> {
     let text = std::str::from_utf8(digits).map_err(|_| RdbError::Format)?;
     text.parse().map_err(|_| RdbError::Format)
 }
 
-/// The most that LZF makes of a byte: 3 bytes stand for up to 264.
+/// LZF's maximum expansion ratio: 3 bytes can expand to 264.
 const UNPACKED_SHARE_MAX: usize = 88;
 
-/// LZF: runs of plain bytes, and copies of what was unpacked before. The result has no room to
-/// grow, since a long string keeps it.
+/// Decompresses LZF, which consists of literal runs and back references. The result has no spare
+/// capacity, since a long string value keeps the allocation.
 fn unpack_lzf(packed: &[u8], len: usize) -> Result<Vec<u8>> {
     if len > STRING_BYTES_MAX.min(packed.len().saturating_mul(UNPACKED_SHARE_MAX)) {
         return Err(RdbError::Format);
@@ -323,7 +324,7 @@ fn unpack_lzf(packed: &[u8], len: usize) -> Result<Vec<u8>> {
             }
             let distance = (control & 0x1f) << 8 | usize::from(input.byte()?);
             let start = out.len().checked_sub(distance + 1).ok_or(RdbError::Format)?;
-            // The copy may overlap its own output, which repeats it.
+            // A back reference may overlap its own output, which repeats the data.
             let end = out.len() + count + 2;
             while out.len() < end {
                 let len = (end - out.len()).min(out.len() - start);

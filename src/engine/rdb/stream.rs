@@ -1,15 +1,14 @@
-//! Streams: listpacks of entries, each under the id of its first entry, then counters, then
-//! consumer groups.
+//! The RDB encoding of streams: listpacks of entries, each keyed by its first id, followed by
+//! counters and consumer groups.
 //!
-//! A listpack starts with the number of its entries, of those that are deleted, the fields that
-//! entries may have in common after their number, and a 0. An entry is its flags, its id less that
-//! of the listpack in two parts, its fields and values after the number of fields, or the values
-//! alone if the fields are the common ones, and the number of all these items.
+//! A listpack starts with the number of live entries, the number of deleted entries, the
+//! count-prefixed common fields, and a 0. Each entry consists of its flags, its id as two deltas
+//! from the listpack's id, its data, and the number of preceding items. The data is either a field
+//! count with fields and values or, if the fields are the common ones, just the values.
 //!
-//! A group is its name, how far it has read, its pending entries with their times and counts, and
-//! its consumers, each with the ids that are pending for it. When a consumer was active is in the
-//! newer forms only, which Redis 7.0 does not take; where it is missing, the consumer was active
-//! when it was last seen.
+//! A group consists of its name, its read position, its pending entries with delivery times and
+//! counts, and its consumers with their pending ids. A consumer's active time appears only in newer
+//! formats, which Redis 7.0 rejects. If it is missing, the last-seen time is used.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,17 +22,17 @@ use crate::engine::types::stream::{
     Counts, Delivery, ENTRY_BYTES_MAX, Entry, Group, Limits, Producers, Stream, StreamId, StreamLog,
 };
 
-/// The number of entries that a group has read, where it is unknown.
+/// The value of a group's entries-read counter when it is unknown.
 const UNKNOWN: u64 = u64::MAX;
 
-/// As Redis's `stream-node-max-bytes` and `stream-node-max-entries`.
+/// The defaults of Redis's `stream-node-max-bytes` and `stream-node-max-entries`.
 const LISTPACK_BYTES: usize = 4096;
 const LISTPACK_ENTRIES: usize = 100;
 
 const DELETED: i64 = 1;
 const COMMON_FIELDS: i64 = 2;
 
-/// Flags, the two parts of the id, the number of fields.
+/// The flags, the two parts of the id, and the field count.
 const OVERHEAD_ITEMS: i64 = 4;
 
 /// The entries from `first` on, grouped into listpacks.
@@ -97,7 +96,7 @@ fn write_id(out: &mut Writer, id: StreamId) {
     out.length(id.seq);
 }
 
-/// The high byte first, so that bytes are in the order of ids.
+/// Big-endian, so that byte order matches id order.
 fn raw_id(id: StreamId) -> [u8; 16] {
     (u128::from(id.ms) << 64 | u128::from(id.seq)).to_be_bytes()
 }
@@ -107,11 +106,11 @@ fn id_of_raw(raw: [u8; 16]) -> StreamId {
     StreamId { ms: (bits >> 64) as u64, seq: bits as u64 }
 }
 
-/// Precondition: there are entries.
+/// Precondition: `entries` is not empty.
 fn listpack_of(entries: &[Entry<'_>]) -> (StreamId, Vec<u8>) {
     let first = entries[0].id;
     let mut out = ListpackWriter::new();
-    // Entries, deleted ones, common fields, end of these.
+    // Live entries, deleted entries, common fields, terminator.
     for number in [entries.len() as i64, 0, 0, 0] {
         out.integer(number);
     }
@@ -127,8 +126,8 @@ fn listpack_of(entries: &[Entry<'_>]) -> (StreamId, Vec<u8>) {
     (first, out.finish())
 }
 
-/// Approximate memory of a group, of any other record of a stream, and of a field while it is read.
-/// A few bytes of input are enough for each.
+/// Approximate memory for a group, for any other stream record, and for a field being read. Each
+/// can be created by just a few bytes of input.
 const GROUP_BYTES: usize = 512;
 const RECORD_BYTES: usize = 128;
 const FIELD_BYTES: usize = 32;
@@ -146,7 +145,7 @@ pub(super) fn read(input: &mut Input<'_>, kind: u8) -> Result<Stream> {
     let (entries_added, max_deleted_id) = match kind {
         kind::STREAM_LISTPACKS => (len, StreamId::MIN),
         _ => {
-            // The first id is known from the entries.
+            // Skip the first id, which can be derived from the entries.
             read_id(input)?;
             let max_deleted_id = read_id(input)?;
             (input.length()?, max_deleted_id)
@@ -174,8 +173,8 @@ pub(super) fn read(input: &mut Input<'_>, kind: u8) -> Result<Stream> {
     Ok(stream)
 }
 
-/// Reads two limits, each producer with its names for entries, and two counts. Returns `None` for a
-/// stream that has never had a producer or limits of its own.
+/// Reads two limits, each producer with its entry names, and two counters. Returns `None` for a
+/// stream that has never had a producer or custom limits.
 fn read_producers(input: &mut Input<'_>, last_id: StreamId) -> Result<Option<Producers>> {
     let limits = Limits { seconds: input.length()?, names: input.length()? };
     let (mut senders, mut named) = (Vec::new(), BTreeMap::new());
@@ -195,7 +194,7 @@ fn read_producers(input: &mut Input<'_>, last_id: StreamId) -> Result<Option<Pro
     i64::try_from(counts.added.max(counts.duplicates)).map_err(|_| RdbError::Format)?;
     let mut producers = Producers::new(limits, counts).ok_or(RdbError::Format)?;
     for (id, (sender, name)) in named.range(..=last_id) {
-        // The id is the only time that is stored.
+        // No time is stored, so use the one in the id.
         if !producers.restore(*id, &senders[*sender], name, id.ms) {
             return Err(RdbError::Format);
         }
@@ -223,7 +222,7 @@ fn read_group(input: &mut Input<'_>, kind: u8) -> Result<Group> {
         let name = input.string()?;
         let seen_ms = u64::from_le_bytes(input.array()?);
         let active_ms = match kind {
-            // Redis has -1 for never.
+            // Redis stores -1 for never.
             kind::STREAM_LISTPACKS_3.. => Some(u64::from_le_bytes(input.array()?)),
             _ => Some(seen_ms),
         };
@@ -242,7 +241,7 @@ fn read_group(input: &mut Input<'_>, kind: u8) -> Result<Group> {
             group.release(id, count);
         }
     }
-    // Every pending entry is pending for a consumer, or was given back.
+    // Every pending entry must belong to a consumer or have been released.
     if deliveries.is_empty() { Ok(group) } else { Err(RdbError::Format) }
 }
 
@@ -257,7 +256,7 @@ fn read_listpack(
     input: &mut Input<'_>,
 ) -> Result<()> {
     let mut items = Listpack::items(bytes)?;
-    // The numbers of live and of deleted entries are not needed: the items tell them.
+    // Skip the counts of live and deleted entries, which can be derived from the items.
     for _ in 0..2 {
         items.item()?;
     }
@@ -276,7 +275,8 @@ fn read_listpack(
         };
         let has_common = flags & COMMON_FIELDS != 0;
         if has_common {
-            // Here each entry has fields of its own.
+            // Account for the common fields once per entry, since each entry is built with its own
+            // copy.
             input.unpack(common_bytes)?;
         }
         let count = if has_common { common.len() as i64 } else { items.item()?.integer()? };

@@ -89,7 +89,7 @@ fn what_is_dumped_is_loaded_as_it_was() {
         for value in values(&mut random, [1, 4, 40, 300][round % 4]) {
             let loaded = load(&dump(&value)).expect("a dump is loaded");
             if matches!(value, Value::SortedSet(_)) {
-                // The order that random picks follow is that of insertion, and is not kept.
+                // The order used by random picks depends on insertion order, and is not preserved.
                 assert_eq!(shown(&loaded), shown(&value));
             } else {
                 assert_eq!(digest_of(&loaded), digest_of(&value), "{}", value.type_name());
@@ -120,7 +120,7 @@ fn footers_are_checked_before_anything_else() {
     assert_eq!(load(&payload(b"", 10)).err(), Some(RdbError::Format));
 }
 
-/// With a sound footer, damaged bytes reach the readers of every form.
+/// With a valid footer, corrupt bytes reach the decoder of every encoding.
 #[test]
 fn damage_is_an_error_or_another_value_but_never_a_panic() {
     let mut random = Random::new(9);
@@ -148,8 +148,8 @@ fn damage_is_an_error_or_another_value_but_never_a_panic() {
     assert!(refused > 1000);
 }
 
-/// Forms that are not written here, and the values in them. Those of Redis before 7.0 were put
-/// together by their description, since no such server was at hand.
+/// Encodings that we do not write, and the values in them. Those from before Redis 7.0 were
+/// constructed from the format description rather than captured from a server.
 const FORMS: [(&str, &[u8]); 12] = [
     ("List: ab -1 12 -129", LIST_ZIPLIST),
     ("List: ab -1 12 -129", LIST_QUICKLIST),
@@ -224,13 +224,13 @@ fn integers_of_all_sizes_are_read_from_listpacks() {
 #[test]
 fn what_cannot_be_in_a_collection_is_refused() {
     let cases: [&[u8]; 22] = [
-        // Nothing in it.
+        // Empty collections.
         b"\x01\x00",
         b"\x02\x00",
         b"\x04\x00",
         b"\x05\x00",
         b"\x12\x00",
-        // Twice the same.
+        // Duplicate elements.
         b"\x02\x02\x01a\x01a",
         b"\x04\x02\x01a\x01b\x01a\x01c",
         b"\x05\x02\x01a\0\0\0\0\0\0\0\0\x01a\0\0\0\0\0\0\0\0",
@@ -239,19 +239,20 @@ fn what_cannot_be_in_a_collection_is_refused() {
         b"\x03\x01\x01a\xfd",
         // More elements than bytes.
         b"\x01\x81\xff\xff\xff\xff\xff\xff\xff\xff\x01a",
-        // Unpacks to less than it says; copies from before its beginning.
+        // LZF data that is shorter than declared, or that refers to before its start.
         b"\x00\xc3\x02\x05\x00a",
         b"\x00\xc3\x02\x05\x20\x00",
-        // A module, and forms of hashes that only release candidates wrote.
+        // A module type, and hash encodings that only release candidates wrote.
         b"\x07\x01",
         b"\x16\x01\0\x01a\x01b",
         b"\x17\x07\0\0\0\0\0\xff",
-        // Fields that expire: none, twice the same, beyond the last time, and beyond any number.
+        // Hashes with field TTLs: empty, a duplicate field, a deadline above the maximum, and one
+        // that overflows.
         b"\x18\x01\0\0\0\0\0\0\0\0",
         b"\x18\x01\0\0\0\0\0\0\0\x02\0\x01a\x01b\x01\x01a\x01b",
         b"\x18\0\0\0\0\0\x40\0\0\x01\x01\x01a\x01b",
         b"\x18\xff\xff\xff\xff\xff\xff\xff\xff\x01\x02\x01a\x01b",
-        // A deadline that is missing, and one that is no number.
+        // A missing deadline, and one that is not a number.
         b"\x19\0\0\0\0\0\0\0\0\x0d\x0d\0\0\0\x02\0\x82ab\x03\x05\x01\xff",
         b"\x19\0\0\0\0\0\0\0\0\x10\x10\0\0\0\x03\0\x81a\x02\x81b\x02\x81c\x02\xff",
     ];
@@ -261,7 +262,7 @@ fn what_cannot_be_in_a_collection_is_refused() {
     }
 }
 
-/// A copy of a run into itself makes much of little, up to a bound.
+/// Overlapping back references can expand a small input enormously, so there is a limit.
 #[test]
 fn few_bytes_do_not_become_too_many() {
     let packed = |len: u32| {
@@ -283,7 +284,7 @@ fn few_bytes_do_not_become_too_many() {
         panic!("it was packed")
     };
     assert_eq!(bytes.capacity(), bytes.len(), "a long string keeps them");
-    // A length beyond the bound is refused before anything is unpacked.
+    // A length above the limit is rejected before anything is decompressed.
     let told = b"\x00\xc3\x02\x80\x20\x00\x00\x01\x00x";
     assert_eq!(load(&payload(told, 10)).err(), Some(RdbError::Format));
     let mut input = read::Input::new(b"");
@@ -291,8 +292,8 @@ fn few_bytes_do_not_become_too_many() {
     assert_eq!(input.unpack(1), Err(RdbError::Format));
 }
 
-/// Before 7.0 Redis did not count the entries that a group has read. If the group stands at the
-/// first entry or before it, the stream tells the number.
+/// Before 7.0, Redis had no entries-read counter. It can be derived if the group is at or before
+/// the first entry.
 #[test]
 fn what_the_groups_of_an_old_stream_have_read_is_estimated() {
     let mut stream = Stream::default();

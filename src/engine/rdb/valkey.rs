@@ -1,10 +1,11 @@
-//! Payloads for Valkey. It takes those of Redis 7.0, but has its own form for a hash with fields
-//! that expire.
+//! Payloads for Valkey, which accepts those of Redis 7.0 but has its own encoding for hashes with
+//! field TTLs.
 
 use super::write::Writer;
 use super::{FieldDeadlines, VERSION_VALKEY, close, kind, load};
 
-/// A payload of [`super::dump`] in Valkey's form; `None` if that is the same.
+/// Converts a payload from [`super::dump`] to Valkey's encoding. Returns `None` if no conversion is
+/// needed.
 pub fn for_valkey(payload: &[u8]) -> Option<Vec<u8>> {
     payload.first().filter(|first| **first == kind::HASH_METADATA)?;
     let mut out = Writer::default();

@@ -1,4 +1,4 @@
-//! Writes values in their plain forms.
+//! Serializes values in the plain RDB encodings.
 
 mod file;
 
@@ -12,17 +12,17 @@ use crate::engine::types::stream::StreamId;
 use crate::engine::types::string::Digits;
 use crate::engine::value::Value;
 
-/// Integers of more digits than an `i32` has are written as text.
+/// Integers with more digits than an `i32` are written as text.
 const INTEGER_LEN_MAX: usize = 11;
 
-/// Type and value.
+/// Serializes the type and the value.
 pub(super) fn value(value: &Value) -> Vec<u8> {
     let mut out = Writer::default();
     out.value(value, FieldDeadlines::Redis);
     out.bytes
 }
 
-/// Type and length of a string that is too long to be written as an integer.
+/// The type and length prefix of a string that is too long to be written as an integer.
 pub(super) fn head_of_string(len: usize) -> Vec<u8> {
     debug_assert!(len > INTEGER_LEN_MAX);
     let mut out = Writer::default();
@@ -30,7 +30,7 @@ pub(super) fn head_of_string(len: usize) -> Vec<u8> {
     out.bytes
 }
 
-/// A hash without deadlines has the plain form for every reader.
+/// A hash without field TTLs uses the plain encoding for every reader.
 fn form_of(hash: &Hash, form: FieldDeadlines) -> FieldDeadlines {
     if hash.first_deadline() == 0 { FieldDeadlines::LeftOut } else { form }
 }
@@ -79,8 +79,8 @@ impl Writer {
         }
     }
 
-    /// Writes items from `next` on until the output has `goal` bytes, and one at least. Returns
-    /// whether the value is complete.
+    /// Writes at least one item starting at `next`, and continues until the output reaches `goal`
+    /// bytes. Returns whether the value is complete.
     fn body(
         &mut self,
         value: &Value,
@@ -113,7 +113,7 @@ impl Writer {
                 })
             }
             Value::Stream(stream) => {
-                // The listpack that was written last begins at `id`.
+                // `id` is the start of the last listpack written, so skip that one.
                 let listpacks = stream::listpacks(stream, *id).skip(usize::from(*index > 0));
                 let is_complete = self.items(listpacks, index, goal, |out, entries| {
                     *id = entries[0].id;
@@ -127,7 +127,8 @@ impl Writer {
         }
     }
 
-    /// Writes and counts items until the output has `goal` bytes. Returns whether none is left.
+    /// Writes and counts items until the output reaches `goal` bytes. Returns whether all were
+    /// written.
     fn items<T>(
         &mut self,
         items: impl Iterator<Item = T>,
@@ -189,7 +190,7 @@ impl Writer {
         self.bytes
     }
 
-    /// Bytes without their length.
+    /// Writes bytes without a length prefix.
     pub fn raw(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }

@@ -1,4 +1,4 @@
-//! Tests of which clients are told of which keys.
+//! Tests of which clients receive invalidations for which keys.
 
 use super::*;
 use crate::engine::Engine;
@@ -31,7 +31,7 @@ fn tracking() -> Engine {
     engine
 }
 
-/// A client of this node sends a command that it wants to be remembered for.
+/// Runs a command for a local client, with its reads tracked.
 fn say(engine: &mut Engine, client: Subscriber, line: &str) -> String {
     engine.begin_client(client, true);
     let reply = run_line(engine, Protocol::Resp2, line);
@@ -39,12 +39,12 @@ fn say(engine: &mut Engine, client: Subscriber, line: &str) -> String {
     String::from_utf8(reply).unwrap()
 }
 
-/// A client of another node sends a command.
+/// Runs a command for a client of another node.
 fn elsewhere(engine: &mut Engine, line: &str) {
     run_line(engine, Protocol::Resp2, line);
 }
 
-/// The keys that both clients are told to drop; `*` stands for all.
+/// The keys invalidated for each of the two clients. `*` means a full flush.
 fn told(engine: &mut Engine) -> [String; 2] {
     let text = |key: &SmallBytes| String::from_utf8(key.to_vec()).unwrap();
     let mut all = engine.tracking.take_invalidations();
@@ -102,7 +102,7 @@ fn what_reads_is_remembered_and_what_writes_is_not() {
         ("ZUNION 2 a k", true),
         ("XREAD STREAMS k 0", true),
         ("HGET k f", true),
-        // An error tells of the key as well.
+        // An error also reveals something about the key.
         ("LRANGE k 0 1", true),
         ("GETSET a v", false),
         ("GETEX k", false),
@@ -181,7 +181,7 @@ fn whatever_changes_a_key_is_told() {
         ("RPUSH k a b", "LMOVE k l LEFT LEFT"),
         ("RPUSH l a b", "LMOVE l k LEFT LEFT"),
         ("XADD k 1-1 f v", "XDEL k 1-1"),
-        // Clients that watch the key are not told of these.
+        // These changes do not trigger WATCH.
         ("XADD k 1-1 f v", "XGROUP CREATE k g 0"),
         ("PFADD k a", "PFADD k b"),
     ];
@@ -270,7 +270,7 @@ fn noloop_spares_its_own_changes_and_only_those() {
     say(&mut engine, ONE, "GET k");
     say(&mut engine, ONE, "SET k own");
     expect(&mut engine, "", "k:k");
-    // The copy that it keeps of its own write is outdated by now.
+    // The client's cached copy of its own write is now stale.
     say(&mut engine, TWO, "SET k other");
     expect(&mut engine, "k", "");
     say(&mut engine, ONE, "GET k");
@@ -364,7 +364,7 @@ fn tracking_leaves_no_trace_in_the_state() {
     assert_eq!(plain.digest(), tracked.digest());
 }
 
-/// Runs a transaction of the first client, or of no client of this node.
+/// Runs a transaction for the given local client or, with `None`, for a remote one.
 fn transaction(engine: &mut Engine, client: Option<Subscriber>, lines: &[&str]) {
     let mut queued = Batch::default();
     for line in lines {
@@ -415,7 +415,7 @@ fn who_has_waited_is_remembered_at_what_it_is_given() {
         engine.end_client();
     };
     wait(&mut engine, here, ONE);
-    // A client of another node, whose session has the number of the second one here.
+    // A client of another node with the same session number as the second local client.
     wait(&mut engine, MemberId(8), TWO);
     let add = |engine: &mut Engine, id: &str| {
         let mut batch = Batch::default();
@@ -426,7 +426,7 @@ fn who_has_waited_is_remembered_at_what_it_is_given() {
     };
     add(&mut engine, "1-1");
     assert_eq!(engine.take_served().len(), 2);
-    // It had asked for the key when it began to wait.
+    // The client read the key when it blocked.
     expect(&mut engine, "k", "");
     add(&mut engine, "2-1");
     expect(&mut engine, "k", "");

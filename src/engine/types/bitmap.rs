@@ -1,5 +1,5 @@
-//! The bits of a string. Bit 0 is the most significant one of the first byte, as Redis counts them,
-//! and all bits beyond the end are 0.
+//! Bit operations on strings. As in Redis, bit 0 is the most significant bit of the first byte, and
+//! bits beyond the end are 0.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ pub fn get(bytes: &[u8], position: u64) -> bool {
     byte.is_some_and(|byte| byte & mask(position) != 0)
 }
 
-/// Gives a bit its value; returns what it was. Precondition: it lies within `bytes`.
+/// Sets a bit and returns its previous value. Precondition: the bit is within `bytes`.
 pub fn set(bytes: &mut [u8], position: u64, on: bool) -> bool {
     let byte = &mut bytes[(position / 8) as usize];
     let was = *byte & mask(position) != 0;
@@ -25,12 +25,12 @@ fn mask(position: u64) -> u8 {
     0x80 >> (position % 8)
 }
 
-/// A range of bits, cut where whole bytes begin and end.
+/// A bit range, split at byte boundaries.
 struct Cut {
-    /// The byte of the first bit, and those of its bits that belong to the range.
+    /// The index of the first byte, and a mask of its bits that are in the range.
     head: (usize, u8),
     whole: Range<usize>,
-    /// The same for the last bit, unless it shares the byte of the first.
+    /// The same for the last byte, unless it is also the first.
     tail: Option<(usize, u8)>,
 }
 
@@ -55,7 +55,7 @@ impl Cut {
     }
 }
 
-/// How many bits of a range are set. Precondition: the range lies within `bytes`.
+/// Counts the set bits in a range. Precondition: the range is within `bytes`.
 pub fn count(bytes: &[u8], bits: Range<u64>) -> u64 {
     let Some(cut) = Cut::new(&bits) else { return 0 };
     let edge = |(byte, mask): (usize, u8)| u64::from((bytes[byte] & mask).count_ones());
@@ -65,10 +65,10 @@ pub fn count(bytes: &[u8], bits: Range<u64>) -> u64 {
     edge(cut.head) + whole + rest + cut.tail.map_or(0, edge)
 }
 
-/// The first bit of a range that has the value `on`. Precondition: the range lies within `bytes`.
+/// Finds the first bit in a range that equals `on`. Precondition: the range is within `bytes`.
 pub fn find(bytes: &[u8], bits: Range<u64>, on: bool) -> Option<u64> {
     let cut = Cut::new(&bits)?;
-    // After this, the bit that is looked for is set.
+    // XOR with this, so that we always search for a set bit.
     let flip = if on { 0 } else { 0xff };
     let within = |byte: usize, mask: u8| match (bytes[byte] ^ flip) & mask {
         0 => None,
@@ -93,7 +93,7 @@ fn word_of(bytes: &[u8]) -> u64 {
     u64::from_le_bytes(bytes.try_into().expect("invariant: a chunk of eight bytes"))
 }
 
-/// An operation that joins strings of bits.
+/// A binary bitwise operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     And,
@@ -102,8 +102,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Replaces `left` by the result of the operation with `right`. Precondition: `right` is not
-    /// longer.
+    /// Applies the operation in place to `left`. Precondition: `right` is not longer than `left`.
     pub fn join(self, left: &mut [u8], right: &[u8]) {
         let (shared, rest) = left.split_at_mut(right.len());
         let pairs = shared.iter_mut().zip(right);
@@ -118,27 +117,27 @@ impl Operation {
     }
 }
 
-/// The form of an integer that lies anywhere among the bits, its most significant bit first.
+/// A BITFIELD type: a big-endian integer that can start at any bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Field {
     signed: bool,
     width: u32,
 }
 
-/// The treatment of a number that is too large or too small for its field.
+/// What to do with a number that does not fit in its field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overflow {
-    /// Its lowest bits are kept.
+    /// Keep the low bits.
     Wrap,
-    /// The nearest number that the field has room for takes its place.
+    /// Clamp to the field's range.
     Saturate,
-    /// Nothing is written.
+    /// Write nothing.
     Fail,
 }
 
 impl Field {
-    /// `None` unless `width`, in bits, is from 1 to 64 with a sign, or to 63 without: every value
-    /// is an `i64`.
+    /// Returns `None` unless `width` is 1 to 64 bits if signed, or 1 to 63 if unsigned, so that
+    /// every value fits in an `i64`.
     pub fn new(signed: bool, width: i64) -> Option<Self> {
         let max = if signed { 64 } else { 63 };
         (1..=max).contains(&width).then_some(Self { signed, width: width as u32 })
@@ -158,8 +157,7 @@ impl Field {
         self.value_of((word >> shift) as u64)
     }
 
-    /// Puts an integer at `offset`, of which only the lowest bits matter. Precondition: the field
-    /// lies within `bytes`.
+    /// Writes the low bits of `value` at `offset`. Precondition: the field is within `bytes`.
     pub fn write(self, bytes: &mut [u8], offset: u64, value: i64) {
         let (covered, shift) = self.place(offset);
         let bytes = &mut bytes[covered];
@@ -172,8 +170,7 @@ impl Field {
         }
     }
 
-    /// The value that is written for `wanted`; `None` when there is no room for it and that is a
-    /// failure.
+    /// The value to write for `wanted`, or `None` if it overflows with [`Overflow::Fail`].
     pub fn fit(self, wanted: i128, overflow: Overflow) -> Option<i64> {
         let (min, max) = match self.signed {
             true => (-1 << (self.width - 1), (1 << (self.width - 1)) - 1),
@@ -189,8 +186,8 @@ impl Field {
         }
     }
 
-    /// A number to be written, before it is fitted. Without a sign nothing is below zero: a
-    /// negative number counts as a very large one.
+    /// Widens a number before the overflow check. For an unsigned field, a negative number is
+    /// reinterpreted as a very large one.
     pub fn number(self, given: i64) -> i128 {
         if self.signed { i128::from(given) } else { i128::from(given as u64) }
     }
@@ -205,7 +202,8 @@ impl Field {
         if self.signed { (word << unused) as i64 >> unused } else { (word & self.mask()) as i64 }
     }
 
-    /// The bytes that a field at `offset` touches, at most nine, and how many bits follow it there.
+    /// The bytes (at most nine) that a field at `offset` spans, and the number of bits after it in
+    /// the last one.
     fn place(self, offset: u64) -> (Range<usize>, u64) {
         let end = offset + u64::from(self.width);
         let end_byte = end.div_ceil(8);

@@ -1,12 +1,11 @@
-//! A hash: fields with values. Small ones are one packed sequence of pairs, searched from the
-//! front; larger ones a table that keeps an order.
+//! The hash type. A small hash is a packed sequence of pairs that is searched linearly. A larger
+//! one is an ordered hash table.
 //!
-//! Order: a new field comes last; the last field takes the place of one that is removed. Both forms
-//! keep it alike, so the order is a function of the operations alone. A table stays a table, as in
-//! Redis, which OBJECT ENCODING shows.
+//! A new field is appended, and removing a field moves the last one into its place. Both encodings
+//! do this, so the order depends only on the sequence of operations. As in Redis, a table never
+//! reverts to the compact encoding, and OBJECT ENCODING shows this.
 //!
-//! Fields may expire. A hash without any such field has one of these two forms alone, and pays
-//! nothing for it.
+//! Fields can have TTLs. A hash without any pays nothing for this feature.
 
 mod expiry;
 mod pairs;
@@ -26,10 +25,10 @@ pub use expiry::View;
 use pairs::Pairs;
 use table::Table;
 
-/// A hash lies within a [`Value`], so that a small one is a single allocation.
+/// A hash is stored inline in a [`Value`], so that a small one needs only one allocation.
 const _: () = assert!(size_of::<Hash>() == 16);
 
-/// No deadline of a field is later: Redis keeps the two highest bits of the 48 that it has for one.
+/// The maximum field deadline. Redis stores it in 48 bits and reserves the top two.
 pub const FIELD_DEADLINE_MAX_MS: Millis = (1 << 46) - 1;
 
 #[derive(Clone, Default)]
@@ -50,28 +49,29 @@ enum Large {
     Expiring(Expiring),
 }
 
-/// Invariant: `fields` has another form, and holds every field of `deadlines`, which is not empty.
+/// Invariant: `fields` is not itself `Expiring` and contains every field in `deadlines`, which is
+/// not empty.
 #[derive(Clone)]
 struct Expiring {
     fields: Hash,
     deadlines: FieldDeadlines,
 }
 
-/// The form of a hash, however deep it lies.
+/// A flattened view of a hash's representation.
 enum Parts<'a> {
     Packed(&'a Pairs),
     Table(&'a Table),
     Expiring(&'a Expiring),
 }
 
-/// As [`Parts`].
+/// The mutable counterpart of [`Parts`].
 enum PartsMut<'a> {
     Packed(&'a mut Pairs),
     Table(&'a mut Table),
     Expiring(&'a mut Expiring),
 }
 
-/// The layout of a hash in memory, which is the same on every node.
+/// A hash's encoding, which is the same on every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HashEncoding {
     Listpack,
@@ -79,7 +79,7 @@ pub enum HashEncoding {
 }
 
 impl HashEncoding {
-    /// The name in OBJECT ENCODING.
+    /// The name that OBJECT ENCODING returns.
     pub fn name(self) -> &'static str {
         match self {
             Self::Listpack => "listpack",
@@ -111,7 +111,7 @@ impl Hash {
         }
     }
 
-    /// An empty hash in a given form, to be filled in order with the content of another.
+    /// An empty hash with the given encoding, to be filled with another hash's fields in order.
     pub fn with_encoding(encoding: HashEncoding) -> Self {
         let form = match encoding {
             HashEncoding::Listpack => Form::default(),
@@ -150,7 +150,7 @@ impl Hash {
         }
     }
 
-    /// The logical size: a function of the content and the encoding.
+    /// The accounted size, which depends only on the content and encoding.
     #[inline]
     pub fn bytes(&self) -> usize {
         match self.parts() {
@@ -186,7 +186,7 @@ impl Hash {
         self.get(field).is_some()
     }
 
-    /// The field at `index` of the order, and its value.
+    /// The field and value at `index` in iteration order.
     pub fn at(&self, index: usize) -> Option<(&[u8], &[u8])> {
         match self.parts() {
             Parts::Packed(pairs) => pairs.iter().nth(index),
@@ -204,8 +204,7 @@ impl Hash {
         }
     }
 
-    /// Sets fields to values, which are given in turn, as [`Hash::set`] does; tells how many are
-    /// new.
+    /// Calls [`Hash::set`] for alternating fields and values. Returns the number of new fields.
     pub fn set_all(&mut self, pairs: &[&[u8]]) -> usize {
         if let Form::Packed(packed) = &mut self.form
             && packed.len() + pairs.len() / 2 <= COMPACT_LEN_MAX
@@ -216,14 +215,14 @@ impl Hash {
         pairs.chunks_exact(2).filter(|pair| self.set(pair[0], pair[1])).count()
     }
 
-    /// Sets the field, which then has no deadline, and tells whether it is new.
+    /// Sets the field and clears its TTL. Returns whether the field is new.
     pub fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
         let is_new = self.set_value(field, value);
         self.clear_deadline(field);
         is_new
     }
 
-    /// Sets the field, whose deadline stays, and tells whether it is new.
+    /// Sets the field and keeps its TTL. Returns whether the field is new.
     pub fn set_value(&mut self, field: &[u8], value: &[u8]) -> bool {
         self.note(field);
         self.put(field, value)
@@ -246,7 +245,7 @@ impl Hash {
         }
     }
 
-    /// Removes the field, and tells whether there was one.
+    /// Removes the field and returns whether it existed.
     pub fn remove(&mut self, field: &[u8]) -> bool {
         self.note(field);
         self.take(field)
@@ -265,7 +264,7 @@ impl Hash {
         }
     }
 
-    /// Only the large form has a trail.
+    /// Only the table encoding has an undo log.
     #[inline]
     pub(in crate::engine) fn undo_log(&mut self) -> Option<&mut UndoLog<Self>> {
         self.table().map(|table| &mut table.undo_log)
@@ -280,7 +279,8 @@ impl Hash {
         if let PartsMut::Table(table) = parts { Some(table) } else { None }
     }
 
-    /// Notes value, deadline and place of a field that is about to change.
+    /// Records an undo step with the value, deadline and position of a field that is about to
+    /// change.
     #[inline]
     fn note(&mut self, field: &[u8]) {
         if self.undo_log().is_some_and(|undo_log| undo_log.is_on()) {
@@ -324,26 +324,26 @@ impl Hash {
         self.deadlines().and_then(|deadlines| deadlines.of(field))
     }
 
-    /// The fields that expire, and when, in this order.
+    /// The fields that have a TTL, with their deadlines, in deadline order.
     pub fn expiring_fields(&self) -> impl Iterator<Item = (&[u8], Millis)> {
         self.deadlines().into_iter().flat_map(FieldDeadlines::iter)
     }
 
-    /// When the first of the fields expires. 0: none does.
+    /// The earliest field deadline, or 0 if there is none.
     #[inline]
     pub fn first_deadline(&self) -> Millis {
         self.deadlines().and_then(FieldDeadlines::first).unwrap_or(0)
     }
 
-    /// Whether no field is left at this time.
+    /// Whether all fields have expired at this time.
     pub fn is_over(&self, clock_ms: Millis) -> bool {
         self.deadlines().is_some_and(|deadlines| {
             deadlines.len() == self.len() && deadlines.last().is_some_and(|at| at <= clock_ms)
         })
     }
 
-    /// Gives the field a deadline in the place of the one it may have. Returns false, and changes
-    /// nothing, when there is no such field.
+    /// Sets or replaces the field's deadline. Does nothing and returns false if the field does not
+    /// exist.
     ///
     /// Precondition: the deadline is not 0.
     pub fn set_deadline(&mut self, field: &[u8], at_ms: Millis) -> bool {
@@ -362,7 +362,7 @@ impl Hash {
         true
     }
 
-    /// Takes the deadline of the field away. Returns whether there was one.
+    /// Clears the field's deadline and returns whether it had one.
     #[inline]
     pub fn clear_deadline(&mut self, field: &[u8]) -> bool {
         if self.deadlines().is_some() {
@@ -374,7 +374,7 @@ impl Hash {
         is_cleared
     }
 
-    /// Removes fields that are due, at most `limit`; returns how many were removed.
+    /// Removes up to `limit` expired fields and returns the number removed.
     pub fn remove_due(&mut self, clock_ms: Millis, limit: usize) -> usize {
         let mut removed = 0;
         while removed < limit
@@ -386,7 +386,7 @@ impl Hash {
         removed
     }
 
-    /// Brings a hash without expiring fields back to the form that it had before there were any.
+    /// Drops the TTL bookkeeping once no field has a deadline.
     fn settle(&mut self) {
         if let PartsMut::Expiring(expiring) = self.parts_mut()
             && expiring.deadlines.is_empty()
@@ -395,13 +395,13 @@ impl Hash {
         }
     }
 
-    /// A part of the fields for HSCAN, and the cursor to go on with: 0 at the end.
+    /// One step of HSCAN: the next cursor (0 at the end) and a batch of fields.
     ///
-    /// A small hash is one part. A table is walked from its end downwards, and the cursor is the
-    /// number of fields before those that have been seen. Every field that stays is seen: a field
-    /// below the cursor is moved only by `swap_remove`, as the last one and to a lower index, hence
-    /// stays below the cursor; above it are only fields that were seen or came later. The order is
-    /// the same on every node, so a cursor is good on another node too.
+    /// A compact hash is returned in one step. A table is scanned from the end downwards, and the
+    /// cursor is the number of fields not yet visited. No field that exists throughout the scan is
+    /// missed: only `swap_remove` moves a field, and always to a lower index, so an unvisited field
+    /// stays below the cursor. Above the cursor are only visited or newly added fields. The order
+    /// is the same on every node, so a cursor is valid on any node.
     pub fn scan(&self, cursor: u64, count: usize) -> (u64, Iter<'_>) {
         let table = match self.parts() {
             Parts::Packed(_) => return (0, self.iter()),
@@ -412,7 +412,7 @@ impl Hash {
         (next, Iter::Table(table.range(range)))
     }
 
-    /// Changes the small form to the large one.
+    /// Converts the compact encoding to a table.
     pub fn make_table(&mut self) {
         let pairs = match self.parts_mut() {
             PartsMut::Packed(pairs) => pairs,
@@ -446,7 +446,7 @@ impl<'a> Iterator for Iter<'a> {
     }
 }
 
-/// The content in order, however it lies in memory.
+/// Shows the content in order, regardless of the memory layout.
 impl fmt::Debug for Hash {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let pairs = self.iter().map(|(field, value)| {
@@ -457,7 +457,7 @@ impl fmt::Debug for Hash {
     }
 }
 
-/// The content in order, however it lies in memory.
+/// Shows the content in order, regardless of the memory layout.
 impl HashKey for Hash {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.len().hash(state);

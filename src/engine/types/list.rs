@@ -1,5 +1,5 @@
-//! A list: a deque of packed chunks, so that both ends take and give in constant time, and a range
-//! is read from memory that lies together.
+//! The list type: a deque of packed chunks. Pushes and pops take constant time at both ends, and
+//! ranges are read from contiguous memory.
 //!
 //! Invariants: no chunk is empty; `len` and `size` are the sums over the chunks.
 
@@ -14,8 +14,8 @@ use crate::engine::value::{Kind, Value};
 
 pub use super::packed::End;
 
-/// A chunk takes no further element that would make it larger. A change in its middle moves half
-/// of it, in about 100 ns; a million short elements are less than a thousand chunks.
+/// Adding an element never grows a chunk beyond this. An edit in the middle moves half of it, in
+/// about 100 ns, and a million short elements need fewer than a thousand chunks.
 const CHUNK_BYTES_MAX: usize = 8192;
 
 #[derive(Clone, Default)]
@@ -35,13 +35,13 @@ impl List {
         self.len == 0
     }
 
-    /// The logical size: a function of the elements alone, however they lie in chunks.
+    /// The accounted size, which depends only on the elements and not on their chunking.
     pub fn bytes(&self) -> usize {
         self.size
     }
 
-    /// The name in OBJECT ENCODING, by a `list-max-listpack-size`: how many elements are one
-    /// listpack, or, below 0, one of the sizes from 4 to 64 KiB.
+    /// The name that OBJECT ENCODING returns, given `list-max-listpack-size`: an element count, or
+    /// if negative, one of the sizes from 4 to 64 KiB.
     pub fn encoding(&self, listpack_size: i64) -> &'static str {
         let is_one = match listpack_size {
             0.. => self.len as u64 <= listpack_size.max(1) as u64 && self.size <= 8192,
@@ -50,7 +50,7 @@ impl List {
         if is_one { "listpack" } else { "quicklist" }
     }
 
-    /// Pushes the elements one after the other. An empty list gets no more room than they need.
+    /// Pushes the elements in order. An empty list allocates exactly the space that they need.
     pub fn push_all(&mut self, end: End, elements: &[&[u8]]) {
         let size: usize = elements.iter().map(|element| entry_size(element.len())).sum();
         if self.is_empty() && size <= CHUNK_BYTES_MAX {
@@ -148,7 +148,7 @@ impl List {
         });
     }
 
-    /// Precondition: `index < len`, and the trail is off.
+    /// Precondition: `index < len`, and the undo log is off.
     fn remove(&mut self, index: usize) {
         let (at, local) = self.locate(index);
         let chunk = &mut self.chunks[at];
@@ -161,7 +161,6 @@ impl List {
         }
     }
 
-    /// Takes the element at one end away.
     pub fn pop(&mut self, end: End) -> Option<Vec<u8>> {
         let element = self.peek(end)?.to_vec();
         self.discard(1, end);
@@ -181,7 +180,7 @@ impl List {
         self.chunks.iter().flat_map(Packed::iter)
     }
 
-    /// `count` elements from `start` on, or as many as there are.
+    /// Up to `count` elements, starting at `start`.
     pub fn range(&self, start: usize, count: usize) -> Range<'_> {
         let count = count.min(self.len.saturating_sub(start));
         if count == 0 {
@@ -196,7 +195,7 @@ impl List {
         }
     }
 
-    /// Puts `element` in the place of the one at `index`. Precondition: `index < len`.
+    /// Replaces the element at `index`. Precondition: `index < len`.
     pub fn set(&mut self, index: usize, element: &[u8]) {
         if self.undo_log.is_on() {
             self.note_removal(index, 1);
@@ -218,7 +217,7 @@ impl List {
         }
     }
 
-    /// Makes `element` the one at `index`. Precondition: `index <= len`.
+    /// Inserts `element` at `index`. Precondition: `index <= len`.
     pub fn insert(&mut self, index: usize, element: &[u8]) {
         if index == 0 {
             return self.push(End::Left, element);
@@ -236,7 +235,7 @@ impl List {
         if fits(chunk) {
             return chunk.insert(chunk.offset_of(local), element);
         }
-        // The place is between two chunks now: it was there before, or the chunk is cut.
+        // Insert at a chunk boundary, splitting the chunk if necessary.
         let at = if local == 0 {
             at
         } else {
@@ -255,7 +254,8 @@ impl List {
         }
     }
 
-    /// Removes the first `limit` elements equal to `element`, seen from one end; answers how many.
+    /// Removes up to `limit` elements equal to `element`, starting from one end. Returns the number
+    /// removed.
     pub fn remove_equal(&mut self, element: &[u8], limit: usize, from: End) -> usize {
         if self.undo_log.is_on() {
             self.note_removal_of_equal(element, limit, from);
@@ -313,7 +313,7 @@ impl List {
         });
     }
 
-    /// Drops empty chunks, and joins neighbours that fill half a chunk together at most.
+    /// Drops empty chunks, and merges neighbours that together fill at most half a chunk.
     fn join_small_chunks(&mut self) {
         let mut joined: VecDeque<Packed> = VecDeque::with_capacity(self.chunks.len());
         for chunk in self.chunks.drain(..) {
@@ -328,8 +328,8 @@ impl List {
         self.chunks = joined;
     }
 
-    /// The chunk that holds the element at `index`, and its index in there; walks from the nearer
-    /// end. Precondition: `index < len`.
+    /// Finds the chunk and offset of the element at `index`, searching from the nearer end.
+    /// Precondition: `index < len`.
     fn locate(&self, index: usize) -> (usize, usize) {
         if index <= self.len / 2 {
             let mut local = index;
@@ -352,7 +352,7 @@ impl List {
     }
 }
 
-/// Elements of a list that follow each other.
+/// An iterator over consecutive list elements.
 #[derive(Clone, Debug)]
 pub struct Range<'a> {
     chunks: vec_deque::Iter<'a, Packed>,
@@ -383,7 +383,7 @@ impl<'a> Iterator for Range<'a> {
 
 impl ExactSizeIterator for Range<'_> {}
 
-/// The content in order, however it lies in memory.
+/// Shows the content in order, regardless of the memory layout.
 impl fmt::Debug for List {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let elements = self.iter().map(|element| element.escape_ascii().to_string());
@@ -391,7 +391,7 @@ impl fmt::Debug for List {
     }
 }
 
-/// The content in order, however it lies in memory.
+/// Shows the content in order, regardless of the memory layout.
 impl HashKey for List {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.len().hash(state);

@@ -1,5 +1,6 @@
-//! Data structures that know neither keys nor RESP. Each keeps an order that is a function of the
-//! operations alone, so that random picks and scans are the same on every node.
+//! The data structures behind values. They know nothing about keys or RESP. Their iteration order
+//! depends only on the sequence of operations, so random picks and scans are the same on every
+//! node.
 
 pub mod bitmap;
 pub mod geo;
@@ -16,16 +17,16 @@ pub mod undo_log;
 #[doc(hidden)]
 pub use super::compat::trail;
 
-/// Small hashes and sets have at most this many fields or members; Redis's default.
+/// The maximum number of fields or members in a compact hash or set, as in Redis by default.
 pub const COMPACT_LEN_MAX: usize = 128;
-/// Small hashes and sets hold strings of at most this many bytes; Redis's default.
+/// The maximum string length in a compact hash or set, as in Redis by default.
 pub const COMPACT_STRING_BYTES_MAX: usize = 64;
 
-/// A hasher with fixed keys. It is a released name, and unsuitable for keys that clients choose.
+/// A hasher with fixed keys, kept because it was released. Do not use it for client-chosen keys.
 pub type FixedState = std::hash::BuildHasherDefault<ahash::AHasher>;
 
-/// The part of a table of `len` entries that a scan at `cursor` reads, from the end downwards, and
-/// the next cursor; cursor 0 begins.
+/// The next cursor and the index range for one scan step over a table of `len` entries. Scans start
+/// at cursor 0 and run from the end downwards.
 fn scan_range(len: usize, cursor: u64, count: usize) -> (u64, std::ops::Range<usize>) {
     let end = match usize::try_from(cursor) {
         Ok(0) | Err(_) => len,

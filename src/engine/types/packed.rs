@@ -1,21 +1,21 @@
-//! A sequence of byte strings in one allocation, open at both ends.
+//! A double-ended sequence of byte strings in one allocation.
 //!
-//! Small hashes and sets are one such sequence, a list is a deque of them. The meaning of the
-//! strings is not known here. An entry is its length, its bytes, and its length again, so that it
-//! can be walked from either end; a length below `WIDE` takes one byte.
+//! Small hashes and sets are one such sequence, and a list is a deque of them. The strings are
+//! opaque here. Each entry is stored as its length, its bytes, and its length again, so that it can
+//! be traversed in both directions. A length below `WIDE` takes one byte.
 //!
 //! Invariant: `start <= end <= buffer.len()`, and `buffer[start..end]` is `count` whole entries.
 
 use std::ops::Range;
 
-/// The tag of a length in the two bytes that follow it; smaller tags are the length itself.
+/// The tag for a two-byte length. Smaller tags are the length itself.
 const WIDE: u8 = 254;
-/// The tag of a length in four bytes.
+/// The tag for a four-byte length.
 const WIDEST: u8 = 255;
-/// Below this a buffer that has become too large for its content is left alone.
+/// Buffers below this size are never shrunk.
 const SHRINK_BYTES_MIN: usize = 256;
-/// A smaller buffer grows by an eighth, since there may be millions of them, and moving their few
-/// bytes more often costs little; a larger one grows by a half.
+/// Buffers below this size grow by an eighth, since there may be millions of them and they are
+/// cheap to move. Larger ones grow by half.
 const LEAN_BYTES_MAX: usize = 512;
 
 #[derive(Clone, Debug, Default)]
@@ -26,7 +26,7 @@ pub struct Packed {
     count: u32,
 }
 
-/// The two ends of a sequence, in Redis's words.
+/// The two ends of a sequence, named as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Left,
@@ -41,12 +41,12 @@ fn length_size(len: usize) -> usize {
     }
 }
 
-/// The bytes that an entry of `len` bytes takes.
+/// The encoded size of an entry of `len` bytes.
 pub fn entry_size(len: usize) -> usize {
     len + 2 * length_size(len)
 }
 
-/// Writes an entry into exactly as many bytes as it needs.
+/// Encodes an entry into `target`, which must be exactly the right size.
 fn write_entry(target: &mut [u8], bytes: &[u8]) {
     let len = bytes.len();
     let size = length_size(len);
@@ -88,7 +88,7 @@ impl Packed {
         Self { buffer: vec![0; bytes].into_boxed_slice(), start: at, end: at, count: 0 }
     }
 
-    /// An iterator over nothing.
+    /// An empty iterator.
     pub fn empty() -> Iter<'static> {
         Iter { rest: &[] }
     }
@@ -101,7 +101,7 @@ impl Packed {
         self.count == 0
     }
 
-    /// The bytes that all entries take together.
+    /// The total encoded size of the entries.
     pub fn size(&self) -> usize {
         (self.end - self.start) as usize
     }
@@ -114,18 +114,19 @@ impl Packed {
         Iter { rest: self.content() }
     }
 
-    /// The entries from the one at `offset` on. Precondition: an entry begins there, or all end.
+    /// Iterates from the entry at `offset`. Precondition: `offset` is the start of an entry or the
+    /// end of the sequence.
     pub fn iter_from(&self, offset: usize) -> Iter<'_> {
         Iter { rest: &self.content()[offset..] }
     }
 
-    /// Where the entry that `iter`, an iterator of this sequence, yields next begins.
-    /// Precondition: `iter` was advanced from the front only.
+    /// The offset of the entry that `iter` yields next. Precondition: `iter` belongs to this
+    /// sequence and has only been advanced from the front.
     pub fn offset(&self, iter: &Iter<'_>) -> usize {
         self.size() - iter.rest.len()
     }
 
-    /// Where the entry at `index` begins. Precondition: `index <= len`.
+    /// The offset of the entry at `index`. Precondition: `index <= len`.
     pub fn offset_of(&self, index: usize) -> usize {
         debug_assert!(index <= self.len());
         let mut iter = self.iter();
@@ -145,7 +146,7 @@ impl Packed {
         self.iter_from(self.offset_of(index)).next()
     }
 
-    /// Where the first entry equal to `bytes` begins.
+    /// The offset of the first entry equal to `bytes`.
     pub fn find(&self, bytes: &[u8]) -> Option<usize> {
         let mut iter = self.iter();
         loop {
@@ -191,7 +192,7 @@ impl Packed {
         self.count += 1;
     }
 
-    /// Puts `bytes` in the place of the entry at `offset`.
+    /// Replaces the entry at `offset`.
     pub fn replace(&mut self, offset: usize, bytes: &[u8]) {
         let size = entry_size(bytes.len());
         let at = self.resize_gap(self.extent(offset, 1), size);
@@ -205,9 +206,8 @@ impl Packed {
         self.shrink();
     }
 
-    /// Removes `group` entries from the one at `offset` on, and moves the last `group` entries into
-    /// their place: what `swap_remove` does to a vector whose elements are groups of entries.
-    /// Precondition: the sequence is whole groups.
+    /// Like `Vec::swap_remove` on groups of `group` entries: removes the group at `offset` and
+    /// moves the last group into its place. Precondition: the sequence consists of whole groups.
     pub fn swap_remove(&mut self, offset: usize, group: usize) {
         let mut hole = self.extent(offset, group);
         let mut tail = self.iter();
@@ -225,7 +225,7 @@ impl Packed {
         self.shrink();
     }
 
-    /// Drops `count` entries from one end. Precondition: there are as many.
+    /// Drops `count` entries from one end. Precondition: `count <= len`.
     pub fn discard(&mut self, count: usize, end: End) {
         debug_assert!(count <= self.len());
         match end {
@@ -279,15 +279,15 @@ impl Packed {
         self.count += other.count;
     }
 
-    /// The bytes of `entries` entries from the one at `offset` on, relative to the content.
+    /// The byte range of `entries` entries starting at `offset`, relative to the content.
     fn extent(&self, offset: usize, entries: usize) -> Range<usize> {
         let mut iter = self.iter_from(offset);
         iter.skip_front(entries);
         offset..self.offset(&iter)
     }
 
-    /// Makes the bytes at `gap` of the content `size` bytes long, for the caller to fill; returns
-    /// where they begin in the buffer.
+    /// Resizes the content range `gap` to `size` bytes, for the caller to fill. Returns its start
+    /// in the buffer.
     fn resize_gap(&mut self, gap: Range<usize>, size: usize) -> usize {
         if gap.len() == size {
             return self.start as usize + gap.start;
@@ -301,9 +301,9 @@ impl Packed {
         at
     }
 
-    /// Makes room for `size` bytes at one end. Whenever entries are moved, a constant part of their
-    /// bytes has been pushed since they were last moved, so that a push costs O(1) on average at
-    /// either end, and at both in turn.
+    /// Makes room for `size` bytes at one end. Entries are moved only after a constant fraction of
+    /// their size has been pushed since the last move, so pushes are amortized O(1), even when they
+    /// alternate between ends.
     fn make_room(&mut self, size: usize, end: End) {
         let used = self.size();
         let wanted = used + size;
@@ -317,7 +317,7 @@ impl Packed {
         };
         assert!(u32::try_from(capacity).is_ok(), "a packed sequence is less than 4 GiB");
         let room = capacity - used;
-        // The other end keeps some room only if it has been used.
+        // Keep spare room at the other end only if it has been used.
         let start = match end {
             End::Left if self.end as usize == self.buffer.len() => room,
             End::Left => (room - room / 4).max(size),
@@ -335,7 +335,7 @@ impl Packed {
         self.end = (start + used) as u32;
     }
 
-    /// Gives memory back when three quarters of it are unused; twice the content remains.
+    /// Shrinks the buffer to twice the content once three quarters of it are unused.
     fn shrink(&mut self) {
         let used = self.size();
         if self.buffer.len() < SHRINK_BYTES_MIN || used * 4 > self.buffer.len() {
@@ -350,7 +350,7 @@ impl Packed {
     }
 }
 
-/// The entries of a [`Packed`], from either end.
+/// A double-ended iterator over a [`Packed`].
 #[derive(Clone, Debug)]
 pub struct Iter<'a> {
     rest: &'a [u8],

@@ -1,9 +1,9 @@
-//! A set of byte strings. Small sets of integers are a sorted vector, other small sets one packed
-//! sequence, larger ones a table that keeps an order.
+//! The set type. A small set of integers is a sorted vector, any other small set is a packed
+//! sequence, and a large set is an ordered hash table.
 //!
-//! Order: ascending while all members are integers and few; else a new member comes last, and the
-//! last member takes the place of one that is removed. A form never goes back to a smaller one, as
-//! in Redis, so order and form are a function of the operations alone.
+//! A small set of integers is in ascending order. Otherwise a new member is appended, and removing
+//! a member moves the last one into its place. As in Redis, a set never reverts to a more compact
+//! encoding, so its order and encoding depend only on the sequence of operations.
 
 use std::fmt;
 use std::hash::{Hash as HashKey, Hasher};
@@ -21,7 +21,7 @@ use crate::engine::types::undo_log::UndoLog;
 use crate::engine::value::{Kind, Value};
 use crate::hashing::SecretState;
 
-/// Bytes that a member costs in the table: its own if they are few, its hash and the slot.
+/// The cost of a member in a table: its inline bytes, its hash and its index slot.
 const MEMBER_OVERHEAD_BYTES: usize = 40;
 
 #[derive(Clone, Default)]
@@ -34,7 +34,7 @@ enum Form {
     /// Ascending.
     Integers(Vec<i64>),
     Packed(Packed),
-    /// `payload` is the sum of the bytes that the members hold outside of the table.
+    /// `payload` is the total size of the members' heap allocations.
     Table {
         members: Box<IndexSet<SmallBytes, SecretState>>,
         payload: usize,
@@ -42,7 +42,7 @@ enum Form {
     },
 }
 
-/// The layout of a set in memory, which is the same on every node.
+/// A set's encoding, which is the same on every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SetEncoding {
     Intset,
@@ -51,7 +51,7 @@ pub enum SetEncoding {
 }
 
 impl SetEncoding {
-    /// The name in OBJECT ENCODING.
+    /// The name that OBJECT ENCODING returns.
     pub fn name(self) -> &'static str {
         match self {
             Self::Intset => "intset",
@@ -68,10 +68,10 @@ impl Default for Form {
 }
 
 impl Set {
-    /// A vector of integers has at most this many; Redis's default.
+    /// The maximum length of an intset, as in Redis by default.
     pub const INTEGERS_LEN_MAX: usize = 512;
 
-    /// An empty set in a given form, to be filled in order with the content of another.
+    /// An empty set with the given encoding, to be filled with another set's members in order.
     pub fn with_encoding(encoding: SetEncoding) -> Self {
         let form = match encoding {
             SetEncoding::Intset => Form::default(),
@@ -91,7 +91,7 @@ impl Set {
         }
     }
 
-    /// The logical size: a function of the content and the encoding.
+    /// The accounted size, which depends only on the content and encoding.
     pub fn bytes(&self) -> usize {
         match &self.form {
             Form::Integers(integers) => integers.len() * size_of::<i64>(),
@@ -121,7 +121,7 @@ impl Set {
         }
     }
 
-    /// The member at `index` of the order.
+    /// The member at `index` in iteration order.
     pub fn at(&self, index: usize) -> Option<Member<'_>> {
         match &self.form {
             Form::Integers(integers) => integers.get(index).copied().map(Member::integer),
@@ -141,7 +141,7 @@ impl Set {
         }
     }
 
-    /// Adds the member, and tells whether it is new.
+    /// Adds the member and returns whether it is new.
     pub fn add(&mut self, member: &[u8]) -> bool {
         if let Form::Integers(integers) = &mut self.form {
             let Some(integer) = parse_integer(member) else {
@@ -182,7 +182,7 @@ impl Set {
         }
     }
 
-    /// Removes the member, and tells whether there was one.
+    /// Removes the member and returns whether it existed.
     pub fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.form {
             Form::Integers(integers) => {
@@ -205,7 +205,7 @@ impl Set {
         }
     }
 
-    /// Removes the member at `index` of the order. Precondition: `index < len`.
+    /// Removes the member at `index` in iteration order. Precondition: `index < len`.
     pub fn remove_at(&mut self, index: usize) {
         match &mut self.form {
             Form::Integers(integers) => {
@@ -220,7 +220,7 @@ impl Set {
         }
     }
 
-    /// The opposite of [`Set::remove_at`] in a table.
+    /// Undoes [`Set::remove_at`] in a table.
     fn put_back(&mut self, index: usize, member: &[u8]) {
         self.add(member);
         if let Form::Table { members, .. } = &mut self.form {
@@ -228,7 +228,7 @@ impl Set {
         }
     }
 
-    /// Only the large form has a trail.
+    /// Only the table encoding has an undo log.
     pub(in crate::engine) fn undo_log(&mut self) -> Option<&mut UndoLog<Self>> {
         match &mut self.form {
             Form::Table { undo_log, .. } => Some(undo_log),
@@ -236,9 +236,9 @@ impl Set {
         }
     }
 
-    /// A part of the members for SSCAN, and the cursor to go on with: 0 at the end. Small sets are
-    /// one part; [`super::hash::Hash::scan`] explains why no member that stays is missed in a
-    /// table.
+    /// One step of SSCAN: the next cursor (0 at the end) and a batch of members. A compact set is
+    /// returned in one step. For tables, [`super::hash::Hash::scan`] explains why no member is
+    /// missed.
     pub fn scan(&self, cursor: u64, count: usize) -> (u64, Iter<'_>) {
         let Form::Table { members, .. } = &self.form else { return (0, self.iter()) };
         let (next, slice) = super::scan_range(members.len(), cursor, count);
@@ -246,7 +246,7 @@ impl Set {
         (next, Iter::Table(part.iter()))
     }
 
-    /// Changes a set of integers to the form that can take `member`, too, which is no integer.
+    /// Converts an intset to an encoding that can also hold the non-integer `member`.
     fn leave_integers(&mut self, member: &[u8]) {
         let is_small = self.len() < COMPACT_LEN_MAX && member.len() <= COMPACT_STRING_BYTES_MAX;
         if !is_small {
@@ -255,7 +255,8 @@ impl Set {
         self.make_packed();
     }
 
-    /// Changes integers to a packed sequence, in the same order. Precondition: they are few.
+    /// Converts an intset to a packed sequence, keeping the order. Precondition: it is small
+    /// enough.
     pub fn make_packed(&mut self) {
         let mut packed = Packed::default();
         packed.reserve(self.iter().map(|old| entry_size(old.len())).sum());
@@ -265,7 +266,7 @@ impl Set {
         self.form = Form::Packed(packed);
     }
 
-    /// Changes a small form to the large one.
+    /// Converts a compact encoding to a table.
     pub fn make_table(&mut self) {
         if matches!(self.form, Form::Table { .. }) {
             return;
@@ -278,7 +279,7 @@ impl Set {
     }
 }
 
-/// A member's bytes; those of an integer are written out when they are asked for.
+/// A member's bytes. Integers are formatted on demand.
 #[derive(Clone, Debug)]
 pub enum Member<'a> {
     Bytes(&'a [u8]),
@@ -330,7 +331,7 @@ impl<'a> Iterator for Iter<'a> {
     }
 }
 
-/// The content in order, however it lies in memory.
+/// Shows the content in order, regardless of the memory layout.
 impl fmt::Debug for Set {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let members = self.iter().map(|member| member.escape_ascii().to_string());
@@ -338,7 +339,7 @@ impl fmt::Debug for Set {
     }
 }
 
-/// The content in order, however it lies in memory.
+/// Shows the content in order, regardless of the memory layout.
 impl HashKey for Set {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.len().hash(state);

@@ -1,10 +1,10 @@
-//! The value of a string key: an integer, a few bytes in place, or bytes on the heap.
+//! The string type: an integer, a few inline bytes, or bytes on the heap.
 //!
-//! Long bytes are shared: with the entry of the log that brought them, and with replies and
-//! snapshots that are being sent. A change copies them if somebody else holds them.
+//! Long strings are shared with the log entry that wrote them, and with replies and snapshots in
+//! flight. They are copied on write while shared.
 //!
-//! The form of a value shows only through [`StringValue::encoding`]; two values that hold the same
-//! bytes are equal.
+//! The representation is observable only through [`StringValue::encoding`]. Two values with the
+//! same bytes are equal.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const _: () = assert!(size_of::<StringValue>() == 24);
 /// The longest decimal form of an `i64`.
 const INTEGER_LEN_MAX: usize = 20;
 
-/// Redis keeps a string of at most this many bytes beside its header, and calls that "embstr".
+/// Redis embeds strings up to this length in the object header, and calls that "embstr".
 const EMBSTR_LEN_MAX: usize = 44;
 
 #[derive(Clone, Debug)]
@@ -26,20 +26,21 @@ pub struct StringValue(Repr);
 
 #[derive(Clone, Debug)]
 enum Repr {
-    /// Bytes that are the canonical decimal form of an integer, so that INCR need not parse.
+    /// A string that is a canonical decimal integer, stored parsed so that INCR is fast.
     Integer(i64),
     /// Invariant: `len <= INLINE_MAX`.
     Inline { len: u8, bytes: [u8; INLINE_MAX] },
-    /// Invariant: not empty. Longer bytes, without room to grow: most values are only ever
-    /// replaced.
+    /// A longer string without spare capacity, since most values are only ever replaced. Invariant:
+    /// not empty.
     Heap(Box<[u8]>),
-    /// Invariant: at least [`SHARED_LEN_MIN`] bytes. They count like those of `Heap`.
+    /// Accounted like `Heap`. Invariant: at least [`SHARED_LEN_MIN`] bytes.
     Shared(Box<SharedBytes>),
-    /// Bytes changed in place at least once: grows by doubling, so that appending stays linear.
+    /// A string that has been modified in place. It grows by doubling, so appends are amortized
+    /// linear.
     Growing(Arc<Vec<u8>>),
 }
 
-/// Room for the digits of an integer value, see [`StringValue::as_bytes`].
+/// A buffer for the digits of an integer value. See [`StringValue::as_bytes`].
 #[derive(Default)]
 pub struct Digits(itoa::Buffer);
 
@@ -60,8 +61,8 @@ impl StringValue {
         }
     }
 
-    /// Makes a value that shares its bytes, if they are long enough to be worth it. Only they
-    /// count, so their buffer should have little else.
+    /// Creates a value that shares `bytes`, if they are long enough to be worth it. Only these
+    /// bytes are accounted, so their buffer should contain little else.
     pub fn from_shared(bytes: SharedBytes) -> Self {
         match bytes.len() >= SHARED_LEN_MIN {
             true => Self(Repr::Shared(Box::new(bytes))),
@@ -69,7 +70,8 @@ impl StringValue {
         }
     }
 
-    /// The bytes to be kept or sent without a copy, if they are long enough to be worth it.
+    /// A shared handle to the bytes, for storing or sending without a copy, if they are long enough
+    /// to be worth it.
     pub fn shared(&self) -> Option<SharedBytes> {
         match &self.0 {
             Repr::Shared(bytes) => Some(SharedBytes::clone(bytes)),
@@ -80,7 +82,7 @@ impl StringValue {
         }
     }
 
-    /// Makes a value as if the bytes had come from changes in place.
+    /// Creates a value as if it had been modified in place.
     pub fn from_vec(bytes: Vec<u8>) -> Self {
         Self(Repr::Growing(Arc::new(bytes)))
     }
@@ -89,7 +91,7 @@ impl StringValue {
         Self(Repr::Integer(integer))
     }
 
-    /// Sets the bytes. An allocation of the right size is used again.
+    /// Replaces the content, reusing the allocation if it has the right size.
     #[inline]
     pub fn set(&mut self, bytes: &[u8]) {
         if !self.overwrite(bytes) {
@@ -97,7 +99,8 @@ impl StringValue {
         }
     }
 
-    /// Sets the bytes if form and size stay as they are; returns whether it did.
+    /// Replaces the content only if the representation and size stay the same. Returns whether it
+    /// did.
     #[inline(always)]
     pub fn overwrite(&mut self, new: &[u8]) -> bool {
         match &mut self.0 {
@@ -113,7 +116,7 @@ impl StringValue {
         true
     }
 
-    /// The bytes; those of an integer are written to `digits`.
+    /// The string's bytes. An integer is formatted into `digits`.
     #[inline]
     pub fn as_bytes<'a>(&'a self, digits: &'a mut Digits) -> &'a [u8] {
         match &self.0 {
@@ -143,7 +146,7 @@ impl StringValue {
         self.len() == 0
     }
 
-    /// The integer whose canonical form the bytes are.
+    /// The value as an integer, if the string is a canonical decimal integer.
     pub fn integer(&self) -> Option<i64> {
         match &self.0 {
             Repr::Integer(integer) => Some(*integer),
@@ -151,14 +154,14 @@ impl StringValue {
         }
     }
 
-    /// Puts `tail` at the end; returns the new length.
+    /// Appends `tail` and returns the new length.
     pub fn append(&mut self, tail: &[u8]) -> usize {
         let bytes = self.bytes_mut();
         bytes.extend_from_slice(tail);
         bytes.len()
     }
 
-    /// Puts `patch` at `offset`, after zeros if the value is shorter; returns the new length.
+    /// Writes `patch` at `offset`, zero-padding the string if necessary. Returns the new length.
     pub fn set_range(&mut self, offset: usize, patch: &[u8]) -> usize {
         let end = offset + patch.len();
         let bytes = self.extend_to(end);
@@ -166,7 +169,7 @@ impl StringValue {
         bytes.len()
     }
 
-    /// The bytes to be changed in place, with zeros behind them if they are fewer than `len`.
+    /// The bytes for in-place modification, zero-padded to at least `len`.
     pub fn extend_to(&mut self, len: usize) -> &mut [u8] {
         let bytes = self.bytes_mut();
         if bytes.len() < len {
@@ -175,7 +178,7 @@ impl StringValue {
         bytes
     }
 
-    /// Redis's name for the form of the value, as OBJECT ENCODING tells it.
+    /// The name that OBJECT ENCODING returns.
     pub fn encoding(&self) -> &'static str {
         match &self.0 {
             Repr::Integer(_) => "int",
@@ -185,7 +188,7 @@ impl StringValue {
         }
     }
 
-    /// Bytes held outside of the value itself, without the reserve for growth.
+    /// The size of the heap allocation, excluding spare capacity.
     #[inline]
     pub fn heap_bytes(&self) -> usize {
         match &self.0 {
@@ -196,12 +199,12 @@ impl StringValue {
         }
     }
 
-    /// Whether the bytes were changed in place, which OBJECT ENCODING shows.
+    /// Whether the string has been modified in place, which OBJECT ENCODING reveals.
     pub fn is_growing(&self) -> bool {
         matches!(self.0, Repr::Growing(_))
     }
 
-    /// Reads the first byte on the heap, to have it in the cache.
+    /// Prefetches the heap allocation by reading its first byte.
     #[inline]
     pub(in crate::engine) fn touch(&self) -> u8 {
         match &self.0 {
@@ -210,7 +213,7 @@ impl StringValue {
         }
     }
 
-    /// The bytes to be changed in place.
+    /// The bytes, for in-place modification.
     pub fn bytes_mut(&mut self) -> &mut Vec<u8> {
         if !matches!(self.0, Repr::Growing(_)) {
             let old = std::mem::replace(&mut self.0, Repr::Integer(0));
@@ -228,7 +231,7 @@ impl StringValue {
     }
 }
 
-/// [`parse_integer`], which costs hardly anything for bytes that start like text.
+/// [`parse_integer`], with a fast rejection of strings that start like text.
 #[inline]
 fn maybe_integer(bytes: &[u8]) -> Option<i64> {
     match bytes {

@@ -1,17 +1,17 @@
-//! The way back from changes of a large value, which would take too long to copy.
+//! The undo log of a large value, which would take too long to copy.
 //!
-//! While its trail is on, each operation of a value notes the opposite one. The way back is exact:
-//! it also restores the order that scans and random picks follow.
+//! While the log is on, each operation on the value records its inverse. Undoing is exact: it also
+//! restores the order used by scans and random picks.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-/// Bytes that a step takes beside the data that it keeps.
+/// Overhead of a step, in addition to the data that it keeps.
 const STEP_BYTES: usize = 96;
 
 type Step<T> = Box<dyn FnOnce(&mut T) + Send + Sync>;
 
-/// Steps that take changes of a `T` back. It is no part of the state, and a copy of it is off.
+/// Steps that undo changes to a `T`. The log is not part of the state, and a clone of it is off.
 pub struct UndoLog<T>(Option<Box<Steps<T>>>);
 
 struct Steps<T> {
@@ -29,7 +29,7 @@ impl<T: 'static> UndoLog<T> {
         self.0.is_some()
     }
 
-    /// Notes a step that keeps `bytes` of data, if the trail is on.
+    /// Records a step that keeps `bytes` of data, if the log is on.
     #[inline]
     pub fn note(&mut self, bytes: usize, step: impl FnOnce(&mut T) + Send + Sync + 'static) {
         if let Some(steps) = &mut self.0 {
@@ -37,7 +37,7 @@ impl<T: 'static> UndoLog<T> {
         }
     }
 
-    /// Takes over the steps of a part of `T`, whose trail is off afterwards.
+    /// Takes over the steps of a part of `T`, and turns that part's log off.
     pub fn adopt<P: 'static>(
         &mut self,
         of_part: &mut UndoLog<P>,
@@ -51,12 +51,13 @@ impl<T: 'static> UndoLog<T> {
         }
     }
 
-    /// About how much memory the steps take.
+    /// The approximate memory used by the steps.
     pub fn bytes(&self) -> usize {
         self.0.as_ref().map_or(0, |steps| steps.bytes)
     }
 
-    /// Precondition: `value` is as it was after the last step, and its own trail is off.
+    /// Undoes all steps. Precondition: `value` is as it was after the last step, and its own undo
+    /// log is off.
     pub fn walk_back(self, value: &mut T) {
         self.0.into_iter().flat_map(|it| it.steps).rev().for_each(|step| step(value));
     }

@@ -59,7 +59,7 @@ fn filled() -> Engine {
     engine
 }
 
-/// The steps that a command counts in a transaction.
+/// The steps that a command is charged in a transaction.
 fn steps_of(engine: &mut Engine, line: &str) -> u64 {
     let words = words(line);
     let arguments = words[1..].iter().map(Vec::as_slice).collect();
@@ -222,7 +222,7 @@ fn work_that_no_estimate_shows_ends_at_the_limit() {
     }
 }
 
-/// Each script is stopped before its first command, and counts as the whole limit of a script.
+/// Each script is stopped before its first command, and is charged a script's full limit.
 #[test]
 fn a_transaction_adds_up_the_work_of_its_commands() {
     let mut engine = filled();

@@ -89,7 +89,7 @@ fn the_first_users_of_a_node_are_those_of_the_cluster() {
     let hash = "30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4";
     assert!(list.contains("user a on sanitize-payload &* -@all +get "), "{list}");
     assert!(list.contains(&format!("user default on sanitize-payload #{hash} ~* ")), "{list}");
-    // The users of a second node do not count.
+    // A second node's users are ignored.
     check(&mut engine, &seed("other resetchannels \"user c\""), "+OK\r\n");
     assert_eq!(text(&mut engine, "ACL LIST"), list);
     check(&mut engine, "RAFT.ACL set requirepass \"\" acl-pubsub-default resetchannels", "+OK\r\n");
@@ -105,7 +105,7 @@ fn the_first_users_of_a_node_are_those_of_the_cluster() {
     check(&mut engine, "RAFT.ACL nope x", "-ERR syntax error\r\n");
 }
 
-/// A node of the first release does not know the command, and refuses the same rules.
+/// A first-release node does not know the command, and rejects the same rules.
 #[test]
 fn rules_keep_to_the_level_of_the_cluster() {
     let mut engine = engine();

@@ -32,7 +32,7 @@ fn bits_are_set_and_read() {
         ("GETBIT none 0", ":0\r\n"),
         ("SETBIT k 7 0", ":1\r\n"),
         ("GETBIT k 7", ":0\r\n"),
-        // The digits of a number are a string as well.
+        // An integer value is treated as the string of its digits.
         ("SET n 10", "+OK\r\n"),
         ("GETBIT n 3", ":1\r\n"),
         ("SETBIT n 6 1", ":0\r\n"),
@@ -143,7 +143,7 @@ fn strings_are_combined_bit_by_bit() {
         ("BITOP OR d b", ":2\r\n"),
         ("TTL d", ":-1\r\n"),
         ("INCR d", ":13\r\n"),
-        // The former value of the target is replaced, or removed.
+        // The destination's old value is replaced or removed.
         ("BITOP OR l a", ":3\r\n"),
         ("GET l", "$3\r\nabc\r\n"),
         ("BITOP OR l none nothing", ":0\r\n"),

@@ -1,5 +1,5 @@
-//! Waiting clients: the order in which they are served, their replies, and the other ends of a
-//! wait.
+//! Tests of blocked clients: the order in which they are unblocked, their replies, and the other
+//! ways of unblocking.
 
 use crate::engine::batch::{Batch, Caller};
 use crate::engine::blocked::WaitEnd;
@@ -11,7 +11,7 @@ use crate::engine::{Engine, Ran};
 use crate::limits::WAITING_BYTES_MAX;
 use crate::numbers::MemberId;
 
-/// Runs a command line of a session of member 3 in database 0; `None`: it waits.
+/// Runs a command in database 0 for a session of member 3. Returns `None` if it blocks.
 pub fn say(engine: &mut Engine, session: u64, line: &str) -> Option<String> {
     say_in(engine, (3, session), 0, Protocol::Resp2, line)
 }
@@ -44,7 +44,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).replace("\r\n", "|")
 }
 
-/// The clients that were served since the last call, as `session=reply`, in order.
+/// The clients unblocked since the last call, in order, as `session=reply`.
 pub fn served(engine: &mut Engine) -> String {
     let served = engine.take_served();
     let each = served.iter().map(|it| match &it.end {
@@ -56,7 +56,7 @@ pub fn served(engine: &mut Engine) -> String {
     each.collect::<Vec<_>>().join(" ")
 }
 
-/// Lets a client wait, runs the lines of `then`, separated by `; `, and checks how the wait ended.
+/// Blocks a client, runs the `; `-separated commands in `then`, and checks the client's reply.
 #[track_caller]
 fn check_wait(wait: &str, before: &str, then: &str, expected: &str) {
     let mut engine = engine();
@@ -179,7 +179,7 @@ fn databases_are_waited_for_apart_and_swapped() {
     assert_eq!(served(&mut engine), "1=*2|$1|l|$5|moved|");
 }
 
-/// A look at all others for each key would take minutes.
+/// A quadratic implementation would take minutes.
 #[test]
 fn a_client_waits_for_as_many_keys_as_it_names() {
     let mut engine = engine();
@@ -213,7 +213,7 @@ fn the_first_that_came_is_the_first_that_is_served() {
     assert_eq!(served(&mut engine), "4=*2|$1|k|$1|x|");
 }
 
-/// The reply to one client can change the key that another one waits for, in a circle too.
+/// Unblocking one client can modify a key that another is blocked on, even in a cycle.
 #[test]
 fn what_is_moved_serves_on() {
     let mut engine = engine();
@@ -303,7 +303,7 @@ fn a_wait_ends_at_its_time_by_the_clock_of_the_log() {
     assert_eq!((engine.next_deadline(), engine.waiting().waiters().len()), (None, 1));
 }
 
-/// A client that claims pending entries may have to wait for nothing but time.
+/// A client that claims pending entries can be unblocked by the passage of time alone.
 #[test]
 fn a_reader_is_served_when_what_is_pending_may_be_claimed() {
     let mut engine = engine();
@@ -332,15 +332,15 @@ fn a_reader_is_served_when_what_is_pending_may_be_claimed() {
     engine.expire_due(10);
     assert_eq!(served(&mut engine), "3=*-1|");
     assert_eq!(engine.next_deadline(), Some(start + 30));
-    // Nobody claims an entry that is acknowledged meanwhile. An entry that is given back is claimed
-    // at once.
+    // An entry that is acknowledged in the meantime is not claimed. A released entry is claimed
+    // immediately.
     say(&mut engine, 9, "XACK s g 2");
     advance(&mut engine, 5);
     engine.expire_due(10);
     assert_eq!((served(&mut engine).as_str(), engine.next_deadline()), ("", Some(start + 50)));
     say(&mut engine, 9, "XNACK s g FAIL IDS 1 1");
     assert_eq!(served(&mut engine), format!("2={}", entry(1, start + 30, 2)));
-    // A client that is passed over waits anew, with the same arguments.
+    // A skipped client blocks again with the same arguments.
     assert_eq!(say(&mut engine, 4, &wait(30, 25)), None);
     say(&mut engine, 9, "RAFT.UNBLOCK 3");
     let [again] = &engine.take_served()[..] else { panic!("one was passed over") };
@@ -363,7 +363,7 @@ fn a_reader_that_claims_learns_of_what_becomes_pending() {
     assert_eq!(served(&mut engine), "1=*1|*2|$1|s|*1|*4|$3|1-0|*2|$1|f|$1|v|:5|:1|");
 }
 
-/// The expiry of a key ends the waits of clients that read it for a group.
+/// When a key expires, its group readers are unblocked.
 #[test]
 fn expiry_is_a_change_too() {
     let mut engine = engine();
@@ -403,7 +403,7 @@ fn clients_are_unblocked_by_their_number_on_their_own_node() {
     }
     let other_node = say_in(&mut engine, (4, 9), 0, Protocol::Resp2, "CLIENT UNBLOCK 1");
     assert_eq!(other_node.as_deref(), Some(":0|"));
-    // The end of a session is the end of its wait.
+    // Ending a session unblocks it.
     assert_eq!(say(&mut engine, 1, "RESET").as_deref(), Some("+RESET|"));
     assert_eq!(served(&mut engine), format!("1={unblocked}"));
     say(&mut engine, 9, "RPUSH l a");
@@ -464,7 +464,7 @@ fn waits_are_bounded_counted_and_go_with_their_member() {
         assert_eq!(say(&mut engine, session, &line), None, "{session}");
     }
     assert_eq!(say(&mut engine, limit, &line).as_deref(), Some(refused));
-    // One session waits once.
+    // A session has at most one waiter.
     assert_eq!(say(&mut engine, 0, &line), None);
     assert_eq!(engine.waiting().waiters().len() as u64, limit);
     engine.keep_members(|member| member == MemberId(4));
@@ -481,8 +481,8 @@ fn waits_are_bounded_counted_and_go_with_their_member() {
     assert_eq!(calls(&engine, b"blpop"), 2);
 }
 
-/// The clients of a member that is not heard of are passed over. If the member lives after all,
-/// they wait on, behind the others, and miss nothing that has come since.
+/// The clients of an unreachable member are skipped. If the member is in fact alive, they block
+/// again at the back of the queue, and miss nothing that has arrived since.
 #[test]
 fn the_clients_of_a_silent_member_are_passed_over() {
     let mut engine = engine();

@@ -38,7 +38,7 @@ fn the_keys_of_a_slot_are_counted_and_told() {
     check(&mut engine, "CLUSTER COUNTKEYSINSLOT 12182", ":2\r\n");
 }
 
-/// There are more keys than one step of the scan looks at.
+/// There are more keys than one scan step covers.
 #[test]
 fn all_keys_of_a_slot_are_found_among_many() {
     let mut engine = engine();

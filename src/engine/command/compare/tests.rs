@@ -6,7 +6,7 @@ const DIGEST_LEN: &str = "-ERR must be exactly 16 hexadecimal characters\r\n";
 
 #[test]
 fn a_digest_stands_for_a_string() {
-    // redis-server 8.4 has this digest for the string.
+    // redis-server 8.4 returns this digest for the string.
     let known = "v8lf0c11xh8ymlqztfd3eeq16kfn4sspw7fqmnuuq3k3t75em5wdizgcdw7uc26nnf961u2jkfzkjytls2\
                  kwlj7626sd";
     check_all(
@@ -82,7 +82,7 @@ fn set_compares_before_it_writes() {
     );
 }
 
-/// An entry must mean the same to nodes of the first release as to those of this one.
+/// An entry must have the same effect on first-release nodes as on current ones.
 #[test]
 fn a_cluster_of_the_first_level_knows_none_of_it() {
     let mut engine = engine();

@@ -55,7 +55,7 @@ fn digests_tell_what_is_stored_and_nothing_else() {
     check(&mut engine, "RPUSH l a b", ":2\r\n");
     let first = text(&mut engine, "DEBUG DIGEST");
     assert_eq!(first.len(), zeros.len());
-    // The digest does not depend on former keys and times.
+    // The digest does not depend on past keys or on the time.
     advance(&mut engine, 1000);
     check(&mut engine, "DEL l", ":1\r\n");
     check(&mut engine, "DEBUG DIGEST", &zeros);

@@ -95,13 +95,13 @@ fn a_restored_key_lives_as_long_as_it_is_told() {
     check(&mut engine, "PTTL b", ":9000\r\n");
     advance(&mut engine, 9000);
     check(&mut engine, "EXISTS b", ":0\r\n");
-    // The deadline has passed: the former value is removed, and no new one is stored.
+    // The deadline has passed, so the old value is removed and no new one is stored.
     run_line(&mut engine, Protocol::Resp2, "SET b old");
     restore(&mut engine, "b 1700000009000 ABSTTL REPLACE", &payload, "+OK\r\n");
     check(&mut engine, "EXISTS b", ":0\r\n");
 }
 
-/// Payloads that redis-server 7.0.15 made.
+/// Payloads from redis-server 7.0.15.
 #[test]
 fn what_redis_dumps_is_restored() {
     let cases = [

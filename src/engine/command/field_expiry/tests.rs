@@ -1,4 +1,4 @@
-//! Requests and their replies, and random commands that are compared with a model.
+//! Tests of replies, and of random commands against a model.
 
 use std::collections::BTreeMap;
 
@@ -299,7 +299,7 @@ fn nothing_shows_what_is_due_before_it_is_removed() {
         );
         let dump = run_line(&mut engine, Protocol::Resp2, "DUMP h");
         assert_eq!(engine.digest(), digest, "a read changed something");
-        // Writes do not find due fields either.
+        // Writes do not see expired fields either.
         check_all(
             &mut engine,
             &[
@@ -384,10 +384,10 @@ fn deadlines_go_where_the_hash_goes() {
     check(&mut engine, "EXISTS late back", ":0\r\n");
 }
 
-/// Values and deadlines of the fields of `h0` to `h3`; 0 is no deadline.
+/// The values and deadlines (0 for none) of the fields of `h0` to `h3`.
 type Model = BTreeMap<(usize, usize), (u64, u64)>;
 
-/// Makes a random command for the engines, and applies it to the model.
+/// Generates a random command for the engines, and applies it to the model.
 fn step(model: &mut Model, random: &mut Random, clock_ms: u64) -> String {
     let (key, field) = (random.below(4), random.below(7));
     let (value, millis) = (random.below(1000) as u64, 1 + random.below(60) as u64);

@@ -101,7 +101,7 @@ fn a_library_that_takes_too_much_is_not_loaded() {
     check(&mut engine, "FCALL g0 0", ":2\r\n");
 }
 
-/// FUNCTION DUMP of redis-server 7.0, which has compressed the code.
+/// A FUNCTION DUMP payload from redis-server 7.0, with compressed code.
 const PACKED: &[u8] = b"\
     \xf5\xc3@\xdaA\xf6\x1f#!lua name=st\nlocal n=0\nredis.re\x15gister_function('inc',\xe0\x00\
     \x0e\x00) ,\x10n+1 return n end)\xe0\x11<\x02bad\xe0\x04<\xc06\x05okey.x\xe0\x19<\x002\xe0\

@@ -1,4 +1,4 @@
-//! Requests and their replies.
+//! Tests of the replies to hash commands.
 
 use std::collections::BTreeSet;
 

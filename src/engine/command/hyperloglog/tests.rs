@@ -25,7 +25,7 @@ fn what_is_no_hyperloglog_is_refused() {
         ("PFMERGE d none l", WRONG_TYPE),
         ("EXISTS d", ":0\r\n"),
         ("GET s", "$3\r\nabc\r\n"),
-        // The header is right, but there are no registers.
+        // The header is valid, but there are no registers.
         ("SET c \"HYLL\\x01\\0\\0\\0\\0\\0\\0\\0\\0\\0\\0\\x80\"", "+OK\r\n"),
         ("PFADD c a", CORRUPTED),
         ("PFCOUNT c", CORRUPTED),

@@ -12,7 +12,7 @@ use crate::engine::value::Value;
 
 const READ_ONLY: &str = "-READONLY You can't write against a read only replica.\r\n";
 
-/// An engine that follows a source, in session 7.
+/// An engine that imports from a source, in session 7.
 fn following() -> Engine {
     let mut engine = engine();
     check_all(
@@ -29,7 +29,7 @@ fn reached(offset: u64) -> Reached {
     Reached { phase: Phase::Following, replid: b"id".to_vec(), offset, database: 3 }
 }
 
-/// Runs a unit of these command lines; returns the reply.
+/// Runs these commands as one unit and returns the reply.
 fn unit(engine: &mut Engine, session: u64, number: u64, lines: &[&str]) -> String {
     let mut commands = Batch::default();
     for line in lines {
@@ -68,7 +68,7 @@ fn each_unit_is_run_once_and_only_in_its_turn_and_session() {
     }
     check(&mut engine, "GET n", "$1\r\n4\r\n");
     assert_eq!((engine.import().reached(), engine.import().state()), (&reached(2), "following"));
-    // The next session goes on, and the former one is over.
+    // The next session resumes the import, and the previous one is rejected.
     check(&mut engine, "RAFT.IMPORT ATTACH 9", "+OK\r\n");
     assert_eq!(engine.import().state(), "connecting");
     assert_eq!(unit(&mut engine, 7, 2, incr), "$-1\r\n");
@@ -140,7 +140,7 @@ fn an_import_takes_memory_and_keeps_what_is_due_until_the_source_says_so() {
     engine.expire_due(100);
     assert_eq!(engine.next_deadline(), None);
     check_all(&mut engine, &[("GET k", "$-1\r\n"), ("HGET h f", "$-1\r\n"), ("DBSIZE", ":3\r\n")]);
-    // At the source, the key and the field had got more time in the meantime.
+    // The source has extended the TTLs of the key and the field in the meantime.
     let later = format!("PEXPIREAT k {}", START_MS + 900);
     let lines = ["HPERSIST h FIELDS 1 f", &later, "APPEND k w"];
     assert_eq!(unit(&mut engine, 7, 1, &lines), "+OK\r\n");
@@ -202,7 +202,8 @@ fn a_source_is_followed_until_another_is_named_or_none() {
     assert_eq!(engine.import().state(), "none");
 }
 
-/// The source sends the id that it gave, and may have forgotten a name that is known here.
+/// The source sends the id that it assigned, and may have forgotten a name that is still known
+/// here.
 #[test]
 fn entries_that_producers_have_named_keep_their_ids() {
     let mut engine = following();
@@ -240,7 +241,7 @@ fn collections_that_come_in_parts_are_put_together() {
     assert_eq!(run(&[b"LRANGE", b"l", b"0", b"-1"]), "*2\r\n$1\r\na\r\n$1\r\na\r\n");
     assert!(run(&[b"RAFT.EXTEND", b"l", b"0", &hash]).starts_with("-WRONGTYPE "));
     assert!(run(&[b"RAFT.EXTEND", b"l", b"0", b"x"]).starts_with("-ERR Bad data format"));
-    // The first part of `h` had only fields that were due, so the key does not exist.
+    // All fields in the first part of `h` had expired, so the key does not exist.
     let due = (START_MS + 1000).to_string();
     assert_eq!(run(&[b"RAFT.EXTEND", b"h", due.as_bytes(), &hash]), "+OK\r\n");
     assert_eq!(run(&[b"HPTTL", b"h", b"FIELDS", b"1", b"f"]), "*1\r\n:50\r\n");

@@ -16,7 +16,7 @@ fn integers_move_within_bounds() {
         ("INCREX new BYINT 5 UBOUND 2 SATURATE", pair(2, 4)),
         ("INCREX new LBOUND 0 BYINT -5 SATURATE UBOUND 9", pair(0, -2)),
         ("INCREX new BYINT -5 LBOUND 0", pair(0, 0)),
-        // With SATURATE, a number outside of the bounds becomes the nearest bound.
+        // With SATURATE, an out-of-bounds number is clamped.
         ("INCREX new BYINT 1 LBOUND 10 UBOUND 20", pair(0, 0)),
         ("INCREX new BYINT 1 LBOUND 10 UBOUND 20 SATURATE", pair(10, 10)),
         ("INCREX absent LBOUND 5", pair(0, 0)),

@@ -149,7 +149,7 @@ fn scan_and_keys_tell_what_fits() {
     assert!(!reply.starts_with(b"*2\r\n$1\r\n0\r\n"));
 }
 
-/// Asserts the reply of a command whose words are separated by single spaces.
+/// Asserts the reply to a command whose arguments are separated by single spaces.
 #[track_caller]
 fn check_in(engine: &mut Engine, database: u8, line: &str, expected: &str) {
     let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

@@ -1,4 +1,4 @@
-//! Tests of the places and the uses of keys.
+//! Tests of key positions and access flags.
 
 use super::*;
 use crate::engine::command::table::{all, lookup, spec};
@@ -13,7 +13,7 @@ fn told(line: &str) -> String {
     keys.collect::<Vec<_>>().join(", ")
 }
 
-/// redis-server has the same replies to COMMAND GETKEYSANDFLAGS.
+/// redis-server gives the same replies to COMMAND GETKEYSANDFLAGS.
 #[test]
 fn what_is_done_with_keys_is_told_as_redis_does() {
     let cases = [
@@ -63,7 +63,7 @@ fn no_command_changes_a_key_that_it_is_said_to_read() {
     for spec in all().filter(|spec| spec.subcommands.is_empty() && spec.keys.first > 0) {
         let words = vec![&b"1"[..]; 12];
         let accesses = key_accesses(spec, &words);
-        // Without STORE, or with GET alone, they change nothing.
+        // These commands are reads without STORE, or with only GET.
         let is_read = [
             "bitfield",
             "georadius",

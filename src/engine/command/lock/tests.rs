@@ -1,4 +1,4 @@
-//! Locks: who gets them, with which tokens, and what ends them.
+//! Tests of locks: who acquires them, with which tokens, and what releases them.
 
 use crate::engine::Engine;
 use crate::engine::batch::Batch;
@@ -16,7 +16,7 @@ use crate::numbers::MemberId;
 /// The first token of a fresh test engine.
 const FIRST: u64 = START_MS * 1000;
 
-/// Runs lines of `session=line` and compares the replies; `-` stands for a client that waits.
+/// Runs each session's command and checks the reply. `-` means that the client blocks.
 #[track_caller]
 fn check(engine: &mut Engine, cases: &[(u64, &str, &str)]) {
     for (session, line, expected) in cases {
@@ -29,7 +29,7 @@ fn token(number: u64) -> String {
     format!(":{}|", FIRST + number)
 }
 
-/// Lets time pass, and the keys and waits that are due end.
+/// Advances the clock, expiring keys and timing out blocked clients.
 fn pass(engine: &mut Engine, millis: u64) {
     advance(engine, millis);
     engine.expire_due(100);
@@ -42,7 +42,7 @@ fn a_lock_has_one_owner_and_is_an_ordinary_string() {
         (1, "LOCK l ann 1000", &*token(0)),
         (2, "LOCK l bob 1000", "$-1|"),
         (2, "LOCK m bob 1000", &token(1)),
-        // The owner has it, whichever client asks.
+        // The lock belongs to the owner, whichever client sends the command.
         (2, "LOCK l ann 5000", &token(0)),
         (2, "GET l", "$3|ann|"),
         (2, "TYPE l", "+string|"),
@@ -105,7 +105,7 @@ fn who_waits_gets_the_lock_in_order() {
     assert_eq!(served(&mut engine), format!("2={}", token(1)));
     pass(&mut engine, 50);
     assert_eq!(served(&mut engine), "3=$-1|", "the time to wait is over");
-    // The lease counts from the grant on.
+    // The lease starts when the lock is granted.
     pass(&mut engine, 949);
     assert_eq!(served(&mut engine), "");
     pass(&mut engine, 1);
@@ -115,8 +115,8 @@ fn who_waits_gets_the_lock_in_order() {
     assert_eq!((engine.waiting().key_count(), engine.locks().grants().len()), (0, 1));
 }
 
-/// Each of these ends a lock or makes another key with the same string. The token must not come
-/// again.
+/// Each of these releases a lock or creates another key with the same value. The token must never
+/// be reused.
 #[test]
 fn what_others_do_to_the_key_gives_no_token_twice() {
     for (line, key) in [
@@ -141,7 +141,7 @@ fn what_others_do_to_the_key_gives_no_token_twice() {
         check(&mut engine, &[(1, &lock, &token(1)), (2, &lock, &token(1))]);
     }
     let mut engine = engine();
-    // A lock that was taken by SET is one, too: its owner gets a token.
+    // A key created by SET is also a lock, and its owner gets a token.
     let cases = [
         (1, "SET l ann NX PX 1000", "+OK|"),
         (2, "LOCK l bob 1000", "$-1|"),
@@ -166,11 +166,11 @@ fn a_lock_can_end_with_the_connection() {
         (1, "LOCK d ann 1000 ONCLOSE", &token(3)),
         (1, "LOCK e ann 1000 ONCLOSE", &token(4)),
         (2, "LOCK a bob 1000 WAIT 0 ONCLOSE", "-"),
-        // The last command on the lock says with which connection it ends, if with any.
+        // The last LOCK determines which connection, if any, the lock is tied to.
         (2, "LOCK c ann 1000 ONCLOSE", &token(2)),
         (2, "LOCK d ann 1000", &token(3)),
         (2, "SET e bob", "+OK|"),
-        // The end of its watches is not the end of a client.
+        // Dropping a client's watches does not release its locks.
         (1, "RESET", "+RESET|"),
         (9, "GET a", "$3|ann|"),
         (1, "RAFT.UNLOCK", ":1|"),
@@ -179,7 +179,7 @@ fn a_lock_can_end_with_the_connection() {
     check(&mut engine, &cases);
     assert_eq!(served(&mut engine), format!("2={}", token(5)));
     check(&mut engine, &[(2, "RAFT.UNLOCK", ":2|"), (9, "EXISTS a b c d", ":2|")]);
-    // The client of a member that is gone may live on, so the lease counts.
+    // A removed member's client may still be alive, so the lock lasts until its lease expires.
     say_in(&mut engine, (4, 1), 0, Protocol::Resp2, "LOCK a ann 1000 ONCLOSE");
     engine.keep_members(|member| member == MemberId(3));
     let place = (0, b"a"[..].into());
@@ -187,7 +187,7 @@ fn a_lock_can_end_with_the_connection() {
     check(&mut engine, &[(9, "GET a", "$3|ann|")]);
 }
 
-/// A client that hangs up before it has the reply does not keep the lock.
+/// A client that disconnects before receiving the reply does not keep the lock.
 #[test]
 fn a_lock_that_nobody_got_is_free() {
     let mut engine = engine();
@@ -203,7 +203,7 @@ fn a_lock_that_nobody_got_is_free() {
     ];
     check(&mut engine, &cases);
     assert_eq!(served(&mut engine), format!("2={} 3={}", token(2), token(3)));
-    // It has sent another command behind the reply, or did not get this lock.
+    // The client has sent another command after the reply, or never acquired this lock.
     let cases = [
         (3, "RAFT.UNLOCK", ":0|"),
         (4, "LOCK c dan 1000 WAIT 0", &*token(4)),
@@ -228,7 +228,7 @@ fn a_renewal_whose_reply_is_lost_keeps_the_lock() {
     }
 }
 
-/// A client that was told TIMEOUT asks again, and its RAFT.RETURN commits only after that.
+/// A client retries after TIMEOUT, and its RAFT.RETURN commits only after the retry.
 #[test]
 fn a_late_return_does_not_free_a_renewed_lock() {
     for renewal in ["LOCK l bob 1000 WAIT 0", "LOCK l bob 1000 ONCLOSE"] {

@@ -149,7 +149,7 @@ fn values_that_change_keep_to_the_bounds_of_small_forms() {
         ("zset-max-ziplist-value 1", "ZADD k 1 a", "listpack", "ZINCRBY k 1 ab", "skiplist"),
         ("list-max-listpack-size 1", "RPUSH k a", "listpack", "RPUSH k b", "quicklist"),
         ("list-max-ziplist-size -1", "RPUSH k a", "listpack", "RPUSH k b", "listpack"),
-        // The types have bounds of their own.
+        // The types have built-in limits as well.
         ("zset-max-listpack-value 1kb", "ZADD k 1 a", "listpack", "ZADD k 1 b", "listpack"),
     ];
     for (setting, first, small, second, large) in cases {
@@ -177,7 +177,7 @@ fn a_lower_bound_is_for_what_changes_from_then_on() {
     check_encoding(&mut engine, "copy", "hashtable");
     run_line(&mut engine, Protocol::Resp2, "HSET hash f w");
     check_encoding(&mut engine, "hash", "listpack");
-    // The form of values that a script changes is checked after each of its commands.
+    // In a script, encodings are checked after each command.
     let script = "redis.call('sadd', 's', 'a', 'b') return redis.call('object', 'encoding', 's')";
     let reply = run_words(&mut engine, Protocol::Resp2, &[b"EVAL", script.as_bytes(), b"0"]);
     assert_eq!(reply, b"$9\r\nhashtable\r\n");

@@ -1,4 +1,4 @@
-//! Elements that return: where to, in which order, and who gets them next.
+//! Tests of putting elements back: their position, their order, and which client gets them next.
 
 use crate::engine::Engine;
 use crate::engine::command::blocking::tests::{say_in, served};
@@ -9,8 +9,8 @@ use crate::level::Level;
 use crate::limits::{HANDED_OVER_BYTES_MAX, HANDED_OVER_MS};
 use crate::numbers::MemberId;
 
-/// Runs a command line as the next entry, by session `session` of `member`, and returns its reply,
-/// which is empty if the client waits.
+/// Runs a command as the next log entry for a (member, session) pair. Returns its reply, which is
+/// empty if the client blocks.
 fn say(engine: &mut Engine, session: (u64, u64), line: &str) -> String {
     engine.begin_entry(engine.keyspace.entry_index() + 1, engine.keyspace.clock_ms());
     say_in(engine, session, 0, Protocol::Resp2, line).unwrap_or_default()
@@ -43,7 +43,7 @@ fn what_a_client_did_not_get_is_where_it_was() {
         ("BZPOPMIN k 0", "ZADD k 1 a 2.5 b", "a 1 b 2.5"),
         ("BZPOPMAX k 0", "ZADD k 1 a 2.5 b", "a 1 b 2.5"),
         ("BZMPOP 0 1 k MAX COUNT 2", "ZADD k 1 a 2 b 3 c", "a 1 b 2 c 3"),
-        // In its second list it is safe.
+        // The element is safe in the destination list.
         ("BLMOVE j k LEFT RIGHT 0", "RPUSH j a", "a"),
     ];
     for (wait, push, expected) in cases {
@@ -54,7 +54,7 @@ fn what_a_client_did_not_get_is_where_it_was() {
         assert!(served(&mut engine).starts_with("1="), "{wait}");
         say(&mut engine, (3, 0), &format!("RAFT.RETURN CLIENTS 1 {index}"));
         assert_eq!(all(&mut engine, "k"), expected, "{wait}");
-        // Once only.
+        // An element is put back only once.
         assert_eq!(say(&mut engine, (3, 0), &format!("RAFT.RETURN CLIENTS 1 {index}")), ":0|");
         assert_eq!(all(&mut engine, "k"), expected, "{wait}");
     }
@@ -68,7 +68,7 @@ fn the_next_who_waits_gets_what_returns() {
     say(&mut engine, (5, 1), "RPUSH l a");
     assert_eq!(served(&mut engine), "1=*2|$1|l|$1|a|");
     let index = engine.keyspace.entry_index();
-    // Of another member, or of another entry.
+    // A different member or a different entry does not match.
     assert_eq!(say(&mut engine, (4, 0), &format!("RAFT.RETURN CLIENTS 1 {index}")), ":0|");
     assert_eq!(say(&mut engine, (3, 0), &format!("RAFT.RETURN CLIENTS 1 {}", index - 1)), ":0|");
     assert_eq!(say(&mut engine, (3, 0), &format!("RAFT.RETURN CLIENTS 1 {index}")), ":1|");
@@ -98,7 +98,7 @@ fn elements_return_in_their_order_whenever_they_do() {
     }
 }
 
-/// Elements of a former list, which have returned too, had the same bytes.
+/// Elements of an earlier list had the same bytes and were also put back.
 #[test]
 fn elements_return_in_their_order_also_if_they_have_done_so_before() {
     let mut engine = new();
@@ -119,10 +119,10 @@ fn elements_return_in_their_order_also_if_they_have_done_so_before() {
     }
 }
 
-/// What returns is handed to the next clients, and returns from them too.
+/// Elements that are put back go to the next clients, and can be put back from those too.
 #[test]
 fn elements_return_in_their_order_also_from_the_next_who_waited() {
-    // The sessions whose elements return with each command.
+    // The sessions whose elements each command puts back.
     let cases: [&[&[u64]]; 4] = [
         &[&[1], &[2], &[3]],
         &[&[2], &[1], &[4], &[3]],
@@ -144,7 +144,7 @@ fn elements_return_in_their_order_also_from_the_next_who_waited() {
                 let line = format!("RAFT.RETURN CLIENTS{}", pairs.collect::<String>());
                 assert_eq!(say(&mut engine, (3, 0), &line), format!(":{}|", sessions.len()));
             }
-            // The last client may still wait, or have an element.
+            // The last client may still be blocked, or may have an element.
             for session in [3, 4] {
                 let session = SessionId { member: MemberId(3), number: session };
                 if let Some(index) = engine.waiting().handovers.index_of(session) {
@@ -196,7 +196,7 @@ fn a_lock_that_a_member_did_not_learn_of_goes_to_the_next_who_waits() {
     let ends = served(&mut engine);
     assert!(ends.starts_with("1 again 2=:"), "{ends}");
     assert_eq!(say(&mut engine, (4, 1), "GET l"), "$3|bob|");
-    // The owner has come back by another node, and has the lock from there.
+    // The owner has reconnected through another node and renewed the lock there.
     let (mut engine, index) = grant();
     assert!(say(&mut engine, (4, 3), "LOCK l bob 60000").starts_with(':'));
     say(&mut engine, (4, 0), &format!("RAFT.RETURN MEMBER 3 {}", index - 1));
@@ -252,7 +252,7 @@ fn what_was_handed_over_is_forgotten_in_time() {
         say(engine, (3, 0), &format!("RAFT.RETURN CLIENTS 1 {index}"))
     };
     let first = take(&mut engine, "a");
-    // A client that waits again has received the element of its last wait.
+    // A client that blocks again must have received its previous element.
     let second = take(&mut engine, "b");
     assert_eq!(back(&mut engine, first), ":0|");
     assert_eq!(engine.waiting().handovers.all().count(), 1);
@@ -260,11 +260,11 @@ fn what_was_handed_over_is_forgotten_in_time() {
     engine.expire_due(1);
     assert_eq!(back(&mut engine, second), ":0|");
     assert!(engine.waiting().handovers.is_empty());
-    // The bound of bytes.
+    // The size limit.
     let large = "x".repeat(HANDED_OVER_BYTES_MAX);
     let index = take(&mut engine, &large);
     assert_eq!(back(&mut engine, index), ":0|");
-    // Nodes of the first level remember nothing.
+    // At level 1, handovers are not recorded.
     engine.set_level(Level::FIRST);
     take(&mut engine, "c");
     assert!(engine.waiting().handovers.is_empty());

@@ -86,7 +86,7 @@ fn the_least_recently_used_script_of_eval_makes_room_and_a_loaded_one_stays() {
         eval(&mut engine, &format!("return {number}"));
     }
     assert_eq!(engine.scripts.len(), SCRIPTS_OF_EVAL_MAX + 1);
-    // The first script is used once more, so the second one makes room.
+    // The first script is used again, so the second one is evicted.
     check_script(&mut engine, "return 0", ":0\r\n");
     eval(&mut engine, "return 'one more'");
     assert_eq!(engine.scripts.len(), SCRIPTS_OF_EVAL_MAX + 1);
@@ -131,7 +131,7 @@ fn a_script_that_takes_too_much_is_undone_and_nobody_catches_that() {
     check_script(&mut engine, "return 'as before'", "$9\r\nas before\r\n");
 }
 
-/// Each needs more than the reused Lua state allots to a script, and less than the limits.
+/// Each exceeds the kept Lua state's allotments, but not the limits.
 const BEYOND_ALLOTMENT: [&str; 4] = [
     "local s = '' for i = 1, 2000 do s = s .. redis.call('INCR', 'n') end return #s",
     "local t = {} for i = 1, 200 do t[i] = ('x'):rep(20000) .. redis.call('INCR', 'n') end
@@ -237,7 +237,7 @@ fn time_stands_still() {
     );
 }
 
-/// The place at the end of an error is in the script, even if Lua has forgotten the line.
+/// The position at the end of an error points into the script, even if Lua has lost the line.
 #[test]
 fn errors_of_libraries_name_no_place_of_the_host() {
     let mut engine = engine();
@@ -247,8 +247,8 @@ fn errors_of_libraries_name_no_place_of_the_host() {
     }
 }
 
-/// `^` and `math.pow` are both the program's own function. That of the machine's library differs in
-/// the last digit now and then. The compiler works out the constant powers.
+/// `^` and `math.pow` both use our own function. The system library's occasionally differs in the
+/// last digit. Constant powers are folded by the compiler.
 #[test]
 fn powers_are_the_same_on_every_machine() {
     let mut engine = engine();

@@ -1,7 +1,7 @@
 use crate::engine::reply::Protocol;
 use crate::engine::testing::{check, check_all, check3, engine, run_line};
 
-/// The reply that has the words of a line as bulk strings, with a null for `nil`.
+/// An array reply with the words of a line as bulk strings, and a null for `nil`.
 fn array(words: &str) -> String {
     let words: Vec<&str> = words.split_whitespace().collect();
     let bulk = |word: &&str| match *word {
@@ -95,12 +95,11 @@ fn other_keys_give_weights_and_results() {
     let cases = [
         ("SORT l BY w*", "4 3 2 1"),
         ("SORT l BY w* DESC", "1 2 3 4"),
-        // An element without a weight comes before all others as text, and has the weight 0 as a
-        // number.
+        // An element without a weight sorts first with ALPHA, and has weight 0 otherwise.
         ("SORT l BY t* ALPHA", "3 4 2 1"),
         ("SORT l BY t* ALPHA DESC", "1 2 3 4"),
         ("SORT l BY h*->f", "2 3 4 1"),
-        // Elements with equal weights are sorted by themselves.
+        // Elements with equal weights are ordered by their own values.
         ("SORT l BY none* DESC", "4 3 2 1"),
         ("SORT l BY w* GET v* GET #", "nil 4 three 3 two 2 one 1"),
         ("SORT l GET h*->f GET h*->none", "1 nil 0 nil nil nil nil nil"),

@@ -1,4 +1,4 @@
-//! Properties of commands that may have several replies. Exact replies are in [`replies`].
+//! Property tests for commands that have several valid replies. Exact replies are in [`replies`].
 
 mod replies;
 
@@ -9,7 +9,7 @@ use crate::engine::random::Random;
 use crate::engine::reply::Protocol;
 use crate::engine::testing::{check, check_all, check3, engine, run_line};
 
-/// Joins the weighted scores of one member.
+/// Aggregates the weighted scores of one member.
 type Join = fn(Vec<i64>) -> i64;
 
 /// The bulk strings of a flat RESP2 array, or of the array in a scan's reply.
@@ -217,7 +217,7 @@ fn combinations_agree_with_maps() {
     }
 }
 
-/// redis-server 7.0, 8.0 and Valkey 8.1 have the same replies.
+/// redis-server 7.0 and 8.0, and Valkey 8.1, give the same replies.
 #[test]
 fn zero_times_infinity_is_zero_but_not_in_the_middle_of_an_intersection() {
     let cases = [
@@ -230,7 +230,7 @@ fn zero_times_infinity_is_zero_but_not_in_the_middle_of_an_intersection() {
         ("ZUNION 2 five low WEIGHTS 1 0 AGGREGATE SUM", "5"),
         ("ZUNION 2 five low WEIGHTS 1 0 AGGREGATE MIN", "0"),
         ("ZUNION 2 five low WEIGHTS 1 0 AGGREGATE MAX", "5"),
-        // The smallest set comes first, whatever its place among the arguments.
+        // The smallest set comes first, regardless of argument order.
         ("ZINTER 2 larger five WEIGHTS 0 1", "0"),
         ("ZINTER 3 low five low WEIGHTS 1 1 0", "0"),
         ("ZINTER 2 low larger WEIGHTS 1 -1", "0"),

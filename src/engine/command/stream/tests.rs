@@ -1,4 +1,4 @@
-//! Replies to command lines, as redis-server gives them, and the ids that the clock makes.
+//! Commands with the replies that redis-server gives, and tests of auto-generated ids.
 
 mod claim;
 mod delete;

@@ -64,7 +64,7 @@ fn set_obeys_its_options() {
     );
 }
 
-/// A key that gets a past deadline is gone at once, also for commands that only count keys.
+/// A key that gets a past deadline disappears immediately, even for commands that only count keys.
 #[test]
 fn a_key_that_ends_in_the_past_is_not_counted() {
     let cases: [(&str, &[&str]); 10] = [

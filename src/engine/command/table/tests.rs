@@ -20,7 +20,7 @@ fn every_command_is_found_by_its_name_in_any_case() {
     assert_ne!(fingerprint(), 0);
 }
 
-/// A node of the first release knows these numbers, and no others.
+/// A first-release node knows exactly these ids.
 #[test]
 fn what_a_level_brings_is_numbered_behind_what_was_there() {
     let of = |name: &str| lookup(name.as_bytes()).unwrap().0;
@@ -174,7 +174,7 @@ fn subcommands_are_resolved_and_their_arguments_counted() {
     assert_eq!(resolved("config foo"), "ERR unknown subcommand 'foo'. Try CONFIG HELP.");
 }
 
-/// A command line that counts as a read by mistake would not be replicated.
+/// A write that is misclassified as a read would not be replicated.
 #[test]
 fn a_subcommand_tells_whether_a_command_line_writes() {
     let writes = |line: &str| {

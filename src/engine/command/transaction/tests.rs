@@ -1,4 +1,4 @@
-//! WATCH and EXEC as the engine runs them: what breaks a watch, and what does not.
+//! Tests of WATCH and EXEC in the engine: what triggers a watch and what does not.
 
 use crate::engine::Engine;
 use crate::engine::batch::{Batch, Caller, Command};
@@ -22,7 +22,7 @@ fn push(batch: &mut Batch, database: u8, line: &str) {
     batch.push(lookup(words[0]).unwrap(), database, &words[1..]);
 }
 
-/// Runs a batch of the clients of member 3.
+/// Runs a batch from the clients of member 3.
 fn run(engine: &mut Engine, batch: &Batch, protocol: Protocol) -> String {
     let mut reply = Reply::new(protocol);
     let (now_ms, mut random) = (engine.keyspace.clock_ms(), Random::new(1));
@@ -32,7 +32,7 @@ fn run(engine: &mut Engine, batch: &Batch, protocol: Protocol) -> String {
     String::from_utf8(reply.buffer).unwrap().replace("\r\n", "|")
 }
 
-/// A command of a session: WATCH or its end.
+/// Runs a session command that adds or drops watches.
 fn session(engine: &mut Engine, session: u64, database: u8, line: &str) -> String {
     let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
     let mut batch = Batch::default();
@@ -86,7 +86,7 @@ fn what_follows_a_transaction_that_is_refused_is_run() {
     assert_eq!(skipped.next().unwrap().id, id("get"));
 }
 
-/// Whether a transaction is refused after these lines, as redis-server refuses it.
+/// Whether a transaction is aborted after these commands, as on redis-server.
 #[test]
 fn a_watch_is_broken_by_what_changes_the_key_and_by_nothing_else() {
     let cases = [
@@ -189,7 +189,7 @@ fn a_watch_ends_with_expiry_but_not_for_a_key_that_was_due_before() {
     session(&mut engine, 2, 0, "WATCH k");
     advance(&mut engine, 9);
     assert_eq!(exec(&mut engine, Some(1), &["GET k"]), "*1|$1|v|");
-    // The key is due, though no entry has removed it yet.
+    // The key has expired, but no log entry has removed it yet.
     advance(&mut engine, 1);
     session(&mut engine, 3, 0, "WATCH k");
     assert_eq!(exec(&mut engine, Some(2), &["GET k"]), "*-1|");
@@ -226,7 +226,7 @@ fn a_watch_ends_with_the_expiry_of_a_field() {
     session(&mut engine, 3, 0, "WATCH h");
     check(&mut engine, "HPERSIST h FIELDS 1 g", "*1\r\n:-1\r\n");
     assert_eq!(exec(&mut engine, Some(1), &["HLEN h"]), "*1|:2|");
-    // The field is due, though no entry has removed it yet.
+    // The field has expired, but no log entry has removed it yet.
     advance(&mut engine, 10);
     assert_eq!(exec(&mut engine, Some(2), &["HLEN h"]), "*-1|");
     session(&mut engine, 4, 0, "WATCH h");
@@ -253,7 +253,7 @@ fn sessions_watch_apart_from_each_other_and_per_database() {
     assert_eq!(exec(&mut engine, Some(1), &[]), "*-1|");
     assert_eq!(exec(&mut engine, Some(2), &[]), "*0|");
     assert_eq!(exec(&mut engine, Some(3), &[]), "*-1|");
-    // The transaction of an unknown session is refused, since its WATCH may never have come.
+    // An unknown session's transaction is aborted, since its WATCH may never have arrived.
     assert_eq!(exec(&mut engine, Some(1), &[]), "*-1|");
     for end in ["UNWATCH", "DISCARD", "RESET"] {
         session(&mut engine, 1, 0, "WATCH k");

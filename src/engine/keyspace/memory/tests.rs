@@ -61,7 +61,7 @@ proptest! {
                 advance(node, pass);
                 node.expire_due(3);
                 run_random(node, &line, database);
-                // The reads of one node do not count at the other.
+                // Reads on one node do not affect the other.
                 if number == 0 {
                     run_random(node, "GET key:1", 0);
                 }
@@ -96,7 +96,7 @@ fn memory_usage_of_all_keys_is_the_account() {
     assert_eq!(memory_usage(&mut engine, "longer-than-twenty-two-bytes"), 64 + 28 + 24);
 }
 
-/// An engine with a hundred keys of 64 bytes, which are more than its limit allows.
+/// An engine with a hundred 64-byte keys, which exceed its limit.
 fn full(policy: &str) -> Engine {
     let mut engine = engine();
     for number in 0..100 {
@@ -115,7 +115,7 @@ fn choose(engine: &Engine, bytes: usize) -> Vec<Victim> {
     Victims::default().choose(&engine.keyspace, 10, (bytes, 1000), &mut random)
 }
 
-/// Evicts the leader's choices until no more are needed; returns how many rounds that took.
+/// Evicts the leader's choices until memory is within the limit. Returns the number of rounds.
 fn evict(engine: &mut Engine) -> usize {
     for round in 0..1000 {
         let excess = engine.keyspace.excess();

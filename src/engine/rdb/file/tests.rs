@@ -40,14 +40,14 @@ fn read(bytes: &[u8]) -> Read {
     }
 }
 
-/// A file with this body and a sound end.
+/// A file with this body and a valid trailer.
 fn file(magic: &str, body: &[u8]) -> Vec<u8> {
     let mut bytes = [magic.as_bytes(), body, &[opcode::END]].concat();
     bytes.extend_from_slice(&crc64::checksum(&bytes).to_le_bytes());
     bytes
 }
 
-/// This value under this key, as it is in a file.
+/// A key and value as encoded in a file.
 fn record(key: &[u8], value: &Value) -> Vec<u8> {
     let payload = dump(value);
     let mut bytes = vec![payload[0], key.len() as u8];

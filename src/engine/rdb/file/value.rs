@@ -1,25 +1,25 @@
-//! The layout of values, type by type: where they end, and where they can be cut.
+//! The RDB layout of each value type: where a value ends, and where it can be split.
 
 use super::{Feed, FileError, Input, PART_BYTES, Result};
 use crate::engine::rdb::{Bytes, kind, length};
 
-/// The units of elements and values.
+/// The primitives that elements and values are made of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Atom {
     String,
     Length,
     /// This many bytes.
     Bytes(u8),
-    /// A number as digits after their count.
+    /// A length-prefixed decimal number.
     Decimal,
 }
 
-/// The layout of the value of a type.
+/// The layout of a value type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    /// These, one after the other.
+    /// A fixed sequence of atoms.
     Plain(&'static [Atom]),
-    /// This many bytes, a count, and as many elements, each of these units.
+    /// A header of this many bytes, a count, and that many elements made of these atoms.
     Elements(u8, &'static [Atom]),
     Stream,
 }
@@ -56,9 +56,9 @@ pub(super) fn form_of(kind: u8) -> Option<Form> {
 pub(super) struct Open {
     kind: u8,
     form: Form,
-    /// The bytes before the count in each part.
+    /// The bytes that precede the count in each part.
     head: Vec<u8>,
-    /// Elements that are still to come.
+    /// The number of elements not read yet.
     left: u64,
 }
 
@@ -67,8 +67,7 @@ impl Open {
         Self { kind, form, head: vec![kind], left: 0 }
     }
 
-    /// Reads on to the end of a part, which the input has then taken. Returns whether that is the
-    /// end of the value.
+    /// Reads the next part into the input's buffer. Returns whether it is the value's last part.
     pub fn read_part<F: Feed>(&mut self, input: &mut Input<F>, goes_on: bool) -> Result<bool, F> {
         match self.form {
             Form::Plain(atoms) => atoms.iter().try_for_each(|atom| input.atom(*atom))?,
@@ -77,7 +76,7 @@ impl Open {
                 if !goes_on {
                     input.take(head_bytes.into())?;
                     self.head.clone_from(&input.taken);
-                    // The count of the part is written when it is known.
+                    // Do not capture the total count: each part gets its own once it is known.
                     input.takes = false;
                     self.left = input.length()?;
                 }
@@ -111,21 +110,22 @@ impl<F: Feed> Input<F> {
             Atom::Length => self.length().map(drop),
             Atom::Bytes(len) => self.take(len.into()),
             Atom::Decimal => match self.byte()? {
-                // These stand for NaN and the infinite numbers.
+                // These encode NaN and the infinities.
                 253..=255 => Ok(()),
                 len => self.take(len.into()),
             },
         }
     }
 
-    /// Listpacks under the ids that they begin with, counters, groups, and producers.
+    /// Reads a stream: listpacks keyed by their first id, then counters, groups and producers.
     fn stream(&mut self, kind: u8) -> Result<(), F> {
         let is_first_form = kind == kind::STREAM_LISTPACKS;
         for _ in 0..self.length()? {
             self.string()?;
             self.string()?;
         }
-        // The length and the last id; then the first id, the last deleted one and the number added.
+        // The length and last id. Newer formats add the first id, the highest deleted id and the
+        // number of entries added.
         self.lengths(if is_first_form { 3 } else { 8 })?;
         for _ in 0..self.length()? {
             self.string()?;
@@ -146,13 +146,13 @@ impl<F: Feed> Input<F> {
         if kind >= kind::STREAM_LISTPACKS_4 { self.producers() } else { Ok(()) }
     }
 
-    /// A count, and as many ids of entries.
+    /// Reads a count, followed by that many entry ids.
     fn ids(&mut self) -> Result<(), F> {
         let count = self.length()?;
         self.take(count.checked_mul(16).ok_or(FileError::Damaged)?)
     }
 
-    /// Two limits, each producer with its names for entries, and two counts.
+    /// Reads two limits, each producer with its entry names, and two counters.
     fn producers(&mut self) -> Result<(), F> {
         self.lengths(2)?;
         for _ in 0..self.length()? {

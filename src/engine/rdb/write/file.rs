@@ -1,4 +1,4 @@
-//! Writes the data of one moment as a snapshot file of Redis, piece by piece, while they change.
+//! Incrementally writes a point-in-time snapshot as an RDB file, while the data keeps changing.
 
 use std::collections::VecDeque;
 
@@ -10,35 +10,35 @@ use crate::engine::value::Value;
 use crate::engine::{Engine, Replicated};
 use crate::shared_bytes::SharedBytes;
 
-/// The form in which a reader takes the deadlines of the fields of hashes.
+/// Which encoding of hash field TTLs the reader supports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FieldDeadlines {
     #[default]
     LeftOut,
-    /// As Redis since 7.4.
+    /// The encoding of Redis 7.4 and later.
     Redis,
-    /// As Valkey since 9.0.
+    /// The encoding of Valkey 9.0 and later.
     Valkey,
 }
 
-/// The caller must not begin or end another walk over the keyspace before the last piece, and must
-/// end the walk if it gives up.
+/// Uses the keyspace's snapshot iterator. The caller must not start or end another iteration before
+/// the last piece, and must end this one if it aborts.
 pub struct FileWriter {
     form: FieldDeadlines,
     out: Writer,
-    /// Bytes in front of `out`. A long string among them is shared with its key.
+    /// Finished pieces that precede `out`. Long strings among them share memory with their keys.
     ready: VecDeque<SharedBytes>,
     database: Option<u8>,
-    /// Where to resume in the value of which only a part is written.
+    /// Where to resume in a partially written value.
     unfinished: Option<Position>,
-    /// The checksum of the pieces so far; `None` once it is written.
+    /// The checksum of the pieces so far, or `None` once it has been written.
     crc: Option<u64>,
     progress: WalkProgress,
 }
 
 impl FileWriter {
-    /// Begins a file with the libraries of functions, and with the keys if they are wanted. It has
-    /// the oldest version that can hold them. Precondition: `engine` is between two entries.
+    /// Starts a file with the function libraries and, if requested, the keys. It uses the oldest
+    /// RDB version that can represent them. Precondition: `engine` is between two log entries.
     pub fn begin(engine: &mut Engine, form: FieldDeadlines, with_keys: bool) -> Self {
         let Replicated { keyspace, scripts, .. } = &mut **engine;
         let expires = with_keys && keyspace.has_field_deadlines();
@@ -63,7 +63,8 @@ impl FileWriter {
         Self { form, out, ready, database: None, unfinished: None, crc: Some(0), progress }
     }
 
-    /// The next piece, which has at most `bytes` and may be empty; `None` behind the last one.
+    /// The next piece, which is at most `bytes` long and may be empty. Returns `None` after the
+    /// last one.
     pub fn next_piece(&mut self, keyspace: &mut Keyspace, bytes: usize) -> Option<SharedBytes> {
         if self.ready.is_empty() && self.progress == WalkProgress::Walking {
             self.walk(keyspace, bytes);
@@ -104,7 +105,8 @@ impl FileWriter {
         self.ready.push_back(std::mem::take(&mut self.out.bytes).into());
     }
 
-    /// Writes what precedes the items of a key. Returns `None` if that completes it.
+    /// Writes everything that precedes a key's items. Returns `None` if there is nothing more to
+    /// write.
     fn begin_entry(&mut self, database: u8, entry: &Entry) -> Option<Position> {
         let out = &mut self.out;
         if self.database.replace(database) != Some(database) {
@@ -124,7 +126,7 @@ impl FileWriter {
             self.ready.push_back(long);
             return None;
         }
-        // In a file the key stands between the type and the rest of the value.
+        // In a file, the key goes between the type byte and the rest of the value.
         let start = out.bytes.len();
         out.string(&entry.key);
         let type_at = out.bytes.len();

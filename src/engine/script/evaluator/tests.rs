@@ -1,4 +1,4 @@
-//! The shortcut against Lua itself.
+//! Compares the bytecode evaluator with Lua.
 
 use crate::engine::Engine;
 use crate::engine::random::Random;
@@ -8,7 +8,7 @@ use crate::engine::testing::{check, engine, run_words};
 use crate::level::Level;
 use crate::limits::SHORTCUT_ALLOTMENT_MIN;
 
-/// Two engines, of which the second leaves every script to Lua.
+/// Two engines. The second runs every script in Lua.
 struct Twins([Engine; 2]);
 
 impl Twins {
@@ -18,7 +18,7 @@ impl Twins {
         Self(engines)
     }
 
-    /// Compares replies and data. Returns whether the shortcut has run the script to its end.
+    /// Compares replies and data. Returns whether the evaluator ran the script to completion.
     #[track_caller]
     fn run(&mut self, script: &str, protocol: Protocol) -> bool {
         let words: [&[u8]; 8] = [b"EVAL", script.as_bytes(), b"2", b"a", b"b", b"3", b"-1.5", b"x"];
@@ -76,8 +76,8 @@ fn a_script_that_is_left_to_lua_runs_each_command_once() {
     check(&mut twins.0[0], "GET n", "$2\r\n10\r\n");
 }
 
-/// The forms of a statement (`S`), of any value (`V`), and of what may pass for a number (`N`).
-/// The second list has those that end the growth.
+/// The grammar rules for a statement (`S`), any value (`V`) and a number-like value (`N`). The
+/// second list has the terminal rules.
 fn forms(kind: char) -> [&'static str; 2] {
     match kind {
         'S' => [
@@ -104,7 +104,7 @@ fn forms(kind: char) -> [&'static str; 2] {
     }
 }
 
-/// Replaces each `@` and the letter behind it by a form of that kind.
+/// Replaces each `@` and the letter after it with a rule of that kind.
 fn expand(form: &str, depth: usize, random: &mut Random) -> String {
     let mut parts = form.split('@');
     let mut text = parts.next().unwrap().to_owned();

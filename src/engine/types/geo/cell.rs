@@ -1,4 +1,4 @@
-//! The grid of the world: at each step, every cell is divided into four.
+//! The geohash grid. Each step divides every cell into four.
 
 use std::ops::Bound;
 
@@ -7,13 +7,13 @@ use super::{Area, LATITUDE_MAX, LONGITUDE_MAX, Point};
 /// Latitude and longitude have this many bits each in a score.
 pub const STEPS_MAX: u32 = 26;
 
-/// The half of the equator in metres, as Web Mercator has it.
+/// Half the length of the equator in Web Mercator, in metres.
 const WORLD_RADIUS_METRES: f64 = 20_037_726.37;
 
-/// One cell of the grid that has 2^steps rows and as many columns.
+/// One cell of a grid with 2^steps rows and 2^steps columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cell {
-    /// The row's bits at even places, the column's at odd ones.
+    /// The row in the even bits, and the column in the odd bits.
     bits: u64,
     steps: u32,
 }
@@ -21,7 +21,7 @@ pub struct Cell {
 /// The ends of a range of scores.
 pub type ScoreRange = (Bound<f64>, Bound<f64>);
 
-/// The bits of a point's cell where latitudes reach to `latitude_max` on both sides.
+/// The interleaved bits of a point's cell, for latitudes within ±`latitude_max`.
 pub fn interleaved(point: Point, latitude_max: f64, steps: u32) -> u64 {
     let index = |degrees: f64, max: f64| ((degrees + max) / (max + max) * scale(steps)) as u32;
     let row = spread(index(point.latitude, latitude_max));
@@ -32,7 +32,7 @@ fn scale(steps: u32) -> f64 {
     (1u64 << steps) as f64
 }
 
-/// Puts a zero above each bit.
+/// Moves each bit to an even position, with zeros in between.
 fn spread(bits: u32) -> u64 {
     let mut bits = u64::from(bits);
     for (shift, mask) in [
@@ -47,7 +47,7 @@ fn spread(bits: u32) -> u64 {
     bits
 }
 
-/// The bits at even places.
+/// Extracts the bits at even positions.
 fn gather(bits: u64) -> u32 {
     let mut bits = bits & 0x5555_5555_5555_5555;
     for (shift, mask) in [
@@ -75,7 +75,7 @@ impl Cell {
         self.bits
     }
 
-    /// Degrees: west, south, east, north.
+    /// The west, south, east and north edges, in degrees.
     pub fn edges(self) -> [f64; 4] {
         let edge = |index: f64, max: f64| -max + index / scale(self.steps) * (max + max);
         let (row, column) = (f64::from(gather(self.bits)), f64::from(gather(self.bits >> 1)));
@@ -87,15 +87,14 @@ impl Cell {
         ]
     }
 
-    /// The scores of the points in it.
+    /// The score range of the points in this cell.
     pub fn scores(self) -> ScoreRange {
         let shift = (STEPS_MAX - self.steps) * 2;
         let score = |bits: u64| (bits << shift) as f64;
         (Bound::Included(score(self.bits)), Bound::Excluded(score(self.bits + 1)))
     }
 
-    /// The cell this many columns to the east and rows to the north. Beyond the ends of the grid it
-    /// goes on at the other side.
+    /// The cell this many columns east and rows north, wrapping around at the edges of the grid.
     fn neighbor(self, columns: i32, rows: i32) -> Self {
         let mask = (1u32 << self.steps) - 1;
         let moved = |index: u32, by: i32| match by {
@@ -108,13 +107,13 @@ impl Cell {
     }
 }
 
-/// The cells that an area reaches, none of them twice in a row: of a size that nine of them, a
-/// square, hold all of it.
+/// The cells that an area overlaps, without consecutive duplicates. They are sized so that a 3x3
+/// block covers the whole area.
 pub fn cover(area: &Area) -> impl Iterator<Item = Cell> {
     let bounds = area.bounds();
     let mut steps = steps_for(area.radius(), area.center.latitude);
     let mut center = Cell::around(area.center, steps);
-    // Near an edge of its cell, the area may reach beyond the next one.
+    // If the centre is near an edge of its cell, the area may extend beyond the neighbouring cell.
     let [_, _, _, north] = center.neighbor(0, 1).edges();
     let [_, south, _, _] = center.neighbor(0, -1).edges();
     let [_, _, east, _] = center.neighbor(1, 0).edges();
@@ -126,7 +125,7 @@ pub fn cover(area: &Area) -> impl Iterator<Item = Cell> {
         center = Cell::around(area.center, steps);
     }
     let [west, south, east, north] = center.edges();
-    // With two rows and columns, every other cell is at both sides.
+    // In a 2x2 grid, the same cell is the neighbour on both sides.
     let leaves_out = steps >= 2;
     let is_reached = move |&(columns, rows): &(i32, i32)| {
         !(leaves_out
@@ -145,7 +144,7 @@ pub fn cover(area: &Area) -> impl Iterator<Item = Cell> {
         .filter(move |&cell| last.replace(cell) != Some(cell))
 }
 
-/// How fine a grid may be for nine of its cells to hold a circle of this radius, in metres.
+/// The finest grid in which a 3x3 block covers a circle of this radius, in metres.
 fn steps_for(radius: f64, latitude: f64) -> u32 {
     if radius == 0.0 {
         return STEPS_MAX;

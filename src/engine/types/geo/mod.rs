@@ -1,10 +1,10 @@
-//! Places on Earth as scores of a sorted set: 26 bits each of latitude and longitude, interleaved,
-//! so that near places often have near scores. Redis's projection, radius of the Earth and way to
-//! search.
+//! Encodes positions as sorted set scores: 26 bits each of latitude and longitude, interleaved, so
+//! that nearby positions often have nearby scores. The projection, Earth radius and search order
+//! are those of Redis.
 //!
-//! Distances decide what a write stores, so all nodes must compute the same ones: the functions of
-//! angles come from `libm`, whose results do not depend on the machine. All other operations used
-//! here are defined by IEEE 754 to the last bit.
+//! Distances determine what a write stores, so all nodes must compute the same ones. Trigonometric
+//! functions come from `libm`, whose results are machine-independent, and IEEE 754 defines all
+//! other operations exactly.
 
 mod cell;
 #[cfg(test)]
@@ -14,19 +14,19 @@ use cell::Cell;
 pub use cell::ScoreRange;
 
 const LONGITUDE_MAX: f64 = 180.0;
-/// Where Web Mercator ends, so that the world is a square.
+/// The latitude limit of Web Mercator, which makes the map square.
 const LATITUDE_MAX: f64 = 85.051_128_78;
 
 const EARTH_RADIUS_METRES: f64 = 6_372_797.560_856;
 
-/// In degrees.
+/// A position, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Point {
     pub longitude: f64,
     pub latitude: f64,
 }
 
-/// Around a centre.
+/// A shape around a centre point.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Shape {
     /// Radius in metres.
@@ -42,7 +42,7 @@ pub struct Area {
     pub shape: Shape,
 }
 
-/// The degrees that an area reaches to, which may lie beyond the ends of the world.
+/// An area's bounding box in degrees. It may exceed the valid coordinate range.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     west: f64,
@@ -52,20 +52,20 @@ struct Bounds {
 }
 
 impl Point {
-    /// `None` where there is no score for it.
+    /// Returns `None` if the position is outside the range that scores can encode.
     pub fn new(longitude: f64, latitude: f64) -> Option<Self> {
         let is_valid = longitude.abs() <= LONGITUDE_MAX && latitude.abs() <= LATITUDE_MAX;
         is_valid.then_some(Self { longitude, latitude })
     }
 
-    /// 52 bits, which a double holds exactly.
+    /// The 52-bit score, which a double represents exactly.
     pub fn score(self) -> f64 {
         Cell::around(self, cell::STEPS_MAX).bits() as f64
     }
 
-    /// The middle of the places that have this score.
+    /// The centre of the cell with this score.
     pub fn of_score(score: f64) -> Self {
-        // A score that no point has still gives some point; below zero it is converted as in C.
+        // An invalid score still maps to some point. Negative ones are converted as in C.
         let bits = if score < 0.0 { score as i64 as u64 } else { score as u64 };
         let [west, south, east, north] = Cell::new(bits, cell::STEPS_MAX).edges();
         Self {
@@ -74,7 +74,7 @@ impl Point {
         }
     }
 
-    /// The distance along the surface of a sphere, in metres.
+    /// The great-circle distance in metres.
     pub fn distance(self, other: Self) -> f64 {
         let longitudes = other.longitude.to_radians_exactly() - self.longitude.to_radians_exactly();
         let across = libm::sin(longitudes / 2.0);
@@ -84,7 +84,7 @@ impl Point {
         let [from, to] = [self, other].map(|point| point.latitude.to_radians_exactly());
         let along = libm::sin((to - from) / 2.0);
         let haversine = along * along + libm::cos(from) * libm::cos(to) * across * across;
-        // Rounding may carry the distance beyond half the way around the world.
+        // Clamp, because rounding could push the distance beyond half the circumference.
         2.0 * EARTH_RADIUS_METRES * libm::asin(haversine.sqrt().min(1.0))
     }
 
@@ -93,8 +93,8 @@ impl Point {
         EARTH_RADIUS_METRES * (to - from).abs()
     }
 
-    /// The geohash as others define it: of the whole range of latitudes, in their base 32. The
-    /// score has bits for 10 of its 11 characters; the last is always `0`.
+    /// The standard base-32 geohash, over the full latitude range. The score has enough bits for 10
+    /// of the 11 characters, so the last is always `0`.
     pub fn geohash(self) -> [u8; 11] {
         const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
         let bits = cell::interleaved(self, 90.0, cell::STEPS_MAX);
@@ -107,7 +107,7 @@ impl Point {
     }
 }
 
-/// [`f64::to_radians`] promises no particular rounding.
+/// Used instead of [`f64::to_radians`], which does not guarantee any particular rounding.
 trait Radians {
     fn to_radians_exactly(self) -> f64;
 }
@@ -119,7 +119,7 @@ impl Radians for f64 {
 }
 
 impl Area {
-    /// The distance of a point in metres; `None` if it lies outside.
+    /// The distance of a point from the centre in metres, or `None` if it is outside the area.
     pub fn distance_within(&self, point: Point) -> Option<f64> {
         match self.shape {
             Shape::Circle(radius) => {
@@ -135,8 +135,8 @@ impl Area {
         }
     }
 
-    /// The scores where points of the area may be, in the order in which Redis searches them: the
-    /// cell of the centre, then those around it that the area reaches.
+    /// The score ranges that may contain points of the area, in Redis's search order: the centre
+    /// cell, then the neighbours that the area overlaps.
     pub fn scores(&self) -> impl Iterator<Item = ScoreRange> {
         cell::cover(self).map(|cell| cell.scores())
     }
@@ -160,7 +160,7 @@ impl Area {
         let Point { longitude, latitude } = self.center;
         let degrees = |radians: f64| radians / (std::f64::consts::PI / 180.0);
         let latitudes = degrees(height / EARTH_RADIUS_METRES);
-        // Degrees of longitude are shorter at the edge that is nearer to a pole.
+        // A degree of longitude is shorter at the edge nearer to the pole.
         let edge = if latitude < 0.0 { latitude - latitudes } else { latitude + latitudes };
         let circle = libm::cos(edge.to_radians_exactly());
         let longitudes = degrees(width / EARTH_RADIUS_METRES / circle);

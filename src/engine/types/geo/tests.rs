@@ -31,7 +31,7 @@ fn only_points_of_the_projection_have_scores() {
     {
         assert_eq!(Point::new(longitude, latitude), None);
     }
-    // Scores that no point has.
+    // Scores that do not encode any point.
     for score in [-1.0, -1e300, 1e300, f64::INFINITY] {
         let Point { longitude, latitude } = Point::of_score(score);
         assert!(Point::new(longitude, latitude).is_some());
@@ -55,7 +55,7 @@ fn distances_are_those_of_a_sphere() {
     }
 }
 
-/// The results are equal to the last bit: nodes would disagree otherwise.
+/// The results must be bit-identical, or nodes would diverge.
 #[test]
 fn distances_do_not_depend_on_the_machine() {
     let palermo = Point::of_score(Point { longitude: 13.361389, latitude: 38.115556 }.score());
@@ -70,7 +70,7 @@ fn the_cells_of_an_area_hold_every_point_in_it_once() {
     let mut random = Random::new(3);
     let points: Vec<Point> = (0..3_000).map(|_| point(&mut random)).collect();
     for _ in 0..300 {
-        // Near the poles cells are too narrow for the neighbours to hold all near points.
+        // Near the poles, cells are too narrow for the neighbours to cover all nearby points.
         let center = point(&mut random);
         let center = Point { latitude: center.latitude * 0.7, ..center };
         let size = 10f64.powi(random.below(5) as i32 + 2) * 2.0;
@@ -84,7 +84,7 @@ fn the_cells_of_an_area_hold_every_point_in_it_once() {
         let distinct: HashSet<String> = ranges.iter().map(|range| format!("{range:?}")).collect();
         assert_eq!(distinct.len(), ranges.len());
         for &point in &points {
-            // Nor do they hold all near points across the date line.
+            // They also miss nearby points across the date line.
             let is_near = (point.longitude - center.longitude).abs() < 90.0;
             let score = point.score();
             let holds = |range: &&super::ScoreRange| {

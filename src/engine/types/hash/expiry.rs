@@ -1,8 +1,8 @@
-//! Fields that expire: the deadlines of a hash, and the view of its live fields at a time. Only a
-//! hash with a deadline has this beside its fields.
+//! Field TTLs: the deadlines of one hash, and a view of its live fields at a given time. Only
+//! hashes that have a field TTL carry this data.
 //!
-//! A field is live iff its deadline is after the clock. Due fields are removed by deadline, then by
-//! the bytes of the field, so that the order of the fields that stay is the same on every node.
+//! A field is live until the clock reaches its deadline. Expired fields are removed in order of
+//! deadline and then name, so that the remaining fields have the same order on every node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,11 +10,11 @@ use std::sync::Arc;
 use super::{Hash, Iter};
 use crate::numbers::Millis;
 
-/// Bytes that a deadline costs beside those of its field: a place in both trees, and the header of
-/// the allocation with the name.
+/// Overhead per deadline, excluding the field name: a slot in both trees, and the header of the
+/// name's allocation.
 const DEADLINE_OVERHEAD_BYTES: usize = 88;
 
-/// Invariant: `order` holds the items of `by_field`, turned round. No deadline is 0.
+/// Invariant: `order` holds the items of `by_field` with key and value swapped. No deadline is 0.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FieldDeadlines {
     by_field: BTreeMap<Arc<[u8]>, Millis>,
@@ -61,7 +61,7 @@ impl FieldDeadlines {
         self.order.insert((at_ms, field));
     }
 
-    /// Tells whether there was a deadline.
+    /// Returns whether the field had a deadline.
     pub fn clear(&mut self, field: &[u8]) -> bool {
         let Some((field, at_ms)) = self.by_field.remove_entry(field) else { return false };
         self.payload -= field.len();
@@ -79,12 +79,12 @@ impl FieldDeadlines {
     }
 }
 
-/// The live fields of a hash at a time. Costs no more than the hash itself unless a field is due
-/// that was not removed yet.
+/// The live fields of a hash at a given time. It is as fast as the hash itself, unless an expired
+/// field has not been removed yet.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     hash: &'a Hash,
-    /// The deadlines and the clock, if some fields are due.
+    /// The deadlines and the clock, if any fields have expired.
     hidden: Option<(&'a FieldDeadlines, Millis)>,
 }
 
@@ -96,7 +96,7 @@ impl<'a> View<'a> {
         Self { hash, hidden }
     }
 
-    /// Whether the hash has fields that are due but still there.
+    /// Whether the hash has expired fields that have not been removed yet.
     pub fn hides_some(&self) -> bool {
         self.hidden.is_some()
     }
@@ -131,7 +131,7 @@ impl<'a> View<'a> {
         self.hash.deadline(field)
     }
 
-    /// The field at `index` of the order, and its value. Slow while some fields are hidden.
+    /// The field and value at `index` in iteration order. Slow while any fields are hidden.
     pub fn at(&self, index: usize) -> Option<(&'a [u8], &'a [u8])> {
         if self.hides_some() { self.iter().nth(index) } else { self.hash.at(index) }
     }
@@ -141,7 +141,7 @@ impl<'a> View<'a> {
         self.shown(self.hash.iter())
     }
 
-    /// As [`Hash::scan`].
+    /// See [`Hash::scan`].
     pub fn scan(
         &self,
         cursor: u64,

@@ -1,28 +1,29 @@
-//! A few fields with short values, in one allocation of just their size.
+//! The compact hash encoding: a few short fields and values in one exactly sized allocation.
 //!
-//! The first byte is the number of pairs. A pair is its lengths, the field, the value. The lengths
-//! take one byte, the field's in the high half, if the field is below [`WIDE`] bytes and the value
-//! below 16; else that half is `WIDE`, and two bytes with the lengths follow. So a step over a pair
-//! reads one byte. Every content has one form, hence one size.
+//! The first byte is the number of pairs. Each pair consists of its lengths, the field and the
+//! value. If the field is shorter than [`WIDE`] and the value shorter than 16 bytes, both lengths
+//! share one byte, with the field's in the high nibble. Otherwise that nibble is `WIDE`, and two
+//! length bytes follow. Skipping a short pair thus reads one byte. The encoding is canonical, so
+//! the size depends only on the content.
 //!
-//! There is no room to grow beyond what the allocator rounds up to: a hash that has all its fields
-//! pays nothing for others that it may get.
+//! There is no spare capacity beyond the allocator's rounding, so a hash that has stopped growing
+//! wastes no memory.
 
 use std::mem;
 use std::ops::Range;
 
-/// Marks, in the place of a field's length, that the lengths stand in bytes of their own.
+/// In the field-length nibble, indicates that the lengths follow in separate bytes.
 const WIDE: usize = 15;
-/// Values of up to this many bytes have their length in the first byte.
+/// The longest value whose length fits in the first byte.
 const NARROW_VALUE_MAX: usize = 15;
 
-/// Invariant: empty, or the number of pairs, above 0, and then that many pairs.
+/// Invariant: either empty, or a nonzero pair count followed by that many pairs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pairs {
     bytes: Box<[u8]>,
 }
 
-/// Where a pair is, and the value in it.
+/// The location of a pair and of its value.
 struct Place {
     pair: Range<usize>,
     value: Range<usize>,
@@ -37,7 +38,7 @@ fn size_of_pair(field: &[u8], value: &[u8]) -> usize {
     lengths + field.len() + value.len()
 }
 
-/// Writes a pair into exactly as many bytes as it needs.
+/// Encodes a pair into `target`, which must be exactly the right size.
 fn write(target: &mut [u8], field: &[u8], value: &[u8]) {
     let (lengths, rest) = if is_narrow(field, value) {
         target[0] = (field.len() << 4 | value.len()) as u8;
@@ -57,7 +58,8 @@ fn write(target: &mut [u8], field: &[u8], value: &[u8]) {
 #[inline]
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<Place> {
     let mut pairs = Iter::over(bytes);
-    // Fields of one hash often differ at their ends, so the last byte saves most comparisons.
+    // Fields of one hash often differ at the end, so checking the last byte first avoids most
+    // comparisons.
     let last = wanted.last();
     loop {
         let start = bytes.len() - pairs.rest.len();
@@ -69,7 +71,7 @@ fn find(bytes: &[u8], wanted: &[u8]) -> Option<Place> {
     }
 }
 
-/// Puts a pair in the place of the bytes at `gap`, which are a pair or none.
+/// Replaces the bytes at `gap`, which is one pair or empty, with a pair.
 fn put(bytes: &mut Vec<u8>, gap: Range<usize>, field: &[u8], value: &[u8]) {
     let size = size_of_pair(field, value);
     let (old_len, end) = (bytes.len(), gap.start + size);
@@ -83,7 +85,7 @@ fn put(bytes: &mut Vec<u8>, gap: Range<usize>, field: &[u8], value: &[u8]) {
     write(&mut bytes[gap.start..end], field, value);
 }
 
-/// Tells whether the field is new.
+/// Returns whether the field is new.
 fn set(bytes: &mut Vec<u8>, field: &[u8], value: &[u8]) -> bool {
     if let Some(place) = find(bytes, field) {
         if place.value.len() == value.len() {
@@ -103,7 +105,7 @@ fn set(bytes: &mut Vec<u8>, field: &[u8], value: &[u8]) -> bool {
 }
 
 impl Pairs {
-    /// How many pairs there are.
+    /// The number of pairs.
     #[inline]
     pub fn len(&self) -> usize {
         self.bytes.first().copied().map_or(0, usize::from)
@@ -113,7 +115,7 @@ impl Pairs {
         self.bytes.is_empty()
     }
 
-    /// The bytes that all pairs take: a function of the content.
+    /// The total size of the pairs, which depends only on the content.
     #[inline]
     pub fn size(&self) -> usize {
         self.bytes.len()
@@ -128,14 +130,14 @@ impl Pairs {
         find(&self.bytes, field).map(|place| &self.bytes[place.value])
     }
 
-    /// Sets the field, which comes last if it is new, and tells whether it is.
+    /// Sets the field, appending it if it is new. Returns whether it is new.
     ///
     /// Precondition: both lengths are below 256, and there are fewer than 255 pairs.
     pub fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
         self.edit(|bytes| set(bytes, field, value))
     }
 
-    /// Sets fields to values, which are given in turn, and tells how many are new.
+    /// Sets alternating fields and values. Returns the number of new fields.
     ///
     /// Precondition: as for [`Pairs::set`].
     pub fn set_all(&mut self, pairs: &[&[u8]]) -> usize {
@@ -147,7 +149,7 @@ impl Pairs {
         })
     }
 
-    /// Removes the field, whose place the last one takes; tells whether there was one.
+    /// Removes the field and moves the last one into its place. Returns whether it existed.
     pub fn remove(&mut self, field: &[u8]) -> bool {
         let Some(Place { pair, .. }) = find(&self.bytes, field) else { return false };
         self.edit(|bytes| {
@@ -165,7 +167,7 @@ impl Pairs {
         true
     }
 
-    /// Changes the bytes, which are then given exactly the room that they need.
+    /// Modifies the bytes, and then shrinks the allocation to fit.
     fn edit<T>(&mut self, change: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         let mut bytes = mem::take(&mut self.bytes).into_vec();
         let result = change(&mut bytes);

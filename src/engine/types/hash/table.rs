@@ -1,8 +1,7 @@
-//! Many fields with their values in an order, found by their hashes: a vector of pairs, and a hash
-//! table of their places in it.
+//! The table encoding of hashes: a vector of pairs, and a hash index of their positions.
 //!
-//! A part of each hash stands beside the pair. So the table grows, and passes over most fields that
-//! are not the wanted one, without reading any field.
+//! Each pair stores part of its field's hash, so the index can grow, and reject most mismatches,
+//! without reading any field.
 
 use std::hash::BuildHasher;
 use std::ops::Range;
@@ -13,13 +12,13 @@ use hashbrown::HashTable;
 use crate::engine::types::undo_log::UndoLog;
 use crate::hashing::SecretState;
 
-/// Bytes that a pair costs beside its own: its slot, its place in the table, the allocator's
-/// rounding.
+/// Overhead per pair: its vector slot, its index slot and allocator rounding.
 pub(super) const PAIR_OVERHEAD_BYTES: usize = 48;
 
 const _: () = assert!(size_of::<Pair>() == 24);
 
-/// Invariant: `places` has the place of each pair once; `payload` is the sum of their lengths.
+/// Invariant: `places` holds each pair's position once, and `payload` is the sum of the pairs'
+/// lengths.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Table {
     pairs: Vec<Pair>,
@@ -58,14 +57,13 @@ fn hash_of(field: &[u8]) -> u32 {
     SecretState.hash_one(field) as u32
 }
 
-/// The table takes the place from the low bits and its tags from the high ones.
+/// The index takes the bucket from the low bits and the tag from the high bits.
 #[inline]
 fn spread(hash: u32) -> u64 {
     u64::from(hash) << 32 | u64::from(hash)
 }
 
 impl Table {
-    /// Makes room for this many pairs.
     pub fn with_capacity(pairs: usize) -> Self {
         let places = HashTable::with_capacity(pairs);
         Self { pairs: Vec::with_capacity(pairs), places, payload: 0, undo_log: UndoLog::default() }
@@ -75,7 +73,7 @@ impl Table {
         self.pairs.len()
     }
 
-    /// The logical size: a function of the content.
+    /// The accounted size, which depends only on the content.
     #[inline]
     pub fn bytes(&self) -> usize {
         self.payload + self.pairs.len() * PAIR_OVERHEAD_BYTES
@@ -93,7 +91,7 @@ impl Table {
         Some(self.pairs[place as usize].parts().1)
     }
 
-    /// The field at `index` of the order, and its value.
+    /// The field and value at `index` in iteration order.
     pub fn at(&self, index: usize) -> Option<(&[u8], &[u8])> {
         self.pairs.get(index).map(Pair::parts)
     }
@@ -103,12 +101,12 @@ impl Table {
         Iter(self.pairs.iter())
     }
 
-    /// The pairs at these places of the order. Precondition: the range lies in the table.
+    /// The pairs at these positions. Precondition: the range is within the table.
     pub fn range(&self, range: Range<usize>) -> Iter<'_> {
         Iter(self.pairs[range].iter())
     }
 
-    /// Sets the field, which comes last if it is new, and tells whether it is.
+    /// Sets the field, appending it if it is new. Returns whether it is new.
     pub fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
         let hash = hash_of(field);
         self.payload += field.len() + value.len();
@@ -129,12 +127,12 @@ impl Table {
         true
     }
 
-    /// The index of the field in the order.
+    /// The field's position in iteration order.
     pub fn index(&self, field: &[u8]) -> Option<usize> {
         self.place(field, hash_of(field)).map(|place| place as usize)
     }
 
-    /// Lets the field change places with the one at `index`.
+    /// Swaps the field with the one at `index`.
     pub fn move_to(&mut self, field: &[u8], index: usize) {
         let Some(old) = self.index(field).filter(|old| *old != index) else { return };
         for place in [old, index] {
@@ -149,7 +147,7 @@ impl Table {
         }
     }
 
-    /// Removes the field, whose place the last one takes; tells whether there was one.
+    /// Removes the field and moves the last one into its place. Returns whether it existed.
     pub fn remove(&mut self, field: &[u8]) -> bool {
         let hash = hash_of(field);
         let is_it = |place: &u32| self.pairs[*place as usize].is(field, hash);

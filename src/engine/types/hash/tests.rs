@@ -1,4 +1,4 @@
-//! A hash against a vector of pairs and a map.
+//! Compares a hash with a vector of pairs and a map.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,7 @@ fn operation(fields: u16) -> impl Strategy<Value = Operation> {
     ]
 }
 
-/// A model that keeps the promised order in the plainest way.
+/// The simplest model that keeps the documented order.
 #[derive(Default)]
 struct Model(Vec<(Vec<u8>, Vec<u8>)>);
 
@@ -105,7 +105,7 @@ proptest! {
         prop_assert_eq!((copy.encoding(), copy.bytes()), (hash.encoding(), hash.bytes()));
     }
 
-    /// Fields come and go between the calls; those that stay must all be seen.
+    /// Fields are added and removed between calls. Those that exist throughout must all be seen.
     #[test]
     fn a_scan_misses_no_field_that_stays(
         lens in (130u16..600, 1usize..40),

@@ -1,4 +1,4 @@
-//! Registers of 6 bits each, one after the other from the lowest bit of the first byte on.
+//! The dense encoding: 6-bit registers, packed from the lowest bit of the first byte.
 
 use super::REGISTERS;
 
@@ -11,8 +11,8 @@ pub const BYTES: usize = REGISTERS * BITS / 8;
 const GROUP_BYTES: usize = 3;
 const GROUP: usize = 4;
 
-/// Gives a register at least this value. Returns whether it had less. Precondition: `registers` are
-/// [`BYTES`].
+/// Raises a register to at least `value`, and returns whether it changed. Precondition: `registers`
+/// is [`BYTES`] long.
 pub fn raise(registers: &mut [u8], register: usize, value: u8) -> bool {
     let at = register / GROUP * GROUP_BYTES;
     let shift = register % GROUP * BITS;
@@ -27,7 +27,7 @@ pub fn raise(registers: &mut [u8], register: usize, value: u8) -> bool {
     true
 }
 
-/// Visits each register: its position, its value, and 1.
+/// Calls `visit` with each register's position, its value, and a run length of 1.
 pub fn for_each(registers: &[u8], mut visit: impl FnMut(usize, u8, usize)) {
     for (position, group) in registers.chunks_exact(GROUP_BYTES).enumerate() {
         let word = word_of(group);

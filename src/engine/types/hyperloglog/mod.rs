@@ -1,9 +1,9 @@
-//! HyperLogLogs as strings, byte for byte as Redis has them.
+//! HyperLogLog strings, byte-compatible with Redis.
 //!
-//! A header of 16 bytes comes first: a mark, the encoding, and the last estimate, in whose highest
-//! bit is written that it is out of date. Then come 16384 registers, of 6 bits each (`dense`) or
-//! as runs of equal ones (`sparse`). The estimate is that of Otmar Ertl, "New cardinality
-//! estimation algorithms for HyperLogLog sketches" (2017).
+//! A 16-byte header holds the magic, the encoding and the cached estimate, whose highest bit marks
+//! it as stale. It is followed by 16384 registers, either of 6 bits each (`dense`) or run-length
+//! encoded (`sparse`). The estimator is from Otmar Ertl, "New cardinality estimation algorithms for
+//! HyperLogLog sketches" (2017).
 
 mod dense;
 mod sparse;
@@ -14,7 +14,7 @@ mod tests;
 const REGISTERS: usize = 1 << REGISTER_BITS;
 const REGISTER_BITS: u32 = 14;
 
-/// Bits of a hash in which a register looks for the first that is set.
+/// The number of hash bits that are searched for the first set bit.
 const RANK_BITS: u32 = 64 - REGISTER_BITS;
 
 const HEADER_BYTES: usize = 16;
@@ -28,14 +28,14 @@ const OUT_OF_DATE: u8 = 0x80;
 
 const HASH_SEED: u64 = 0xadc8_3b19;
 
-/// The registers are not what the header promises.
+/// The registers are inconsistent with the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Corrupted;
 
 /// How many registers have each value.
 type Histogram = [u32; 64];
 
-/// A new HyperLogLog, which has seen nothing.
+/// An empty HyperLogLog.
 pub fn empty() -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
     bytes.push(SPARSE);
@@ -44,7 +44,7 @@ pub fn empty() -> Vec<u8> {
     bytes
 }
 
-/// Whether a string has the header of a HyperLogLog, and a possible length.
+/// Whether a string has a HyperLogLog header and a valid length.
 pub fn is_one(bytes: &[u8]) -> bool {
     bytes.len() >= HEADER_BYTES
         && bytes.starts_with(MAGIC)
@@ -55,24 +55,25 @@ pub fn is_one(bytes: &[u8]) -> bool {
         }
 }
 
-/// The bytes that [`add`] may have to search: none in the dense encoding.
+/// The number of bytes that [`add`] may have to search, which is 0 for the dense encoding.
 pub fn sparse_len(bytes: &[u8]) -> usize {
     if bytes.get(ENCODING_AT) == Some(&SPARSE) { bytes.len() } else { 0 }
 }
 
-/// Counts an element. Returns whether that changed a register. Precondition: [`is_one`].
+/// Adds an element and returns whether a register changed. Precondition: [`is_one`].
 pub fn add(bytes: &mut Vec<u8>, element: &[u8]) -> Result<bool, Corrupted> {
     let (register, value) = observe(element);
     let mut place = sparse::Place::START;
     raise(bytes, register, value, &mut place)
 }
 
-/// Marks the estimate in the header as out of date.
+/// Marks the cached estimate as stale.
 pub fn invalidate(bytes: &mut [u8]) {
     bytes[OUT_OF_DATE_AT] |= OUT_OF_DATE;
 }
 
-/// The estimate in the header, or else one made from the registers. Precondition: [`is_one`].
+/// The cached estimate if it is valid, or else one computed from the registers. Precondition:
+/// [`is_one`].
 pub fn estimate(bytes: &[u8]) -> Result<u64, Corrupted> {
     if bytes[OUT_OF_DATE_AT] & OUT_OF_DATE == 0 {
         let cached = bytes[ESTIMATE_AT..HEADER_BYTES].try_into();
@@ -83,7 +84,7 @@ pub fn estimate(bytes: &[u8]) -> Result<u64, Corrupted> {
     Ok(estimate_of(&histogram))
 }
 
-/// The registers of several HyperLogLogs, each the greatest of all.
+/// The register-wise maximum of several HyperLogLogs.
 pub struct Union {
     registers: Box<[u8]>,
     has_dense: bool,
@@ -111,8 +112,8 @@ impl Union {
         estimate_of(&histogram)
     }
 
-    /// Raises the registers of `target`, which is dense then if any of the added ones was.
-    /// Precondition: [`is_one`].
+    /// Merges the union into `target`, which becomes dense if any input was dense. Precondition:
+    /// [`is_one`].
     pub fn store(&self, target: &mut Vec<u8>) -> Result<(), Corrupted> {
         if self.has_dense {
             make_dense(target)?;
@@ -128,17 +129,16 @@ impl Union {
     }
 }
 
-/// The register that an element falls to, and the value that it gives it at least: the position of
-/// the first bit that is set, from 1 on.
+/// An element's register and rank. The rank is the position of the first set bit, counted from 1.
 fn observe(element: &[u8]) -> (usize, u8) {
     let hash = murmur(element);
     let rest = hash >> REGISTER_BITS | 1 << RANK_BITS;
     ((hash as usize) % REGISTERS, rest.trailing_zeros() as u8 + 1)
 }
 
-/// Gives a register at least this value. Returns whether it had less. In a sparse one the search
-/// begins at `place`, which must lie at or before the register and becomes a good one for those
-/// after it.
+/// Raises a register to at least `value`, and returns whether it changed. In the sparse encoding,
+/// the search starts at `place`, which must be at or before the register and is updated for use
+/// with later registers.
 fn raise(
     bytes: &mut Vec<u8>,
     register: usize,
@@ -177,7 +177,8 @@ fn make_dense(bytes: &mut Vec<u8>) -> Result<(), Corrupted> {
     Ok(())
 }
 
-/// Visits all registers in their order: the first of a run of equal ones, their value and number.
+/// Calls `visit` with the first register, value and length of each run of equal registers, in
+/// order.
 fn for_each_run(bytes: &[u8], visit: impl FnMut(usize, u8, usize)) -> Result<(), Corrupted> {
     let (header, registers) = bytes.split_at(HEADER_BYTES);
     if header[ENCODING_AT] == SPARSE {
@@ -209,8 +210,8 @@ fn murmur(bytes: &[u8]) -> u64 {
     hash ^ hash >> R
 }
 
-/// The improved raw estimator of the paper above, where every value counts by its own weight, and
-/// those at both ends by a series each.
+/// The improved raw estimator from Ertl's paper. Each register value has its own weight, and the
+/// two extreme values are weighted by a series.
 fn estimate_of(histogram: &Histogram) -> u64 {
     /// 1 / (2 ln 2)
     const ALPHA: f64 = 0.721_347_520_444_481_7;
@@ -224,7 +225,7 @@ fn estimate_of(histogram: &Histogram) -> u64 {
     (ALPHA * count * count / sum).round() as u64
 }
 
-/// The weight of the registers that are full.
+/// The weight of the saturated registers.
 fn tau(mut x: f64) -> f64 {
     if x == 0.0 || x == 1.0 {
         return 0.0;

@@ -1,22 +1,23 @@
-//! Registers as runs of equal ones, while most are 0.
+//! The sparse encoding: run-length encoded registers, used while most are 0.
 //!
-//! A run takes one byte, or two: `00llllll` are 1 to 64 zeros, `01llllll llllllll` 1 to 16384
-//! zeros, `1vvvvvll` 1 to 4 registers of a value from 1 to 32, each number less one.
+//! A run takes one or two bytes. `00llllll` is 1 to 64 zeros, `01llllll llllllll` is 1 to 16384
+//! zeros, and `1vvvvvll` is 1 to 4 registers with a value from 1 to 32. Each number is stored minus
+//! one.
 
 use smallvec::SmallVec;
 
 use super::{Corrupted, HEADER_BYTES, REGISTERS};
 
-/// The longest that a sparse one may become, its header included; Redis's default for
-/// hll-sparse-max-bytes.
+/// The maximum size of a sparse HyperLogLog, including the header. This is Redis's default
+/// `hll-sparse-max-bytes`.
 const BYTES_MAX: usize = 3000;
 
 const VALUE_MAX: u8 = 32;
 const VALUE_RUN_MAX: usize = 4;
 const SHORT_ZEROS_MAX: usize = 64;
 
-/// How many runs are checked for neighbours that can be joined after a change. The resulting bytes
-/// depend on it, so it is Redis's number.
+/// How many runs are checked for merging after a change. The resulting bytes depend on this, so it
+/// matches Redis.
 const JOIN_STEPS: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,13 +45,13 @@ impl Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Raised {
     Changed,
-    /// The register had the value already, or a greater one.
+    /// The register already had this value or a greater one.
     Same,
-    /// Neither the value nor the string may become so large; nothing was changed.
+    /// The value or the resulting string is too large for the sparse encoding. Nothing was changed.
     NoRoom,
 }
 
-/// The run at a position; `None` at the end, or when its second byte is missing.
+/// The run at a position, or `None` at the end or if its second byte is missing.
 fn run_at(bytes: &[u8], at: usize) -> Option<Run> {
     let byte = *bytes.get(at)?;
     Some(match byte >> 6 {
@@ -63,8 +64,7 @@ fn run_at(bytes: &[u8], at: usize) -> Option<Run> {
     })
 }
 
-/// Puts a run at the end of `bytes`, or nothing for a length of 0. Precondition: it is one that can
-/// be written.
+/// Appends a run to `bytes`, unless its length is 0. Precondition: the run is encodable.
 pub fn push_run(bytes: &mut impl Extend<u8>, value: u8, len: usize) {
     let Some(len_less_one) = len.checked_sub(1) else { return };
     if value > 0 {
@@ -80,7 +80,7 @@ fn value_run(value: u8, len: usize) -> u8 {
     0x80 | (value - 1) << 2 | (len - 1) as u8
 }
 
-/// Visits all runs: first register, value, length.
+/// Calls `visit` with each run's first register, value and length.
 pub fn for_each_run(runs: &[u8], mut visit: impl FnMut(usize, u8, usize)) -> Result<(), Corrupted> {
     let (mut at, mut first) = (0, 0);
     while at < runs.len() {
@@ -95,8 +95,9 @@ pub fn for_each_run(runs: &[u8], mut visit: impl FnMut(usize, u8, usize)) -> Res
     if first == REGISTERS { Ok(()) } else { Err(Corrupted) }
 }
 
-/// Gives a register at least this value. Precondition: `place` is that of a run at or before the
-/// register; it becomes that of the run before the register's, or of its own if that is the first.
+/// Raises a register to at least `value`. Precondition: `place` is a run at or before the register.
+/// It is updated to the run before the register's, or to the register's own run if that is the
+/// first.
 pub fn raise(
     bytes: &mut Vec<u8>,
     register: usize,
@@ -107,7 +108,7 @@ pub fn raise(
         return Ok(Raised::NoRoom);
     }
     let (previous, here, run) = match find(bytes, register, *place)? {
-        // Without the run before it, it would not be joined with that.
+        // The preceding run is needed for merging, but the search started too late to find it.
         (_, here, _) if here == *place && here != Place::START => {
             find(bytes, register, Place::START)?
         }
@@ -130,8 +131,8 @@ pub fn raise(
     Ok(Raised::Changed)
 }
 
-/// The run that a register belongs to, where it begins, and where the one before it does, or itself
-/// if the search began there.
+/// Finds a register's run, its start, and the start of the preceding run (or its own start again if
+/// the search began there).
 fn find(bytes: &[u8], register: usize, from: Place) -> Result<(Place, Place, Run), Corrupted> {
     let (mut previous, mut here) = (from, from);
     loop {
@@ -144,7 +145,7 @@ fn find(bytes: &[u8], register: usize, from: Place) -> Result<(Place, Place, Run
     }
 }
 
-/// Joins runs of equal values from `at` on.
+/// Merges adjacent runs of equal values, starting at `at`.
 fn join_equal(bytes: &mut Vec<u8>, mut at: usize) {
     for _ in 0..JOIN_STEPS {
         let Some(run) = run_at(bytes, at) else { return };

@@ -122,7 +122,7 @@ fn runs_that_do_not_add_up_are_corrupted() {
         assert_eq!(estimate(&bytes), Err(Corrupted), "{runs:?}");
         assert_eq!(Union::default().add(&bytes), Err(Corrupted));
     }
-    // An element whose register the runs do not reach.
+    // An element whose register is beyond the last run.
     let mut bytes = [header, b"\x00"].concat();
     assert_eq!(add(&mut bytes, b"x"), Err(Corrupted));
 }

@@ -1,4 +1,4 @@
-//! A list against a deque of vectors.
+//! Compares a list with a deque of vectors.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! A packed sequence against a deque of vectors.
+//! Compares a packed sequence with a deque of vectors.
 
 use std::collections::VecDeque;
 
@@ -19,7 +19,7 @@ enum Operation {
     SplitAndAppend(usize),
 }
 
-/// Mostly short strings, and some at each border of the coding of lengths.
+/// Mostly short strings, plus some at each boundary of the length encoding.
 fn string() -> impl Strategy<Value = Vec<u8>> {
     let border = prop::sample::select(vec![253, 254, 255, 256, 65_535, 65_536]);
     prop_oneof![

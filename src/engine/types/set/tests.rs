@@ -1,4 +1,4 @@
-//! A set against a model that keeps the promised order in the plainest way.
+//! Compares a set with the simplest model that keeps the documented order.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ fn operation(integers: u32) -> impl Strategy<Value = Operation> {
     ]
 }
 
-/// Members in order; `is_sorted` until the first member that is no integer, or too many.
+/// The members in order. `is_sorted` holds until there is a non-integer member or too many members.
 struct Model {
     members: Vec<Vec<u8>>,
     is_sorted: bool,
@@ -151,7 +151,7 @@ fn a_scan_sees_every_member_that_stays() {
             break;
         }
         cursor = next;
-        // The odd members go, from the front, so that the last ones move to where they were.
+        // Remove the odd members from the front, so that the last ones move into their positions.
         set.remove(format!("m{}", round * 2 + 1).as_bytes());
         round += 1;
     }

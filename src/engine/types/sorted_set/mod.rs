@@ -1,10 +1,10 @@
-//! A sorted set: members with scores, in order of (score, member).
+//! The sorted set type: members with scores, ordered by (score, member).
 //!
-//! It knows no keys and no RESP. Small sets are `packed` into one allocation; a set that
-//! outgrows this becomes `ordered` and stays so, as in Redis. Every range, by rank, score or
-//! member, is first turned into a range of ranks, so there is one iterator and one range removal.
-//! Invariants: no score is NaN or minus zero; every state is a function of the operations alone, in
-//! every detail that can be seen from outside.
+//! It knows nothing about keys or RESP. A small set is `packed` into one allocation. Once it
+//! outgrows that it becomes `ordered` and, as in Redis, never reverts. Every range, whether by
+//! rank, score or member, is first converted to a range of ranks, so only one iterator and one
+//! range removal are needed. Invariants: no score is NaN or -0, and all observable state depends
+//! only on the sequence of operations.
 
 mod order;
 mod ordered;
@@ -20,18 +20,18 @@ use self::packed::{Packed, PackedRange};
 use crate::engine::error::CommandError;
 use crate::engine::value::{Kind, Value};
 
-/// Bytes that a member of a large set costs beside its own: its entry in the map (32), its share of
-/// the hash index at its usual load (12), its item in a chunk that is three quarters full (16). The
-/// account is the same on every node because it counts members, not allocations.
+/// Overhead per member of a large set: its map entry (32), its share of the hash index at typical
+/// load (12), and its item in a chunk that is three quarters full (16). Counting members instead of
+/// allocations keeps the accounted size the same on every node.
 const MEMBER_OVERHEAD_BYTES: usize = 60;
 
-/// The logical memory of an empty set, which is the same in all versions.
+/// The accounted size of an empty set, which is the same in all releases.
 const EMPTY_BYTES: usize = 136;
 
 #[derive(Clone)]
 pub struct SortedSet(Form);
 
-/// The layout of a sorted set in memory, which is the same on every node.
+/// A sorted set's encoding, which is the same on every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SortedSetEncoding {
     Listpack,
@@ -39,7 +39,7 @@ pub enum SortedSetEncoding {
 }
 
 impl SortedSetEncoding {
-    /// The name in OBJECT ENCODING.
+    /// The name that OBJECT ENCODING returns.
     pub fn name(self) -> &'static str {
         match self {
             Self::Listpack => "listpack",
@@ -88,8 +88,8 @@ impl SortedSet {
         self.len() == 0
     }
 
-    /// An empty sorted set in a given form, to be filled with the [`SortedSet::entries`] of
-    /// another.
+    /// An empty sorted set with the given encoding, to be filled with another's
+    /// [`SortedSet::entries`].
     pub fn with_encoding(encoding: SortedSetEncoding) -> Self {
         Self(match encoding {
             SortedSetEncoding::Listpack => Form::Packed(Packed::default()),
@@ -104,8 +104,8 @@ impl SortedSet {
         }
     }
 
-    /// All members, in the order that random picks and scans follow. A set of the same encoding
-    /// that takes them in this order is the same in all that can be seen.
+    /// All members, in the order used by random picks and scans. Inserting them in this order into
+    /// a set with the same encoding produces an indistinguishable set.
     pub fn entries(&self) -> impl Iterator<Item = (&[u8], f64)> {
         let (packed, ordered) = match &self.0 {
             Form::Packed(packed) => (Some(packed.range(0..packed.len())), None),
@@ -114,7 +114,7 @@ impl SortedSet {
         packed.into_iter().flatten().chain(ordered.into_iter().flatten())
     }
 
-    /// Logical memory, the same on every node.
+    /// The accounted size, which is the same on every node.
     pub fn bytes(&self) -> usize {
         EMPTY_BYTES
             + match &self.0 {
@@ -137,11 +137,11 @@ impl SortedSet {
         }
     }
 
-    /// Adds a member or changes its score; returns the score that it had before. Precondition:
-    /// `score` is not NaN.
+    /// Adds a member or updates its score, and returns the previous score. Precondition: `score` is
+    /// not NaN.
     pub fn insert(&mut self, member: &[u8], score: f64) -> Option<f64> {
         assert!(!score.is_nan());
-        // Minus zero equals zero, and a set must not depend on which of the two came first.
+        // Normalize -0 to 0: they are equal, and the set must not depend on which came first.
         let score = score + 0.0;
         let packed = match &mut self.0 {
             Form::Packed(packed) => packed,
@@ -159,7 +159,7 @@ impl SortedSet {
         None
     }
 
-    /// Changes the small form to the large one.
+    /// Converts the compact encoding to a table.
     pub fn make_ordered(&mut self) -> &mut Ordered {
         if let Form::Packed(packed) = &self.0 {
             self.0 = Form::Ordered(Box::new(Ordered::from_sorted(packed.range(0..packed.len()))));
@@ -170,7 +170,7 @@ impl SortedSet {
         }
     }
 
-    /// The large form, which alone has a trail.
+    /// The large encoding, which is the only one with an undo log.
     pub(in crate::engine) fn large(&mut self) -> Option<&mut Ordered> {
         if let Form::Ordered(ordered) = &mut self.0 { Some(ordered) } else { None }
     }
@@ -183,7 +183,7 @@ impl SortedSet {
         }
     }
 
-    /// Removes the members of a range of ranks. Precondition: the range lies within the ranks.
+    /// Removes the members in a range of ranks. Precondition: the range is in bounds.
     pub fn remove_range(&mut self, ranks: Range<usize>) {
         match &mut self.0 {
             Form::Packed(packed) => packed.remove_range(ranks),
@@ -196,7 +196,7 @@ impl SortedSet {
         self.range(0..self.len())
     }
 
-    /// The members of a range of ranks, in order. Precondition: the range lies within the ranks.
+    /// The members in a range of ranks, in order. Precondition: the range is in bounds.
     pub fn range(&self, ranks: Range<usize>) -> Members<'_> {
         assert!(ranks.start <= ranks.end && ranks.end <= self.len());
         match &self.0 {
@@ -220,9 +220,9 @@ impl SortedSet {
         start..end.max(start)
     }
 
-    /// The ranks of the members between two bounds, provided that all scores are equal. With
-    /// different scores the members do not rise; the answer is then some range, found by bisection
-    /// over ranks, so that it depends on the members and scores alone.
+    /// The ranks of the members between two bounds, assuming that all scores are equal. If they are
+    /// not, the members are not sorted and the result is arbitrary. It is still deterministic,
+    /// because the binary search is over ranks and so depends only on members and scores.
     pub fn ranks_by_member(&self, min: MemberBound<'_>, max: MemberBound<'_>) -> Range<usize> {
         let start = match min {
             MemberBound::Least => 0,
@@ -239,8 +239,8 @@ impl SortedSet {
         start..end.max(start)
     }
 
-    /// The member at any `position` below the length. A random position picks each with the same
-    /// chance, and the same one on every node.
+    /// The member at `position`, which must be below the length. A random position picks uniformly,
+    /// and gives the same member on every node.
     pub fn at(&self, position: usize) -> (&[u8], f64) {
         match &self.0 {
             Form::Packed(packed) => packed.at(position),
@@ -248,14 +248,14 @@ impl SortedSet {
         }
     }
 
-    /// Visits about `count` members from where `cursor` points, and returns the next cursor; zero
-    /// starts and ends a scan.
+    /// Visits about `count` members starting at `cursor`, and returns the next cursor. A scan
+    /// starts and ends with cursor 0.
     ///
-    /// A packed set is visited whole, so its cursor is always zero. In an ordered one the cursor is
-    /// the number of map entries still to visit, and it only falls. A member that stays is visited
-    /// at least once: new members come after all entries, and removals move entries only down: from
-    /// among the visited to anywhere, which repeats them at worst, or from among the unvisited to a
-    /// lower place, which is unvisited too. An ordered set never becomes packed again.
+    /// A packed set is visited in one step, so its cursor is always 0. In an ordered set, the
+    /// cursor is the number of map entries not yet visited, and only decreases. A member that
+    /// exists throughout is visited at least once, because new members are appended and removals
+    /// only move entries down. A visited entry that moves may be repeated, and an unvisited one
+    /// stays unvisited. An ordered set never becomes packed again.
     pub fn scan<'a>(
         &'a self,
         cursor: u64,
@@ -303,7 +303,7 @@ impl SortedSet {
     }
 }
 
-/// Shows what a client can read, not how it lies in memory.
+/// Shows the content that a client can read, not the memory layout.
 impl fmt::Debug for SortedSet {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_list().entries(self.iter()).finish()
@@ -343,7 +343,7 @@ impl Kind for SortedSet {
     }
 }
 
-/// Members with their scores, in order, from either end.
+/// A double-ended iterator over members and their scores, in order.
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "lives on the stack; a box would be an allocation")]
 pub enum Members<'a> {

@@ -1,14 +1,14 @@
-//! The order of a large sorted set: (score, member) pairs in sorted chunks, with ranks.
+//! The rank index of a large sorted set: (score, member) pairs in sorted chunks.
 //!
-//! A chunk holds up to [`CHUNK_LEN_MAX`] items as two columns, scores and members; a member is its
-//! position in the map that owns the names. `fences` repeats the first item of every chunk, so
-//! that the search for a chunk reads one small array, and a Fenwick tree counts items per chunk,
-//! so that a rank costs a logarithm. At a million members there are about 6000 chunks: the arrays
-//! over chunks fit the second-level cache, and their shift when a chunk splits is shared by the
-//! 128 insertions that filled it.
+//! A chunk holds up to [`CHUNK_LEN_MAX`] items in two columns, scores and members. A member is
+//! represented by its position in the map that owns the names. `fences` duplicates the first item
+//! of every chunk, so finding a chunk reads one small array. A Fenwick tree counts the items per
+//! chunk, so a rank lookup takes logarithmic time. A million members need about 6000 chunks. The
+//! per-chunk arrays then fit in the L2 cache, and shifting them on a split is amortized over the
+//! 128 insertions that filled the chunk.
 //!
-//! Names are looked up only between equal scores. Invariants: no chunk is empty;
-//! `fences[i]` is the first item of `chunks[i]`; items rise strictly by (score, member).
+//! Names are compared only when scores are equal. Invariants: no chunk is empty; `fences[i]` is the
+//! first item of `chunks[i]`; items are strictly ascending by (score, member).
 
 use std::ops::Range;
 
@@ -17,12 +17,12 @@ use super::precedes;
 
 const CHUNK_LEN_MAX: usize = 256;
 
-/// Neighbours that together hold no more than this become one chunk. Well below the maximum, so
-/// that a merge is not followed at once by a split.
+/// Adjacent chunks with at most this many items in total are merged. This is well below the
+/// maximum, so that a merge is not immediately followed by a split.
 const MERGED_LEN_MAX: usize = 160;
 
-/// How many items of one score a search passes over by number before it compares names: four cache
-/// lines.
+/// How many items with equal scores are scanned by member number before comparing names. They fill
+/// four cache lines.
 const EQUALS_PASSED_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
@@ -37,8 +37,8 @@ struct Chunk {
     members: Vec<u32>,
 }
 
-/// Where an item is. Between two chunks it is the start of the second; after the last item it is
-/// the end of the last chunk.
+/// The position of an item. A position between two chunks is represented as the start of the
+/// second, and one after the last item as the end of the last chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     chunk: usize,
@@ -63,7 +63,7 @@ impl Chunk {
 }
 
 impl Order {
-    /// Takes items that are in order.
+    /// Builds the index from sorted items.
     pub fn from_sorted(items: impl Iterator<Item = (f64, u32)>) -> Self {
         let mut order = Self::default();
         for (score, member) in items {
@@ -78,8 +78,8 @@ impl Order {
         order
     }
 
-    /// Where the first item lies for which `before` does not hold. Precondition: `before` holds
-    /// for no item that follows one for which it does not.
+    /// The position of the first item for which `before` is false. Precondition: `before`
+    /// partitions the items.
     pub fn seek(&self, before: impl Fn(f64, u32) -> bool) -> Position {
         let position = self.seek_in_chunk(before);
         match self.chunks.get(position.chunk) {
@@ -109,11 +109,12 @@ impl Order {
         self.counts.add(at.chunk, 1);
     }
 
-    /// Where a present item is.
+    /// The position of an item, which must be present.
     pub fn find(&self, names: &Names, score: f64, name: &[u8], member: u32) -> Position {
         let first = self.seek(|other, _| other < score);
         let equals = &self.chunks[first.chunk].members[first.offset..];
-        // Few members share most scores: to pass over them costs less than a look at one name.
+        // Most scores are shared by few members, and scanning those is cheaper than reading one
+        // name.
         let near = equals.iter().take(EQUALS_PASSED_MAX).position(|&other| other == member);
         match near {
             Some(distance) => Position { offset: first.offset + distance, ..first },
@@ -121,7 +122,7 @@ impl Order {
         }
     }
 
-    /// Gives every item the number that its member has in `numbers` now.
+    /// Renumbers every item's member according to `numbers`.
     pub fn renumber_all(&mut self, numbers: &[u32]) {
         for member in self.chunks.iter_mut().flat_map(|chunk| &mut chunk.members) {
             *member = numbers[*member as usize];
@@ -129,7 +130,8 @@ impl Order {
         self.index_chunks();
     }
 
-    /// Changes the score of the item at `at` if its neighbours in its chunk still enclose it.
+    /// Changes the score of the item at `at` in place, if it still sorts between its neighbours in
+    /// the chunk.
     pub fn try_rescore(&mut self, names: &Names, at: Position, score: f64, name: &[u8]) -> bool {
         let chunk = &mut self.chunks[at.chunk];
         if at.offset == 0 || at.offset + 1 == chunk.len() {
@@ -144,7 +146,7 @@ impl Order {
         stays
     }
 
-    /// The item at `at` is now the one at `member` in the map.
+    /// Records that the member of the item at `at` has moved to map position `member`.
     pub fn renumber(&mut self, at: Position, member: u32) {
         self.chunks[at.chunk].members[at.offset] = member;
         if at.offset == 0 {
@@ -224,8 +226,8 @@ impl Order {
         }
     }
 
-    /// As [`Order::seek`], but names the end of a chunk rather than the start of the next: an
-    /// insertion there leaves the fences alone.
+    /// Like [`Order::seek`], but prefers the end of a chunk to the start of the next, since
+    /// inserting there leaves the fences unchanged.
     fn seek_in_chunk(&self, before: impl Fn(f64, u32) -> bool) -> Position {
         let following = self.fences.partition_point(|fence| before(fence.score, fence.member));
         let Some(index) = following.checked_sub(1) else {
@@ -244,10 +246,11 @@ impl Order {
         Position { chunk: index, offset: low }
     }
 
-    /// Makes room in a full chunk; tells where `at` is then.
+    /// Splits a full chunk and returns the new position of `at`.
     fn split(&mut self, at: Position) -> Position {
         let appends = at.chunk + 1 == self.chunks.len() && at.offset == CHUNK_LEN_MAX;
-        // Rising scores (times, counters) leave full chunks behind rather than half-full ones.
+        // Ascending scores (timestamps, counters) should leave full chunks rather than half-full
+        // ones.
         let keep = if appends { CHUNK_LEN_MAX - 1 } else { CHUNK_LEN_MAX / 2 };
         let chunk = &mut self.chunks[at.chunk];
         let right =
@@ -262,7 +265,7 @@ impl Order {
         }
     }
 
-    /// Brings the arrays over chunks up to date after one item left the chunk of `at`.
+    /// Updates the per-chunk arrays after one item has been removed from the chunk at `at`.
     fn settle(&mut self, at: Position) {
         let len = self.chunks[at.chunk].len();
         if len == 0 {
@@ -392,7 +395,7 @@ fn lowest_bit(number: usize) -> usize {
     number & number.wrapping_neg()
 }
 
-/// The items of a range of ranks, from either end.
+/// A double-ended iterator over the items in a range of ranks.
 #[derive(Clone, Debug)]
 pub struct Items<'a> {
     chunks: &'a [Chunk],

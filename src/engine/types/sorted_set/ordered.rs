@@ -1,9 +1,9 @@
-//! A large sorted set: a map from member to score, beside the [`Order`] of its members.
+//! A large sorted set: a map from member to score, plus the [`Order`] of its members.
 //!
-//! The map keeps its entries side by side: the last one moves into the gap of one that is removed,
-//! and after the removal of many all close up. Where an entry lies is therefore a function of the
-//! operations alone, which makes it fit for random picks and for scans.
-//! Invariant: `order` holds exactly the positions of the entries.
+//! The map stores its entries contiguously. Removing one moves the last entry into the gap, and
+//! removing many compacts the map. An entry's position therefore depends only on the sequence of
+//! operations, which makes it usable for random picks and scans. Invariant: `order` holds exactly
+//! the positions of the entries.
 
 use std::ops::Range;
 
@@ -14,7 +14,8 @@ use crate::engine::bytes::SmallBytes;
 use crate::engine::types::undo_log::UndoLog;
 use crate::hashing::SecretState;
 
-/// When this share of all members goes at once, a walk over all costs less than a search for each.
+/// When at least one in this many members is removed at once, a single pass is cheaper than a
+/// search for each.
 const COMPACTION_SHARE: usize = 16;
 
 #[derive(Clone, Debug, Default)]
@@ -54,7 +55,7 @@ pub struct Ordered {
 }
 
 impl Ordered {
-    /// Takes distinct members in order.
+    /// Builds the set from distinct, sorted members.
     pub fn from_sorted<'a>(items: impl Iterator<Item = (&'a [u8], f64)>) -> Self {
         let mut names = IndexMap::with_hasher(SecretState);
         let mut member_bytes = 0;
@@ -83,7 +84,7 @@ impl Ordered {
         Some(self.order.rank(self.order.find(&self.names, score, name, member)))
     }
 
-    /// Adds a member or changes its score; returns the score that it had before.
+    /// Adds a member or updates its score, and returns the previous score.
     pub fn insert(&mut self, name: &[u8], score: f64) -> Option<f64> {
         let Some((member, old)) = self.names.find(name) else {
             self.add(name, score);
@@ -104,7 +105,7 @@ impl Ordered {
         self.undo_log.note(0, move |set| _ = set.remove(&SmallBytes::new(set.names.name(member))));
     }
 
-    /// The opposite of the removal of the entry at a position of the map.
+    /// Undoes the removal of the entry at map position `member`.
     fn put_back(&mut self, member: u32, name: &[u8], score: f64) {
         self.add(name, score);
         let last = (self.len() - 1) as u32;
@@ -136,7 +137,7 @@ impl Ordered {
         Some(score)
     }
 
-    /// Precondition: the range lies within the ranks.
+    /// Precondition: the range is in bounds.
     pub fn remove_range(&mut self, ranks: Range<usize>) {
         let are_many = ranks.len() >= self.len() / COMPACTION_SHARE;
         if are_many && self.undo_log.is_on() {
@@ -147,16 +148,16 @@ impl Ordered {
         if are_many {
             return self.forget_many(&members);
         }
-        // From the last entry on, so that the entry moved into a gap is never one that has yet to
-        // go.
+        // Remove in descending order, so that the entry moved into a gap is never one that is still
+        // to be removed.
         members.sort_unstable_by(|a, b| b.cmp(a));
         for member in members {
             self.forget(member);
         }
     }
 
-    /// The number of items whose score satisfies `before`.
-    /// Precondition: no such score is greater than one that does not.
+    /// The number of items whose score satisfies `before`. Precondition: `before` partitions the
+    /// scores.
     pub fn count_before(&self, before: impl Fn(f64) -> bool) -> usize {
         self.order.rank(self.order.seek(|score, _| before(score)))
     }
@@ -172,12 +173,12 @@ impl Ordered {
         self.names.entry(position as u32)
     }
 
-    /// All entries as they lie in the map.
+    /// All entries, in map order.
     pub fn entries(&self) -> impl Iterator<Item = (&[u8], f64)> {
         self.names.0.iter().map(|(name, &score)| (&**name, score))
     }
 
-    /// Precondition: the range lies within the ranks.
+    /// Precondition: the range is in bounds.
     pub fn range(&self, ranks: Range<usize>) -> OrderedRange<'_> {
         OrderedRange { names: &self.names, items: self.order.range(ranks) }
     }
@@ -189,8 +190,8 @@ impl Ordered {
         assert_eq!(self.member_bytes, self.names.0.keys().map(|name| name.len()).sum::<usize>());
     }
 
-    /// As [`Ordered::forget`] for many entries: those that stay keep their order and close up, so
-    /// that they too only ever move down.
+    /// Like [`Ordered::forget`], for many entries. The remaining ones are compacted in order, so
+    /// they too only move down.
     fn forget_many(&mut self, members: &[u32]) {
         let mut gone = vec![false; self.len()];
         members.iter().for_each(|&member| gone[member as usize] = true);
@@ -214,11 +215,11 @@ impl Ordered {
         self.order.renumber_all(&numbers);
     }
 
-    /// Removes an entry from the map, once its item has left the order.
+    /// Removes an entry from the map, after its item has been removed from the order.
     fn forget(&mut self, member: u32) {
         let last = (self.len() - 1) as u32;
         if member != last {
-            // While the last entry still has its place, its item can be found by comparing names.
+            // Find the last entry's item before moving it, while names can still be compared.
             let (name, score) = self.names.entry(last);
             let at = self.order.find(&self.names, score, name, last);
             self.order.renumber(at, member);

@@ -1,9 +1,9 @@
-//! A small sorted set in one allocation: its items one after the other, in order of (score,
+//! The compact sorted set encoding: items stored contiguously in one allocation, ordered by (score,
 //! member).
 //!
-//! An item is the score (8 bytes), the length of the member (1 byte) and the member. Everything is
-//! a walk over at most [`LEN_MAX`] items that lie side by side, which costs less than following
-//! pointers. Invariant: `bytes` holds exactly `len` items, in strictly rising order.
+//! An item consists of the score (8 bytes), the member's length (1 byte) and the member. Every
+//! operation is a linear scan of at most [`LEN_MAX`] contiguous items, which is cheaper than
+//! following pointers. Invariant: `bytes` holds exactly `len` items, in strictly ascending order.
 
 use super::super::{COMPACT_LEN_MAX as LEN_MAX, COMPACT_STRING_BYTES_MAX as MEMBER_BYTES_MAX};
 use super::precedes;
@@ -55,7 +55,7 @@ impl Packed {
         self.len += 1;
     }
 
-    /// Changes the score of a member that is there; returns the score that it had before.
+    /// Updates the score of an existing member, and returns the previous score.
     pub fn update(&mut self, member: &[u8], score: f64) -> Option<f64> {
         let (_, offset, old) = self.find(member)?;
         if old != score {
@@ -71,14 +71,14 @@ impl Packed {
         Some(score)
     }
 
-    /// Precondition: the range lies within the ranks.
+    /// Precondition: the range is in bounds.
     pub fn remove_range(&mut self, ranks: std::ops::Range<usize>) {
         let offsets = self.offsets();
         self.cut(offsets.at(ranks.start), offsets.at(ranks.end), ranks.len());
     }
 
-    /// The number of items whose score satisfies `before`.
-    /// Precondition: no such score is greater than one that does not.
+    /// The number of items whose score satisfies `before`. Precondition: `before` partitions the
+    /// scores.
     pub fn count_before(&self, before: impl Fn(f64) -> bool) -> usize {
         let walk = Walk { bytes: &self.bytes, offset: 0 };
         walk.take_while(|&(_, _, score)| before(score)).count()
@@ -92,13 +92,14 @@ impl Packed {
         (member, score)
     }
 
-    /// Precondition: the range lies within the ranks.
+    /// Precondition: the range is in bounds.
     pub fn range(&self, ranks: std::ops::Range<usize>) -> PackedRange<'_> {
         PackedRange { bytes: &self.bytes, offsets: self.offsets(), ranks }
     }
 
     fn find(&self, member: &[u8]) -> Option<(usize, usize, f64)> {
-        // Members of one set often differ at their ends, so the last byte saves most comparisons.
+        // Members of one set often differ at the end, so checking the last byte first avoids most
+        // comparisons.
         let last = member.last();
         Walk { bytes: &self.bytes, offset: 0 }
             .enumerate()
@@ -106,7 +107,7 @@ impl Packed {
             .map(|(rank, (offset, _, score))| (rank, offset, score))
     }
 
-    /// Where an item belongs.
+    /// The offset at which to insert an item.
     fn place(&self, member: &[u8], score: f64) -> usize {
         Walk { bytes: &self.bytes, offset: 0 }
             .find(|&(_, other, other_score)| !precedes(other_score, other, score, member))

@@ -1,4 +1,5 @@
-//! Random operations against a map and a sorted vector, across the packed and the ordered form.
+//! Compares random operations with a map and a sorted vector, in both the packed and the ordered
+//! encoding.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -29,7 +30,7 @@ fn some_ranks(random: &mut Random, len: usize) -> Range<usize> {
     a.min(b)..a.max(b)
 }
 
-/// A score of the small set that the operations draw from, or one beside it.
+/// One of the few scores that the operations use, or one next to it.
 fn some_bound(random: &mut Random, scores: usize) -> Bound<f64> {
     let score = random.below(scores * 2 + 3) as f64 / 2.0 - 0.5;
     match random.below(5) {
@@ -87,7 +88,7 @@ fn run_random_operations(seed: u64, names: usize, scores: usize, steps: usize) {
     let (mut set, mut model) = (SortedSet::default(), Model::new());
     for step in 0..steps {
         let member = format!("member:{}", random.below(names)).into_bytes();
-        // Growing and shrinking take turns, so that chunks split and merge.
+        // Alternate between growing and shrinking, so that chunks split and merge.
         let grows = (step / (steps / 6 + 1)).is_multiple_of(2);
         match random.below(100) {
             choice if choice < if grows { 70 } else { 25 } => {

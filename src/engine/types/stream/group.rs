@@ -1,8 +1,8 @@
-//! A group of consumers: how far it has read a stream, and the entries that were delivered but not
+//! A consumer group: its position in the stream, and the entries that have been delivered but not
 //! yet acknowledged.
 //!
-//! Every pending entry stands in two places, in the list of the group and in that of its consumer,
-//! which change together. Times are the leader's clock of the log entry that delivered.
+//! Every pending entry is in two lists, the group's and its consumer's, which are updated together.
+//! Delivery times are the timestamps of the delivering log entries.
 
 #[cfg(test)]
 mod tests;
@@ -19,19 +19,19 @@ use crate::numbers::Millis;
 /// The name of a consumer, shared by all entries that are pending for it.
 pub type Name = Arc<[u8]>;
 
-/// Bytes that a pending entry costs: its id, time, count and name in the list of the group (48),
-/// its id in that of the consumer (16), both in nodes that are three quarters full.
+/// The cost of a pending entry: its id, time, count and name in the group's list (48), and its id
+/// in the consumer's list (16), in tree nodes that are three quarters full.
 pub const PENDING_BYTES: usize = 85;
 
-/// The logical memory of a group without its lists. It is the same in all versions, since the sum
-/// over all keys decides which of them are evicted.
+/// The accounted size of a group, excluding its lists. It must be the same in all releases, because
+/// the total over all keys drives eviction.
 const GROUP_BYTES: usize = 88;
 
-/// The name of the consumer that has the entries which XNACK gave back. Replies do not show it,
-/// unless a client reads under this name.
+/// The pseudo-consumer that owns entries released by XNACK. Replies hide it, unless a client
+/// actually reads under this name.
 const NOBODY: &[u8] = b"";
 
-/// The count of deliveries of an entry that no consumer can work on.
+/// The delivery count of an entry that no consumer can process (XNACK FATAL).
 pub const DELIVERIES_MAX: u64 = i64::MAX as u64;
 
 #[derive(Clone, Debug, Hash)]
@@ -40,14 +40,14 @@ pub struct Group {
     entries_read: Option<u64>,
     pending: BTreeMap<StreamId, Delivery>,
     consumers: BTreeMap<Name, Consumer>,
-    /// The sum of the lengths of their names.
+    /// The total length of the consumer names.
     name_bytes: usize,
     by_time: ByTime,
     pub(super) undo_log: UndoLog<Self>,
 }
 
-/// Pending entries by the time of their delivery, for XREADGROUP with CLAIM. The first such command
-/// makes the list, which is no part of the state.
+/// An index of pending entries by delivery time, for XREADGROUP with CLAIM. It is built on first
+/// use and is not part of the replicated state.
 #[derive(Clone, Debug, Default)]
 struct ByTime(Option<BTreeSet<(Millis, StreamId)>>);
 
@@ -74,12 +74,12 @@ impl ByTime {
 pub struct Delivery {
     pub consumer: Name,
     pub at_ms: Millis,
-    /// How often the entry was delivered, all in all.
+    /// The total number of times that the entry has been delivered.
     pub count: u64,
 }
 
 impl Delivery {
-    /// Whether a consumer has given the entry back.
+    /// Whether a consumer has released the entry with XNACK.
     pub fn is_released(&self) -> bool {
         self.at_ms == 0 && *self.consumer == *NOBODY
     }
@@ -87,9 +87,9 @@ impl Delivery {
 
 #[derive(Clone, Debug, Hash)]
 pub struct Consumer {
-    /// When it last asked for entries.
+    /// When the consumer last requested entries.
     pub seen_ms: Millis,
-    /// When it last got entries that it has to acknowledge.
+    /// When the consumer last received entries that need acknowledging.
     pub active_ms: Option<Millis>,
     pending: BTreeSet<StreamId>,
 }
@@ -99,7 +99,7 @@ impl Consumer {
         self.pending.len()
     }
 
-    /// The entries between two ids that are pending for it.
+    /// The consumer's pending entries within an id range.
     pub fn pending(&self, range: RangeInclusive<StreamId>) -> impl Iterator<Item = StreamId> {
         ordered(&range).then(|| self.pending.range(range).copied()).into_iter().flatten()
     }
@@ -110,19 +110,19 @@ fn is_somebody((name, consumer): &(&Name, &Consumer)) -> bool {
     ***name != *NOBODY || consumer.seen_ms > 0
 }
 
-/// Maps panic on bounds in the wrong order.
+/// `BTreeMap::range` panics on reversed bounds.
 fn ordered(range: &RangeInclusive<StreamId>) -> bool {
     range.start() <= range.end()
 }
 
 impl Group {
-    /// `entries_read` is how many entries of the stream come up to `last_id`, if that is known.
+    /// `entries_read` is the number of stream entries up to and including `last_id`, if known.
     pub fn new(last_id: StreamId, entries_read: Option<u64>) -> Self {
         let (pending, consumers, by_time, undo_log) = Default::default();
         Self { last_id, entries_read, pending, consumers, name_bytes: 0, by_time, undo_log }
     }
 
-    /// Logical memory, the same on every node.
+    /// The accounted size, which is the same on every node.
     pub fn bytes(&self) -> usize {
         GROUP_BYTES
             + self.name_bytes
@@ -139,21 +139,21 @@ impl Group {
         self.entries_read
     }
 
-    /// Lets the group go on after `last_id`, before or behind where it is.
+    /// Moves the group's position forwards or backwards to `last_id`.
     pub fn set_position(&mut self, last_id: StreamId, entries_read: Option<u64>) {
         let previous = (self.last_id, self.entries_read);
         self.undo_log.note(0, move |group| group.set_position(previous.0, previous.1));
         (self.last_id, self.entries_read) = (last_id, entries_read);
     }
 
-    /// Moves the group on to `id` if that is ahead, without changing the count of entries read.
+    /// Advances the group to `id` if that is ahead, without changing the entries-read counter.
     pub fn skip_to(&mut self, id: StreamId) {
         self.set_position(self.last_id.max(id), self.entries_read);
     }
 
-    /// The entry `id` is delivered: the group goes on after it. While nothing was deleted ahead of
-    /// the group, each entry is one more; otherwise the count can only be told at the ends of the
-    /// stream.
+    /// Advances the group past the delivered entry `id`. If nothing ahead of the group was deleted,
+    /// the entries-read counter is incremented. Otherwise it can be determined only at the ends of
+    /// the stream.
     pub fn advance(&mut self, log: &StreamLog, id: StreamId) {
         if id <= self.last_id {
             return;
@@ -168,14 +168,14 @@ impl Group {
         self.set_position(id, entries_read);
     }
 
-    /// Sets how many entries the group has read from the counters of the stream; for a group from a
-    /// source that did not count them.
+    /// Derives the entries-read counter from the stream's counters, for a group from a source that
+    /// did not track it.
     pub fn estimate_read(&mut self, log: &StreamLog) {
         self.set_position(self.last_id, entries_up_to(log, self.last_id));
     }
 
-    /// How many entries are left to be delivered, if that can be told. It is negative when the
-    /// counters were set so.
+    /// The number of entries not yet delivered, if it can be determined. Explicitly set counters
+    /// can make it negative.
     pub fn lag(&self, log: &StreamLog) -> Option<i64> {
         let Some(first_id) = log.first_id() else { return Some(0) };
         let left = |read: u64| log.entries_added().wrapping_sub(read) as i64;
@@ -193,7 +193,7 @@ impl Group {
         self.pending.len()
     }
 
-    /// The entries between two ids that are pending for any consumer.
+    /// The pending entries of all consumers within an id range.
     pub fn pending(
         &self,
         range: RangeInclusive<StreamId>,
@@ -206,13 +206,13 @@ impl Group {
         self.pending.get(&id)
     }
 
-    /// The entries that are pending since `at_ms` or longer, the oldest first. Entries that were
-    /// given back come before all others.
+    /// The entries delivered at or before `at_ms`, oldest first. Released entries come before all
+    /// others.
     pub fn pending_since(&mut self, at_ms: Millis) -> impl Iterator<Item = StreamId> {
         self.times().range(..=(at_ms, StreamId::MAX)).map(|(_, id)| *id)
     }
 
-    /// The time of the first delivery after `at_ms` of an entry that is pending.
+    /// The earliest delivery time after `at_ms` among the pending entries.
     pub fn next_delivery(&mut self, at_ms: Millis) -> Option<Millis> {
         let (next_ms, _) = self.times().range((at_ms.checked_add(1)?, StreamId::MIN)..).next()?;
         Some(*next_ms)
@@ -230,12 +230,12 @@ impl Group {
         Some((*first, *last))
     }
 
-    /// All consumers, with [`NOBODY`], in the order of the bytes of their names.
+    /// All consumers, including [`NOBODY`], sorted by name.
     pub fn all_consumers(&self) -> impl ExactSizeIterator<Item = (&Name, &Consumer)> {
         self.consumers.iter()
     }
 
-    /// By name, in the order of their bytes.
+    /// The visible consumers, sorted by name.
     pub fn consumers(&self) -> impl Iterator<Item = (&Name, &Consumer)> {
         self.consumers.iter().filter(is_somebody)
     }
@@ -244,7 +244,7 @@ impl Group {
         self.consumers.get_key_value(name)
     }
 
-    /// Adds a consumer. Returns `None`, and changes nothing, when there is one of this name.
+    /// Adds a consumer. Does nothing and returns `None` if the name is taken.
     pub fn add_consumer(
         &mut self,
         name: &[u8],
@@ -262,7 +262,8 @@ impl Group {
         Some(name)
     }
 
-    /// Notes that the consumer asks for entries. It is made if need be; returns whether it was.
+    /// Updates the consumer's last-seen time, creating it if necessary. Also returns whether it was
+    /// created.
     pub fn see_consumer(&mut self, name: &[u8], now_ms: Millis) -> (Name, bool) {
         let Some((known, _)) = self.consumers.get_key_value(name) else {
             let added = self.add_consumer(name, now_ms, None);
@@ -276,7 +277,7 @@ impl Group {
         (known, false)
     }
 
-    /// The consumer got entries that are now pending for it.
+    /// Records that the consumer has received entries that are now pending.
     pub fn set_active(&mut self, name: &Name, now_ms: Millis) {
         self.note_consumer(name);
         if let Some(consumer) = self.consumers.get_mut(name) {
@@ -284,7 +285,7 @@ impl Group {
         }
     }
 
-    /// Removes a consumer with all entries that are pending for it; returns how many these were.
+    /// Removes a consumer and its pending entries, and returns the number of those entries.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         self.consumer(name).filter(is_somebody)?;
         let pending = std::mem::take(&mut self.consumers.get_mut(name)?.pending);
@@ -296,13 +297,13 @@ impl Group {
         Some(pending.len())
     }
 
-    /// Precondition: the group has the consumer, and nothing is pending for it.
+    /// Precondition: the consumer exists and has no pending entries.
     fn drop_consumer(&mut self, name: &[u8]) {
         self.consumers.remove(name);
         self.name_bytes -= name.len();
     }
 
-    /// Notes a consumer that is about to come, to go, or to get other times.
+    /// Records an undo step for a consumer that is about to be added, removed or updated.
     fn note_consumer(&mut self, name: &[u8]) {
         if !self.undo_log.is_on() {
             return;
@@ -320,7 +321,7 @@ impl Group {
         });
     }
 
-    /// Notes an entry whose delivery is about to change.
+    /// Records an undo step for an entry whose delivery is about to change.
     fn note_delivery(&mut self, id: StreamId) {
         if self.undo_log.is_on() {
             let previous = self.pending.get(&id).cloned();
@@ -331,8 +332,8 @@ impl Group {
         }
     }
 
-    /// Makes an entry pending for a consumer, possibly again or instead of another one.
-    /// Precondition: the group has the consumer.
+    /// Makes an entry pending for a consumer, replacing any earlier delivery. Precondition: the
+    /// consumer exists.
     pub fn deliver(&mut self, id: StreamId, delivery: Delivery) {
         self.note_delivery(id);
         let name = Arc::clone(&delivery.consumer);
@@ -357,7 +358,7 @@ impl Group {
         self.deliver(id, Delivery { consumer, at_ms: 0, count });
     }
 
-    /// Ends the pending state of an entry. Returns false when it was not pending.
+    /// Removes an entry from the pending lists. Returns false if it was not pending.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         self.note_delivery(id);
         let previous = self.pending.remove(&id);
@@ -378,15 +379,15 @@ impl Group {
     }
 }
 
-/// Whether an entry from `id` on may have been deleted by name, so that counts do not tell how many
-/// follow it.
+/// Whether an entry at or after `id` may have been deleted individually, in which case the counters
+/// cannot show how many entries follow it.
 fn has_deletions_from(log: &StreamLog, id: StreamId) -> bool {
     let deleted = log.max_deleted_id();
     !log.is_empty() && deleted != StreamId::MIN && id <= deleted
 }
 
-/// How many entries were ever added up to `id`, where the counters of the stream tell it: at its
-/// last id, and, if nothing within it was deleted, up to its first entry.
+/// The number of entries ever added up to `id`, if the stream's counters determine it. They do at
+/// the last id and, if nothing was deleted from the middle, up to the first entry.
 fn entries_up_to(log: &StreamLog, id: StreamId) -> Option<u64> {
     let (added, deleted) = (log.entries_added(), log.max_deleted_id());
     if added == 0 || log.is_empty() && id <= log.last_id() {

@@ -1,7 +1,8 @@
 //! The consumer groups of a stream, by name.
 //!
-//! No operation on one group may cost time for the others. So their total size is kept up to date,
-//! and only the group that was last borrowed for a change is measured on demand or has an undo log.
+//! An operation on one group must not take time proportional to the number of groups. Their total
+//! size is therefore maintained incrementally, and only the open group (the one last borrowed
+//! mutably) is measured on demand or has an undo log.
 
 use std::collections::{BTreeMap, btree_map};
 use std::hash::{Hash, Hasher};
@@ -17,13 +18,13 @@ pub struct Groups {
     by_name: BTreeMap<SmallBytes, Group>,
     /// The group that [`Groups::get_mut`] returned last. Invariant: it exists.
     open: Option<SmallBytes>,
-    /// The logical size of all names, and of all groups but the open one.
+    /// The accounted size of all names, and of all groups except the open one.
     closed_bytes: usize,
     undo_log: UndoLog<Self>,
 }
 
 impl Groups {
-    /// The logical size, which is the same on every node.
+    /// The accounted size, which is the same on every node.
     pub fn bytes(&self) -> usize {
         self.closed_bytes + self.open.as_ref().map_or(0, |name| self.by_name[name].bytes())
     }

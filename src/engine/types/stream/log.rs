@@ -1,12 +1,12 @@
-//! The entries of a stream, in order of their ids, appended at the end and mostly trimmed at the
-//! front.
+//! A stream's entries, in id order. They are appended at the end and mostly trimmed from the front.
 //!
-//! Entries lie packed in blocks of about [`BLOCK_BYTES`]; a block lists where its entries begin, so
-//! that a search is two bisections. Ids are kept less that of the first entry of the block, and
-//! entries with the same fields as that one have their values only. How entries lie in blocks
-//! depends on what was deleted when, and is not the same on every node; nothing else does.
+//! Entries are packed into blocks of about [`BLOCK_BYTES`]. Each block lists its entries' offsets,
+//! so a lookup is two binary searches. Ids are stored as deltas from the block's first entry, and
+//! entries with the same fields as that entry store only their values. Block boundaries depend on
+//! the history of deletions and differ between nodes, but nothing else does.
 //!
-//! Invariants: no block is without live entries; ids rise strictly, and none exceeds `last_id`.
+//! Invariants: every block has a live entry; ids are strictly ascending, and none exceeds
+//! `last_id`.
 
 #[cfg(test)]
 mod tests;
@@ -18,28 +18,26 @@ use std::hash::{Hash, Hasher};
 use super::StreamId;
 use crate::engine::types::undo_log::UndoLog;
 
-/// A block takes no more entries once it holds this many bytes: as `stream-node-max-bytes` of
-/// Redis, a page.
+/// A block is full at this size: one page, like Redis's `stream-node-max-bytes`.
 const BLOCK_BYTES: usize = 4096;
 
-/// As `stream-node-max-entries` of Redis, for entries of a few bytes.
+/// The entry limit per block, like Redis's `stream-node-max-entries`. It matters for tiny entries.
 const BLOCK_ENTRIES: usize = 100;
 
-/// The logical memory of a stream without entries, which is the same in all versions.
+/// The accounted size of an empty stream, which is the same in all releases.
 const EMPTY_BYTES: usize = 88;
 
-/// Bytes that an entry counts beside its fields.
+/// Accounted overhead of an entry, in addition to its fields.
 const ENTRY_OVERHEAD_BYTES: usize = 20;
 
-/// The largest entry that a stream takes: as Redis, which keeps offsets within a block in 32 bits
-/// too.
+/// The maximum entry size, as in Redis, which also uses 32-bit offsets within a block.
 pub const ENTRY_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Clone, Default)]
 pub struct StreamLog {
     blocks: VecDeque<Block>,
     len: usize,
-    /// The bytes that the fields of all entries count, see [`size_of_fields`].
+    /// The accounted size of all entries' fields. See [`size_of_fields`].
     entry_bytes: usize,
     last_id: StreamId,
     entries_added: u64,
@@ -47,22 +45,24 @@ pub struct StreamLog {
     pub(super) undo_log: UndoLog<Self>,
 }
 
-/// An entry is its id, as two numbers less those of `base`, the second one as it is if the first
-/// is not 0; then 0 and its values, if its fields are the common ones, else the number of its
-/// fields and values and one more, and all of them in turn.
+/// An entry starts with the two parts of its id as deltas from `base`, except that the sequence
+/// number is absolute if the first delta is not 0. If its fields are the common ones, a 0 and the
+/// values follow. Otherwise the number of fields and values plus one follows, and then the
+/// alternating fields and values.
 ///
 /// Invariant: `starts` has more entries than `head`.
 #[derive(Clone, Debug)]
 struct Block {
     base: StreamId,
     last_id: StreamId,
-    /// The fields of the first entry, after the number of its fields and values.
+    /// The first entry's fields, preceded by the number of its fields and values.
     common: Box<[u8]>,
     starts: Vec<u32>,
     bytes: Vec<u8>,
-    /// The bytes that the fields of the live entries count.
+    /// The accounted size of the live entries' fields.
     live_bytes: usize,
-    /// Entries at the front that are gone. Trimming one entry moves this, not the block.
+    /// The number of entries trimmed from the front. Trimming advances this instead of moving
+    /// bytes.
     head: usize,
 }
 
@@ -70,9 +70,9 @@ struct Block {
 #[derive(Clone, Copy)]
 pub struct Entry<'a> {
     pub id: StreamId,
-    /// How many fields and values there are together.
+    /// The total number of fields and values.
     count: usize,
-    /// The fields, where they stand apart from the values.
+    /// The block's common fields, if this entry stores only its values.
     common: Option<&'a [u8]>,
     packed: &'a [u8],
 }
@@ -86,35 +86,35 @@ impl StreamLog {
         self.len == 0
     }
 
-    /// Logical memory, the same on every node.
+    /// The accounted size, which is the same on every node.
     pub fn bytes(&self) -> usize {
         EMPTY_BYTES + self.entry_bytes + self.len * ENTRY_OVERHEAD_BYTES
     }
 
-    /// The greatest id ever added, unless the counters were set otherwise.
+    /// The greatest id ever added, unless overridden by [`StreamLog::set_counters`].
     pub fn last_id(&self) -> StreamId {
         self.last_id
     }
 
-    /// The id of the first entry that is still there.
+    /// The id of the first live entry.
     pub fn first_id(&self) -> Option<StreamId> {
         self.blocks.front().map(Block::first_id)
     }
 
-    /// The id of the last entry that is still there.
+    /// The id of the last live entry.
     pub fn last_entry_id(&self) -> Option<StreamId> {
         self.blocks.back().map(|block| block.last_id)
     }
 
-    /// The entry of this id, if it is still there.
+    /// The live entry with this id.
     pub fn get(&self, id: StreamId) -> Option<Entry<'_>> {
         let (index, entry) = self.seek(|other| other < id);
         let block = self.blocks.get(index)?;
         Some(block.entry(entry)).filter(|entry| entry.id == id)
     }
 
-    /// How many blocks of `BLOCK_ENTRIES` the entries fill. The true number of blocks depends on
-    /// what was deleted where, and is not the same on every node.
+    /// How many blocks of `BLOCK_ENTRIES` the entries would fill. The actual number depends on past
+    /// deletions and differs between nodes.
     pub fn full_blocks(&self) -> usize {
         self.len.div_ceil(BLOCK_ENTRIES)
     }
@@ -124,13 +124,13 @@ impl StreamLog {
         self.entries_added
     }
 
-    /// The greatest id that was deleted by name; trimming does not count.
+    /// The greatest id that was deleted individually. Trimming does not count.
     pub fn max_deleted_id(&self) -> StreamId {
         self.max_deleted_id
     }
 
-    /// Sets the counters, which are known beside the entries themselves. Returns false, and changes
-    /// nothing, when they are impossible: no entry may come after `last_id`.
+    /// Sets the counters that cannot be derived from the entries. Does nothing and returns false if
+    /// they are inconsistent: no entry may come after `last_id`.
     #[must_use]
     pub fn set_counters(
         &mut self,
@@ -147,7 +147,7 @@ impl StreamLog {
         true
     }
 
-    /// Notes a step back for the blocks, after which all counts are as they are now.
+    /// Records an undo step for the blocks that also restores all counters to their current values.
     #[inline]
     fn note(&mut self, bytes: usize, step: impl FnOnce(&mut Self) + Send + Sync + 'static) {
         let Self { len, entry_bytes, last_id, entries_added, max_deleted_id, .. } = *self;
@@ -158,8 +158,8 @@ impl StreamLog {
         });
     }
 
-    /// Preconditions: `id` is greater than `last_id`; the sizes of all fields together
-    /// are at most [`ENTRY_BYTES_MAX`].
+    /// Preconditions: `id` is greater than `last_id`, and the fields total at most
+    /// [`ENTRY_BYTES_MAX`].
     pub fn append(&mut self, id: StreamId, fields: &[&[u8]]) {
         assert!(id > self.last_id);
         self.note(0, move |log| _ = log.remove(id));
@@ -178,11 +178,11 @@ impl StreamLog {
         self.entries_added = self.entries_added.wrapping_add(1);
     }
 
-    /// The entries from one id to another, both inclusive.
+    /// The entries in the inclusive range from `min` to `max`.
     pub fn range(&self, min: StreamId, max: StreamId) -> Entries<'_> {
         let front = self.seek(|id| id < min);
         let back = self.seek(|id| id <= max);
-        // Bounds in the wrong order enclose nothing.
+        // Reversed bounds give an empty range.
         Entries { blocks: &self.blocks, front: front.min(back), back }
     }
 
@@ -212,15 +212,15 @@ impl StreamLog {
         true
     }
 
-    /// Drops entries from the front until `len` are left, at most `limit` of them; returns how
-    /// many.
+    /// Trims up to `limit` entries from the front, until `len` are left. Returns the number
+    /// removed.
     pub fn trim_to_len(&mut self, len: usize, limit: usize) -> usize {
         let count = self.len.saturating_sub(len).min(limit);
         self.trim(count);
         count
     }
 
-    /// Drops the entries before `id` from the front, at most `limit` of them; returns how many.
+    /// Trims up to `limit` entries that precede `id`. Returns the number removed.
     pub fn trim_before(&mut self, id: StreamId, limit: usize) -> usize {
         let (index, entry) = self.seek(|other| other < id);
         // No block is empty, so `limit` blocks are enough to reach the limit.
@@ -257,7 +257,7 @@ impl StreamLog {
         self.len -= count;
     }
 
-    /// The block and the entry in it of the first id for which `before` does not hold.
+    /// The block and entry index of the first id for which `before` is false.
     fn seek(&self, before: impl Fn(StreamId) -> bool) -> (usize, usize) {
         let index = self.blocks.partition_point(|block| before(block.last_id));
         let entry = self.blocks.get(index).map_or(0, |block| block.seek(before));
@@ -266,7 +266,7 @@ impl StreamLog {
 }
 
 impl Block {
-    /// An empty one, for a first entry with this id and these fields.
+    /// An empty block whose first entry will have this id and these fields.
     fn new(base: StreamId, fields: &[&[u8]]) -> Self {
         let names = || fields.iter().step_by(2);
         let count = fields.len() as u64;
@@ -285,7 +285,8 @@ impl Block {
         }
     }
 
-    /// Blocks of one stream take about as much each, unless an entry was large.
+    /// Preallocates like `other`, since a stream's blocks are similar in size unless an entry was
+    /// large.
     fn with_room_of(mut self, other: &Self) -> Self {
         self.starts.reserve_exact(other.starts.len());
         self.bytes.reserve_exact(other.bytes.len().min(BLOCK_BYTES * 2));
@@ -304,7 +305,7 @@ impl Block {
         self.starts.len() >= BLOCK_ENTRIES || self.bytes.len() >= BLOCK_BYTES
     }
 
-    /// The id that begins at `rest`, which is left behind it.
+    /// Decodes the id at the start of `rest` and advances past it.
     #[inline]
     fn take_id(&self, rest: &mut &[u8]) -> StreamId {
         let (ms, seq) = (take_number(rest), take_number(rest));
@@ -325,7 +326,7 @@ impl Block {
         }
     }
 
-    /// The first live entry for whose id `before` does not hold. Precondition: there is one.
+    /// The first live entry for whose id `before` is false. Precondition: there is one.
     fn seek(&self, before: impl Fn(StreamId) -> bool) -> usize {
         let is_before = |start: &u32| before(self.take_id(&mut &self.bytes[*start as usize..]));
         let live = &self.starts[self.head..];
@@ -341,7 +342,7 @@ impl Block {
             && fields.iter().step_by(2).all(|field| take_string(&mut common) == *field)
     }
 
-    /// Appends an entry; returns the bytes that its fields count.
+    /// Appends an entry and returns the accounted size of its fields.
     fn append(&mut self, id: StreamId, fields: &[&[u8]]) -> usize {
         let ms = id.ms - self.base.ms;
         let seq = if ms == 0 { id.seq - self.base.seq } else { id.seq };
@@ -363,7 +364,7 @@ impl Block {
         counts
     }
 
-    /// Removes an entry; returns the bytes that its fields count.
+    /// Removes an entry and returns the accounted size of its fields.
     fn remove(&mut self, entry: usize) -> usize {
         let counts = size_of_fields(self.entry(entry).fields());
         self.live_bytes -= counts;
@@ -377,13 +378,13 @@ impl Block {
         for later in &mut self.starts[entry..] {
             *later -= (end - start) as u32;
         }
-        // The head is before the entry, so there is one left.
+        // The removed entry was not at the head, so at least one remains.
         self.last_id = self.entry(self.starts.len() - 1).id;
         counts
     }
 
-    /// Drops live entries from the front; returns the bytes that their fields count. Precondition:
-    /// more than `count` are live.
+    /// Drops live entries from the front and returns the accounted size of their fields.
+    /// Precondition: more than `count` are live.
     fn trim(&mut self, count: usize) -> usize {
         let dropped = self.head..self.head + count;
         let counts = dropped.map(|entry| size_of_fields(self.entry(entry).fields())).sum();
@@ -394,7 +395,7 @@ impl Block {
 }
 
 impl<'a> Entry<'a> {
-    /// How many fields and values there are together.
+    /// The total number of fields and values.
     pub fn field_count(&self) -> usize {
         self.count
     }
@@ -409,7 +410,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// Entries are equal if a client reads the same.
+/// Entries are equal if they look the same to a client.
 impl PartialEq for Entry<'_> {
     fn eq(&self, other: &Self) -> bool {
         self.id == other.id && self.fields().eq(other.fields())
@@ -424,15 +425,14 @@ impl fmt::Debug for Entry<'_> {
     }
 }
 
-/// The bytes that fields and values count: a function of them alone, whatever their layout in a
-/// block.
+/// The accounted size of fields and values, which is independent of their layout in a block.
 fn size_of_fields<'a>(fields: impl Iterator<Item = &'a [u8]>) -> usize {
     let (count, size) =
         fields.fold((0, 0), |(count, size), field| (count + 1, size + string_size(field)));
     number_size(count) + size
 }
 
-/// Makes room by a quarter of the present size, since there may be millions of short streams.
+/// Grows by only a quarter, since there may be millions of short streams.
 fn make_room<T>(items: &mut Vec<T>, count: usize) {
     if items.capacity() - items.len() < count {
         items.reserve_exact(count.max(items.len() / 4));
@@ -455,7 +455,8 @@ fn take_string<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
     string
 }
 
-/// Seven bits a byte, the lowest first; the high bit tells that more follow.
+/// Appends a varint: seven bits per byte, least significant first, with the high bit as
+/// continuation flag.
 fn push_number(bytes: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);
@@ -483,14 +484,14 @@ fn take_number(bytes: &mut &[u8]) -> u64 {
     }
 }
 
-/// The entries between two ids, from either end.
+/// A double-ended iterator over the entries in an id range.
 #[derive(Clone, Debug)]
 pub struct Entries<'a> {
     blocks: &'a VecDeque<Block>,
-    /// Block and entry in it of the next entry; past the last entry of a block it stands for the
-    /// first live one of the next.
+    /// The block and entry index of the next entry. An index past the end of a block means the
+    /// first live entry of the next block.
     front: (usize, usize),
-    /// Block and entry in it where the range ends, exclusive.
+    /// The block and entry index of the exclusive end of the range.
     back: (usize, usize),
 }
 
@@ -526,7 +527,7 @@ impl DoubleEndedIterator for Entries<'_> {
     }
 }
 
-/// Shows what a client can read, not how it lies in memory.
+/// Shows the content that a client can read, not the memory layout.
 impl fmt::Debug for StreamLog {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter
@@ -539,7 +540,7 @@ impl fmt::Debug for StreamLog {
     }
 }
 
-/// Depends on what a client can read, not on how it lies in memory.
+/// Depends on the content that a client can read, not on the memory layout.
 impl Hash for StreamLog {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.len, self.last_id, self.entries_added, self.max_deleted_id).hash(state);

@@ -1,9 +1,8 @@
-//! A stream: entries of fields in order of their ids, and the groups of consumers that read them.
+//! The stream type: entries in id order, and the consumer groups that read them.
 //!
-//! It knows no keys and no RESP. The two parts stand beside each other: [`StreamLog`] knows no
-//! groups, and a [`Group`] refers to entries by their ids, which never move. An entry may be gone
-//! while it is still pending. Invariant: every state is a function of the operations and their
-//! times alone.
+//! It knows nothing about keys or RESP. The two parts are independent: [`StreamLog`] knows nothing
+//! about groups, and a [`Group`] refers to entries by id. An entry can be deleted while it is still
+//! pending. Invariant: the state depends only on the operations and their timestamps.
 
 mod group;
 mod groups;
@@ -35,7 +34,7 @@ impl StreamId {
     pub const MIN: Self = Self { ms: 0, seq: 0 };
     pub const MAX: Self = Self { ms: u64::MAX, seq: u64::MAX };
 
-    /// The id that follows directly.
+    /// The immediate successor of this id.
     pub fn next(self) -> Option<Self> {
         match self.seq.checked_add(1) {
             Some(seq) => Some(Self { seq, ..self }),
@@ -43,7 +42,7 @@ impl StreamId {
         }
     }
 
-    /// The id that precedes directly.
+    /// The immediate predecessor of this id.
     pub fn previous(self) -> Option<Self> {
         match self.seq.checked_sub(1) {
             Some(seq) => Some(Self { seq, ..self }),
@@ -62,13 +61,13 @@ impl fmt::Display for StreamId {
 pub struct Stream {
     pub log: StreamLog,
     pub groups: Groups,
-    /// `None` until a producer names an entry.
+    /// `None` until an idempotent producer is used.
     pub producers: Option<Box<Producers>>,
-    /// Undoes the creation of `producers`. Each part has a trail of its own.
+    /// Undoes the creation of `producers`. Each part has its own undo log.
     undo_log: UndoLog<Self>,
 }
 
-/// Streams without producers have the hash that nodes of the first release reckon.
+/// A stream without producers must hash as it does on first-release nodes.
 impl Hash for Stream {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.log.hash(state);
@@ -80,7 +79,7 @@ impl Hash for Stream {
 }
 
 impl Stream {
-    /// Logical memory, the same on every node.
+    /// The accounted size, which is the same on every node.
     #[inline(never)]
     pub fn bytes(&self) -> usize {
         let producers = self.producers.as_ref().map_or(0, |producers| producers.bytes());
@@ -94,12 +93,12 @@ impl Stream {
         self.producers.get_or_insert_default()
     }
 
-    /// The released name of [`Groups::insert`]. Precondition: no group has this name.
+    /// A released alias of [`Groups::insert`]. Precondition: no group has this name.
     pub fn add_group(&mut self, name: SmallBytes, group: Group) {
         self.groups.insert(name, group);
     }
 
-    /// The released name of [`Groups::remove`].
+    /// A released alias of [`Groups::remove`].
     pub fn remove_group(&mut self, name: &[u8]) -> bool {
         self.groups.remove(name)
     }
@@ -121,7 +120,7 @@ impl Stream {
         std::mem::take(&mut self.undo_log)
     }
 
-    /// Whether a group has yet to read the entry, or to acknowledge it.
+    /// Whether any group has not yet read or acknowledged the entry.
     pub fn is_needed(&self, id: StreamId) -> bool {
         self.groups.values().any(|group| group.last_id() < id || group.delivery(id).is_some())
     }
@@ -155,7 +154,7 @@ impl Kind for Stream {
         Value::Stream(Box::default())
     }
 
-    /// As far as entries go: a stream without any stays, with its groups.
+    /// Considers only the entries. An empty stream is not deleted, and keeps its groups.
     fn is_empty(&self) -> bool {
         self.log.is_empty()
     }

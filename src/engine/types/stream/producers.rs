@@ -1,8 +1,8 @@
-//! The recent entries of producers, by which a stream knows an entry that is sent again.
+//! Idempotent producers: the recent entries of each producer, used to detect duplicates.
 //!
-//! A producer names its entries. The stream remembers the names for some time, and only a limited
-//! number for each producer. Times are those of the log, which never go back, so entries come in
-//! the order of their times.
+//! A producer gives each entry a name (its idempotent id). The stream remembers names for a limited
+//! time, and a limited number per producer. Times come from the log clock, which never goes
+//! backwards, so entries arrive in time order.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use super::{Name, StreamId};
 use crate::engine::types::undo_log::UndoLog;
 use crate::numbers::Millis;
 
-/// The logical memory without any entries. It is a fixed number, because all releases must count
-/// alike.
+/// The accounted size without any entries. It is a fixed number because all releases must agree on
+/// it.
 const BASE_BYTES: usize = 128;
 
-/// The memory of a remembered entry, without its name.
+/// The accounted size of a remembered entry, excluding its name.
 const ENTRY_BYTES: usize = 160;
 
-/// The memory of a producer, without its name.
+/// The accounted size of a producer, excluding its name.
 const PRODUCER_BYTES: usize = 120;
 
 #[derive(Clone, Debug, Hash)]
@@ -32,21 +32,21 @@ pub struct Producers {
     pub(super) undo_log: UndoLog<Self>,
 }
 
-/// For how long names are remembered, and how many of each producer.
+/// How long names are remembered, and how many per producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limits {
     pub seconds: u64,
     pub names: u64,
 }
 
-/// All entries that were ever added with a name, and those that were refused because of it.
+/// The total number of named entries added, and of duplicates rejected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Counts {
     pub added: u64,
     pub duplicates: u64,
 }
 
-/// The producer of an entry, its name for the entry, and the time.
+/// An entry's producer, its name, and when it was added.
 #[derive(Clone, Debug, Hash)]
 pub struct Sent {
     pub producer: Name,
@@ -57,7 +57,7 @@ pub struct Sent {
 #[derive(Clone, Debug, Default, Hash)]
 struct Producer {
     ids: BTreeMap<Name, StreamId>,
-    /// The same ids, the oldest first.
+    /// The same ids, oldest first.
     order: VecDeque<StreamId>,
 }
 
@@ -101,7 +101,7 @@ impl Producers {
         })
     }
 
-    /// Logical memory, the same on every node.
+    /// The accounted size, which is the same on every node.
     pub fn bytes(&self) -> usize {
         BASE_BYTES
             + self.entries.len() * ENTRY_BYTES
@@ -113,7 +113,7 @@ impl Producers {
         self.limits
     }
 
-    /// Sets the limits. If they differ from the former ones, the stream forgets all names.
+    /// Sets the limits. If they change, all names are forgotten.
     pub fn set_limits(&mut self, limits: Limits) {
         if limits != self.limits {
             let emptied = Self::new(limits, self.counts).unwrap_or_default();
@@ -127,17 +127,17 @@ impl Producers {
         self.counts
     }
 
-    /// How many entries are remembered, with those whose time is over.
+    /// The number of remembered entries, including expired ones.
     pub fn entry_count(&self) -> usize {
         self.entries.len()
     }
 
-    /// The remembered entries, by their ids.
+    /// The remembered entries, in id order.
     pub fn entries(&self) -> impl Iterator<Item = (StreamId, &Sent)> {
         self.entries.iter().map(|(id, sent)| (*id, sent))
     }
 
-    /// The same, from the id `first` on.
+    /// The remembered entries, starting at id `first`.
     pub fn entries_from(&self, first: StreamId) -> impl Iterator<Item = (StreamId, &Sent)> {
         self.entries.range(first..).map(|(id, sent)| (*id, sent))
     }
@@ -155,7 +155,7 @@ impl Producers {
         (producers.len(), known().count())
     }
 
-    /// Finds the entry that the producer has sent by this name, and counts it as sent again.
+    /// Looks up the entry that the producer sent under this name and, if found, counts a duplicate.
     pub fn find(&mut self, producer: &[u8], name: &[u8], now_ms: Millis) -> Option<StreamId> {
         self.forget_old(now_ms);
         let id = *self.by_name.get(producer)?.ids.get(name)?;
@@ -172,7 +172,8 @@ impl Producers {
         self.restore(id, producer, name, at_ms);
     }
 
-    /// Remembers an entry that another node remembers. Returns false if it does not fit.
+    /// Restores a remembered entry from a snapshot. Returns false if it is inconsistent with the
+    /// others.
     pub fn restore(&mut self, id: StreamId, producer: &[u8], name: &[u8], at_ms: Millis) -> bool {
         let is_next = self.entries.last_key_value().is_none_or(|(last, _)| *last < id);
         let known = self.by_name.get_key_value(producer);
@@ -204,7 +205,7 @@ impl Producers {
         self.undo_log.note(bytes, move |producers| producers.insert(id, sent).push_front(id));
     }
 
-    /// Returns the order of the entry's producer, to which the caller must add `id`.
+    /// Returns the producer's `order` queue, to which the caller must add `id`.
     fn insert(&mut self, id: StreamId, sent: Sent) -> &mut VecDeque<StreamId> {
         if !self.by_name.contains_key(&sent.producer) {
             self.name_bytes += sent.producer.len();
@@ -216,7 +217,7 @@ impl Producers {
         &mut of_producer.order
     }
 
-    /// Precondition: `pop` removes `id` from the order of the entry's producer.
+    /// Precondition: `pop` removes `id` from the producer's `order` queue.
     fn remove(
         &mut self,
         id: StreamId,

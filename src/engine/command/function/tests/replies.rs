@@ -1,4 +1,4 @@
-//! Requests about functions, in this order, and the replies of redis-server 7.0.
+//! A sequence of function commands, with the replies of redis-server 7.0.
 
 use crate::engine::reply::Protocol;
 use crate::engine::testing::{check_bytes, engine};

@@ -1,4 +1,4 @@
-//! Defects of stock Lua 5.1.5, and those that Redis and Valkey have fixed in their scripting.
+//! Tests for bugs in stock Lua 5.1.5, and for scripting bugs that Redis and Valkey have fixed.
 //!
 //! | defect | why it is absent | test |
 //! |---|---|---|
@@ -37,7 +37,7 @@ fn check_everywhere(cases: &[(&str, &str)]) {
         let mut engine = testing::engine();
         engine.set_level(level);
         for (script, expected) in cases {
-            // The kept state leaves a script that calls `string.dump` to a fresh one.
+            // Calling `string.dump` forces a retry in a fresh state.
             for prefix in ["", "string.dump(function() end) "] {
                 let reply = eval(&mut engine, &format!("{prefix}{script}"));
                 assert!(reply.contains(expected), "level {level}: {prefix}{script}: {reply:.300}");

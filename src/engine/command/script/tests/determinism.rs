@@ -1,11 +1,11 @@
-//! A script sees no address, nothing of earlier scripts, and nothing of the processor.
+//! Scripts cannot observe addresses, earlier scripts or the CPU type.
 
 use super::{check_script, eval};
 use crate::engine::reply::Protocol;
 use crate::engine::testing::{engine, run_words};
 use crate::level::Level;
 
-/// Makes the kept state leave the script to a fresh one.
+/// Forces a retry in a fresh state.
 const FRESH: &str = "string.dump(function() end) ";
 
 #[test]
@@ -27,7 +27,7 @@ fn no_text_contains_an_address() {
     }
 }
 
-/// Objects as keys decide when a table is rehashed, and so which border `#` finds.
+/// Object keys affect when a table is rehashed, and thus which border `#` finds.
 #[test]
 fn the_layout_of_a_table_does_not_depend_on_addresses_or_earlier_scripts() {
     let script = "math.randomseed(1)
@@ -54,7 +54,7 @@ fn the_layout_of_a_table_does_not_depend_on_addresses_or_earlier_scripts() {
     let earlier = [
         "return 1",
         "local t = {[math.floor] = 1, [type] = 2, [{}] = 3, [redis.call] = 4} return t[type]",
-        // Enough ids to have them recycled.
+        // Enough objects to force id reuse.
         "local t = {[cjson.encode] = 1} for i = 1, 70000 do t[{}] = nil end",
     ];
     for level in Level::all() {
@@ -82,7 +82,7 @@ fn next_visits_each_key_once_in_the_same_order_everywhere() {
     assert_eq!(eval(&mut engine, script), expected);
 }
 
-/// The argument takes a fresh state close to its first collection.
+/// The argument brings a fresh state close to its first collection.
 #[test]
 fn the_order_of_next_does_not_depend_on_garbage_collection() {
     let script = "local t, order = {}, {}

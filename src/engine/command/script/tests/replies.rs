@@ -1,4 +1,4 @@
-//! Scripts, in this order, and the replies of redis-server 7.0.
+//! A sequence of scripts, with the replies of redis-server 7.0.
 
 use crate::engine::reply::Protocol;
 use crate::engine::testing::{check_bytes, engine};

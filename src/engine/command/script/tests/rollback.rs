@@ -1,4 +1,4 @@
-//! A script that a limit ends leaves nothing behind.
+//! A script that is stopped by a limit is rolled back completely.
 
 use support::differential::generate::Generator;
 use support::differential::grammar;
@@ -11,7 +11,8 @@ use crate::engine::testing::{
 };
 use crate::level::Level;
 
-/// Runs its arguments, each command behind the number of its words. With a key it exceeds a limit.
+/// Runs its arguments as commands, each prefixed with its argument count. If given a key, it then
+/// exceeds a limit.
 const SCRIPT: &str = "local at, replies = 1, {}
     while ARGV[at] do
         local last = at + ARGV[at]
@@ -20,7 +21,7 @@ const SCRIPT: &str = "local at, replies = 1, {}
     end
     return KEYS[1] and ('x'):rep(1e12) or replies";
 
-/// Commands that the differential test draws seldom or never.
+/// Commands that the differential test rarely or never generates.
 const FURTHER: &str = "
 == others
 LOCK s ( 'ann' | 'bob' ) '100000'
@@ -41,7 +42,7 @@ XREADGROUP GROUP group consumer COUNT '3' CLAIM '0' STREAMS x '>'
 PUBLISH 'news' val
 ";
 
-/// Gives two keys of each kind a value that is too large to be copied.
+/// Creates two keys of each type, with values too large for the undo log to copy.
 const FILL: &str = "for k = 1, 2 do
     redis.call('DEL', 's' .. k, 'b' .. k, 'l' .. k, 'h' .. k, 't' .. k, 'z' .. k, 'x' .. k)
     for i = 1, 140 do
@@ -78,7 +79,8 @@ fn state(engine: &Engine) -> impl PartialEq + std::fmt::Debug + use<> {
     (values, counts, engine.digest_beside_keys())
 }
 
-/// All that has left the engine since the last call: the entries of a walk, effects, and messages.
+/// Everything that the engine has output since the last call: snapshot entries, effects and
+/// messages.
 fn output(engine: &mut Engine) -> (impl PartialEq + use<>, Vec<u8>, Option<Published>) {
     let walked = walked(engine);
     let effects = engine.keyspace.effects().unwrap();
@@ -107,7 +109,7 @@ fn no_later_command_can_tell_that_a_stopped_script_has_run() {
     let generator = Generator { families: &families, payloads: &none, libraries: &none };
     for seed in 0..24 {
         let steps = generator.sequence(seed, 900).into_iter();
-        // The uses of keys are no part of the state.
+        // LRU/LFU data is not part of the state.
         let commands: Vec<_> =
             steps.filter(|step| step.name() != "OBJECT").map(|step| step.words).collect();
         let (mut tried, mut twin) = (observed_engine(), observed_engine());
@@ -161,7 +163,7 @@ fn writes_stay_after_an_error_and_below_the_level() {
     check(&mut engine, "GET n", "$1\r\n2\r\n");
 }
 
-/// Nodes of all releases must count alike, since the sum decides which writes are refused.
+/// All releases must account memory identically, since the total decides which writes are rejected.
 #[test]
 fn trails_count_for_no_memory() {
     check_all(

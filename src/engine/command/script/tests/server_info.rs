@@ -1,4 +1,4 @@
-//! What scripts are told of the server.
+//! Tests of the server information that scripts see.
 
 use super::eval;
 use crate::engine::testing::{check, check_all, engine};
@@ -48,7 +48,7 @@ fn nodes_of_the_first_release_refuse_to_tell() {
     assert!(told.contains("not allowed from script"), "{told}");
 }
 
-/// A node that has joined by a snapshot holds the same keys in other tables.
+/// A node that joined from a snapshot has the same keys in a different table layout.
 #[test]
 fn keys_and_cursors_do_not_depend_on_the_past_of_a_node() {
     let pasts = [

@@ -1,4 +1,5 @@
-//! The state of Lua that is kept has shorter ways than a fresh one: no script may notice.
+//! The kept Lua state has fast paths that a fresh one lacks. No script may be able to observe the
+//! difference.
 
 use crate::engine::Engine;
 use crate::engine::reply::Protocol;
@@ -146,10 +147,11 @@ fn functions_of_libraries_are_as_good() {
     }
 }
 
-/// The kept state ends when it charges for the reply of a command that has run.
+/// The kept state runs out of instructions while charging for the reply of a command that has
+/// already run.
 #[test]
 fn a_command_whose_reply_exceeds_the_allotment_runs_once() {
-    // At the first level it runs twice, as in the first release.
+    // At level 1 the command runs twice, as in the first release.
     for (level, left) in [(Level::FIRST, ":1\r\n"), (Level::HIGHEST, ":2\r\n")] {
         let mut engine = engine();
         engine.set_level(level);
@@ -183,7 +185,7 @@ fn hashes_are_charged_for_their_text() {
     assert!(reply.starts_with(b"-ERR Script was stopped: it has run for too many"));
 }
 
-/// Each reply costs 1,000. The kept state gets through none, a fifth or two fifths of them.
+/// Each reply costs 1,000. The kept state gets through none, a fifth or two fifths of the replies.
 #[test]
 fn the_end_of_a_script_does_not_depend_on_how_far_the_kept_state_came() {
     let script = "for i = 1, 100 do redis.call('GET', 'long') end";
@@ -197,7 +199,7 @@ fn the_end_of_a_script_does_not_depend_on_how_far_the_kept_state_came() {
     }
 }
 
-/// The short way gives this result up at its last key.
+/// The fast path bails out at this result's last key.
 #[test]
 fn a_result_is_charged_once() {
     let mut engine = without_allotment();
@@ -207,7 +209,7 @@ fn a_result_is_charged_once() {
     assert!(reply.starts_with(b"*100\r\n"), "{}", reply[..80].escape_ascii());
 }
 
-/// A cluster with nodes of the first release refuses the setting, as they do.
+/// A cluster with first-release nodes rejects the setting, as those nodes do.
 #[test]
 fn the_limit_is_a_setting_of_upgraded_clusters() {
     let mut engine = engine();
@@ -222,7 +224,7 @@ fn the_limit_is_a_setting_of_upgraded_clusters() {
     check(&mut engine, set, "+OK\r\n");
     let ended = run_line(&mut engine, Protocol::Resp2, script);
     assert!(ended.starts_with(b"-ERR Script was stopped: it has run for too many"));
-    // From here on, ten instructions are a step.
+    // From here on, ten instructions count as one step.
     engine.set_level(Level::THIRD_RELEASE);
     check(&mut engine, script, ":1\r\n");
 }

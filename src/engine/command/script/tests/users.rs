@@ -1,4 +1,4 @@
-//! Scripts of users who may not run every command.
+//! Tests of scripts run by restricted users.
 
 use crate::engine::Engine;
 use crate::engine::batch::{ArchivedBatch, Batch, Command, Sender};
@@ -12,7 +12,7 @@ const RULES: &str = "on nopass +eval +eval_ro +get +sort +lpush ~k* &ch +publish
 const DENIED: &str = "ERR ACL failure in script: User u has no permissions to run the";
 const NO_KEY: &str = "ERR ACL failure in script: No permissions to access a key";
 
-/// The reply to a script of user `u`. An error ends before the name of the script.
+/// The reply to a script run by user `u`. Errors are cut off before the script's name.
 fn of_user(engine: &mut Engine, command: &str, script: &str) -> String {
     let sender = Sender { user: Some(b"u"), ..Sender::default() };
     let arguments = [script.as_bytes(), b"0"].into_iter().collect();
@@ -50,7 +50,7 @@ fn each_command_of_a_script_is_checked_for_its_user() {
             "return redis.call('sort', 'k', 'by', 'w*')",
             "-ERR BY option of SORT denied due to insufficient ACL permissions.".to_owned(),
         ),
-        // Errors in the command itself come before missing permissions.
+        // Errors in the command itself take precedence over permission errors.
         (
             "return redis.call('config', 'get', 'x')",
             "-ERR This Redis command is not allowed from script".to_owned(),
@@ -78,7 +78,7 @@ fn each_command_of_a_script_is_checked_for_its_user() {
     for (script, expected) in read_only {
         assert_eq!(of_user(&mut engine, "eval_ro", script), expected, "{script}");
     }
-    // Scripts of clients without such a user are not checked.
+    // Scripts of unrestricted clients are not checked.
     check(&mut engine, "EVAL \"return redis.call('set', 'x', 'w')\" 0", "+OK\r\n");
     check(&mut engine, "EVAL \"return redis.acl_check_cmd('set', 'x', 'w')\" 0", ":1\r\n");
 }

@@ -1,4 +1,4 @@
-//! Replies to command lines, as redis-server gives them.
+//! Commands with the replies that redis-server gives.
 
 use crate::engine::testing::{check_all, check3, engine};
 

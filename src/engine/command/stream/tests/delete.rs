@@ -1,9 +1,9 @@
-//! XDELEX, XACKDEL, and trimming with a word on the references of groups.
+//! XDELEX, XACKDEL, and trimming with KEEPREF, DELREF or ACKED.
 
 use crate::engine::Engine;
 use crate::engine::testing::{check, check_all, engine};
 
-/// Entries 1 to 4, which group `g` has read and acknowledged up to 2, and `h` has read up to 3.
+/// Entries 1 to 4. Group `g` has read and acknowledged up to 2, and group `h` has read up to 3.
 fn read_in_part() -> Engine {
     let mut engine = engine();
     for id in 1..=4 {

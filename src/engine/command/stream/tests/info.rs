@@ -310,7 +310,7 @@ fn all_of_a_group_is_told_in_full() {
     }
 }
 
-/// Checks the entries read and the lag. -1 stands for an unknown number.
+/// Checks the entries-read counter and the lag. -1 means unknown.
 #[track_caller]
 fn check_counts(engine: &mut Engine, line: &str, expected: (i64, i64)) {
     let reply = run_line(engine, Protocol::Resp2, line);
@@ -335,7 +335,7 @@ fn entries_read_and_lag_are_told_where_they_can_be_known() {
         ("xadd s 4-0 f v", (-1, 4)),
         ("xadd s 5-0 f v", (-1, 5)),
         ("xreadgroup group g c count 1 streams s >", (1, 4)),
-        // The deletion of an entry that the group has read does not matter. That of a later one
+        // Deleting an entry that the group has read makes no difference, but deleting a later one
         // does.
         ("xdel s 1-0", (1, 4)),
         ("xreadgroup group g c count 1 streams s >", (2, 3)),

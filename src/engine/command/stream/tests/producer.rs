@@ -3,7 +3,7 @@
 use super::*;
 use crate::engine::Engine;
 
-/// The number of the entry that the line adds, or has added before.
+/// The number of the entry that XADD adds with these options, or had already added.
 fn add(engine: &mut Engine, options: &str) -> u64 {
     let reply = run_line(engine, Protocol::Resp2, &format!("XADD s {options}"));
     let text = String::from_utf8(reply).unwrap();

@@ -368,7 +368,7 @@ fn replies_of_resp3_are_maps() {
     cases.iter().for_each(|(line, expected)| check3(&mut engine, line, expected));
 }
 
-/// A command cannot wait within a transaction, for example. It still makes the consumer.
+/// Blocking is not allowed in a transaction, for example. The command still creates the consumer.
 #[test]
 fn who_may_not_wait_gets_a_null() {
     let mut engine = engine();

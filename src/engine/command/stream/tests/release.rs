@@ -1,16 +1,16 @@
-//! Entries that are pending and become another consumer's: XREADGROUP with CLAIM, and XNACK.
+//! Transferring pending entries between consumers: XREADGROUP with CLAIM, and XNACK.
 
 use super::*;
 use crate::engine::Engine;
 
-/// Replies with `|` for the ends of lines.
+/// Checks replies, written with `|` for line endings.
 fn check_short(engine: &mut Engine, cases: &[(&str, &str)]) {
     for (line, expected) in cases {
         check(engine, line, &expected.replace('|', "\r\n"));
     }
 }
 
-/// Of entries 1 to 4, consumer `a` got 1 and 2, and `b` got 3, 10 ms later.
+/// Entries 1 to 4. Consumer `a` received 1 and 2, and `b` received 3 after another 10 ms.
 fn delivered() -> Engine {
     let mut engine = engine();
     for id in 1..=4 {
@@ -23,7 +23,7 @@ fn delivered() -> Engine {
     engine
 }
 
-/// The reply of a reader that claims: ids, how long they were pending, and how often delivered.
+/// The reply to a read with CLAIM, given ids, idle times and delivery counts.
 fn read(entries: &[(u8, u64, i64)]) -> String {
     let entry =
         |(id, idle, count): &(u8, u64, i64)| format!("*4|$3|{id}-0|*2|$1|f|$1|v|:{idle}|:{count}|");
@@ -47,7 +47,7 @@ fn a_reader_claims_what_is_pending_for_long_before_what_is_new() {
         ],
     );
     advance(&mut engine, 5);
-    // Entry 1 is gone, and still pending. A history is read without claiming.
+    // Entry 1 is deleted but still pending. Reading the history does not claim anything.
     check_short(
         &mut engine,
         &[
@@ -65,7 +65,7 @@ fn what_is_given_back_is_claimed_first() {
         &mut engine,
         &[
             ("XNACK s g SILENT IDS 1 2", ":1|"),
-            // Entry 2 was given back before.
+            // Entry 2 has already been released.
             ("XNACK s g FAIL IDS 3 3 9 2", ":1|"),
             ("XNACK s g FATAL FORCE IDS 2 4 9", ":1|"),
             ("XPENDING s g 2 2 1", "*1|*4|$3|2-0|$0||:-1|:0|"),

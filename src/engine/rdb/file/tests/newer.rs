@@ -18,7 +18,7 @@ const OF_8_6: &str = "\
     00082f79cd900003017102036f6e65810000082f79cd900002057468726565810000082f79cd90000403010d0028\
     62728f684626b0";
 
-/// The same of 8.8.0, after XNACK of the first entry.
+/// The same stream from 8.8.0, after XNACK of the first entry.
 const OF_8_8: &str = "\
     1b011000000000000000010000000000000001c33d406911690000001e00050100010101816102000102200a0500\
     0181620204200a09f4ff8fcd792f08000009e00a122030e007250002e00912000360120101ff05810000082f79cd\
@@ -33,7 +33,7 @@ fn bytes(digits: &str) -> Vec<u8> {
     (0..digits.len()).step_by(2).map(byte).collect()
 }
 
-/// The payload that comes out of a file with this one in it.
+/// Wraps a payload in a file and reads it back.
 fn through_file(magic: &str, payload: &[u8]) -> Vec<u8> {
     let body = [&[payload[0], 1, b'k'], &payload[1..payload.len() - FOOTER_BYTES]].concat();
     match &read(&file(magic, &body)).unwrap()[..] {

@@ -1,4 +1,4 @@
-//! `bit` against what Redis 7.0 answers.
+//! Compares `bit` with Redis 7.0.
 
 use super::check;
 

@@ -1,4 +1,4 @@
-//! `cjson` against what Redis 7.0 answers.
+//! Compares `cjson` with Redis 7.0.
 
 use super::check;
 

@@ -1,5 +1,5 @@
-//! The libraries as scripts see them: tables of the answers of Redis 7.0 to the same expressions,
-//! and properties of the output and input.
+//! Tests of the libraries as scripts see them: tables of Redis 7.0's results for the same
+//! expressions, and property tests.
 
 mod bit;
 mod json;
@@ -15,8 +15,8 @@ use mlua::{Function, Lua, Value};
 
 use super::{Settings, open, raised_message};
 
-/// Shows the results of an expression as text: strings with quotes and escapes, and the pairs of
-/// tables in the order of their texts.
+/// Formats the results of an expression, with strings quoted and escaped, and table pairs sorted by
+/// their text.
 const SHOW: &str = r#"
 local message = ...
 local raw_pcall = pcall
@@ -54,7 +54,7 @@ return function(ok, ...)
 end
 "#;
 
-/// A state with the libraries, and with a `pcall` that gives scripts the texts of errors.
+/// A Lua state with the libraries, and a `pcall` that returns error texts to scripts.
 struct Script {
     lua: Lua,
     settings: Arc<Settings>,
@@ -78,7 +78,7 @@ impl Script {
         Self { lua, settings, show }
     }
 
-    /// The results, as text, of `expression` in a script that begins now.
+    /// Evaluates `expression` in a new script and formats the results.
     fn eval(&self, expression: &str) -> String {
         self.settings.reset();
         // The call of `id` keeps the expression out of the tail position.

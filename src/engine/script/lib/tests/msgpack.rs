@@ -1,4 +1,4 @@
-//! `cmsgpack` against what Redis 7.0 answers.
+//! Compares `cmsgpack` with Redis 7.0.
 
 use super::check;
 

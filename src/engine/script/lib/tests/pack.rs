@@ -1,4 +1,4 @@
-//! `struct` against what Redis 7.0 answers.
+//! Compares `struct` with Redis 7.0.
 
 use super::check;
 

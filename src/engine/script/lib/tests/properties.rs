@@ -1,4 +1,4 @@
-//! Properties of the output and input of the libraries, for any values and bytes.
+//! Property tests of the libraries, on arbitrary values and bytes.
 
 use mlua::{Function, Lua, Table, Value};
 use proptest::prelude::*;
@@ -16,8 +16,7 @@ fn function(lua: &Lua, library: &str, name: &str) -> Function {
     lua.globals().get::<Table>(library).unwrap().get(name).unwrap()
 }
 
-/// JSON without null and without empty arrays, which Lua has no tables for, and with numbers that
-/// fit 14 digits.
+/// JSON that Lua tables can represent: no nulls, no empty arrays, and numbers of at most 14 digits.
 fn json() -> impl Strategy<Value = Json> {
     let leaf = prop_oneof![
         any::<bool>().prop_map(Json::from),
@@ -136,7 +135,7 @@ proptest! {
         is_big_endian in any::<bool>(),
         before in 0..9usize,
     ) {
-        // Beyond 8 bytes the sign is not extended, so a negative number would not come back.
+        // Beyond 8 bytes the sign is not extended, so a negative number would not round-trip.
         let number = if size < 7 { number >> (64 - 8 * size) } else { number };
         let number = if size > 8 { number.abs() } else { number };
         let order = if is_big_endian { '>' } else { '<' };

@@ -1,5 +1,5 @@
-//! Scripts must not be able to end the process, to make results without bound, to show differences
-//! between nodes, or to leave settings behind.
+//! Scripts must not be able to crash the process, create unbounded results, observe differences
+//! between nodes, or leak settings to later scripts.
 
 use mlua::Lua;
 
@@ -28,7 +28,7 @@ fn any_number_of_arguments_is_taken() {
         ),
     ];
     check(&cases);
-    // More results than `unpack` makes, by calls that add arguments.
+    // Produce more results than `unpack` can, through calls that add arguments.
     let script = Script::new();
     let more = "(function()
         local function more(n, ...)
@@ -91,8 +91,8 @@ fn results_do_not_depend_on_what_else_was_in_a_table() {
     let script = Script::new();
     let texts: Vec<String> = (0..20)
         .map(|others| {
-            // The tables have other addresses each time, and take the slots that the strings would
-            // have.
+            // The tables have different addresses each time, and occupy slots that the strings
+            // would otherwise get.
             script.eval(&format!(
                 "(function()
                     local t, gone = {{}}, {{}}

@@ -1,4 +1,4 @@
-//! The settings of `cjson` against what Redis 7.0 answers.
+//! Compares the `cjson` settings with Redis 7.0.
 
 use super::check;
 

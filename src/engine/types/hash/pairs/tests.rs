@@ -1,4 +1,4 @@
-//! Packed pairs against a vector of pairs.
+//! Compares packed pairs with a vector of pairs.
 
 use proptest::prelude::*;
 
@@ -12,7 +12,7 @@ enum Operation {
     RemoveAt(usize),
 }
 
-/// A few different fields, of lengths at both sides of each border of the coding.
+/// A few distinct fields, with lengths on both sides of each encoding boundary.
 fn field() -> impl Strategy<Value = Vec<u8>> {
     let len = prop::sample::select(vec![0, 1, 2, 5, 13, 14, 15, 16, 17, 63, 64, 255]);
     (len, 0..4u8).prop_map(|(len, fill)| vec![fill; len])

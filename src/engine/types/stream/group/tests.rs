@@ -1,4 +1,4 @@
-//! Random operations, after each of which both lists of pending entries agree.
+//! Checks that both lists of pending entries agree after each random operation.
 
 use super::*;
 use crate::engine::random::Random;

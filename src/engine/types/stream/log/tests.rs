@@ -1,4 +1,4 @@
-//! Random operations against a map of ids to fields.
+//! Compares random operations with a map from ids to fields.
 
 use std::collections::BTreeMap;
 
@@ -64,7 +64,8 @@ fn random_operations_agree_with_the_model() {
                         _ => id(last.ms + 1 + random.below(3) as u64, random.below(3) as u64),
                     };
                     let size = if random.below(20) == 0 { 3000 } else { 20 };
-                    // Some have the fields of those before, and some of these others in number.
+                    // Some entries have the same fields as earlier ones, and some a different
+                    // number of fields.
                     let kind = random.below(3) as u8;
                     let fields: Fields = (0..2 * (1 + random.below(4)))
                         .map(|index| match (kind, index % 2) {
