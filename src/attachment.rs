@@ -3,6 +3,15 @@
 //! A batch references each attachment by id. Nodes send attachments in pieces ahead of the batch,
 //! so that they block neither the link nor the log. Every node keeps one copy, shared by the log
 //! and the stored value.
+//!
+//! # Life of a large argument
+//! 1. An argument of 256 KiB or more is received into its own buffer, and becomes an attachment.
+//! 2. If a command has megabytes of attachments, they are pre-replicated
+//!    (`net::peer::attachments`). Only that command's client waits; other entries commit in the
+//!    meantime.
+//! 3. The entry itself stays small. A member that lacks an attachment receives it just before the
+//!    entry.
+//! 4. SET keeps the buffer as the value, and replies send from it ([`crate::shared_bytes`]).
 
 use std::fmt;
 use std::sync::Arc;

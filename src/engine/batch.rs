@@ -18,6 +18,9 @@
 //!
 //! An argument may be an [`Attachment`]. In that case the command is marked, the length has the
 //! [`ATTACHED`] bit set, and `blob` holds the attachment's id instead of its bytes.
+//!
+//! `shape` is a single column, rather than one per field, because it is read once from front to
+//! back. Several commands then share a cache line.
 
 use std::borrow::Cow;
 

@@ -4,6 +4,9 @@
 //! node generates the messages for its own subscribers while applying the command, so all nodes
 //! order them identically relative to PUBLISH. The enabled classes are the same on all nodes. With
 //! none enabled, an event costs one branch.
+//!
+//! A key miss (class `m`) is reported only by the node that runs the read, unless the read is part
+//! of a transaction that writes, which all nodes run.
 
 use bitflags::bitflags;
 

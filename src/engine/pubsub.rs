@@ -6,6 +6,17 @@
 //! Messages are buffered per net role until the apply role takes them. If a buffer exceeds
 //! [`PUBLISHED_BYTES_MAX`], its messages are dropped and their receivers disconnected, because a
 //! subscriber that stays connected must not miss any message.
+//!
+//! # Life of a message
+//! 1. On SUBSCRIBE, the net role notifies the apply role before it confirms to the client, so the
+//!    client misses nothing published after the confirmation.
+//! 2. PUBLISH is logged but changes no key. Each node that applies it passes the message to its net
+//!    roles, once per apply run. On a node without subscribers, this costs one branch.
+//! 3. A subscriber is also disconnected if it exceeds its output limit, if its node loads a
+//!    snapshot in place of entries that may have held messages, or if its node is removed.
+//!
+//! Subscriber counts cover only this node, as in Redis Cluster, because counting the others would
+//! mean asking them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

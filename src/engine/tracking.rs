@@ -10,6 +10,10 @@
 //! Tracking is node-local: it is not part of the replicated state, digests or snapshots. As in
 //! Redis, keys are tracked regardless of database. If the modified keys are unknown or too many,
 //! the client is asked to flush its whole cache.
+//!
+//! An invalidation also precedes any reply produced after the change. A client that gets the reply
+//! to a linearizable read has therefore been notified of every write acknowledged before it. While
+//! no client is tracking, all this costs one branch per command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

@@ -5,6 +5,9 @@
 //! public key and can test guesses offline, so the secret must be long and random.
 //!
 //! The derivation is part of the peer protocol and must never change.
+//!
+//! Using the secret as a TLS key, rather than in a handshake of its own, also keeps a third party
+//! from taking over a link after it has been authenticated.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;

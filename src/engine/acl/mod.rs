@@ -18,6 +18,15 @@
 //!
 //! `requirepass` is the password of the `default` user, and CONFIG SET changes it on all nodes. If
 //! the configuration defines that user explicitly, those rules take precedence.
+//!
+//! # Life of a permission change
+//! 1. The apply role passes the new user table to the net roles before it replies.
+//! 2. A net role checks each command of a restricted user against that table, and again at EXEC if
+//!    the table has changed. For unrestricted users, this costs one branch per command.
+//! 3. Every node disconnects the clients of a deleted user, and subscribers that have lost access
+//!    to their channels.
+//! 4. A denial appears in the ACL LOG of the client's node only, even if all nodes denied the same
+//!    command to a script.
 
 mod commands;
 mod ordered_map;

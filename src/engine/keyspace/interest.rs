@@ -3,6 +3,9 @@
 //! WATCH is replicated state: every node knows which session watches which keys, and marks the
 //! session dirty when any client first modifies one of them. EXEC therefore has the same outcome on
 //! every node. While no key is watched, this costs one branch per write.
+//!
+//! Comparing key versions on the session's node alone would not be enough: it would miss a key that
+//! was deleted and recreated, and a second change within one entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -14,6 +14,9 @@
 //!
 //! A visitor may consume a large entry in parts. It then gets that entry again before any other,
 //! even if the key is modified in the meantime.
+//!
+//! Copy-on-write works per key rather than per table segment, because random writes touch every
+//! segment within about a second and would force a copy of the whole dataset.
 
 use std::collections::VecDeque;
 use std::hint::black_box;

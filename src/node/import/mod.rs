@@ -18,6 +18,13 @@
 //! A session ends when the connection or the leadership is lost, when a unit is aborted, or when
 //! the source changes. The next one starts after an exponential backoff. If a write from the source
 //! fails here, the import stops permanently.
+//!
+//! The cluster's previous data is deleted when the first keys arrive. During an import, clients can
+//! read, but cannot write unless `replica-read-only` is off. The source decides when keys expire:
+//! an expired key is hidden but kept, because the source may have extended its TTL. Nothing is
+//! evicted, and neither `maxmemory` nor the TTL limits apply to imported data.
+//!
+//! `--load` imports a file the same way, before the node serves clients or admits members.
 
 mod file;
 mod link;

@@ -1,4 +1,7 @@
 //! Gathers the commands of a pass for the engine, and sends the pass on.
+//!
+//! A pass is submitted even while an earlier one is in flight. Holding it back would save no
+//! wake-ups and would slow down reads.
 
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -4,6 +4,17 @@
 //! there as a whole. Commands that the node answers itself (PING, SELECT, CLIENT) are not in it.
 //! They run here once the reply to the unit has come, unless EXEC was refused, and their replies
 //! are put in their places.
+//!
+//! # Life of a transaction
+//! 1. After MULTI, each command is checked as far as possible without running it, and queued. If
+//!    one is refused, EXEC refuses the whole transaction.
+//! 2. WATCH goes through the log, so every node knows which sessions a write invalidates
+//!    (`engine::keyspace::interest`).
+//! 3. EXEC adds the queue to the pass as one unit, whose commands all see their entry's timestamp.
+//!    If the session watches keys, every node runs the unit only if none has changed. A read-only
+//!    transaction without WATCH is not logged; it runs at a read index.
+//! 4. Watches end with EXEC, DISCARD, UNWATCH, RESET or a disconnect, which this role announces
+//!    through the log, and when the client's member is removed.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
