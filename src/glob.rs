@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn case_counts_unless_told_otherwise() {
+    fn matching_is_case_sensitive_by_default() {
         assert!(glob_match_nocase(b"RAFT.*", b"raft.id"));
         assert!(glob_match_nocase(b"[A-C]x", b"bX"));
         assert!(!glob_match_nocase(b"[^a]", b"A"));
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_matched_too() {
+    fn non_utf8_bytes_are_matched_too() {
         assert!(glob_match(&[0, b'*', 255], &[0, 1, 2, 255]));
         assert!(glob_match(&[b'[', 128, b'-', 255, b']'], &[200]));
     }

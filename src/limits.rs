@@ -127,22 +127,22 @@ pub const OLDER_DIALS_MS: u64 = 500;
 
 /// The members of a running cluster dial a lost member's address within this time, unless they were
 /// refused there. Older members dial after [`OLDER_DIALS_MS`], and newer ones sooner.
-pub const CALL_MS_USUAL: u64 = 2 * OLDER_DIALS_MS;
+pub const REDIAL_MS_USUAL: u64 = 2 * OLDER_DIALS_MS;
 
-/// Like [`CALL_MS_USUAL`], but also covers members that were refused, and older members that run
+/// Like [`REDIAL_MS_USUAL`], but also covers members that were refused, and older members that run
 /// the first release, which dial after 3 seconds.
-pub const CALL_MS_MAX: u64 = REFUSED_DIAL_MS_MAX + OLDER_DIALS_MS;
+pub const REDIAL_MS_MAX: u64 = REFUSED_DIAL_MS_MAX + OLDER_DIALS_MS;
 
 /// Maximum inbound peers that a node remembers while it is not in a cluster.
-pub const CALLERS_MAX: usize = 16;
+pub const INBOUND_PEERS_MAX: usize = 16;
 
 /// The maximum interval between pings on a link. A few can be late before the link times out.
-pub const PULSE_MS: u64 = 200;
+pub const PING_INTERVAL_MS: u64 = 200;
 
 /// The timeout for a silent link that supports pings, unless two election timeouts are longer.
 pub const LINK_SILENCE_MS: u64 = 1000;
 
-const _: () = assert!(4 * PULSE_MS < LINK_SILENCE_MS);
+const _: () = assert!(4 * PING_INTERVAL_MS < LINK_SILENCE_MS);
 
 /// How long a member may send nothing but keepalives. This exceeds the time of any command on data
 /// that fits in one machine. A core that is stuck in an infinite loop is replaced after this time.
@@ -155,7 +155,7 @@ pub const ATTACHMENT_PIECE_BYTES: usize = 256 << 10;
 /// A command's attachments are pre-replicated if they total at least this many bytes. Smaller ones
 /// are sent with the entry, which saves a round trip and delays other commands by only a
 /// millisecond.
-pub const HANDED_OUT_BYTES_MIN: usize = 2 << 20;
+pub const PRE_REPLICATION_BYTES_MIN: usize = 2 << 20;
 
 /// No further attachment piece is queued on a link that has more than this many bytes queued.
 pub const ATTACHMENT_QUEUE_BYTES: usize = 1 << 20;
@@ -168,11 +168,11 @@ pub const ATTACHMENTS_KEPT_BYTES: usize = 2 * FRAME_BYTES_MAX;
 pub const ATTACHMENT_KEPT_MS: u64 = 5000;
 
 /// The size of the MTU check frame, which is larger than any packet.
-pub const TRIAL_BYTES: usize = 16 << 10;
+pub const MTU_CHECK_BYTES: usize = 16 << 10;
 
 /// Messages for a peer to relay are dropped while more than this many bytes are queued to it. An
 /// empty queue accepts a message of any size.
-pub const DETOUR_QUEUE_BYTES_MAX: usize = INFLIGHT_BYTES_MAX;
+pub const RELAY_QUEUE_BYTES_MAX: usize = INFLIGHT_BYTES_MAX;
 
 /// How long a removed member's links stay open, so that it can receive its removal entry and learn
 /// that it is committed. Any working quorum commits well within this time.
@@ -182,13 +182,13 @@ pub const LEAVING_MS: u64 = 3000;
 pub const MISSED_PEERS_MAX: usize = 16;
 
 /// The minimum interval between two identical warnings about a peer.
-pub const COMPLAINT_MS: u64 = 60_000;
+pub const WARNING_INTERVAL_MS: u64 = 60_000;
 
 /// How many recent warnings are remembered for rate limiting. A new one evicts the oldest.
-pub const COMPLAINTS_MAX: usize = 32;
+pub const RECENT_WARNINGS_MAX: usize = 32;
 
 /// Maximum accepted peer connections that have not sent a hello. A new one evicts the oldest.
-pub const GREETINGS_MAX: usize = 64;
+pub const PENDING_HELLOS_MAX: usize = 64;
 
 /// Maximum bytes that a connection may send before its hello is complete.
 pub const HELLO_BYTES_MAX: usize = 4096;
@@ -225,13 +225,13 @@ const _: () = assert!(2 * SNAPSHOT_PIECE_BYTES <= SNAPSHOT_WINDOW_BYTES);
 pub const SNAPSHOT_TIME_SHARE: u32 = 4;
 
 /// The fixed part of the copy-on-write limit: bytes of old values kept for a snapshot, in addition
-/// to [`SNAPSHOT_DISPLACED_SHARE`] and the largest such value. Above the limit, the snapshot is
+/// to [`SNAPSHOT_COW_SHARE`] and the largest such value. Above the limit, the snapshot is
 /// aborted and later retried with twice the limit. Including the window and in-flight chunks, a
 /// first attempt needs at most 15% of the data set plus 64 MiB, plus one copy of the largest value.
-pub const SNAPSHOT_DISPLACED_BYTES: usize = 32 << 20;
+pub const SNAPSHOT_COW_BYTES: usize = 32 << 20;
 
 /// The proportional part of the copy-on-write limit: the estimated snapshot size divided by this.
-pub const SNAPSHOT_DISPLACED_SHARE: usize = 8;
+pub const SNAPSHOT_COW_SHARE: usize = 8;
 
 /// Maximum Redis replicas per node, each with its own backlog. Further replicas are refused.
 pub const REPLICAS_MAX: usize = 16;
@@ -248,7 +248,7 @@ pub const REPLICA_KEPT_BYTES: u64 = 16 << 20;
 
 /// A replica is dropped if it takes this long to read one window, or stays disconnected for this
 /// long.
-pub const REPLICA_PATIENCE_MS: u64 = 60_000;
+pub const REPLICA_TIMEOUT_MS: u64 = 60_000;
 
 /// The interval between pings to a replica, well within its `repl-timeout`.
 pub const REPLICA_PING_MS: u64 = 5_000;
@@ -316,7 +316,7 @@ pub const MEMORY_REPORT_WAIT_MS: u64 = 1000;
 
 /// The interval between measurements of the process's memory. Clients can write on the order of ten
 /// megabytes in that time.
-pub const MEMORY_LOOK_MS: u64 = 20;
+pub const MEMORY_CHECK_MS: u64 = 20;
 
 /// The approximate memory use of an empty node, and of each of its rings.
 pub const NODE_BYTES: u64 = 16 << 20;
@@ -330,10 +330,10 @@ pub const LOG_SHORT_BYTES: usize = 2 << 20;
 
 /// How long a core with a dedicated CPU spins before it sleeps. This is about the cost of waking it
 /// up.
-pub const LOOK_AROUND_MICROS: u64 = 50;
+pub const SPIN_MICROS: u64 = 50;
 
 /// The log size that an idle node may keep even if its data set is smaller.
-pub const REST_LOG_BYTES: usize = 1 << 20;
+pub const IDLE_LOG_BYTES: usize = 1 << 20;
 
 /// Maximum entries compacted per pass. This takes half a millisecond if each entry has its own
 /// allocation.
@@ -363,7 +363,7 @@ pub const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// After the transfer, how long the node may take to answer the commands it has accepted and to
 /// commit the end of its sessions.
-pub const FAREWELL_TIMEOUT: Duration = Duration::from_secs(2);
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a node that is shutting down tries to get itself removed, if it is leaving the cluster.
 pub const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -374,7 +374,7 @@ pub const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 pub const TOTAL_STOP_GRACE_MS: u64 = 2000;
 
 /// How long a member's shutdown request stays valid. The member repeats it ten times a second.
-pub const WISH_MS: u64 = 1000;
+pub const SHUTDOWN_REQUEST_TTL_MS: u64 = 1000;
 
 /// The approximate size of the state that one consistency check compares: a few hundred keys, or
 /// 0.1 ms of work.
@@ -398,23 +398,23 @@ pub const CHECKS_KEPT: usize = 64;
 pub const LEVEL_WAIT_MS: u64 = 60_000;
 
 /// How long something must block raising the cluster's level before it is logged.
-pub const LEVEL_TOLD_MS: u64 = 3000;
+pub const LEVEL_LOG_DELAY_MS: u64 = 3000;
 
 /// The interval between a survivor's rounds of liveness probes.
-pub const INQUIRY_PAUSE_MS: u64 = 500;
+pub const PROBE_INTERVAL_MS: u64 = 500;
 
 /// Maximum quarantined requests; a new one evicts the oldest. Each has caused a quorum loss, so
 /// there are few.
 pub const QUARANTINED_MAX: usize = 64;
 
 /// Maximum in-flight admin commands that a node has forwarded to the leader.
-pub const PASSED_ON_MAX: usize = 16;
+pub const FORWARDED_ADMIN_MAX: usize = 16;
 
 /// How long requests wait for a leader during shutdown, unless `no-leader-timeout` is shorter. This
 /// lets clients get an error before the connection closes.
 pub const STOPPING_NO_LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
-const _: () = assert!(STOPPING_NO_LEADER_TIMEOUT.as_millis() < FAREWELL_TIMEOUT.as_millis());
+const _: () = assert!(STOPPING_NO_LEADER_TIMEOUT.as_millis() < DRAIN_TIMEOUT.as_millis());
 
 /// Maximum clients waiting for a node to become ready.
 pub const READY_WAITERS_MAX: usize = 1024;
@@ -428,7 +428,7 @@ pub const UNNAMED_PEERS_MAX: usize = 64;
 
 /// Maximum node names whose join requests are remembered while there is no leader: the maximum
 /// cluster size.
-pub const ASKING_NODES_MAX: usize = MEMBERS_MAX;
+pub const JOIN_REQUESTS_MAX: usize = MEMBERS_MAX;
 
 /// The interval between checks for clients that are idle or not reading.
 pub const SWEEP_MS: u64 = 1000;
@@ -472,7 +472,7 @@ const _: () = assert!(
 pub const SILENT_TIMEOUTS: u64 = 2;
 
 /// The interval at which the leader checks for unresponsive members.
-pub const SILENCE_LOOK_MS: u64 = 500;
+pub const SILENCE_CHECK_MS: u64 = 500;
 
 /// Maximum size of an ACL file. Such files are written by hand, and the whole file becomes one log
 /// entry.
@@ -516,9 +516,6 @@ pub const EVICT_AHEAD_BYTES: usize = 32 << 10;
 /// each node that applies the entry does nothing else. At later levels, a cluster setting defines
 /// the limit.
 pub const SCRIPT_INSTRUCTIONS_MAX_AT_FIRST: u64 = 50_000_000;
-
-/// The name of that limit in the first release.
-pub use self::SCRIPT_INSTRUCTIONS_MAX_AT_FIRST as SCRIPT_INSTRUCTIONS_MAX;
 
 /// How many of these instructions a script may run in the reused Lua state. Beyond that, it is
 /// restarted in a fresh state.
@@ -612,3 +609,20 @@ pub const CORE_STACK_BYTES: usize = 32 << 20;
 /// Maximum nesting depth that the script libraries encode and decode. The VM has room for fewer
 /// than 8000 handles, and each level needs two.
 pub const SCRIPT_NESTING_MAX: usize = 3000;
+
+// The names that these limits had in earlier releases. New code does not use them.
+pub use self::{
+    DRAIN_TIMEOUT as FAREWELL_TIMEOUT, FORWARDED_ADMIN_MAX as PASSED_ON_MAX,
+    IDLE_LOG_BYTES as REST_LOG_BYTES, INBOUND_PEERS_MAX as CALLERS_MAX,
+    JOIN_REQUESTS_MAX as ASKING_NODES_MAX, LEVEL_LOG_DELAY_MS as LEVEL_TOLD_MS,
+    MEMORY_CHECK_MS as MEMORY_LOOK_MS, MTU_CHECK_BYTES as TRIAL_BYTES,
+    PENDING_HELLOS_MAX as GREETINGS_MAX, PING_INTERVAL_MS as PULSE_MS,
+    PRE_REPLICATION_BYTES_MIN as HANDED_OUT_BYTES_MIN, PROBE_INTERVAL_MS as INQUIRY_PAUSE_MS,
+    RECENT_WARNINGS_MAX as COMPLAINTS_MAX, REDIAL_MS_MAX as CALL_MS_MAX,
+    REDIAL_MS_USUAL as CALL_MS_USUAL, RELAY_QUEUE_BYTES_MAX as DETOUR_QUEUE_BYTES_MAX,
+    REPLICA_TIMEOUT_MS as REPLICA_PATIENCE_MS,
+    SCRIPT_INSTRUCTIONS_MAX_AT_FIRST as SCRIPT_INSTRUCTIONS_MAX,
+    SHUTDOWN_REQUEST_TTL_MS as WISH_MS, SILENCE_CHECK_MS as SILENCE_LOOK_MS,
+    SNAPSHOT_COW_BYTES as SNAPSHOT_DISPLACED_BYTES, SNAPSHOT_COW_SHARE as SNAPSHOT_DISPLACED_SHARE,
+    SPIN_MICROS as LOOK_AROUND_MICROS, WARNING_INTERVAL_MS as COMPLAINT_MS,
+};

@@ -594,7 +594,7 @@ unsafe fn take(state: *mut lua_State, service: &mut dyn Service, depth: u32) -> 
 }
 
 #[test]
-fn the_cpu_clock_of_a_thread_goes_while_that_works() {
+fn a_threads_cpu_clock_advances_while_it_runs() {
     let (sender, receiver) = std::sync::mpsc::channel();
     let worker = std::thread::spawn(move || {
         let clock = CpuClock::of_this_thread().unwrap();

@@ -27,6 +27,7 @@ use crate::wire::WireConfiguration;
 
 use self::attached::WireAttachment;
 pub use self::attached::{AttachmentMessage, encode_attachment};
+pub use super::compat::{ArchivedPulse, Pulse, PulseResolver, encode_pulse};
 
 /// The frame format version, sent in every prefix. Nodes reject any other version, so it cannot
 /// change while clusters of the first release exist. Protocol changes are instead gated on the
@@ -163,7 +164,7 @@ pub enum Frame {
         message: SnapshotMessage,
     },
     /// Sent only if both sides have [`Feature::Detours`](crate::level::Feature::Detours).
-    Pulse(Pulse),
+    Pulse(Ping),
     /// Sent only if both sides have [`Feature::Checks`](crate::level::Feature::Checks).
     Finding(Finding),
     Attachment(AttachmentMessage),
@@ -180,7 +181,7 @@ pub struct Finding {
 
 /// A ping, sent periodically on a Raft link. It also lists the members that the sender can reach.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
-pub struct Pulse {
+pub struct Ping {
     /// The members that the sender has recently heard from directly.
     pub reaches: Vec<u64>,
     /// Zero padding that makes the frame larger than any packet, to detect paths that drop only
@@ -214,7 +215,7 @@ enum Header {
     Refused(Refusal),
     Raft { cluster: ClusterId, from: u64, to: u64, term: u64, body: WireBody },
     Snapshot { cluster: ClusterId, from: u64, to: u64, last_index: u64, body: WireSnapshotBody },
-    Pulse(Pulse),
+    Pulse(Ping),
     Finding(Finding),
     Attachment(WireAttachment),
 }
@@ -345,8 +346,8 @@ pub fn encode_hello(hello: &Hello, level: Level) -> Encoded {
     encoded
 }
 
-pub fn encode_pulse(pulse: Pulse) -> Encoded {
-    encode(&Header::Pulse(pulse), Vec::new())
+pub fn encode_ping(ping: Ping) -> Encoded {
+    encode(&Header::Pulse(ping), Vec::new())
 }
 
 pub fn encode_finding(finding: Finding) -> Encoded {
@@ -463,7 +464,7 @@ pub fn decode_with(
     let mut payloads = Payloads { frame: &frame, next, find };
     let decoded = match header {
         Header::Hello(hello) => Frame::Hello(hello, Level::from_hello(level)),
-        Header::Pulse(pulse) => Frame::Pulse(pulse),
+        Header::Pulse(ping) => Frame::Pulse(ping),
         Header::Finding(finding) => Frame::Finding(finding),
         Header::Attachment(wire) => Frame::Attachment(attached::unwire(wire, &mut payloads)?),
         Header::Refused(refusal) => Frame::Refused(refusal),

@@ -25,29 +25,29 @@
 //! added since the first release may be sent.
 
 mod attachments;
-mod complaints;
-mod detour;
+mod authentication;
 mod error;
 mod handshake;
+mod keepalive;
 mod link;
 mod member;
-mod proof;
+mod relay;
 mod report;
 mod resolve;
-mod stand_in;
+mod warnings;
 
 use std::sync::Arc;
 
 use rkyv::util::AlignedVec;
 
-use self::attachments::Stage;
-use self::complaints::Complaints;
-use self::detour::{Pulses, Way};
+use self::attachments::AttachmentStore;
 use self::error::{Address, LinkError};
 use self::handshake::{Committed, check, refusal};
-use self::link::{Link, Trial};
+use self::link::{Link, MtuCheck};
 use self::member::Peer;
+use self::relay::{Pings, Routing};
 use self::resolve::{Next, Resolver};
+use self::warnings::Warnings;
 use super::frame::{
     self, Encoded, Finding, Frame, FrameError, FrameReader, Hello, Purpose, Refusal, RefusalKind,
     SnapshotMessage, encode_finding, encode_message, encode_snapshot,
@@ -55,18 +55,19 @@ use super::frame::{
 use super::ring::{Connection, Ring};
 use crate::level::Level;
 use crate::limits::{
-    DETOUR_QUEUE_BYTES_MAX, GREETINGS_MAX, HANDSHAKE_MS_MAX, LEAVING_MS, LINK_SILENCE_MS,
-    MISSED_PEERS_MAX, OLDER_DIALS_MS, PEER_QUEUE_BYTES_MAX, SNAPSHOT_LINK_IDLE_MS,
+    HANDSHAKE_MS_MAX, LEAVING_MS, LINK_SILENCE_MS, MISSED_PEERS_MAX, OLDER_DIALS_MS,
+    PEER_QUEUE_BYTES_MAX, PENDING_HELLOS_MAX, RELAY_QUEUE_BYTES_MAX, SNAPSHOT_LINK_IDLE_MS,
     SNAPSHOT_QUEUE_BYTES_MAX, UNNAMED_PEERS_MAX,
 };
 use crate::numbers::{ClusterId, MemberId, Millis, Stream};
 use crate::raft::message::{Body, Message};
 use crate::raft::types::Configuration;
-use crate::tls::{Keys, Locks, Port};
+use crate::tls::{Keys, Port, SharedKeys};
 
 pub use self::handshake::Identity;
+pub use self::keepalive::KeepaliveSockets;
 pub use self::report::{LinkCounters, PeerReport};
-pub use self::stand_in::Lines;
+pub use super::compat::Lines;
 
 /// An event that the links report to the raft role.
 #[derive(Debug)]
@@ -101,9 +102,9 @@ pub struct Links {
     peers: Vec<Peer>,
     committed: Committed,
     /// Accepted connections that have not sent a hello yet, oldest first.
-    greetings: Vec<Greeting>,
+    pending_hellos: Vec<PendingHello>,
     resolver: Resolver,
-    complaints: Complaints,
+    warnings: Warnings,
     events: Vec<LinkEvent>,
     /// The monotonic time most recently passed in.
     now_ms: Millis,
@@ -111,17 +112,17 @@ pub struct Links {
     awake_ms: Millis,
     /// A link times out after this long without input.
     silence_ms_max: Millis,
-    pulses: Pulses,
+    pings: Pings,
     /// The connections that the keepalive thread uses while this member's core is busy.
-    lines: Option<Lines>,
-    stage: Stage,
-    locks: Locks,
+    sockets: Option<KeepaliveSockets>,
+    store: AttachmentStore,
+    shared_keys: SharedKeys,
     /// The TLS keys that all current links were checked against.
     keys: Arc<Keys>,
     pub counters: LinkCounters,
 }
 
-struct Greeting {
+struct PendingHello {
     connection: Connection,
     reader: FrameReader,
     /// The remote address, for logging. The port is omitted because it changes with every
@@ -140,17 +141,17 @@ impl Links {
             reconnect_ms,
             peers: Vec::new(),
             committed: Committed::default(),
-            greetings: Vec::new(),
+            pending_hellos: Vec::new(),
             resolver: Resolver::new(),
-            complaints: Complaints::default(),
+            warnings: Warnings::default(),
             events: Vec::new(),
             now_ms: 0,
             awake_ms: 0,
             silence_ms_max: LINK_SILENCE_MS,
-            pulses: Pulses::default(),
-            lines: None,
-            stage: Stage::default(),
-            locks: Locks::default(),
+            pings: Pings::default(),
+            sockets: None,
+            store: AttachmentStore::default(),
+            shared_keys: SharedKeys::default(),
             keys: Arc::default(),
             counters: LinkCounters::default(),
         }
@@ -226,14 +227,14 @@ impl Links {
         self.now_ms = now_ms;
         self.follow_keys(ring);
         self.take_lookups();
-        self.end_overdue(ring);
-        self.end_silent(ring);
-        self.part_with_leaving(ring);
-        self.beat(ring);
-        self.tend_attachments(ring);
-        self.peers.retain(|peer| !peer.is_stranger() || peer.is_linked());
+        self.close_timed_out(ring);
+        self.close_silent(ring);
+        self.close_removed_peers(ring);
+        self.send_pings(ring);
+        self.expire_attachments(ring);
+        self.peers.retain(|peer| !peer.is_unlisted() || peer.is_linked());
         let is_dialled = |peer: &&mut Peer| {
-            (peer.leaving_since_ms.is_none() || peer.is_missed) && !peer.is_stranger()
+            (peer.leaving_since_ms.is_none() || peer.is_missed) && !peer.is_unlisted()
         };
         for peer in self.peers.iter_mut().filter(is_dialled) {
             // This peer is an earlier incarnation with this node's own address, so there is nothing
@@ -243,7 +244,7 @@ impl Links {
             }
             let is_newer = self.identity.member > peer.id;
             let (up, id) = (peer.consensus.open().is_some(), peer.id);
-            let is_spoken_for = self.lines.is_some() && peer.wants_stand_in(is_newer, now_ms);
+            let is_spoken_for = self.sockets.is_some() && peer.wants_keepalive(is_newer, now_ms);
             for link in peer.links_mut() {
                 let dials = match link.purpose {
                     Purpose::Consensus => is_newer || link.age_ms(now_ms) > OLDER_DIALS_MS,
@@ -262,7 +263,7 @@ impl Links {
                     Err(error) => {
                         link.postpone(now_ms + self.reconnect_ms);
                         let text = format!("cannot look up the address of member {id}: {error}");
-                        self.complaints.say(text, now_ms);
+                        self.warnings.warn(text, now_ms);
                     }
                 }
             }
@@ -285,23 +286,23 @@ impl Links {
                     link.postpone(self.now_ms + self.reconnect_ms);
                     peer.errors += 1;
                     let text = format!("cannot look up {}: {error}", answer.address);
-                    self.complaints.say(text, self.now_ms);
+                    self.warnings.warn(text, self.now_ms);
                 }
             }
         }
     }
 
     /// Closes connections that have not sent a hello in time, and idle snapshot links.
-    fn end_overdue(&mut self, ring: &mut Ring) {
+    fn close_timed_out(&mut self, ring: &mut Ring) {
         let now_ms = self.now_ms;
-        let is_late = |greeting: &mut Greeting| {
-            let since_ms = *greeting.since_ms.get_or_insert(now_ms);
+        let is_late = |pending: &mut PendingHello| {
+            let since_ms = *pending.since_ms.get_or_insert(now_ms);
             now_ms.saturating_sub(since_ms) > HANDSHAKE_MS_MAX
         };
-        for greeting in self.greetings.extract_if(.., is_late) {
-            let text = format!("a connection from {} to the peer port says nothing", greeting.from);
-            self.complaints.say(text, now_ms);
-            ring.close(greeting.connection);
+        for pending in self.pending_hellos.extract_if(.., is_late) {
+            let text = format!("a connection from {} to the peer port says nothing", pending.from);
+            self.warnings.warn(text, now_ms);
+            ring.close(pending.connection);
         }
         for peer in &mut self.peers {
             let (id, mut errors) = (peer.id, 0);
@@ -313,11 +314,11 @@ impl Links {
                 let Some(connection) = link.connection() else { continue };
                 if link.is_overdue(now_ms) {
                     let address = link.route.address();
-                    let text = match link.is_tried() {
+                    let text = match link.is_checking_mtu() {
                         false => format!("member {id} at {address} does not answer"),
                         true => format!("large packets do not reach member {id} at {address}"),
                     };
-                    self.complaints.say(text, now_ms);
+                    self.warnings.warn(text, now_ms);
                     errors += 1;
                     link.overdue(now_ms, self.reconnect_ms);
                 } else if link.purpose == Purpose::Snapshot
@@ -334,7 +335,7 @@ impl Links {
     }
 
     /// Closes the links of former members that have had time to learn of their removal.
-    fn part_with_leaving(&mut self, ring: &mut Ring) {
+    fn close_removed_peers(&mut self, ring: &mut Ring) {
         let now_ms = self.now_ms;
         let is_over = |peer: &mut Peer| {
             let is_late = |ms| now_ms.saturating_sub(ms) > LEAVING_MS;
@@ -352,15 +353,15 @@ impl Links {
     }
 
     pub fn on_accepted(&mut self, ring: &mut Ring, socket: socket2::Socket) -> Connection {
-        if self.greetings.len() >= GREETINGS_MAX {
-            let oldest = self.greetings.remove(0);
+        if self.pending_hellos.len() >= PENDING_HELLOS_MAX {
+            let oldest = self.pending_hellos.remove(0);
             ring.close(oldest.connection);
         }
         let address = socket.peer_addr().ok().and_then(|address| address.as_socket());
         let from = address.map_or("nowhere".to_owned(), |address| address.ip().to_string());
         let connection = ring.adopt_through(socket, self.keys.gate(Port::Cluster));
         let reader = FrameReader::for_hello();
-        self.greetings.push(Greeting { connection, reader, from, since_ms: None });
+        self.pending_hellos.push(PendingHello { connection, reader, from, since_ms: None });
         connection
     }
 
@@ -377,7 +378,7 @@ impl Links {
     /// Handles a connection that was closed or failed to connect.
     pub fn on_closed(&mut self, connection: Connection, now_ms: Millis) {
         self.now_ms = now_ms;
-        self.greetings.retain(|greeting| greeting.connection != connection);
+        self.pending_hellos.retain(|pending| pending.connection != connection);
         let Some((position, purpose)) = self.find(connection) else { return };
         let peer = &mut self.peers[position];
         let link = peer.link_mut(purpose);
@@ -409,17 +410,17 @@ impl Links {
         self.now_ms = now_ms;
         if let Err(error) = self.read(ring, connection, bytes) {
             self.counters.bad_frames += 1;
-            self.turn_away(ring, connection, &error);
+            self.reject(ring, connection, &error);
         }
     }
 
     /// Closes a connection that sent an invalid frame.
-    fn turn_away(&mut self, ring: &mut Ring, connection: Connection, error: &LinkError) {
-        let found = self.greetings.iter().position(|greeting| greeting.connection == connection);
+    fn reject(&mut self, ring: &mut Ring, connection: Connection, error: &LinkError) {
+        let found = self.pending_hellos.iter().position(|pending| pending.connection == connection);
         if let Some(position) = found {
-            let Greeting { from, .. } = self.greetings.remove(position);
+            let PendingHello { from, .. } = self.pending_hellos.remove(position);
             let text = format!("closing a connection from {from} to the peer port: {error}");
-            self.complaints.say(text, self.now_ms);
+            self.warnings.warn(text, self.now_ms);
             if let LinkError::Frame(error) = error
                 && let Some(refusal) = handshake::other_version(error)
             {
@@ -431,7 +432,7 @@ impl Links {
             let peer = &mut self.peers[position];
             let (id, purpose_name) = (peer.id, purpose.name());
             let text = format!("closing the {purpose_name} link to member {id}: {error}");
-            self.complaints.say(text, self.now_ms);
+            self.warnings.warn(text, self.now_ms);
             peer.errors += 1;
             if peer.link_mut(purpose).refused(self.now_ms, self.reconnect_ms) {
                 self.events.extend(peer.down(purpose));
@@ -452,7 +453,7 @@ impl Links {
                     let link = self.peers[position].link_mut(purpose);
                     link.carried(self.now_ms);
                     link.heard(self.awake_ms);
-                    link.bear_with(ring, false);
+                    link.extend_user_timeout(ring, false);
                     let Some(frame) = link.read(&mut bytes)? else { continue };
                     self.on_frame(ring, position, purpose, frame)?;
                 }
@@ -470,18 +471,18 @@ impl Links {
         connection: Connection,
         bytes: &mut &[u8],
     ) -> Result<(), LinkError> {
-        let found = self.greetings.iter_mut().find(|greeting| greeting.connection == connection);
+        let found = self.pending_hellos.iter_mut().find(|pending| pending.connection == connection);
         // The link was closed earlier in this pass.
-        let Some(greeting) = found else {
+        let Some(pending) = found else {
             *bytes = &[];
             return Ok(());
         };
-        let Some(frame) = greeting.reader.read(bytes)? else { return Ok(()) };
+        let Some(frame) = pending.reader.read(bytes)? else { return Ok(()) };
         let (hello, level) = match frame::decode(frame)? {
             Frame::Hello(hello, level) => (hello, level),
             frame => return Err(LinkError::OutOfPlace { frame: frame.name(), link: "new" }),
         };
-        self.greetings.retain(|greeting| greeting.connection != connection);
+        self.pending_hellos.retain(|pending| pending.connection != connection);
         match self.admit(&hello) {
             Ok(position) => self.accept(ring, connection, (position, hello.purpose), level),
             Err(refusal) => {
@@ -490,7 +491,7 @@ impl Links {
                     let (member, slot) = (hello.member, &hello.slot);
                     let reason = &refusal.reason;
                     let text = format!("refusing member {member} of slot {slot}: {reason}");
-                    self.complaints.say(text, self.now_ms);
+                    self.warnings.warn(text, self.now_ms);
                 }
                 send(ring, connection, frame::encode_refused(refusal));
                 ring.close_after_flush(connection);
@@ -514,7 +515,7 @@ impl Links {
         let peer = &mut self.peers[position];
         // If both sides dial simultaneously, the newer member's connection wins.
         let own = peer.link_mut(hello.purpose);
-        if own.is_on_its_way() && peer.id < self.identity.member {
+        if own.is_dialling_out() && peer.id < self.identity.member {
             let reason = format!("member {} dials already", self.identity.member);
             return Err(refusal(RefusalKind::Crossed, reason));
         }
@@ -528,7 +529,7 @@ impl Links {
     /// Accepting a member with a future id cannot harm Raft's safety.
     fn may_be_new(&self, hello: &Hello) -> bool {
         let id = MemberId(hello.member);
-        let strangers = self.peers.iter().filter(|peer| peer.is_stranger()).count();
+        let strangers = self.peers.iter().filter(|peer| peer.is_unlisted()).count();
         id > self.identity.member
             && self.committed.is_future(id)
             && self.peers.iter().all(|peer| peer.id != id)
@@ -552,7 +553,7 @@ impl Links {
         }
         let hello = self.identity.hello(peer.id, purpose);
         send(ring, connection, frame::encode_hello(&hello, self.level));
-        self.on_greeted(ring, (position, purpose), connection, (theirs, Trial::Question));
+        self.on_greeted(ring, (position, purpose), connection, (theirs, MtuCheck::Question));
     }
 
     fn opened(&mut self, position: usize, purpose: Purpose, connection: Connection) {
@@ -578,9 +579,9 @@ impl Links {
         purpose: Purpose,
         frame: AlignedVec,
     ) -> Result<(), LinkError> {
-        let frame = match frame::decode_with(frame, &|id| self.stage.find(id)) {
+        let frame = match frame::decode_with(frame, &|id| self.store.find(id)) {
             Err(FrameError::Lacking(ids)) => {
-                self.tell_lacking(ring, position, ids);
+                self.report_missing(ring, position, ids);
                 return Ok(());
             }
             frame => frame?,
@@ -597,20 +598,22 @@ impl Links {
                 if accepted.map_err(LinkError::Hello)? != position || hello.purpose != purpose {
                     return Err(LinkError::OtherHello { member: MemberId(hello.member) });
                 }
-                let trial = (level, Trial::Answer);
-                self.on_greeted(ring, (position, purpose), connection, trial);
+                let mtu_check = (level, MtuCheck::Answer);
+                self.on_greeted(ring, (position, purpose), connection, mtu_check);
             }
-            (Frame::Pulse(pulse), _) if link.is_tried() || peer.passes_on().is_some() => {
-                self.on_pulse(ring, position, purpose, pulse);
+            (Frame::Pulse(ping), _)
+                if link.is_checking_mtu() || peer.relay_connection().is_some() =>
+            {
+                self.on_ping(ring, position, purpose, ping);
             }
             (Frame::Raft { cluster, message }, Purpose::Consensus) if link.open().is_some() => {
-                match self.way_of(position, cluster, &message)? {
-                    Way::Here => self.events.push(LinkEvent::Message(message)),
-                    Way::PassOn => self.pass_on(ring, message),
-                    Way::Drop => self.counters.dropped_messages += 1,
+                match self.routing_of(position, cluster, &message)? {
+                    Routing::Here => self.events.push(LinkEvent::Message(message)),
+                    Routing::Forward => self.forward(ring, message),
+                    Routing::Drop => self.counters.dropped_messages += 1,
                 }
             }
-            (Frame::Finding(finding), Purpose::Consensus) if peer.compares().is_some() => {
+            (Frame::Finding(finding), Purpose::Consensus) if peer.check_connection().is_some() => {
                 self.events.push(LinkEvent::Finding(peer.id, finding));
             }
             (Frame::Attachment(message), Purpose::Consensus) if link.open().is_some() => {
@@ -645,7 +648,7 @@ impl Links {
             link.refused(self.now_ms, self.reconnect_ms);
             let (address, reason) = (link.route.address(), &refusal.reason);
             let text = format!("member {id} at {address} refuses this node: {reason}");
-            self.complaints.say(text, self.now_ms);
+            self.warnings.warn(text, self.now_ms);
             self.events.push(LinkEvent::Refused { member: id, refusal });
         }
         if let Some(connection) = connection {
@@ -678,15 +681,15 @@ impl Links {
                 send(ring, connection, encode_message(self.identity.cluster, message));
             }
             Some(_) => self.counters.dropped_messages += 1,
-            None => self.send_by_detour(ring, message),
+            None => self.send_via_relay(ring, message),
         }
     }
 
     /// Sends a consistency check result to all connected members. It is not retransmitted if lost,
     /// because another check will follow.
     pub fn tell_finding(&mut self, ring: &mut Ring, finding: Finding) {
-        for connection in self.peers.iter().filter_map(Peer::compares) {
-            if ring.queued_bytes(connection) < DETOUR_QUEUE_BYTES_MAX {
+        for connection in self.peers.iter().filter_map(Peer::check_connection) {
+            if ring.queued_bytes(connection) < RELAY_QUEUE_BYTES_MAX {
                 send(ring, connection, encode_finding(finding));
             }
         }
@@ -694,7 +697,7 @@ impl Links {
 
     /// Whether a member is reachable, directly or through a relay.
     pub fn is_reached(&self, id: MemberId) -> bool {
-        self.is_open(id) || self.detour_to(id).is_some()
+        self.is_open(id) || self.relay_for(id).is_some()
     }
 
     /// Whether there is an open link to a member.
@@ -758,13 +761,13 @@ impl Links {
 
     /// Closes all links.
     pub fn close(&mut self, ring: &mut Ring) {
-        self.take_back();
+        self.withdraw_sockets();
         for connection in self.peers.iter().flat_map(Peer::links).filter_map(Link::connection) {
             ring.close_after_flush(connection);
         }
         self.peers.clear();
-        for greeting in self.greetings.drain(..) {
-            ring.close(greeting.connection);
+        for pending in self.pending_hellos.drain(..) {
+            ring.close(pending.connection);
         }
     }
 }

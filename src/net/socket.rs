@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use socket2::{Domain, Protocol, SockAddr, Socket, TcpKeepalive, Type};
 
+pub use super::compat::bear_with_peer;
+
 /// The idle time before TCP keepalive starts. A dead machine is detected after three more probes,
 /// spaced a third of this time apart, as with Redis's default `tcp-keepalive 300`.
 const KEEPALIVE: Duration = Duration::from_secs(300);
@@ -66,7 +68,7 @@ pub fn set_peer_options(socket: &Socket) -> io::Result<()> {
 }
 
 /// Extends the socket's TCP user timeout to [`PEER_USER_TIMEOUT`] plus `longer`.
-pub fn bear_with_peer(socket: &Socket, longer: Duration) -> io::Result<()> {
+pub fn extend_peer_timeout(socket: &Socket, longer: Duration) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(PEER_USER_TIMEOUT + longer))
 }
 
@@ -105,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_listener_accepts_does_not_wait_to_send() {
+    fn accepted_sockets_inherit_tcp_nodelay() {
         let listener = listen_socket("127.0.0.1:0".parse().unwrap(), 4).unwrap();
         let address = listener.local_addr().unwrap();
         let client = peer_socket(address.as_socket().unwrap()).unwrap();

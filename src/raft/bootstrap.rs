@@ -78,7 +78,7 @@ pub fn decide(own: &FreshNode, others: &[(String, Answer)], policy: OnTotalLoss)
         Answer::Member { cluster, founders } => Some((*cluster, founders)),
         _ => None,
     });
-    let names_own = |founders: &[FreshNode]| founders.contains(own) && is_sound(founders);
+    let names_own = |founders: &[FreshNode]| founders.contains(own) && is_valid(founders);
     if let Some((cluster, founders)) = clusters.clone().find(|(_, them)| names_own(them)) {
         return Decision::Follow { cluster, founders: founders.clone() };
     }
@@ -107,7 +107,7 @@ pub fn decide(own: &FreshNode, others: &[(String, Answer)], policy: OnTotalLoss)
             "another list of nodes, or not yet all of them, at {differs}"
         ));
     }
-    if !is_sound(&founders) {
+    if !is_valid(&founders) {
         return Decision::Wait(format!("more than {MEMBERS_MAX} nodes, or one of them twice"));
     }
     match founders.first() {
@@ -178,7 +178,7 @@ pub fn seen(own: &FreshNode, others: &[(String, Answer)]) -> Vec<FreshNode> {
 
 /// Whether this is a valid list of initial members: sorted, with no duplicate node name or
 /// incarnation id.
-fn is_sound(founders: &[FreshNode]) -> bool {
+fn is_valid(founders: &[FreshNode]) -> bool {
     let is_known = |at: usize| founders[..at].iter().any(|other| other.boot == founders[at].boot);
     founders.len() <= MEMBERS_MAX
         && founders.windows(2).all(|pair| pair[0].slot < pair[1].slot)
@@ -201,21 +201,21 @@ impl Raft {
         founders: &[FreshNode],
         now: Now,
     ) -> Self {
-        assert!(is_sound(founders), "founders are decided on");
+        assert!(is_valid(founders), "founders are decided on");
         let count = founders.len() as u64;
         assert!((1..=count).contains(&id.0), "a founder has one of the first ids");
         let mut raft = Self::new(config, id, now);
-        raft.term = FOUNDING_TERM;
-        let mut chance = Random::new((cluster >> 64) as u64 ^ cluster as u64);
+        raft.term = BOOTSTRAP_TERM;
+        let mut rng = Random::new((cluster >> 64) as u64 ^ cluster as u64);
         for index in 1..=count {
             let body = match index == count {
-                true => EntryBody::Configuration(Arc::new(founding_configuration(founders))),
+                true => EntryBody::Configuration(Arc::new(initial_configuration(founders))),
                 false => EntryBody::Noop,
             };
             // Each initial member builds these entries locally, so the seeds must be identical.
-            let seed = chance.next();
-            let (index, term) = (Index(index), FOUNDING_TERM);
-            raft.push(Entry { index, term, at_ms: FOUNDING_AT_MS, seed, body });
+            let seed = rng.next();
+            let (index, term) = (Index(index), BOOTSTRAP_TERM);
+            raft.push(Entry { index, term, at_ms: BOOTSTRAP_AT_MS, seed, body });
         }
         raft.commit_index = raft.log.last_index();
         raft.dirty = true;
@@ -241,13 +241,13 @@ impl Raft {
 }
 
 /// The term of the initial entries. It has no leader: elections start at the next term.
-const FOUNDING_TERM: Term = Term(1);
+const BOOTSTRAP_TERM: Term = Term(1);
 
 /// The initial members share no clock. The timestamp of the initial entries just must not be later
 /// than the first leader's clock.
-const FOUNDING_AT_MS: Millis = 0;
+const BOOTSTRAP_AT_MS: Millis = 0;
 
-fn founding_configuration(founders: &[FreshNode]) -> Configuration {
+fn initial_configuration(founders: &[FreshNode]) -> Configuration {
     let members = founders.iter().zip(1..).map(|(node, id)| Member {
         id: MemberId(id),
         slot: node.slot.clone(),

@@ -27,11 +27,11 @@ enum Campaign {
 /// its connection to the leader. A split vote needs two survivors to campaign within one round trip
 /// of each other, so four in a row are very rare. If the election fails for any other reason,
 /// retrying quickly does not help.
-const HURRIED_CAMPAIGNS_MAX: u32 = 4;
+const FAST_RETRIES_MAX: u32 = 4;
 
 /// Failover state: the connection to the leader was lost, and there is no new leader yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Succession {
+pub(super) struct Failover {
     /// The previous leader. It is presumed dead, so elections do not wait for its vote.
     lost_id: MemberId,
     campaigns_left: u32,
@@ -82,13 +82,13 @@ impl Raft {
         if self.may_campaign() {
             let jitter = self.rng.below_u64(self.config.election_timeout_ms / 10 + 1);
             self.election_deadline_ms = self.now.monotonic_ms + jitter;
-            self.succession = Some(Succession { lost_id, campaigns_left: HURRIED_CAMPAIGNS_MAX });
+            self.failover = Some(Failover { lost_id, campaigns_left: FAST_RETRIES_MAX });
         }
     }
 
     /// Handles a new connection to `id`, which may have been presumed dead.
     pub(super) fn on_reconnected(&mut self, id: MemberId) {
-        self.succession = self.succession.filter(|succession| succession.lost_id != id);
+        self.failover = self.failover.filter(|failover| failover.lost_id != id);
     }
 
     /// Schedules an early retry if this election was triggered by losing the connection to the
@@ -96,8 +96,8 @@ impl Raft {
     /// simultaneously, or before the others have noticed. A member that lost retries after a random
     /// delay, so that one of them goes first. The retry starts with a pre-vote, which changes no
     /// term and is ignored by members that still hear from a leader.
-    fn hurry_next_campaign(&mut self) {
-        if self.succession.is_some() {
+    fn schedule_fast_retry(&mut self) {
+        if self.failover.is_some() {
             let interval = self.config.heartbeat_interval_ms;
             let pause = interval / 2 + self.rng.below_u64(interval);
             self.election_deadline_ms = self.now.monotonic_ms + pause;
@@ -105,23 +105,23 @@ impl Raft {
     }
 
     fn count_campaign(&mut self) {
-        self.succession = self.succession.and_then(|succession| {
-            let campaigns_left = succession.campaigns_left.checked_sub(1)?;
-            Some(Succession { campaigns_left, ..succession })
+        self.failover = self.failover.and_then(|failover| {
+            let campaigns_left = failover.campaigns_left.checked_sub(1)?;
+            Some(Failover { campaigns_left, ..failover })
         });
     }
 
     /// Handles a (pre-)vote that can no longer be won.
     fn on_campaign_lost(&mut self) {
         self.become_follower(self.term, None);
-        self.hurry_next_campaign();
+        self.schedule_fast_retry();
     }
 
     /// Dissertation 9.6: checks whether an election could be won before disrupting the cluster.
     fn pre_campaign(&mut self) {
         self.become_pre_candidate();
         self.count_campaign();
-        self.hurry_next_campaign();
+        self.schedule_fast_retry();
         self.on_pre_vote_response(self.id, self.term.next(), true);
         if matches!(self.role, Role::PreCandidate(_)) {
             let (last_index, last_term) = (self.log.last_index(), self.log.last_term());
@@ -276,7 +276,7 @@ impl Raft {
         let mut result = votes.result(&configuration);
         // With one of three voters dead, the two survivors may reject each other. Waiting for the
         // dead voter would cost a full election timeout.
-        if let Some(Succession { lost_id, .. }) = self.succession
+        if let Some(Failover { lost_id, .. }) = self.failover
             && result == VoteResult::Pending
         {
             let mut without_lost = votes.clone();
@@ -348,7 +348,7 @@ impl Raft {
         let timeout = self.config.election_timeout_ms;
         let active = is_quorum(self.configuration(), |id| {
             id == self.id
-                || leader.peers.iter().any(|p| p.id == id && now < p.last_sign_ms() + timeout)
+                || leader.peers.iter().any(|p| p.id == id && now < p.last_seen_ms() + timeout)
         });
         if !active && now >= leader.elected_ms + timeout {
             self.become_follower(self.term, None);

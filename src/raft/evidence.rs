@@ -114,7 +114,7 @@ impl Raft {
         if self.possible_configurations().any(|it| is_quorum(it, lives)) {
             return Err(Doubt::QuorumLives);
         }
-        match self.made_way_for.iter().find(|id| survivors.contains(id)) {
+        match self.yielded_to.iter().find(|id| survivors.contains(id)) {
             Some(id) => Err(Doubt::MadeWay(*id)),
             None => Ok(survivors),
         }
@@ -137,8 +137,8 @@ impl Raft {
         if (own, id) > (last, self.id) {
             return Err(Objection::LongerLog { last: own });
         }
-        if !self.made_way_for.contains(&id) {
-            self.made_way_for.push(id);
+        if !self.yielded_to.contains(&id) {
+            self.yielded_to.push(id);
         }
         Ok(())
     }

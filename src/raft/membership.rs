@@ -115,7 +115,7 @@ impl Raft {
             next.voters.retain(|voter| *voter != id);
             if !self.is_reachable(&next.voters) {
                 // Also remove voters that have exited, so that they do not block the rest.
-                next.voters.retain(|voter| !self.has_ended(*voter));
+                next.voters.retain(|voter| !self.has_exited(*voter));
             }
             if !self.is_reachable(&next.voters) {
                 return Err(MembershipError::QuorumUnreachable);
@@ -153,7 +153,7 @@ impl Raft {
     /// election timeout, or if this leader was elected too recently to know. `None` if it does not
     /// count as alive, or has announced its shutdown and disconnected.
     fn alive_for_ms(&self, id: MemberId) -> Option<Millis> {
-        if self.has_ended(id) {
+        if self.has_exited(id) {
             return None;
         }
         let Role::Leader(leader) = &self.role else { return None };
@@ -183,7 +183,7 @@ impl Raft {
         is_majority(voters, |id| {
             let heard = |p: &Progress| p.last_heard_ms.is_some_and(|ms| now < ms + timeout);
             let answers = leader.peers.iter().any(|p| p.id == id && heard(p));
-            id == self.id || answers && !self.has_ended(id)
+            id == self.id || answers && !self.has_exited(id)
         })
     }
 
@@ -209,7 +209,7 @@ impl Raft {
     /// Handles an acknowledgement from a peer, whether or not it is new.
     pub(super) fn on_peer_advanced(&mut self, id: MemberId) {
         if self.transfer.is_some() {
-            self.urge_transfer();
+            self.send_timeout_now();
         } else if self.configuration().is_learner(id) && !self.configuration().is_observer(id) {
             self.consider_promotion(id);
         }
@@ -272,7 +272,7 @@ impl Raft {
 
     /// Once a configuration is committed, notifies the removed members and stops tracking them. A
     /// leader that is not in the configuration steps down (dissertation 4.2.2).
-    pub(super) fn dismiss_the_removed(&mut self) {
+    pub(super) fn notify_removed_members(&mut self) {
         let configuration_index = self.configuration_index();
         if configuration_index > self.released_index() {
             return;

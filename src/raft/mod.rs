@@ -57,26 +57,26 @@
 
 mod announcement;
 mod bootstrap;
-mod busy;
 mod clock;
-mod departure;
+mod dead_members;
 #[cfg(test)]
 mod differential;
 mod election;
 mod evidence;
 mod flow;
+mod keepalive;
 mod log;
 mod membership;
 pub mod message;
 mod origin;
 mod output;
-mod patience;
 mod progress;
 mod quorum;
 mod read;
 mod rear_guard;
 mod recovery;
 mod replication;
+mod request_timeout;
 mod role;
 mod settled;
 mod snapshot;
@@ -93,9 +93,9 @@ use flow::Flow;
 use log::Log;
 use message::{Body, Message};
 use origin::{Origin, Watermarks};
-use patience::Patience;
 use read::OwnReads;
 use rear_guard::RearGuard;
+use request_timeout::RequestClock;
 use role::Role;
 use transfer::Transfer;
 use types::{
@@ -165,7 +165,7 @@ pub struct Raft {
     election_deadline_ms: Millis,
     /// Set from losing the connection to the leader until a new leader is known or the fast retries
     /// run out.
-    succession: Option<election::Succession>,
+    failover: Option<election::Failover>,
     /// When the last message from the current leader arrived.
     leader_contact_ms: Millis,
     /// When contact with the current leader last resumed after a gap. Delayed messages from before
@@ -190,13 +190,13 @@ pub struct Raft {
     watermarks: Watermarks,
     origin: Origin,
     own_reads: OwnReads,
-    patience: Patience,
+    request_clock: RequestClock,
     flow: Flow,
     transfer: Option<Transfer>,
     /// Members that have announced their shutdown.
-    ending: Vec<departure::Ending>,
+    shutdown_notices: Vec<dead_members::ShutdownNotice>,
     /// Other survivors of a quorum loss to which this member has yielded recovery.
-    made_way_for: Vec<MemberId>,
+    yielded_to: Vec<MemberId>,
     /// A voter that is unresponsive for this long counts as dead. `None` disables this.
     drop_silent_after_ms: Option<Millis>,
     /// The log is known to match the current leader's up to this index.
@@ -261,7 +261,7 @@ impl Raft {
             voted_for: None,
             role: Role::Follower { leader_id: None },
             election_deadline_ms: 0,
-            succession: None,
+            failover: None,
             leader_contact_ms: now.monotonic_ms,
             contact_regained_ms: None,
             leader_busy_since_ms: None,
@@ -275,11 +275,11 @@ impl Raft {
             watermarks: Watermarks::default(),
             origin: Origin::default(),
             own_reads: OwnReads::default(),
-            patience: Patience::new(now.monotonic_ms),
+            request_clock: RequestClock::new(now.monotonic_ms),
             flow: Flow::default(),
             transfer: None,
-            ending: Vec::new(),
-            made_way_for: Vec::new(),
+            shutdown_notices: Vec::new(),
+            yielded_to: Vec::new(),
             drop_silent_after_ms: None,
             verified_index: Index::ZERO,
             unacknowledged: None,
@@ -325,8 +325,8 @@ impl Raft {
         }
         // A leader that removed itself sends `TimeoutNow` to its successor after the removal
         // commits.
-        let is_farewell = matches!(body, Body::TimeoutNow) && self.leader_id() == Some(from);
-        if self.is_removed(from) && !is_farewell {
+        let is_final_transfer = matches!(body, Body::TimeoutNow) && self.leader_id() == Some(from);
+        if self.is_removed(from) && !is_final_transfer {
             return;
         }
         if term.0 >= NUMBER_MAX {
@@ -433,7 +433,7 @@ impl Raft {
         if !self.may_serve() {
             return self.refuse(stream, ticket);
         }
-        self.origin.submit(stream, ticket, payload, self.patience.awake_ms);
+        self.origin.submit(stream, ticket, payload, self.request_clock.awake_ms);
     }
 
     /// Requests a read index that covers every write acknowledged before this call. The request is
@@ -443,7 +443,7 @@ impl Raft {
         if !self.may_serve() {
             return self.refuse(stream, ticket);
         }
-        self.own_reads.submit(stream, ticket, self.patience.awake_ms);
+        self.own_reads.submit(stream, ticket, self.request_clock.awake_ms);
     }
 
     fn refuse(&mut self, stream: Stream, ticket: Ticket) {

@@ -247,7 +247,7 @@ impl Origin {
     }
 
     /// Excludes the last `ms` from stall detection, because no queue could have made progress.
-    pub(crate) fn excuse(&mut self, ms: Millis, now: Millis) {
+    pub(crate) fn discount_pause(&mut self, ms: Millis, now: Millis) {
         for stream in &mut self.streams {
             stream.progress_ms = stream.progress_ms.saturating_add(ms).min(now);
         }

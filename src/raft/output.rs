@@ -79,7 +79,7 @@ impl Raft {
             self.advance_membership();
         }
         let commits = self.handed_out_index < self.commit_index;
-        self.hand_out_committed();
+        self.deliver_committed();
         self.ask_for_reads();
         self.conclude_rounds();
         self.own_reads.take_readable(self.commit_index, &mut self.out.reads);
@@ -87,16 +87,16 @@ impl Raft {
         if !self.defer_appends(commits) {
             self.send_appends();
             self.send_acknowledgement();
-            self.dismiss_the_removed();
+            self.notify_removed_members();
         }
         mem::swap(&mut self.out, output);
     }
 
-    fn hand_out_committed(&mut self) {
+    fn deliver_committed(&mut self) {
         if self.handed_out_index == self.commit_index {
             return;
         }
-        let (now, awake_ms) = (self.now.monotonic_ms, self.patience.awake_ms);
+        let (now, awake_ms) = (self.now.monotonic_ms, self.request_clock.awake_ms);
         let released = self.released_index();
         let mut peers = match &mut self.role {
             Role::Leader(leader) => Some(&mut leader.peers),
@@ -135,7 +135,7 @@ impl Raft {
     /// Requests one read index for all reads of this pass from the leader, which may be this
     /// member.
     fn ask_for_reads(&mut self) {
-        let Some(leader_id) = self.leader_id().filter(|_| !self.is_leader_absorbed()) else {
+        let Some(leader_id) = self.leader_id().filter(|_| !self.is_leader_stalled()) else {
             return;
         };
         let repeat_at_ms = self.now.monotonic_ms + 2 * self.config.heartbeat_interval_ms;

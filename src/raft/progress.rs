@@ -53,7 +53,7 @@ pub(crate) struct Progress {
     /// The last commit index actually sent to the peer. May be lower than `commit_sent`.
     pub(crate) commit_told: Index,
     /// New commit indexes are withheld from the peer until this index is committed.
-    pub(crate) untold_until: Index,
+    pub(crate) withheld_until: Index,
     /// An AppendRequest must be sent in this pass, even if it carries only the commit index.
     pub(crate) owed: bool,
     pub(crate) catch_up: Option<CatchUp>,
@@ -83,7 +83,7 @@ impl Progress {
             commit_sent: Index::ZERO,
             commit_owed: Index::ZERO,
             commit_told: Index::ZERO,
-            untold_until: Index::ZERO,
+            withheld_until: Index::ZERO,
             owed: false,
             catch_up: None,
             leaving: false,
@@ -150,7 +150,7 @@ impl Progress {
     ) -> Index {
         let was_heard = self.last_heard_ms.is_some_and(|heard_ms| now < heard_ms + patience_ms);
         let answers = was_heard && !self.is_cut_off;
-        let news = match answers && commit_index >= self.untold_until {
+        let news = match answers && commit_index >= self.withheld_until {
             true => commit_index,
             false => commit_index.min(before),
         };
@@ -158,7 +158,7 @@ impl Progress {
     }
 
     /// When the peer was last known to be alive, for check-quorum.
-    pub(crate) fn last_sign_ms(&self) -> Millis {
+    pub(crate) fn last_seen_ms(&self) -> Millis {
         self.alive_ms.unwrap_or(self.created_ms)
     }
 

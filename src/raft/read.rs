@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_is_given_up_whatever_it_waits_for() {
+    fn a_read_times_out_whatever_it_waits_for() {
         let mut own = OwnReads::default();
         own.submit(0, Ticket(1), 0);
         let first = own.take_request(10).unwrap();

@@ -40,7 +40,7 @@ pub enum RecoverError {
 
 /// The minimum number of election timeouts before the quorum counts as lost. It allows for two
 /// elections of up to two timeouts each.
-const PATIENCE_ELECTION_TIMEOUTS: Millis = 4;
+const QUORUM_LOSS_ELECTION_TIMEOUTS: Millis = 4;
 
 impl Raft {
     pub fn last_log_id(&self) -> LogId {
@@ -55,7 +55,7 @@ impl Raft {
     pub fn is_quorum_lost(&self) -> bool {
         let Some(since_ms) = self.leaderless_ms else { return false };
         let now = self.now.monotonic_ms;
-        now.saturating_sub(since_ms) >= self.quorum_patience_ms()
+        now.saturating_sub(since_ms) >= self.quorum_loss_timeout_ms()
             && self.configuration().member(self.id).is_some()
             && !is_quorum(self.configuration(), |id| id == self.id || self.is_heard(id))
     }
@@ -72,7 +72,7 @@ impl Raft {
     /// learner is promoted only once its log contains its own admission, so no quorum has ever
     /// depended on this process.
     pub fn is_stranded(&self) -> bool {
-        let is_given_up = |ms| ms >= self.quorum_patience_ms();
+        let is_given_up = |ms| ms >= self.quorum_loss_timeout_ms();
         self.leaderless_for_ms().is_some_and(is_given_up)
             && self.log.last_index() < Index(self.id.0)
     }
@@ -80,12 +80,12 @@ impl Raft {
     /// Whether a message from `id` arrived within the quorum-loss timeout. Precondition: there is
     /// no leader.
     pub fn is_heard(&self, id: MemberId) -> bool {
-        let earliest = self.now.monotonic_ms.saturating_sub(self.quorum_patience_ms());
+        let earliest = self.now.monotonic_ms.saturating_sub(self.quorum_loss_timeout_ms());
         self.heard_leaderless.iter().any(|(known, at_ms)| *known == id && *at_ms > earliest)
     }
 
-    pub(super) fn quorum_patience_ms(&self) -> Millis {
-        let elections = PATIENCE_ELECTION_TIMEOUTS * self.config.election_timeout_ms;
+    pub(super) fn quorum_loss_timeout_ms(&self) -> Millis {
+        let elections = QUORUM_LOSS_ELECTION_TIMEOUTS * self.config.election_timeout_ms;
         self.config.no_leader_timeout_ms.max(elections)
     }
 
@@ -150,7 +150,7 @@ impl Raft {
         // An entry known to be committed was applied without a crash, and may have been
         // acknowledged.
         self.log.empty_batches_from(fatal.max(self.commit_index.next()));
-        self.origin.give_up(0, u64::MAX, self.patience.awake_ms, &mut self.out.given_up);
+        self.origin.give_up(0, u64::MAX, self.request_clock.awake_ms, &mut self.out.given_up);
         let index = self.force_recover(last)?;
         let (stream, payload) = notice;
         let seq = self.announced(stream).next();

@@ -73,7 +73,7 @@ impl Raft {
     fn activate(&mut self, index: Index, configuration: Arc<Configuration>) {
         self.out.configuration = Some(Arc::clone(&configuration));
         self.configurations.push((index, configuration));
-        self.forget_the_ended();
+        self.prune_shutdown_notices();
         self.sync_peers();
     }
 
@@ -95,10 +95,10 @@ impl Raft {
             peer.owed = true;
         }
         self.dirty = true;
-        self.urge_transfer();
+        self.send_timeout_now();
         // Resume a membership change that was blocked by a transfer that has now failed.
         self.advance_membership();
-        self.drop_the_dead();
+        self.remove_dead_members();
     }
 
     pub(super) fn on_append_request(
@@ -161,7 +161,7 @@ impl Raft {
             }
             let is_possible = match &entry.body {
                 EntryBody::Batch { seq, .. } => seq.0 < NUMBER_MAX,
-                EntryBody::Configuration(configuration) => configuration.is_sound(),
+                EntryBody::Configuration(configuration) => configuration.is_valid(),
                 EntryBody::Noop | EntryBody::Tick => true,
             };
             if !is_possible || entry.at_ms >= NUMBER_MAX {
@@ -208,7 +208,7 @@ impl Raft {
         }
         peer.accepted(match_index);
         // Commits may have been withheld while the peer was unresponsive.
-        peer.owed |= peer.commit_told < peer.commit_sent && peer.untold_until <= released;
+        peer.owed |= peer.commit_told < peer.commit_sent && peer.withheld_until <= released;
         self.on_peer_advanced(from);
     }
 
@@ -262,7 +262,7 @@ impl Raft {
     /// Forwards this node's pending batches to the leader, or appends them if this member is the
     /// leader.
     pub(super) fn pump_origin(&mut self) {
-        let Some(leader_id) = self.leader_id().filter(|_| !self.is_leader_absorbed()) else {
+        let Some(leader_id) = self.leader_id().filter(|_| !self.is_leader_stalled()) else {
             return;
         };
         // A removed member's watermarks are discarded, so a leader that has removed itself no

@@ -131,9 +131,9 @@ impl Raft {
         match leader_id {
             Some(leader_id) => {
                 self.leaderless_ms = None;
-                self.succession = None;
+                self.failover = None;
                 self.heard_leaderless.clear();
-                self.made_way_for.clear();
+                self.yielded_to.clear();
                 self.on_leader_known(leader_id);
             }
             None => {

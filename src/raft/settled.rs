@@ -82,7 +82,7 @@ impl Raft {
         let (origin, payload) = (MemberId::NONE, payload(known));
         let index = self.append(EntryBody::Batch { origin, stream, seq, payload });
         if let Some(peer) = self.peer_mut(id) {
-            peer.untold_until = index;
+            peer.withheld_until = index;
         }
         true
     }

@@ -57,7 +57,7 @@ impl Raft {
             return false;
         }
         let numbers = [last_index.0, last_term.0, last_at_ms];
-        if numbers.iter().any(|number| *number >= NUMBER_MAX) || !configuration.is_sound() {
+        if numbers.iter().any(|number| *number >= NUMBER_MAX) || !configuration.is_valid() {
             return false;
         }
         // `last_term` had a leader, so all earlier terms are over. Also, a member's log must never

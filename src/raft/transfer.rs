@@ -49,7 +49,7 @@ impl Raft {
         let deadline_ms = self.now.monotonic_ms + self.config.election_timeout_ms;
         self.transfer = Some(Transfer { target, deadline_ms });
         self.dirty = true;
-        self.urge_transfer();
+        self.send_timeout_now();
         Ok(())
     }
 
@@ -67,7 +67,7 @@ impl Raft {
     /// Sends `TimeoutNow` as soon as the target can win, and again on each of its responses in case
     /// the message is lost. Stops near the deadline, so that the target does not act after the
     /// transfer has been aborted.
-    pub(super) fn urge_transfer(&mut self) {
+    pub(super) fn send_timeout_now(&mut self) {
         let Some(Transfer { target, deadline_ms }) = self.transfer else { return };
         if self.now.monotonic_ms + self.transfer_margin_ms() >= deadline_ms {
             return;

@@ -200,7 +200,7 @@ impl Configuration {
 
     /// Whether the configuration is valid: each list contains only described members, without
     /// duplicates, and there are at most [`MEMBERS_MAX`] members.
-    pub(super) fn is_sound(&self) -> bool {
+    pub(super) fn is_valid(&self) -> bool {
         let are_members = |ids: &[MemberId]| {
             let is_new = |at: usize| !ids[..at].contains(&ids[at]);
             ids.iter().all(|id| self.member(*id).is_some()) && (0..ids.len()).all(is_new)

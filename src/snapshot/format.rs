@@ -182,7 +182,7 @@ pub(super) struct Consensus {
 /// The record is the first of its key.
 pub(super) const FIRST: u8 = 1;
 /// More items of the key follow in the next record.
-pub(super) const GOES_ON: u8 = 2;
+pub(super) const CONTINUES: u8 = 2;
 
 /// The kind of an item of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -260,7 +260,7 @@ impl Head {
     pub fn from_word(word: u32) -> Option<Self> {
         let (_, kind) = KINDS.iter().find(|(code, _)| *code == word as u16)?;
         let flags = (word >> 24) as u8;
-        (flags & !(FIRST | GOES_ON) == 0).then_some(Self {
+        (flags & !(FIRST | CONTINUES) == 0).then_some(Self {
             kind: *kind,
             database: (word >> 16) as u8,
             flags,

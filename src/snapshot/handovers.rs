@@ -100,7 +100,7 @@ pub(super) fn restore(
             }
             ArchivedOrigin::Lock => Elements::Lock,
         };
-        let is_sound = match &elements {
+        let is_valid = match &elements {
             Elements::First(elements) | Elements::Last(elements) => {
                 !elements.is_empty() && record.scores.is_empty()
             }
@@ -110,7 +110,7 @@ pub(super) fn restore(
             }
             Elements::Lock => record.elements.is_empty() && record.scores.is_empty(),
         };
-        if !is_sound || !keyspace.has_database(record.database) {
+        if !is_valid || !keyspace.has_database(record.database) {
             return Err(SnapshotError::Value);
         }
         let taken = Taken { place: (record.database, SmallBytes::new(&record.key)), elements };

@@ -22,8 +22,8 @@ use crate::engine::waiting::Waiter;
 use crate::numbers::{Index, MemberId, Millis};
 
 use super::format::{
-    ArchivedContent, ArchivedRecords, ArchivedWaitRecord, ArchivedWatchRecord, ENGINE_SEQUENCE,
-    FIRST, GOES_ON, Head, Kind, SnapshotError, StreamItem, UNKNOWN, access,
+    ArchivedContent, ArchivedRecords, ArchivedWaitRecord, ArchivedWatchRecord, CONTINUES,
+    ENGINE_SEQUENCE, FIRST, Head, Kind, SnapshotError, StreamItem, UNKNOWN, access,
 };
 use super::handovers;
 use super::import;
@@ -230,8 +230,8 @@ pub(super) fn waiter_of(
         deadline_ms: record.deadline_ms.to_native(),
     };
     let is_known = usize::from(waiter.command.0) < command_count();
-    let is_sound = is_known && keyspace.has_database(waiter.database);
-    if is_sound { Ok(waiter) } else { Err(SnapshotError::Value) }
+    let is_valid = is_known && keyspace.has_database(waiter.database);
+    if is_valid { Ok(waiter) } else { Err(SnapshotError::Value) }
 }
 
 impl Loading {
@@ -263,7 +263,8 @@ impl Loading {
     fn read_record(&mut self, words: &mut Words<'_>) -> Result<(), SnapshotError> {
         let head = Head::from_word(words.word()?).ok_or(SnapshotError::Value)?;
         let key = words.bytes()?;
-        if !self.engine.keyspace.has_database(head.database) || head.flags & !(FIRST | GOES_ON) != 0
+        if !self.engine.keyspace.has_database(head.database)
+            || head.flags & !(FIRST | CONTINUES) != 0
         {
             return Err(SnapshotError::Value);
         }
@@ -295,7 +296,7 @@ impl Loading {
         for _ in 0..items {
             open.value.read_item(words)?;
         }
-        if head.flags & GOES_ON != 0 {
+        if head.flags & CONTINUES != 0 {
             self.open = Some(open);
             return Ok(());
         }
@@ -383,7 +384,7 @@ impl Partial {
     /// Finishes the value. Fails if the items do not fit the encoding, or if it is an empty
     /// collection of a type that cannot be empty.
     fn end(self, kind: Kind) -> Result<Value, SnapshotError> {
-        let (value, is_sound) = match self {
+        let (value, is_valid) = match self {
             // The pieces were collected in a buffer with spare capacity, which only this kind of
             // string keeps.
             Self::String(bytes) if kind == Kind::GrowingString => {
@@ -391,33 +392,33 @@ impl Partial {
             }
             Self::String(bytes) => (string_of(kind, &bytes), true),
             Self::List(list) => {
-                let is_sound = !list.is_empty();
-                (Value::List(Box::new(list)), is_sound)
+                let is_valid = !list.is_empty();
+                (Value::List(Box::new(list)), is_valid)
             }
             Self::Set(set) => {
-                let is_sound = !set.is_empty() && kind == Kind::Set(set.encoding());
-                (Value::Set(Box::new(set)), is_sound)
+                let is_valid = !set.is_empty() && kind == Kind::Set(set.encoding());
+                (Value::Set(Box::new(set)), is_valid)
             }
             Self::Hash(hash) => {
-                let is_sound = !hash.is_empty() && kind == Kind::Hash(hash.encoding());
-                (Value::Hash(hash), is_sound)
+                let is_valid = !hash.is_empty() && kind == Kind::Hash(hash.encoding());
+                (Value::Hash(hash), is_valid)
             }
             Self::ExpiringHash(hash) => {
-                let is_sound =
+                let is_valid =
                     hash.first_deadline() != 0 && kind == Kind::ExpiringHash(hash.encoding());
-                (Value::Hash(hash), is_sound)
+                (Value::Hash(hash), is_valid)
             }
             Self::SortedSet(sorted_set) => {
-                let is_sound =
+                let is_valid =
                     !sorted_set.is_empty() && kind == Kind::SortedSet(sorted_set.encoding());
-                (Value::SortedSet(Box::new(sorted_set)), is_sound)
+                (Value::SortedSet(Box::new(sorted_set)), is_valid)
             }
             Self::Stream(stream) => {
-                let (stream, is_sound) = stream.end();
-                (Value::Stream(Box::new(stream)), is_sound)
+                let (stream, is_valid) = stream.end();
+                (Value::Stream(Box::new(stream)), is_valid)
             }
         };
-        if is_sound { Ok(value) } else { Err(SnapshotError::Value) }
+        if is_valid { Ok(value) } else { Err(SnapshotError::Value) }
     }
 }
 
@@ -441,9 +442,9 @@ impl PartialStream {
                 let limits = Limits { seconds: words.number()?, names: words.number()? };
                 let counts = Counts { added: words.number()?, duplicates: words.number()? };
                 let producers = Producers::new(limits, counts).map(Box::new);
-                let is_sound = producers.is_some() && self.stream.producers.is_none();
+                let is_valid = producers.is_some() && self.stream.producers.is_none();
                 self.stream.producers = producers;
-                Ok(is_sound)
+                Ok(is_valid)
             }
             StreamItem::Sent => {
                 let id = words.id()?;
@@ -499,10 +500,10 @@ impl PartialStream {
 
     /// The stream, and whether it is valid.
     fn end(mut self) -> (Stream, bool) {
-        let is_sound = self.end_group();
+        let is_valid = self.end_group();
         let Self { mut stream, last_id, entries_added, max_deleted_id, .. } = self;
         let is_set = stream.log.set_counters(last_id, entries_added, max_deleted_id);
-        (stream, is_sound && is_set)
+        (stream, is_valid && is_set)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::engine::types::stream::{Group, Producers, Stream, StreamId};
 use crate::engine::types::string::Digits;
 use crate::engine::value::Value;
 
-use super::format::{CHUNK_BYTES, Content, FIRST, GOES_ON, Head, Kind, StreamItem, UNKNOWN};
+use super::format::{CHUNK_BYTES, CONTINUES, Content, FIRST, Head, Kind, StreamItem, UNKNOWN};
 use super::writer::Output;
 
 /// An item larger than this, including any key before it, is split across chunks. A string piece
@@ -237,7 +237,7 @@ impl Encoder<'_> {
         if let Some(open) = &self.open
             && (self.output.records.bytes() >= open.chunk_bytes_min || self.is_split(&[], strings))
         {
-            self.end_record(GOES_ON);
+            self.end_record(CONTINUES);
             self.output.cut();
             if self.output.written() >= self.goal {
                 return Break(());

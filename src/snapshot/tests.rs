@@ -224,7 +224,7 @@ fn versions_and_keys_that_are_due_survive() {
 /// After the limit for the compact encoding is lowered, a value keeps its encoding until it is
 /// modified. This must hold on both nodes, even if clients read the value on only one of them.
 #[test]
-fn forms_follow_the_log_alone() {
+fn encodings_depend_only_on_the_log() {
     let mut engine = Engine::new(1);
     engine.begin_entry(1, START_MS);
     for line in ["HSET hash f v", "HSET due f v g w", "HPEXPIRE due 10 FIELDS 1 f"] {
@@ -249,7 +249,7 @@ fn forms_follow_the_log_alone() {
 }
 
 #[test]
-fn what_sessions_watch_survives() {
+fn watched_keys_survive_a_snapshot() {
     let mut engine = Engine::new(1);
     engine.begin_entry(1, START_MS);
     let session = |member, number| SessionId { member: MemberId(member), number };
@@ -273,7 +273,7 @@ fn what_sessions_watch_survives() {
 }
 
 #[test]
-fn those_who_wait_survive() {
+fn blocked_clients_survive_a_snapshot() {
     let mut engine = Engine::new(1);
     engine.begin_entry(1, START_MS);
     for (session, protocol, line) in [
@@ -313,7 +313,7 @@ fn those_who_wait_survive() {
 }
 
 #[test]
-fn what_may_have_to_return_survives() {
+fn handovers_survive_a_snapshot() {
     let mut engine = Engine::new(1);
     engine.set_level(Level::HIGHEST);
     engine.begin_entry(1, START_MS);
@@ -462,7 +462,7 @@ fn chunks_that_are_cut_off_are_refused() {
 }
 
 #[test]
-fn what_changed_after_the_last_entry_is_damage() {
+fn a_version_beyond_the_last_entry_is_corruption() {
     let mut engine = Engine::new(1);
     engine.begin_entry(5, START_MS);
     run_line(&mut engine, 0, "SET s 1");

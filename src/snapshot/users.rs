@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn users_that_cannot_be_are_refused_and_damage_never_panics() {
+    fn invalid_users_are_rejected_and_corruption_never_panics() {
         let mut written = engine();
         run_line(&mut written, Protocol::Resp2, "ACL SETUSER abcdefgh on ~k* +@all -@admin (+get)");
         let chunks = write(&mut written, Index(1));

@@ -70,14 +70,14 @@ pub struct Keys {
     /// When the node's certificate expires, in Unix seconds.
     pub expires_at: Option<u64>,
     clients: Option<Arc<ServerConfig>>,
-    nodes: Option<Proof>,
+    nodes: Option<PeerAuth>,
     /// For connecting to other servers as an ordinary client.
     outward: Option<Dialler>,
     digest: Vec<u8>,
 }
 
 /// The client and server configurations for peer authentication.
-struct Proof {
+struct PeerAuth {
     verifier: Arc<Verifier>,
     accepting: Arc<ServerConfig>,
     dialling: Dialler,
@@ -278,13 +278,13 @@ impl Choice {
     }
 
     /// Peers always use TLS 1.3, so that changing `tls-protocols` cannot partition a cluster.
-    fn proof(&self, identity: Arc<CertifiedKey>, verifier: Verifier) -> Result<Proof, TlsError> {
+    fn proof(&self, identity: Arc<CertifiedKey>, verifier: Verifier) -> Result<PeerAuth, TlsError> {
         let choice = Self { provider: self.provider.clone(), versions: vec![&TLS13] };
         let verifier = Arc::new(verifier);
         let mut accepting = choice.server(identity.clone(), Some(verifier.clone()))?;
         accepting.alpn_protocols = vec![NODE_PROTOCOL.to_vec()];
         let dialling = choice.dialler(verifier.clone(), Some(identity))?.of_node();
-        Ok(Proof { verifier, accepting: Arc::new(accepting), dialling })
+        Ok(PeerAuth { verifier, accepting: Arc::new(accepting), dialling })
     }
 }
 
@@ -308,9 +308,9 @@ fn suites(
 
 /// The current keys, shared by all of a node's threads. Clones refer to the same keys.
 #[derive(Clone, Default)]
-pub struct Locks(Arc<Mutex<Arc<Keys>>>);
+pub struct SharedKeys(Arc<Mutex<Arc<Keys>>>);
 
-impl Locks {
+impl SharedKeys {
     pub fn keys(&self) -> Arc<Keys> {
         self.lock().clone()
     }
@@ -337,17 +337,17 @@ impl Locks {
     }
 }
 
-impl fmt::Debug for Locks {
+impl fmt::Debug for SharedKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Locks")
     }
 }
 
 /// A process has only one instance, so it is ignored when comparing the values that contain it.
-impl PartialEq for Locks {
+impl PartialEq for SharedKeys {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Locks {}
+impl Eq for SharedKeys {}

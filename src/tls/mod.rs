@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Options --load--> Keys --+--> Gate      what a port accepts --+--> Session: records in and out
-//!   settings, files        +--> Dialler   how to call others  --+
+//!   settings, files        +--> Dialler   how to dial others  --+
 //! ```
 //!
 //! A node that connects to another requests the ALPN protocol [`NODE_PROTOCOL`] in its ClientHello.
@@ -14,6 +14,7 @@
 //! This module knows nothing about roles or rings. Only [`Stream`] touches a socket.
 
 pub mod authority;
+mod compat;
 mod dial;
 mod files;
 mod keys;
@@ -27,9 +28,10 @@ mod x509;
 use std::io;
 use std::path::PathBuf;
 
+pub use compat::Locks;
 pub use dial::{ClientOptions, Dialler, Stream};
 pub use files::Identity;
-pub use keys::{ClientAuth, Keys, Locks, Options, Port};
+pub use keys::{ClientAuth, Keys, Options, Port, SharedKeys};
 pub use session::{Gate, Refusal, Session, is_hello};
 pub use x509::{UserField, names};
 

@@ -105,7 +105,7 @@ fn assert_refused<T>(result: Result<T, impl ToString>, words: &str) {
 }
 
 #[test]
-fn only_a_valid_certificate_of_the_authority_lets_in() {
+fn only_a_valid_certificate_from_the_ca_is_accepted() {
     let (ours, other) = (Authority::new(), Authority::new());
     for protocols in ["TLSv1.2", "TLSv1.3"] {
         let keys = load(Options { protocols: protocols.to_owned(), ..ours.node() });
@@ -164,7 +164,7 @@ fn a_node_needs_a_certificate_for_servers_with_the_name_of_the_cluster() {
 
 #[test]
 fn a_reload_revokes_and_a_broken_one_changes_nothing() {
-    let (ours, locks) = (Authority::new(), Locks::default());
+    let (ours, locks) = (Authority::new(), SharedKeys::default());
     locks.replace(load(ours.node()));
     let file = locks.keys().options.authority_file.clone().unwrap();
     let caller = client(Some(ours.issue(|it| it.serial_number = Some(7.into()))));
@@ -257,7 +257,7 @@ fn files_are_read_as_people_save_them() {
 }
 
 #[test]
-fn wrong_settings_are_refused_in_words() {
+fn invalid_settings_get_a_clear_error() {
     let ours = Authority::new();
     let mixed = Identity { key: ours.issue(|_| ()).key, ..ours.issue(|_| ()) };
     let expired = ours.issue(|it| it.not_after = date_time_ymd(2001, 1, 1));

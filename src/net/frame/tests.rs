@@ -114,8 +114,8 @@ fn every_message_survives_the_wire_in_pieces_of_any_size() {
     for body in snapshot_bodies() {
         bytes.extend(flatten(&encode_snapshot(11, snapshot_message(body))));
     }
-    let pulse = Pulse { reaches: vec![1, 7], filling: vec![0; 900] };
-    bytes.extend(flatten(&encode_pulse(pulse.clone())));
+    let ping = Ping { reaches: vec![1, 7], filling: vec![0; 900] };
+    bytes.extend(flatten(&encode_ping(ping.clone())));
     let finding = Finding { number: 3, digest: 4 };
     bytes.extend(flatten(&encode_finding(finding)));
     for piece in [1, 7, 31, 32, 33, 1000, bytes.len()] {
@@ -126,7 +126,7 @@ fn every_message_survives_the_wire_in_pieces_of_any_size() {
             .into_iter()
             .map(|body| Frame::Snapshot { cluster: 11, message: snapshot_message(body) });
         let expected =
-            expected.chain(snapshots).chain([Frame::Pulse(pulse.clone()), Frame::Finding(finding)]);
+            expected.chain(snapshots).chain([Frame::Pulse(ping.clone()), Frame::Finding(finding)]);
         assert_eq!(frames, expected.collect::<Vec<_>>());
     }
 }
@@ -181,7 +181,7 @@ fn a_damaged_payload_is_refused() {
 }
 
 #[test]
-fn another_version_is_told_before_anything_of_the_frame_is_looked_at() {
+fn the_version_is_checked_before_the_rest_of_the_frame() {
     let mut bytes = flatten(&encode_message(11, message(Body::TimeoutNow)));
     bytes[24] = 9;
     // Another version may use any layout after the prefix.
@@ -191,7 +191,7 @@ fn another_version_is_told_before_anything_of_the_frame_is_looked_at() {
 }
 
 #[test]
-fn what_is_not_known_in_a_prefix_is_refused() {
+fn unknown_prefix_fields_are_rejected() {
     let refused = |at: usize| {
         let mut frame = AlignedVec::new();
         frame.extend_from_slice(&flatten(&encode_message(11, message(Body::TimeoutNow))));
@@ -203,7 +203,7 @@ fn what_is_not_known_in_a_prefix_is_refused() {
 }
 
 #[test]
-fn before_the_hello_no_frame_is_longer_than_one() {
+fn the_first_frame_is_limited_to_the_size_of_a_hello() {
     let mut payload = AlignedVec::new();
     payload.resize(HELLO_BYTES_MAX, 0);
     let body = SnapshotBody::Chunk { sequence: 0, payload: Payload::new(payload) };

@@ -35,14 +35,14 @@ use crate::raft::message::{Body, Message};
 use crate::raft::types::{EntryBody, Payload};
 
 /// Pre-replication stops waiting for a peer that accepts no piece for this long.
-pub(super) const HANDING_PATIENCE_MS: Millis = 2000;
+pub(super) const PRE_REPLICATION_TIMEOUT_MS: Millis = 2000;
 
 /// Interval between scans for attachments that are no longer needed.
-const LOOK_MS: Millis = 1000;
+const SCAN_INTERVAL_MS: Millis = 1000;
 
 /// The attachments known to this node.
 #[derive(Default)]
-pub(super) struct Stage {
+pub(super) struct AttachmentStore {
     known: HashMap<AttachmentId, Known>,
     /// The attachments that may still be retained, oldest first. `known` is too large to scan,
     /// since it has an entry for every large value.
@@ -50,7 +50,7 @@ pub(super) struct Stage {
     arriving: Vec<Arriving>,
     handed_out: Vec<HandedOut>,
     /// When to scan next for attachments that are no longer needed.
-    next_look_ms: Millis,
+    next_scan_ms: Millis,
 }
 
 struct Known {
@@ -84,7 +84,7 @@ struct HandedOut {
 
 /// Which attachments a peer has, and which are being sent to it.
 #[derive(Default)]
-pub(super) struct Handing {
+pub(super) struct PeerAttachments {
     /// True if the peer has acknowledged the attachment, false if it is still in flight on the open
     /// link.
     has: HashMap<AttachmentId, bool>,
@@ -97,7 +97,7 @@ pub(super) struct Handing {
     sent_piece_ms: Millis,
 }
 
-impl Handing {
+impl PeerAttachments {
     /// Handles a closed link: everything in flight is lost.
     pub(super) fn interrupt(&mut self) {
         self.queue.clear();
@@ -120,7 +120,7 @@ impl Handing {
     }
 }
 
-impl Stage {
+impl AttachmentStore {
     pub(super) fn find(&self, id: AttachmentId) -> Option<Arc<AlignedVec>> {
         let known = self.known.get(&id)?;
         known.is_named.set(true);
@@ -189,14 +189,14 @@ impl Peer {
     }
 
     /// Queues the entire remainder of an attachment on the connection.
-    fn hand_whole(&mut self, ring: &mut Ring, connection: Connection, attachment: &Attachment) {
-        let queue = &mut self.handing.queue;
+    fn send_remainder(&mut self, ring: &mut Ring, connection: Connection, attachment: &Attachment) {
+        let queue = &mut self.attachments.queue;
         let position = queue.iter().position(|(it, _)| it.id == attachment.id);
         let mut sent = position.and_then(|it| queue.remove(it)).map_or(0, |(_, sent)| sent);
         while sent < attachment.buffer.len() {
             sent = send_piece(ring, connection, attachment, sent);
         }
-        self.handing.has.insert(attachment.id, false);
+        self.attachments.has.insert(attachment.id, false);
     }
 }
 
@@ -221,12 +221,12 @@ impl Links {
     ) {
         let (me, since_ms) = (self.identity.member, self.now_ms);
         // The client holds them until its command is in the log.
-        attachments.iter().for_each(|it| self.stage.note(it, me, since_ms));
+        attachments.iter().for_each(|it| self.store.note(it, me, since_ms));
         for peer in self.peers.iter_mut().filter(|peer| peer.takes_attachments().is_some()) {
-            if peer.handing.queue.is_empty() {
-                peer.handing.moved_awake_ms = self.awake_ms;
+            if peer.attachments.queue.is_empty() {
+                peer.attachments.moved_awake_ms = self.awake_ms;
             }
-            let Handing { has, queue, .. } = &mut peer.handing;
+            let PeerAttachments { has, queue, .. } = &mut peer.attachments;
             let queued: usize = queue.iter().map(|(it, sent)| it.buffer.len() - sent).sum();
             // A slow peer receives them later, with the message that references them.
             if queued >= ATTACHMENTS_KEPT_BYTES {
@@ -241,16 +241,16 @@ impl Links {
             }
         }
         let ids = attachments.iter().map(|attachment| attachment.id).collect();
-        self.stage.handed_out.push(HandedOut { client, ids, since_ms, majority_ms: None });
+        self.store.handed_out.push(HandedOut { client, ids, since_ms, majority_ms: None });
         self.hand_on(ring);
-        self.settle_handed_out(ring);
+        self.complete_pre_replications(ring);
     }
 
     /// Sends more pieces on the links that have room. Call this on every pass.
     pub fn hand_on(&mut self, ring: &mut Ring) {
-        for peer in self.peers.iter_mut().filter(|peer| !peer.handing.queue.is_empty()) {
+        for peer in self.peers.iter_mut().filter(|peer| !peer.attachments.queue.is_empty()) {
             let Some(connection) = peer.takes_attachments() else { continue };
-            let Handing { has, queue, moved_awake_ms, .. } = &mut peer.handing;
+            let PeerAttachments { has, queue, moved_awake_ms, .. } = &mut peer.attachments;
             while ring.queued_bytes(connection) < ATTACHMENT_QUEUE_BYTES
                 && let Some((attachment, sent)) = queue.front_mut()
             {
@@ -265,14 +265,14 @@ impl Links {
     }
 
     /// Notifies the clients whose attachments have been pre-replicated.
-    fn settle_handed_out(&mut self, ring: &mut Ring) {
+    fn complete_pre_replications(&mut self, ring: &mut Ring) {
         let now_ms = self.now_ms;
-        let mut handed_out = std::mem::take(&mut self.stage.handed_out);
+        let mut handed_out = std::mem::take(&mut self.store.handed_out);
         handed_out.retain_mut(|it| {
             let awaits = |peer: &&Peer| {
                 peer.takes_attachments().is_some()
-                    && self.awake_ms < peer.handing.moved_awake_ms + HANDING_PATIENCE_MS
-                    && it.ids.iter().any(|id| peer.handing.is_due(*id))
+                    && self.awake_ms < peer.attachments.moved_awake_ms + PRE_REPLICATION_TIMEOUT_MS
+                    && it.ids.iter().any(|id| peer.attachments.is_due(*id))
             };
             let awaited = self.peers.iter().filter(awaits).count();
             // This node counts toward the majority. Members that are down do not.
@@ -285,23 +285,23 @@ impl Links {
             if awaited > 0 && !is_late {
                 return true;
             }
-            self.tell_holders(ring, &it.ids);
+            self.broadcast_holders(ring, &it.ids);
             let (stream, connection) = it.client;
             self.events.push(LinkEvent::HandedOut { stream, connection });
             false
         });
-        handed_out.append(&mut self.stage.handed_out);
-        self.stage.handed_out = handed_out;
+        handed_out.append(&mut self.store.handed_out);
+        self.store.handed_out = handed_out;
     }
 
     /// The peers that have acknowledged all of these attachments.
     fn holders(&self, ids: &[AttachmentId]) -> impl Iterator<Item = &Peer> {
-        let has = |peer: &&Peer| ids.iter().all(|id| peer.handing.has.get(id) == Some(&true));
+        let has = |peer: &&Peer| ids.iter().all(|id| peer.attachments.has.get(id) == Some(&true));
         self.peers.iter().filter(has)
     }
 
     /// Broadcasts which members have these attachments, so that they are not sent twice.
-    fn tell_holders(&self, ring: &mut Ring, ids: &[AttachmentId]) {
+    fn broadcast_holders(&self, ring: &mut Ring, ids: &[AttachmentId]) {
         let holders = self.holders(ids).map(|peer| peer.id.0);
         let by: Vec<u64> = holders.chain([self.identity.member.0]).collect();
         for connection in self.peers.iter().filter_map(Peer::takes_attachments) {
@@ -333,10 +333,10 @@ impl Links {
         let is_it = |peer: &&mut Peer| peer.consensus.open() == Some(to);
         let Some(peer) = self.peers.iter_mut().find(is_it) else { return };
         for attachment in attached {
-            if !peer.handing.has.contains_key(&attachment.id) {
+            if !peer.attachments.has.contains_key(&attachment.id) {
                 // The peer may later reference it in a message to this node.
-                self.stage.note(attachment, self.identity.member, self.now_ms);
-                peer.hand_whole(ring, to, attachment);
+                self.store.note(attachment, self.identity.member, self.now_ms);
+                peer.send_remainder(ring, to, attachment);
             }
         }
     }
@@ -357,17 +357,17 @@ impl Links {
                 self.on_piece(ring, position, (id, len, at), bytes.as_slice());
             }
             AttachmentMessage::Held { ids, by } => {
-                self.peers[position].handing.moved_awake_ms = self.awake_ms;
+                self.peers[position].attachments.moved_awake_ms = self.awake_ms;
                 for peer in self.peers.iter_mut().filter(|peer| by.contains(&peer.id.0)) {
-                    peer.handing.has.extend(ids.iter().map(|id| (*id, true)));
+                    peer.attachments.has.extend(ids.iter().map(|id| (*id, true)));
                 }
-                self.settle_handed_out(ring);
+                self.complete_pre_replications(ring);
             }
             AttachmentMessage::Lacking { ids } => {
-                let handing = &mut self.peers[position].handing;
-                handing.has.retain(|id, _| !ids.contains(id));
-                handing.queue.retain(|(attachment, _)| !ids.contains(&attachment.id));
-                self.settle_handed_out(ring);
+                let attachments = &mut self.peers[position].attachments;
+                attachments.has.retain(|id, _| !ids.contains(id));
+                attachments.queue.retain(|(attachment, _)| !ids.contains(&attachment.id));
+                self.complete_pre_replications(ring);
             }
         }
         Ok(())
@@ -382,34 +382,34 @@ impl Links {
     ) {
         let (now_ms, peer) = (self.now_ms, &self.peers[position]);
         let (from, over) = (peer.id, peer.consensus.open());
-        self.peers[position].handing.sent_piece_ms = now_ms;
-        let stage = &mut self.stage;
+        self.peers[position].attachments.sent_piece_ms = now_ms;
+        let store = &mut self.store;
         if at == 0 {
-            stage.arriving.retain(|it| (it.id, it.from) != (id, from));
-            stage.make_room(len);
+            store.arriving.retain(|it| (it.id, it.from) != (id, from));
+            store.make_room(len);
             // The kernel allocates the buffer's pages only as they are written.
             let buffer = AlignedVec::with_capacity(len);
-            stage.arriving.push(Arriving { id, from, over, buffer, len });
+            store.arriving.push(Arriving { id, from, over, buffer, len });
         }
-        let found = stage.arriving.iter().position(|it| (it.id, it.from) == (id, from));
+        let found = store.arriving.iter().position(|it| (it.id, it.from) == (id, from));
         let Some(found) = found else { return };
-        let arriving = &mut stage.arriving[found];
+        let arriving = &mut store.arriving[found];
         if arriving.buffer.len() != at || arriving.len != len {
-            stage.arriving.remove(found);
-            return self.tell_lacking(ring, position, vec![id]);
+            store.arriving.remove(found);
+            return self.report_missing(ring, position, vec![id]);
         }
         arriving.buffer.extend_from_slice(bytes);
         if arriving.buffer.len() == len {
-            let whole = stage.arriving.remove(found);
-            stage.keep(id, Arc::new(whole.buffer), from, now_ms);
-            self.peers[position].handing.has.insert(id, true);
+            let whole = store.arriving.remove(found);
+            store.keep(id, Arc::new(whole.buffer), from, now_ms);
+            self.peers[position].attachments.has.insert(id, true);
             let by = vec![self.identity.member.0];
             self.answer_attachment(ring, position, AttachmentMessage::Held { ids: vec![id], by });
         }
     }
 
     /// Notifies a peer that its message referenced attachments that this node does not have.
-    pub(super) fn tell_lacking(&self, ring: &mut Ring, to: usize, ids: Vec<AttachmentId>) {
+    pub(super) fn report_missing(&self, ring: &mut Ring, to: usize, ids: Vec<AttachmentId>) {
         self.answer_attachment(ring, to, AttachmentMessage::Lacking { ids });
     }
 
@@ -420,31 +420,31 @@ impl Links {
     }
 
     /// Drops attachments that are no longer needed. Call this on every tick.
-    pub(super) fn tend_attachments(&mut self, ring: &mut Ring) {
-        if !self.stage.handed_out.is_empty() {
-            self.settle_handed_out(ring);
+    pub(super) fn expire_attachments(&mut self, ring: &mut Ring) {
+        if !self.store.handed_out.is_empty() {
+            self.complete_pre_replications(ring);
         }
-        let Self { stage, peers, now_ms, .. } = self;
-        if *now_ms < stage.next_look_ms {
+        let Self { store, peers, now_ms, .. } = self;
+        if *now_ms < store.next_scan_ms {
             return;
         }
-        stage.next_look_ms = *now_ms + LOOK_MS;
+        store.next_scan_ms = *now_ms + SCAN_INTERVAL_MS;
         let peer_of = |id: MemberId| peers.iter().find(|peer| peer.id == id);
         let goes_on = |it: &mut Arriving| {
             peer_of(it.from).is_some_and(|peer| peer.consensus.open() == it.over)
         };
-        stage.arriving.retain_mut(goes_on);
-        let former = stage.known.len();
-        stage.known.retain(|_, known| {
-            let sent_ms = peer_of(known.from).map_or(0, |peer| peer.handing.sent_piece_ms);
+        store.arriving.retain_mut(goes_on);
+        let former = store.known.len();
+        store.known.retain(|_, known| {
+            let sent_ms = peer_of(known.from).map_or(0, |peer| peer.attachments.sent_piece_ms);
             if known.since_ms.max(sent_ms) + ATTACHMENT_KEPT_MS < *now_ms {
                 known.kept = None;
             }
             known.buffer.strong_count() > 0
         });
-        if stage.known.len() < former {
+        if store.known.len() < former {
             for peer in peers {
-                peer.handing.has.retain(|id, _| stage.known.contains_key(id));
+                peer.attachments.has.retain(|id, _| store.known.contains_key(id));
             }
         }
     }

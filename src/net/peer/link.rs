@@ -24,7 +24,7 @@ pub(super) struct Link {
     /// The last attempt showed that large packets are dropped.
     pub(super) asks_for_small_packets: bool,
     /// The last attempt failed in the TLS handshake.
-    pub(super) has_failed_proof: bool,
+    pub(super) has_failed_tls: bool,
     /// The earliest time to dial again.
     dial_at_ms: Millis,
     /// The number of consecutive refusals by either side.
@@ -32,7 +32,7 @@ pub(super) struct Link {
     /// Snapshot links only: there is something to send.
     pub(super) is_wanted: bool,
     /// The TCP user timeout is extended, because the peer is busy and may not be reading.
-    pub(super) is_borne_with: bool,
+    pub(super) has_extended_timeout: bool,
 }
 
 enum State {
@@ -45,10 +45,10 @@ enum State {
         reader: FrameReader,
     },
     /// Hellos have been exchanged, and the MTU check is in progress.
-    Tried {
+    CheckingMtu {
         connection: Connection,
         reader: FrameReader,
-        awaits: Trial,
+        awaits: MtuCheck,
     },
     Open {
         connection: Connection,
@@ -58,7 +58,7 @@ enum State {
 
 /// The ping that the MTU check is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trial {
+pub(super) enum MtuCheck {
     /// The acceptor is waiting for a large ping.
     Question,
     /// The dialer is waiting for a large ping in reply.
@@ -78,11 +78,11 @@ impl Link {
             carried_ms: now_ms,
             heard_awake_ms: 0,
             asks_for_small_packets: false,
-            has_failed_proof: false,
+            has_failed_tls: false,
             dial_at_ms: 0,
             refusals: 0,
             is_wanted: false,
-            is_borne_with: false,
+            has_extended_timeout: false,
         }
     }
 
@@ -91,7 +91,7 @@ impl Link {
             State::Idle => None,
             State::Dialling(connection)
             | State::Greeted { connection, .. }
-            | State::Tried { connection, .. }
+            | State::CheckingMtu { connection, .. }
             | State::Open { connection, .. } => Some(*connection),
         }
     }
@@ -109,33 +109,33 @@ impl Link {
     }
 
     /// Whether this side has dialed and the link is not open yet.
-    pub(super) fn is_on_its_way(&self) -> bool {
+    pub(super) fn is_dialling_out(&self) -> bool {
         match self.state {
             State::Dialling(_) | State::Greeted { .. } => true,
-            State::Tried { awaits, .. } => awaits == Trial::Answer,
+            State::CheckingMtu { awaits, .. } => awaits == MtuCheck::Answer,
             State::Idle | State::Open { .. } => false,
         }
     }
 
-    pub(super) fn is_tried(&self) -> bool {
-        matches!(self.state, State::Tried { .. })
+    pub(super) fn is_checking_mtu(&self) -> bool {
+        matches!(self.state, State::CheckingMtu { .. })
     }
 
     /// Whether opening the link has timed out. The dialer times out first, because it can retry
     /// with different options.
     pub(super) fn is_overdue(&self, now_ms: Millis) -> bool {
-        let patience_ms = match self.is_on_its_way() {
+        let timeout_ms = match self.is_dialling_out() {
             true => HANDSHAKE_MS_MAX,
             false => 2 * HANDSHAKE_MS_MAX,
         };
-        (self.is_on_its_way() || self.is_tried()) && self.age_ms(now_ms) > patience_ms
+        (self.is_dialling_out() || self.is_checking_mtu()) && self.age_ms(now_ms) > timeout_ms
     }
 
     /// RedisRaft's names for the states of a link.
     pub(super) fn name(&self) -> &'static str {
         match self.state {
             State::Idle => "disconnected",
-            State::Dialling(_) | State::Greeted { .. } | State::Tried { .. } => "connecting",
+            State::Dialling(_) | State::Greeted { .. } | State::CheckingMtu { .. } => "connecting",
             State::Open { .. } => "connected",
         }
     }
@@ -176,16 +176,24 @@ impl Link {
         self.enter(State::Greeted { connection, reader }, now_ms);
     }
 
-    pub(super) fn begin_trial(&mut self, connection: Connection, awaits: Trial, now_ms: Millis) {
-        self.enter(State::Tried { connection, reader: FrameReader::for_frames(), awaits }, now_ms);
+    pub(super) fn begin_mtu_check(
+        &mut self,
+        connection: Connection,
+        awaits: MtuCheck,
+        now_ms: Millis,
+    ) {
+        self.enter(
+            State::CheckingMtu { connection, reader: FrameReader::for_frames(), awaits },
+            now_ms,
+        );
     }
 
     /// Handles a ping. If an MTU check is in progress, returns the step that the ping completes.
-    pub(super) fn advance_trial(&mut self) -> Option<Trial> {
-        let State::Tried { awaits, .. } = &mut self.state else { return None };
+    pub(super) fn advance_mtu_check(&mut self) -> Option<MtuCheck> {
+        let State::CheckingMtu { awaits, .. } = &mut self.state else { return None };
         let came = *awaits;
-        if came == Trial::Question {
-            *awaits = Trial::Receipt;
+        if came == MtuCheck::Question {
+            *awaits = MtuCheck::Receipt;
         }
         Some(came)
     }
@@ -195,7 +203,7 @@ impl Link {
         self.is_wanted = false;
         // Keep the reader, which may have buffered more frames.
         let reader = match std::mem::replace(&mut self.state, State::Idle) {
-            State::Tried { reader, .. } => reader,
+            State::CheckingMtu { reader, .. } => reader,
             _ => FrameReader::for_frames(),
         };
         self.enter(State::Open { connection, reader }, now_ms);
@@ -222,7 +230,7 @@ impl Link {
     /// Aborts an attempt that has timed out. After a failed MTU check, the next attempt switches
     /// between normal and small packets.
     pub(super) fn overdue(&mut self, now_ms: Millis, reconnect_ms: Millis) {
-        if matches!(self.state, State::Tried { .. }) {
+        if matches!(self.state, State::CheckingMtu { .. }) {
             self.asks_for_small_packets = !self.asks_for_small_packets;
         }
         self.ended(now_ms, reconnect_ms);
@@ -247,7 +255,7 @@ impl Link {
     pub(super) fn read(&mut self, bytes: &mut &[u8]) -> Result<Option<AlignedVec>, FrameError> {
         match &mut self.state {
             State::Greeted { reader, .. }
-            | State::Tried { reader, .. }
+            | State::CheckingMtu { reader, .. }
             | State::Open { reader, .. } => reader.read(bytes),
             State::Idle | State::Dialling(_) => {
                 *bytes = &[];

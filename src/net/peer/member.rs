@@ -1,7 +1,7 @@
 //! Per-peer state: the links to one other member, and what is known about it.
 
 use super::LinkEvent;
-use super::attachments::Handing;
+use super::attachments::PeerAttachments;
 use super::link::Link;
 use super::resolve::Route;
 use crate::level::Feature;
@@ -25,7 +25,7 @@ pub(super) struct Peer {
     pub(super) is_missed: bool,
     pub(super) consensus: Link,
     pub(super) snapshot: Link,
-    pub(super) stand_in: Link,
+    pub(super) keepalive: Link,
     pub(super) connections: u64,
     pub(super) errors: u64,
     pub(super) connected_at_ms: Option<Millis>,
@@ -33,8 +33,8 @@ pub(super) struct Peer {
     pub(super) reaches: Vec<MemberId>,
     /// The member that was relaying for this peer at the last check, and whether that has been
     /// logged.
-    pub(super) detour: Option<(MemberId, bool)>,
-    pub(super) handing: Handing,
+    pub(super) relay: Option<(MemberId, bool)>,
+    pub(super) attachments: PeerAttachments,
 }
 
 /// A peer's identity according to the log. Its hello must match this.
@@ -59,13 +59,13 @@ impl Peer {
             is_missed: false,
             consensus: Link::new(Purpose::Consensus, address, now_ms),
             snapshot: Link::new(Purpose::Snapshot, address, now_ms),
-            stand_in: Link::new(Purpose::StandIn, address, now_ms),
+            keepalive: Link::new(Purpose::StandIn, address, now_ms),
             connections: 0,
             errors: 0,
             connected_at_ms: None,
             reaches: Vec::new(),
-            detour: None,
-            handing: Handing::default(),
+            relay: None,
+            attachments: PeerAttachments::default(),
         }
     }
 
@@ -100,7 +100,7 @@ impl Peer {
     }
 
     /// Whether this peer is known only from its inbound connection.
-    pub(super) fn is_stranger(&self) -> bool {
+    pub(super) fn is_unlisted(&self) -> bool {
         self.known.is_none() && self.consensus.route.address().is_empty()
     }
 
@@ -109,28 +109,28 @@ impl Peer {
     }
 
     /// The open Raft link, if it supports relaying.
-    pub(super) fn passes_on(&self) -> Option<Connection> {
+    pub(super) fn relay_connection(&self) -> Option<Connection> {
         self.consensus.open().filter(|_| self.consensus.level.has(Feature::Detours))
     }
 
     /// The open Raft link, if both sides have [`Feature::Checks`].
-    pub(super) fn compares(&self) -> Option<Connection> {
+    pub(super) fn check_connection(&self) -> Option<Connection> {
         self.consensus.open().filter(|_| self.consensus.level.has(Feature::Checks))
     }
 
     pub(super) fn links(&self) -> [&Link; 3] {
-        [&self.consensus, &self.snapshot, &self.stand_in]
+        [&self.consensus, &self.snapshot, &self.keepalive]
     }
 
     pub(super) fn links_mut(&mut self) -> [&mut Link; 3] {
-        [&mut self.consensus, &mut self.snapshot, &mut self.stand_in]
+        [&mut self.consensus, &mut self.snapshot, &mut self.keepalive]
     }
 
     pub(super) fn link(&self, purpose: Purpose) -> &Link {
         match purpose {
             Purpose::Consensus => &self.consensus,
             Purpose::Snapshot => &self.snapshot,
-            Purpose::StandIn => &self.stand_in,
+            Purpose::StandIn => &self.keepalive,
         }
     }
 
@@ -138,7 +138,7 @@ impl Peer {
         match purpose {
             Purpose::Consensus => &mut self.consensus,
             Purpose::Snapshot => &mut self.snapshot,
-            Purpose::StandIn => &mut self.stand_in,
+            Purpose::StandIn => &mut self.keepalive,
         }
     }
 
@@ -148,7 +148,7 @@ impl Peer {
             Purpose::Consensus => {
                 self.connected_at_ms = None;
                 self.reaches.clear();
-                self.handing.interrupt();
+                self.attachments.interrupt();
                 self.snapshot.is_wanted = false;
                 Some(LinkEvent::Down(self.id))
             }

@@ -44,8 +44,8 @@ impl Links {
             errors: peer.errors,
             connected_at_ms: peer.connected_at_ms,
             level: peer.consensus.open().map(|_| peer.consensus.level),
-            via: self.detour_to(peer.id).map(|(relay, _)| relay),
-            is_silent: peer.passes_on().is_some()
+            via: self.relay_for(peer.id).map(|(relay, _)| relay),
+            is_silent: peer.relay_connection().is_some()
                 && peer.consensus.silence_ms(self.awake_ms) > self.silence_ms_max,
         };
         self.peers.iter().map(report)

@@ -13,16 +13,16 @@ use crate::raft::message::Body;
 use crate::raft::types::{Member, Payload};
 
 mod attachments;
-mod detour;
 mod handshake;
+mod keepalive;
 mod names;
+mod relay;
 mod snapshot;
-mod stand_in;
 
 const CLUSTER: ClusterId = 77;
 
 /// Long enough for any machine. A test that waits this long has failed.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn identity(member: u64) -> Identity {
     Identity {
@@ -128,7 +128,7 @@ impl Pair {
             if done(self) {
                 return;
             }
-            assert!(start.elapsed() < PATIENCE, "{:?}", self.events);
+            assert!(start.elapsed() < TIMEOUT, "{:?}", self.events);
         }
     }
 
@@ -213,7 +213,7 @@ fn is_closed(mut stream: &TcpStream, received: &mut Vec<u8>) -> bool {
 }
 
 #[test]
-fn the_newer_member_dials_and_both_can_speak() {
+fn the_newer_member_dials_and_both_can_send() {
     let mut pair = Pair::up();
     pair.acceptor.send(&mut pair.ring, message(1, 9));
     pair.dialler.send(&mut pair.ring, message(9, 1));
@@ -235,7 +235,7 @@ fn links_work_over_ipv6() {
 }
 
 #[test]
-fn the_older_member_dials_when_nobody_has_called_for_long() {
+fn the_older_member_dials_if_no_connection_arrives() {
     // Here the acceptor is member 9, which would normally dial.
     let mut pair = Pair::new(identity(9), identity(1), &[1, 9]);
     let start_ms = pair.now_ms();
@@ -266,7 +266,7 @@ fn a_node_that_catches_up_keeps_the_link_to_a_leader_that_its_log_does_not_name_
 }
 
 #[test]
-fn who_leaves_is_still_told_that_it_does_and_is_no_peer_after() {
+fn a_removed_member_is_notified_and_then_dropped() {
     let mut pair = Pair::up();
     let without = configuration(&[(1, pair.address)]);
     pair.acceptor.set_members(&without);
@@ -293,7 +293,7 @@ fn a_member_that_stays_after_all_keeps_its_link() {
 }
 
 #[test]
-fn who_has_ended_is_called_until_another_has_its_address() {
+fn an_exited_member_is_dialed_until_its_address_is_reused() {
     let voters = |members: &[u64], address| Configuration {
         voters: members.iter().copied().map(MemberId).collect(),
         ..configuration(&members.iter().map(|id| (*id, address)).collect::<Vec<_>>())
@@ -339,14 +339,14 @@ fn an_address_that_leads_back_to_this_node_is_not_dialled() {
         let mut links = Links::new(identity, 20);
         links.set_members(&configuration(&[(1, address), (9, address)]));
         links.tick(ring, 10 * OLDER_DIALS_MS);
-        links.peers[0].consensus.is_on_its_way()
+        links.peers[0].consensus.is_dialling_out()
     };
     assert!(!dials(own, &mut ring), "its former life had this address");
     assert!(dials(identity(9), &mut ring));
 }
 
 #[test]
-fn refusals_double_the_pause_up_to_a_bound_and_a_link_that_was_open_starts_anew() {
+fn refusals_back_off_exponentially_until_the_link_opens() {
     let mut link = Link::new(Purpose::Consensus, "127.0.0.1:1", 0);
     let mut ring = Ring::new(8).unwrap();
     let connection = ring.connect("127.0.0.1:1".parse().unwrap());

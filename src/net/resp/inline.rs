@@ -1,11 +1,11 @@
 //! Splits an inline command into arguments as Redis does: on spaces, honoring single and double
 //! quotes and, inside double quotes, the escapes `\n \r \t \b \a \xHH`.
 
-use super::parse::{ProtocolError, Words};
+use super::parse::{Arguments, ProtocolError};
 
-pub(super) fn split(line: &[u8], words: &mut Words) -> Result<(), ProtocolError> {
+pub(super) fn split(line: &[u8], arguments: &mut Arguments) -> Result<(), ProtocolError> {
     if line.iter().any(|byte| matches!(byte, b'"' | b'\'')) {
-        return split_quoted(line, words);
+        return split_quoted(line, arguments);
     }
     let mut at = 0;
     while at < line.len() {
@@ -17,7 +17,7 @@ pub(super) fn split(line: &[u8], words: &mut Words) -> Result<(), ProtocolError>
         while at < line.len() && !is_space(line[at]) {
             at += 1;
         }
-        words.push(start..at);
+        arguments.push(start..at);
     }
     Ok(())
 }
@@ -26,9 +26,9 @@ fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | 0x0b | 0x0c | 0)
 }
 
-fn split_quoted(line: &[u8], words: &mut Words) -> Result<(), ProtocolError> {
+fn split_quoted(line: &[u8], arguments: &mut Arguments) -> Result<(), ProtocolError> {
     let mut rest = line;
-    let mut word = Vec::new();
+    let mut argument = Vec::new();
     loop {
         while let [first, after @ ..] = rest
             && is_space(*first)
@@ -38,20 +38,23 @@ fn split_quoted(line: &[u8], words: &mut Words) -> Result<(), ProtocolError> {
         if rest.is_empty() {
             return Ok(());
         }
-        word.clear();
-        rest = take_word(rest, &mut word)?;
-        words.push_unquoted(&word);
+        argument.clear();
+        rest = take_argument(rest, &mut argument)?;
+        arguments.push_unquoted(&argument);
     }
 }
 
 /// Parses one argument from the start of `rest`, whose first byte is not a space.
-fn take_word<'a>(mut rest: &'a [u8], word: &mut Vec<u8>) -> Result<&'a [u8], ProtocolError> {
+fn take_argument<'a>(
+    mut rest: &'a [u8],
+    argument: &mut Vec<u8>,
+) -> Result<&'a [u8], ProtocolError> {
     loop {
         match rest {
             [] => return Ok(rest),
             [space, ..] if is_space(*space) => return Ok(rest),
             [quote @ (b'"' | b'\''), after @ ..] => {
-                let after = take_quoted(*quote, after, word)?;
+                let after = take_quoted(*quote, after, argument)?;
                 // A closing quote must end the argument.
                 return match after {
                     [] => Ok(after),
@@ -60,7 +63,7 @@ fn take_word<'a>(mut rest: &'a [u8], word: &mut Vec<u8>) -> Result<&'a [u8], Pro
                 };
             }
             [byte, after @ ..] => {
-                word.push(*byte);
+                argument.push(*byte);
                 rest = after;
             }
         }
@@ -71,24 +74,24 @@ fn take_word<'a>(mut rest: &'a [u8], word: &mut Vec<u8>) -> Result<&'a [u8], Pro
 fn take_quoted<'a>(
     quote: u8,
     mut rest: &'a [u8],
-    word: &mut Vec<u8>,
+    argument: &mut Vec<u8>,
 ) -> Result<&'a [u8], ProtocolError> {
     loop {
         rest = match rest {
             [] => return Err(ProtocolError::UnbalancedQuotes),
             [closing, after @ ..] if *closing == quote => return Ok(after),
             [b'\\', b'\'', after @ ..] if quote == b'\'' => {
-                word.push(b'\'');
+                argument.push(b'\'');
                 after
             }
             [b'\\', b'x', high, low, after @ ..]
                 if quote == b'"' && high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
             {
-                word.push(hex(*high) << 4 | hex(*low));
+                argument.push(hex(*high) << 4 | hex(*low));
                 after
             }
             [b'\\', escaped, after @ ..] if quote == b'"' => {
-                word.push(match escaped {
+                argument.push(match escaped {
                     b'n' => b'\n',
                     b'r' => b'\r',
                     b't' => b'\t',
@@ -99,7 +102,7 @@ fn take_quoted<'a>(
                 after
             }
             [byte, after @ ..] => {
-                word.push(*byte);
+                argument.push(*byte);
                 after
             }
         };

@@ -5,4 +5,5 @@
 mod inline;
 mod parse;
 
-pub use parse::{Authentication, Limits, ParseState, Parsed, ProtocolError, Words, parse};
+pub use super::compat::Words;
+pub use parse::{Arguments, Authentication, Limits, ParseState, Parsed, ProtocolError, parse};

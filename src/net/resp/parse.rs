@@ -33,10 +33,10 @@ pub enum Authentication {
 
 /// The hard limit on arguments per request. Redis also uses 1024 * 1024, regardless of its
 /// settings.
-const WORDS_MAX: i64 = 1024 * 1024;
+const ARGUMENTS_MAX: i64 = 1024 * 1024;
 
 /// Limits of a request before the client has authenticated.
-const UNAUTHENTICATED_WORDS_MAX: i64 = 10;
+const UNAUTHENTICATED_ARGUMENTS_MAX: i64 = 10;
 const UNAUTHENTICATED_BULK_BYTES_MAX: i64 = 16384;
 
 /// The maximum length of a line: an inline command, or an array or bulk string header.
@@ -45,7 +45,7 @@ const LINE_BYTES_MAX: usize = 64 * 1024;
 impl Limits {
     pub fn new(bulk_bytes_max: usize, authentication: Authentication) -> Self {
         let bulk_bytes_max = i64::try_from(bulk_bytes_max).unwrap_or(i64::MAX);
-        Self { words_max: WORDS_MAX, bulk_bytes_max, authentication }
+        Self { words_max: ARGUMENTS_MAX, bulk_bytes_max, authentication }
     }
 }
 
@@ -75,7 +75,7 @@ pub enum ProtocolError {
 /// The result of parsing the front of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Parsed {
-    /// A complete request. Its arguments are in the [`Words`].
+    /// A complete request. Its arguments are in the [`Arguments`].
     Request { consumed: usize },
     /// Nothing to run: an empty line or an empty array.
     Empty { consumed: usize },
@@ -85,7 +85,7 @@ pub enum Parsed {
 
 /// The arguments of the last parsed request.
 #[derive(Debug, Default)]
-pub struct Words {
+pub struct Arguments {
     ranges: Vec<Range<usize>>,
     /// The unescaped arguments of an inline command with quotes, which cannot be slices of the
     /// input.
@@ -95,7 +95,7 @@ pub struct Words {
     long: Vec<(usize, Arc<AlignedVec>)>,
 }
 
-impl Words {
+impl Arguments {
     /// The arguments as slices. `input` must be the buffer that was passed to [`parse`].
     #[inline]
     pub fn slices<'a>(&'a self, input: &'a [u8]) -> SmallVec<[&'a [u8]; 8]> {
@@ -104,7 +104,7 @@ impl Words {
         slices
     }
 
-    /// Like [`Words::slices`], but fills an empty list in place to avoid moving it.
+    /// Like [`Arguments::slices`], but fills an empty list in place to avoid moving it.
     #[inline(always)]
     pub fn fill<'a>(&'a self, input: &'a [u8], slices: &mut SmallVec<[&'a [u8]; 8]>) {
         let source = if self.unquoted.is_empty() { input } else { &self.unquoted };
@@ -114,8 +114,8 @@ impl Words {
         for range in &self.ranges {
             slices.push(&source[range.clone()]);
         }
-        for (position, word) in &self.long {
-            slices[*position] = word;
+        for (position, argument) in &self.long {
+            slices[*position] = argument;
         }
     }
 
@@ -128,9 +128,9 @@ impl Words {
         self.ranges.push(range);
     }
 
-    pub(super) fn push_unquoted(&mut self, word: &[u8]) {
+    pub(super) fn push_unquoted(&mut self, argument: &[u8]) {
         let start = self.unquoted.len();
-        self.unquoted.extend_from_slice(word);
+        self.unquoted.extend_from_slice(argument);
         self.ranges.push(start..self.unquoted.len());
     }
 
@@ -168,15 +168,15 @@ impl ParseState {
 
     /// Supplies the argument at offset `start` from a separate buffer. The input continues with the
     /// bytes after the argument's CRLF.
-    pub fn put_long(&mut self, start: usize, word: Attachment) {
+    pub fn put_long(&mut self, start: usize, argument: Attachment) {
         self.bytes_min = 0;
         self.cut = None;
-        self.long.push((start, word));
+        self.long.push((start, argument));
     }
 
     /// The separately buffered arguments.
     pub fn long(&self) -> Vec<Attachment> {
-        self.long.iter().map(|(_, word)| word.clone()).collect()
+        self.long.iter().map(|(_, argument)| argument.clone()).collect()
     }
 
     #[inline]
@@ -186,7 +186,7 @@ impl ParseState {
 
     /// The total size of the separately buffered arguments.
     pub fn long_bytes(&self) -> usize {
-        self.long.iter().map(|(_, word)| word.buffer.len()).sum()
+        self.long.iter().map(|(_, argument)| argument.buffer.len()).sum()
     }
 
     /// Releases the separately buffered arguments. Call this once the request is consumed.
@@ -201,18 +201,18 @@ pub fn parse(
     input: &[u8],
     limits: &Limits,
     state: &mut ParseState,
-    words: &mut Words,
+    arguments: &mut Arguments,
 ) -> Result<Parsed, ProtocolError> {
     if input.len() < state.bytes_min {
         return Ok(Parsed::Incomplete);
     }
     state.bytes_min = 0;
     state.cut = None;
-    words.clear();
+    arguments.clear();
     match input.first() {
         None => Ok(Parsed::Incomplete),
-        Some(b'*') => parse_array(input, limits, state, words),
-        Some(_) => parse_inline(input, words),
+        Some(b'*') => parse_array(input, limits, state, arguments),
+        Some(_) => parse_inline(input, arguments),
     }
 }
 
@@ -220,7 +220,7 @@ fn parse_array(
     input: &[u8],
     limits: &Limits,
     state: &mut ParseState,
-    words: &mut Words,
+    arguments: &mut Arguments,
 ) -> Result<Parsed, ProtocolError> {
     let (count, mut at) = match number_line(input, 1) {
         Line::Number(count, next) => (count, next),
@@ -235,7 +235,7 @@ fn parse_array(
         return Ok(Parsed::Empty { consumed: at });
     }
     let unauthenticated = limits.authentication == Authentication::Required;
-    if unauthenticated && count > UNAUTHENTICATED_WORDS_MAX {
+    if unauthenticated && count > UNAUTHENTICATED_ARGUMENTS_MAX {
         return Err(ProtocolError::UnauthenticatedWordCount);
     }
     for done in 0..count {
@@ -257,10 +257,10 @@ fn parse_array(
             return Err(ProtocolError::UnauthenticatedBulkLength);
         }
         if !state.long.is_empty()
-            && let Some((_, word)) = state.long.iter().find(|(place, _)| *place == start)
+            && let Some((_, argument)) = state.long.iter().find(|(place, _)| *place == start)
         {
-            words.long.push((words.ranges.len(), Arc::clone(&word.buffer)));
-            words.push(start..start);
+            arguments.long.push((arguments.ranges.len(), Arc::clone(&argument.buffer)));
+            arguments.push(start..start);
             at = start;
             continue;
         }
@@ -269,7 +269,7 @@ fn parse_array(
             state.cut = Some(start..end);
             return Ok(incomplete(state, end + 2, count - done - 1));
         }
-        words.push(start..end);
+        arguments.push(start..end);
         // Like Redis, skip the CRLF after an argument without checking it.
         at = end + 2;
     }
@@ -277,13 +277,13 @@ fn parse_array(
 }
 
 /// The shortest encoding of an argument: `$0` and two CRLFs.
-const WORD_BYTES_MIN: usize = 6;
+const ARGUMENT_BYTES_MIN: usize = 6;
 
 /// Records that `missing` more arguments are expected from offset `at`. This way, a request with
 /// many small arguments that trickles in is reparsed only after a substantial part of the remainder
 /// has arrived.
 fn incomplete(state: &mut ParseState, at: usize, missing: i64) -> Parsed {
-    state.bytes_min = at + missing as usize * WORD_BYTES_MIN;
+    state.bytes_min = at + missing as usize * ARGUMENT_BYTES_MIN;
     Parsed::Incomplete
 }
 
@@ -337,7 +337,7 @@ fn unusual_line(input: &[u8], start: usize) -> Line {
     }
 }
 
-fn parse_inline(input: &[u8], words: &mut Words) -> Result<Parsed, ProtocolError> {
+fn parse_inline(input: &[u8], arguments: &mut Arguments) -> Result<Parsed, ProtocolError> {
     let Some(len) = memchr::memchr(b'\n', input) else {
         return if input.len() > LINE_BYTES_MAX {
             Err(ProtocolError::InlineTooLong)
@@ -350,9 +350,9 @@ fn parse_inline(input: &[u8], words: &mut Words) -> Result<Parsed, ProtocolError
         return Err(ProtocolError::InlineTooLong);
     }
     let line = input[..len].strip_suffix(b"\r").unwrap_or(&input[..len]);
-    inline::split(line, words)?;
+    inline::split(line, arguments)?;
     let consumed = len + 1;
-    if words.ranges.is_empty() {
+    if arguments.ranges.is_empty() {
         Ok(Parsed::Empty { consumed })
     } else {
         Ok(Parsed::Request { consumed })

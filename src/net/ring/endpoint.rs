@@ -37,12 +37,12 @@ pub(super) enum Stage {
     /// Flushing the queued output before closing.
     Draining,
     /// Closing. The handle becomes invalid once no operation is in flight.
-    Closing(Farewell),
+    Closing(FinalEvent),
 }
 
 /// The final event to report for a closing connection.
 #[derive(Debug)]
-pub(super) enum Farewell {
+pub(super) enum FinalEvent {
     Closed(CloseReason),
     ConnectFailed(io::Error),
 }
@@ -127,7 +127,7 @@ impl Endpoint {
 
     /// A connection whose socket could not be created.
     pub(super) fn failed(error: io::Error) -> Self {
-        Self::new(None, Stage::Closing(Farewell::ConnectFailed(error)))
+        Self::new(None, Stage::Closing(FinalEvent::ConnectFailed(error)))
     }
 
     fn new(socket: Option<Socket>, stage: Stage) -> Self {
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_send_under_way_outlives_the_growth_of_the_queue() {
+    fn an_in_flight_send_survives_queue_growth() {
         let mut endpoint = Endpoint::failed(io::Error::other("unused"));
         endpoint.push_frame(b"first".to_vec(), []);
         let Some(Outgoing::Slice(bytes, 5)) = endpoint.next_send() else { panic!("one piece") };

@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 use socket2::{SockAddr, Socket};
 
 use super::bell::Doorbell;
-use super::endpoint::{Endpoint, Farewell, Stage};
+use super::endpoint::{Endpoint, FinalEvent, Stage};
 use super::{
-    ACCEPT_REST, BufferShape, CloseReason, Connection, Event, GENERATIONS, Listener, Ring,
+    ACCEPT_BACKOFF, BufferShape, CloseReason, Connection, Event, GENERATIONS, Listener, Ring,
 };
 use crate::net::socket::address_of;
 
@@ -69,14 +69,14 @@ struct Accepting {
     is_watched: bool,
     /// There may be a connection to accept.
     is_ready: bool,
-    rests_until: Option<Instant>,
+    backoff_until: Option<Instant>,
 }
 
 impl Accepting {
     /// The time until the listener should accept again, or `None` if no connection is pending.
     fn rest(&self) -> Option<Duration> {
         let rest = self
-            .rests_until
+            .backoff_until
             .map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()));
         self.is_ready.then_some(rest)
     }
@@ -91,7 +91,7 @@ pub(super) struct Epoll {
     /// Indexed by listener.
     accepting: Vec<Accepting>,
     /// The kernel has `epoll_pwait2`, which supports sub-millisecond timeouts.
-    takes_brief_times: bool,
+    has_pwait2: bool,
 }
 
 impl Epoll {
@@ -106,7 +106,7 @@ impl Epoll {
             buffer: vec![0; shape.bytes as usize * BUFFER_FACTOR].into(),
             readable: Vec::new(),
             accepting: Vec::new(),
-            takes_brief_times: true,
+            has_pwait2: true,
         })
     }
 
@@ -153,11 +153,11 @@ impl Epoll {
     /// Fetches new events, waiting at most `timeout`.
     fn look(&mut self, timeout: Duration) -> io::Result<()> {
         let is_brief = !timeout.subsec_nanos().is_multiple_of(1_000_000);
-        if is_brief && self.takes_brief_times {
-            match calls::wait_briefly(&self.file, &mut self.events, timeout) {
+        if is_brief && self.has_pwait2 {
+            match calls::wait_precisely(&self.file, &mut self.events, timeout) {
                 // The call requires Linux 5.11, and an older seccomp filter may reject it.
                 Err(error) if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)) => {
-                    self.takes_brief_times = false;
+                    self.has_pwait2 = false;
                 }
                 looked => return looked,
             }
@@ -361,7 +361,7 @@ impl Epoll {
                 Some(libc::ECONNABORTED | libc::EINTR) => return true,
                 // Out of descriptors or memory. Backing off is also harmless for other errors, such
                 // as network errors.
-                _ => accepting.rests_until = Some(Instant::now() + ACCEPT_REST),
+                _ => accepting.backoff_until = Some(Instant::now() + ACCEPT_BACKOFF),
             },
         }
         false
@@ -377,7 +377,7 @@ fn send(ring: &mut Ring, index: u32, handle: &mut impl FnMut(&mut Ring, Event<'_
     let fd = endpoint.fd();
     let Some(outgoing) = endpoint.next_send() else {
         if matches!(endpoint.stage, Stage::Draining) {
-            ring.begin_close(index, Farewell::Closed(CloseReason::Local));
+            ring.begin_close(index, FinalEvent::Closed(CloseReason::Local));
         }
         return;
     };

@@ -90,16 +90,16 @@ impl NoUring {
 /// Checks whether io_uring is usable. The kernel is probed once, and the result is cached.
 pub fn probe() -> Result<(), NoUring> {
     static ANSWER: OnceLock<Result<(), NoUring>> = OnceLock::new();
-    ANSWER.get_or_init(|| try_out().map_err(|error| NoUring::because(&error))).clone()
+    ANSWER.get_or_init(|| self_test().map_err(|error| NoUring::because(&error))).clone()
 }
 
 /// How many times, and for how long each, the probe waits for bytes that it has already sent.
-const TRIAL_ROUNDS: u32 = 100;
-const TRIAL_WAIT: Duration = Duration::from_millis(10);
+const SELF_TEST_ROUNDS: u32 = 100;
+const SELF_TEST_WAIT: Duration = Duration::from_millis(10);
 
 /// Receives a few bytes through a small ring. A kernel may have the system calls but lack a
 /// required feature, and a seccomp filter may allow only some of the calls.
-fn try_out() -> io::Result<()> {
+fn self_test() -> io::Result<()> {
     let shape = BufferShape { count: 2, bytes: 64 };
     let mut ring = Ring::through(Interface::Uring, 4, shape).map_err(|error| match error {
         RingError::Setup(error) | RingError::Buffers(error) | RingError::EventFile(error) => error,
@@ -109,7 +109,7 @@ fn try_out() -> io::Result<()> {
     peer.write_all(b"ping")?;
     ring.adopt(socket.into());
     let mut result = None;
-    for _ in 0..TRIAL_ROUNDS {
+    for _ in 0..SELF_TEST_ROUNDS {
         ring.pass(|ring, event| match event {
             Event::Received { connection, bytes } => {
                 if let Some(output) = ring.output(connection) {
@@ -124,7 +124,7 @@ fn try_out() -> io::Result<()> {
         if let Some(result) = result {
             return result;
         }
-        ring.wait(TRIAL_WAIT)?;
+        ring.wait(SELF_TEST_WAIT)?;
     }
     Err(io::Error::other("a ring returns nothing of what it was sent"))
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use smallvec::SmallVec;
 
 use super::endpoint::Stage;
-use super::shakers::{Shakers, Step, Stepped};
+use super::handshake_workers::{HandshakeWorkers, Step, Stepped};
 use super::{Connection, Event, Ring, SPARE_BYTES_MAX};
 use crate::net::socket::send_at_once;
 use crate::tls::{Gate, Port, Refusal, Session, is_hello};
@@ -149,7 +149,7 @@ impl Tls {
         self.backlog.as_ref().is_some_and(|backlog| backlog.len() >= BACKLOG_BYTES_MAX)
     }
 
-    pub(super) fn is_shaking(&self) -> bool {
+    pub(super) fn is_handshaking(&self) -> bool {
         self.has_begun && !self.is_established
     }
 }
@@ -157,10 +157,10 @@ impl Tls {
 /// The state that all TLS connections of a ring share.
 pub(super) struct Handshakes {
     /// If `None`, handshakes run on the ring's own thread.
-    shakers: Option<Shakers>,
+    handshake_workers: Option<HandshakeWorkers>,
     /// Holds at most one result per step in flight.
     results: (flume::Sender<Stepped>, flume::Receiver<Stepped>),
-    steps_under_way: usize,
+    steps_in_flight: usize,
     /// Oldest first. An entry stays for [`HANDSHAKE_TIME_MAX`] at most.
     deadlines: VecDeque<(Instant, Connection)>,
     /// Buffer for decrypted bytes that are about to be passed to a role.
@@ -170,19 +170,19 @@ pub(super) struct Handshakes {
 impl Handshakes {
     pub(super) fn new() -> Self {
         let (results, deadlines) = (flume::unbounded(), VecDeque::new());
-        Self { shakers: None, results, steps_under_way: 0, deadlines, plain: Vec::new() }
+        Self { handshake_workers: None, results, steps_in_flight: 0, deadlines, plain: Vec::new() }
     }
 
-    pub(super) fn are_under_way(&self) -> bool {
-        self.steps_under_way > 0 || !self.deadlines.is_empty()
+    pub(super) fn are_in_flight(&self) -> bool {
+        self.steps_in_flight > 0 || !self.deadlines.is_empty()
     }
 }
 
 /// The interface for roles.
 impl Ring {
     /// Offloads the TLS handshakes of accepted connections to worker threads.
-    pub fn shake_on(&mut self, shakers: Shakers) {
-        self.handshakes.shakers = Some(shakers);
+    pub fn shake_on(&mut self, handshake_workers: HandshakeWorkers) {
+        self.handshakes.handshake_workers = Some(handshake_workers);
     }
 
     /// Like [`Ring::adopt`], but applies the TLS policy of `gate` to the connection.
@@ -264,15 +264,18 @@ impl Ring {
             return self.mark_dirty(connection.index);
         }
         if !tls.is_established
-            && let Some((shakers, port)) = handshakes.shakers.as_ref().zip(tls.port)
+            && let Some((handshake_workers, port)) =
+                handshakes.handshake_workers.as_ref().zip(tls.port)
         {
             let (session, bytes) = (tls.session.clone(), bytes.to_vec());
             let (results, bell) = (handshakes.results.0.clone(), bell.clone());
-            if !shakers.try_queue(port, Step { connection, session, bytes, results, bell }) {
+            if !handshake_workers
+                .try_queue(port, Step { connection, session, bytes, results, bell })
+            {
                 return self.refuse(connection, Refusal::Crowded);
             }
             tls.backlog = Some(Vec::new());
-            handshakes.steps_under_way += 1;
+            handshakes.steps_in_flight += 1;
             return;
         }
         let mut plain = mem::take(&mut handshakes.plain);
@@ -323,7 +326,7 @@ impl Ring {
             if tls.backlog.is_some() || mem::replace(&mut tls.has_reported_end, true) {
                 return;
             }
-            if tls.is_shaking() {
+            if tls.is_handshaking() {
                 return self.refuse(connection, Refusal::Closed);
             }
         }
@@ -333,9 +336,9 @@ impl Ring {
     }
 
     /// Resumes handshakes whose steps have finished, and closes those that have timed out.
-    pub(super) fn tend_handshakes(&mut self, handle: &mut dyn FnMut(&mut Self, Event<'_>)) {
+    pub(super) fn poll_handshakes(&mut self, handle: &mut dyn FnMut(&mut Self, Event<'_>)) {
         while let Ok(Stepped { connection, plain }) = self.handshakes.results.1.try_recv() {
-            self.handshakes.steps_under_way -= 1;
+            self.handshakes.steps_in_flight -= 1;
             let Some(tls) = self.tls(connection) else { continue };
             let (backlog, has_hung_up) = (tls.backlog.take().unwrap_or_default(), tls.has_hung_up);
             match plain {

@@ -34,10 +34,10 @@
 mod bell;
 mod endpoint;
 mod epoll;
+mod handshake_workers;
 mod interface;
 mod layer;
 mod owned;
-mod shakers;
 #[cfg(test)]
 mod tests;
 mod uring;
@@ -50,18 +50,19 @@ use std::time::Duration;
 
 use socket2::Socket;
 
+pub use super::compat::Shakers;
 pub use bell::Doorbell;
+pub use handshake_workers::HandshakeWorkers;
 pub use interface::{Interface, Io, NoUring, probe};
 pub use layer::{Failure, SharedSession};
 pub use owned::{BufferShape, OwnedRing};
-pub use shakers::Shakers;
 
 use crate::net::socket;
 use crate::raft::types::Payload;
 use crate::shared_bytes::SharedBytes;
 use crate::sys::has_hung_up;
 use crate::tls::Refusal;
-use endpoint::{Endpoint, Farewell, Flow, Stage};
+use endpoint::{Endpoint, FinalEvent, Flow, Stage};
 use layer::{Handshakes, Layer};
 
 /// The maximum number and size of buffers kept for reuse: at most 32 MiB per core.
@@ -70,7 +71,7 @@ const SPARE_BYTES_MAX: usize = 32 * 1024;
 
 /// How long a listener backs off when the process is out of file descriptors or memory. Pending
 /// connections are accepted afterwards.
-const ACCEPT_REST: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A handle to a connection. It never refers to a later connection, even one that reuses the slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -354,7 +355,7 @@ impl Ring {
     /// aborted.
     pub fn close(&mut self, connection: Connection) {
         if self.live(connection).is_some() {
-            self.begin_close(connection.index, Farewell::Closed(CloseReason::Local));
+            self.begin_close(connection.index, FinalEvent::Closed(CloseReason::Local));
         }
     }
 
@@ -463,7 +464,7 @@ impl Ring {
         if endpoint.has_unsent() {
             self.mark_dirty(index);
         } else if matches!(endpoint.stage, Stage::Draining) {
-            self.begin_close(index, Farewell::Closed(CloseReason::Local));
+            self.begin_close(index, FinalEvent::Closed(CloseReason::Local));
         } else {
             let connection = self.connection(index);
             handle(self, Event::Drained { connection });
@@ -473,7 +474,7 @@ impl Ring {
     /// Handles a socket error.
     fn fail(&mut self, index: u32, error: io::Error) {
         match self.endpoint(index) {
-            Endpoint { layer: Layer::Tls(tls), stage: Stage::Open, .. } if tls.is_shaking() => {
+            Endpoint { layer: Layer::Tls(tls), stage: Stage::Open, .. } if tls.is_handshaking() => {
                 self.refuse(self.connection(index), Refusal::Io(error));
             }
             _ => self.close_for(index, error),
@@ -482,17 +483,17 @@ impl Ring {
 
     /// Closes a connection after an error, unless it is closing already.
     fn close_for(&mut self, index: u32, error: io::Error) {
-        let farewell = match self.endpoint(index).stage {
+        let final_event = match self.endpoint(index).stage {
             Stage::Closing(_) => return,
-            Stage::Connecting => Farewell::ConnectFailed(error),
-            Stage::Open | Stage::Draining => Farewell::Closed(CloseReason::Failed(error)),
+            Stage::Connecting => FinalEvent::ConnectFailed(error),
+            Stage::Open | Stage::Draining => FinalEvent::Closed(CloseReason::Failed(error)),
         };
-        self.begin_close(index, farewell);
+        self.begin_close(index, final_event);
     }
 
     /// Precondition: the connection is not closing yet.
-    fn begin_close(&mut self, index: u32, farewell: Farewell) {
-        self.endpoint(index).stage = Stage::Closing(farewell);
+    fn begin_close(&mut self, index: u32, final_event: FinalEvent) {
+        self.endpoint(index).stage = Stage::Closing(final_event);
         self.mark_dirty(index);
         self.finished.push(index);
     }
@@ -516,13 +517,13 @@ impl Ring {
                 self.free.push(index);
             }
             endpoint.drop_unsent(|buffer| keep_spare(&mut self.spares, buffer));
-            let Stage::Closing(farewell) = endpoint.stage else { continue };
+            let Stage::Closing(final_event) = endpoint.stage else { continue };
             // Close the socket before the event, so that the descriptor is already free when the
             // handler runs.
             drop(endpoint.socket);
-            let event = match farewell {
-                Farewell::Closed(reason) => Event::Closed { connection, reason },
-                Farewell::ConnectFailed(error) => Event::ConnectFailed { connection, error },
+            let event = match final_event {
+                FinalEvent::Closed(reason) => Event::Closed { connection, reason },
+                FinalEvent::ConnectFailed(error) => Event::ConnectFailed { connection, error },
             };
             handle(self, event);
         }

@@ -83,8 +83,8 @@ impl OwnedRing {
             Driver::Uring(uring) => uring.pass(ring, &mut handle),
             Driver::Epoll(epoll) => epoll.pass(ring, &mut handle),
         };
-        if ring.handshakes.are_under_way() {
-            ring.tend_handshakes(&mut handle);
+        if ring.handshakes.are_in_flight() {
+            ring.poll_handshakes(&mut handle);
         }
         ring.release_finished(&mut handle);
         passed.map(|()| delivered)

@@ -21,7 +21,7 @@ use io_uring::{IoUring, cqueue, opcode, squeue};
 use socket2::Socket;
 
 use super::bell::Doorbell;
-use super::endpoint::{Endpoint, Farewell, Outgoing, Stage};
+use super::endpoint::{Endpoint, FinalEvent, Outgoing, Stage};
 use super::{BufferShape, CloseReason, Ring, RingError};
 use buffers::{BUFFER_GROUP, Buffers};
 
@@ -108,7 +108,7 @@ pub(super) struct Uring {
     accepts: Vec<Multishot>,
     /// Connections that found no free buffer. They receive first in the next pass, so that they do
     /// not starve.
-    hungry: Vec<u32>,
+    starved: Vec<u32>,
 }
 
 impl Uring {
@@ -138,7 +138,7 @@ impl Uring {
             in_flight: 0,
             completions: Vec::new(),
             accepts: Vec::new(),
-            hungry: Vec::new(),
+            starved: Vec::new(),
         };
         driver.arm_bell(bell);
         Ok(driver)
@@ -172,14 +172,14 @@ impl Uring {
         }
         self.buffers.provide_for(ring.slots.len());
         let mut dirty = mem::take(&mut ring.dirty);
-        if !self.hungry.is_empty() {
-            dirty.splice(0..0, self.hungry.drain(..));
+        if !self.starved.is_empty() {
+            dirty.splice(0..0, self.starved.drain(..));
         }
         for index in dirty.drain(..) {
             if let Some(endpoint) = ring.slots[index as usize].endpoint.as_mut()
                 && self.follow_endpoint(index, endpoint) == Next::Close
             {
-                ring.begin_close(index, Farewell::Closed(CloseReason::Local));
+                ring.begin_close(index, FinalEvent::Closed(CloseReason::Local));
             }
         }
         dirty.append(&mut ring.dirty);
@@ -381,7 +381,7 @@ enum Next {
 }
 
 #[test]
-fn a_ring_takes_the_time_of_busy_polling_where_the_kernel_can() {
+fn a_ring_enables_busy_polling_if_the_kernel_supports_it() {
     let Ok(uring) = IoUring::new(2) else { return };
     poll_busily(&uring, "37\n");
     let mut former = Napi::new();

@@ -12,7 +12,7 @@ fn announcement(index: u64, term: u64, number: u64) -> crate::raft::types::Entry
 }
 
 #[test]
-fn a_leader_announces_numbers_that_rise_and_nobody_else_any() {
+fn only_the_leader_announces_and_only_increasing_numbers() {
     let mut raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2]);
     assert_eq!(raft.announced(STREAM), Seq(0));
     assert!(raft.announce(STREAM, Seq(4)));
@@ -31,7 +31,7 @@ fn an_announcement_that_is_replaced_loses_its_effect() {
 }
 
 #[test]
-fn what_was_announced_outlives_leaders_members_and_the_log() {
+fn announcements_survive_failover_removal_and_compaction() {
     let mut members = Members::voters(3);
     assert!(members.get(1).announce(STREAM, Seq(2)));
     members.run(T);

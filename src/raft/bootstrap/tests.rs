@@ -50,7 +50,7 @@ fn waits(own: &FreshNode, others: &[(String, Answer)], why: &str) {
 }
 
 #[test]
-fn when_all_are_fresh_and_agree_the_lowest_slot_founds_the_cluster() {
+fn the_first_node_name_bootstraps_when_all_are_fresh_and_agree() {
     assert_eq!(unanimous(0, OnTotalLoss::Unanimous), Decision::Found(three()));
     for own in [1, 2] {
         let decision = unanimous(own, OnTotalLoss::Unanimous);
@@ -61,14 +61,14 @@ fn when_all_are_fresh_and_agree_the_lowest_slot_founds_the_cluster() {
 }
 
 #[test]
-fn a_manual_policy_founds_nothing() {
+fn a_manual_policy_never_bootstraps() {
     for own in 0..3 {
         assert!(matches!(unanimous(own, OnTotalLoss::Manual), Decision::Wait(_)));
     }
 }
 
 #[test]
-fn nothing_is_founded_while_a_node_is_silent_or_disagrees() {
+fn no_bootstrap_while_a_node_is_unreachable_or_disagrees() {
     let all = three();
     let [a, b, c] = &all[..] else { unreachable!() };
     waits(a, &[fresh(b, &all), silent("c:5001")], "no answer from c:5001");
@@ -84,7 +84,7 @@ fn nothing_is_founded_while_a_node_is_silent_or_disagrees() {
 }
 
 #[test]
-fn nothing_is_founded_by_two_of_one_name_or_by_one_named_twice() {
+fn no_bootstrap_with_a_duplicate_name_or_process() {
     let [a, b, twin] = [node("a", 1), node("b", 2), node("b", 3)];
     let all = [a.clone(), b.clone(), twin.clone()];
     waits(&a, &[fresh(&b, &all), fresh(&twin, &all)], "have the name b");
@@ -95,7 +95,7 @@ fn nothing_is_founded_by_two_of_one_name_or_by_one_named_twice() {
 }
 
 #[test]
-fn a_cluster_that_is_there_is_joined_and_never_founded_again() {
+fn an_existing_cluster_is_joined_and_never_bootstrapped_again() {
     let all = three();
     let [a, b, c] = &all[..] else { unreachable!() };
     let stranger = [node("a", 8), node("b", 9)];
@@ -115,7 +115,7 @@ fn a_cluster_that_is_there_is_joined_and_never_founded_again() {
 }
 
 #[test]
-fn a_node_without_a_list_founds_once_nobody_has_called_it_for_long_enough() {
+fn a_node_without_a_list_bootstraps_if_no_peer_connects_in_time() {
     let a = node("a", 1);
     let alone = |listened: &Listened, alone| decide_alone(&a, &[], listened, alone);
     assert_eq!(alone(&Listened::LongEnough, Alone::Founds), Decision::Found(vec![a.clone()]));
@@ -132,7 +132,7 @@ fn a_node_without_a_list_founds_once_nobody_has_called_it_for_long_enough() {
 }
 
 #[test]
-fn a_node_that_is_called_as_a_member_joins_whatever_it_was_told() {
+fn a_node_dialed_as_a_member_joins_regardless_of_its_options() {
     let a = node("a", 11);
     let in_vain = Listened::CalledInVain("c cannot be asked".to_owned());
     for listened in [Listened::TooBriefly, Listened::LongEnough, in_vain] {
@@ -148,7 +148,7 @@ fn a_node_that_is_called_as_a_member_joins_whatever_it_was_told() {
 }
 
 #[test]
-fn founders_that_make_no_sense_are_not_followed() {
+fn an_invalid_list_of_initial_members_is_ignored() {
     let a = node("a", 1);
     let many = |count: usize| (0..count).map(|n| node(&format!("x{n:03}"), 100 + n as u128));
     for founders in [
@@ -163,7 +163,7 @@ fn founders_that_make_no_sense_are_not_followed() {
 }
 
 #[test]
-fn all_founders_begin_with_the_same_log_and_ids_go_on_behind_it() {
+fn initial_members_share_one_log_and_later_ids_follow_it() {
     let mut founders: Vec<Raft> = (1..=3)
         .map(|id| Raft::found(config(), CLUSTER, MemberId(id), &three(), at(id * 7)))
         .collect();
@@ -183,7 +183,7 @@ fn all_founders_begin_with_the_same_log_and_ids_go_on_behind_it() {
 }
 
 #[test]
-fn two_of_three_founders_elect_a_leader_and_commit() {
+fn two_of_three_initial_members_elect_a_leader_and_commit() {
     let mut nodes: Vec<Raft> = [1, 2]
         .map(|id| Raft::found(config(), CLUSTER, MemberId(id), &three(), at(0)))
         .into_iter()

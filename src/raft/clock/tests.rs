@@ -33,7 +33,7 @@ fn lead_on(
 }
 
 #[test]
-fn a_leader_goes_by_its_wall_clock_while_that_goes_at_the_real_rate() {
+fn a_leader_follows_a_wall_clock_that_runs_at_the_real_rate() {
     for skew_ms in [0, 5000, -5000] {
         let mut clock = LogClock::default();
         assert_eq!(lead_on(&mut clock, 0, 10_000, 7, skew_ms), skew_ms);
@@ -42,7 +42,7 @@ fn a_leader_goes_by_its_wall_clock_while_that_goes_at_the_real_rate() {
 
 /// Otherwise PTTL after PEXPIREAT would report one millisecond more than the client set.
 #[test]
-fn the_log_has_the_very_millisecond_of_a_steady_wall_clock() {
+fn the_log_clock_matches_a_steady_wall_clock_exactly() {
     for (phase_micros, step_micros) in [(1, 37), (300, 37), (700, 410), (999, 2300)] {
         let (mut clock, mut last_at_ms) = (LogClock::default(), 0);
         for micros in (0..200_000).step_by(step_micros) {
@@ -54,7 +54,7 @@ fn the_log_has_the_very_millisecond_of_a_steady_wall_clock() {
 }
 
 #[test]
-fn a_wall_clock_that_stands_or_races_is_not_taken_for_a_steady_one() {
+fn a_stopped_or_racing_wall_clock_does_not_count_as_steady() {
     for (rate, expected_ms) in [(0, 900), (2, 1100)] {
         let mut clock = LogClock::default();
         let lead = |last_at_ms, half: u64| {
@@ -66,7 +66,7 @@ fn a_wall_clock_that_stands_or_races_is_not_taken_for_a_steady_one() {
 }
 
 #[test]
-fn a_wall_clock_that_jumps_is_approached_by_a_tenth_of_the_time_that_passes() {
+fn a_wall_clock_jump_is_slewed_at_ten_percent() {
     // Columns: size of the jump, its duration, and how far the log clock has followed by then.
     let hour_ms = HOUR_MS as i64;
     for (jump_ms, for_ms, followed_ms) in [
@@ -100,7 +100,7 @@ fn an_hour_ahead_for_two_seconds_leaves_a_fifth_of_a_second() {
 }
 
 #[test]
-fn a_new_leader_goes_on_from_the_last_entry_whatever_its_machine_shows() {
+fn a_new_leader_continues_from_the_last_entry_despite_clock_skew() {
     // Columns: time without writes, and the new leader's wall clock skew.
     for (idle_ms, skew_ms) in
         [(0, 0), (10, 60_000), (HOUR_MS, 0), (HOUR_MS, 60_000), (HOUR_MS, -60_000), (0, -60_000)]
@@ -132,7 +132,7 @@ fn a_follower_believes_later_entries_and_earlier_ones_within_the_drift() {
 }
 
 #[test]
-fn entries_of_others_are_never_gone_behind() {
+fn the_clock_never_precedes_another_leaders_entry() {
     let mut clock = LogClock::default();
     clock.lead(at(0, START_MS), 0);
     // The first entry seen from a leader whose wall clock was a minute ahead.
@@ -141,7 +141,7 @@ fn entries_of_others_are_never_gone_behind() {
 }
 
 #[test]
-fn a_clock_that_nobody_has_set_is_followed_until_it_is_set_and_never_after() {
+fn an_unset_wall_clock_is_followed_only_until_it_is_set() {
     let mut clock = LogClock::default();
     assert_eq!(clock.follow(at(10, 20), 0), 20);
     assert_eq!(clock.lead(at(20, 30), 0), 30);
@@ -152,7 +152,7 @@ fn a_clock_that_nobody_has_set_is_followed_until_it_is_set_and_never_after() {
 }
 
 #[test]
-fn no_time_of_an_entry_is_too_much() {
+fn no_entry_timestamp_overflows_the_clock() {
     let mut clock = LogClock::default();
     let latest = NUMBER_MAX - 1;
     assert!(clock.follow(at(1, START_MS), latest) > START_MS);

@@ -288,7 +288,7 @@ fn walk(voters: u64, events: &[Event]) -> Result<Seen, TestCaseError> {
 
 /// Random runs could miss the important cases, so check how often each kind of change occurs.
 #[test]
-fn the_walks_come_upon_every_kind_of_change() {
+fn the_random_runs_cover_every_kind_of_change() {
     let mut runner = TestRunner::deterministic();
     let mut total = Seen::default();
     for _ in 0..300 {

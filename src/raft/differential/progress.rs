@@ -167,7 +167,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
-    fn a_peer_is_where_the_reference_takes_it_to_be(
+    fn peer_progress_matches_the_reference(
         next_index in 1..30u64,
         messages_max in 1..6usize,
         bytes_max in 1..900usize,

@@ -56,7 +56,7 @@ proptest! {
     }
 
     #[test]
-    fn a_vote_stands_as_it_does_for_the_reference_after_every_answer(
+    fn the_vote_result_matches_the_reference_after_every_response(
         (incoming, outgoing) in halves(),
         answers in vec((1..=STRANGER_ID_MAX, any::<bool>()), 0..24),
     ) {

@@ -75,7 +75,7 @@ fn one_vote_per_term_first_come_first_served() {
 }
 
 #[test]
-fn candidates_are_ignored_while_a_leader_lives_unless_it_asked_for_them() {
+fn candidates_are_ignored_while_the_leader_is_alive_except_in_a_transfer() {
     let mut raft = voter(1, &[1, 2, 3]);
     pass(&mut raft, message(3, 1, 1, append((10, 1), 10, vec![])));
     for body in [vote_request((99, 1), false), pre_vote_request((99, 1))] {
@@ -104,7 +104,7 @@ fn a_silent_leader_no_longer_protects_anybody() {
 }
 
 #[test]
-fn a_broken_connection_to_the_leader_brings_a_pre_vote_soon() {
+fn losing_the_leader_connection_triggers_an_early_pre_vote() {
     let mut raft = voter(1, &[1, 2, 3]);
     pass(&mut raft, message(3, 1, 1, append((10, 1), 10, vec![])));
     raft.peer_unreachable(MemberId(2));
@@ -117,7 +117,7 @@ fn a_broken_connection_to_the_leader_brings_a_pre_vote_soon() {
 }
 
 #[test]
-fn learners_and_strangers_never_campaign_but_vote() {
+fn learners_and_non_members_vote_but_never_campaign() {
     let mut learner = member_of(4, configuration(&[1, 2, 3], &[], &[4]));
     assert!(tick_at(&mut learner, 5 * T).messages.is_empty());
     assert_eq!(learner.campaign_now(), Err(CampaignError::NotVoter));
@@ -169,7 +169,7 @@ fn a_leader_without_a_quorum_steps_down() {
 }
 
 #[test]
-fn a_stale_leader_is_told_and_steps_down() {
+fn a_stale_leader_is_rejected_and_steps_down() {
     let mut raft = voter(2, &[1, 2, 3]);
     pass(&mut raft, message(3, 2, 5, append((10, 1), 10, vec![])));
     let output = pass(&mut raft, message(1, 2, 2, append((10, 1), 10, vec![noop(11, 2)])));
@@ -196,7 +196,7 @@ fn a_candidate_concedes_to_the_leader_of_its_term_and_to_a_majority_of_refusals(
 }
 
 #[test]
-fn late_answers_count_for_nothing() {
+fn late_vote_responses_are_ignored() {
     let mut raft = voter(1, &[1, 2, 3]);
     raft.campaign_now().unwrap();
     raft.campaign_now().unwrap();

@@ -19,7 +19,7 @@ fn heard(witnesses: &[(u64, Witness)]) -> Vec<(MemberId, Witness)> {
 }
 
 #[test]
-fn a_survivor_goes_on_only_when_all_others_are_known_to_be_dead() {
+fn a_survivor_recovers_only_when_all_others_are_provably_dead() {
     use Witness::{Fresh, Itself, Member, Silent};
     let raft = survivor(1, &[1, 2, 3]);
     let dead = (2, Fresh(7));
@@ -40,7 +40,7 @@ fn a_survivor_goes_on_only_when_all_others_are_known_to_be_dead() {
 }
 
 #[test]
-fn of_two_survivors_the_one_with_the_longer_log_goes_on() {
+fn the_survivor_with_the_longer_log_recovers() {
     let dead = [(3, Witness::Fresh(7)), (4, Witness::Fresh(8)), (5, Witness::Fresh(9))];
     let voters = [1, 2, 3, 4, 5];
     let (mut first, mut second) = (survivor(1, &voters), survivor(2, &voters));

@@ -45,7 +45,7 @@ fn batches_wait_for_the_slowest_voter_and_keep_their_order() {
 }
 
 #[test]
-fn a_batch_that_waits_is_not_taken_twice() {
+fn a_held_batch_is_not_accepted_twice() {
     let mut raft = held();
     for seq in [2, 2, 3, 2, 3] {
         pass(&mut raft, message(2, 1, 2, forward(seq)));
@@ -88,7 +88,7 @@ fn learners_hold_up_nobody() {
 }
 
 #[test]
-fn what_waits_at_a_leader_that_is_replaced_is_for_the_next_one() {
+fn a_deposed_leader_drops_its_held_batches() {
     let mut raft = held();
     pass(&mut raft, message(2, 1, 2, forward(2)));
     raft.become_follower(raft.term().next(), Some(MemberId(2)));
@@ -98,7 +98,7 @@ fn what_waits_at_a_leader_that_is_replaced_is_for_the_next_one() {
 }
 
 #[test]
-fn what_waits_of_a_member_that_is_removed_meanwhile_is_dropped() {
+fn held_batches_of_a_removed_member_are_dropped() {
     let mut raft = three();
     raft.hold_below(Index(20));
     pass(&mut raft, message(3, 1, 2, forward(1)));

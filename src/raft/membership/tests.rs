@@ -65,7 +65,7 @@ fn nothing_is_sent_to_a_learner_before_its_admission_is_committed() {
 }
 
 #[test]
-fn one_change_at_a_time_and_none_before_an_entry_of_the_own_term() {
+fn one_change_at_a_time_and_none_before_a_commit_in_this_term() {
     let mut fresh = leader_of(configuration(&[1, 2, 3], &[], &[]));
     assert_eq!(admit(&mut fresh, "slot-4", 4444), Err(MembershipError::NoEntryOfOwnTerm));
     let mut raft = three();
@@ -83,7 +83,7 @@ fn one_change_at_a_time_and_none_before_an_entry_of_the_own_term() {
 }
 
 #[test]
-fn the_slot_of_a_living_member_is_not_given_away() {
+fn a_live_members_name_cannot_be_taken() {
     let mut raft = three();
     let alive =
         |id, free_in_ms| Err(MembershipError::SlotAlive { member: MemberId(id), free_in_ms });
@@ -103,7 +103,7 @@ fn the_slot_of_a_living_member_is_not_given_away() {
 }
 
 #[test]
-fn a_new_leader_takes_nobody_for_dead_at_once() {
+fn a_new_leader_does_not_presume_members_dead() {
     let mut raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2]);
     let alive = Err(MembershipError::SlotAlive { member: MemberId(3), free_in_ms: T });
     assert_eq!(admit(&mut raft, "slot-3", 99), alive);
@@ -113,7 +113,7 @@ fn a_new_leader_takes_nobody_for_dead_at_once() {
 }
 
 #[test]
-fn a_newer_life_of_a_slot_takes_the_place_of_an_older_learner() {
+fn a_new_incarnation_replaces_an_older_learner() {
     let mut raft = replacing();
     for ms in (450..=900).step_by(50) {
         answer_at(&mut raft, ms, &[2], 12);
@@ -164,7 +164,7 @@ fn a_joint_configuration_is_left_by_whoever_leads() {
 }
 
 #[test]
-fn the_removed_are_told_before_they_are_forgotten() {
+fn removed_members_are_notified_before_they_are_dropped() {
     let mut raft = three();
     raft.remove(MemberId(3)).unwrap();
     raft.take_output();
@@ -223,7 +223,7 @@ fn a_leader_that_removed_itself_steps_down_when_that_is_committed() {
 
 /// By then the successor knows that the leader is no longer a member.
 #[test]
-fn who_is_told_to_follow_a_leader_that_removed_itself_campaigns_at_once() {
+fn the_successor_of_a_self_removed_leader_campaigns_immediately() {
     let mut members = Members::voters(3);
     members.get(1).remove(MemberId(1)).unwrap();
     members.settle();

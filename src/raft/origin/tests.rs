@@ -28,7 +28,7 @@ fn seqs(origin: &mut Origin, now: u64) -> Vec<u64> {
 }
 
 #[test]
-fn numbers_are_drawn_in_order_per_stream_and_each_is_sent_once_per_leader() {
+fn batches_are_numbered_per_queue_and_sent_once_per_leader() {
     let mut origin = Origin::default();
     origin.submit(0, Ticket(1), payload(b"a"), 0);
     origin.submit(1, Ticket(1), payload(b"x"), 0);
@@ -68,7 +68,7 @@ fn the_window_bounds_what_is_sent_ahead() {
 }
 
 #[test]
-fn the_leaders_word_rewinds_once_and_echoes_do_not() {
+fn a_repeated_forward_expected_rewinds_only_once() {
     let mut origin = Origin::default();
     for ticket in 1..=4 {
         origin.submit(0, Ticket(ticket), payload(b"a"), 0);
@@ -97,7 +97,7 @@ fn a_stalled_stream_is_sent_again() {
 }
 
 #[test]
-fn what_was_never_sent_frees_its_number_and_what_was_sent_keeps_it() {
+fn an_aborted_batch_keeps_its_number_only_if_it_was_sent() {
     let mut origin = Origin::default();
     origin.submit(0, Ticket(1), payload(b"a"), 0);
     seqs(&mut origin, 0);
@@ -119,7 +119,7 @@ fn what_was_never_sent_frees_its_number_and_what_was_sent_keeps_it() {
 }
 
 #[test]
-fn a_queue_that_moves_on_and_what_is_large_get_more_time() {
+fn progressing_queues_and_large_batches_get_more_time() {
     let mut origin = Origin::default();
     for ticket in 1..=3 {
         origin.submit(0, Ticket(ticket), payload(&[0; 1000]), 0);

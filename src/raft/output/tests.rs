@@ -57,7 +57,7 @@ fn a_reader_confirms_its_read_only_if_it_makes_a_quorum_with_the_leader() {
 }
 
 #[test]
-fn a_round_of_its_own_goes_to_as_few_as_make_a_quorum() {
+fn a_dedicated_read_round_contacts_only_a_quorum() {
     let mut raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3]);
     raft.submit_read(0, Ticket(1));
     let output = raft.take_output();
@@ -71,7 +71,7 @@ fn a_round_of_its_own_goes_to_as_few_as_make_a_quorum() {
 }
 
 #[test]
-fn the_others_are_asked_when_the_link_to_the_one_that_was_breaks() {
+fn a_read_round_moves_to_other_peers_when_a_link_breaks() {
     let mut raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3]);
     raft.submit_read(0, Ticket(1));
     let output = raft.take_output();
@@ -81,7 +81,7 @@ fn the_others_are_asked_when_the_link_to_the_one_that_was_breaks() {
 }
 
 #[test]
-fn where_too_few_are_in_step_a_round_goes_to_all() {
+fn a_round_goes_to_all_peers_if_too_few_are_replicating() {
     let mut raft = settled_leader(configuration(&[1, 2, 3, 4, 5], &[], &[]), &[2, 3]);
     raft.peer_unreachable(MemberId(3));
     raft.submit_read(0, Ticket(1));
@@ -125,7 +125,7 @@ fn a_lost_round_is_carried_by_the_next_heartbeat() {
 }
 
 #[test]
-fn no_read_before_an_entry_of_the_own_term_is_committed() {
+fn no_read_before_an_entry_of_this_term_is_committed() {
     let mut raft = leader_of(configuration(&[1, 2, 3], &[], &[]));
     raft.submit_read(0, Ticket(1));
     raft.take_output();

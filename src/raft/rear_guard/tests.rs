@@ -89,7 +89,7 @@ fn a_former_leader_acknowledges_nothing_until_it_has_survived_its_commits() {
 }
 
 #[test]
-fn a_busy_leader_commits_nothing_at_a_guarded_follower_whose_clients_wait_on() {
+fn a_guarded_follower_ignores_keepalive_commits_and_pauses_timeouts() {
     let mut raft = guarded_follower();
     raft.submit(0, Ticket(1), payload(&[1]));
     raft.take_output();
@@ -104,7 +104,7 @@ fn a_busy_leader_commits_nothing_at_a_guarded_follower_whose_clients_wait_on() {
 }
 
 #[test]
-fn clients_of_a_leader_wait_on_while_its_followers_are_busy() {
+fn a_leader_pauses_request_timeouts_while_followers_are_busy() {
     let mut raft = guarded_leader(&[1, 2, 3]);
     raft.submit(0, Ticket(1), payload(&[1]));
     for ms in (0..20 * T).step_by(20) {

@@ -8,7 +8,7 @@ use crate::raft::types::{EntryBody, Index, MemberId, Seq, Term, Ticket};
 use crate::raft::{Output, Raft};
 
 /// The no-leader timeout of the test configuration, which exceeds four election timeouts.
-const PATIENCE: u64 = 500;
+const NO_LEADER_TIMEOUT: u64 = 500;
 
 /// Whether the quorum is lost at `ms`.
 fn is_lost_at(raft: &mut Raft, ms: u64) -> bool {
@@ -18,7 +18,7 @@ fn is_lost_at(raft: &mut Raft, ms: u64) -> bool {
 
 fn lost() -> Raft {
     let mut raft = voter(1, &[1, 2, 3]);
-    assert!(is_lost_at(&mut raft, PATIENCE));
+    assert!(is_lost_at(&mut raft, NO_LEADER_TIMEOUT));
     raft
 }
 
@@ -42,24 +42,24 @@ fn own_batches(output: &Output) -> Vec<(u64, Option<Ticket>)> {
 #[test]
 fn a_quorum_is_lost_when_neither_a_leader_nor_a_majority_was_heard_for_long_enough() {
     let mut raft = voter(1, &[1, 2, 3]);
-    assert!(!is_lost_at(&mut raft, PATIENCE - 1));
-    assert!(is_lost_at(&mut raft, PATIENCE));
+    assert!(!is_lost_at(&mut raft, NO_LEADER_TIMEOUT - 1));
+    assert!(is_lost_at(&mut raft, NO_LEADER_TIMEOUT));
     pass(&mut raft, pre_vote(2));
-    assert!(!is_lost_at(&mut raft, 2 * PATIENCE - 1), "two of three are there");
-    assert!(is_lost_at(&mut raft, 2 * PATIENCE));
+    assert!(!is_lost_at(&mut raft, 2 * NO_LEADER_TIMEOUT - 1), "two of three are there");
+    assert!(is_lost_at(&mut raft, 2 * NO_LEADER_TIMEOUT));
     pass(&mut raft, pre_vote(9));
     assert!(raft.is_quorum_lost(), "a stranger counts for nothing");
     pass(&mut raft, message(3, 1, 2, append((10, 1), 10, Vec::new())));
     assert!(!raft.is_quorum_lost(), "a leader is known");
     raft.peer_unreachable(MemberId(3));
-    assert!(!is_lost_at(&mut raft, 3 * PATIENCE - 1), "the time runs anew");
-    assert!(is_lost_at(&mut raft, 3 * PATIENCE));
+    assert!(!is_lost_at(&mut raft, 3 * NO_LEADER_TIMEOUT - 1), "the time runs anew");
+    assert!(is_lost_at(&mut raft, 3 * NO_LEADER_TIMEOUT));
 }
 
 #[test]
 fn of_a_joint_configuration_both_halves_are_needed() {
     let mut raft = member_of(1, configuration(&[1, 2, 4], &[1, 2, 3], &[]));
-    raft.set_now(at(PATIENCE));
+    raft.set_now(at(NO_LEADER_TIMEOUT));
     pass(&mut raft, pre_vote(3));
     assert!(raft.is_quorum_lost(), "the incoming half has only this member");
     pass(&mut raft, pre_vote(2));
@@ -67,42 +67,42 @@ fn of_a_joint_configuration_both_halves_are_needed() {
 }
 
 #[test]
-fn a_stranger_and_a_lone_voter_have_no_quorum_to_lose() {
+fn a_non_member_and_a_lone_voter_have_no_quorum_to_lose() {
     let mut stranger = member_of(4, configuration(&[1, 2, 3], &[], &[]));
-    assert!(!is_lost_at(&mut stranger, 10 * PATIENCE));
+    assert!(!is_lost_at(&mut stranger, 10 * NO_LEADER_TIMEOUT));
     let mut alone = voter(1, &[1]);
-    assert!(!is_lost_at(&mut alone, 10 * PATIENCE));
+    assert!(!is_lost_at(&mut alone, 10 * NO_LEADER_TIMEOUT));
 }
 
 #[test]
-fn who_was_admitted_and_got_nothing_is_stranded_when_its_leader_is_gone() {
+fn a_joining_member_without_the_log_is_stranded_if_its_leader_dies() {
     let is_stranded_at = |raft: &mut Raft, ms| {
         raft.set_now(at(ms));
         raft.is_stranded()
     };
     let mut raft = Raft::join(config(), MemberId(12), at(0));
-    assert!(!is_stranded_at(&mut raft, PATIENCE - 1));
-    assert!(is_stranded_at(&mut raft, PATIENCE));
+    assert!(!is_stranded_at(&mut raft, NO_LEADER_TIMEOUT - 1));
+    assert!(is_stranded_at(&mut raft, NO_LEADER_TIMEOUT));
     assert!(!raft.is_quorum_lost(), "it knows of no quorum");
     // The leader sends only some of the entries that precede its admission.
     let batches = (1..=3).map(|n| entry(n, 1, batch(1, n))).collect();
     pass(&mut raft, message(1, 12, 1, append((0, 0), 3, batches)));
-    assert!(!is_stranded_at(&mut raft, 2 * PATIENCE));
+    assert!(!is_stranded_at(&mut raft, 2 * NO_LEADER_TIMEOUT));
     raft.peer_unreachable(MemberId(1));
-    assert!(!is_stranded_at(&mut raft, 3 * PATIENCE - 1), "the time runs anew");
-    assert!(is_stranded_at(&mut raft, 3 * PATIENCE));
+    assert!(!is_stranded_at(&mut raft, 3 * NO_LEADER_TIMEOUT - 1), "the time runs anew");
+    assert!(is_stranded_at(&mut raft, 3 * NO_LEADER_TIMEOUT));
     // Once it has its admission entry, it may have been promoted and may be the only survivor.
     let admitted = Raft::join(config(), MemberId(2), at(0));
     let mut admitted = Raft { log: raft.log.clone(), ..admitted };
-    assert!(!is_stranded_at(&mut admitted, 10 * PATIENCE));
+    assert!(!is_stranded_at(&mut admitted, 10 * NO_LEADER_TIMEOUT));
 }
 
 /// Its promotion may have been committed without its knowledge.
 #[test]
-fn a_learner_that_is_all_that_is_left_goes_on_as_the_only_voter() {
+fn a_sole_surviving_learner_recovers_as_the_only_voter() {
     let mut learner = member_of(4, configuration(&[1, 2, 3], &[], &[4]));
-    assert!(!is_lost_at(&mut learner, PATIENCE - 1));
-    assert!(is_lost_at(&mut learner, PATIENCE));
+    assert!(!is_lost_at(&mut learner, NO_LEADER_TIMEOUT - 1));
+    assert!(is_lost_at(&mut learner, NO_LEADER_TIMEOUT));
     assert!(learner.force_recover(learner.last_log_id()).is_ok());
     let output = learner.take_output();
     assert_eq!(*output.configuration.unwrap(), configuration(&[4], &[], &[]));
@@ -110,13 +110,13 @@ fn a_learner_that_is_all_that_is_left_goes_on_as_the_only_voter() {
 }
 
 #[test]
-fn recovery_is_refused_while_the_quorum_may_live_and_for_another_log() {
+fn recovery_requires_a_lost_quorum_and_the_right_log_id() {
     let mut raft = voter(1, &[1, 2, 3]);
     let last = raft.last_log_id();
     assert_eq!(last.to_string(), "1:10");
     assert_eq!(raft.force_recover(last), Err(RecoverError::QuorumNotLost));
     pass(&mut raft, message(3, 1, 2, append((10, 1), 10, Vec::new())));
-    raft.set_now(at(10 * PATIENCE));
+    raft.set_now(at(10 * NO_LEADER_TIMEOUT));
     assert_eq!(raft.force_recover(last), Err(RecoverError::QuorumNotLost), "a leader is known");
     let mut raft = lost();
     for (term, index) in [(1, 9), (1, 11), (2, 10), (0, 0)] {
@@ -140,7 +140,7 @@ fn a_recovered_survivor_leads_alone_and_keeps_the_tail_of_its_log() {
     pass(&mut raft, message(2, 1, 1, append((10, 1), 10, tail)));
     raft.peer_unreachable(MemberId(2));
     raft.take_output();
-    raft.set_now(at(PATIENCE));
+    raft.set_now(at(NO_LEADER_TIMEOUT));
     let term = raft.term();
     assert_eq!(raft.force_recover(raft.last_log_id()), Ok(Index(13)));
     let output = raft.take_output();
@@ -156,7 +156,7 @@ fn a_recovered_survivor_leads_alone_and_keeps_the_tail_of_its_log() {
 }
 
 #[test]
-fn what_clients_still_wait_for_runs_once() {
+fn pending_batches_run_once_after_recovery() {
     let mut raft = voter(1, &[1, 2, 3]);
     pass(&mut raft, message(2, 1, 2, append((10, 1), 10, Vec::new())));
     for ticket in 1..=3 {
@@ -169,9 +169,9 @@ fn what_clients_still_wait_for_runs_once() {
     raft.set_now(at(1));
     raft.peer_unreachable(MemberId(2));
     // The member is paused until then, which does not count toward request timeouts.
-    tick_at(&mut raft, PATIENCE);
+    tick_at(&mut raft, NO_LEADER_TIMEOUT);
     raft.submit(0, Ticket(4), payload(&[1, 4]));
-    raft.set_now(at(PATIENCE + 1));
+    raft.set_now(at(NO_LEADER_TIMEOUT + 1));
     assert_eq!(raft.force_recover(raft.last_log_id()), Ok(Index(12)));
     let expected: Vec<_> = (1..=4).map(|n| (n, Some(Ticket(n)))).collect();
     let output = raft.take_output();
@@ -180,13 +180,13 @@ fn what_clients_still_wait_for_runs_once() {
 }
 
 #[test]
-fn a_batch_that_was_given_up_leaves_no_gap() {
+fn an_aborted_batch_leaves_no_gap() {
     let mut raft = voter(1, &[1, 2, 3]);
     pass(&mut raft, message(2, 1, 2, append((10, 1), 10, Vec::new())));
     raft.submit(0, Ticket(1), payload(&[1, 1]));
     raft.take_output();
     raft.peer_unreachable(MemberId(2));
-    let ticks = (T..=PATIENCE).step_by(T as usize);
+    let ticks = (T..=NO_LEADER_TIMEOUT).step_by(T as usize);
     let given_up: usize = ticks.map(|ms| tick_at(&mut raft, ms).given_up.len()).sum();
     assert_eq!(given_up, 1);
     raft.submit(0, Ticket(2), payload(&[1, 2]));

@@ -89,7 +89,7 @@ fn a_truncated_configuration_loses_its_effect() {
 }
 
 #[test]
-fn acknowledgements_of_a_pass_become_one() {
+fn acknowledgements_of_a_pass_are_coalesced() {
     let mut raft = voter(2, &[1, 2, 3]);
     raft.step(message(1, 2, 2, append((10, 1), 10, vec![noop(11, 2)])));
     raft.step(message(1, 2, 2, append((11, 2), 10, vec![noop(12, 2)])));
@@ -141,7 +141,7 @@ fn a_joint_configuration_commits_with_both_majorities() {
 }
 
 #[test]
-fn what_was_appended_in_a_pass_goes_in_one_message_per_peer() {
+fn the_entries_of_a_pass_go_in_one_message_per_peer() {
     let mut raft = three();
     for ticket in 1..=3 {
         raft.submit(0, Ticket(ticket), payload(b"x"));
@@ -183,7 +183,7 @@ fn a_probe_is_one_message_until_it_is_answered_or_a_heartbeat_is_due() {
 }
 
 #[test]
-fn a_rejection_goes_on_from_where_the_logs_may_agree() {
+fn a_rejection_retries_from_where_the_logs_may_match() {
     let mut raft = leader_of(configuration(&[1, 2, 3], &[], &[]));
     let output = pass(&mut raft, message(2, 1, 2, rejected(10, (6, 1))));
     assert_eq!(entries_of(sent_to(&output, 2)[0]), [7, 8, 9, 10, 11]);
@@ -204,7 +204,7 @@ fn a_broken_connection_falls_back_to_probing_from_the_match() {
 }
 
 #[test]
-fn the_origin_of_a_committed_batch_is_told_at_once_and_nobody_else() {
+fn only_the_origin_of_a_committed_batch_is_notified_immediately() {
     let mut raft = three();
     tick_at(&mut raft, 1);
     pass(&mut raft, message(2, 1, 2, forward(1, b"x")));
@@ -217,7 +217,7 @@ fn the_origin_of_a_committed_batch_is_told_at_once_and_nobody_else() {
 }
 
 #[test]
-fn each_number_of_a_stream_is_appended_once_and_in_order() {
+fn each_sequence_number_is_appended_once_and_in_order() {
     let mut raft = three();
     raft.step(message(2, 1, 2, forward(2, b"b")));
     raft.step(message(2, 1, 2, forward(3, b"c")));
@@ -235,7 +235,7 @@ fn each_number_of_a_stream_is_appended_once_and_in_order() {
 }
 
 #[test]
-fn a_new_leader_knows_from_its_log_what_is_in_it() {
+fn a_new_leader_deduplicates_against_its_log() {
     let batch = |seq| EntryBody::Batch {
         origin: MemberId(3),
         stream: 0,
@@ -275,7 +275,7 @@ fn a_follower_forwards_in_order_and_again_to_the_next_leader() {
 }
 
 #[test]
-fn what_waits_without_a_leader_is_given_up_in_time() {
+fn requests_time_out_without_a_leader() {
     let mut raft = voter(2, &[1, 2, 3]);
     raft.submit(0, Ticket(1), payload(b"a"));
     raft.submit_read(0, Ticket(2));
@@ -289,7 +289,7 @@ fn what_waits_without_a_leader_is_given_up_in_time() {
 }
 
 #[test]
-fn what_a_live_leader_does_not_get_is_given_up_in_time() {
+fn requests_that_never_reach_a_live_leader_time_out() {
     let mut raft = voter(2, &[1, 2, 3]);
     pass(&mut raft, message(1, 2, 2, append((10, 1), 10, vec![])));
     raft.submit(0, Ticket(1), payload(b"large"));
@@ -329,7 +329,7 @@ fn the_clock_of_the_log_never_goes_back() {
 }
 
 #[test]
-fn absurd_messages_are_ignored() {
+fn malformed_peer_messages_are_ignored() {
     let max = u64::MAX;
     let huge = EntryBody::Batch {
         origin: MemberId(max),
@@ -384,7 +384,7 @@ fn absurd_messages_are_ignored() {
 /// No leader could have appended these: they name an id that is not a member, or exceed the maximum
 /// number of members.
 #[test]
-fn a_configuration_that_no_leader_can_have_made_is_not_taken() {
+fn an_invalid_configuration_is_rejected() {
     let sound = configuration(&[1], &[], &[]);
     let many: Vec<u64> = (1..=70).collect();
     let stranger = Configuration { voters: vec![MemberId(1), MemberId(9)], ..sound.clone() };
@@ -414,7 +414,7 @@ fn a_configuration_that_no_leader_can_have_made_is_not_taken() {
 }
 
 #[test]
-fn a_clock_that_no_leader_can_have_is_not_taken() {
+fn an_invalid_timestamp_is_rejected() {
     let mut raft = voter(1, &[1, 2, 3]);
     let late = Entry { at_ms: 1 << 62, ..noop(11, 2) };
     pass(&mut raft, message(2, 1, 2, append((10, 1), 11, vec![late])));
@@ -422,7 +422,7 @@ fn a_clock_that_no_leader_can_have_is_not_taken() {
 }
 
 #[test]
-fn a_peer_that_acknowledges_what_does_not_exist_is_not_believed() {
+fn an_acknowledgement_beyond_the_log_is_ignored() {
     let mut raft = three();
     raft.submit(0, Ticket(1), payload(b"x"));
     raft.take_output();
@@ -441,7 +441,7 @@ fn a_follower_acknowledges_no_further_than_the_request_has_verified() {
 }
 
 #[test]
-fn what_a_former_leader_was_owed_is_not_acknowledged_to_the_next() {
+fn a_pending_acknowledgement_is_not_sent_to_the_next_leader() {
     let mut raft = voter(2, &[1, 2, 3]);
     raft.step(message(1, 2, 1, append((10, 1), 10, vec![noop(11, 1), noop(12, 1)])));
     let output = pass(&mut raft, message(3, 2, 2, append((10, 1), 10, vec![])));
@@ -449,7 +449,7 @@ fn what_a_former_leader_was_owed_is_not_acknowledged_to_the_next() {
 }
 
 #[test]
-fn a_follower_goes_on_only_behind_an_entry_of_the_same_term() {
+fn a_follower_appends_only_after_an_entry_of_the_same_term() {
     let mut raft = voter(2, &[1, 2, 3]);
     pass(&mut raft, message(1, 2, 1, append((10, 1), 10, vec![noop(11, 1)])));
     let output = pass(&mut raft, message(3, 2, 3, append((11, 2), 10, vec![noop(12, 3)])));
@@ -472,7 +472,7 @@ fn a_configuration_outlives_the_compaction_of_its_entry() {
 }
 
 #[test]
-fn what_is_compacted_already_is_not_compacted_again() {
+fn compacting_twice_has_no_effect() {
     let mut raft = voter(2, &[1, 2, 3]);
     for through in [10, 10, 3] {
         raft.compact(Index(through));

@@ -37,7 +37,7 @@ fn leader() -> Raft {
 }
 
 #[test]
-fn who_does_not_answer_learns_of_no_further_commit() {
+fn commits_are_withheld_from_an_unresponsive_member() {
     let mut raft = leader();
     assert_eq!(commit(&mut raft, 12), [11]);
     assert_eq!(commit(&mut raft, 13), [12]);
@@ -56,7 +56,7 @@ fn who_does_not_answer_learns_of_no_further_commit() {
 }
 
 #[test]
-fn a_new_leader_counts_all_that_was_before_it_as_known() {
+fn a_new_leader_assumes_all_earlier_entries_are_known() {
     let mut raft = leader_of(configuration(&[1, 2, 3], &[], &[]));
     raft.withhold_commits(true);
     assert_eq!(raft.known_to(THREE), Some(Index(10)));
@@ -68,7 +68,7 @@ fn a_new_leader_counts_all_that_was_before_it_as_known() {
 }
 
 #[test]
-fn what_is_revoked_is_unknown_until_that_is_committed() {
+fn commits_are_withheld_until_the_revocation_is_committed() {
     let mut raft = leader();
     raft.peer_unreachable(THREE);
     commit(&mut raft, 12);
@@ -114,7 +114,7 @@ fn a_member_acts_on_what_a_leader_has_committed_in_its_term() {
 }
 
 #[test]
-fn a_member_whose_receipts_are_awaited_learns_only_of_what_it_has_acknowledged() {
+fn an_awaited_member_learns_only_of_commits_it_acknowledged() {
     let mut raft = leader();
     raft.await_receipts(vec![THREE]);
     commit(&mut raft, 12);
@@ -134,7 +134,7 @@ fn a_member_whose_receipts_are_awaited_learns_only_of_what_it_has_acknowledged()
 }
 
 #[test]
-fn a_commit_is_told_once_on_request() {
+fn a_requested_commit_notification_is_sent_once() {
     let mut raft = leader();
     commit(&mut raft, 12);
     for expected in [&[12][..], &[]] {

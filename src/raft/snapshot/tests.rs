@@ -47,7 +47,7 @@ fn a_peer_behind_the_log_wants_one_snapshot_and_then_only_gets_heartbeats() {
 }
 
 #[test]
-fn replication_goes_on_behind_an_installed_snapshot() {
+fn replication_resumes_after_an_installed_snapshot() {
     let mut raft = compacted();
     wanted(&mut raft);
     raft.submit(0, Ticket(1), payload(b"x"));
@@ -59,7 +59,7 @@ fn replication_goes_on_behind_an_installed_snapshot() {
 }
 
 #[test]
-fn a_lost_word_of_installation_is_made_up_for_by_the_next_acknowledgement() {
+fn an_acknowledgement_replaces_a_lost_snapshot_installed_message() {
     let mut raft = compacted();
     wanted(&mut raft);
     pass(&mut raft, message(3, 1, 2, accepted(4, 0)));
@@ -148,7 +148,7 @@ fn a_snapshot_of_another_term_at_a_committed_index_changes_nothing() {
 }
 
 #[test]
-fn a_snapshot_that_no_leader_can_have_is_refused() {
+fn an_invalid_snapshot_is_rejected() {
     let mut raft = voter(3, &[1, 2, 3]);
     let before = raft.clone();
     for (last_index, last_term) in [(u64::MAX, 2), (40, u64::MAX)] {
@@ -234,7 +234,7 @@ fn a_snapshot_whose_sender_is_deposed_meanwhile_serves_under_the_next_leader() {
 }
 
 #[test]
-fn a_log_that_is_compacted_beyond_a_snapshot_on_its_way_wants_another() {
+fn compacting_past_an_in_flight_snapshot_requires_another() {
     let mut raft = compacted();
     wanted(&mut raft);
     for ticket in 1..=3 {

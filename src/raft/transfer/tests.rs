@@ -42,7 +42,7 @@ fn a_member_told_to_campaign_skips_the_pre_vote() {
 }
 
 #[test]
-fn nothing_is_appended_meanwhile_and_all_goes_on_after_a_time_out() {
+fn nothing_is_appended_during_a_transfer_until_it_times_out() {
     let mut raft = three();
     raft.transfer_leadership(None).unwrap();
     raft.submit(0, Ticket(1), payload(b"x"));
@@ -83,7 +83,7 @@ fn another_winner_is_reported() {
 }
 
 #[test]
-fn a_transfer_that_is_called_off_leaves_the_leader_leading() {
+fn an_aborted_transfer_keeps_the_leader() {
     let mut raft = three();
     assert!(!raft.abort_transfer(), "there is none");
     raft.transfer_leadership(Some(MemberId(3))).unwrap();

@@ -4,7 +4,7 @@ use super::*;
 use crate::engine::import::{Phase, Reached, Unit};
 
 #[test]
-fn a_snapshot_has_the_import_and_what_holds_meanwhile() {
+fn a_snapshot_has_the_import_state() {
     let mut engine = Engine::new(1);
     engine.begin_entry(1, START_MS);
     run(&mut engine, 0, &[b"RAFT.IMPORT", b"FOLLOW", b"h\xff", b"6379", b"user", b"secret"]);

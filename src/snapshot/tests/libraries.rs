@@ -45,7 +45,7 @@ fn a_snapshot_has_the_libraries() {
 }
 
 #[test]
-fn libraries_that_cannot_be_are_refused_and_damage_never_panics() {
+fn invalid_libraries_are_rejected_and_corruption_never_panics() {
     let mut engine = engine();
     run(&mut engine, 0, &[b"SCRIPT", b"LOAD", b"#!lua flags=no-writes\nreturn 'some text'"]);
     load_library(&mut engine, LIBRARY);

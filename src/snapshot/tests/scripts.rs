@@ -90,7 +90,7 @@ fn engines_with_different_histories_agree() {
 }
 
 #[test]
-fn a_snapshot_has_the_scripts_with_what_has_brought_them() {
+fn a_snapshot_has_the_scripts_and_how_they_were_loaded() {
     let mut engine = engine();
     eval(&mut engine, "return 1");
     run(&mut engine, 0, &[b"SCRIPT", b"LOAD", b"#!lua flags=no-writes\nreturn 2"]);

@@ -79,7 +79,7 @@ fn entry(engine: &mut Engine, index: u64, seed: u64) {
 }
 
 /// Applies some entries to both engines. The second one is never snapshotted.
-fn go_on(engines: &mut [Engine; 2], index: &mut u64, random: &mut Random, count: usize) {
+fn advance_both(engines: &mut [Engine; 2], index: &mut u64, random: &mut Random, count: usize) {
     for _ in 0..count {
         *index += 1;
         let seed = random.next();
@@ -88,7 +88,7 @@ fn go_on(engines: &mut [Engine; 2], index: &mut u64, random: &mut Random, count:
 }
 
 /// Snapshots the first engine's current state while both engines keep applying entries.
-fn snapshot_on_the_way(
+fn snapshot_while_running(
     engines: &mut [Engine; 2],
     index: &mut u64,
     random: &mut Random,
@@ -99,7 +99,7 @@ fn snapshot_on_the_way(
     loop {
         if random.below(4) < busy {
             let count = random.below(3);
-            go_on(engines, index, random, count);
+            advance_both(engines, index, random, count);
         }
         let piece = [1, 3000, 100_000][random.below(3)];
         let progress = writer.write_some(&mut engines[0], piece);
@@ -119,19 +119,19 @@ proptest! {
         let mut random = Random::new(seed);
         let mut index = 0;
         let mut engines = [Engine::new(seed), Engine::new(seed)];
-        go_on(&mut engines, &mut index, &mut random, before);
+        advance_both(&mut engines, &mut index, &mut random, before);
         for _ in 0..3 {
             let expected = facts(&engines[0]);
             let (mark, is_given_up) = (index, random.below(4) == 0);
             if is_given_up {
                 let mut writer = Writer::begin(&mut engines[0], Index(index));
                 writer.write_some(&mut engines[0], random.below(200_000));
-                go_on(&mut engines, &mut index, &mut random, 5);
+                advance_both(&mut engines, &mut index, &mut random, 5);
                 engines[0].keyspace.end_walk();
                 prop_assert_eq!(engines[0].keyspace.displaced_bytes(), 0);
                 continue;
             }
-            let chunks = snapshot_on_the_way(&mut engines, &mut index, &mut random);
+            let chunks = snapshot_while_running(&mut engines, &mut index, &mut random);
             let loaded = load(&chunks).expect("a snapshot is read as it was written");
             prop_assert_eq!(loaded.applied_index, Index(mark));
             prop_assert_eq!(facts(&loaded.engine), expected);
@@ -152,7 +152,7 @@ fn lines(engine: &mut Engine, index: u64, lines: &[&str]) {
 
 /// Runs every way of changing, removing or creating a key right after a snapshot starts.
 #[test]
-fn no_command_changes_what_was_marked() {
+fn no_command_changes_a_snapshot_in_progress() {
     let cases = [
         "SET s new",
         "SET s brief EX 1",
@@ -281,7 +281,7 @@ fn databases_that_are_swapped_during_a_walk_are_written_as_they_were() {
 }
 
 #[test]
-fn a_key_is_displaced_once_and_only_while_the_walk_needs_it() {
+fn a_key_is_copied_once_and_only_if_the_snapshot_needs_it() {
     let mut engine = Engine::new(1);
     let value = "v".repeat(1000);
     lines(&mut engine, 1, &[&format!("SET a {value}")]);
@@ -341,7 +341,7 @@ fn long_strings_are_written_in_pieces_as_they_were() {
 }
 
 #[test]
-fn a_wrong_type_displaces_nothing() {
+fn a_wrong_type_error_copies_nothing() {
     let mut engine = one_of_each();
     let _writer = Writer::begin(&mut engine, Index(1));
     engine.begin_entry(2, START_MS);
@@ -350,7 +350,7 @@ fn a_wrong_type_displaces_nothing() {
 }
 
 #[test]
-fn pieces_are_about_as_large_as_asked_for_and_the_whole_is_foreseen() {
+fn pieces_have_the_requested_size_and_the_total_is_estimated() {
     let mut engine = Engine::new(1);
     engine.begin_entry(1, START_MS);
     for number in 0..20_000 {

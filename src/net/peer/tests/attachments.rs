@@ -2,7 +2,7 @@
 
 use rkyv::util::AlignedVec;
 
-use super::super::attachments::HANDING_PATIENCE_MS;
+use super::super::attachments::PRE_REPLICATION_TIMEOUT_MS;
 use super::*;
 use crate::attachment::{Attachment, AttachmentId};
 use crate::engine::batch::Batch;
@@ -54,7 +54,7 @@ impl Pair {
 }
 
 #[test]
-fn others_messages_pass_a_long_argument_on_its_way() {
+fn other_messages_overtake_an_attachment_in_flight() {
     let mut pair = Pair::up();
     let long = attachment(5, LEN);
     pair.hand_out(&long);
@@ -71,16 +71,16 @@ fn others_messages_pass_a_long_argument_on_its_way() {
 }
 
 #[test]
-fn who_lacks_an_attachment_gets_it_with_the_message() {
+fn a_missing_attachment_is_sent_with_the_message() {
     let mut pair = Pair::up();
     let long = attachment(5, 1 << 20);
     pair.dialler.send(&mut pair.ring, naming(&long));
     pair.run(|pair| pair.attached().len() == 1);
     // The acceptor forgets all attachments and drops the next message, which Raft would retransmit.
     pair.events.clear();
-    pair.acceptor.stage = Stage::default();
+    pair.acceptor.store = AttachmentStore::default();
     pair.dialler.send(&mut pair.ring, naming(&long));
-    pair.run(|pair| !pair.dialler.peers[0].handing.has(long.id));
+    pair.run(|pair| !pair.dialler.peers[0].attachments.has(long.id));
     assert!(pair.attached().is_empty());
     pair.dialler.send(&mut pair.ring, naming(&long));
     pair.run(|pair| pair.attached().len() == 1);
@@ -88,23 +88,23 @@ fn who_lacks_an_attachment_gets_it_with_the_message() {
 }
 
 #[test]
-fn what_nobody_names_is_dropped() {
+fn unreferenced_attachments_are_dropped() {
     let mut pair = Pair::up();
     pair.hand_out(&attachment(5, 1 << 20));
     pair.run(Pair::is_handed_out);
-    assert!(pair.acceptor.stage.find(AttachmentId(5)).is_some());
+    assert!(pair.acceptor.store.find(AttachmentId(5)).is_some());
     pair.skip(ATTACHMENT_KEPT_MS);
-    pair.run(|pair| pair.acceptor.stage.is_empty() && pair.dialler.stage.is_empty());
+    pair.run(|pair| pair.acceptor.store.is_empty() && pair.dialler.store.is_empty());
 }
 
 #[test]
 fn a_sender_that_dies_leaves_nothing_behind() {
     let mut pair = Pair::up();
     pair.hand_out(&attachment(5, LEN));
-    pair.run(|pair| !pair.acceptor.stage.is_empty());
+    pair.run(|pair| !pair.acceptor.store.is_empty());
     let connection = pair.connection(Purpose::Consensus);
     pair.ring.close(connection);
-    pair.run(|pair| pair.is_down(1) && pair.acceptor.stage.is_empty());
+    pair.run(|pair| pair.is_down(1) && pair.acceptor.store.is_empty());
     // The sender's client does not wait for a disconnected member.
     pair.run(Pair::is_handed_out);
 }
@@ -123,7 +123,7 @@ fn a_member_that_does_not_read_is_not_waited_for() {
         // steps.
         pair.skip(20);
         pair.step();
-        assert!(pair.now_ms() < start_ms + 10 * HANDING_PATIENCE_MS);
+        assert!(pair.now_ms() < start_ms + 10 * PRE_REPLICATION_TIMEOUT_MS);
     }
 }
 
@@ -140,22 +140,22 @@ fn a_member_that_is_down_does_not_hurry_the_others() {
         pair.skip(20);
         pair.step();
     }
-    assert!(pair.acceptor.stage.find(AttachmentId(5)).is_some());
+    assert!(pair.acceptor.store.find(AttachmentId(5)).is_some());
 }
 
 #[test]
-fn who_hands_out_an_attachment_twice_sends_it_once_and_does_not_keep_it() {
+fn an_attachment_pre_replicated_twice_is_sent_once_and_not_kept() {
     let mut pair = Pair::up();
     let long = attachment(5, LEN);
     pair.hand_out(&long);
-    let waiting = pair.dialler.peers[0].handing.waiting();
+    let waiting = pair.dialler.peers[0].attachments.waiting();
     pair.hand_out(&long);
-    assert_eq!((waiting, pair.dialler.peers[0].handing.waiting()), (1, 1));
-    assert!(!pair.dialler.stage.keeps(long.id));
+    assert_eq!((waiting, pair.dialler.peers[0].attachments.waiting()), (1, 1));
+    assert!(!pair.dialler.store.keeps(long.id));
 }
 
 #[test]
-fn a_client_is_told_although_the_cluster_changes() {
+fn a_client_is_notified_even_if_the_cluster_changes() {
     let mut pair = Pair::usual();
     // There are no members to wait for.
     pair.hand_out(&attachment(5, 1 << 20));

@@ -18,7 +18,7 @@ fn hello_of(member: u64) -> Hello {
 }
 
 #[test]
-fn whoever_is_not_the_member_it_says_is_refused_and_both_sides_say_why() {
+fn a_wrong_identity_is_refused_and_both_sides_log_why() {
     let other_cluster = Identity { cluster: 78, ..identity(9) };
     let other_boot = Identity { boot: 1234, ..identity(9) };
     let other_slot = Identity { slot: "elsewhere".to_owned(), ..identity(9) };
@@ -68,7 +68,7 @@ fn whoever_is_not_the_member_it_says_is_refused_and_both_sides_say_why() {
         assert!(pair.refusals().all(|came| *came == refusal), "{refusal:?}: {:?}", pair.events);
         assert!(!pair.is_up(1) && !pair.is_up(9));
         // Each side logs a repeated refusal once.
-        let said = |links: &Links| links.complaints.texts().map(str::to_owned).collect::<Vec<_>>();
+        let said = |links: &Links| links.warnings.texts().map(str::to_owned).collect::<Vec<_>>();
         let (given, taken) = (said(&pair.acceptor), said(&pair.dialler));
         assert_eq!(taken.len(), 1, "{taken:?}");
         assert!(taken[0].ends_with(&format!("refuses this node: {}", refusal.reason)), "{taken:?}");
@@ -94,7 +94,7 @@ fn a_member_that_was_away_meets_one_that_its_log_does_not_name() {
 }
 
 #[test]
-fn who_has_been_removed_is_told_so_and_who_comes_later_is_not() {
+fn only_former_members_are_refused_as_removed() {
     let mut pair = Pair::new(identity(1), identity(9), &[1]);
     let (address, one) = (pair.address, configuration(&[(1, pair.address)]));
     pair.acceptor.set_committed_members(&configuration(&[(1, address), (9, address)]));
@@ -109,7 +109,7 @@ fn who_has_been_removed_is_told_so_and_who_comes_later_is_not() {
 }
 
 #[test]
-fn a_member_that_has_changed_its_cluster_is_deaf_to_the_former_one() {
+fn a_member_that_changed_clusters_ignores_the_old_one() {
     let mut pair = Pair::up();
     let peer = pair.acceptor.peers.iter().find(|peer| peer.id == MemberId(9)).unwrap();
     let former = peer.link(Purpose::Consensus).open().unwrap();
@@ -131,7 +131,7 @@ fn the_dialler_checks_who_answers() {
         "closing the consensus link to member 1: member 1 is process {:032x}, not {:032x}",
         1, 55
     );
-    pair.run(|pair| pair.dialler.complaints.texts().any(|text| text == closing));
+    pair.run(|pair| pair.dialler.warnings.texts().any(|text| text == closing));
     assert!(!pair.is_up(9));
 }
 
@@ -144,15 +144,15 @@ fn answer(bytes: &[u8]) -> (Vec<u8>, String, LinkCounters) {
     let mut received = Vec::new();
     let start = Instant::now();
     while !is_closed(&stream, &mut received) {
-        assert!(start.elapsed() < PATIENCE, "the connection is kept");
+        assert!(start.elapsed() < TIMEOUT, "the connection is kept");
         pair.step();
     }
-    let said = pair.acceptor.complaints.texts().collect::<Vec<_>>().join("; ");
+    let said = pair.acceptor.warnings.texts().collect::<Vec<_>>().join("; ");
     (received, said, pair.acceptor.counters)
 }
 
 #[test]
-fn a_stranger_is_turned_away_with_one_line() {
+fn an_unknown_peer_is_rejected_with_one_log_line() {
     let mut other_version = flatten(&encode_hello(&hello_of(9), Level::HIGHEST));
     other_version[24] = 99;
     let long_name = Hello { slot: "n".repeat(HELLO_BYTES_MAX), ..hello_of(9) };
@@ -196,38 +196,38 @@ fn a_hello_of_another_command_table_is_refused() {
 }
 
 #[test]
-fn who_connects_and_says_nothing_does_not_stay() {
+fn a_connection_without_a_hello_times_out() {
     let mut pair = Pair::up();
     let stream = TcpStream::connect(pair.address).unwrap();
-    pair.run(|pair| pair.acceptor.greetings.len() == 1);
+    pair.run(|pair| pair.acceptor.pending_hellos.len() == 1);
     pair.skip(HANDSHAKE_MS_MAX / 8);
     pair.step();
-    assert_eq!(pair.acceptor.greetings.len(), 1);
+    assert_eq!(pair.acceptor.pending_hellos.len(), 1);
     pair.skip(HANDSHAKE_MS_MAX);
     pair.run(|_| is_closed(&stream, &mut Vec::new()));
-    assert!(pair.acceptor.greetings.is_empty());
+    assert!(pair.acceptor.pending_hellos.is_empty());
     assert!(!pair.is_down(1));
 }
 
 #[test]
-fn of_too_many_that_say_nothing_the_oldest_goes() {
+fn the_oldest_connection_without_a_hello_is_evicted() {
     let mut pair = Pair::up();
     let oldest = TcpStream::connect(pair.address).unwrap();
-    pair.run(|pair| pair.acceptor.greetings.len() == 1);
+    pair.run(|pair| pair.acceptor.pending_hellos.len() == 1);
     let mut others = Vec::new();
-    for count in 2..=GREETINGS_MAX {
+    for count in 2..=PENDING_HELLOS_MAX {
         others.push(TcpStream::connect(pair.address).unwrap());
-        pair.run(|pair| pair.acceptor.greetings.len() == count);
+        pair.run(|pair| pair.acceptor.pending_hellos.len() == count);
     }
     assert!(!is_closed(&oldest, &mut Vec::new()));
     others.push(TcpStream::connect(pair.address).unwrap());
     pair.run(|_| is_closed(&oldest, &mut Vec::new()));
-    assert_eq!(pair.acceptor.greetings.len(), GREETINGS_MAX);
+    assert_eq!(pair.acceptor.pending_hellos.len(), PENDING_HELLOS_MAX);
     assert!(others.iter().all(|stream| !is_closed(stream, &mut Vec::new())));
 }
 
 #[test]
-fn who_is_dialled_and_does_not_answer_is_dialled_again() {
+fn an_unresponsive_peer_is_redialed() {
     let mut ring = Ring::new(64).unwrap();
     // The kernel connects, but no process accepts.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -237,7 +237,7 @@ fn who_is_dialled_and_does_not_answer_is_dialled_again() {
     let mut now_ms = 0;
     let mut greeted = Vec::new();
     while greeted.len() < 2 {
-        assert!(start.elapsed() < PATIENCE);
+        assert!(start.elapsed() < TIMEOUT);
         links.tick(&mut ring, now_ms);
         ring.pass(|ring, event| match event {
             Event::Connected { connection } => {
@@ -255,12 +255,12 @@ fn who_is_dialled_and_does_not_answer_is_dialled_again() {
         ring.wait(Duration::from_millis(1)).unwrap();
     }
     assert_eq!(links.report()[0].errors, 1);
-    let said = links.complaints.texts().next().unwrap();
+    let said = links.warnings.texts().next().unwrap();
     assert!(said.starts_with("member 1 at 127.0.0.1:") && said.ends_with(" does not answer"));
 }
 
 #[test]
-fn what_is_for_or_from_somebody_else_closes_the_link_and_is_counted() {
+fn a_misaddressed_frame_closes_the_link_and_is_counted() {
     let other = |from, to, cluster| {
         format!(
             "expected a frame from member 9 to 1 of cluster {CLUSTER:032x}, \
@@ -279,7 +279,7 @@ fn what_is_for_or_from_somebody_else_closes_the_link_and_is_counted() {
         pair.run(|pair| pair.is_down(1));
         assert_eq!(pair.acceptor.counters.bad_frames, 1);
         assert!(!pair.has(1, is_message));
-        let said = pair.acceptor.complaints.texts().next().unwrap();
+        let said = pair.acceptor.warnings.texts().next().unwrap();
         assert_eq!(said, format!("closing the consensus link to member 9: {reason}"));
     }
 }
@@ -295,7 +295,7 @@ fn a_second_hello_or_garbage_closes_the_link() {
         pair.ring.output(connection).unwrap().extend_from_slice(&bytes);
         pair.ring.flush(connection);
         pair.run(|pair| pair.is_down(1) && pair.acceptor.counters.bad_frames == 1);
-        let said = pair.acceptor.complaints.texts().next().unwrap();
+        let said = pair.acceptor.warnings.texts().next().unwrap();
         assert!(said.ends_with(reason), "{said}");
         // The member itself is valid, so it can reconnect.
         pair.events.clear();

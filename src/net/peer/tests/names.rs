@@ -15,7 +15,7 @@ fn links_by_name() -> (Links, mpsc::Sender<Result<SocketAddr, &'static str>>, mp
     links.resolver = Resolver::with(move |name| {
         assert_eq!(name, NAME);
         begin.send(()).unwrap();
-        let found = answers.lock().unwrap().recv_timeout(PATIENCE).unwrap();
+        let found = answers.lock().unwrap().recv_timeout(TIMEOUT).unwrap();
         found.map(|address| vec![address]).map_err(std::io::Error::other)
     });
     let mut members = configuration(&[(1, "127.0.0.1:1".parse().unwrap())]);
@@ -25,12 +25,12 @@ fn links_by_name() -> (Links, mpsc::Sender<Result<SocketAddr, &'static str>>, mp
 }
 
 #[test]
-fn a_name_is_looked_up_aside_and_again_after_each_failure() {
+fn a_name_is_resolved_in_the_background_and_after_each_failure() {
     let mut pair = Pair::usual();
     let (links, answer, begun) = links_by_name();
     pair.dialler = links;
     pair.step();
-    begun.recv_timeout(PATIENCE).unwrap();
+    begun.recv_timeout(TIMEOUT).unwrap();
     // The lookup blocks, but the links keep running and start no second lookup.
     let start_ms = pair.now_ms();
     pair.run(|pair| pair.now_ms() > start_ms + 100);
@@ -39,7 +39,7 @@ fn a_name_is_looked_up_aside_and_again_after_each_failure() {
     // First the name server fails, then it returns an address where no process listens.
     answer.send(Err("no such name")).unwrap();
     pair.run(|_| begun.try_recv().is_ok());
-    let said: Vec<_> = pair.dialler.complaints.texts().collect();
+    let said: Vec<_> = pair.dialler.warnings.texts().collect();
     assert_eq!(said, ["cannot look up peer.example:4: no such name"]);
     let free = TcpListener::bind("127.0.0.1:0").unwrap();
     let nobody = free.local_addr().unwrap();
@@ -80,7 +80,7 @@ fn the_answer_for_a_member_that_has_moved_on_is_dropped() {
     let (links, answer, begun) = links_by_name();
     pair.dialler = links;
     pair.step();
-    begun.recv_timeout(PATIENCE).unwrap();
+    begun.recv_timeout(TIMEOUT).unwrap();
     // Meanwhile, the configuration changes to the correct address.
     pair.dialler.set_members(&configuration(&[(1, pair.address)]));
     let free = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -109,7 +109,7 @@ fn the_machine_itself_is_found_by_its_name() {
     assert!(matches!(next, Next::Wait));
     let start = Instant::now();
     let answer = loop {
-        assert!(start.elapsed() < PATIENCE);
+        assert!(start.elapsed() < TIMEOUT);
         match resolver.take_answer() {
             Some(answer) => break answer,
             None => std::thread::yield_now(),

@@ -59,13 +59,13 @@ fn a_snapshot_goes_over_a_connection_of_its_own_that_serves_both_ways() {
 }
 
 #[test]
-fn what_belongs_on_the_other_link_closes_the_one_it_came_over() {
+fn a_frame_on_the_wrong_link_closes_that_link() {
     let mut pair = Pair::with_snapshot_link();
     let connection = pair.connection(Purpose::Snapshot);
     send(&mut pair.ring, connection, encode_message(CLUSTER, message(9, 1)));
     pair.run(|pair| pair.has(1, is_snapshot_down) && pair.has(9, is_snapshot_down));
     assert!(!pair.has(1, is_message) && !pair.is_down(1) && !pair.is_down(9));
-    let said = pair.acceptor.complaints.texts().next().unwrap();
+    let said = pair.acceptor.warnings.texts().next().unwrap();
     assert!(said.ends_with("a message of consensus on a snapshot link"), "{said}");
 
     let mut pair = Pair::with_snapshot_link();
@@ -77,7 +77,7 @@ fn what_belongs_on_the_other_link_closes_the_one_it_came_over() {
 }
 
 #[test]
-fn a_part_for_somebody_else_closes_the_link() {
+fn a_misaddressed_chunk_closes_the_link() {
     let mut pair = Pair::with_snapshot_link();
     let connection = pair.connection(Purpose::Snapshot);
     let stray = chunk(NINE, MemberId(5), 100);
@@ -105,7 +105,7 @@ fn a_full_queue_drops_and_counts_but_never_what_the_window_allows() {
 }
 
 #[test]
-fn one_that_nobody_uses_closes_in_silence_and_opens_again() {
+fn an_idle_snapshot_link_closes_quietly_and_reopens() {
     let mut pair = Pair::with_snapshot_link();
     pair.skip(SNAPSHOT_LINK_IDLE_MS - 5000);
     pair.step();
@@ -125,7 +125,7 @@ fn one_that_nobody_uses_closes_in_silence_and_opens_again() {
 }
 
 #[test]
-fn who_closes_it_ends_what_is_under_way_on_the_other_side() {
+fn closing_the_link_aborts_the_peers_transfers() {
     let mut pair = Pair::with_snapshot_link();
     pair.dialler.close_snapshot(&mut pair.ring, ONE);
     pair.run(|pair| pair.has(1, is_snapshot_down));
@@ -136,7 +136,7 @@ fn who_closes_it_ends_what_is_under_way_on_the_other_side() {
 }
 
 #[test]
-fn the_other_side_closing_an_unused_one_ends_nothing() {
+fn the_peer_closing_an_idle_link_aborts_nothing() {
     let mut pair = Pair::with_snapshot_link();
     // The other side closes the idle link slightly earlier.
     pair.skip(SNAPSHOT_LINK_IDLE_MS / 2 + 1);
@@ -157,7 +157,7 @@ fn it_is_opened_to_connected_members_only() {
 }
 
 #[test]
-fn of_two_that_open_it_at_once_the_newer_goes_on() {
+fn the_newer_member_wins_a_simultaneous_open() {
     let mut pair = Pair::up();
     // The acceptor, member 1, has itself started dialing member 9.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -179,8 +179,8 @@ fn of_two_that_open_it_at_once_the_newer_goes_on() {
     pair.dialler.open_snapshot(NINE);
     let accepted = pair.accepted.len();
     pair.run(|pair| pair.accepted.len() > accepted);
-    pair.run(|pair| !pair.dialler.peers[nine].snapshot.is_on_its_way());
+    pair.run(|pair| !pair.dialler.peers[nine].snapshot.is_dialling_out());
     assert!(!pair.dialler.is_snapshot_open(NINE));
-    assert_eq!(pair.dialler.complaints.texts().count(), 0);
+    assert_eq!(pair.dialler.warnings.texts().count(), 0);
     assert_eq!(pair.refusals().count(), 0, "nobody is wrong");
 }

@@ -10,7 +10,8 @@ type Requests = Vec<Vec<Vec<u8>>>;
 
 /// Feeds `input` in pieces that end at the given positions, each in a buffer of exactly its size.
 fn feed(input: &[u8], ends: &[usize], limits: &Limits) -> Result<Requests, ProtocolError> {
-    let (mut state, mut words, mut requests) = (ParseState::default(), Words::default(), vec![]);
+    let (mut state, mut arguments, mut requests) =
+        (ParseState::default(), Arguments::default(), vec![]);
     let (mut held, mut fed): (Vec<u8>, usize) = (Vec::new(), 0);
     for &end in ends.iter().chain([&input.len()]) {
         held.extend_from_slice(&input[fed..end]);
@@ -18,9 +19,9 @@ fn feed(input: &[u8], ends: &[usize], limits: &Limits) -> Result<Requests, Proto
         let exact: Box<[u8]> = held.clone().into();
         let mut at = 0;
         loop {
-            match parse(&exact[at..], limits, &mut state, &mut words)? {
+            match parse(&exact[at..], limits, &mut state, &mut arguments)? {
                 Parsed::Request { consumed } => {
-                    let slices = words.slices(&exact[at..]);
+                    let slices = arguments.slices(&exact[at..]);
                     requests.push(slices.iter().map(|slice| slice.to_vec()).collect());
                     at += consumed;
                 }
@@ -33,8 +34,8 @@ fn feed(input: &[u8], ends: &[usize], limits: &Limits) -> Result<Requests, Proto
     Ok(requests)
 }
 
-fn words(text: &[&[u8]]) -> Vec<Vec<u8>> {
-    text.iter().map(|word| word.to_vec()).collect()
+fn arguments(text: &[&[u8]]) -> Vec<Vec<u8>> {
+    text.iter().map(|argument| argument.to_vec()).collect()
 }
 
 #[test]
@@ -43,11 +44,11 @@ fn a_request_split_anywhere_is_the_same_request() {
         b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$10\r\n0123\r\n6789\r\n\r\nPING  x\r\n*0\r\n*-1\r\n\
         *1\r\n$4\r\nQUIT\r\nset \"a\\x41\\n\" 'it\\'s'\n*2\r\n$0\r\n\r\n$2\r\n\r\n\r\n";
     let expected = vec![
-        words(&[b"SET", b"k", b"0123\r\n6789"]),
-        words(&[b"PING", b"x"]),
-        words(&[b"QUIT"]),
-        words(&[b"set", b"aA\n", b"it's"]),
-        words(&[b"", b"\r\n"]),
+        arguments(&[b"SET", b"k", b"0123\r\n6789"]),
+        arguments(&[b"PING", b"x"]),
+        arguments(&[b"QUIT"]),
+        arguments(&[b"set", b"aA\n", b"it's"]),
+        arguments(&[b"", b"\r\n"]),
     ];
     assert_eq!(feed(input, &[], &limits()).unwrap(), expected);
     for first in 0..input.len() {
@@ -60,7 +61,7 @@ fn a_request_split_anywhere_is_the_same_request() {
 }
 
 #[test]
-fn a_line_that_is_too_long_is_so_at_once_and_in_pieces() {
+fn an_overlong_line_is_rejected_whole_or_in_pieces() {
     let long = |start: &str, byte: u8, len: usize| {
         let mut input = start.as_bytes().to_vec();
         input.resize(start.len() + len, byte);
@@ -84,7 +85,7 @@ fn a_line_that_is_too_long_is_so_at_once_and_in_pieces() {
 }
 
 #[test]
-fn bad_requests_get_the_words_of_redis() {
+fn bad_requests_get_the_same_errors_as_in_redis() {
     let long = [&b"*"[..], &vec![b'1'; 70_000]].concat();
     let long_bulk = [&b"*1\r\n$"[..], &vec![b'1'; 70_000]].concat();
     let long_inline = vec![b'a'; 70_000];
@@ -115,13 +116,13 @@ fn before_authentication_requests_are_small() {
     assert_eq!(error(b"*11\r\n"), ProtocolError::UnauthenticatedWordCount);
     assert_eq!(error(b"*1\r\n$16385\r\n"), ProtocolError::UnauthenticatedBulkLength);
     let auth = b"*2\r\n$4\r\nAUTH\r\n$1\r\nx\r\n";
-    assert_eq!(feed(auth, &[], &limits).unwrap(), vec![words(&[b"AUTH", b"x"])]);
+    assert_eq!(feed(auth, &[], &limits).unwrap(), vec![arguments(&[b"AUTH", b"x"])]);
 }
 
 #[test]
 fn a_large_value_is_not_scanned_for_each_piece() {
     let mut state = ParseState::default();
-    let mut found = Words::default();
+    let mut found = Arguments::default();
     let mut input = b"*2\r\n$3\r\nGET\r\n$1000000\r\n".to_vec();
     assert_eq!(parse(&input, &limits(), &mut state, &mut found), Ok(Parsed::Incomplete));
     assert_eq!(state.bytes_min, input.len() + 1_000_002);
@@ -145,26 +146,26 @@ proptest! {
 }
 
 #[test]
-fn a_long_word_may_be_received_elsewhere() {
-    let (mut state, mut words) = (ParseState::default(), Words::default());
+fn a_large_argument_can_use_a_separate_buffer() {
+    let (mut state, mut arguments) = (ParseState::default(), Arguments::default());
     let front = b"*4\r\n$3\r\nSET\r\n$1\r\nk\r\n$300\r\n";
     let (mut input, long) = (front.to_vec(), [b'x'; 300]);
     input.extend_from_slice(&long[..100]);
-    assert_eq!(parse(&input, &limits(), &mut state, &mut words), Ok(Parsed::Incomplete));
+    assert_eq!(parse(&input, &limits(), &mut state, &mut arguments), Ok(Parsed::Incomplete));
     let place = state.take_cut().unwrap();
     assert_eq!(place, front.len()..front.len() + 300);
     input.truncate(place.start);
     let mut buffer = AlignedVec::new();
     buffer.extend_from_slice(&long);
-    let word = Attachment { id: crate::attachment::AttachmentId(1), buffer: buffer.into() };
-    state.put_long(place.start, word.clone());
+    let argument = Attachment { id: crate::attachment::AttachmentId(1), buffer: buffer.into() };
+    state.put_long(place.start, argument.clone());
     input.extend_from_slice(b"$2\r\nNX\r\n*1\r\n");
     // A request that cannot run yet is parsed again.
     for _ in 0..2 {
         let consumed = input.len() - 4;
-        let parsed = parse(&input, &limits(), &mut state, &mut words);
+        let parsed = parse(&input, &limits(), &mut state, &mut arguments);
         assert_eq!(parsed, Ok(Parsed::Request { consumed }));
-        assert_eq!(words.slices(&input).as_slice(), [&b"SET"[..], b"k", &long, b"NX"]);
-        assert_eq!(words.slices(&input)[2].as_ptr(), word.buffer.as_ptr());
+        assert_eq!(arguments.slices(&input).as_slice(), [&b"SET"[..], b"k", &long, b"NX"]);
+        assert_eq!(arguments.slices(&input)[2].as_ptr(), argument.buffer.as_ptr());
     }
 }

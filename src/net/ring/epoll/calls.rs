@@ -54,7 +54,7 @@ pub(super) fn wait(
 }
 
 /// Like [`wait`], but with nanosecond resolution. Older kernels lack this call.
-pub(super) fn wait_briefly(
+pub(super) fn wait_precisely(
     epoll: &OwnedFd,
     events: &mut Vec<libc::epoll_event>,
     timeout: Duration,

@@ -10,17 +10,17 @@ use super::*;
 use crate::sys::{self, Limit, Resource};
 
 on_every_driver!(
-    refused_connect_is_told_once,
-    who_connects_again_whenever_a_connect_fails_still_gets_out_of_a_pass,
+    refused_connect_is_reported_once,
+    retrying_failed_connects_does_not_prolong_a_pass,
     connecting_connection_can_be_closed,
     outgoing_connection_sends_what_was_queued_before_it_was_connected,
     many_simultaneous_connects_are_all_accepted,
     accepted_socket_moves_to_another_ring,
     closed_connections_leave_no_descriptor_behind,
-    listener_without_descriptors_rests_and_goes_on,
+    listener_without_descriptors_backs_off_and_resumes,
 );
 
-fn refused_connect_is_told_once(driver: Interface) {
+fn refused_connect_is_reported_once(driver: Interface) {
     on_core(driver, |ring| {
         // Bound but not listening: connections are refused, and no other process can take the port.
         let bound = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
@@ -48,7 +48,7 @@ fn refused_connect_is_told_once(driver: Interface) {
     .unwrap();
 }
 
-fn who_connects_again_whenever_a_connect_fails_still_gets_out_of_a_pass(driver: Interface) {
+fn retrying_failed_connects_does_not_prolong_a_pass(driver: Interface) {
     on_core(driver, |ring| {
         let free = TcpListener::bind("127.0.0.1:0").unwrap();
         let refusing = free.local_addr().unwrap();
@@ -272,13 +272,13 @@ fn duplicate(fd: RawFd) -> Option<OwnedFd> {
 /// Set in a child process that runs just one test, because that test exhausts all file descriptors.
 const ALONE: &str = "MAYFLY_TEST_ALONE";
 
-fn listener_without_descriptors_rests_and_goes_on(driver: Interface) {
+fn listener_without_descriptors_backs_off_and_resumes(driver: Interface) {
     if std::env::var_os(ALONE).is_some() {
         return on_core(driver, run_out_of_descriptors).join().unwrap();
     }
     let module = module_path!().split_once("::").unwrap().1;
     let driver = if driver == Interface::Uring { "uring" } else { "epoll" };
-    let name = format!("{module}::{driver}::listener_without_descriptors_rests_and_goes_on");
+    let name = format!("{module}::{driver}::listener_without_descriptors_backs_off_and_resumes");
     let mut alone = Command::new(std::env::current_exe().unwrap());
     let output = alone.args(["--exact", &name]).env(ALONE, "1").output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);

@@ -7,7 +7,7 @@ use crate::tls::{Keys, Options, Port, Stream};
 
 on_every_driver!(
     all_kinds_of_output_wait_for_the_handshake_and_arrive_in_order,
-    a_caller_that_ends_at_once_is_answered,
+    a_client_that_half_closes_immediately_is_answered,
     plain_text_passes_only_where_the_gate_takes_it,
     a_damaged_record_ends_the_connection,
 );
@@ -22,7 +22,7 @@ fn echo_behind(driver: Interface, port: Port) -> (SocketAddr, thread::JoinHandle
     let (send, receive) = mpsc::channel();
     let server = on_core(driver, move |ring| {
         let gate = keys().gate(port);
-        ring.shake_on(Shakers::start().unwrap());
+        ring.shake_on(HandshakeWorkers::start().unwrap());
         send.send(listen(ring).1).unwrap();
         let (mut ends, mut failure) = (0, None);
         let handle = |echo: &mut Echo, ring: &mut Ring, event: Event<'_>| {
@@ -73,7 +73,7 @@ fn all_kinds_of_output_wait_for_the_handshake_and_arrive_in_order(driver: Interf
 }
 
 /// The requests and EOF arrive while a worker is still processing the handshake.
-fn a_caller_that_ends_at_once_is_answered(driver: Interface) {
+fn a_client_that_half_closes_immediately_is_answered(driver: Interface) {
     for len in [1, 200_000] {
         let (address, server) = echo_behind(driver, Port::Plain);
         let (mut stream, mut echoed) = (call(address, &keys()), Vec::new());

@@ -8,11 +8,11 @@ on_every_driver!(
     every_connection_gets_its_own_bytes_back,
     half_closed_connection_still_gets_its_reply,
     paused_connection_backs_up_and_loses_nothing,
-    end_that_came_with_the_last_bytes_is_told_once,
-    end_is_told_after_a_pause,
-    bytes_behind_urgent_ones_are_received,
+    eof_with_the_last_bytes_is_reported_once,
+    eof_is_reported_after_a_pause,
+    bytes_after_urgent_data_are_received,
     input_of_any_length_is_received_without_a_further_edge,
-    who_sends_much_keeps_nobody_waiting,
+    a_flooding_client_does_not_starve_others,
 );
 
 fn every_connection_gets_its_own_bytes_back(driver: Interface) {
@@ -119,7 +119,7 @@ impl Heard {
 }
 
 /// Both the data and EOF arrive before the first pass.
-fn end_that_came_with_the_last_bytes_is_told_once(driver: Interface) {
+fn eof_with_the_last_bytes_is_reported_once(driver: Interface) {
     on_core(driver, |ring| {
         let (connection, mut stream) = pair(ring);
         stream.write_all(b"last words").unwrap();
@@ -142,7 +142,7 @@ fn end_that_came_with_the_last_bytes_is_told_once(driver: Interface) {
 }
 
 /// Everything arrives while the connection is paused.
-fn end_is_told_after_a_pause(driver: Interface) {
+fn eof_is_reported_after_a_pause(driver: Interface) {
     on_core(driver, |ring| {
         let (connection, mut stream) = pair(ring);
         ring.pause(connection);
@@ -164,7 +164,7 @@ fn end_is_told_after_a_pause(driver: Interface) {
 }
 
 /// The kernel stops a read at an urgent byte, even if more bytes follow it.
-fn bytes_behind_urgent_ones_are_received(driver: Interface) {
+fn bytes_after_urgent_data_are_received(driver: Interface) {
     on_core(driver, |ring| {
         let (_, stream) = pair(ring);
         let stream = Socket::from(stream);
@@ -197,7 +197,7 @@ fn input_of_any_length_is_received_without_a_further_edge(driver: Interface) {
     .unwrap();
 }
 
-fn who_sends_much_keeps_nobody_waiting(driver: Interface) {
+fn a_flooding_client_does_not_starve_others(driver: Interface) {
     on_core(driver, |ring| {
         let (busy, mut flood) = pair(ring);
         let flood = thread::spawn(move || {

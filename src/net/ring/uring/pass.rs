@@ -11,14 +11,14 @@ use socket2::Socket;
 
 use super::{Multishot, Operation, Uring};
 use crate::net::ring::endpoint::Stage;
-use crate::net::ring::{ACCEPT_REST, Event, Listener, Ring};
+use crate::net::ring::{ACCEPT_BACKOFF, Event, Listener, Ring};
 use crate::net::socket::address_of;
 
 /// A pass re-enters the kernel while deferred work remains (Linux 6.13 and later run about 20 items
 /// per call), until this many completions have arrived.
 const PASS_COMPLETIONS: usize = 1024;
 
-static BACKOFF: Timespec = Timespec::new().nsec(ACCEPT_REST.subsec_nanos());
+static BACKOFF: Timespec = Timespec::new().nsec(ACCEPT_BACKOFF.subsec_nanos());
 
 impl Uring {
     /// Submits all requests, runs the kernel's deferred work, and dispatches all events.
@@ -145,7 +145,7 @@ impl Uring {
             (0.., _) => {}
             (error, _) => match -error {
                 libc::ENOBUFS if !ring.endpoint(index).uring.has_received => {
-                    self.hungry.push(index);
+                    self.starved.push(index);
                 }
                 libc::ENOBUFS | libc::ECANCELED | libc::EINTR | libc::EAGAIN => {}
                 errno => ring.fail(index, io::Error::from_raw_os_error(errno)),

@@ -11,7 +11,7 @@ fn vote_request(last: (u64, u64)) -> Body {
 }
 
 #[test]
-fn a_vote_of_who_is_no_voter_elects_nobody() {
+fn a_non_voters_vote_does_not_count() {
     let mut raft =
         crate::raft::testing::member_of(1, configuration(&[1, 2, 3, 4, 5], &[], &[6, 7]));
     raft.campaign_now().unwrap();
@@ -26,7 +26,7 @@ fn a_vote_of_who_is_no_voter_elects_nobody() {
 }
 
 #[test]
-fn an_acknowledgement_of_who_is_no_voter_commits_nothing() {
+fn a_non_voters_acknowledgement_commits_nothing() {
     let mut raft = leader_of(configuration(&[1, 2, 3], &[], &[6, 7]));
     for id in [6, 7, 12, 8] {
         pass(&mut raft, message(id, 1, 2, accepted(11, 0)));
@@ -37,7 +37,7 @@ fn an_acknowledgement_of_who_is_no_voter_commits_nothing() {
 }
 
 #[test]
-fn entries_for_a_former_life_are_not_taken() {
+fn entries_for_an_earlier_incarnation_are_rejected() {
     let mut raft = Raft::join(config(), MemberId(12), at(0));
     let before = raft.clone();
     raft.step(message(1, 3, 2, append((0, 0), 1, vec![noop(1, 1)])));
@@ -64,7 +64,7 @@ fn a_restarted_process_cannot_vote_again_in_a_term_that_it_has_voted_in() {
 }
 
 #[test]
-fn a_candidate_of_an_old_configuration_gets_nothing_from_a_replaced_slot() {
+fn a_candidate_with_an_old_configuration_gets_no_vote_from_a_replacement() {
     let mut members = Members::voters(5);
     members.mute = vec![4];
     members.kill(5);
@@ -83,7 +83,7 @@ fn a_candidate_of_an_old_configuration_gets_nothing_from_a_replaced_slot() {
 }
 
 #[test]
-fn an_entry_survives_the_restart_of_who_acknowledged_it_and_then_the_death_of_the_leader() {
+fn an_entry_survives_follower_restarts_and_then_the_leaders_death() {
     let mut members = Members::voters(5);
     members.mute = vec![4, 5];
     members.get(1).submit(0, Ticket(1), payload(b"x"));
@@ -151,7 +151,7 @@ fn a_leader_takes_no_requests_of_a_learner() {
 }
 
 #[test]
-fn leadership_goes_to_nobody_who_joins_or_leaves() {
+fn leadership_is_not_transferred_to_a_joining_or_leaving_member() {
     let mut raft = three();
     let joining = admit(&mut raft, "slot-4", 4444).unwrap();
     let refused = Err(TransferError::InvalidTarget);
@@ -165,7 +165,7 @@ fn leadership_goes_to_nobody_who_joins_or_leaves() {
 }
 
 #[test]
-fn a_boot_gets_the_same_answer_at_every_stage() {
+fn a_repeated_join_request_gets_the_same_answer_at_every_stage() {
     let mut raft = replacing();
     assert_eq!(admit(&mut raft, "slot-3", 77), Ok(Index(12)), "committed");
     pass(&mut raft, message(12, 1, 2, accepted(12, 0)));
@@ -179,7 +179,7 @@ fn a_boot_gets_the_same_answer_at_every_stage() {
 }
 
 #[test]
-fn a_silent_learner_of_a_slot_gives_way_once_nothing_was_heard_of_it() {
+fn an_unresponsive_learner_is_replaced_after_the_timeout() {
     let mut members = Members::voters(3);
     members.kill(3);
     let first = members.join("slot-3");

@@ -99,7 +99,7 @@ fn a_leader_that_dies_may_come_back_in_every_phase_of_its_own_replacement() {
 }
 
 #[test]
-fn two_dead_slots_are_filled_at_once_one_swap_after_the_other() {
+fn two_dead_voters_are_replaced_one_after_the_other() {
     let mut members = Members::voters(5);
     members.kill(4);
     members.kill(5);
@@ -179,7 +179,7 @@ fn nothing_else_changes_while_joint() {
 }
 
 #[test]
-fn a_swap_goes_on_when_a_transfer_that_held_it_up_has_failed() {
+fn a_swap_resumes_after_a_blocking_transfer_fails() {
     let mut raft = replacing();
     pass(&mut raft, message(12, 1, 2, accepted(12, 0)));
     raft.transfer_leadership(Some(MemberId(2))).unwrap();
@@ -191,7 +191,7 @@ fn a_swap_goes_on_when_a_transfer_that_held_it_up_has_failed() {
 }
 
 #[test]
-fn a_truncated_promotion_makes_a_learner_of_it_again() {
+fn truncating_a_promotion_reverts_the_voter_to_a_learner() {
     let mut raft = member_of(4, configuration(&[1, 2, 3], &[], &[4]));
     let joint = Arc::new(configuration(&[1, 2, 4], &[1, 2, 3], &[]));
     let joint = entry(11, 1, EntryBody::Configuration(joint));

@@ -93,7 +93,7 @@ fn an_observer_that_restarts_is_replaced_and_stays_one() {
 }
 
 #[test]
-fn a_slot_changes_between_voter_and_observer_only_by_a_removal() {
+fn switching_between_voter_and_observer_requires_a_removal() {
     let mut members = Members::voters(3);
     let observer = members.join_as("watch", true);
     members.kill(observer);

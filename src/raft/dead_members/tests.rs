@@ -1,4 +1,4 @@
-use super::dispensable_count;
+use super::removable_count;
 use crate::raft::MembershipError;
 use crate::raft::testing::{
     Members, T, accepted, applicant, configuration, message, pass, settled_leader, tick_at,
@@ -21,7 +21,7 @@ fn end(members: &mut Members, id: u64) {
 }
 
 #[test]
-fn who_has_ended_leaves_its_slot_at_once() {
+fn an_exited_member_frees_its_name_immediately() {
     let mut members = without(3, &[]);
     let leader = members.get(1);
     leader.note_ending(MemberId(3));
@@ -33,7 +33,7 @@ fn who_has_ended_leaves_its_slot_at_once() {
 }
 
 #[test]
-fn the_next_leader_knows_who_has_ended() {
+fn the_next_leader_knows_which_members_exited() {
     let mut members = without(5, &[5]);
     members.kill(1);
     while members.leader().is_none_or(|leader| !leader.has_committed_own_term()) {
@@ -43,7 +43,7 @@ fn the_next_leader_knows_who_has_ended() {
 }
 
 #[test]
-fn a_newcomer_takes_the_place_of_who_has_ended() {
+fn a_new_node_replaces_an_exited_voter() {
     let mut members = without(3, &[3]);
     members.join("elsewhere");
     members.run(2 * T);
@@ -51,7 +51,7 @@ fn a_newcomer_takes_the_place_of_who_has_ended() {
 }
 
 #[test]
-fn the_successor_of_whom_a_newcomer_has_replaced_is_a_voter_more() {
+fn a_replaced_node_that_restarts_becomes_an_additional_voter() {
     let mut members = without(3, &[3]);
     members.join("elsewhere");
     members.run(2 * T);
@@ -61,7 +61,7 @@ fn the_successor_of_whom_a_newcomer_has_replaced_is_a_voter_more() {
 }
 
 #[test]
-fn five_shrink_to_three_when_two_have_ended_and_three_never_to_two() {
+fn five_voters_shrink_to_three_but_three_never_to_two() {
     let mut members = without(5, &[5]);
     members.run(2 * T);
     assert_eq!(members.voting_slots().len(), 5, "four would survive no more");
@@ -74,7 +74,7 @@ fn five_shrink_to_three_when_two_have_ended_and_three_never_to_two() {
 }
 
 #[test]
-fn the_dead_are_dropped_in_one_joint_change_after_any_other() {
+fn dead_voters_are_removed_in_one_joint_change_after_pending_ones() {
     let mut raft = settled_leader(configuration(&[1, 2, 3, 4, 5], &[], &[]), &[2, 3]);
     raft.note_ending(MemberId(4));
     raft.note_ending(MemberId(5));
@@ -90,7 +90,7 @@ fn the_dead_are_dropped_in_one_joint_change_after_any_other() {
 }
 
 #[test]
-fn a_voter_that_is_silent_for_long_is_dropped_where_that_helps() {
+fn an_unresponsive_voter_is_removed_if_that_improves_fault_tolerance() {
     let mut members = without(4, &[]);
     members.rafts.iter_mut().for_each(|raft| raft.drop_silent_after(Some(10 * T)));
     members.mute.push(4);
@@ -104,7 +104,7 @@ fn a_voter_that_is_silent_for_long_is_dropped_where_that_helps() {
 }
 
 #[test]
-fn a_learner_that_has_ended_is_dropped() {
+fn an_exited_learner_is_removed() {
     let mut members = without(3, &[]);
     let id = members.join_as("observer", true);
     members.run(T);
@@ -115,7 +115,7 @@ fn a_learner_that_has_ended_is_dropped() {
 }
 
 #[test]
-fn a_newcomer_that_is_silent_for_long_is_dropped_and_an_observer_is_not() {
+fn an_unresponsive_learner_is_removed_but_an_observer_is_not() {
     let mut members = without(3, &[]);
     members.rafts.iter_mut().for_each(|raft| raft.drop_silent_after(Some(10 * T)));
     // Run until the leader's term is older than the timeout.
@@ -133,7 +133,7 @@ fn a_newcomer_that_is_silent_for_long_is_dropped_and_an_observer_is_not() {
 }
 
 #[test]
-fn who_ends_is_missed_if_the_others_are_no_quorum() {
+fn a_member_is_indispensable_if_the_others_are_not_a_quorum() {
     let mut members = without(3, &[]);
     assert!(members.get(1).is_dispensable(MemberId(3), 0));
     members.get(1).note_ending(MemberId(3));
@@ -150,7 +150,7 @@ fn who_ends_is_missed_if_the_others_are_no_quorum() {
 }
 
 #[test]
-fn a_voter_may_leave_together_with_one_that_has_ended() {
+fn a_voter_can_be_removed_together_with_an_exited_one() {
     let mut members = without(3, &[3]);
     members.run(T);
     assert!(members.get(1).remove(MemberId(2)).is_ok());
@@ -160,7 +160,7 @@ fn a_voter_may_leave_together_with_one_that_has_ended() {
 }
 
 #[test]
-fn leadership_goes_to_nobody_who_is_about_to_end() {
+fn leadership_is_not_transferred_to_a_member_that_is_shutting_down() {
     let mut members = without(3, &[]);
     members.get(1).note_ending(MemberId(2));
     members.get(1).transfer_leadership(None).unwrap();
@@ -169,7 +169,7 @@ fn leadership_goes_to_nobody_who_is_about_to_end() {
 }
 
 #[test]
-fn as_few_are_dropped_as_let_the_others_survive_the_most() {
+fn the_fewest_voters_are_removed_that_maximize_fault_tolerance() {
     // Columns: voters, responsive voters, dead voters, voters to remove.
     for (voters, answering, dead, dropped) in [
         (1, 1, 0, 0),
@@ -185,12 +185,12 @@ fn as_few_are_dropped_as_let_the_others_survive_the_most() {
         (7, 5, 2, 2),
     ] {
         let case = (voters, answering, dead);
-        assert_eq!(dispensable_count(voters, answering, dead), dropped, "{case:?}");
+        assert_eq!(removable_count(voters, answering, dead), dropped, "{case:?}");
     }
     for voters in 1..=64_usize {
         for dead in 0..=voters / 2 {
             for answering in voters / 2 + 1..=voters - dead {
-                let left = voters - dispensable_count(voters, answering, dead);
+                let left = voters - removable_count(voters, answering, dead);
                 assert!(left == voters || left >= 3 && left % 2 == 1);
                 assert!(answering > left / 2, "those that answer are a majority of the rest");
             }
@@ -199,7 +199,7 @@ fn as_few_are_dropped_as_let_the_others_survive_the_most() {
 }
 
 #[test]
-fn who_has_just_died_is_missed_as_soon_as_its_connection_breaks() {
+fn a_voter_counts_as_missing_as_soon_as_it_disconnects() {
     let mut members = without(3, &[]);
     members.kill(3);
     assert!(!members.get(1).is_dispensable(MemberId(2), 0));

@@ -29,7 +29,7 @@ fn busy_until(raft: &mut Raft, said: &crate::raft::message::Message, ms: u64) {
 }
 
 #[test]
-fn a_leader_that_is_busy_is_waited_for_as_long_as_it_says_so() {
+fn a_busy_leader_stays_leader_while_it_sends_keepalives() {
     let mut raft = follower();
     busy_until(&mut raft, &message(1, 2, 1, LEADS), 20 * T);
     assert_eq!((raft.leader_id(), raft.term()), (Some(MemberId(1)), Term(1)));
@@ -41,7 +41,7 @@ fn a_leader_that_is_busy_is_waited_for_as_long_as_it_says_so() {
 }
 
 #[test]
-fn what_was_sent_to_a_leader_that_is_busy_is_not_sent_again() {
+fn requests_to_a_busy_leader_are_not_resent() {
     let mut raft = follower();
     raft.submit(0, Ticket(1), payload(b"x"));
     let forwards = |output: &crate::raft::Output| {
@@ -66,7 +66,7 @@ fn what_was_sent_to_a_leader_that_is_busy_is_not_sent_again() {
 }
 
 #[test]
-fn a_leader_that_is_busy_for_long_is_asked_for_nothing_more() {
+fn no_new_requests_are_sent_to_a_stalled_leader() {
     let mut raft = follower();
     busy_until(&mut raft, &message(1, 2, 1, LEADS), 2 * T);
     let (mut sent, mut given_up) = (0, 0);
@@ -89,7 +89,7 @@ fn a_leader_that_is_busy_for_long_is_asked_for_nothing_more() {
 }
 
 #[test]
-fn a_voter_that_is_busy_is_alive_and_has_nothing_by_that() {
+fn a_keepalive_shows_liveness_but_acknowledges_nothing() {
     let mut raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3]);
     raft.submit(0, Ticket(1), payload(b"x"));
     raft.submit_read(0, Ticket(2));
@@ -107,7 +107,7 @@ fn a_voter_that_is_busy_is_alive_and_has_nothing_by_that() {
 }
 
 #[test]
-fn who_was_busy_takes_nobody_for_silent_meanwhile() {
+fn a_members_own_pause_does_not_count_as_peer_silence() {
     let mut leader = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3]);
     let mut deposed = leader.clone();
     tick_at(&mut deposed, 50 * T);
@@ -136,7 +136,7 @@ fn who_was_busy_takes_nobody_for_silent_meanwhile() {
 }
 
 #[test]
-fn passes_that_all_take_long_end_a_time_out_all_the_same() {
+fn timeouts_expire_even_if_every_pass_is_long() {
     let mut raft = follower();
     let passes = (1..).take_while(|pass| {
         raft.set_now(at(pass * T));
@@ -149,7 +149,7 @@ fn passes_that_all_take_long_end_a_time_out_all_the_same() {
 }
 
 #[test]
-fn who_is_busy_changes_no_term_unless_it_leads_a_later_one() {
+fn only_a_later_leaders_keepalive_changes_the_term() {
     for (term, body, expected) in [
         (3, FOLLOWS, (Term(1), Some(MemberId(1)))),
         (3, LEADS, (Term(3), Some(MemberId(3)))),
@@ -165,7 +165,7 @@ fn who_is_busy_changes_no_term_unless_it_leads_a_later_one() {
 }
 
 #[test]
-fn what_a_busy_leader_has_committed_is_run_meanwhile_as_far_as_the_logs_are_equal() {
+fn a_keepalive_commits_entries_as_far_as_the_logs_match() {
     let leads = |commit_index| Body::Busy { leads: true, commit_index: Index(commit_index) };
     let mut raft = follower();
     pass(&mut raft, message(1, 2, 1, append((10, 1), 10, vec![noop(11, 1), noop(12, 1)])));

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::level::{Feature, Level};
-use crate::limits::{LINK_SILENCE_MS, PULSE_MS};
-use crate::net::peer::link::Trial;
+use crate::limits::{LINK_SILENCE_MS, PING_INTERVAL_MS};
+use crate::net::peer::link::MtuCheck;
 use crate::net::ring::{Listener, OwnedRing};
 use crate::numbers::Seq;
 
@@ -143,7 +143,7 @@ impl Web {
     fn run(&mut self, what: &str, done: impl Fn(&Self) -> bool) {
         let start = Instant::now();
         while !done(self) {
-            assert!(start.elapsed() < PATIENCE, "{what}: {:?}", self.reports());
+            assert!(start.elapsed() < TIMEOUT, "{what}: {:?}", self.reports());
             self.step();
         }
     }
@@ -186,7 +186,7 @@ enum Heard {
 }
 
 #[test]
-fn members_without_a_path_speak_through_a_third_until_they_have_one() {
+fn members_use_a_relay_until_their_path_recovers() {
     let mut web = Web::new(&[Level::HIGHEST; 3]);
     web.run("links", Web::is_complete);
     assert_eq!((web.via(1, 3), web.via(3, 1)), (None, None));
@@ -200,7 +200,7 @@ fn members_without_a_path_speak_through_a_third_until_they_have_one() {
     assert!(web.messages.iter().all(|(at, _)| *at != 2), "it concerns nobody else");
     // The member that notices first closes the connection, and the other finds it closed.
     let said = |text: &str| text.starts_with("nothing comes from member ");
-    assert!([0, 2].iter().any(|at| web.nodes[*at].complaints.texts().any(said)));
+    assert!([0, 2].iter().any(|at| web.nodes[*at].warnings.texts().any(said)));
     web.blocked.clear();
     web.run("the path is used again", Web::is_complete);
     assert_eq!((web.via(1, 3), web.via(3, 1)), (None, None));
@@ -210,7 +210,7 @@ fn members_without_a_path_speak_through_a_third_until_they_have_one() {
 }
 
 #[test]
-fn nothing_is_passed_on_twice_or_to_who_is_not_reached() {
+fn nothing_is_relayed_twice_or_to_an_unreachable_member() {
     // Only the chain 1 - 2 - 3 - 4 remains. A message from 1 to 4 would need two relays.
     let mut web = Web::new(&[Level::HIGHEST; 4]);
     web.run("links", Web::is_complete);
@@ -226,14 +226,14 @@ fn nothing_is_passed_on_twice_or_to_who_is_not_reached() {
     web.say(1, 4);
     assert_eq!(web.nodes[0].counters.dropped_messages, dropped + 1);
     // A message that is sent along that route anyway is dropped, and the link stays open.
-    let connection = web.nodes[0].peers[0].passes_on().unwrap();
+    let connection = web.nodes[0].peers[0].relay_connection().unwrap();
     send(&mut web.ring, connection, encode_message(CLUSTER, message(1, 4)));
     web.run("it is dropped", |web| web.nodes[1].counters.dropped_messages > 0);
     assert!(web.is_open(1, 2) && web.heard(1, 4) == 0);
 }
 
 #[test]
-fn a_member_of_the_first_release_is_linked_as_ever_and_passes_nothing_on() {
+fn a_member_of_the_first_release_connects_but_does_not_relay() {
     let mut web = Web::new(&[Level::HIGHEST, Level::FIRST, Level::HIGHEST]);
     web.run("links", Web::is_complete);
     let levels = |web: &Web, at: usize| -> Vec<_> {
@@ -255,19 +255,19 @@ fn a_member_of_the_first_release_is_linked_as_ever_and_passes_nothing_on() {
 }
 
 #[test]
-fn a_member_that_stands_still_keeps_its_links() {
+fn a_suspended_member_keeps_its_links() {
     let mut web = Web::new(&[Level::HIGHEST; 3]);
     web.run("links", Web::is_complete);
     web.still = Some(1);
     web.run_for(4 * LINK_SILENCE_MS);
     web.still = None;
-    web.run_for(PULSE_MS);
+    web.run_for(PING_INTERVAL_MS);
     assert!(web.is_complete());
     assert!(web.reports().iter().flatten().all(|peer| (peer.connections, peer.errors) == (1, 0)));
 }
 
 #[test]
-fn who_stood_still_blames_nobody() {
+fn a_resumed_member_does_not_time_out_its_peers() {
     let mut pair = Pair::up();
     let since = pair.now_ms();
     // Each step skips past the link timeout while unread input is waiting.
@@ -277,7 +277,7 @@ fn who_stood_still_blames_nobody() {
     }
     assert!(pair.now_ms() > since + 5 * LINK_SILENCE_MS);
     assert!(!pair.is_down(1) && !pair.is_down(9));
-    const { assert!(PULSE_MS < LINK_SILENCE_MS) };
+    const { assert!(PING_INTERVAL_MS < LINK_SILENCE_MS) };
 }
 
 #[test]
@@ -285,17 +285,17 @@ fn a_link_opens_when_both_have_got_a_large_frame() {
     let mut link = Link::new(Purpose::Consensus, "127.0.0.1:1", 0);
     let mut ring = Ring::new(8).unwrap();
     let connection = ring.connect("127.0.0.1:1".parse().unwrap());
-    link.begin_trial(connection, Trial::Question, 0);
-    assert!(!link.is_on_its_way(), "the other side may dial anew");
+    link.begin_mtu_check(connection, MtuCheck::Question, 0);
+    assert!(!link.is_dialling_out(), "the other side may dial anew");
     assert!(!link.is_overdue(HANDSHAKE_MS_MAX + 1) && link.is_overdue(2 * HANDSHAKE_MS_MAX + 1));
-    assert_eq!(link.advance_trial(), Some(Trial::Question));
-    assert_eq!(link.advance_trial(), Some(Trial::Receipt));
-    link.begin_trial(connection, Trial::Answer, 0);
-    assert!(link.is_on_its_way() && link.is_overdue(HANDSHAKE_MS_MAX + 1));
-    assert_eq!(link.advance_trial(), Some(Trial::Answer));
+    assert_eq!(link.advance_mtu_check(), Some(MtuCheck::Question));
+    assert_eq!(link.advance_mtu_check(), Some(MtuCheck::Receipt));
+    link.begin_mtu_check(connection, MtuCheck::Answer, 0);
+    assert!(link.is_dialling_out() && link.is_overdue(HANDSHAKE_MS_MAX + 1));
+    assert_eq!(link.advance_mtu_check(), Some(MtuCheck::Answer));
     // Each failed MTU check switches between small and normal packets.
     for expected in [true, false, true] {
-        link.begin_trial(connection, Trial::Answer, 0);
+        link.begin_mtu_check(connection, MtuCheck::Answer, 0);
         link.overdue(0, 20);
         assert_eq!(link.asks_for_small_packets, expected);
     }

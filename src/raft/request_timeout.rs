@@ -12,7 +12,7 @@ use crate::numbers::Millis;
 const SLOW_LINK_BYTES_PER_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Patience {
+pub(super) struct RequestClock {
     /// How long this member has been running, excluding pauses.
     pub(super) awake_ms: Millis,
     ticked_ms: Millis,
@@ -20,7 +20,7 @@ pub(super) struct Patience {
     paused_until_ms: Millis,
 }
 
-impl Patience {
+impl RequestClock {
     pub(super) fn new(now: Millis) -> Self {
         Self { awake_ms: 0, ticked_ms: now, paused_until_ms: 0 }
     }
@@ -37,18 +37,19 @@ impl Raft {
     /// Pauses request timeouts for one election timeout, because another member is applying a long
     /// entry that local requests must wait for. That member will send another message within this
     /// time.
-    pub(super) fn pause_time_outs(&mut self) {
-        self.patience.paused_until_ms = self.now.monotonic_ms + self.config.election_timeout_ms;
+    pub(super) fn pause_timeouts(&mut self) {
+        self.request_clock.paused_until_ms =
+            self.now.monotonic_ms + self.config.election_timeout_ms;
     }
 
     /// Resends overdue requests to the leader and aborts those that have timed out.
     pub(super) fn tick_waiting(&mut self) {
         let now = self.now.monotonic_ms;
-        self.patience.tick(now, self.config.election_timeout_ms);
+        self.request_clock.tick(now, self.config.election_timeout_ms);
         if self.leaderless_ms.is_none() {
-            if self.leader_busy_since_ms.is_some() || now < self.patience.paused_until_ms {
+            if self.leader_busy_since_ms.is_some() || now < self.request_clock.paused_until_ms {
                 // Requests sent to a busy leader are not lost, so they need no resending.
-                self.origin.excuse(Millis::MAX, now);
+                self.origin.discount_pause(Millis::MAX, now);
             }
             let stalled = self.origin.rewind_stalled(self.config.election_timeout_ms, now);
             let overdue = self.own_reads.ask_again_if_overdue(now);
@@ -60,9 +61,9 @@ impl Raft {
             true => (timeout, u64::MAX),
             // Allow more time: the leader may be waiting for an unresponsive voter, or an election
             // may be needed.
-            false => (self.quorum_patience_ms(), SLOW_LINK_BYTES_PER_MS),
+            false => (self.quorum_loss_timeout_ms(), SLOW_LINK_BYTES_PER_MS),
         };
-        let awake_ms = self.patience.awake_ms;
+        let awake_ms = self.request_clock.awake_ms;
         let given_up = &mut self.out.given_up;
         let before = given_up.len();
         self.origin.give_up(timeout, bytes_per_ms, awake_ms, given_up);

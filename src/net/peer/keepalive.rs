@@ -20,36 +20,36 @@ use crate::level::Feature;
 use crate::limits::{BUSY_MS_MAX, OLDER_DIALS_MS};
 use crate::net::frame::encode_message;
 use crate::net::ring::{Connection, Ring, SharedSession};
-use crate::net::socket::{bear_with_peer, send_at_once};
+use crate::net::socket::{extend_peer_timeout, send_at_once};
 use crate::numbers::{ClusterId, MemberId, Millis, Term};
 use crate::raft::message::{Body, Message};
 
 /// The sockets on which any thread can send keepalives for this member.
 #[derive(Clone, Default)]
-pub struct Lines(Arc<Mutex<Lent>>);
+pub struct KeepaliveSockets(Arc<Mutex<SharedState>>);
 
 #[derive(Default)]
-struct Lent {
+struct SharedState {
     cluster: ClusterId,
     from: MemberId,
-    lines: Vec<Line>,
+    sockets: Vec<SharedSocket>,
 }
 
-struct Line {
+struct SharedSocket {
     to: MemberId,
     connection: Connection,
     socket: Socket,
     session: Option<SharedSession>,
 }
 
-impl Lines {
+impl KeepaliveSockets {
     /// Sends a keepalive to every member that has a keepalive link. Never blocks: a socket whose
     /// buffer is full is skipped.
     ///
     /// Precondition: `busy` is a [`Body::Busy`].
     pub fn say(&self, term: Term, busy: &Body) {
         let lent = self.lent();
-        for Line { to, socket, session, .. } in &lent.lines {
+        for SharedSocket { to, socket, session, .. } in &lent.sockets {
             let message = Message { from: lent.from, to: *to, term, body: busy.clone() };
             let mut frame = encode_message(lent.cluster, message).head;
             if let Some(mut session) = session.as_ref().map(SharedSession::lock) {
@@ -68,50 +68,50 @@ impl Lines {
     /// The number of members that keepalives can be sent to.
     #[cfg(test)]
     pub(super) fn count(&self) -> usize {
-        self.lent().lines.len()
+        self.lent().sockets.len()
     }
 
-    fn lent(&self) -> MutexGuard<'_, Lent> {
+    fn lent(&self) -> MutexGuard<'_, SharedState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Links {
-    /// Shares the keepalive sockets through `lines`, so that another thread can send keepalives
+    /// Shares the keepalive sockets through `sockets`, so that another thread can send keepalives
     /// while this core is busy.
-    pub fn lend_to(&mut self, lines: Lines) {
-        self.lines = Some(lines);
+    pub fn lend_to(&mut self, sockets: KeepaliveSockets) {
+        self.sockets = Some(sockets);
     }
 
     /// Shares the sockets of open keepalive links and withdraws the others.
     pub(super) fn lend(&self, ring: &mut Ring) {
-        let Some(lines) = &self.lines else { return };
+        let Some(sockets) = &self.sockets else { return };
         let open = self.peers.iter().filter_map(|peer| {
-            let connection = peer.stand_in.open()?;
+            let connection = peer.keepalive.open()?;
             // Wait until this side's hello has been flushed.
             (ring.queued_bytes(connection) == 0).then_some((peer.id, connection))
         });
-        let mut lent = lines.lent();
-        if open.clone().eq(lent.lines.iter().map(|line| (line.to, line.connection))) {
+        let mut lent = sockets.lent();
+        if open.clone().eq(lent.sockets.iter().map(|line| (line.to, line.connection))) {
             return;
         }
         let open: Vec<_> = open.collect();
         (lent.cluster, lent.from) = (self.identity.cluster, self.identity.member);
         let line = |(to, connection)| {
-            Some(Line {
+            Some(SharedSocket {
                 to,
                 connection,
                 socket: ring.lend(connection)?,
                 session: ring.session(connection),
             })
         };
-        lent.lines = open.into_iter().filter_map(line).collect();
+        lent.sockets = open.into_iter().filter_map(line).collect();
     }
 
     /// Withdraws all shared sockets. Called before all links are closed.
-    pub(super) fn take_back(&self) {
-        if let Some(lines) = &self.lines {
-            lines.lent().lines.clear();
+    pub(super) fn withdraw_sockets(&self) {
+        if let Some(sockets) = &self.sockets {
+            sockets.lent().sockets.clear();
         }
     }
 
@@ -131,7 +131,7 @@ impl Links {
         // A delayed keepalive from a peer that has disconnected does not show that it is alive.
         if peer.consensus.open().is_some() {
             peer.consensus.heard(self.awake_ms);
-            peer.consensus.bear_with(ring, true);
+            peer.consensus.extend_user_timeout(ring, true);
             self.events.push(LinkEvent::Message(message));
         }
         Ok(())
@@ -141,14 +141,14 @@ impl Links {
 impl Link {
     /// Extends the TCP user timeout while the peer is busy and not reading, so that the kernel does
     /// not close the link. The timeout is restored when the peer resumes or goes silent.
-    pub(super) fn bear_with(&mut self, ring: &mut Ring, is_busy: bool) {
-        if self.is_borne_with == is_busy {
+    pub(super) fn extend_user_timeout(&mut self, ring: &mut Ring, is_busy: bool) {
+        if self.has_extended_timeout == is_busy {
             return;
         }
-        self.is_borne_with = is_busy;
+        self.has_extended_timeout = is_busy;
         let longer = Duration::from_millis(if is_busy { BUSY_MS_MAX } else { 0 });
         let socket = self.connection().and_then(|connection| ring.lend(connection));
-        if let Some(Err(error)) = socket.map(|socket| bear_with_peer(&socket, longer)) {
+        if let Some(Err(error)) = socket.map(|socket| extend_peer_timeout(&socket, longer)) {
             log::warn!("the link to a busy member may break: {error}");
         }
     }
@@ -157,20 +157,20 @@ impl Link {
 impl Peer {
     /// Whether to dial the keepalive link. As with the Raft link, the newer member dials, and the
     /// older one does so only after [`OLDER_DIALS_MS`] without a link.
-    pub(super) fn wants_stand_in(&self, is_newer: bool, now_ms: Millis) -> bool {
+    pub(super) fn wants_keepalive(&self, is_newer: bool, now_ms: Millis) -> bool {
         // How long the keepalive link has been missing while the Raft link was up.
-        let missing_ms = self.stand_in.age_ms(now_ms).min(self.consensus.age_ms(now_ms));
-        self.has_stand_in() && (is_newer || missing_ms > OLDER_DIALS_MS)
+        let missing_ms = self.keepalive.age_ms(now_ms).min(self.consensus.age_ms(now_ms));
+        self.has_keepalive() && (is_newer || missing_ms > OLDER_DIALS_MS)
     }
 
     /// Whether this peer should have a keepalive link.
-    pub(super) fn has_stand_in(&self) -> bool {
+    pub(super) fn has_keepalive(&self) -> bool {
         self.consensus.open().is_some() && self.consensus.level.has(Feature::StandIns)
     }
 
     /// The keepalive link and its connection, if it has outlived the Raft link.
     pub(super) fn orphan(&mut self) -> Option<(&mut Link, Connection)> {
-        let connection = self.stand_in.connection().filter(|_| !self.has_stand_in())?;
-        Some((&mut self.stand_in, connection))
+        let connection = self.keepalive.connection().filter(|_| !self.has_keepalive())?;
+        Some((&mut self.keepalive, connection))
     }
 }

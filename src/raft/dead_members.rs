@@ -7,7 +7,7 @@
 //! membership changes, so safety does not depend on the announcement being true.
 //!
 //! Dead voters still count toward the quorum size. They are removed only when that lets the cluster
-//! tolerate one more failure ([`dispensable_count`]). One dead voter out of three is kept: two
+//! tolerate one more failure ([`removable_count`]). One dead voter out of three is kept: two
 //! voters tolerate no more failures than three with one dead, and the third may come back.
 
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::types::{Configuration, EntryBody, MemberId, Millis};
 
 /// A member that has announced its shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Ending {
+pub(crate) struct ShutdownNotice {
     id: MemberId,
     /// Whether its connection has closed since the announcement.
     is_gone: bool,
@@ -30,9 +30,9 @@ impl Raft {
     /// Records that `id` is about to shut down. Call this on every member, because the next leader
     /// also needs to know.
     pub fn note_ending(&mut self, id: MemberId) {
-        let is_known = self.ending.iter().any(|ending| ending.id == id);
+        let is_known = self.shutdown_notices.iter().any(|notice| notice.id == id);
         if !is_known && self.configuration().member(id).is_some() {
-            self.ending.push(Ending { id, is_gone: false });
+            self.shutdown_notices.push(ShutdownNotice { id, is_gone: false });
         }
     }
 
@@ -56,7 +56,7 @@ impl Raft {
     /// Whether the responsive voters form a quorum. A new leader assumes so until they have had
     /// time to respond. Precondition: this member is the leader.
     pub fn has_answering_quorum(&self) -> bool {
-        self.in_office_ms() < self.config.election_timeout_ms
+        self.leader_for_ms() < self.config.election_timeout_ms
             || is_quorum(self.configuration(), |id| self.answers(id))
     }
 
@@ -67,7 +67,7 @@ impl Raft {
     }
 
     /// How long this member has been the leader, or 0 if it is not.
-    fn in_office_ms(&self) -> Millis {
+    fn leader_for_ms(&self) -> Millis {
         let Role::Leader(leader) = &self.role else { return 0 };
         self.now.monotonic_ms - leader.elected_ms
     }
@@ -81,28 +81,28 @@ impl Raft {
 
     /// Whether `id` has announced its shutdown.
     pub fn is_ending(&self, id: MemberId) -> bool {
-        self.ending.iter().any(|ending| ending.id == id)
+        self.shutdown_notices.iter().any(|notice| notice.id == id)
     }
 
     /// Whether `id` has announced its shutdown and disconnected. Precondition: this member is the
     /// leader.
-    pub(super) fn has_ended(&self, id: MemberId) -> bool {
-        let ending = self.ending.iter().find(|ending| ending.id == id);
-        ending.is_some_and(|ending| ending.is_gone || !self.answers(id))
+    pub(super) fn has_exited(&self, id: MemberId) -> bool {
+        let notice = self.shutdown_notices.iter().find(|notice| notice.id == id);
+        notice.is_some_and(|notice| notice.is_gone || !self.answers(id))
     }
 
     /// Records that the connection to `id` was lost or re-established.
     pub(super) fn note_connection(&mut self, id: MemberId, is_gone: bool) {
-        for ending in self.ending.iter_mut().filter(|ending| ending.id == id) {
-            ending.is_gone = is_gone;
+        for notice in self.shutdown_notices.iter_mut().filter(|notice| notice.id == id) {
+            notice.is_gone = is_gone;
         }
     }
 
     /// Discards the shutdown announcements of nodes that are no longer members.
-    pub(super) fn forget_the_ended(&mut self) {
-        if !self.ending.is_empty() {
+    pub(super) fn prune_shutdown_notices(&mut self) {
+        if !self.shutdown_notices.is_empty() {
             let configuration = Arc::clone(self.configuration());
-            self.ending.retain(|ending| configuration.member(ending.id).is_some());
+            self.shutdown_notices.retain(|notice| configuration.member(notice.id).is_some());
         }
     }
 
@@ -126,20 +126,20 @@ impl Raft {
     /// Whether `id` counts as dead: it has exited, or it has been unresponsive for the configured
     /// time, all of it during this leader's term.
     pub(super) fn is_dead(&self, id: MemberId) -> bool {
-        let Role::Leader(leader) = &self.role else { return self.has_ended(id) };
+        let Role::Leader(leader) = &self.role else { return self.has_exited(id) };
         // A peer that has never responded counts as unresponsive since its admission.
         let peer = leader.peers.iter().find(|peer| peer.id == id);
-        let alive_ms = peer.map_or(0, Progress::last_sign_ms).max(leader.elected_ms);
+        let alive_ms = peer.map_or(0, Progress::last_seen_ms).max(leader.elected_ms);
         let silence_ms = self.now.monotonic_ms.saturating_sub(alive_ms);
         let is_silent = self.drop_silent_after_ms.is_some_and(|longest| silence_ms >= longest);
-        self.has_ended(id) || id != self.id && is_silent
+        self.has_exited(id) || id != self.id && is_silent
     }
 
     /// The dead voters, starting with those that announced their shutdown.
     fn dead_voters(&self) -> Vec<MemberId> {
         let voters = self.configuration().voters.iter().copied();
         let mut dead: Vec<MemberId> = voters.filter(|id| self.is_dead(*id)).collect();
-        dead.sort_by_key(|id| !self.has_ended(*id));
+        dead.sort_by_key(|id| !self.has_exited(*id));
         dead
     }
 
@@ -156,8 +156,8 @@ impl Raft {
 
     /// Removes dead voters if that improves fault tolerance, learners that have exited, and joining
     /// nodes that died before their promotion.
-    pub(super) fn drop_the_dead(&mut self) {
-        if (self.ending.is_empty() && self.drop_silent_after_ms.is_none())
+    pub(super) fn remove_dead_members(&mut self) {
+        if (self.shutdown_notices.is_empty() && self.drop_silent_after_ms.is_none())
             || self.check_change().is_err()
         {
             return;
@@ -165,12 +165,12 @@ impl Raft {
         let active = self.configuration();
         let mut dead = self.dead_voters();
         let answering = active.voters.iter().filter(|id| self.answers(**id) && !dead.contains(id));
-        dead.truncate(dispensable_count(active.voters.len(), answering.count(), dead.len()));
+        dead.truncate(removable_count(active.voters.len(), answering.count(), dead.len()));
         let mut next = Configuration::clone(active);
         if dead.is_empty() {
             // An unresponsive observer is kept: it never votes, and it may return after a long
             // absence.
-            let is_gone = |id| self.has_ended(id) || !active.is_observer(id) && self.is_dead(id);
+            let is_gone = |id| self.has_exited(id) || !active.is_observer(id) && self.is_dead(id);
             next.learners.retain(|id| !is_gone(*id));
             let (voters, learners) = (&next.voters, &next.learners);
             next.members.retain(|it| voters.contains(&it.id) || learners.contains(&it.id));
@@ -191,7 +191,7 @@ impl Raft {
 /// The responsive voters must be a majority both before and after. The result is an odd number of
 /// voters, and at least three: fewer than half of the voters can be dead, and removing one of three
 /// gains nothing.
-fn dispensable_count(voters: usize, answering: usize, dead: usize) -> usize {
+fn removable_count(voters: usize, answering: usize, dead: usize) -> usize {
     let spare = |dropped: usize| answering.checked_sub((voters - dropped) / 2 + 1);
     if spare(0).is_none() {
         return 0;

@@ -7,23 +7,23 @@ use std::sync::Arc;
 use super::Links;
 use super::link::Link;
 use crate::net::ring::{Connection, Ring};
-use crate::tls::{Keys, Locks};
+use crate::tls::{Keys, SharedKeys};
 
 impl Links {
     /// Makes all new links use the current TLS keys.
-    pub fn lock_with(&mut self, locks: Locks) {
-        self.keys = locks.keys();
-        self.locks = locks;
+    pub fn lock_with(&mut self, shared_keys: SharedKeys) {
+        self.keys = shared_keys.keys();
+        self.shared_keys = shared_keys;
     }
 
     /// Picks up new TLS keys and closes the links that they would have rejected.
     pub(super) fn follow_keys(&mut self, ring: &mut Ring) {
-        let keys = self.locks.keys();
+        let keys = self.shared_keys.keys();
         if Arc::ptr_eq(&keys, &self.keys) {
             return;
         }
         let links = self.peers.iter().flat_map(|peer| peer.links()).filter_map(Link::connection);
-        for connection in links.chain(self.greetings.iter().map(|it| it.connection)) {
+        for connection in links.chain(self.pending_hellos.iter().map(|it| it.connection)) {
             let session = ring.session(connection);
             if !keys.keeps_link(session.as_ref().map(|it| it.lock()).as_deref()) {
                 ring.close(connection);
@@ -35,7 +35,7 @@ impl Links {
     /// Handles a TLS failure on a connection. Called before its close event.
     pub fn on_unproven(&mut self, connection: Connection) {
         if let Some((position, purpose)) = self.find(connection) {
-            self.peers[position].link_mut(purpose).has_failed_proof = true;
+            self.peers[position].link_mut(purpose).has_failed_tls = true;
         }
     }
 }
@@ -53,7 +53,7 @@ impl Link {
             false => ring.connect(address),
             true => ring.connect_in_small_packets(address),
         };
-        let is_plain = std::mem::take(&mut self.has_failed_proof) && !keys.demands_proof();
+        let is_plain = std::mem::take(&mut self.has_failed_tls) && !keys.demands_proof();
         if let Some(dialler) = keys.for_nodes().filter(|_| !is_plain) {
             ring.secure(connection, dialler.session(&address.ip().to_string()));
         }

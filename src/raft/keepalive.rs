@@ -39,7 +39,7 @@ impl Raft {
         self.contact_regained_ms = Some(now);
         self.leaderless_ms = self.leaderless_ms.map(later);
         self.heard_leaderless.iter_mut().for_each(|(_, heard_ms)| *heard_ms = later(*heard_ms));
-        self.origin.excuse(ms, now);
+        self.origin.discount_pause(ms, now);
         if let Role::Leader(leader) = &mut self.role {
             leader.elected_ms = later(leader.elected_ms);
             for peer in &mut leader.peers {
@@ -61,13 +61,13 @@ impl Raft {
                 if !self.rear_guard.is_on {
                     self.commit_index = self.commit_index.max(committed);
                 } else if committed > self.commit_index {
-                    self.pause_time_outs();
+                    self.pause_timeouts();
                 }
             }
         } else if let Some(peer) = self.peer_mut(from) {
             peer.alive_ms = Some(now);
             if self.rear_guard.is_on && self.configuration().is_voter(from) {
-                self.pause_time_outs();
+                self.pause_timeouts();
             }
         }
     }
@@ -75,7 +75,7 @@ impl Raft {
     /// Whether the leader has been busy for so long that requests are held locally until it
     /// responds again. Sending them would only fill the outbound queues, and every aborted request
     /// would add more.
-    pub(super) fn is_leader_absorbed(&self) -> bool {
+    pub(super) fn is_leader_stalled(&self) -> bool {
         let timeout_ms = self.config.election_timeout_ms;
         self.leader_busy_since_ms.is_some_and(|ms| self.now.monotonic_ms >= ms + timeout_ms)
     }

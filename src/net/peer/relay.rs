@@ -6,7 +6,7 @@
 //!   after each side has received a frame larger than any packet: the dialer sends one, the
 //!   acceptor replies with one, and a final small ping confirms the reply. If the check fails, the
 //!   next attempt uses a small TCP segment size.
-//! - **Pings.** At least every [`PULSE_MS`], each side lists the members it hears from. A link with
+//! - **Pings.** At least every [`PING_INTERVAL_MS`], each side lists the members it hears from. A link with
 //!   no input for two election timeouts is closed and redialed, but only if another member still
 //!   hears from the peer, which shows that the path is broken. A suspended process keeps its links,
 //!   since no other path would reach it either. Time during which this node was itself suspended
@@ -22,12 +22,12 @@
 //! reconnects.
 
 use super::error::{Address, LinkError};
-use super::link::Trial;
+use super::link::MtuCheck;
 use super::member::Peer;
 use super::{Links, send};
 use crate::level::{Feature, Level};
-use crate::limits::{DETOUR_QUEUE_BYTES_MAX, PULSE_MS, TRIAL_BYTES};
-use crate::net::frame::{Pulse, Purpose, encode_message, encode_pulse};
+use crate::limits::{MTU_CHECK_BYTES, PING_INTERVAL_MS, RELAY_QUEUE_BYTES_MAX};
+use crate::net::frame::{Ping, Purpose, encode_message, encode_ping};
 use crate::net::ring::{Connection, Ring};
 use crate::numbers::{ClusterId, MemberId, Millis};
 use crate::raft::MEMBERS_MAX;
@@ -38,7 +38,7 @@ const AWAKE_STEP_MS: Millis = 50;
 
 /// The state of this node's outgoing pings.
 #[derive(Default)]
-pub(super) struct Pulses {
+pub(super) struct Pings {
     /// The members listed in the last ping.
     told: Vec<u64>,
     due_ms: Millis,
@@ -46,9 +46,9 @@ pub(super) struct Pulses {
 }
 
 /// What to do with a received message.
-pub(super) enum Way {
+pub(super) enum Routing {
     Here,
-    PassOn,
+    Forward,
     /// The sender is unknown to this node.
     Drop,
 }
@@ -60,7 +60,7 @@ impl Links {
         ring: &mut Ring,
         (position, purpose): (usize, Purpose),
         connection: Connection,
-        (theirs, trial): (Level, Trial),
+        (theirs, mtu_check): (Level, MtuCheck),
     ) {
         let level = theirs.min(self.level);
         let link = self.peers[position].link_mut(purpose);
@@ -70,73 +70,73 @@ impl Links {
             return self.opened(position, purpose, connection);
         }
         link.heard(self.awake_ms);
-        link.begin_trial(connection, trial, self.now_ms);
-        if trial == Trial::Answer {
-            send(ring, connection, encode_pulse(large_pulse()));
+        link.begin_mtu_check(connection, mtu_check, self.now_ms);
+        if mtu_check == MtuCheck::Answer {
+            send(ring, connection, encode_ping(large_ping()));
         }
     }
 
-    pub(super) fn on_pulse(
+    pub(super) fn on_ping(
         &mut self,
         ring: &mut Ring,
         position: usize,
         purpose: Purpose,
-        pulse: Pulse,
+        ping: Ping,
     ) {
         let peer = &mut self.peers[position];
         let link = peer.link_mut(purpose);
-        let trial = link.advance_trial();
+        let mtu_check = link.advance_mtu_check();
         let connection = link.connection().expect("invariant: it has brought a frame");
-        match trial {
-            Some(Trial::Question) => send(ring, connection, encode_pulse(large_pulse())),
-            Some(Trial::Answer) => {
-                send(ring, connection, encode_pulse(Pulse::default()));
+        match mtu_check {
+            Some(MtuCheck::Question) => send(ring, connection, encode_ping(large_ping())),
+            Some(MtuCheck::Answer) => {
+                send(ring, connection, encode_ping(Ping::default()));
                 self.opened(position, purpose, connection);
             }
-            Some(Trial::Receipt) => self.opened(position, purpose, connection),
+            Some(MtuCheck::Receipt) => self.opened(position, purpose, connection),
             None => {
-                let reaches = pulse.reaches.into_iter().take(MEMBERS_MAX).map(MemberId);
+                let reaches = ping.reaches.into_iter().take(MEMBERS_MAX).map(MemberId);
                 peer.reaches = reaches.collect();
             }
         }
     }
 
     /// Sends pings if they are due or the set of reachable members has changed.
-    pub(super) fn beat(&mut self, ring: &mut Ring) {
+    pub(super) fn send_pings(&mut self, ring: &mut Ring) {
         let now_ms = self.now_ms;
-        self.awake_ms += now_ms.saturating_sub(self.pulses.ticked_ms).min(AWAKE_STEP_MS);
-        self.pulses.ticked_ms = now_ms;
+        self.awake_ms += now_ms.saturating_sub(self.pings.ticked_ms).min(AWAKE_STEP_MS);
+        self.pings.ticked_ms = now_ms;
         let heard = || self.peers.iter().filter(|peer| self.hears(peer)).map(|peer| peer.id.0);
-        let is_news = !heard().eq(self.pulses.told.iter().copied());
-        let is_due = now_ms >= self.pulses.due_ms;
+        let is_news = !heard().eq(self.pings.told.iter().copied());
+        let is_due = now_ms >= self.pings.due_ms;
         if !is_news && !is_due {
             return;
         }
         let reaches: Vec<_> = heard().collect();
-        for connection in self.peers.iter().filter_map(Peer::passes_on) {
-            let pulse = Pulse { reaches: reaches.clone(), filling: Vec::new() };
-            send(ring, connection, encode_pulse(pulse));
+        for connection in self.peers.iter().filter_map(Peer::relay_connection) {
+            let ping = Ping { reaches: reaches.clone(), filling: Vec::new() };
+            send(ring, connection, encode_ping(ping));
         }
-        self.pulses.told = reaches;
+        self.pings.told = reaches;
         if is_due {
-            self.pulses.due_ms = now_ms + PULSE_MS;
-            self.tell_of_detours();
+            self.pings.due_ms = now_ms + PING_INTERVAL_MS;
+            self.log_relays();
         }
     }
 
     /// Logs each member that is reachable only through a relay. It is logged on the second check in
     /// a row, since the member may just have exited.
-    fn tell_of_detours(&mut self) {
+    fn log_relays(&mut self) {
         for position in 0..self.peers.len() {
-            let via = self.detour_to(self.peers[position].id).map(|(relay, _)| relay);
+            let via = self.relay_for(self.peers[position].id).map(|(relay, _)| relay);
             let peer = &mut self.peers[position];
-            match (peer.detour, via) {
+            match (peer.relay, via) {
                 (Some((former, false)), Some(relay)) if former == relay => {
                     log::warn!("member {} is reached through member {relay} alone", peer.id);
-                    peer.detour = Some((relay, true));
+                    peer.relay = Some((relay, true));
                 }
                 (Some((former, true)), Some(relay)) if former == relay => {}
-                _ => peer.detour = via.map(|relay| (relay, false)),
+                _ => peer.relay = via.map(|relay| (relay, false)),
             }
         }
     }
@@ -144,18 +144,18 @@ impl Links {
     /// Whether a member was heard from recently. A silent member drops out of the pings before any
     /// node's link to it times out.
     fn hears(&self, peer: &Peer) -> bool {
-        let lately_ms = self.silence_ms_max - 2 * PULSE_MS;
-        peer.passes_on().is_some() && peer.consensus.silence_ms(self.awake_ms) <= lately_ms
+        let lately_ms = self.silence_ms_max - 2 * PING_INTERVAL_MS;
+        peer.relay_connection().is_some() && peer.consensus.silence_ms(self.awake_ms) <= lately_ms
     }
 
     /// Closes silent links to peers that other members still hear from.
-    pub(super) fn end_silent(&mut self, ring: &mut Ring) {
+    pub(super) fn close_silent(&mut self, ring: &mut Ring) {
         for position in 0..self.peers.len() {
             let peer = &mut self.peers[position];
-            let Some(connection) = peer.passes_on() else { continue };
+            let Some(connection) = peer.relay_connection() else { continue };
             let is_silent = peer.consensus.silence_ms(self.awake_ms) > self.silence_ms_max;
             if is_silent {
-                peer.consensus.bear_with(ring, false);
+                peer.consensus.extend_user_timeout(ring, false);
             }
             let peer = &self.peers[position];
             let mut others = self.peers.iter().filter(|other| other.reaches.contains(&peer.id));
@@ -165,7 +165,7 @@ impl Links {
             let peer = &mut self.peers[position];
             let (id, address) = (peer.id, peer.consensus.route.address());
             let text = format!("nothing comes from member {id} at {address} any more");
-            self.complaints.say(text, self.now_ms);
+            self.warnings.warn(text, self.now_ms);
             ring.close(connection);
             peer.errors += 1;
             peer.consensus.ended(self.now_ms, self.reconnect_ms);
@@ -174,31 +174,31 @@ impl Links {
     }
 
     /// A member that can relay messages to `id`, if there is no open link to `id`.
-    pub(super) fn detour_to(&self, id: MemberId) -> Option<(MemberId, Connection)> {
+    pub(super) fn relay_for(&self, id: MemberId) -> Option<(MemberId, Connection)> {
         let is_linked = self.is_open(id);
         let mut peers = self.peers.iter().filter(|peer| !is_linked && peer.reaches.contains(&id));
-        peers.find_map(|peer| Some((peer.id, peer.passes_on()?)))
+        peers.find_map(|peer| Some((peer.id, peer.relay_connection()?)))
     }
 
     /// Sends a message through a relay.
     #[cold]
-    pub(super) fn send_by_detour(&mut self, ring: &mut Ring, message: Message) {
-        let relay = self.detour_to(message.to).map(|(_, connection)| connection);
+    pub(super) fn send_via_relay(&mut self, ring: &mut Ring, message: Message) {
+        let relay = self.relay_for(message.to).map(|(_, connection)| connection);
         self.send_bounded(ring, relay, message);
     }
 
     /// Relays a message, but only over a direct link to its recipient.
     #[cold]
-    pub(super) fn pass_on(&mut self, ring: &mut Ring, message: Message) {
+    pub(super) fn forward(&mut self, ring: &mut Ring, message: Message) {
         let addressee = self.peers.iter().find(|peer| peer.id == message.to);
-        let connection = addressee.and_then(|peer| peer.passes_on());
+        let connection = addressee.and_then(|peer| peer.relay_connection());
         // If the link is down, the next ping stops listing the recipient.
         self.counters.relayed_messages += u64::from(connection.is_some());
         self.send_bounded(ring, connection, message);
     }
 
     fn send_bounded(&mut self, ring: &mut Ring, to: Option<Connection>, message: Message) {
-        match to.filter(|connection| ring.queued_bytes(*connection) < DETOUR_QUEUE_BYTES_MAX) {
+        match to.filter(|connection| ring.queued_bytes(*connection) < RELAY_QUEUE_BYTES_MAX) {
             Some(connection) => {
                 self.send_attached(ring, connection, &message);
                 send(ring, connection, encode_message(self.identity.cluster, message));
@@ -209,23 +209,23 @@ impl Links {
 
     /// Decides whether a message received on a peer's Raft link is for this member or must be
     /// relayed.
-    pub(super) fn way_of(
+    pub(super) fn routing_of(
         &self,
         position: usize,
         cluster: ClusterId,
         message: &Message,
-    ) -> Result<Way, LinkError> {
+    ) -> Result<Routing, LinkError> {
         let (peer, mine) = (&self.peers[position], &self.identity);
         let (from, to) = (message.from, message.to);
-        let takes_detours = peer.consensus.level.has(Feature::Detours);
+        let supports_relaying = peer.consensus.level.has(Feature::Detours);
         match (from == peer.id, to == mine.member) {
             _ if cluster != mine.cluster => {}
-            (true, true) => return Ok(Way::Here),
-            (true, false) if takes_detours => return Ok(Way::PassOn),
-            (false, true) if takes_detours => {
+            (true, true) => return Ok(Routing::Here),
+            (true, false) if supports_relaying => return Ok(Routing::Forward),
+            (false, true) if supports_relaying => {
                 let is_known = self.peers.iter().any(|peer| peer.id == from);
                 let may_speak = is_known || self.committed.is_future(from);
-                return Ok(if may_speak { Way::Here } else { Way::Drop });
+                return Ok(if may_speak { Routing::Here } else { Routing::Drop });
             }
             _ => {}
         }
@@ -238,6 +238,6 @@ impl Links {
     }
 }
 
-fn large_pulse() -> Pulse {
-    Pulse { reaches: Vec::new(), filling: vec![0; TRIAL_BYTES] }
+fn large_ping() -> Ping {
+    Ping { reaches: Vec::new(), filling: vec![0; MTU_CHECK_BYTES] }
 }

@@ -5,7 +5,7 @@ use std::{io, thread};
 
 use super::layer::SharedSession;
 use super::{Connection, Doorbell};
-use crate::limits::GREETINGS_MAX;
+use crate::limits::PENDING_HELLOS_MAX;
 use crate::tls::{Port, Refusal};
 
 /// Maximum queued client handshake steps. Connections beyond this are closed. It is enough for the
@@ -15,7 +15,7 @@ const CLIENT_STEPS_MAX: usize = 10_240;
 /// One thread for the client ports and one for the cluster port, so that a burst of clients does
 /// not delay peer links. The threads exit when the last clone is dropped.
 #[derive(Clone)]
-pub struct Shakers {
+pub struct HandshakeWorkers {
     clients: flume::Sender<Step>,
     cluster: flume::Sender<Step>,
 }
@@ -35,12 +35,12 @@ pub(super) struct Stepped {
     pub plain: Result<Vec<u8>, Refusal>,
 }
 
-impl Shakers {
+impl HandshakeWorkers {
     /// Precondition: the calling thread's affinity includes all of the node's CPUs.
     pub fn start() -> io::Result<Self> {
         Ok(Self {
             clients: start("tls-clients", CLIENT_STEPS_MAX)?,
-            cluster: start("tls-cluster", 2 * GREETINGS_MAX)?,
+            cluster: start("tls-cluster", 2 * PENDING_HELLOS_MAX)?,
         })
     }
 
