@@ -4,9 +4,9 @@
 //! the module's content instead. `tests/released_paths.rs` checks that no path is missing.
 
 pub mod admin {
-    pub use crate::node::raft_role::admin::{
-        ADDED_BY_JOIN_TEXT, Admin, Answers, Awaited, Refusal, SLOT_ALIVE, Started, start,
-    };
+    pub use crate::node::raft_role::membership::{Refusal, Started, start};
+    pub use crate::node::runtime::admin::{Admin, Answers, Awaited};
+    pub use crate::node::runtime::refusal::{ADDED_BY_JOIN_TEXT, SLOT_ALIVE};
 }
 
 pub mod apply {

@@ -16,9 +16,9 @@ use crate::engine::reply::Reply;
 use crate::glob::glob_match_nocase;
 use crate::level::Level;
 use crate::net::ring::Failure;
-use crate::node::raft_role::admin::ADDED_BY_JOIN_TEXT;
 use crate::node::runtime::mailbox::AdminCommand;
 use crate::node::runtime::payloads::membership::Ready;
+use crate::node::runtime::refusal::{ADDED_BY_JOIN_TEXT, UNKNOWN_SUBCOMMAND_TEXT};
 use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Term};
 use crate::raft::LogId;
@@ -160,7 +160,7 @@ pub fn node(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
         [name, ..] if ["ADD", "REMOVE", "ENDS"].iter().any(|it| is_word(name, it)) => {
             Err(arity("raft.node"))
         }
-        _ => Err(CommandError::text("ERR RAFT.NODE supports ADD / REMOVE only")),
+        _ => Err(CommandError::text(UNKNOWN_SUBCOMMAND_TEXT)),
     }
 }
 

@@ -21,7 +21,7 @@ use crate::node::lifecycle::restart::is_restarted;
 use crate::node::memory::Memory;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::{Shared, random_id};
-use crate::node::runtime::state::NodeState;
+use crate::node::runtime::state::NodeEvent;
 use crate::node::runtime::users::OwnUsers;
 use crate::sys;
 
@@ -58,7 +58,7 @@ impl Plan {
         let shared = shared.succeeding(may_succeed).on_machine(findings, memory);
         // Clients may connect before the raft role has started looking for a cluster.
         if !matches!(config.start, Start::Uninitialised) {
-            shared.set_state(NodeState::Joining);
+            shared.report(NodeEvent::Joins);
         }
         Self {
             shared: Arc::new(shared),

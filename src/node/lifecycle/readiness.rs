@@ -15,7 +15,7 @@ use crate::node::runtime::payloads::membership::Ready;
 use crate::numbers::{Index, MemberId, Millis, Stream, Ticket};
 use crate::raft::{GivenUp, ReadReady, Status};
 
-use crate::node::raft_role::admin::{Admin, Answers};
+use crate::node::runtime::admin::{Admin, Answers};
 use crate::node::runtime::state::NodeState;
 use crate::node::stats::report::RaftReport;
 

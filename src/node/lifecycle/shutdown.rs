@@ -18,9 +18,10 @@ use crate::signals::Signals;
 
 use crate::node::runtime::contact::{Credentials, try_contact};
 use crate::node::runtime::mailbox::{Mailbox, ToNet, ToRaft};
+use crate::node::runtime::refusal::NodeRefusal;
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
-use crate::node::runtime::state::NodeState;
+use crate::node::runtime::state::{NodeEvent, NodeState};
 
 /// The pause between two questions whether this node may go.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -71,7 +72,7 @@ pub(in crate::node) fn stop(
         NodeState::Wrong => !leads(),
         state => state == NodeState::Stopped,
     });
-    shared.set_state(NodeState::Stopped);
+    shared.report(NodeEvent::HandoverEnded);
     for mailbox in nets {
         mailbox.send(ToNet::Stop);
     }
@@ -170,7 +171,7 @@ impl Ending {
         match self.call(standing.leader.as_ref()?, &words)? {
             Reply::Simple(word) => Permission::ALL.into_iter().find(|it| it.word() == word),
             // A leader of the first release does not know this question.
-            Reply::Error(text) if text.contains("supports ADD / REMOVE only") => {
+            Reply::Error(text) if NodeRefusal::parse(&text) == NodeRefusal::UnknownSubcommand => {
                 Some(if standing.is_dispensable { Permission::Go } else { Permission::Wait })
             }
             _ => None,

@@ -14,12 +14,12 @@ use crate::node::bootstrap::inbound_peers::{Call, Callers};
 use crate::node::bootstrap::join::{self, JoinPlan, JoinRequest};
 use crate::node::bootstrap::search::{Goal, News, Search};
 use crate::node::import;
-use crate::node::raft_role::admin::{Admin, Awaited};
 use crate::node::raft_role::member::MemberState;
+use crate::node::runtime::admin::{Admin, Awaited};
 use crate::node::runtime::contact::Credentials;
 use crate::node::runtime::mailbox::{Admission, JoinError, Listed};
 use crate::node::runtime::shared::{Ending, random_id};
-use crate::node::runtime::state::NodeState;
+use crate::node::runtime::state::{NodeEvent, NodeState};
 use crate::numbers::{ClusterId, Index, MemberId, Millis};
 use crate::raft::types::Member;
 use crate::raft::{Alone, FreshNode, Raft};
@@ -138,14 +138,14 @@ impl RaftRole {
     /// Lets the founder serve once it has applied the file of `--load`.
     pub(super) fn serve_if_loaded(&self) {
         if self.shared.state() == NodeState::Joining && self.shared.importing.has_loaded() {
-            self.shared.set_state(NodeState::Up);
+            self.shared.report(NodeEvent::CaughtUp);
         }
     }
 
     /// Asks the nodes at `addresses` for admission, on a thread of its own, which ends with
     /// [`ToRaft::Joined`].
     pub fn join(&mut self, addresses: Vec<String>, plan: JoinPlan) {
-        self.shared.set_state(NodeState::Joining);
+        self.shared.report(NodeEvent::Joins);
         self.founding.search = None;
         self.founding.listed = None;
         self.shared.raft.waits_for_others.store(false, Ordering::Relaxed);
@@ -157,7 +157,7 @@ impl RaftRole {
 
     fn enter(&mut self, cluster: ClusterId, member: MemberId, mut raft: Raft) {
         raft.drop_silent_after(self.settings.silent_voter_ms);
-        self.shared.set_state(NodeState::Joining);
+        self.shared.report(NodeEvent::Joins);
         self.shared.raft.member.store(member.0, Ordering::Relaxed);
         let identity = Identity {
             cluster,
@@ -180,9 +180,9 @@ impl RaftRole {
         if self.stopping {
             return;
         }
-        self.shared.set_state(match goal {
-            Goal::Alone(Alone::Waits) => NodeState::Uninitialized,
-            _ => NodeState::Joining,
+        self.shared.report(match goal {
+            Goal::Alone(Alone::Waits) => NodeEvent::AwaitsOperator,
+            _ => NodeEvent::Joins,
         });
         self.founding.listed = Some(Listed::default());
         self.founding.goal = goal.clone();
@@ -220,9 +220,9 @@ impl RaftRole {
             return;
         }
         self.shared.raft.waits_for_others.store(listed.waits_for_others, Ordering::Relaxed);
-        self.shared.set_state(match listed.is_looking {
-            true => NodeState::Joining,
-            false => NodeState::Uninitialized,
+        self.shared.report(match listed.is_looking {
+            true => NodeEvent::Joins,
+            false => NodeEvent::AwaitsOperator,
         });
         self.founding.listed = Some(listed);
         if let Some(refusal) = self.init_refusal() {

@@ -16,7 +16,7 @@ use crate::limits::{CHECK_PAUSE_MS, CHECKS_KEPT};
 use crate::net::frame::Finding;
 use crate::net::ring::Ring;
 use crate::node::runtime::shared::Ending;
-use crate::node::runtime::state::NodeState;
+use crate::node::runtime::state::NodeEvent;
 use crate::numbers::{Index, MemberId, Millis, Seq};
 
 use super::RaftRole;
@@ -163,7 +163,7 @@ impl RaftRole {
 
     fn replace_itself(&mut self) {
         log::error!("this node stops serving, and starts again as a fresh process");
-        self.shared.set_state(NodeState::Wrong);
+        self.shared.report(NodeEvent::Diverged);
         self.shared.end(Ending::Anew);
     }
 }

@@ -1,10 +1,10 @@
 //! Members that are told to stop: whether they may go, and what the other members learn of it.
 
 use crate::limits::{TOTAL_STOP_GRACE_MS, WISH_MS};
-use crate::node::raft_role::admin::Admin;
+use crate::node::runtime::admin::Admin;
 use crate::node::runtime::mailbox::AdminCommand;
 use crate::node::runtime::payloads::membership::{Permission, Standing};
-use crate::node::runtime::state::NodeState;
+use crate::node::runtime::state::NodeEvent;
 use crate::numbers::{Boot, MemberId, Millis};
 use crate::raft::Raft;
 
@@ -169,7 +169,7 @@ impl RaftRole {
         if self.stopping {
             return;
         }
-        self.shared.set_state(NodeState::Stopping);
+        self.shared.report(NodeEvent::StopRequested);
         self.stopping = true;
         self.stop_looking();
         self.settings = RaftSettings::of(&self.live, self.shared.boot, true);

@@ -2,7 +2,8 @@
 //! member that is to lead. Also CLUSTER FORGET.
 
 use crate::node::info::{host_and_port, run_id};
-use crate::node::raft_role::admin::{Admin, Refusal};
+use crate::node::raft_role::membership::Refusal;
+use crate::node::runtime::admin::Admin;
 use crate::node::runtime::mailbox::{AdminCommand, FailoverTarget};
 use crate::numbers::{MemberId, Millis};
 use crate::raft::{CampaignError, TransferError};

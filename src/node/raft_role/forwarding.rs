@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::client::Reply as Heard;
 use crate::engine::reply::Reply;
 use crate::limits::PASSED_ON_MAX;
-use crate::node::raft_role::admin::Admin;
+use crate::node::runtime::admin::Admin;
 use crate::node::runtime::contact::{Credentials, try_contact};
 use crate::node::runtime::mailbox::{AdminCommand, ToNet};
 

@@ -21,12 +21,12 @@ use crate::raft::types::{Configuration, EntryBody};
 use crate::raft::{self, Committed, Now, Output, ProgressState, RoleKind};
 use crate::snapshot::SnapshotError;
 
-use self::admin::{Admin, Answers, Awaited, Started, start};
 use self::bootstrap::Founding;
 use self::consistency::Checks;
 use self::departures::Departures;
 use self::failover::Failover;
 use self::member::{LogBudget, MemberState};
+use self::membership::{Started, start};
 use self::memory_report::MemoryReporter;
 use self::memory_return::MemoryReturn;
 use self::recovery::Asking;
@@ -38,13 +38,14 @@ use super::memory::Pressure;
 use crate::node::bootstrap::join::JoinPlan;
 use crate::node::host::clock::Machine;
 use crate::node::lifecycle::readiness::{self, Obstacle, READY_STREAM, Readiness};
+use crate::node::runtime::admin::{Admin, Answers, Awaited};
 use crate::node::runtime::mailbox::{
     AdminCommand, ClientHandle, Mailbox, Run, SnapshotProgress, ToApply, ToNet, ToRaft,
 };
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
-use crate::node::runtime::state::NodeState;
+use crate::node::runtime::state::{NodeEvent, NodeState};
 
 /// The settings that concern the raft role.
 #[derive(Clone, Debug)]
@@ -80,7 +81,6 @@ impl RaftSettings {
     }
 }
 
-pub mod admin;
 mod bootstrap;
 mod coalescing;
 mod commit_notification;
@@ -91,6 +91,7 @@ mod failover;
 mod forwarding;
 mod log_clock;
 pub mod member;
+pub mod membership;
 mod memory_report;
 mod memory_return;
 mod passing_over;
@@ -257,7 +258,7 @@ impl RaftRole {
             worked |= self.send_snapshots(ring);
         }
         if self.stopping && self.may_stop() {
-            self.shared.set_state(NodeState::Stopped);
+            self.shared.report(NodeEvent::HandoverEnded);
         }
         self.offer_report();
         worked
@@ -439,13 +440,8 @@ impl RaftRole {
                 LinkEvent::Refused { refusal, .. } => {
                     // Peers report a removal only once it is committed.
                     let is_removed = refusal.kind == RefusalKind::Removed;
-                    let is_serving = matches!(
-                        self.shared.state(),
-                        NodeState::Up | NodeState::QuorumLost | NodeState::Joining
-                    );
-                    if is_removed && is_serving {
+                    if is_removed && self.shared.report(NodeEvent::Removed) {
                         log::warn!("this node has been removed from its cluster");
-                        self.shared.set_state(NodeState::Removed);
                     }
                 }
             }
@@ -521,10 +517,10 @@ impl RaftRole {
             return;
         }
         if configuration.is_voter(id) {
-            self.shared.set_state(NodeState::Up);
+            self.shared.report(NodeEvent::BecameVoter);
         } else if configuration.member(id).is_none() && index >= Index(id.0) {
             // Earlier configurations, which a node meets while it catches up, could not name it.
-            self.shared.set_state(NodeState::Removed);
+            self.shared.report(NodeEvent::Removed);
         }
     }
 
@@ -536,7 +532,7 @@ impl RaftRole {
             let applied = Index(self.shared.apply.applied_index.load(Ordering::Acquire));
             let is_caught_up = member.raft.told_commit_index().is_some_and(|told| applied >= told);
             if is_caught_up && member.raft.may_serve() {
-                self.shared.set_state(NodeState::Up);
+                self.shared.report(NodeEvent::CaughtUp);
             }
         }
     }

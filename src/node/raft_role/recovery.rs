@@ -8,10 +8,10 @@ use crate::engine::quarantine::Request;
 use crate::level::QUARANTINED;
 use crate::limits::ASKING_NODES_MAX;
 use crate::net::ring::Ring;
-use crate::node::raft_role::admin::{Admin, Awaited};
+use crate::node::runtime::admin::{Admin, Awaited};
 use crate::node::runtime::mailbox::{AdminCommand, DryRun, ToApply};
 use crate::node::runtime::shared::random_id;
-use crate::node::runtime::state::NodeState;
+use crate::node::runtime::state::{NodeEvent, NodeState};
 use crate::node::stats::report::{LostQuorum, LostSlot};
 use crate::numbers::{Boot, ClusterId, Index};
 use crate::raft::LogId;
@@ -39,7 +39,7 @@ impl RaftRole {
         match self.shared.state() {
             state @ (NodeState::Up | NodeState::Joining) if is_lost => {
                 self.state_before_loss = state;
-                self.shared.set_state(NodeState::QuorumLost);
+                self.shared.report(NodeEvent::LostQuorum);
                 let last = member.raft.last_log_id();
                 log::error!(
                     "no majority of the voters answers: either the others have ended, or this node \
@@ -51,7 +51,12 @@ impl RaftRole {
                     member.raft.commit_index(),
                 );
             }
-            NodeState::QuorumLost if !is_lost => self.shared.set_state(self.state_before_loss),
+            NodeState::QuorumLost if !is_lost => {
+                self.shared.report(match self.state_before_loss {
+                    NodeState::Up => NodeEvent::RegainedQuorum,
+                    _ => NodeEvent::RegainedQuorumWhileJoining,
+                });
+            }
             _ => {}
         }
     }

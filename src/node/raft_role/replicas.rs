@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::RaftRole;
 use crate::client::{Client, Reply};
 use crate::limits::REPLICA_WAITERS_MAX;
-use crate::node::raft_role::admin::Admin;
+use crate::node::runtime::admin::Admin;
 use crate::node::runtime::contact::{self, Credentials, Unreachable};
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
 use crate::numbers::{Index, Millis};

@@ -2,8 +2,8 @@
 
 use crate::limits::INQUIRY_PAUSE_MS;
 use crate::net::ring::Ring;
-use crate::node::raft_role::admin::Admin;
 use crate::node::recovery::liveness_probe::Inquiry;
+use crate::node::runtime::admin::Admin;
 use crate::node::runtime::contact::Credentials;
 use crate::node::runtime::payloads::membership::{News, Testimony, Verdict};
 use crate::node::runtime::state::NodeState;

@@ -4,7 +4,7 @@ use super::RaftRole;
 use crate::level::{self, LEVELS, Level, Obstacle, Party};
 use crate::limits::{LEVEL_TOLD_MS, LEVEL_WAIT_MS};
 use crate::net::peer::PeerReport;
-use crate::node::raft_role::admin::Refusal;
+use crate::node::raft_role::membership::Refusal;
 use crate::numbers::{MemberId, Millis};
 use crate::raft::types::{Configuration, Member};
 

@@ -1,6 +1,7 @@
 //! What the roles of a node have in common: mailboxes, settings and shared status. Imports no role
 //! and no feature that runs on one.
 
+pub mod admin;
 pub mod contact;
 pub mod importing;
 pub mod keepalive;
@@ -9,6 +10,7 @@ pub mod mailbox;
 pub mod panics;
 pub mod pause;
 pub mod payloads;
+pub mod refusal;
 pub mod rejection_log;
 pub mod sentinels;
 pub mod settings;

@@ -3,12 +3,12 @@
 
 use std::fs::File;
 use std::io::Read;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use super::pause::Pause;
-use super::state::{BEGINS_ANEW, NodeState};
+use super::state::{AtomicState, DIVERGED, NodeEvent, NodeState};
 use super::status::{ApplyStatus, ClientCounters, ExitRequest, NetStatus, RaftStatus};
 use crate::level::Level;
 use crate::net::ring::Interface;
@@ -52,7 +52,7 @@ pub struct Shared {
     pub apply: ApplyStatus,
     pub net: NetStatus,
     pub exit: ExitRequest,
-    state: AtomicU8,
+    state: AtomicState,
     /// Why the cluster has not admitted this process yet. Written by the join thread and shown by
     /// INFO.
     join_refusal: Mutex<String>,
@@ -110,7 +110,7 @@ impl Shared {
             apply: ApplyStatus::default(),
             net: NetStatus::default(),
             exit: ExitRequest::default(),
-            state: AtomicU8::new(0),
+            state: AtomicState::default(),
             join_refusal: Mutex::default(),
             ending: Mutex::default(),
             memory: Memory::default(),
@@ -174,7 +174,7 @@ impl Shared {
             {
                 Some("LOADING No Raft Cluster (joining now)")
             }
-            NodeState::Wrong => Some(BEGINS_ANEW),
+            NodeState::Wrong => Some(DIVERGED),
             NodeState::Removed => Some("MASTERDOWN this node has been removed from its cluster"),
             // A survivor of a lost quorum also replies PONG, because a liveness probe must not kill
             // it.
@@ -212,16 +212,19 @@ impl Shared {
         }
     }
 
+    #[inline]
     pub fn state(&self) -> NodeState {
-        NodeState::ALL[usize::from(self.state.load(Ordering::Acquire))]
+        self.state.get()
     }
 
+    /// Advances the state by [`NodeState::after`]. Returns whether the event changed it.
+    pub fn report(&self, event: NodeEvent) -> bool {
+        self.state.update(|state| state.after(event))
+    }
+
+    /// Bypasses the transition table, to set up a test. A node uses [`Self::report`].
     pub fn set_state(&self, state: NodeState) {
-        let next = |former: u8| (former != NodeState::Wrong as u8).then_some(state as u8);
-        let former = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, next);
-        if former.is_ok_and(|former| former != state as u8) {
-            log::info!("state is now {}", state.name());
-        }
+        self.state.update(|current| if current == NodeState::Wrong { current } else { state });
     }
 }
 

@@ -1,34 +1,73 @@
-//! The state of a node.
+//! The state of a node, and the table of its transitions.
+//!
+//! ```text
+//! Uninitialized <--> Joining --> Up <--> Removed
+//!                       ^        ^          ^
+//!                       v        v          |
+//!                       QuorumLost ---------+
+//!
+//! from any of these:  --> Stopping --> Stopped
+//! from any state:     --> Wrong
+//! ```
+//!
+//! Code does not choose a state. It reports a [`NodeEvent`], and [`NodeState::after`] decides.
 
-/// With Redis's code for what passes.
-pub(super) const BEGINS_ANEW: &str =
-    "LOADING this node holds other data than the majority, and starts again";
+use std::sync::atomic::{AtomicU8, Ordering};
 
-/// The error of all commands on data, and of those that wait.
+/// The error of a node whose data has diverged. Clients treat `LOADING` as temporary.
+pub(super) const DIVERGED: &str =
+    "LOADING this node is restarting because its data differs from the majority's";
+
+/// The error that a removed node returns for data commands and to blocked clients.
 pub const REMOVED: &str = "NOCLUSTER No Raft Cluster (this node has been removed)";
 
-/// The states of a node: those of RedisRaft, and some of our own.
+/// The states of a node: RedisRaft's, and a few of our own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
+    /// Not in a cluster, and waiting for an operator.
     Uninitialized,
     /// Not admitted yet, or admitted and still catching up.
     Joining,
     Up,
-    /// A voter that hears neither a leader nor a majority. It waits for them, or for an operator.
+    /// Can reach neither a leader nor a majority, and waits for them or for an operator.
     QuorumLost,
-    /// The removal of this node is committed, so it serves no client.
+    /// The removal of this node is committed, so it serves no clients.
     Removed,
-    /// The data of this node differ from those of the majority, so it serves no client and starts
-    /// again. No other state follows.
+    /// This node's data differs from the majority's, so it serves no clients and restarts.
     Wrong,
-    /// Handing leadership over before it stops.
+    /// Shutting down, and transferring leadership first.
     Stopping,
-    /// Leadership is handed over, or was elsewhere.
+    /// Shutting down, and no longer waiting for a leadership transfer.
     Stopped,
 }
 
+/// Something that may change the state of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeEvent {
+    /// The node has no cluster, and will not get one without an operator.
+    AwaitsOperator,
+    /// The node is looking for a cluster, asking for admission, or has just entered one.
+    Joins,
+    /// An observer has caught up, or the first node has applied the file of `--load`.
+    CaughtUp,
+    /// A configuration in which this node votes was committed.
+    BecameVoter,
+    LostQuorum,
+    /// The quorum is back, and the node was serving when it was lost.
+    RegainedQuorum,
+    /// The quorum is back, and the node was still joining when it was lost.
+    RegainedQuorumWhileJoining,
+    /// A committed configuration or a peer says that this node is no longer a member.
+    Removed,
+    /// A consistency check found that this node's data differs from the majority's.
+    Diverged,
+    StopRequested,
+    /// During shutdown: leadership was transferred, need not be, or could not be in time.
+    HandoverEnded,
+}
+
 impl NodeState {
-    pub(super) const ALL: [Self; 8] = [
+    const ALL: [Self; 8] = [
         Self::Uninitialized,
         Self::Joining,
         Self::Up,
@@ -38,6 +77,29 @@ impl NodeState {
         Self::Stopping,
         Self::Stopped,
     ];
+
+    /// The transition table. An event that does not apply leaves the state unchanged: events come
+    /// from several threads, so one may arrive late.
+    pub fn after(self, event: NodeEvent) -> Self {
+        use NodeEvent as E;
+        use NodeState::{Joining, QuorumLost, Removed, Stopped, Stopping};
+        use NodeState::{Uninitialized, Up, Wrong};
+        match (self, event) {
+            (Wrong, _) | (_, E::Diverged) => Wrong,
+            (Stopped, _) | (_, E::HandoverEnded) => Stopped,
+            (_, E::StopRequested) => Stopping,
+            (Uninitialized, E::Joins) => Joining,
+            (Joining, E::AwaitsOperator) => Uninitialized,
+            (Joining, E::CaughtUp) => Up,
+            // A removed node becomes a voter again if an operator forces a recovery on it.
+            (Joining | QuorumLost | Removed, E::BecameVoter) => Up,
+            (Joining | Up, E::LostQuorum) => QuorumLost,
+            (QuorumLost, E::RegainedQuorum) => Up,
+            (QuorumLost, E::RegainedQuorumWhileJoining) => Joining,
+            (Joining | Up | QuorumLost, E::Removed) => Removed,
+            (state, _) => state,
+        }
+    }
 
     /// The value of `raft_state` in INFO.
     pub fn name(self) -> &'static str {
@@ -52,18 +114,73 @@ impl NodeState {
         }
     }
 
-    /// The error for all commands on data, in RedisRaft's words; `None` if they are served. A
-    /// joining node answers with Redis's own `LOADING`: clients know that it passes and that
-    /// nothing was run.
+    /// The error for data commands, with RedisRaft's text; `None` if they are served. A joining
+    /// node uses Redis's `LOADING`, which tells clients that nothing ran and that they can retry.
     pub fn refusal(self) -> Option<&'static str> {
         match self {
-            // Without a quorum commands wait for it, and time out with the same error as without a
-            // leader.
+            // Without a quorum, commands wait and then time out, as they do without a leader.
             Self::Up | Self::QuorumLost | Self::Stopping | Self::Stopped => None,
             Self::Uninitialized => Some("NOCLUSTER No Raft Cluster"),
             Self::Joining => Some("LOADING No Raft Cluster (joining now)"),
-            Self::Wrong => Some(BEGINS_ANEW),
+            Self::Wrong => Some(DIVERGED),
             Self::Removed => Some(REMOVED),
+        }
+    }
+}
+
+/// A [`NodeState`] that any thread can read and advance. It starts as `Uninitialized`.
+#[derive(Default)]
+pub(super) struct AtomicState(AtomicU8);
+
+impl AtomicState {
+    #[inline]
+    pub fn get(&self) -> NodeState {
+        NodeState::ALL[usize::from(self.0.load(Ordering::Acquire))]
+    }
+
+    /// Replaces the state with `next` of it. Returns whether that changed it.
+    pub fn update(&self, next: impl Fn(NodeState) -> NodeState) -> bool {
+        let next = |number: u8| next(NodeState::ALL[usize::from(number)]);
+        let change = |number: u8| Some(next(number) as u8).filter(|next| *next != number);
+        let previous = self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, change);
+        previous.inspect(|number| log::info!("state is now {}", next(*number).name())).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_event_has_its_outcome_in_every_state() {
+        use NodeEvent as E;
+        use NodeState::{Joining as J, QuorumLost as Q, Removed as R, Uninitialized as N};
+        use NodeState::{Stopped as X, Stopping as S, Up as U, Wrong as W};
+        assert_eq!(NodeState::ALL, [N, J, U, Q, R, W, S, X], "the columns");
+        for (event, expected) in [
+            (E::AwaitsOperator, [N, N, U, Q, R, W, S, X]),
+            (E::Joins, [J, J, U, Q, R, W, S, X]),
+            (E::CaughtUp, [N, U, U, Q, R, W, S, X]),
+            (E::BecameVoter, [N, U, U, U, U, W, S, X]),
+            (E::LostQuorum, [N, Q, Q, Q, R, W, S, X]),
+            (E::RegainedQuorum, [N, J, U, U, R, W, S, X]),
+            (E::RegainedQuorumWhileJoining, [N, J, U, J, R, W, S, X]),
+            (E::Removed, [N, R, R, R, R, W, S, X]),
+            (E::Diverged, [W, W, W, W, W, W, W, W]),
+            (E::StopRequested, [S, S, S, S, S, W, S, X]),
+            (E::HandoverEnded, [X, X, X, X, X, W, X, X]),
+        ] {
+            assert_eq!(NodeState::ALL.map(|state| state.after(event)), expected, "{event:?}");
+        }
+    }
+
+    #[test]
+    fn an_update_says_whether_it_changed_the_state() {
+        let state = AtomicState::default();
+        assert!(!state.update(|_| NodeState::Uninitialized));
+        for next in NodeState::ALL.into_iter().skip(1) {
+            assert!(state.update(|_| next));
+            assert_eq!(state.get(), next);
         }
     }
 }

@@ -1,13 +1,12 @@
-//! Administrators' commands on the raft role: starts them, and answers once they have taken effect.
-//! Replies and errors are RedisRaft's.
+//! Clients that wait for the outcome of an administrative command, and the replies to them. The
+//! replies and errors are RedisRaft's.
 
+use super::mailbox::{ClientHandle, JoinError, Mailbox, ToNet};
+use super::refusal::NodeRefusal;
 use crate::engine::reply::{Protocol, Reply};
-use crate::level::{LEVELS, Level};
 use crate::numbers::{Boot, ClusterId, Index, MemberId};
+use crate::raft::TransferError;
 use crate::raft::types::Configuration;
-use crate::raft::{CampaignError, MembershipError, Raft, TransferError};
-
-use crate::node::runtime::mailbox::{AdminCommand, ClientHandle, JoinError, Mailbox, ToNet};
 
 /// A client that waits for the outcome of its command.
 #[derive(Clone, Copy, Debug)]
@@ -26,13 +25,6 @@ impl Admin {
     }
 }
 
-/// What a command waits for once it is started.
-pub enum Started {
-    Configuration(Index, Awaited),
-    Transfer,
-    Done,
-}
-
 /// The reply once the configuration entry is committed.
 #[derive(Clone, Copy, Debug)]
 pub enum Awaited {
@@ -44,65 +36,7 @@ pub enum Awaited {
     Removed,
 }
 
-/// Why a command cannot be carried out.
-pub enum Refusal {
-    Membership(MembershipError),
-    Transfer(TransferError),
-    Campaign(CampaignError),
-    /// The program of the process that asks for a slot is too old: why.
-    Level {
-        slot: String,
-        text: String,
-    },
-}
-
-/// Starts a command that changes the cluster.
-pub fn start(raft: &mut Raft, command: AdminCommand) -> Result<Started, Refusal> {
-    match command {
-        AdminCommand::Admit(applicant, theirs) => {
-            let level = Level::announced(raft.announced(LEVELS));
-            if let Some(text) = level.refuse_member(theirs).filter(|_| raft.is_leader()) {
-                return Err(Refusal::Level { slot: applicant.slot, text });
-            }
-            let boot = applicant.boot;
-            let index = raft.admit(applicant).map_err(Refusal::Membership)?;
-            Ok(Started::Configuration(index, Awaited::Admitted { boot }))
-        }
-        AdminCommand::Remove { id } => {
-            let index = raft.remove(id).map_err(Refusal::Membership)?;
-            Ok(Started::Configuration(index, Awaited::Removed))
-        }
-        AdminCommand::Transfer { target } => {
-            raft.transfer_leadership(target).map_err(Refusal::Transfer)?;
-            Ok(Started::Transfer)
-        }
-        AdminCommand::TimeoutNow => {
-            raft.campaign_now().map_err(Refusal::Campaign)?;
-            Ok(Started::Done)
-        }
-        AdminCommand::Init { .. }
-        | AdminCommand::Join { .. }
-        | AdminCommand::State
-        | AdminCommand::MakeWay { .. }
-        | AdminCommand::Ends { .. }
-        | AdminCommand::ForceRecover { .. }
-        | AdminCommand::Compact
-        | AdminCommand::Digest
-        | AdminCommand::Failover { .. }
-        | AdminCommand::AbortFailover
-        | AdminCommand::TakeOver { .. }
-        | AdminCommand::HandOver
-        | AdminCommand::Forget { .. }
-        | AdminCommand::Execute { .. }
-        | AdminCommand::ResetStats
-        | AdminCommand::AwaitReplicas { .. }
-        | AdminCommand::WaitReady { .. } => {
-            unreachable!("invariant: these are handled before")
-        }
-    }
-}
-
-/// Clients whose commands are under way.
+/// Sends replies to the net roles, and remembers the clients whose commands are in flight.
 pub struct Answers {
     nets: Vec<Mailbox<ToNet>>,
     configurations: Vec<(Admin, Index, Awaited)>,
@@ -115,7 +49,7 @@ impl Answers {
         Self { nets, configurations: Vec::new(), transfers: Vec::new(), joins: Vec::new() }
     }
 
-    /// The other members have the attachments of this client.
+    /// Tells the net role that this client's attachments have been pre-replicated.
     pub fn handed_out(&self, client: ClientHandle) {
         self.nets[usize::from(client.stream)].send(ToNet::HandedOut(client.connection));
     }
@@ -170,17 +104,17 @@ impl Answers {
                                 admitted(reply, own.id, cluster, configuration)
                             });
                         }
-                        None => self.error(admin, "TIMEOUT not committed yet"),
+                        None => self.error(admin, &NodeRefusal::NotCommitted.to_string()),
                     }
                 }
             }
         }
     }
 
-    /// Answers commands whose entry is not committed yet: it may never be.
+    /// Fails the commands whose entry is not committed yet, because it may never be.
     pub fn leadership_lost(&mut self) {
         for (admin, _, _) in std::mem::take(&mut self.configurations) {
-            self.error(admin, "TIMEOUT not committed yet");
+            self.error(admin, &NodeRefusal::NotCommitted.to_string());
         }
     }
 
@@ -193,7 +127,7 @@ impl Answers {
         }
     }
 
-    /// Tells clients of the discovery port, which all belong to the first net role.
+    /// Notifies the clients of the Sentinel port, which all belong to the first net role.
     pub fn tell_leader_moved(&self, former: String, leader: String) {
         self.nets[0].send(ToNet::LeaderMoved { former, leader });
     }
@@ -230,52 +164,11 @@ fn admitted(reply: &mut Reply, id: MemberId, cluster: ClusterId, configuration: 
     }
 }
 
-impl Refusal {
-    /// The error reply, in RedisRaft's words where it has them.
-    pub fn text(&self, configuration: &Configuration) -> String {
-        let leader = match self {
-            Self::Membership(MembershipError::NotLeader { leader })
-            | Self::Transfer(TransferError::NotLeader { leader }) => Some(leader),
-            _ => None,
-        };
-        match (leader, self) {
-            (Some(Some(leader)), Self::Membership(_)) => match configuration.member(*leader) {
-                Some(member) => format!("MOVED 0 {}", member.client_address),
-                None => "CLUSTERDOWN No raft leader".to_owned(),
-            },
-            (Some(None), Self::Membership(_)) => "CLUSTERDOWN No raft leader".to_owned(),
-            (_, Self::Membership(error)) => membership_text(error),
-            (_, Self::Transfer(error)) => transfer_text(error),
-            (_, Self::Level { text, .. }) => format!("ERR {text}"),
-            (_, Self::Campaign(error)) => format!("ERR failed to start an election: {error}"),
-        }
-    }
-}
-
-/// The code of the refusal to admit a second process of a slot. The text ends with the milliseconds
-/// after which the first would no longer count as alive.
-pub const SLOT_ALIVE: &str = "SLOTALIVE";
-
-/// What is said to a RAFT.NODE ADD that is not understood, as any operator's.
-pub const ADDED_BY_JOIN_TEXT: &str = "ERR a node is added by RAFT.CLUSTER JOIN on the node itself";
-
-fn membership_text(error: &MembershipError) -> String {
-    match error {
-        MembershipError::ChangeInProgress => "ERR one voting change only".to_owned(),
-        MembershipError::UnknownMember => "ERR node id does not exist".to_owned(),
-        MembershipError::NoEntryOfOwnTerm => "ERR try again".to_owned(),
-        MembershipError::TransferInProgress => "ERR leader transfer is in progress".to_owned(),
-        MembershipError::SlotAlive { free_in_ms, .. } => {
-            format!("{SLOT_ALIVE} {error}; ask again in {free_in_ms} ms")
-        }
-        error => format!("ERR {error}"),
-    }
-}
-
-fn transfer_text(error: &TransferError) -> String {
+/// The error reply for a failed leadership transfer.
+pub fn transfer_text(error: &TransferError) -> String {
     match error {
         TransferError::NotLeader { .. } => "ERR not leader".to_owned(),
-        TransferError::InProgress => "ERR leader transfer is in progress".to_owned(),
+        TransferError::InProgress => NodeRefusal::TransferInProgress.to_string(),
         TransferError::InvalidTarget => "ERR invalid node id".to_owned(),
         TransferError::TimedOut => "ERR transfer timed out".to_owned(),
         TransferError::Aborted => "ERR failover aborted".to_owned(),
@@ -309,43 +202,6 @@ mod tests {
             voters: vec![MemberId(1), MemberId(2)],
             members: vec![member(1), member(2)],
             ..Configuration::default()
-        }
-    }
-
-    #[test]
-    fn refusals_have_redisrafts_words_where_it_has_them() {
-        use MembershipError as M;
-        use TransferError as T;
-        let leader = Some(MemberId(2));
-        let cases = [
-            (Refusal::Membership(M::NotLeader { leader }), "MOVED 0 10.0.0.2:5001"),
-            (Refusal::Membership(M::NotLeader { leader: None }), "CLUSTERDOWN No raft leader"),
-            (
-                Refusal::Membership(M::NotLeader { leader: Some(MemberId(9)) }),
-                "CLUSTERDOWN No raft leader",
-            ),
-            (Refusal::Membership(M::ChangeInProgress), "ERR one voting change only"),
-            (Refusal::Membership(M::TransferInProgress), "ERR leader transfer is in progress"),
-            (Refusal::Membership(M::NoEntryOfOwnTerm), "ERR try again"),
-            (Refusal::Membership(M::UnknownMember), "ERR node id does not exist"),
-            (Refusal::Membership(M::LastVoter), "ERR the last voter cannot be removed"),
-            (Refusal::Transfer(T::NotLeader { leader }), "ERR not leader"),
-            (Refusal::Transfer(T::NotLeader { leader: None }), "ERR not leader"),
-            (Refusal::Transfer(T::InProgress), "ERR leader transfer is in progress"),
-            (Refusal::Transfer(T::InvalidTarget), "ERR invalid node id"),
-            (Refusal::Transfer(T::TimedOut), "ERR transfer timed out"),
-            (Refusal::Transfer(T::Aborted), "ERR failover aborted"),
-            (
-                Refusal::Transfer(T::DifferentLeader { leader: MemberId(1) }),
-                "ERR different node elected leader",
-            ),
-            (
-                Refusal::Campaign(CampaignError::NotVoter),
-                "ERR failed to start an election: this member is not a voter",
-            ),
-        ];
-        for (refusal, text) in cases {
-            assert_eq!(refusal.text(&configuration()), text);
         }
     }
 
@@ -399,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_is_answered_by_the_end_of_it() {
+    fn waiting_clients_get_the_outcome_of_their_command() {
         let mut bench = Bench::new();
         bench.answers.await_configuration(bench.admin, Index(7), Awaited::Removed);
         bench.answers.leadership_lost();
