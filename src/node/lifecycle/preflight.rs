@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use socket2::Socket;
 
-use crate::config::HttpPort;
+use super::ports::listen_with_retry;
 use crate::config::{BindAddress, HttpPort, NodeConfig, PlacementRequest, Presence, SystemCheck};
 use crate::logging;
 use crate::net::ring::{self, Interface, Io, NoUring};
