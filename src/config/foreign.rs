@@ -31,8 +31,7 @@ pub(super) static FOREIGN: &[D] = &[
         "loadmodule",
         "",
         Kind::Module,
-        "Accept a RedisRaft command line: the arguments of its module are applied as raft.* \
-         settings. No module is ever loaded",
+        "Apply the arguments of RedisRaft's module as raft.* settings, without loading anything",
     )
     .unsupported("modules are not supported, so this module's commands are unavailable"),
     // Files, with the names that Redis and RedisRaft use.

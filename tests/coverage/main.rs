@@ -1,104 +1,55 @@
-//! The report on every command of Redis and Valkey: whether it is there, whether the differential
-//! test compares it, and where it differs from Redis.
+//! Generates the manual's configuration and command references, and checks that they are complete
+//! and current. No redis-server is needed. To update the pages:
 //!
-//! The test prints the report and compares it with `README.md` beside this file, where
-//! `MAYFLY_COVERAGE_WRITE=1 cargo test --test coverage` renews it. `missing.tsv` lists the commands
-//! in the reference manuals of Redis and Valkey that are not there: names, groups and versions.
+//! ```sh
+//! REWRITE=1 cargo test --test coverage
+//! ```
+//!
+//! | To change | Edit |
+//! |---|---|
+//! | a setting | its help text in `src/config` or `src/engine/settings` |
+//! | an own command, an error, an INFO field | `commands.txt`, `errors.txt`, `info.txt` |
+//! | a difference from Redis | `tests/support/differential/differences.rs` |
+//! | a command that is not implemented | `missing.tsv` |
+//! | the text around the tables | `configuration.in`, `commands.in` |
+//!
+//! A new command also needs a rule in `tests/support/differential/grammar.txt`, or a reason in
+//! `tests/differential/excluded.txt`.
 
-// Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::unwrap_used, reason = "a failed call is a failed test here")]
 
-mod report;
+mod commands;
+mod configuration;
+mod differential;
+mod errors;
+mod info;
+mod source;
+mod status;
+mod table;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::fs;
 
-use mayfly::engine::command::table;
-use support::differential::{differences, grammar};
+const REWRITE: &str = "REWRITE=1 cargo test --test coverage";
 
-/// The commands that the differential test leaves out, with the reason: `name: reason`.
-const EXCLUDED: &str = include_str!("../differential/excluded.txt");
-
-fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-}
-
-/// The names of all commands of the product, those of subcommands as `container|name`.
-fn implemented() -> BTreeSet<String> {
-    let of_one = |spec: &'static mayfly::engine::command::CommandSpec| {
-        let subcommands = spec.subcommands.iter();
-        let full = subcommands.map(|subcommand| format!("{}|{}", spec.name, subcommand.name));
-        full.chain([spec.name.to_owned()])
-    };
-    table::all().flat_map(of_one).collect()
-}
-
-/// The names of all commands that the grammar draws, in the same form.
-fn generated() -> BTreeSet<String> {
-    let families = grammar::read(grammar::TEXT).unwrap_or_else(|error| panic!("{error}"));
-    let rules = families.iter().flat_map(|family| &family.rules);
-    let mut names = BTreeSet::new();
-    for words in rules.map(grammar::Rule::name) {
-        let spec = table::lookup(words[0].as_bytes()).map(table::spec);
-        let spec =
-            spec.unwrap_or_else(|| panic!("the grammar draws {}: no such command", words[0]));
-        let second = words.get(1).filter(|word| spec.subcommand(word.as_bytes()).is_some());
-        names.insert(words[0].clone());
-        names.extend(second.map(|second| format!("{}|{second}", words[0])));
+fn check_or_rewrite(name: &str, page: &str) {
+    let path = format!("{}/src/manual/{name}", env!("CARGO_MANIFEST_DIR"));
+    let wanted = format!("{}\n\n<!-- Generated. Update with: {REWRITE} -->\n", page.trim_end());
+    let found = fs::read_to_string(&path).unwrap_or_default();
+    if found != wanted && std::env::var_os("REWRITE").is_some() {
+        return fs::write(&path, wanted).unwrap();
     }
-    names
-}
-
-/// The commands of `implemented` that `excluded.txt` names, each with the reason.
-fn excluded(implemented: &BTreeSet<String>) -> BTreeMap<String, String> {
-    let rows = EXCLUDED.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let mut excluded = BTreeMap::new();
-    for line in rows {
-        let (name, reason) = line.split_once(": ").unwrap_or_else(|| panic!("no reason: {line}"));
-        let fits = |each: &&String| match name.strip_suffix('*') {
-            Some(start) => each.starts_with(start),
-            None => *each == name,
-        };
-        let before = excluded.len();
-        excluded.extend(implemented.iter().filter(fits).map(|each| (each.clone(), reason.into())));
-        assert!(excluded.len() > before, "excluded.txt names '{name}': there is none, or not once");
+    for (found, wanted) in found.lines().zip(wanted.lines()) {
+        assert_eq!(found, wanted, "{name} is stale; run {REWRITE}");
     }
-    excluded
+    assert!(found == wanted, "{name} is stale; run {REWRITE}");
 }
 
 #[test]
-fn every_command_is_generated_or_excluded_with_a_reason() {
-    let (implemented, generated) = (implemented(), generated());
-    let excluded = excluded(&implemented);
-    assert!(generated.len() > 200, "only {} commands are generated", generated.len());
-    let is_known = |name: &&String| generated.contains(*name) || excluded.contains_key(*name);
-    let unknown: Vec<&String> = implemented.iter().filter(|name| !is_known(name)).collect();
-    assert!(
-        unknown.is_empty(),
-        "the differential test does not know {unknown:?}: add them to \
-         tests/support/differential/grammar.txt, or to tests/differential/excluded.txt with the \
-         reason"
-    );
-    let twice: Vec<&String> = excluded.keys().filter(|name| generated.contains(*name)).collect();
-    assert!(twice.is_empty(), "{twice:?} are generated, and excluded");
+fn the_configuration_reference_is_current() {
+    check_or_rewrite("configuration.md", &configuration::page());
 }
 
 #[test]
-fn every_difference_is_of_a_command_that_is_compared() {
-    let generated = generated();
-    for difference in differences::DIFFERENCES {
-        let command = difference.command;
-        assert!(command == "*" || generated.contains(command), "nobody compares '{command}'");
-        assert!(difference.reason.len() > 10, "'{command}' differs without a reason");
-    }
-}
-
-#[test]
-fn the_report_is_current() {
-    let implemented = implemented();
-    let excluded = excluded(&implemented);
-    let report = report::Report::new(&root(), &implemented, &generated(), &excluded);
-    println!("{}", report.summary());
-    report.rows().iter().for_each(|row| println!("{row}"));
-    report.check_or_write();
+fn the_command_reference_is_current() {
+    check_or_rewrite("commands.md", &commands::page());
 }

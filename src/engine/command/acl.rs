@@ -235,53 +235,55 @@ const ALL_RULES: &str = "O(N) where N is the number of rules.";
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("acl", -2, Flags::empty(), Handler::Node(NodeCommand::Acl), ACL,
-        docs("6.0.0", DEPENDS, "Tells or changes who may do what.")),
+        docs("6.0.0", DEPENDS, "Manages users and their permissions.")),
     CommandSpec::engine("raft.acl", -3, CHANGE, Keys::NONE, raft_acl,
-        Docs::new("cluster", "1.0.0", ALL_USERS, "Takes over users or a password of a node.")),
+        Docs::new("cluster", "1.0.0", ALL_USERS,
+            "Internal: replicates a node's users or password.")),
 ];
 
 #[rustfmt::skip]
 static ACL: &[CommandSpec] = &[
     CommandSpec::engine("cat", -2, QUERY, Keys::NONE, cat,
-        docs("6.0.0", "O(1)", "Tells the categories, or the commands of one."))
+        docs("6.0.0", "O(1)", "Lists the ACL categories, or the commands in one."))
         .takes("categoryname:string?")
         .in_categories(Categories::empty()),
     CommandSpec::engine("deluser", -3, CHANGE, Keys::NONE, deluser,
-        docs("6.0.0", "O(1) for every user.", "Removes users and closes their connections."))
+        docs("6.0.0", "O(1) for every user.", "Deletes users and disconnects their clients."))
         .takes("username:string*")
         .in_categories(Categories::empty()),
     CommandSpec::engine("dryrun", -4, ADMIN, Keys::NONE, dryrun,
-        docs("7.0.0", "O(1)", "Tells whether a user may run a command."))
+        docs("7.0.0", "O(1)", "Checks whether a user may run a command."))
         .takes("username:string command:string arg:string?*")
         .in_categories(Categories::empty()),
     CommandSpec::node("genpass", -2, QUERY, NodeCommand::Acl,
-        docs("6.0.0", "O(1)", "Makes up a password."))
+        docs("6.0.0", "O(1)", "Generates a random password."))
         .takes("bits:integer?"),
     CommandSpec::engine("getuser", 3, ADMIN, Keys::NONE, getuser,
-        docs("6.0.0", ALL_RULES, "Tells what a user may do."))
+        docs("6.0.0", ALL_RULES, "Shows a user's rules."))
         .takes("username:string")
         .in_categories(Categories::empty()),
     CommandSpec::node("help", 2, Flags::of(&[Flags::LOADING, Flags::STALE]), NodeCommand::Acl,
-        docs("6.0.0", "O(1)", "Tells the subcommands.")),
+        docs("6.0.0", "O(1)", "Lists the subcommands.")),
     CommandSpec::engine("list", 2, ADMIN, Keys::NONE, list,
-        docs("6.0.0", ALL_USERS, "Tells all users in the form of an ACL file."))
+        docs("6.0.0", ALL_USERS, "Lists all users in ACL file format."))
         .in_categories(Categories::empty()),
     CommandSpec::node("load", 2, ADMIN, NodeCommand::Acl,
-        docs("6.0.0", ALL_USERS, "Takes the users from the ACL file.")),
+        docs("6.0.0", ALL_USERS, "Replaces the users with those in the ACL file.")),
     CommandSpec::node("log", -2, ADMIN, NodeCommand::Acl,
-        docs("6.0.0", "O(N) where N is the number of entries shown.", "Tells what was denied."))
+        docs("6.0.0", "O(N) where N is the number of entries shown.",
+            "Shows recently denied requests."))
         .takes("operation:oneof?(count:integer reset:token='RESET')"),
     CommandSpec::node("save", 2, ADMIN, NodeCommand::Acl,
-        docs("6.0.0", ALL_USERS, "Tells that no ACL file is written.")),
+        docs("6.0.0", ALL_USERS, "Not supported: the ACL file is never written.")),
     CommandSpec::engine("setuser", -3, CHANGE, Keys::NONE, setuser,
-        docs("6.0.0", ALL_RULES, "Makes a user or changes one."))
+        docs("6.0.0", ALL_RULES, "Creates a user or changes its rules."))
         .takes("username:string rule:string?*")
         .in_categories(Categories::empty()),
     CommandSpec::engine("users", 2, ADMIN, Keys::NONE, users,
-        docs("6.0.0", ALL_USERS, "Tells the names of all users."))
+        docs("6.0.0", ALL_USERS, "Lists all user names."))
         .in_categories(Categories::empty()),
     CommandSpec::node("whoami", 2, QUERY, NodeCommand::Acl,
-        docs("6.0.0", "O(1)", "Tells which user the client is.")),
+        docs("6.0.0", "O(1)", "Returns the current user's name.")),
 ];
 
 #[cfg(test)]

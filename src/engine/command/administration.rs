@@ -56,64 +56,64 @@ const fn of_module(
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
-    refused("bgrewriteaof", 1, DISK, "server", "1.0.0", "Is refused: there is no disk."),
-    refused("bgsave", -1, DISK, "server", "1.0.0", "Is refused: there is no disk.")
+    refused("bgrewriteaof", 1, DISK, "server", "1.0.0", "Not supported: there is no persistence."),
+    refused("bgsave", -1, DISK, "server", "1.0.0", "Not supported: there is no persistence.")
         .takes("schedule:token?^3.2.2='SCHEDULE'"),
     server("failover", -1, FAILOVER, NodeCommand::Failover, "6.2.0",
-        "Hands leadership to another member.")
+        "Transfers leadership to another member.")
         .takes("target:block?='TO'(host:string port:integer force:token?='FORCE') \
             abort:token?='ABORT' milliseconds:integer?='TIMEOUT'"),
     server("lastsave", 1, LASTSAVE, NodeCommand::Lastsave, "1.0.0",
-        "Tells when the node was started: there is no disk to save to.")
+        "Returns the node's start time, because nothing is ever saved.")
         .in_categories(Categories::ADMIN).varies(),
     CommandSpec::container("module", -2, Flags::empty(), Handler::Node(NodeCommand::Module), MODULE,
-        docs("server", "4.0.0", "Tells that no modules are loaded.")),
+        docs("server", "4.0.0", "Reports that no modules are loaded.")),
     refused("pfdebug", 3, PFDEBUG, "hyperloglog", "2.8.9",
-        "Is refused: the internals of a HyperLogLog cannot be reached.")
+        "Not supported: HyperLogLog internals are not exposed.")
         .keys(SECOND)
         .takes("subcommand:string key:key#0")
         .uses(access::READ_AND_CACHE).of_system(),
     refused("pfselftest", 1, Flags::ADMIN, "hyperloglog", "2.8.9",
-        "Is refused: the internals of a HyperLogLog cannot be reached.")
+        "Not supported: HyperLogLog internals are not exposed.")
         .of_system(),
     server("psync", -3, SAVE, NodeCommand::Sync, "2.8.0",
-        "Makes the client a replica of this node, from where it was if that is possible.")
+        "Starts replication to a replica, resuming at its offset if possible.")
         .takes("replicationid:string offset:integer"),
     server("replconf", -1, REPLCONF, NodeCommand::Replconf, "3.0.0",
-        "Tells this node the abilities or the position of a replica.")
+        "Reports a replica's capabilities or offset to this node.")
         .of_system(),
     server("replicaof", 3, REPLICAOF, NodeCommand::Replicaof, "5.0.0",
-        "Lets the cluster import from a Redis and follow it, until NO ONE.")
+        "Makes the cluster replicate from a Redis server, or stop with NO ONE.")
         .takes("args:oneof(host-port:block(host:string port:integer) no-one:block(no:token='NO' \
             one:token='ONE'))"),
     refused("restore-asking", -4, RESTORE, "server", "3.0.0",
-        "Is refused: slots do not move between nodes.")
+        "Not supported: hash slots never move between nodes.")
         .keys(Keys::FIRST)
         .takes("key:key#0 ttl:integer serialized-value:string replace:token?^3.0.0='REPLACE' \
             absttl:token?^5.0.0='ABSTTL' seconds:integer?^5.0.0='IDLETIME' \
             frequency:integer?^5.0.0='FREQ'")
         .uses(access::OVERWRITE).in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .of_system(),
-    refused("save", 1, SAVE, "server", "1.0.0", "Is refused: there is no disk."),
+    refused("save", 1, SAVE, "server", "1.0.0", "Not supported: there is no persistence."),
     server("slaveof", 3, REPLICAOF, NodeCommand::Replicaof, "1.0.0",
-        "Lets the cluster import from a Redis and follow it, until NO ONE.")
+        "Makes the cluster replicate from a Redis server, or stop with NO ONE.")
         .takes("args:oneof(host-port:block(host:string port:integer) no-one:block(no:token='NO' \
             one:token='ONE'))")
         .superseded("5.0.0", "`REPLICAOF`"),
     server("sync", 1, SAVE, NodeCommand::Sync, "1.0.0",
-        "Sends the client a snapshot, and then every change."),
+        "Sends a snapshot to a replica, followed by every change."),
 ];
 
 #[rustfmt::skip]
 static MODULE: &[CommandSpec] = &[
-    of_module("help", 2, QUERY, "5.0.0", "Tells the subcommands."),
-    of_module("list", 2, ADMIN, "4.0.0", "Tells the modules that are loaded: none.")
+    of_module("help", 2, QUERY, "5.0.0", "Lists the subcommands."),
+    of_module("list", 2, ADMIN, "4.0.0", "Lists the loaded modules: always none.")
         .unordered(),
-    of_module("load", -3, LOAD, "4.0.0", "Is refused: there are no modules.")
+    of_module("load", -3, LOAD, "4.0.0", "Not supported: there is no module API.")
         .takes("path:string arg:string?*"),
-    of_module("loadex", -3, LOAD, "7.0.0", "Is refused: there are no modules.")
+    of_module("loadex", -3, LOAD, "7.0.0", "Not supported: there is no module API.")
         .takes("path:string configs:block?*+='CONFIG'(name:string value:string) \
             args:block?*='ARGS'(arg:string)"),
-    of_module("unload", 3, LOAD, "4.0.0", "Is refused: there are no modules.")
+    of_module("unload", 3, LOAD, "4.0.0", "Not supported: there is no module API.")
         .takes("name:string"),
 ];

@@ -451,11 +451,11 @@ const PER_STEP: &str = "O(1) for each field.";
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("bitcount", -2, Flags::READONLY, Keys::FIRST, bitcount,
-        docs("2.6.0", PER_BYTE, "Counts the bits that are set in a string or a part of it."))
+        docs("2.6.0", PER_BYTE, "Counts the set bits in a string or a range of it."))
         .takes("key:key#0 index:block?(start:integer end:integer \
             index_unit:oneof?^7.0.0(byte:token='BYTE' bit:token='BIT'))"),
     CommandSpec::engine("bitfield", -2, GROW, Keys::FIRST, bitfield,
-        docs("3.2.0", PER_STEP, "Reads and changes integers of any width within a string."))
+        docs("3.2.0", PER_STEP, "Reads and writes integers of any width inside a string."))
         .takes("key:key#0 operation:oneof?*(encoding_offset:block='GET'(encoding:string \
             offset:integer) write:block(wrap_sat_fail:oneof?='OVERFLOW'(wrap:token='WRAP' \
             sat:token='SAT' fail:token='FAIL') \
@@ -468,24 +468,24 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .notifies(&["setbit"]).changes_with(&["SET", "INCRBY"])
         .amplifies(),
     CommandSpec::engine("bitfield_ro", -2, READ_FAST, Keys::FIRST, bitfield_ro,
-        docs("6.0.0", PER_STEP, "Reads integers of any width within a string."))
+        docs("6.0.0", PER_STEP, "Reads integers of any width inside a string."))
         .takes("key:key#0 encoding_offset:block?*+='GET'(encoding:string offset:integer)"),
     CommandSpec::engine("bitop", -4, GROW, AFTER_OPERATION, bitop,
         docs("2.6.0", "O(N) where N is the number of bytes of all strings.",
-            "Combines strings bit by bit and stores what comes of it."))
+            "Combines strings bitwise and stores the result."))
         .takes("operation:string destkey:key#0 key:key#1*")
         .keys_at(&[KeySpec::at(2, access::OVERWRITE), KeySpec::rest(3, access::READ)]).misses()
         .notifies(&["set", "del"])
         .amplifies(),
     CommandSpec::engine("bitpos", -3, Flags::READONLY, Keys::FIRST, bitpos,
-        docs("2.8.7", PER_BYTE, "Finds the first bit that is set, or is not, in a string."))
+        docs("2.8.7", PER_BYTE, "Finds the first set or clear bit in a string."))
         .takes("key:key#0 bit:integer index:block?(start:integer end_index:block?(end:integer \
             index_unit:oneof?^7.0.0(byte:token='BYTE' bit:token='BIT')))"),
     CommandSpec::engine("getbit", 3, READ_FAST, Keys::FIRST, getbit,
         docs("2.2.0", "O(1)", "Reads one bit of a string."))
         .takes("key:key#0 offset:integer"),
     CommandSpec::engine("setbit", 4, GROW, Keys::FIRST, setbit,
-        docs("2.2.0", "O(1)", "Gives one bit of a string its value, after zeros if it is shorter."))
+        docs("2.2.0", "O(1)", "Sets one bit of a string, padding it with zeros if needed."))
         .takes("key:key#0 offset:integer value:integer")
         .brief().notifies(&["setbit"])
         .amplifies(),

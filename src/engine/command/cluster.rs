@@ -188,23 +188,24 @@ const fn scan(
 
 /// A subcommand whose work consensus does here. It replies with an error that says so.
 const fn refused(name: &'static str, arity: i16, flags: Flags, since: &'static str) -> CommandSpec {
-    let docs = docs(since, "O(1)", "Is refused: consensus does what it is for.");
+    let docs = docs(since, "O(1)", "Not supported: Raft manages the cluster.");
     CommandSpec::node(name, arity, flags, NodeCommand::Cluster, docs)
 }
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("asking", 1, Flags::FAST, NodeCommand::Asking,
-        docs("3.0.0", "O(1)", "Changes nothing: no slot is ever on its way."))
+        docs("3.0.0", "O(1)", "Has no effect, because hash slots never migrate."))
         .in_categories(Categories::CONNECTION),
     CommandSpec::container("cluster", -2, Flags::empty(), Handler::Node(NodeCommand::Cluster),
         SUBCOMMANDS,
-        docs("3.0.0", "Depends on the subcommand.", "Tells of the cluster.")),
+        docs("3.0.0", "Depends on the subcommand.",
+            "Inspects the cluster through the Redis Cluster interface.")),
     CommandSpec::node("readonly", 1, FAST, NodeCommand::Readonly,
-        docs("3.0.0", "O(1)", "Lets the connection read from a follower."))
+        docs("3.0.0", "O(1)", "Allows the connection to read from a follower."))
         .in_categories(Categories::CONNECTION),
     CommandSpec::node("readwrite", 1, FAST, NodeCommand::Readwrite,
-        docs("3.0.0", "O(1)", "Ends READONLY."))
+        docs("3.0.0", "O(1)", "Undoes READONLY."))
         .in_categories(Categories::CONNECTION),
 ];
 
@@ -219,7 +220,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     refused("count-failure-reports", 3, STALE_ADMIN, "3.0.0")
         .takes("node-id:string")
         .varies(),
-    scan("countkeysinslot", 3, "3.0.0", count_keys_in_slot, "Counts the keys of a slot.")
+    scan("countkeysinslot", 3, "3.0.0", count_keys_in_slot, "Counts the keys in a hash slot.")
         .takes("slot:integer"),
     refused("delslots", -3, CHANGE, "3.0.0")
         .takes("slot:integer*"),
@@ -230,23 +231,23 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     refused("flushslots", 2, CHANGE, "3.0.0"),
     sub("forget", 3, CHANGE, "3.0.0", "Removes a member from the cluster.")
         .takes("node-id:string"),
-    scan("getkeysinslot", 4, "3.0.0", get_keys_in_slot, "Tells some of the keys of a slot.")
+    scan("getkeysinslot", 4, "3.0.0", get_keys_in_slot, "Lists keys in a hash slot.")
         .takes("slot:integer count:integer")
         .varies(),
-    sub("help", 2, QUERY, "5.0.0", "Tells the subcommands."),
-    sub("info", 2, QUERY, "3.0.0", "Tells the state of the cluster.")
+    sub("help", 2, QUERY, "5.0.0", "Lists the subcommands."),
+    sub("info", 2, QUERY, "3.0.0", "Shows the state of the cluster.")
         .varies(),
-    sub("keyslot", 3, Flags::STALE, "3.0.0", "Tells the slot of a key.")
+    sub("keyslot", 3, Flags::STALE, "3.0.0", "Returns the hash slot of a key.")
         .takes("key:string"),
-    sub("links", 2, Flags::STALE, "7.0.0", "Tells the connections to the other members.")
+    sub("links", 2, Flags::STALE, "7.0.0", "Lists the connections to other members.")
         .varies(),
     refused("meet", -4, CHANGE, "3.0.0")
         .takes("ip:string port:integer cluster_bus_port:integer?^4.0.0"),
-    sub("myid", 2, QUERY, "3.0.0", "Tells the id of this node."),
-    sub("myshardid", 2, QUERY, "7.2.0", "Tells the id of this node's shard."),
-    sub("nodes", 2, QUERY, "3.0.0", "Tells all nodes, a line each.")
+    sub("myid", 2, QUERY, "3.0.0", "Returns this node's id."),
+    sub("myshardid", 2, QUERY, "7.2.0", "Returns the id of this node's shard."),
+    sub("nodes", 2, QUERY, "3.0.0", "Lists all nodes, one per line.")
         .varies(),
-    sub("replicas", 3, STALE_ADMIN, "5.0.0", "Tells the followers.")
+    sub("replicas", 3, STALE_ADMIN, "5.0.0", "Lists the followers.")
         .takes("node-id:string")
         .varies(),
     refused("replicate", 3, CHANGE, "3.0.0")
@@ -259,17 +260,17 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     refused("setslot", -4, CHANGE, "3.0.0")
         .takes("slot:integer subcommand:oneof(node-id:string='IMPORTING' \
             node-id:string='MIGRATING' node-id:string='NODE' stable:token='STABLE')"),
-    sub("shards", 2, QUERY, "7.0.0", "Tells the shards and their nodes.")
+    sub("shards", 2, QUERY, "7.0.0", "Lists the shards and their nodes.")
         .varies(),
-    sub("slaves", 3, STALE_ADMIN, "3.0.0", "Tells the followers.")
+    sub("slaves", 3, STALE_ADMIN, "3.0.0", "Lists the followers.")
         .takes("node-id:string")
         .varies().superseded("5.0.0", "`CLUSTER REPLICAS`"),
-    scan("slot-stats", -4, "8.0.0", slot_stats, "Counts the keys of many slots.")
+    scan("slot-stats", -4, "8.0.0", slot_stats, "Counts the keys in several hash slots.")
         .takes("filter:oneof(slots:block='SLOTSRANGE'(start-slot:integer end-slot:integer) \
             order:block='ORDERBY'(metric:string limit:integer?='LIMIT' \
             direction:oneof?(asc:token='ASC' desc:token='DESC')))")
         .varies(),
-    sub("slots", 2, QUERY, "3.0.0", "Tells which nodes have which slots.")
+    sub("slots", 2, QUERY, "3.0.0", "Shows which nodes serve which hash slots.")
         .varies().superseded("7.0.0", "`CLUSTER SHARDS`"),
 ];
 

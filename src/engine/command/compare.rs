@@ -107,7 +107,8 @@ const PER_BYTE: &str = "O(N) where N is the length of the string, for digests; e
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("delex", -2, Flags::of(&[Flags::WRITE, Flags::FAST]), Keys::FIRST, delex,
-        Docs::new("string", "8.4.0", PER_BYTE, "Removes a key, if its string fits a condition."))
+        Docs::new("string", "8.4.0", PER_BYTE,
+            "Deletes a key if its string value meets a condition."))
         .takes("key:key#0 condition:oneof?(ifeq-value:string='IFEQ' ifne-value:string='IFNE' \
             ifdeq-digest:string='IFDEQ' ifdne-digest:string='IFDNE')")
         .uses(access::READ_REMOVE).notifies(&["del"]).misses()
@@ -115,7 +116,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("digest", 2, Flags::of(&[Flags::READONLY, Flags::FAST]), Keys::FIRST,
         digest,
         Docs::new("string", "8.4.0", "O(N) where N is the length of the string.",
-            "Tells the XXH3 hash of a string, to compare it by."))
+            "Returns the XXH3 hash of a string, for conditional updates."))
         .takes("key:key#0")
         .since(Level::SECOND_RELEASE),
 ];

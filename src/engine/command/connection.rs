@@ -32,89 +32,96 @@ const fn client(
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("auth", -2, GREETING, NodeCommand::Auth,
-        docs("1.0.0", "O(1)", "Proves who the client is."))
+        docs("1.0.0", "O(1)", "Logs the connection in as a user."))
         .takes("username:string?^6.0.0 password:string"),
     CommandSpec::container("client", -2, Flags::empty(), Handler::Node(NodeCommand::Client),
         SUBCOMMANDS,
-        docs("2.4.0", "Depends on the subcommand.", "Tells of clients or changes them.")),
+        docs("2.4.0", "Depends on the subcommand.", "Inspects and manages client connections.")),
     CommandSpec::node("echo", 2, FAST, NodeCommand::Echo,
-        docs("1.0.0", "O(1)", "Sends the argument back."))
+        docs("1.0.0", "O(1)", "Returns its argument."))
         .takes("message:string"),
     CommandSpec::node("hello", -1, GREETING, NodeCommand::Hello,
-        docs("6.0.0", "O(1)", "Agrees on the version of the protocol."))
+        docs("6.0.0", "O(1)", "Negotiates the protocol version."))
         .takes("arguments:block?(protover:integer username_password:block?='AUTH'(username:string \
             password:string) clientname:string?='SETNAME')"),
     CommandSpec::node("ping", -1, Flags::FAST, NodeCommand::Ping,
-        docs("1.0.0", "O(1)", "Tells that the node is there."))
+        docs("1.0.0", "O(1)", "Checks that the node responds."))
         .takes("message:string?")
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
     CommandSpec::node("quit", -1, GREETING, NodeCommand::Quit,
         docs("1.0.0", "O(1)", "Closes the connection."))
         .superseded("7.2.0", "just closing the connection"),
     CommandSpec::session("reset", 1, GREETING, SessionCommand::Reset,
-        docs("6.2.0", "O(1)", "Makes the connection as good as new.")),
+        docs("6.2.0", "O(1)", "Restores the connection's initial state.")),
     CommandSpec::node("select", 2, FAST, NodeCommand::Select,
-        docs("1.0.0", "O(1)", "Chooses the database."))
+        docs("1.0.0", "O(1)", "Switches to another database."))
         .takes("index:integer"),
     CommandSpec::node("wait", 3, Flags::NOSCRIPT, NodeCommand::Wait,
-        Docs::new("generic", "3.0.0", "O(1)", "Counts the nodes that have all writes."))
+        Docs::new("generic", "3.0.0", "O(1)",
+            "Counts the other nodes that have all previous writes."))
         .takes("numreplicas:integer timeout:integer")
         .in_categories(Categories::CONNECTION)
         .tips(&["request_policy:all_shards", "response_policy:agg_min"]),
     CommandSpec::node("waitaof", 4, Flags::NOSCRIPT, NodeCommand::Waitaof,
-        Docs::new("generic", "7.2.0", "O(1)", "Counts the append-only files: there are none."))
+        Docs::new("generic", "7.2.0", "O(1)", "Counts synced append-only files: always none."))
         .takes("numlocal:integer numreplicas:integer timeout:integer")
         .in_categories(Categories::CONNECTION),
 ];
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
-    client("caching", 3, CLIENT, "6.0.0", "O(1)", "Lets the next command track keys, or not.")
+    client("caching", 3, CLIENT, "6.0.0", "O(1)",
+        "Turns key tracking on or off for the next command.")
         .takes("mode:oneof(yes:token='YES' no:token='NO')"),
     client("capa", -3, Flags::of(&[CLIENT, Flags::ALLOW_BUSY]), "8.0.0", "O(1)",
-        "Tells what the client can do.")
+        "Declares the client's capabilities.")
         .takes("capability:string*"),
-    client("getname", 2, CLIENT, "2.6.9", "O(1)", "Tells the name of the connection."),
-    client("getredir", 2, CLIENT, "6.0.0", "O(1)", "Tells who gets the invalidations."),
-    client("help", 2, QUERY, "5.0.0", "O(1)", "Tells the subcommands."),
-    client("id", 2, CLIENT, "5.0.0", "O(1)", "Tells the number of the connection."),
-    client("info", 2, CLIENT, "6.2.0", "O(1)", "Tells all of the connection.")
+    client("getname", 2, CLIENT, "2.6.9", "O(1)", "Returns the connection's name."),
+    client("getredir", 2, CLIENT, "6.0.0", "O(1)",
+        "Returns the client that receives the invalidations."),
+    client("help", 2, QUERY, "5.0.0", "O(1)", "Lists the subcommands."),
+    client("id", 2, CLIENT, "5.0.0", "O(1)", "Returns the connection's id."),
+    client("info", 2, CLIENT, "6.2.0", "O(1)", "Describes this connection.")
         .varies(),
-    client("kill", -3, CLIENT_ADMIN, "2.4.0", ALL_CLIENTS, "Closes connections.")
+    client("kill", -3, CLIENT_ADMIN, "2.4.0", ALL_CLIENTS, "Disconnects clients.")
         .takes("filter:oneof(ip:port:string~2.8.12 \
             new-format:oneof*(client-id:integer?^2.8.12='ID' \
             normal_master_slave_pubsub:oneof?^2.8.12='TYPE'(normal:token='NORMAL' \
             master:token^3.2.0='MASTER' slave:token='SLAVE' replica:token^5.0.0='REPLICA' \
             pubsub:token='PUBSUB') username:string?='USER' ip:port:string?='ADDR' \
             ip:port:string?^6.2.0='LADDR' yes/no:string?='SKIPME'))"),
-    client("list", -2, CLIENT_ADMIN, "2.4.0", ALL_CLIENTS, "Tells all connections.")
+    client("list", -2, CLIENT_ADMIN, "2.4.0", ALL_CLIENTS, "Lists this node's connections.")
         .takes("normal_master_replica_pubsub:oneof?^5.0.0='TYPE'(normal:token='NORMAL' \
             master:token='MASTER' replica:token='REPLICA' pubsub:token='PUBSUB') \
             id:block?^6.2.0='ID'(client-id:integer*)")
         .varies(),
-    client("no-evict", 3, CLIENT_ADMIN, "7.0.0", "O(1)", "Keeps the connection when memory ends.")
+    client("no-evict", 3, CLIENT_ADMIN, "7.0.0", "O(1)",
+        "Exempts the connection from client eviction.")
         .takes("enabled:oneof(on:token='ON' off:token='OFF')"),
-    client("no-touch", 3, CLIENT, "7.2.0", "O(1)", "Lets reads not count as use of a key.")
+    client("no-touch", 3, CLIENT, "7.2.0", "O(1)",
+        "Keeps the client's reads from updating LRU and LFU data.")
         .takes("enabled:oneof(on:token='ON' off:token='OFF')"),
-    client("pause", -3, CLIENT_ADMIN, "3.0.0", "O(1)", "Holds commands back for some time.")
+    client("pause", -3, CLIENT_ADMIN, "3.0.0", "O(1)",
+        "Delays commands on this node for a given time.")
         .takes("timeout:integer mode:oneof?^6.2.0(write:token='WRITE' all:token='ALL')"),
     client("reply", 3, CLIENT, "3.2.0", "O(1)", "Turns replies on or off.")
         .takes("on_off_skip:oneof(on:token='ON' off:token='OFF' skip:token='SKIP')"),
-    client("setinfo", 4, CLIENT, "7.2.0", "O(1)", "Takes the name of the client's library.")
+    client("setinfo", 4, CLIENT, "7.2.0", "O(1)", "Records the client library's name or version.")
         .takes("attr:oneof(libname:string='LIB-NAME' libver:string='LIB-VER')")
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]),
-    client("setname", 3, CLIENT, "2.6.9", "O(1)", "Gives the connection a name.")
+    client("setname", 3, CLIENT, "2.6.9", "O(1)", "Names the connection.")
         .takes("connection-name:string")
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]),
-    client("tracking", -3, CLIENT, "6.0.0", TRACKING, "Lets the client be told of changes.")
+    client("tracking", -3, CLIENT, "6.0.0", TRACKING, "Turns invalidation messages on or off.")
         .takes("status:oneof(on:token='ON' off:token='OFF') client-id:integer?='REDIRECT' \
             prefix:string?*+='PREFIX' bcast:token?='BCAST' optin:token?='OPTIN' \
             optout:token?='OPTOUT' noloop:token?='NOLOOP'"),
-    client("trackinginfo", 2, CLIENT, "6.2.0", "O(1)", "Tells what the client tracks."),
-    client("unpause", 2, CLIENT_ADMIN, "6.2.0", "O(1)", "Lets commands go on."),
+    client("trackinginfo", 2, CLIENT, "6.2.0", "O(1)", "Shows the connection's tracking settings."),
+    client("unpause", 2, CLIENT_ADMIN, "6.2.0", "O(1)", "Ends CLIENT PAUSE."),
     CommandSpec::engine("unblock", -3, Flags::of(&[CLIENT_ADMIN, Flags::LOGGED]), Keys::NONE,
         unblock,
-        docs("5.0.0", "O(log N) where N is the number of waiting clients.", "Ends a wait."))
+        docs("5.0.0", "O(log N) where N is the number of waiting clients.",
+            "Interrupts a client's blocking command."))
         .takes("client-id:integer timeout_error:oneof?(timeout:token='TIMEOUT' \
             error:token='ERROR')"),
 ];

@@ -181,7 +181,7 @@ const fn node(name: &'static str, arity: i16, summary: &'static str) -> CommandS
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("debug", -2, FLAGS, Handler::Node(NodeCommand::Debug), SUBCOMMANDS,
-        docs("For tests of servers, where it is allowed."))
+        docs("Provides testing aids, if enable-debug-command allows it."))
         .of_system(),
 ];
 
@@ -190,36 +190,38 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     engine("crash-in-apply", 3, FLAGS.union(Flags::LOGGED), Keys::NONE, crash_in_apply,
         "Crashes every node that applies the command.")
         .takes("how:string"),
-    engine("digest", 2, READ, Keys::NONE, digest, "Tells a digest of all keys and values."),
-    engine("digest-value", -2, READ, FROM_SECOND, digest_value, "Tells digests of values.")
+    engine("digest", 2, READ, Keys::NONE, digest, "Returns a digest of all keys and values."),
+    engine("digest-value", -2, READ, FROM_SECOND, digest_value,
+        "Returns digests of the given keys' values.")
         .takes("key:key*"),
     node("error", 3, "Replies with an error.")
         .takes("text:string"),
-    node("help", 2, "Tells the subcommands."),
-    engine("htstats", 3, READ, Keys::NONE, table_stats, "Tells how a database is held.")
+    node("help", 2, "Lists the subcommands."),
+    engine("htstats", 3, READ, Keys::NONE, table_stats, "Shows a database's hash table statistics.")
         .takes("database:integer"),
-    engine("htstats-key", 3, READ, SECOND, table_stats_of_key, "Tells how a value is held.")
+    engine("htstats-key", 3, READ, SECOND, table_stats_of_key, "Shows how a value is stored.")
         .takes("key:key"),
-    node("loadaof", 2, "Changes nothing: there is no file to load."),
-    node("log", 3, "Writes a line to the log of the node.")
+    node("loadaof", 2, "Has no effect: there is no file to load."),
+    node("log", 3, "Writes a line to the node's log.")
         .takes("text:string"),
-    engine("object", 3, READ, SECOND, object, "Tells how a value is held, in one line.")
+    engine("object", 3, READ, SECOND, object, "Summarises how a value is stored.")
         .takes("key:key"),
-    node("pause-cron", 3, "Changes nothing: a node has no such timer.")
+    node("pause-cron", 3, "Has no effect: there is no such timer.")
         .takes("paused:integer"),
-    engine("populate", -3, FLAGS.union(Flags::WRITE), Keys::NONE, populate, "Makes many keys.")
+    engine("populate", -3, FLAGS.union(Flags::WRITE), Keys::NONE, populate,
+        "Creates many test keys.")
         .takes("count:integer prefix:string? size:integer?")
         .amplifies(),
-    node("protocol", 3, "Replies with a value of a type of the protocol.")
+    node("protocol", 3, "Replies with a value of the given RESP type.")
         .takes("type:string"),
-    node("quicklist-packed-threshold", 3, "Changes nothing: lists are held otherwise.")
+    node("quicklist-packed-threshold", 3, "Has no effect: lists use another encoding.")
         .takes("size:integer"),
-    node("reload", -2, "Changes nothing: what would be loaded is what is there.")
+    node("reload", -2, "Has no effect: a reload would produce the same data.")
         .takes("option:string?*"),
     engine("set-active-expire", 3, FLAGS.union(Flags::LOGGED), Keys::NONE, set_active_expire,
-        "Keeps keys that have expired until a write meets them, or not.")
+        "Turns active expiry on or off.")
         .takes("active:integer"),
-    node("sleep", 3, "Stops the core of the client for some seconds.")
+    node("sleep", 3, "Blocks the client's thread for some seconds.")
         .takes("seconds:double"),
 ];
 

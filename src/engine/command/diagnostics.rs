@@ -18,26 +18,26 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("commandlog", -2, Flags::empty(), Handler::Node(NodeCommand::Commandlog),
         COMMANDLOG,
-        docs("8.1.0", DEPENDS, "Tells slow commands, large requests and large replies.")),
+        docs("8.1.0", DEPENDS, "Inspects slow commands, large requests and large replies.")),
     CommandSpec::container("latency", -2, Flags::empty(), Handler::Node(NodeCommand::Latency),
         LATENCY,
-        docs("2.8.13", DEPENDS, "Tells what took long.")),
+        docs("2.8.13", DEPENDS, "Inspects latency spikes.")),
     CommandSpec::node("monitor", 1, ADMIN_NOSCRIPT, NodeCommand::Monitor,
-        docs("1.0.0", "O(1)", "Shows the commands of all clients of the node as they come.")),
+        docs("1.0.0", "O(1)", "Streams the commands of this node's clients.")),
     CommandSpec::container("slowlog", -2, Flags::empty(), Handler::Node(NodeCommand::Slowlog),
         SLOWLOG,
-        docs("2.2.12", DEPENDS, "Tells slow commands.")),
+        docs("2.2.12", DEPENDS, "Inspects the slow log.")),
 ];
 
 #[rustfmt::skip]
 static COMMANDLOG: &[CommandSpec] = &[
     CommandSpec::node("get", 4, ADMIN, NodeCommand::Commandlog,
-        docs("8.1.0", ENTRIES, "Tells the entries of a log."))
+        docs("8.1.0", ENTRIES, "Returns the entries of a log."))
         .takes("count:integer type:oneof(slow:token='SLOW' large-request:token='LARGE-REQUEST' \
             large-reply:token='LARGE-REPLY')")
         .tips(&["request_policy:all_nodes", "nondeterministic_output"]),
     CommandSpec::node("help", 2, QUERY, NodeCommand::Commandlog,
-        docs("8.1.0", "O(1)", "Tells the subcommands.")),
+        docs("8.1.0", "O(1)", "Lists the subcommands.")),
     CommandSpec::node("len", 3, ADMIN, NodeCommand::Commandlog,
         docs("8.1.0", "O(1)", "Counts the entries of a log."))
         .takes("type:oneof(slow:token='SLOW' large-request:token='LARGE-REQUEST' \
@@ -53,28 +53,28 @@ static COMMANDLOG: &[CommandSpec] = &[
 #[rustfmt::skip]
 static LATENCY: &[CommandSpec] = &[
     CommandSpec::node("doctor", 2, ADMIN_NOSCRIPT, NodeCommand::Latency,
-        docs("2.8.13", SAMPLES, "Explains what took long."))
+        docs("2.8.13", SAMPLES, "Explains recent latency spikes."))
         .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"]),
     CommandSpec::node("graph", 3, ADMIN_NOSCRIPT, NodeCommand::Latency,
-        docs("2.8.13", SAMPLES, "Draws what an event took."))
+        docs("2.8.13", SAMPLES, "Draws an event's latency as a text graph."))
         .takes("event:string")
         .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"]),
     CommandSpec::node("help", 2, QUERY, NodeCommand::Latency,
-        docs("2.8.13", "O(1)", "Tells the subcommands.")),
+        docs("2.8.13", "O(1)", "Lists the subcommands.")),
     CommandSpec::node("histogram", -2, ADMIN_NOSCRIPT, NodeCommand::Latency,
         docs("7.0.0", "O(N) where N is the number of commands.",
-            "Tells how long commands ran, as distributions."))
+            "Returns latency histograms of commands."))
         .takes("command:string?*")
         .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"]),
     CommandSpec::node("history", 3, ADMIN_NOSCRIPT, NodeCommand::Latency,
-        docs("2.8.13", SAMPLES, "Tells what an event took, by time."))
+        docs("2.8.13", SAMPLES, "Lists an event's latency samples over time."))
         .takes("event:string")
         .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"]),
     CommandSpec::node("latest", 2, ADMIN_NOSCRIPT, NodeCommand::Latency,
-        docs("2.8.13", SAMPLES, "Tells what each event took the last time."))
+        docs("2.8.13", SAMPLES, "Lists the most recent spike of each event."))
         .tips(&["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"]),
     CommandSpec::node("reset", -2, ADMIN_NOSCRIPT, NodeCommand::Latency,
-        docs("2.8.13", SAMPLES, "Forgets events."))
+        docs("2.8.13", SAMPLES, "Clears the samples of events."))
         .takes("event:string?*")
         .tips(&["request_policy:all_nodes", "response_policy:agg_sum"]),
 ];
@@ -82,11 +82,11 @@ static LATENCY: &[CommandSpec] = &[
 #[rustfmt::skip]
 static SLOWLOG: &[CommandSpec] = &[
     CommandSpec::node("get", -2, ADMIN, NodeCommand::Slowlog,
-        docs("2.2.12", ENTRIES, "Tells the entries of the log."))
+        docs("2.2.12", ENTRIES, "Returns the entries of the log."))
         .takes("count:integer?")
         .tips(&["request_policy:all_nodes", "nondeterministic_output"]),
     CommandSpec::node("help", 2, QUERY, NodeCommand::Slowlog,
-        docs("6.2.0", "O(1)", "Tells the subcommands.")),
+        docs("6.2.0", "O(1)", "Lists the subcommands.")),
     CommandSpec::node("len", 2, ADMIN, NodeCommand::Slowlog,
         docs("2.2.12", "O(1)", "Counts the entries of the log."))
         .tips(&["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"]),

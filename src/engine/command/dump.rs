@@ -150,11 +150,11 @@ const COST: &str = "O(N) where N is the number of elements and bytes.";
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("dump", 2, Flags::READONLY, Keys::FIRST, dump,
-        Docs::new("generic", "2.6.0", COST, "Tells a value as bytes for RESTORE."))
+        Docs::new("generic", "2.6.0", COST, "Serialises a value for RESTORE."))
         .takes("key:key#0")
         .varies(),
     CommandSpec::engine("restore", -4, GROW, Keys::FIRST, restore,
-        Docs::new("generic", "2.6.0", COST, "Makes a key of the bytes that DUMP told."))
+        Docs::new("generic", "2.6.0", COST, "Creates a key from a DUMP payload."))
         .takes("key:key#0 ttl:integer serialized-value:string replace:token?^3.0.0='REPLACE' \
             absttl:token?^5.0.0='ABSTTL' seconds:integer?^5.0.0='IDLETIME' \
             frequency:integer?^5.0.0='FREQ'")

@@ -503,60 +503,60 @@ const fn command(
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     command("hexpire", -6, GROW_FAST, hexpire, "7.4.0",
-        "Sets in how many seconds fields expire.")
+        "Sets the TTL of hash fields in seconds.")
         .takes("key:key#0 seconds:integer condition:oneof?(nx:token='NX' xx:token='XX' \
             gt:token='GT' lt:token='LT') fields:block='FIELDS'(numfields:integer field:string*)")
         .uses(access::UPDATE).notifies(&["hexpire", "hdel", "del"]),
     command("hexpireat", -6, GROW_FAST, hexpireat, "7.4.0",
-        "Sets at which Unix time in seconds fields expire.")
+        "Expires hash fields at a Unix time in seconds.")
         .takes("key:key#0 unix-time-seconds:time condition:oneof?(nx:token='NX' xx:token='XX' \
             gt:token='GT' lt:token='LT') fields:block='FIELDS'(numfields:integer field:string*)")
         .uses(access::UPDATE).notifies(&["hexpire", "hdel", "del"]),
     command("hexpiretime", -5, READ_FAST, hexpiretime, "7.4.0",
-        "Tells at which Unix time in seconds fields expire.")
+        "Returns when hash fields expire, in Unix seconds.")
         .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)"),
     command("hgetdel", -5, WRITE_FAST, hgetdel, "8.0.0",
-        "Reads the values of fields and removes these.")
+        "Reads hash fields and deletes them.")
         .returns_data()
         .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)")
         .uses(access::TAKE).notifies(&["hdel", "del"]),
     command("hgetex", -5, WRITE_FAST, hgetex, "8.0.0",
-        "Reads the values of fields and sets when these expire.")
+        "Reads hash fields and changes their TTL.")
         .returns_data()
         .takes("key:key#0 expiration:oneof?(seconds:integer='EX' milliseconds:integer='PX' \
             unix-time-seconds:time='EXAT' unix-time-milliseconds:time='PXAT' \
             persist:token='PERSIST') fields:block='FIELDS'(numfields:integer field:string*)")
         .notifies(&["hexpire", "hpersist", "hdel", "del"])
         .changes_with(&["EX", "PX", "EXAT", "PXAT", "PERSIST"]),
-    command("hpersist", -5, WRITE_FAST, hpersist, "7.4.0", "Makes fields stay that would expire.")
+    command("hpersist", -5, WRITE_FAST, hpersist, "7.4.0", "Removes the TTL of hash fields.")
         .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)")
         .uses(access::UPDATE).notifies(&["hpersist"]),
     command("hpexpire", -6, GROW_FAST, hpexpire, "7.4.0",
-        "Sets in how many milliseconds fields expire.")
+        "Sets the TTL of hash fields in milliseconds.")
         .takes("key:key#0 milliseconds:integer condition:oneof?(nx:token='NX' xx:token='XX' \
             gt:token='GT' lt:token='LT') fields:block='FIELDS'(numfields:integer field:string*)")
         .uses(access::UPDATE).notifies(&["hexpire", "hdel", "del"]),
     command("hpexpireat", -6, GROW_FAST, hpexpireat, "7.4.0",
-        "Sets at which Unix time in milliseconds fields expire.")
+        "Expires hash fields at a Unix time in milliseconds.")
         .takes("key:key#0 unix-time-milliseconds:time condition:oneof?(nx:token='NX' \
             xx:token='XX' gt:token='GT' lt:token='LT') fields:block='FIELDS'(numfields:integer \
             field:string*)")
         .uses(access::UPDATE).notifies(&["hexpire", "hdel", "del"]),
     command("hpexpiretime", -5, READ_FAST, hpexpiretime, "7.4.0",
-        "Tells at which Unix time in milliseconds fields expire.")
+        "Returns when hash fields expire, in Unix milliseconds.")
         .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)"),
     command("hpttl", -5, READ_FAST, hpttl, "7.4.0",
-        "Tells in how many milliseconds fields expire.")
+        "Returns the TTL of hash fields in milliseconds.")
         .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)"),
     command("hsetex", -6, GROW_FAST, hsetex, "8.0.0",
-        "Sets fields, and when these expire.")
+        "Sets hash fields together with their TTL.")
         .takes("key:key#0 condition:oneof?(fnx:token='FNX' fxx:token='FXX') \
             expiration:oneof?(seconds:integer='EX' milliseconds:integer='PX' \
             unix-time-seconds:time='EXAT' unix-time-milliseconds:time='PXAT' \
             keepttl:token='KEEPTTL') fields:block='FIELDS'(numfields:integer \
             data:block*(field:string value:string))")
         .uses(access::UPDATE).notifies(&["hset", "hexpire", "hdel", "del"]),
-    command("httl", -5, READ_FAST, httl, "7.4.0", "Tells in how many seconds fields expire.")
+    command("httl", -5, READ_FAST, httl, "7.4.0", "Returns the TTL of hash fields in seconds.")
         .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)"),
 ];
 

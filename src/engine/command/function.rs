@@ -194,41 +194,42 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .takes("function:string numkeys:integer key:key#0?* arg:string?*")
         .keys_at(&[KeySpec::counted(2, access::READ_UPDATE)]),
     CommandSpec::engine("fcall_ro", -3, RUN_RO, Keys::NONE, fcall_ro,
-        docs(DEPENDS, "Calls a function that only reads."))
+        docs(DEPENDS, "Calls a read-only function."))
         .takes("function:string numkeys:integer key:key#0?* arg:string?*")
         .keys_at(&[KeySpec::counted(2, access::READ)]),
     CommandSpec::container("function", -2, Flags::empty(), Handler::Engine(function), SUBCOMMANDS,
-        docs("Depends on the subcommand.", "Tells of the libraries of functions or changes them.")),
+        docs("Depends on the subcommand.", "Manages function libraries.")),
 ];
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("delete", 3, CHANGE, Keys::NONE, delete,
-        docs("O(N) where N is the number of functions.", "Removes a library."))
+        docs("O(N) where N is the number of functions.", "Deletes a library."))
         .takes("library-name:string"),
     CommandSpec::engine("dump", 2, QUERY, Keys::NONE, dump,
-        docs("O(N) where N is the number of functions.", "Tells all libraries as one payload.")),
+        docs("O(N) where N is the number of functions.",
+            "Serialises all libraries into one payload.")),
     CommandSpec::engine("flush", -2, CHANGE, Keys::NONE, flush,
-        docs("O(N) where N is the number of functions.", "Removes all libraries."))
+        docs("O(N) where N is the number of functions.", "Deletes all libraries."))
         .takes("async:oneof?(async:token='ASYNC' sync:token='SYNC')"),
     CommandSpec::engine("help", 2, HELP, Keys::NONE, help,
-        docs("O(1)", "Tells the subcommands.")),
+        docs("O(1)", "Lists the subcommands.")),
     CommandSpec::engine("kill", 2, QUERY_BUSY, Keys::NONE, super::script::kill,
-        docs("O(1)", "Ends the function that runs.")),
+        docs("O(1)", "Stops the running read-only function.")),
     CommandSpec::engine("list", -2, QUERY, Keys::NONE, list,
-        docs("O(N) where N is the number of functions.", "Tells the libraries."))
+        docs("O(N) where N is the number of functions.", "Lists the libraries."))
         .takes("library-name-pattern:string?='LIBRARYNAME' withcode:token?='WITHCODE'"),
     CommandSpec::engine("load", -3, ADD, Keys::NONE, load,
-        docs("O(1), without the time that the library takes.", "Takes in a library."))
+        docs("O(1), without the time that the library takes.", "Loads a library."))
         .takes("replace:token?='REPLACE' function-code:string"),
     CommandSpec::engine("restore", -3, ADD, Keys::NONE, restore,
-        docs("O(N) where N is the number of functions.", "Takes in the libraries of a payload."))
+        docs("O(N) where N is the number of functions.", "Loads the libraries in a payload."))
         .takes("serialized-value:string policy:oneof?(flush:token='FLUSH' append:token='APPEND' \
             replace:token='REPLACE')")
         .in_categories(Categories::SCRIPTING.union(Categories::DANGEROUS))
         .amplifies(),
     CommandSpec::engine("stats", 2, QUERY_BUSY, Keys::NONE, stats,
-        docs("O(1)", "Tells how many libraries and functions there are.")),
+        docs("O(1)", "Counts the libraries and functions.")),
 ];
 
 #[cfg(test)]

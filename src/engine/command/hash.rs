@@ -284,10 +284,10 @@ const PER_CALL: &str = "O(1) for every call. O(N) for all calls of one iteration
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     command("hdel", -3, WRITE_FAST, hdel, "2.0.0", PER_FIELD,
-        "Removes fields, and the hash with the last one.")
+        "Deletes fields, and the hash once it is empty.")
         .takes("key:key#0 field:string*")
         .uses(access::DELETE).notifies(&["hdel", "del"]),
-    command("hexists", 3, READ_FAST, hexists, "2.0.0", "O(1)", "Tells whether a field is there.")
+    command("hexists", 3, READ_FAST, hexists, "2.0.0", "O(1)", "Checks whether a field exists.")
         .takes("key:key#0 field:string")
         .uses(access::LOOK),
     command("hget", 3, READ_FAST, hget, "2.0.0", "O(1)", "Reads the value of a field.")
@@ -319,17 +319,18 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         "Picks fields at random.")
         .takes("key:key#0 options:block?(count:integer withvalues:token?='WITHVALUES')")
         .varies(),
-    command("hscan", -3, Flags::READONLY, hscan, "2.8.0", PER_CALL, "Reads a hash part by part.")
+    command("hscan", -3, Flags::READONLY, hscan, "2.8.0", PER_CALL, "Scans a hash with a cursor.")
         .takes("key:key#0 cursor:integer pattern:pattern?='MATCH' count:integer?='COUNT'")
         .varies(),
     command("hset", -4, GROW_FAST, hset, "2.0.0", PER_FIELD,
-        "Sets fields, and makes the hash when there is none.")
+        "Sets fields, creating the hash if needed.")
         .takes("key:key#0 field_value:block*(field:string value:string)")
         .uses(access::UPDATE).notifies(&["hset"]),
-    command("hsetnx", 4, GROW_FAST, hsetnx, "2.0.0", "O(1)", "Sets a field that is not there.")
+    command("hsetnx", 4, GROW_FAST, hsetnx, "2.0.0", "O(1)", "Sets a field unless it exists.")
         .takes("key:key#0 field:string value:string")
         .uses(access::INSERT).notifies(&["hset"]),
-    command("hstrlen", 3, READ_FAST, hstrlen, "3.2.0", "O(1)", "Measures the value of a field.")
+    command("hstrlen", 3, READ_FAST, hstrlen, "3.2.0", "O(1)",
+        "Returns the length of a field's value.")
         .takes("key:key#0 field:string")
         .uses(access::LOOK),
     command("hvals", 2, Flags::READONLY, hvals, "2.0.0", PER_SIZE, "Reads all values.")

@@ -116,17 +116,17 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("pfadd", -2, GROW_FAST, Keys::FIRST, pfadd,
         docs("2.8.9", "O(1) for each element.",
-            "Counts elements in a HyperLogLog, or makes an empty one."))
+            "Adds elements to a HyperLogLog, creating it if needed."))
         .takes("key:key#0 element:string?*")
         .uses(access::INSERT).notifies(&["pfadd"]),
     CommandSpec::engine("pfcount", -2, READ_REPLICATED, Keys::ALL, pfcount,
         docs("2.8.9", "O(N) where N is the number of keys.",
-            "Estimates how many different elements HyperLogLogs have seen in all."))
+            "Estimates the number of distinct elements in HyperLogLogs."))
         .takes("key:key#0*")
         .uses(access::READ_AND_CACHE),
     CommandSpec::engine("pfmerge", -2, GROW, Keys::ALL, pfmerge,
         docs("2.8.9", "O(N) where N is the number of keys.",
-            "Makes a HyperLogLog that has seen what others have seen."))
+            "Stores the union of HyperLogLogs."))
         .takes("destkey:key#0 sourcekey:key#1*")
         .keys_at(&[KeySpec::at(1, access::READ_INSERT), KeySpec::rest(2, access::READ)]).misses()
         .notifies(&["pfadd"]),

@@ -100,10 +100,10 @@ const EXTEND: Flags = Flags::of(&[Flags::ADMIN, Flags::WRITE, Flags::NOSCRIPT]);
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.extend", 4, EXTEND, Keys::FIRST, extend,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
-            "Adds elements to a collection that is imported in parts.")),
+            "Internal: appends to a collection that is imported in parts.")),
     CommandSpec::engine("raft.import", -2, LOGGED, Keys::NONE, import,
         Docs::new("cluster", "1.0.0", "O(1)",
-            "Tells all nodes of an import: what REPLICAOF puts into the log.")),
+            "Internal: replicates the state of REPLICAOF.")),
 ];
 
 #[cfg(test)]

@@ -302,7 +302,7 @@ const GROW_FAST: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("increx", -2, GROW_FAST, Keys::FIRST, increx,
         Docs::new("string", "8.8.0", "O(1)",
-            "Adds to a number within bounds, and sets when its key expires."))
+            "Increments a number within bounds, and sets its TTL."))
         .takes("key:key#0 increment:oneof?(increment:double='BYFLOAT' increment:integer='BYINT') \
             lowerbound:string?='LBOUND' upperbound:string?='UBOUND' saturate:token?='SATURATE' \
             expiration:oneof?(seconds:integer='EX' milliseconds:integer='PX' \

@@ -374,95 +374,95 @@ const ALL_KEYS: &str = "O(N) where N is the number of keys in the database.";
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("copy", -3, GROW, BOTH, copy,
         docs("6.2.0", "O(N) where N is the number of elements.",
-            "Copies value and deadline of a key to another."))
+            "Copies a key's value and TTL to another key."))
         .takes("source:key#0 destination:key#1 destination-db:integer?='DB' \
             replace:token?='REPLACE'")
         .keys_at(&[KeySpec::at(1, access::READ), KeySpec::at(2, access::OVERWRITE)]).misses()
         .notifies(&["copy_to"])
         .amplifies(),
     CommandSpec::engine("del", -2, Flags::WRITE, Keys::ALL, del,
-        docs("1.0.0", PER_KEY, "Removes keys."))
+        docs("1.0.0", PER_KEY, "Deletes keys."))
         .takes("key:key#0*")
         .uses(access::REMOVE).brief()
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"]).notifies(&["del"]),
     CommandSpec::engine("exists", -2, READ_FAST, Keys::ALL, exists,
-        docs("1.0.0", PER_KEY, "Counts which of the keys are there."))
+        docs("1.0.0", PER_KEY, "Counts how many of the keys exist."))
         .takes("key:key#0*")
         .uses(access::LOOK).tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
     CommandSpec::engine("expire", -3, WRITE_FAST, Keys::FIRST, expire,
-        docs("1.0.0", "O(1)", "Lets a key expire after some seconds."))
+        docs("1.0.0", "O(1)", "Sets a key's TTL in seconds."))
         .takes("key:key#0 seconds:integer condition:oneof?^7.0.0(nx:token='NX' xx:token='XX' \
             gt:token='GT' lt:token='LT')")
         .uses(access::UPDATE).notifies(&["expire", "del"]),
     CommandSpec::engine("expireat", -3, WRITE_FAST, Keys::FIRST, expireat,
-        docs("1.2.0", "O(1)", "Lets a key expire at a time in seconds."))
+        docs("1.2.0", "O(1)", "Expires a key at a Unix time in seconds."))
         .takes("key:key#0 unix-time-seconds:time condition:oneof?^7.0.0(nx:token='NX' \
             xx:token='XX' gt:token='GT' lt:token='LT')")
         .uses(access::UPDATE).notifies(&["expire", "del"]),
     CommandSpec::engine("expiretime", 2, READ_FAST, Keys::FIRST, expiretime,
-        docs("7.0.0", "O(1)", "Tells when a key expires, in seconds."))
+        docs("7.0.0", "O(1)", "Returns when a key expires, in Unix seconds."))
         .takes("key:key#0"),
     CommandSpec::engine("keys", 2, Flags::READONLY, Keys::NONE, keys,
-        docs("1.0.0", ALL_KEYS, "Tells all keys that fit a pattern."))
+        docs("1.0.0", ALL_KEYS, "Lists all keys that match a pattern."))
         .takes("pattern:pattern")
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .tips(&["request_policy:all_shards", "nondeterministic_output_order"]),
     CommandSpec::engine("move", 3, WRITE_FAST, Keys::FIRST, move_key,
-        docs("1.0.0", "O(1)", "Moves a key to another database, unless that has it."))
+        docs("1.0.0", "O(1)", "Moves a key to another database, unless it exists there."))
         .takes("key:key#0 db:integer").notifies(&["move_from", "move_to"]),
     CommandSpec::engine("persist", 2, WRITE_FAST, Keys::FIRST, persist,
-        docs("2.2.0", "O(1)", "Lets a key not expire any more."))
+        docs("2.2.0", "O(1)", "Removes a key's TTL."))
         .takes("key:key#0")
         .uses(access::UPDATE).notifies(&["persist"]),
     CommandSpec::engine("pexpire", -3, WRITE_FAST, Keys::FIRST, pexpire,
-        docs("2.6.0", "O(1)", "Lets a key expire after some milliseconds."))
+        docs("2.6.0", "O(1)", "Sets a key's TTL in milliseconds."))
         .takes("key:key#0 milliseconds:integer condition:oneof?^7.0.0(nx:token='NX' xx:token='XX' \
             gt:token='GT' lt:token='LT')")
         .uses(access::UPDATE).notifies(&["expire", "del"]),
     CommandSpec::engine("pexpireat", -3, WRITE_FAST, Keys::FIRST, pexpireat,
-        docs("2.6.0", "O(1)", "Lets a key expire at a time in milliseconds."))
+        docs("2.6.0", "O(1)", "Expires a key at a Unix time in milliseconds."))
         .takes("key:key#0 unix-time-milliseconds:time condition:oneof?^7.0.0(nx:token='NX' \
             xx:token='XX' gt:token='GT' lt:token='LT')")
         .uses(access::UPDATE).notifies(&["expire", "del"]),
     CommandSpec::engine("pexpiretime", 2, READ_FAST, Keys::FIRST, pexpiretime,
-        docs("7.0.0", "O(1)", "Tells when a key expires, in milliseconds."))
+        docs("7.0.0", "O(1)", "Returns when a key expires, in Unix milliseconds."))
         .takes("key:key#0"),
     CommandSpec::engine("pttl", 2, READ_FAST, Keys::FIRST, pttl,
-        docs("2.6.0", "O(1)", "Tells how many milliseconds a key still has."))
+        docs("2.6.0", "O(1)", "Returns a key's TTL in milliseconds."))
         .takes("key:key#0")
         .varies(),
     CommandSpec::engine("randomkey", 1, READ_ANY, Keys::NONE, randomkey,
-        docs("1.0.0", "O(1)", "Picks any key."))
+        docs("1.0.0", "O(1)", "Picks a key at random."))
         .tips(&["request_policy:all_shards", "nondeterministic_output"]),
     CommandSpec::engine("rename", 3, Flags::WRITE, BOTH, rename,
-        docs("1.0.0", "O(1)", "Gives a key another name, over any key that has it."))
+        docs("1.0.0", "O(1)", "Renames a key, replacing any key with the new name."))
         .takes("key:key#0 newkey:key#1")
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::OVERWRITE)])
         .notifies(&["rename_from", "rename_to"]),
     CommandSpec::engine("renamenx", 3, WRITE_FAST, BOTH, renamenx,
-        docs("1.0.0", "O(1)", "Gives a key another name, if that is free."))
+        docs("1.0.0", "O(1)", "Renames a key unless the new name exists."))
         .takes("key:key#0 newkey:key#1")
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::MAKE)])
         .notifies(&["rename_from", "rename_to"]),
     CommandSpec::engine("scan", -2, READ_ANY, Keys::NONE, scan,
-        docs("2.8.0", "O(1) per call, O(N) for all N keys.", "Walks over all keys in steps."))
+        docs("2.8.0", "O(1) per call, O(N) for all N keys.", "Scans the keys with a cursor."))
         .takes("cursor:integer pattern:pattern?='MATCH' count:integer?='COUNT' \
             type:string?^6.0.0='TYPE'")
         .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"]),
     CommandSpec::engine("touch", -2, READ_FAST, Keys::ALL, touch,
-        docs("3.2.1", PER_KEY, "Counts which of the keys are there."))
+        docs("3.2.1", PER_KEY, "Counts how many of the keys exist."))
         .takes("key:key#0*")
         .uses(access::LOOK).tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
     CommandSpec::engine("ttl", 2, READ_FAST, Keys::FIRST, ttl,
-        docs("1.0.0", "O(1)", "Tells how many seconds a key still has."))
+        docs("1.0.0", "O(1)", "Returns a key's TTL in seconds."))
         .takes("key:key#0")
         .varies(),
     CommandSpec::engine("type", 2, READ_FAST, Keys::FIRST, type_of,
-        docs("1.0.0", "O(1)", "Tells the type of a value."))
+        docs("1.0.0", "O(1)", "Returns the type of a key's value."))
         .takes("key:key#0")
         .uses(access::LOOK),
     CommandSpec::engine("unlink", -2, WRITE_FAST, Keys::ALL, del,
-        docs("4.0.0", PER_KEY, "Removes keys."))
+        docs("4.0.0", PER_KEY, "Deletes keys."))
         .takes("key:key#0*")
         .uses(access::REMOVE).tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .notifies(&["del"]),

@@ -547,7 +547,7 @@ const PER_LENGTH: &str = "O(N) where N is the length of the list.";
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("blmove", 6, GROW, TWO_KEYS, blmove,
-        docs("6.2.0", "O(1)", "Moves an element from list to list, or waits for one."))
+        docs("6.2.0", "O(1)", "Moves an element between lists, blocking until there is one."))
         .takes("source:key#0 destination:key#1 wherefrom:oneof(left:token='LEFT' \
             right:token='RIGHT') whereto:oneof(left:token='LEFT' right:token='RIGHT') \
             timeout:double")
@@ -555,22 +555,22 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .awaits(Awaited::List).notifies(&["lpush", "rpush", "lpop", "rpop", "del"]),
     CommandSpec::engine("blmpop", -5, WRITE_MOVABLE, Keys::NONE, blmpop,
         docs("7.0.0", "O(N+M) where N is the number of keys and M the number of elements returned.",
-            "Takes elements from the first list that has any, or waits for some."))
+            "Pops from the first non-empty list, blocking until there is one."))
         .takes("timeout:double numkeys:integer key:key#0* where:oneof(left:token='LEFT' \
             right:token='RIGHT') count:integer?='COUNT'")
         .keys_at(&[KeySpec::counted(2, access::TAKE)]).awaits(Awaited::List)
         .notifies(&["lpop", "rpop", "del"]),
     CommandSpec::engine("blpop", -3, Flags::WRITE, KEYS_THEN_TIMEOUT, blpop,
-        docs("2.0.0", PER_KEY, "Takes the first element of a list, or waits for one."))
+        docs("2.0.0", PER_KEY, "Pops the first element of a list, blocking until there is one."))
         .takes("key:key#0* timeout:double")
         .uses(access::TAKE).awaits(Awaited::List).notifies(&["lpop", "del"]),
     CommandSpec::engine("brpop", -3, Flags::WRITE, KEYS_THEN_TIMEOUT, brpop,
-        docs("2.0.0", PER_KEY, "Takes the last element of a list, or waits for one."))
+        docs("2.0.0", PER_KEY, "Pops the last element of a list, blocking until there is one."))
         .takes("key:key#0* timeout:double")
         .uses(access::TAKE).awaits(Awaited::List).notifies(&["rpop", "del"]),
     CommandSpec::engine("brpoplpush", 4, GROW, TWO_KEYS, brpoplpush,
         docs("2.2.0", "O(1)",
-            "Moves the last element of a list to the front of another, or waits for one."))
+            "Moves a list's tail to the head of another, blocking until there is one."))
         .takes("source:key#0 destination:key#1 timeout:double")
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::INSERT)])
         .awaits(Awaited::List)
@@ -582,7 +582,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 index:integer"),
     CommandSpec::engine("linsert", 5, GROW, Keys::FIRST, linsert,
         docs("2.2.0", "O(N) where N is the distance from the front.",
-            "Inserts an element beside another one."))
+            "Inserts an element before or after another."))
         .takes("key:key#0 where:oneof(before:token='BEFORE' after:token='AFTER') pivot:string \
             element:string")
         .uses(access::INSERT).notifies(&["linsert"]),
@@ -591,7 +591,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0")
         .uses(access::LOOK),
     CommandSpec::engine("lmove", 5, GROW, TWO_KEYS, lmove,
-        docs("6.2.0", "O(1)", "Moves an element from an end of a list to an end of another."))
+        docs("6.2.0", "O(1)", "Moves an element from one end of a list to one end of another."))
         .returns_data()
         .takes("source:key#0 destination:key#1 wherefrom:oneof(left:token='LEFT' \
             right:token='RIGHT') whereto:oneof(left:token='LEFT' right:token='RIGHT')")
@@ -599,13 +599,13 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .notifies(&["lpush", "rpush", "lpop", "rpop", "del"]),
     CommandSpec::engine("lmpop", -4, WRITE_MOVABLE, Keys::NONE, lmpop,
         docs("7.0.0", "O(N+M) where N is the number of keys and M the number of elements returned.",
-            "Takes elements from an end of the first list that has any."))
+            "Pops elements from the first non-empty list."))
         .returns_data()
         .takes("numkeys:integer key:key#0* where:oneof(left:token='LEFT' right:token='RIGHT') \
             count:integer?='COUNT'")
         .keys_at(&[KeySpec::counted(1, access::TAKE)]).notifies(&["lpop", "rpop", "del"]),
     CommandSpec::engine("lpop", -2, WRITE_FAST, Keys::FIRST, lpop,
-        docs("1.0.0", PER_POPPED, "Takes elements from the front of a list."))
+        docs("1.0.0", PER_POPPED, "Pops elements from the head of a list."))
         .returns_data()
         .takes("key:key#0 count:integer?^6.2.0")
         .uses(access::TAKE).notifies(&["lpop", "del"]),
@@ -614,11 +614,12 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 element:string rank:integer?='RANK' num-matches:integer?='COUNT' \
             len:integer?='MAXLEN'"),
     CommandSpec::engine("lpush", -3, GROW_FAST, Keys::FIRST, lpush,
-        docs("1.0.0", PER_PUSHED, "Puts elements at the front of a list, or makes it."))
+        docs("1.0.0", PER_PUSHED,
+            "Pushes elements onto the head of a list, creating it if needed."))
         .takes("key:key#0 element:string*")
         .uses(access::INSERT).notifies(&["lpush"]),
     CommandSpec::engine("lpushx", -3, GROW_FAST, Keys::FIRST, lpushx,
-        docs("2.2.0", PER_PUSHED, "Puts elements at the front of a list that is there."))
+        docs("2.2.0", PER_PUSHED, "Pushes elements onto the head of an existing list."))
         .takes("key:key#0 element:string*")
         .uses(access::INSERT).notifies(&["lpush"]),
     CommandSpec::engine("lrange", 4, Flags::READONLY, Keys::FIRST, lrange,
@@ -627,7 +628,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
             "Reads the elements between two indices."))
         .takes("key:key#0 start:integer stop:integer"),
     CommandSpec::engine("lrem", 4, Flags::WRITE, Keys::FIRST, lrem,
-        docs("1.0.0", PER_LENGTH, "Removes elements that are equal to one."))
+        docs("1.0.0", PER_LENGTH, "Removes occurrences of an element."))
         .takes("key:key#0 count:integer element:string")
         .uses(access::DELETE).notifies(&["lrem", "del"]),
     CommandSpec::engine("lset", 4, GROW, Keys::FIRST, lset,
@@ -641,23 +642,24 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 start:integer stop:integer")
         .uses(access::DELETE).notifies(&["ltrim", "del"]),
     CommandSpec::engine("rpop", -2, WRITE_FAST, Keys::FIRST, rpop,
-        docs("1.0.0", PER_POPPED, "Takes elements from the back of a list."))
+        docs("1.0.0", PER_POPPED, "Pops elements from the tail of a list."))
         .returns_data()
         .takes("key:key#0 count:integer?^6.2.0")
         .uses(access::TAKE).notifies(&["rpop", "del"]),
     CommandSpec::engine("rpoplpush", 3, GROW, TWO_KEYS, rpoplpush,
-        docs("1.2.0", "O(1)", "Moves an element from the back of a list to the front of another."))
+        docs("1.2.0", "O(1)", "Moves the tail of a list to the head of another."))
         .returns_data()
         .takes("source:key#0 destination:key#1")
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::INSERT)])
         .superseded("6.2.0", "`LMOVE` with the `RIGHT` and `LEFT` arguments")
         .notifies(&["lpush", "rpop", "del"]),
     CommandSpec::engine("rpush", -3, GROW_FAST, Keys::FIRST, rpush,
-        docs("1.0.0", PER_PUSHED, "Puts elements at the back of a list, or makes it."))
+        docs("1.0.0", PER_PUSHED,
+            "Pushes elements onto the tail of a list, creating it if needed."))
         .takes("key:key#0 element:string*")
         .uses(access::INSERT).notifies(&["rpush"]),
     CommandSpec::engine("rpushx", -3, GROW_FAST, Keys::FIRST, rpushx,
-        docs("2.2.0", PER_PUSHED, "Puts elements at the back of a list that is there."))
+        docs("2.2.0", PER_PUSHED, "Pushes elements onto the tail of an existing list."))
         .takes("key:key#0 element:string*")
         .uses(access::INSERT).notifies(&["rpush"]),
 ];

@@ -138,7 +138,7 @@ const fn docs(summary: &'static str) -> Docs {
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("lock", -4, Flags::of(&[Flags::WRITE, Flags::DENYOOM]), Keys::FIRST, lock,
-        docs("Takes or renews a lock for an owner and a time, and tells its fencing token."))
+        docs("Acquires or renews a leased lock, and returns its fencing token."))
         .takes("key:key#0 owner:string milliseconds:integer timeout:integer?='WAIT' \
             onclose:token?='ONCLOSE'")
         .awaits(Awaited::Lock).notifies(&["set", "expire"]).brief()
@@ -146,11 +146,11 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.unlock", -1, Flags::of(&[Flags::ADMIN, Flags::LOGGED]), Keys::NONE,
         unlock_closed,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of these locks.",
-            "Frees the locks that end with the connection of a client."))
+            "Internal: releases the ONCLOSE locks of a closed connection."))
         .notifies(&["del"])
         .since(Level::SECOND_RELEASE),
     CommandSpec::engine("unlock", 3, Flags::of(&[Flags::WRITE, Flags::FAST]), Keys::FIRST, unlock,
-        docs("Frees a lock, if this is its owner."))
+        docs("Releases a lock if the given owner holds it."))
         .takes("key:key#0 owner:string")
         .uses(access::READ_REMOVE).notifies(&["del"])
         .since(Level::SECOND_RELEASE),

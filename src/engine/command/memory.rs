@@ -38,22 +38,22 @@ const fn node(name: &'static str, flags: Flags, summary: &'static str) -> Comman
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("memory", -2, Flags::empty(), Handler::Node(NodeCommand::Memory),
         SUBCOMMANDS,
-        docs("Depends on the subcommand.", "Tells what values and the process take.")),
+        docs("Depends on the subcommand.", "Inspects memory usage.")),
 ];
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
-    node("doctor", Flags::empty(), "Tells what is wrong with the memory of the node.")
+    node("doctor", Flags::empty(), "Reports memory problems of the node.")
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
-    node("help", QUERY, "Tells the subcommands."),
-    node("malloc-stats", Flags::empty(), "Tells what the allocator counts: nothing.")
+    node("help", QUERY, "Lists the subcommands."),
+    node("malloc-stats", Flags::empty(), "Reports that there are no allocator statistics.")
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
-    node("purge", Flags::empty(), "Gives back to the system what is free.")
+    node("purge", Flags::empty(), "Returns free memory to the operating system.")
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
-    node("stats", Flags::empty(), "Tells what takes the memory of the node.")
+    node("stats", Flags::empty(), "Breaks down the node's memory usage.")
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
     CommandSpec::engine("usage", -3, Flags::READONLY, SECOND, usage,
-        docs("O(1)", "Tells about how many bytes a key and its value take."))
+        docs("O(1)", "Estimates the size of a key and its value in bytes."))
         .takes("key:key#0 count:integer?='SAMPLES'")
         .uses(access::LOOK).in_categories(Categories::empty()),
 ];

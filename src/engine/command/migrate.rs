@@ -80,7 +80,7 @@ const COST: &str = "O(N) where N is the number of elements and bytes.";
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("migrate", -6, Flags::WRITE.union(Flags::MOVABLE_KEYS),
         NodeCommand::Migrate,
-        Docs::new("generic", "2.6.0", COST, "Moves keys to another server, or copies them."))
+        Docs::new("generic", "2.6.0", COST, "Moves or copies keys to another server."))
         .keys(THIRD)
         .takes("host:string port:integer key_or_empty_string:oneof(key:key#0 \
             empty_string:token='') destination-db:integer timeout:integer \
@@ -93,10 +93,10 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
             KeySpec::last_option("KEYS", access::TAKE).incomplete()])
         .keys_by(keys_of_migrate),
     CommandSpec::engine("raft.dump", -1, ADMIN.union(Flags::READONLY), Keys::ALL, dump,
-        Docs::new("cluster", "1.0.0", COST, "Tells what MIGRATE sends of keys.")),
+        Docs::new("cluster", "1.0.0", COST, "Internal: serialises keys for MIGRATE.")),
     CommandSpec::engine("raft.release", -3, ADMIN.union(Flags::WRITE), PAIRS, release,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of keys.",
-            "Removes keys that MIGRATE has sent, unless they have changed since."))
+            "Internal: deletes migrated keys unless they have changed."))
         .uses(access::DELETE).notifies(&["del"]),
 ];
 

@@ -102,27 +102,27 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("object", -2, Flags::empty(), Handler::Engine(object), SUBCOMMANDS,
-        docs("2.2.3", "Depends on the subcommand.", "Tells how values are held.")),
+        docs("2.2.3", "Depends on the subcommand.", "Inspects how values are stored.")),
 ];
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("encoding", 3, Flags::READONLY, SECOND, encoding,
-        docs("2.2.3", "O(1)", "Tells in what form a value is held."))
+        docs("2.2.3", "O(1)", "Returns a value's encoding."))
         .takes("key:key#0")
         .uses(access::LOOK).varies(),
     CommandSpec::engine("freq", 3, Flags::READONLY, SECOND, freq,
-        docs("4.0.0", "O(1)", "Tells how often a key is used, on a logarithmic scale."))
+        docs("4.0.0", "O(1)", "Returns a key's logarithmic access counter."))
         .takes("key:key#0")
         .uses(access::LOOK).varies(),
     CommandSpec::engine("help", 2, QUERY, Keys::NONE, help,
-        docs("6.2.0", "O(1)", "Tells the subcommands.")),
+        docs("6.2.0", "O(1)", "Lists the subcommands.")),
     CommandSpec::engine("idletime", 3, Flags::READONLY, SECOND, idletime,
-        docs("2.2.3", "O(1)", "Tells how long a key was not used."))
+        docs("2.2.3", "O(1)", "Returns the seconds since a key was last accessed."))
         .takes("key:key#0")
         .uses(access::LOOK).varies(),
     CommandSpec::engine("refcount", 3, Flags::READONLY, SECOND, refcount,
-        docs("2.2.3", "O(1)", "Tells how many references a value has."))
+        docs("2.2.3", "O(1)", "Returns a value's reference count."))
         .takes("key:key#0")
         .uses(access::LOOK).varies(),
 ];

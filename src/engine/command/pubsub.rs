@@ -46,7 +46,7 @@ const fn tells(
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("psubscribe", -2, SUBSCRIBE, NodeCommand::Psubscribe,
-        docs("2.0.0", NAMES, "Subscribes to all channels that fit patterns."))
+        docs("2.0.0", NAMES, "Subscribes to the channels that match patterns."))
         .takes("pattern:block*(pattern:pattern)")
         .channels(Channels::Patterns),
     CommandSpec::engine("publish", 3, PUBLISH, Keys::NONE, publish,
@@ -55,9 +55,9 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .channels(Channels::One),
     CommandSpec::container("pubsub", -2, Flags::empty(), Handler::Node(NodeCommand::Pubsub),
         SUBCOMMANDS,
-        docs("2.8.0", "Depends on the subcommand.", "Tells of channels and subscribers.")),
+        docs("2.8.0", "Depends on the subcommand.", "Inspects channels and subscribers.")),
     CommandSpec::node("punsubscribe", -1, SUBSCRIBE, NodeCommand::Punsubscribe,
-        docs("2.0.0", NAMES, "Subscribes to patterns no more."))
+        docs("2.0.0", NAMES, "Unsubscribes from patterns."))
         .takes("pattern:pattern?*"),
     CommandSpec::engine("spublish", 3, PUBLISH, Keys::FIRST, spublish,
         docs("7.0.0", "O(N) where N is the number of receivers.",
@@ -73,23 +73,23 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .takes("channel:string*")
         .channels(Channels::All),
     sharded("sunsubscribe", -1, NodeCommand::Sunsubscribe,
-        docs("7.0.0", NAMES, "Subscribes to shard channels no more."))
+        docs("7.0.0", NAMES, "Unsubscribes from shard channels."))
         .takes("shardchannel:string?*"),
     CommandSpec::node("unsubscribe", -1, SUBSCRIBE, NodeCommand::Unsubscribe,
-        docs("2.0.0", NAMES, "Subscribes to channels no more."))
+        docs("2.0.0", NAMES, "Unsubscribes from channels."))
         .takes("channel:string?*"),
 ];
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
-    tells("channels", -2, "2.8.0", "Tells the channels that have subscribers.")
+    tells("channels", -2, "2.8.0", "Lists the channels that have subscribers.")
         .takes("pattern:pattern?"),
     CommandSpec::node("help", 2, HELP, NodeCommand::Pubsub,
-        docs("6.2.0", "O(1)", "Tells the subcommands.")),
+        docs("6.2.0", "O(1)", "Lists the subcommands.")),
     tells("numpat", 2, "2.8.0", "Counts the patterns that have subscribers."),
     tells("numsub", -2, "2.8.0", "Counts the subscribers of channels.")
         .takes("channel:string?*"),
-    tells("shardchannels", -2, "7.0.0", "Tells the shard channels that have subscribers.")
+    tells("shardchannels", -2, "7.0.0", "Lists the shard channels that have subscribers.")
         .takes("pattern:pattern?"),
     tells("shardnumsub", -2, "7.0.0", "Counts the subscribers of shard channels.")
         .takes("shardchannel:string?*"),

@@ -127,46 +127,45 @@ const fn docs(summary: &'static str) -> Docs {
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.read", 1, Flags::READONLY, Keys::NONE, read,
-        docs("Reads the register, linearizably.")),
+        docs("Reads the linearizable register.")),
     CommandSpec::engine("raft.write", 2, Flags::of(&[Flags::WRITE, Flags::DENYOOM]), Keys::NONE,
-        write, docs("Sets the register; answers when that is committed."))
+        write, docs("Sets the linearizable register."))
         .takes("value:string"),
     CommandSpec::node("raft.cluster", -2, ADMIN, NodeCommand::RaftCluster,
-        docs("Makes a new cluster of this node, or lets it join one."))
+        docs("Bootstraps, joins or recovers a cluster."))
         .takes("action:oneof(init:block='INIT'(id:string?) address:string*='JOIN' \
             force-recover:block='FORCE-RECOVER'(id:string last-log-id:string \
             accept-data-loss:token='ACCEPT-DATA-LOSS'))"),
     CommandSpec::node("raft.config", -2, ADMIN, NodeCommand::RaftConfig,
-        docs("Reads or changes settings of the consensus group."))
+        docs("Reads or changes Raft settings."))
         .takes("action:oneof(pattern:pattern='GET' setting:block='SET'(parameter:string \
             value:string))"),
     CommandSpec::node("raft.debug", -2, ADMIN, NodeCommand::RaftDebug,
-        docs("Drops applied entries, tells the digest of the state, or runs a command of this \
-            node alone."))
+        docs("Compacts the log, computes a digest of the data, or runs a read locally."))
         .takes("action:oneof(compact:token='COMPACT' digest:token='DIGEST' \
             exec:block='EXEC'(command:string arg:string?*))"),
     CommandSpec::engine("raft.evict", -2, LOGGED, Keys::NONE, evict,
-        docs("Removes keys that the leader chose, while memory is short.")),
+        docs("Internal: evicts the keys that the leader chose.")),
     CommandSpec::node("raft.info", 1, QUERY, NodeCommand::RaftInfo,
-        docs("Tells the state of the consensus group."))
+        docs("Shows this node's Raft state."))
         .varies(),
     CommandSpec::node("raft.node", -3, ADMIN, NodeCommand::RaftNode,
-        docs("Adds a member to the cluster or removes one."))
+        docs("Adds or removes a cluster member."))
         .takes("id:integer='REMOVE'"),
     CommandSpec::node("raft.nodeshutdown", 2, ADMIN, NodeCommand::RaftNodeshutdown,
-        docs("Stops this node, if it is the one that is named."))
+        docs("Shuts this node down if it has the given id."))
         .takes("id:integer"),
     CommandSpec::engine("raft.setting", -2, LOGGED, Keys::NONE, setting,
-        docs("Changes what all nodes have alike: what CONFIG SET puts into the log.")),
+        docs("Internal: replicates a cluster-wide setting.")),
     CommandSpec::node("raft.timeout_now", 1, ADMIN, NodeCommand::RaftTimeoutNow,
-        docs("Lets this node stand for election at once.")),
+        docs("Makes this node start an election immediately.")),
     CommandSpec::node("raft.transfer_leader", -1, ADMIN, NodeCommand::RaftTransferLeader,
-        docs("Hands leadership to another member."))
+        docs("Transfers leadership to another member."))
         .takes("id:integer?"),
     CommandSpec::engine("raft.unblock", 2, ADMIN.union(Flags::LOGGED), Keys::NONE, unblock,
-        docs("Passes over the clients of a member that wait: a live member lets them wait anew."))
+        docs("Skips a member's blocked clients; a live member blocks them again."))
         .takes("id:integer"),
     CommandSpec::node("raft.wait_ready", -2, ADMIN, NodeCommand::RaftWaitReady,
-        docs("Waits until the node serves, or until the next one may be restarted."))
+        docs("Waits until the node serves, or until the next one can be restarted."))
         .takes("timeout:integer"),
 ];

@@ -132,7 +132,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Flags::LOADING, Flags::LOGGED]),
         Keys::NONE, requeue,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
-            "Returns elements that were taken for waiting clients which did not get them."))
+            "Internal: puts back elements that blocked clients did not receive."))
         .notifies(&["lpush", "rpush", "zadd", "del"]).since(Level::SECOND_RELEASE),
 ];
 

@@ -123,43 +123,43 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .takes("script:string numkeys:integer key:key#0?* arg:string?*")
         .keys_at(&[KeySpec::counted(2, access::READ_UPDATE)]),
     CommandSpec::engine("eval_ro", -3, RUN_RO, Keys::NONE, eval_ro,
-        docs("7.0.0", DEPENDS, "Runs a script that only reads."))
+        docs("7.0.0", DEPENDS, "Runs a read-only script."))
         .takes("script:string numkeys:integer key:key#0?* arg:string?*")
         .keys_at(&[KeySpec::counted(2, access::READ)]),
     CommandSpec::engine("evalsha", -3, RUN_LOGGED, Keys::NONE, evalsha,
-        docs("2.6.0", DEPENDS, "Runs a script of the cache."))
+        docs("2.6.0", DEPENDS, "Runs a cached script."))
         .takes("sha1:string numkeys:integer key:key#0?* arg:string?*")
         .keys_at(&[KeySpec::counted(2, access::READ_UPDATE)]),
     CommandSpec::engine("evalsha_ro", -3, RUN_RO, Keys::NONE, evalsha_ro,
-        docs("7.0.0", DEPENDS, "Runs a script of the cache that only reads."))
+        docs("7.0.0", DEPENDS, "Runs a cached read-only script."))
         .takes("sha1:string numkeys:integer key:key#0?* arg:string?*")
         .keys_at(&[KeySpec::counted(2, access::READ)]),
     CommandSpec::container("script", -2, Flags::empty(), Handler::Engine(script), SUBCOMMANDS,
         docs("2.6.0", "Depends on the subcommand.",
-            "Tells of the cache of scripts or changes it.")),
+            "Manages the script cache.")),
 ];
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("debug", 3, QUERY, Keys::NONE, debug,
-        docs("3.2.0", "O(1)", "Would debug scripts: they cannot be here."))
+        docs("3.2.0", "O(1)", "Not supported: there is no script debugger."))
         .takes("mode:oneof(yes:token='YES' sync:token='SYNC' no:token='NO')"),
     CommandSpec::engine("exists", -3, QUERY, Keys::NONE, exists,
         docs("2.6.0", "O(N log M) where N is the number of digests, and M that of scripts.",
-            "Tells which scripts are in the cache."))
+            "Checks which scripts are cached."))
         .takes("sha1:string*"),
     CommandSpec::engine("flush", -2, CHANGE, Keys::NONE, flush,
-        docs("2.6.0", "O(N) where N is the number of scripts.", "Empties the cache of scripts."))
+        docs("2.6.0", "O(N) where N is the number of scripts.", "Empties the script cache."))
         .takes("async:oneof?^6.2.0(async:token='ASYNC' sync:token='SYNC')"),
     CommandSpec::engine("help", 2, HELP, Keys::NONE, help,
-        docs("5.0.0", "O(1)", "Tells the subcommands.")),
+        docs("5.0.0", "O(1)", "Lists the subcommands.")),
     CommandSpec::engine("kill", 2, KILL, Keys::NONE, kill,
-        docs("2.6.0", "O(1)", "Ends the script that runs.")),
+        docs("2.6.0", "O(1)", "Stops the running read-only script.")),
     CommandSpec::engine("load", 3, LOAD, Keys::NONE, load,
-        docs("2.6.0", "O(N) where N is the length of the script.", "Puts a script into the cache."))
+        docs("2.6.0", "O(N) where N is the length of the script.", "Adds a script to the cache."))
         .takes("script:string"),
     CommandSpec::engine("show", 3, QUERY, Keys::NONE, show,
-        docs("8.0.0", "O(1)", "Tells the source of a script in the cache."))
+        docs("8.0.0", "O(1)", "Returns the source of a cached script."))
         .takes("sha1:string"),
 ];
 

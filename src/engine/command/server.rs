@@ -75,41 +75,41 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("command", -1, QUERY, Handler::Node(NodeCommand::Command), COMMAND,
-        docs("2.8.13", ALL_COMMANDS, "Tells what is known of commands."))
+        docs("2.8.13", ALL_COMMANDS, "Describes the available commands."))
         .in_categories(Categories::CONNECTION).unordered(),
     CommandSpec::container("config", -2, Flags::empty(), Handler::Node(NodeCommand::Config), CONFIG,
-        docs("2.0.0", DEPENDS, "Reads or changes settings of the node.")),
+        docs("2.0.0", DEPENDS, "Reads or changes settings.")),
     CommandSpec::engine("dbsize", 1, READ_FAST, Keys::NONE, dbsize,
         docs("1.0.0", "O(1)", "Counts the keys of the database."))
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"]),
     CommandSpec::engine("flushall", -1, Flags::WRITE, Keys::NONE, flushall,
-        docs("1.0.0", ALL_KEYS, "Removes all keys of all databases."))
+        docs("1.0.0", ALL_KEYS, "Deletes all keys in all databases."))
         .takes("async:oneof?(async:token^4.0.0='ASYNC' sync:token^6.2.0='SYNC')")
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
     CommandSpec::engine("flushdb", -1, Flags::WRITE, Keys::NONE, flushdb,
-        docs("1.0.0", ALL_KEYS, "Removes all keys of the database."))
+        docs("1.0.0", ALL_KEYS, "Deletes all keys in the database."))
         .takes("async:oneof?(async:token^4.0.0='ASYNC' sync:token^6.2.0='SYNC')")
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
     CommandSpec::node("info", -1, QUERY, NodeCommand::Info,
-        docs("1.0.0", "O(1)", "Tells the state and the counts of the node."))
+        docs("1.0.0", "O(1)", "Shows the node's state and statistics."))
         .takes("section:string?*")
         .in_categories(Categories::DANGEROUS)
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
     CommandSpec::node("role", 1, ROLE, NodeCommand::Role,
-        docs("2.8.12", "O(1)", "Tells whether the node leads, and whom it follows."))
+        docs("2.8.12", "O(1)", "Shows the node's replication role."))
         .in_categories(Categories::ADMIN).varies(),
     CommandSpec::node("shutdown", -1, SHUTDOWN, NodeCommand::Shutdown,
-        docs("1.0.0", "O(1)", "Stops the node."))
+        docs("1.0.0", "O(1)", "Shuts the node down."))
         .takes("nosave_save:oneof?(nosave:token='NOSAVE' save:token='SAVE') \
             now:token?^7.0.0='NOW' force:token?^7.0.0='FORCE' abort:token?^7.0.0='ABORT'"),
     CommandSpec::engine("swapdb", 3, WRITE_FAST, Keys::NONE, swapdb,
-        docs("4.0.0", "O(1)", "Exchanges all keys of two databases."))
+        docs("4.0.0", "O(1)", "Swaps the contents of two databases."))
         .takes("index1:integer index2:integer")
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS)),
     CommandSpec::node("time", 1, TIME, NodeCommand::Time,
-        docs("2.6.0", "O(1)", "Tells the time of the node."))
+        docs("2.6.0", "O(1)", "Returns the current time."))
         .varies(),
 ];
 
@@ -119,28 +119,28 @@ static COMMAND: &[CommandSpec] = &[
         docs("2.8.13", "O(1)", "Counts the commands."))
         .in_categories(Categories::CONNECTION),
     CommandSpec::node("docs", -2, QUERY, NodeCommand::Command,
-        docs("7.0.0", ALL_COMMANDS, "Tells the documentation of commands."))
+        docs("7.0.0", ALL_COMMANDS, "Returns the documentation of commands."))
         .takes("command-name:string?*")
         .in_categories(Categories::CONNECTION).unordered(),
     CommandSpec::node("getkeys", -3, QUERY, NodeCommand::Command,
         docs("2.8.13", "O(N) where N is the number of arguments.",
-            "Tells the keys in a command line."))
+            "Finds the keys among a command's arguments."))
         .takes("command:string arg:string?*")
         .in_categories(Categories::CONNECTION),
     CommandSpec::node("getkeysandflags", -3, QUERY, NodeCommand::Command,
         docs("7.0.0", "O(N) where N is the number of arguments.",
-            "Tells the keys in a command line, and what is done with each."))
+            "Finds the keys among a command's arguments, with their access flags."))
         .takes("command:string arg:string?*")
         .in_categories(Categories::CONNECTION),
     CommandSpec::node("help", 2, QUERY, NodeCommand::Command,
-        docs("5.0.0", "O(1)", "Tells the subcommands."))
+        docs("5.0.0", "O(1)", "Lists the subcommands."))
         .in_categories(Categories::CONNECTION),
     CommandSpec::node("info", -2, QUERY, NodeCommand::Command,
-        docs("2.8.13", ALL_COMMANDS, "Tells arity, flags and keys of commands."))
+        docs("2.8.13", ALL_COMMANDS, "Returns the arity, flags and key positions of commands."))
         .takes("command-name:string?*")
         .in_categories(Categories::CONNECTION).unordered(),
     CommandSpec::node("list", -2, QUERY, NodeCommand::Command,
-        docs("7.0.0", ALL_COMMANDS, "Tells the names of commands."))
+        docs("7.0.0", ALL_COMMANDS, "Lists the names of commands."))
         .takes("filterby:oneof?='FILTERBY'(module-name:string='MODULE' category:string='ACLCAT' \
             pattern:pattern='PATTERN')")
         .in_categories(Categories::CONNECTION).unordered(),
@@ -152,9 +152,9 @@ static CONFIG: &[CommandSpec] = &[
         docs("2.0.0", "O(N) where N is the number of settings.", "Reads settings."))
         .takes("parameter:block*(parameter:string)"),
     CommandSpec::node("help", 2, QUERY, NodeCommand::Config,
-        docs("5.0.0", "O(1)", "Tells the subcommands.")),
+        docs("5.0.0", "O(1)", "Lists the subcommands.")),
     CommandSpec::node("resetstat", 2, ADMIN, NodeCommand::Config,
-        docs("2.0.0", "O(1)", "Sets the counts of the node back to zero."))
+        docs("2.0.0", "O(1)", "Resets the node's statistics."))
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]),
     CommandSpec::node("rewrite", 2, ADMIN, NodeCommand::Config,
         docs("2.8.0", "O(N) where N is the number of settings.",

@@ -366,7 +366,7 @@ const PER_CALL: &str = "O(1) for every call. O(N) for all calls of one iteration
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("sadd", -3, GROW_FAST, Keys::FIRST, sadd,
-        docs("1.0.0", PER_MEMBER, "Adds members, and makes the set when there is none."))
+        docs("1.0.0", PER_MEMBER, "Adds members, creating the set if needed."))
         .takes("key:key#0 member:string*")
         .uses(access::INSERT).notifies(&["sadd"]),
     CommandSpec::engine("scard", 2, READ_FAST, Keys::FIRST, scard,
@@ -398,7 +398,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .notifies(&["sinterstore", "del"])
         .amplifies(),
     CommandSpec::engine("sismember", 3, READ_FAST, Keys::FIRST, sismember,
-        docs("1.0.0", "O(1)", "Tells whether a member is in the set."))
+        docs("1.0.0", "O(1)", "Checks whether a member is in the set."))
         .takes("key:key#0 member:string")
         .uses(access::LOOK),
     CommandSpec::engine("smembers", 2, Flags::READONLY, Keys::FIRST, smembers,
@@ -406,7 +406,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0")
         .unordered(),
     CommandSpec::engine("smismember", -3, READ_FAST, Keys::FIRST, smismember,
-        docs("6.2.0", PER_MEMBER, "Tells of several members whether they are in the set."))
+        docs("6.2.0", PER_MEMBER, "Checks which of several members are in the set."))
         .takes("key:key#0 member:string*"),
     CommandSpec::engine("smove", 4, WRITE_FAST, TWO_KEYS, smove,
         docs("1.0.0", "O(1)", "Moves a member from one set to another."))
@@ -414,7 +414,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::INSERT)])
         .notifies(&["srem", "sadd", "del"]),
     CommandSpec::engine("spop", -2, WRITE_FAST, Keys::FIRST, spop,
-        docs("1.0.0", PER_RETURNED, "Takes members away at random."))
+        docs("1.0.0", PER_RETURNED, "Removes and returns random members."))
         .returns_data()
         .takes("key:key#0 count:integer?^3.2.0")
         .uses(access::TAKE).varies().notifies(&["spop", "del"]),
@@ -423,19 +423,19 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 count:integer?^2.6.0")
         .varies(),
     CommandSpec::engine("srem", -3, WRITE_FAST, Keys::FIRST, srem,
-        docs("1.0.0", PER_MEMBER, "Removes members, and the set with the last one."))
+        docs("1.0.0", PER_MEMBER, "Removes members, and the set once it is empty."))
         .takes("key:key#0 member:string*")
         .uses(access::DELETE).notifies(&["srem", "del"]),
     CommandSpec::engine("sscan", -3, Flags::READONLY, Keys::FIRST, sscan,
-        docs("2.8.0", PER_CALL, "Reads a set part by part."))
+        docs("2.8.0", PER_CALL, "Scans a set with a cursor."))
         .takes("key:key#0 cursor:integer pattern:pattern?='MATCH' count:integer?='COUNT'")
         .varies(),
     CommandSpec::engine("sunion", -2, Flags::READONLY, Keys::ALL, sunion,
-        docs("1.0.0", PER_TOTAL, "Reads the members of all sets together."))
+        docs("1.0.0", PER_TOTAL, "Reads the members that are in any of the sets."))
         .takes("key:key#0*")
         .unordered(),
     CommandSpec::engine("sunionstore", -3, GROW, Keys::ALL, sunionstore,
-        docs("1.0.0", PER_TOTAL, "Stores the members of all sets together."))
+        docs("1.0.0", PER_TOTAL, "Stores the members that are in any of the sets."))
         .takes("destination:key#0 key:key#1*")
         .keys_at(&[KeySpec::at(1, access::OVERWRITE), KeySpec::rest(2, access::READ)]).misses()
         .notifies(&["sunionstore", "del"])

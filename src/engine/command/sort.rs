@@ -331,7 +331,7 @@ const SORTS: Categories = Categories::SET
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("sort", -2, GROW, Keys::FIRST, sort,
         Docs::new("generic", "1.0.0", COST,
-            "Sorts a list, set or sorted set, or stores it sorted."))
+            "Sorts a list, set or sorted set, and can store the result."))
         .returns_data()
         .takes("key:key#0 pattern:pattern#1?='BY' offset_count:block?='LIMIT'(offset:integer \
             count:integer) pattern:pattern#1?*+='GET' order:oneof?(asc:token='ASC' \

@@ -486,18 +486,18 @@ const PER_KEY: &str = "O(N) where N is the number of keys.";
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("append", 3, GROW_FAST, Keys::FIRST, append,
-        docs("2.0.0", "O(1)", "Puts bytes at the end of a string, or makes it."))
+        docs("2.0.0", "O(1)", "Appends to a string, creating it if needed."))
         .takes("key:key#0 value:string")
         .uses(access::INSERT).notifies(&["append"])
         .amplifies(),
     CommandSpec::engine("decr", 2, GROW_FAST, Keys::FIRST, decr,
-        docs("1.0.0", "O(1)", "Takes one from an integer, which is 0 if missing."))
+        docs("1.0.0", "O(1)", "Subtracts one from an integer; a missing key counts as 0."))
         .takes("key:key#0").notifies(&["incrby"]),
     CommandSpec::engine("decrby", 3, GROW_FAST, Keys::FIRST, decrby,
-        docs("1.0.0", "O(1)", "Takes a number from an integer, which is 0 if missing."))
+        docs("1.0.0", "O(1)", "Subtracts from an integer; a missing key counts as 0."))
         .takes("key:key#0 decrement:integer").notifies(&["incrby"]),
     CommandSpec::engine("delifeq", 3, WRITE_FAST, Keys::FIRST, delifeq,
-        docs("9.0.0", "O(1)", "Removes a key, if it holds a certain string."))
+        docs("9.0.0", "O(1)", "Deletes a key if it holds the given string."))
         .takes("key:key#0 value:string")
         .uses(access::READ_REMOVE).notifies(&["del"]),
     CommandSpec::engine("get", 2, READ_FAST, Keys::FIRST, get,
@@ -526,25 +526,25 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 value:string")
         .misses().superseded("6.2.0", "`SET` with the `!GET` argument").notifies(&["set"]),
     CommandSpec::engine("incr", 2, GROW_FAST, Keys::FIRST, incr,
-        docs("1.0.0", "O(1)", "Adds one to an integer, which is 0 if missing."))
+        docs("1.0.0", "O(1)", "Adds one to an integer; a missing key counts as 0."))
         .takes("key:key#0").notifies(&["incrby"]),
     CommandSpec::engine("incrby", 3, GROW_FAST, Keys::FIRST, incrby,
-        docs("1.0.0", "O(1)", "Adds a number to an integer, which is 0 if missing."))
+        docs("1.0.0", "O(1)", "Adds to an integer; a missing key counts as 0."))
         .takes("key:key#0 increment:integer").notifies(&["incrby"]),
     CommandSpec::engine("incrbyfloat", 3, GROW_FAST, Keys::FIRST, incrbyfloat,
-        docs("2.6.0", "O(1)", "Adds a fraction to a number, which is 0 if missing."))
+        docs("2.6.0", "O(1)", "Adds a float to a number; a missing key counts as 0."))
         .takes("key:key#0 increment:double").notifies(&["incrbyfloat"]),
     CommandSpec::engine("mget", -2, READ_FAST, Keys::ALL, mget,
-        docs("1.0.0", PER_KEY, "Reads several strings at one moment."))
+        docs("1.0.0", PER_KEY, "Reads several strings atomically."))
         .takes("key:key#0*")
         .tips(&["request_policy:multi_shard"]),
     CommandSpec::engine("mset", -3, GROW, PAIRS, mset,
-        docs("1.0.1", PER_KEY, "Sets several strings at one moment."))
+        docs("1.0.1", PER_KEY, "Sets several strings atomically."))
         .takes("key_value:block*(key:key#0 value:string)")
         .uses(access::OVERWRITE).brief()
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"]).notifies(&["set"]),
     CommandSpec::engine("msetex", -4, GROW.union(Flags::MOVABLE_KEYS), Keys::NONE, msetex,
-        docs("8.4.0", PER_KEY, "Sets several strings, and when their keys expire."))
+        docs("8.4.0", PER_KEY, "Sets several strings together with their TTL."))
         .takes("numkeys:integer key_value:block*(key:key#0 value:string) \
             condition:oneof?(nx:token='NX' xx:token='XX') \
             expiration:oneof?(seconds:integer='EX' milliseconds:integer='PX' \
@@ -553,17 +553,17 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .keys_at(&[KeySpec::counted_pairs(1, access::OVERWRITE)]).brief()
         .since(Level::SECOND_RELEASE).notifies(&["set", "expire"]),
     CommandSpec::engine("msetnx", -3, GROW, PAIRS, msetnx,
-        docs("1.0.1", PER_KEY, "Sets several strings, if none of the keys is there."))
+        docs("1.0.1", PER_KEY, "Sets several strings if none of the keys exists."))
         .takes("key_value:block*(key:key#0 value:string)")
         .uses(access::MAKE).brief()
         .tips(&["request_policy:multi_shard", "response_policy:agg_min"]).notifies(&["set"]),
     CommandSpec::engine("psetex", 4, GROW, Keys::FIRST, psetex,
-        docs("2.6.0", "O(1)", "Sets a string that expires after some milliseconds."))
+        docs("2.6.0", "O(1)", "Sets a string with a TTL in milliseconds."))
         .takes("key:key#0 milliseconds:integer value:string")
         .uses(access::OVERWRITE).brief().superseded("2.6.12", "`SET` with the `PX` argument")
         .notifies(&["set", "expire"]),
     CommandSpec::engine("set", -3, GROW, Keys::FIRST, set,
-        docs("1.0.0", "O(1)", "Sets a string, whatever the key held."))
+        docs("1.0.0", "O(1)", "Sets a string, replacing a value of any type."))
         .takes("key:key#0 value:string condition:oneof?^2.6.12(nx:token='NX' xx:token='XX' \
             comparison-value:string='IFEQ' ifne-value:string^8.4.0='IFNE' \
             ifdeq-digest:string^8.4.0='IFDEQ' ifdne-digest:string^8.4.0='IFDNE') \
@@ -575,22 +575,22 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .keys_at(&[KeySpec::at(1, access::READ_UPDATE).variable()]).keys_by(keys_of_set)
         .notifies(&["set", "expire"]),
     CommandSpec::engine("setex", 4, GROW, Keys::FIRST, setex,
-        docs("2.0.0", "O(1)", "Sets a string that expires after some seconds."))
+        docs("2.0.0", "O(1)", "Sets a string with a TTL in seconds."))
         .takes("key:key#0 seconds:integer value:string")
         .uses(access::OVERWRITE).brief().superseded("2.6.12", "`SET` with the `EX` argument")
         .notifies(&["set", "expire"]),
     CommandSpec::engine("setnx", 3, GROW_FAST, Keys::FIRST, setnx,
-        docs("1.0.0", "O(1)", "Sets a string, if the key is not there."))
+        docs("1.0.0", "O(1)", "Sets a string unless the key exists."))
         .takes("key:key#0 value:string")
         .uses(access::MAKE).superseded("2.6.12", "`SET` with the `NX` argument").notifies(&["set"]),
     CommandSpec::engine("setrange", 4, GROW, Keys::FIRST, setrange,
         docs("2.2.0", "O(N) where N is the length of the patch.",
-            "Overwrites a part of a string, after zeros if it is shorter."))
+            "Overwrites part of a string, padding it with zeros if needed."))
         .takes("key:key#0 offset:integer value:string")
         .uses(access::UPDATE).brief().notifies(&["setrange"])
         .amplifies(),
     CommandSpec::engine("strlen", 2, READ_FAST, Keys::FIRST, strlen,
-        docs("2.2.0", "O(1)", "Tells the length of a string."))
+        docs("2.2.0", "O(1)", "Returns the length of a string."))
         .takes("key:key#0")
         .uses(access::LOOK),
     CommandSpec::engine("substr", 4, Flags::READONLY, Keys::FIRST, getrange,

@@ -63,7 +63,8 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::session("discard", 1, FLAGS, SessionCommand::Discard,
-        docs("2.0.0", "O(N) where N is the number of queued commands.", "Drops a transaction.")),
+        docs("2.0.0", "O(N) where N is the number of queued commands.",
+            "Discards the queued commands of a transaction.")),
     CommandSpec::session("exec", 1, EXEC, SessionCommand::Exec,
         docs("1.2.0", "That of the queued commands.", "Runs all commands of a transaction.")),
     CommandSpec::session("multi", 1, NO_MULTI, SessionCommand::Multi,
@@ -71,7 +72,8 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::session("unwatch", 1, FLAGS, SessionCommand::Unwatch,
         docs("2.2.0", "O(1)", "Forgets all watched keys.")),
     CommandSpec::session("watch", -2, NO_MULTI, SessionCommand::Watch,
-        docs("2.2.0", "O(1) for every key.", "Lets a transaction depend on keys."))
+        docs("2.2.0", "O(1) for every key.",
+            "Makes the next transaction fail if these keys change."))
         .keys(Keys::ALL)
         .takes("key:key#0*")
         .uses(access::LOOK),

@@ -344,7 +344,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         wait::until_true("it says why nobody admits it", LONG, || {
             // A node that knows only its own address gives up.
             if !visitor.is_running() {
-                return visitor.complaints().contains("name another node");
+                return visitor.complaints().contains("--join lists only this node");
             }
             let Ok(mut client) = Client::try_connect(port) else { return false };
             client.info("raft_join_refusal").is_some_and(|reason| !reason.is_empty())

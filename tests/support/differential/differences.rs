@@ -2,7 +2,7 @@
 //! reasons.
 //!
 //! Each row is as narrow as possible: it names the servers and the command, and examines both
-//! replies. The coverage report shows the reasons of the rows for 7.0.
+//! replies. The command reference shows the reasons of the rows for 7.0.
 
 use super::compare;
 use super::reference::{ALL, BEFORE_7_2, REDIS_8, Reference, SINCE_7_2, VALKEY, VALKEY_9};
@@ -21,7 +21,7 @@ pub struct Difference {
 pub const DIFFERENCES: &[Difference] = &[
     Difference {
         command: "object|encoding",
-        reason: "Redis 7.2 keeps small lists and sets of strings in a listpack, 7.0 does not",
+        reason: "Small lists and string sets are `listpack`, as in Redis 7.2",
         only: BEFORE_7_2,
         applies: |_, redis, mayfly| {
             let is_older = redis.is_text("quicklist") || redis.is_text("hashtable");
@@ -30,25 +30,25 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "object|encoding",
-        reason: "SORT makes a skiplist of a small sorted set in Redis; a read changes nothing here",
+        reason: "SORT does not convert a small sorted set to `skiplist`, as it does in Redis",
         only: ALL,
         applies: |_, redis, mayfly| mayfly.is_text("listpack") && redis.is_text("skiplist"),
     },
     Difference {
         command: "*",
-        reason: "a double is written as short as can be, as by Redis 7.2, and zero has no sign",
+        reason: "Doubles use the shortest form, as in Redis 7.2, and zero has no sign",
         only: BEFORE_7_2,
         applies: |_, redis, mayfly| same_doubles(redis, mayfly),
     },
     Difference {
         command: "*",
-        reason: "zero has no sign",
+        reason: "Zero has no sign",
         only: SINCE_7_2,
         applies: |_, redis, mayfly| unsigned(redis) == *mayfly,
     },
     Difference {
         command: "*",
-        reason: "HELP says the same in words of its own",
+        reason: "HELP texts are worded differently",
         only: ALL,
         applies: |words, redis, mayfly| {
             let is_help = words.len() == 2 && words[1].eq_ignore_ascii_case(b"HELP");
@@ -57,19 +57,19 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "xreadgroup",
-        reason: "Redis 7.2 names the command in the error, 7.0 does not",
+        reason: "The error for unbalanced arguments names the command, as in Redis 7.2",
         only: BEFORE_7_2,
         applies: unbalanced,
     },
     Difference {
         command: "xread",
-        reason: "Redis 7.2 names the command in the error, 7.0 does not",
+        reason: "The error for unbalanced arguments names the command, as in Redis 7.2",
         only: BEFORE_7_2,
         applies: unbalanced,
     },
     Difference {
         command: "*",
-        reason: "Redis 7.2 refuses a time-out that is too long, 7.0 takes it as a negative one",
+        reason: "A huge timeout is reported as out of range, not as negative, as in Redis 7.2",
         only: BEFORE_7_2,
         applies: |words, redis, mayfly| {
             let name = words[0].to_ascii_uppercase();
@@ -80,8 +80,8 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "*",
-        reason: "an error shows bytes that are no UTF-8 as the replacement character, and goes on \
-                 behind a zero",
+        reason: "Error messages show invalid UTF-8 as the replacement character, and are not cut \
+                 off at a zero byte",
         only: ALL,
         applies: |_, redis, mayfly| {
             let shown = mayfly.text();
@@ -92,7 +92,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "command|getkeys",
-        reason: "Redis 7.0 takes no command of one word here, 7.2 does",
+        reason: "Accepts a command without arguments, as in Redis 7.2",
         only: BEFORE_7_2,
         applies: |words, redis, _| {
             words.len() == 3
@@ -101,22 +101,14 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "role",
-        reason: "a cluster has its own answer: the index of the log, and its members",
+        reason: "Reports the Raft log index and the cluster's members",
         only: ALL,
         applies: |_, redis, mayfly| !redis.is_error() && !mayfly.is_error(),
     },
     Difference {
-        command: "object|idletime",
-        reason: "accesses are not tracked",
-        only: ALL,
-        applies: |_, redis, mayfly| {
-            redis.integer().is_some() && mayfly.is_error_of("ERR idle time not tracked")
-        },
-    },
-    Difference {
         command: "*",
-        reason: "a cursor is digits; Redis 7.0 takes a minus and nothing for some number, later \
-                 versions a space",
+        reason: "A scan cursor must consist of digits; Redis also accepts an empty cursor, or a \
+                 leading minus or space",
         only: ALL,
         applies: |words, redis, mayfly| {
             let is_scan = words[0].to_ascii_uppercase().ends_with(b"SCAN");
@@ -129,25 +121,25 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "zrank",
-        reason: "Redis 7.2 takes WITHSCORE, 7.0 does not",
+        reason: "Accepts WITHSCORE, as in Redis 7.2",
         only: BEFORE_7_2,
         applies: with_score,
     },
     Difference {
         command: "zrevrank",
-        reason: "Redis 7.2 takes WITHSCORE, 7.0 does not",
+        reason: "Accepts WITHSCORE, as in Redis 7.2",
         only: BEFORE_7_2,
         applies: with_score,
     },
     Difference {
         command: "*",
-        reason: "an error names the command in capitals, Redis as it was typed",
+        reason: "Error messages name the command in upper case, not as it was typed",
         only: ALL,
         applies: same_letters,
     },
     Difference {
         command: "object|refcount",
-        reason: "nothing is shared, Redis shares small integers and words of a transaction",
+        reason: "Always 1, because values are never shared",
         only: ALL,
         applies: |_, redis, mayfly| {
             redis.integer().is_some_and(|count| count > 1) && mayfly.integer() == Some(1)
@@ -155,31 +147,31 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "lpos",
-        reason: "later versions refuse the least of all ranks, 7.0 does not",
+        reason: "Rejects the minimum 64-bit RANK, as Redis does after 7.0",
         only: BEFORE_7_2,
         applies: is_least,
     },
     Difference {
         command: "*",
-        reason: "Valkey 8 words some errors anew",
+        reason: "Valkey 8 rewords some errors",
         only: VALKEY,
         applies: |_, valkey, mayfly| *valkey == reworded(mayfly, &VALKEY_WORDS),
     },
     Difference {
         command: "*",
-        reason: "Redis 7.4 words some errors anew",
+        reason: "Redis 7.4 rewords some errors",
         only: REDIS_8,
         applies: |_, redis, mayfly| *redis == reworded(mayfly, &REDIS_8_WORDS),
     },
     Difference {
         command: "object|encoding",
-        reason: "a hash has one compact form, whether fields of it end or not",
+        reason: "Hashes have one compact encoding, with or without expiring fields",
         only: REDIS_8,
         applies: |_, redis, mayfly| mayfly.is_text("listpack") && redis.is_text("listpackex"),
     },
     Difference {
         command: "function|restore",
-        reason: "which of several libraries is there already: the first, of no order in Redis",
+        reason: "If several libraries already exist, the error may name a different one",
         only: ALL,
         applies: |_, redis, mayfly| {
             let exists = |value: &Value| {
@@ -191,7 +183,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "xreadgroup",
-        reason: "Redis 7.4 says more of `+`, which reads no group",
+        reason: "Redis 7.4 has a more specific error for the id `+`",
         only: SINCE_7_2,
         applies: |words, redis, mayfly| {
             words.iter().any(|word| word == b"+") && redis.is_error() && mayfly.is_error()
@@ -199,7 +191,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "xread",
-        reason: "`+`, the last entry of a stream, is of Redis 7.4",
+        reason: "The id `+` (the last entry) of Redis 7.4 is not supported",
         only: SINCE_7_2,
         applies: |words, _, mayfly| {
             words.iter().any(|word| word == b"+")
@@ -208,7 +200,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "scan",
-        reason: "of a type that is none there is nothing; Valkey 8 refuses it",
+        reason: "An unknown TYPE matches nothing; Valkey 8 rejects it",
         only: VALKEY,
         applies: |_, redis, mayfly| {
             let is_fine = !mayfly.is_error() || mayfly.is_error_of("ERR syntax error");
@@ -217,7 +209,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "client|kill",
-        reason: "Valkey 8 has another error for an identifier that is no number",
+        reason: "Valkey 8 has another error for a non-numeric id",
         only: VALKEY,
         applies: |_, valkey, mayfly| {
             valkey.is_error_of("ERR syntax error")
@@ -226,7 +218,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "client|list",
-        reason: "Valkey 8 reads an identifier as one of several filters",
+        reason: "Valkey 8 parses the id as one of several filters",
         only: VALKEY,
         applies: |_, valkey, mayfly| {
             valkey.is_error_of("ERR syntax error") && mayfly.is_error_of("ERR Invalid client ID")
@@ -234,7 +226,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "getex",
-        reason: "Valkey 9 looks at the time before it looks at the key",
+        reason: "Valkey 9 validates the TTL before it looks up the key",
         only: VALKEY_9,
         applies: |_, valkey, mayfly| {
             let is_of_key = mayfly.is_null() || mayfly.text().starts_with("WRONGTYPE ");
@@ -245,19 +237,19 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "object|encoding",
-        reason: "Valkey 9 keeps longer strings beside their keys",
+        reason: "Valkey 9 embeds longer strings",
         only: VALKEY_9,
         applies: |_, valkey, mayfly| valkey.is_text("embstr") && mayfly.is_text("raw"),
     },
     Difference {
         command: "bitcount",
-        reason: "Valkey 8 takes a range without an end",
+        reason: "Valkey 8 accepts a range without an end",
         only: VALKEY,
         applies: |words, _, mayfly| words.len() == 3 && mayfly.is_error_of("ERR syntax error"),
     },
     Difference {
         command: "*",
-        reason: "Redis 8 writes places with as few digits as tell them from others",
+        reason: "Redis 8 prints coordinates with the fewest digits that identify them",
         only: REDIS_8,
         applies: |words, redis, mayfly| {
             let name = words[0].to_ascii_uppercase();
@@ -267,7 +259,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "object|encoding",
-        reason: "the encoding of a string follows from its value, not from who made it",
+        reason: "A string's encoding depends only on its value, not on how it was written",
         only: ALL,
         applies: |_, redis, mayfly| {
             let is_one_of =
@@ -277,31 +269,31 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "bitcount",
-        reason: "Redis 7.2 looks at the range before it looks at the key, 7.0 behind it",
+        reason: "Validates the range before it looks up the key, as in Redis 7.2",
         only: BEFORE_7_2,
         applies: unchecked_range,
     },
     Difference {
         command: "bitpos",
-        reason: "Redis 7.2 looks at the range before it looks at the key, 7.0 behind it",
+        reason: "Validates the range before it looks up the key, as in Redis 7.2",
         only: BEFORE_7_2,
         applies: unchecked_range,
     },
     Difference {
         command: "sort",
-        reason: "members of a set, of equal weight, or equal up to a zero, have no order in Redis",
+        reason: "Elements whose order Redis leaves unspecified may come in another order",
         only: ALL,
         applies: no_order,
     },
     Difference {
         command: "sort_ro",
-        reason: "members of a set, of equal weight, or equal up to a zero, have no order in Redis",
+        reason: "Elements whose order Redis leaves unspecified may come in another order",
         only: ALL,
         applies: no_order,
     },
     Difference {
         command: "xinfo",
-        reason: "Redis 7.2 tells when a consumer was active, 7.0 does not",
+        reason: "Reports when a consumer was last active, as in Redis 7.2",
         only: BEFORE_7_2,
         applies: |_, redis, mayfly| {
             let mayfly = without(mayfly, &["active-time", "inactive"]);
@@ -310,7 +302,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "xinfo",
-        reason: "Redis 7.2.6 mended the lag of a group behind trims, deletions and ENTRIESREAD",
+        reason: "A group's lag after trims, deletions and ENTRIESREAD follows Redis 7.2.6",
         only: ALL,
         applies: |_, redis, mayfly| {
             let strip = |value| without(value, &["active-time", "inactive", "lag"]);
@@ -321,19 +313,19 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "sort",
-        reason: "Redis takes the overflow of a number in a command before for one of its own",
+        reason: "Does not fail after a numeric overflow in an earlier command, as Redis can",
         only: ALL,
         applies: fails_by_another,
     },
     Difference {
         command: "sort_ro",
-        reason: "Redis takes the overflow of a number in a command before for one of its own",
+        reason: "Does not fail after a numeric overflow in an earlier command, as Redis can",
         only: ALL,
         applies: fails_by_another,
     },
     Difference {
         command: "xreadgroup",
-        reason: "since Redis 7.2 a command that waits runs again when its stream or group is gone",
+        reason: "A blocked read is retried when its stream or group is deleted, as in Redis 7.2",
         only: BEFORE_7_2,
         applies: |_, redis, mayfly| {
             let ended = ["NOGROUP the consumer group this client", "UNBLOCKED the stream key no"];
@@ -344,7 +336,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "acl|getuser",
-        reason: "Redis 7.2 always tells `sanitize-payload`, 7.0 when it was asked for",
+        reason: "Always shows `sanitize-payload`, as in Redis 7.2",
         only: BEFORE_7_2,
         applies: |_, redis, mayfly| {
             let flag = |value: &&[u8]| *value != b"sanitize-payload";
@@ -354,7 +346,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "acl|setuser",
-        reason: "later versions name the first of several open parentheses, 7.0 the last",
+        reason: "Reports the first unmatched parenthesis, as Redis does after 7.0",
         only: BEFORE_7_2,
         applies: |_, redis, mayfly| {
             let start = "ERR Unmatched parenthesis in acl selector starting at '(";
@@ -363,7 +355,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "acl|dryrun",
-        reason: "a key that is no UTF-8 is shown with the replacement character",
+        reason: "Invalid UTF-8 in a key is shown as the replacement character",
         only: SINCE_7_2,
         applies: |_, redis, mayfly| {
             let shown = mayfly.text();
@@ -372,7 +364,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "acl|dryrun",
-        reason: "Redis 7.2 names the user, 7.0 does not; it shows a key up to a zero byte",
+        reason: "Names the user, as in Redis 7.2, and does not cut a key off at a zero byte",
         only: BEFORE_7_2,
         applies: |words, redis, mayfly| {
             let named = words.get(2).map(|name| String::from_utf8_lossy(name));
@@ -386,7 +378,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "xinfo",
-        reason: "a count of entries that cannot be right is none, Redis counts on beyond 64 bits",
+        reason: "An entry count that would overflow 64 bits is null",
         only: ALL,
         applies: |_, redis, mayfly| {
             let fields = ["active-time", "inactive", "lag", "entries-read"];
@@ -397,8 +389,8 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "*",
-        reason: "a script whose call in tail position fails does not say in which line, where the \
-                 called function is one of Lua here and of C in Redis",
+        reason: "A script error in a tail call has no line number if the function is written in \
+                 Lua here but in C in Redis",
         only: ALL,
         applies: |words, redis, mayfly| {
             let is_script = words[0].to_ascii_uppercase().starts_with(b"EVAL");
@@ -408,7 +400,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "dbsize",
-        reason: "what a command ends is gone at once, Redis drops it some time later",
+        reason: "Does not count keys that a command has expired; Redis removes them later",
         only: ALL,
         applies: |_, redis, mayfly| {
             mayfly.integer().is_some_and(|count| redis.integer() > Some(count))
@@ -416,7 +408,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "command|getkeys",
-        reason: "a number of keys is a whole word, Redis reads it as far as it is a number",
+        reason: "Rejects a key count with trailing characters, which Redis ignores",
         only: ALL,
         applies: |words, redis, mayfly| {
             let begins_as_number = |word: &Vec<u8>| {
@@ -432,13 +424,13 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "command",
-        reason: "there are other commands",
+        reason: "The set of commands differs",
         only: ALL,
         applies: |words, redis, mayfly| words.len() == 1 && !redis.is_error() && !mayfly.is_error(),
     },
     Difference {
         command: "command|getkeys",
-        reason: "a second STORE of SORT is the key of the first, Redis takes it for an option",
+        reason: "In `SORT ... STORE STORE`, the second STORE is the key, not an option",
         only: ALL,
         applies: |words, redis, mayfly| {
             let stores = words.iter().filter(|word| word.eq_ignore_ascii_case(b"STORE")).count();
@@ -447,7 +439,7 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "config|set",
-        reason: "a value that is no UTF-8 is refused before the name is looked at",
+        reason: "Rejects a value that is not UTF-8 before it checks the name",
         only: ALL,
         applies: |_, redis, mayfly| {
             redis.is_error() && mayfly.text().ends_with("argument must be UTF-8 text")
@@ -455,49 +447,49 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         command: "command|count",
-        reason: "there are other commands",
+        reason: "The set of commands differs",
         only: ALL,
         applies: |_, redis, mayfly| redis.integer().is_some() && mayfly.integer().is_some(),
     },
     Difference {
         command: "publish",
-        reason: "the reply counts the subscribers of the node, as in Redis Cluster",
+        reason: "Counts only this node's subscribers, as in Redis Cluster",
         only: ALL,
         applies: at_most,
     },
     Difference {
         command: "spublish",
-        reason: "the reply counts the subscribers of the node, as in Redis Cluster",
+        reason: "Counts only this node's subscribers, as in Redis Cluster",
         only: ALL,
         applies: at_most,
     },
     Difference {
         command: "pubsub|channels",
-        reason: "a node tells of its own subscribers, as in Redis Cluster",
+        reason: "Reports only this node's subscribers, as in Redis Cluster",
         only: ALL,
         applies: some_of,
     },
     Difference {
         command: "pubsub|shardchannels",
-        reason: "a node tells of its own subscribers, as in Redis Cluster",
+        reason: "Reports only this node's subscribers, as in Redis Cluster",
         only: ALL,
         applies: some_of,
     },
     Difference {
         command: "pubsub|numsub",
-        reason: "a node tells of its own subscribers, as in Redis Cluster",
+        reason: "Reports only this node's subscribers, as in Redis Cluster",
         only: ALL,
         applies: at_most,
     },
     Difference {
         command: "pubsub|shardnumsub",
-        reason: "a node tells of its own subscribers, as in Redis Cluster",
+        reason: "Reports only this node's subscribers, as in Redis Cluster",
         only: ALL,
         applies: at_most,
     },
     Difference {
         command: "pubsub|numpat",
-        reason: "a node tells of its own subscribers, as in Redis Cluster",
+        reason: "Reports only this node's subscribers, as in Redis Cluster",
         only: ALL,
         applies: at_most,
     },
@@ -506,33 +498,30 @@ pub const DIFFERENCES: &[Difference] = &[
 /// Commands that the test avoids, or whose effect it makes equal on both sides, since the two would
 /// have different data afterwards. Each has its reason.
 pub const AVOIDED: &[(&str, &str)] = &[
-    ("bitfield", "SAT keeps the least number at its own end, Redis takes it to the other one"),
-    ("blpop", "since Redis 7.2 what waits runs again, and takes its first key that is not empty"),
-    (
-        "bzpopmin",
-        "since Redis 7.2 what waits runs again, and takes its first key that is not empty",
-    ),
-    ("config|set", "in a transaction it sets what is of the node or of the cluster, not both"),
-    ("eval", "since Redis 7.2 a script may call what blocks, 7.0 refuses it"),
-    ("eval_ro", "a read changes nothing: the script is not kept for EVALSHA, as it is in Redis"),
-    ("hello", "inside of a transaction it changes the protocol behind EXEC, in Redis at once"),
-    ("hello", "since Redis 7.2 it changes nothing when it is wrong, 7.0 keeps the name"),
-    ("lrem", "later versions refuse the least of all counts, 7.0 does not"),
-    ("pfcount", "a read changes nothing; Redis writes the number that it counted into the key"),
-    ("restore", "a time to live beyond 64 bits is refused; in Redis the key is gone at once"),
-    ("scan", "of type `none` there is nothing, in Redis a key that has ended may be"),
-    ("xadd", "`~` trims exactly, as `=` does, so that all nodes keep the same"),
-    ("xautoclaim", "since Redis 7.2 it makes the consumer even if there is nothing to claim"),
-    ("xclaim", "since Redis 7.2 it makes the consumer even if there is nothing to claim"),
-    ("xreadgroup", "since Redis 7.2 it makes the consumer even if there is nothing to read"),
-    ("xsetid", "since Redis 7.2 it goes not below the last entry that was deleted, in 7.0 it does"),
-    ("xtrim", "`~` trims exactly, as `=` does, so that all nodes keep the same"),
-    ("zrange", "members of different scores have no order by name, in Redis neither"),
-    ("zrangebylex", "members of different scores have no order by name, in Redis neither"),
-    ("zrangestore", "members of different scores have no order by name, in Redis neither"),
-    ("zlexcount", "members of different scores have no order by name, in Redis neither"),
-    ("zremrangebylex", "members of different scores have no order by name, in Redis neither"),
-    ("zrevrangebylex", "members of different scores have no order by name, in Redis neither"),
+    ("bitfield", "SAT saturates the minimum 64-bit value downwards; Redis flips it upwards"),
+    ("blpop", "An unblocked client pops from its first non-empty key, as in Redis 7.2"),
+    ("bzpopmin", "An unblocked client pops from its first non-empty key, as in Redis 7.2"),
+    ("config|set", "In a transaction, one call cannot mix per-node and cluster-wide settings"),
+    ("eval", "Scripts can call blocking commands, as in Redis 7.2"),
+    ("eval_ro", "Does not cache the script for EVALSHA"),
+    ("hello", "In a transaction, the protocol changes after EXEC, not immediately"),
+    ("hello", "A failed call does not set the client name, as in Redis 7.2"),
+    ("lrem", "Rejects the minimum 64-bit count, as Redis does after 7.0"),
+    ("pfcount", "Does not cache the count in the key, so it never writes"),
+    ("restore", "Rejects a TTL that overflows 64 bits; Redis expires the key at once"),
+    ("scan", "`TYPE none` matches nothing; in Redis it can match expired keys"),
+    ("xadd", "`~` trims exactly, like `=`, so that all nodes keep the same entries"),
+    ("xautoclaim", "Creates the consumer even if nothing is claimed, as in Redis 7.2"),
+    ("xclaim", "Creates the consumer even if nothing is claimed, as in Redis 7.2"),
+    ("xreadgroup", "Creates the consumer even if nothing is read, as in Redis 7.2"),
+    ("xsetid", "Rejects an id below the last deleted entry, as in Redis 7.2"),
+    ("xtrim", "`~` trims exactly, like `=`, so that all nodes keep the same entries"),
+    ("zrange", "Lexicographic ranges are unspecified if scores differ, as in Redis"),
+    ("zrangebylex", "Lexicographic ranges are unspecified if scores differ, as in Redis"),
+    ("zrangestore", "Lexicographic ranges are unspecified if scores differ, as in Redis"),
+    ("zlexcount", "Lexicographic ranges are unspecified if scores differ, as in Redis"),
+    ("zremrangebylex", "Lexicographic ranges are unspecified if scores differ, as in Redis"),
+    ("zrevrangebylex", "Lexicographic ranges are unspecified if scores differ, as in Redis"),
 ];
 
 fn is_least(_: &[Vec<u8>], _: &Value, mayfly: &Value) -> bool {

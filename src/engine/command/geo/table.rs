@@ -24,23 +24,23 @@ const PER_STORED: &str =
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("geoadd", -5, GROW, Keys::FIRST, geoadd,
         docs("3.2.0", "O(log(N)) for each member, where N is the length of the sorted set.",
-            "Adds members with their places, or moves them."))
+            "Adds members with coordinates, or moves them."))
         .takes("key:key#0 condition:oneof?^6.2.0(nx:token='NX' xx:token='XX') \
             change:token?^6.2.0='CH' longitude_latitude_member:block*(longitude:double \
             latitude:double member:string)")
         .uses(access::UPDATE).notifies(&["zadd"]),
     CommandSpec::engine("geodist", -4, Flags::READONLY, Keys::FIRST, geodist,
-        docs("3.2.0", "O(1)", "Tells the distance of two members."))
+        docs("3.2.0", "O(1)", "Measures the distance between two members."))
         .takes("key:key#0 member1:string member2:string unit:oneof?(m:token='M' km:token='KM' \
             ft:token='FT' mi:token='MI')"),
     CommandSpec::engine("geohash", -2, Flags::READONLY, Keys::FIRST, geohash,
-        docs("3.2.0", PER_MEMBER, "Tells the places of members as geohashes."))
+        docs("3.2.0", PER_MEMBER, "Returns members' positions as geohashes."))
         .takes("key:key#0 member:string*"),
     CommandSpec::engine("geopos", -2, Flags::READONLY, Keys::FIRST, geopos,
-        docs("3.2.0", PER_MEMBER, "Tells longitude and latitude of members."))
+        docs("3.2.0", PER_MEMBER, "Returns members' longitude and latitude."))
         .takes("key:key#0 member:string*"),
     CommandSpec::engine("georadius", -6, GROW_MOVABLE, Keys::FIRST, georadius,
-        docs("3.2.0", PER_FOUND, "Gives or stores the members within a distance of a place."))
+        docs("3.2.0", PER_FOUND, "Finds or stores the members within a radius of a point."))
         .returns_data()
         .takes("key:key#0 longitude:double latitude:double radius:double unit:oneof(m:token='M' \
             km:token='KM' ft:token='FT' mi:token='MI') withcoord:token?='WITHCOORD' \
@@ -55,7 +55,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .notifies(&["georadiusstore", "del"]).changes_with(&["STORE", "STOREDIST"])
         .amplifies(),
     CommandSpec::engine("georadius_ro", -6, Flags::READONLY, Keys::FIRST, georadius_ro,
-        docs("3.2.10", PER_FOUND, "Gives the members within a distance of a place."))
+        docs("3.2.10", PER_FOUND, "Finds the members within a radius of a point."))
         .takes("key:key#0 longitude:double latitude:double radius:double unit:oneof(m:token='M' \
             km:token='KM' ft:token='FT' mi:token='MI') withcoord:token?='WITHCOORD' \
             withdist:token?='WITHDIST' withhash:token?='WITHHASH' \
@@ -63,7 +63,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             order:oneof?(asc:token='ASC' desc:token='DESC')")
         .superseded("6.2.0", "`GEOSEARCH` with the `BYRADIUS` argument"),
     CommandSpec::engine("georadiusbymember", -5, GROW_MOVABLE, Keys::FIRST, georadiusbymember,
-        docs("3.2.0", PER_FOUND, "Gives or stores the members within a distance of a member."))
+        docs("3.2.0", PER_FOUND, "Finds or stores the members within a radius of a member."))
         .returns_data()
         .takes("key:key#0 member:string radius:double unit:oneof(m:token='M' km:token='KM' \
             ft:token='FT' mi:token='MI') withcoord:token?='WITHCOORD' withdist:token?='WITHDIST' \
@@ -79,14 +79,14 @@ pub static COMMANDS: &[CommandSpec] = &[
         .amplifies(),
     CommandSpec::engine("georadiusbymember_ro", -5, Flags::READONLY, Keys::FIRST,
         georadiusbymember_ro,
-        docs("3.2.10", PER_FOUND, "Gives the members within a distance of a member."))
+        docs("3.2.10", PER_FOUND, "Finds the members within a radius of a member."))
         .takes("key:key#0 member:string radius:double unit:oneof(m:token='M' km:token='KM' \
             ft:token='FT' mi:token='MI') withcoord:token?='WITHCOORD' withdist:token?='WITHDIST' \
             withhash:token?='WITHHASH' count:block?(count:integer='COUNT' any:token?='ANY') \
             order:oneof?(asc:token='ASC' desc:token='DESC')")
         .superseded("6.2.0", "`GEOSEARCH` with the `BYRADIUS` and `FROMMEMBER` arguments"),
     CommandSpec::engine("geosearch", -7, Flags::READONLY, Keys::FIRST, geosearch,
-        docs("6.2.0", PER_FOUND, "Gives the members in a circle or a box."))
+        docs("6.2.0", PER_FOUND, "Finds the members in a circle or a box."))
         .takes("key:key#0 from:oneof(member:string='FROMMEMBER' \
             longitude_latitude:block='FROMLONLAT'(longitude:double latitude:double)) \
             by:oneof(circle:block(radius:double='BYRADIUS' unit:oneof(m:token='M' km:token='KM' \

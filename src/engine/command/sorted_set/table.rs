@@ -52,19 +52,19 @@ const UNION: &str = "O(N)+O(M*log(M)) with N members in all and M in the result.
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("bzmpop", -5, WRITE_MOVABLE, Keys::NONE, bzmpop,
         docs("7.0.0", POP_ANY,
-            "Removes and gives members of the first sorted set that has any, or waits for some."))
+            "Pops from the first non-empty sorted set, blocking until there is one."))
         .takes("timeout:double numkeys:integer key:key#0* where:oneof(min:token='MIN' \
             max:token='MAX') count:integer?='COUNT'")
         .keys_at(&[KeySpec::counted(2, access::TAKE)]).awaits(Awaited::SortedSet)
         .notifies(&["zpopmin", "zpopmax", "del"]),
     CommandSpec::engine("bzpopmax", -3, WRITE_FAST, KEYS_THEN_TIMEOUT, bzpopmax,
         docs("5.0.0", PER_SEARCH,
-            "Removes and gives the member with the highest score, or waits for one."))
+            "Pops the highest-scoring member, blocking until there is one."))
         .takes("key:key#0* timeout:double")
         .uses(access::TAKE).awaits(Awaited::SortedSet).notifies(&["zpopmax", "del"]),
     CommandSpec::engine("bzpopmin", -3, WRITE_FAST, KEYS_THEN_TIMEOUT, bzpopmin,
         docs("5.0.0", PER_SEARCH,
-            "Removes and gives the member with the lowest score, or waits for one."))
+            "Pops the lowest-scoring member, blocking until there is one."))
         .takes("key:key#0* timeout:double")
         .uses(access::TAKE).awaits(Awaited::SortedSet).notifies(&["zpopmin", "del"]),
     CommandSpec::engine("zadd", -4, GROW_FAST, Keys::FIRST, zadd,
@@ -74,7 +74,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             increment:token?^3.0.2='INCR' score_member:block*(score:double member:string)")
         .uses(access::UPDATE).notifies(&["zadd", "zincr"]),
     CommandSpec::engine("zcard", 2, READ_FAST, Keys::FIRST, zcard,
-        docs("1.2.0", "O(1)", "Tells how many members a sorted set has."))
+        docs("1.2.0", "O(1)", "Counts the members of a sorted set."))
         .takes("key:key#0")
         .uses(access::LOOK),
     CommandSpec::engine("zcount", 4, READ_FAST, Keys::FIRST, zcount,
@@ -82,12 +82,12 @@ pub static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 min:double max:double"),
     CommandSpec::engine("zdiff", -3, READ_MOVABLE, Keys::NONE, zdiff,
         docs("6.2.0", DIFFERENCE,
-            "Gives the members of the first sorted set that no other one has."))
+            "Reads the members of the first sorted set that the others lack."))
         .takes("numkeys:integer key:key#0* withscores:token?='WITHSCORES'")
         .keys_at(&[KeySpec::counted(1, access::READ)]),
     CommandSpec::engine("zdiffstore", -4, GROW_MOVABLE, Keys::FIRST, zdiffstore,
         docs("6.2.0", DIFFERENCE,
-            "Stores the members of the first sorted set that no other one has."))
+            "Stores the members of the first sorted set that the others lack."))
         .takes("destination:key#0 numkeys:integer key:key#1*")
         .keys_at(&[KeySpec::at(1, access::OVERWRITE), KeySpec::counted(2, access::READ)]).misses()
         .notifies(&["zdiffstore", "del"])
@@ -96,7 +96,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         docs("1.2.0", PER_SEARCH, "Adds to the score of a member."))
         .takes("key:key#0 increment:integer member:string").notifies(&["zincr"]),
     CommandSpec::engine("zinter", -3, READ_MOVABLE, Keys::NONE, zinter,
-        docs("6.2.0", INTERSECTION, "Gives the members that all sorted sets have."))
+        docs("6.2.0", INTERSECTION, "Reads the members that all sorted sets have."))
         .takes("numkeys:integer key:key#0* weight:integer?*='WEIGHTS' \
             aggregate:oneof?='AGGREGATE'(sum:token='SUM' min:token='MIN' max:token='MAX' \
             count:token^8.8.0='COUNT') \
@@ -115,45 +115,45 @@ pub static COMMANDS: &[CommandSpec] = &[
         .notifies(&["zinterstore", "del"])
         .amplifies(),
     CommandSpec::engine("zlexcount", 4, READ_FAST, Keys::FIRST, zlexcount,
-        docs("2.8.9", PER_SEARCH, "Counts the members that lie between two members."))
+        docs("2.8.9", PER_SEARCH, "Counts the members in a lexicographic range."))
         .takes("key:key#0 min:string max:string"),
     CommandSpec::engine("zmpop", -4, WRITE_MOVABLE, Keys::NONE, zmpop,
         docs("7.0.0", POP_ANY,
-            "Removes and gives members of the first sorted set that is not empty."))
+            "Pops members from the first non-empty sorted set."))
         .returns_data()
         .takes("numkeys:integer key:key#0* where:oneof(min:token='MIN' max:token='MAX') \
             count:integer?='COUNT'")
         .keys_at(&[KeySpec::counted(1, access::TAKE)]).notifies(&["zpopmin", "zpopmax", "del"]),
     CommandSpec::engine("zmscore", -3, READ_FAST, Keys::FIRST, zmscore,
-        docs("6.2.0", PER_MEMBER, "Gives the scores of several members."))
+        docs("6.2.0", PER_MEMBER, "Reads the scores of several members."))
         .takes("key:key#0 member:string*"),
     CommandSpec::engine("zpopmax", -2, WRITE_FAST, Keys::FIRST, zpopmax,
-        docs("5.0.0", POP, "Removes and gives the members with the highest scores."))
+        docs("5.0.0", POP, "Pops the members with the highest scores."))
         .returns_data()
         .takes("key:key#0 count:integer?")
         .uses(access::TAKE).notifies(&["zpopmax", "del"]),
     CommandSpec::engine("zpopmin", -2, WRITE_FAST, Keys::FIRST, zpopmin,
-        docs("5.0.0", POP, "Removes and gives the members with the lowest scores."))
+        docs("5.0.0", POP, "Pops the members with the lowest scores."))
         .returns_data()
         .takes("key:key#0 count:integer?")
         .uses(access::TAKE).notifies(&["zpopmin", "del"]),
     CommandSpec::engine("zrandmember", -2, Flags::READONLY, Keys::FIRST, zrandmember,
-        docs("6.2.0", PER_PICK, "Gives members picked at random."))
+        docs("6.2.0", PER_PICK, "Picks members at random."))
         .takes("key:key#0 options:block?(count:integer withscores:token?='WITHSCORES')")
         .varies(),
     CommandSpec::engine("zrange", -4, Flags::READONLY, Keys::FIRST, zrange,
-        docs("1.2.0", RANGE, "Gives the members in a range of ranks, scores or members."))
+        docs("1.2.0", RANGE, "Reads the members in a rank, score or lexicographic range."))
         .takes("key:key#0 start:string stop:string sortby:oneof?^6.2.0(byscore:token='BYSCORE' \
             bylex:token='BYLEX') rev:token?^6.2.0='REV' \
             offset_count:block?^6.2.0='LIMIT'(offset:integer count:integer) \
             withscores:token?='WITHSCORES'"),
     CommandSpec::engine("zrangebylex", -4, Flags::READONLY, Keys::FIRST, zrangebylex,
-        docs("2.8.9", RANGE, "Gives the members that lie between two members."))
+        docs("2.8.9", RANGE, "Reads the members in a lexicographic range."))
         .takes("key:key#0 min:string max:string offset_count:block?='LIMIT'(offset:integer \
             count:integer)")
         .superseded("6.2.0", "`ZRANGE` with the `BYLEX` argument"),
     CommandSpec::engine("zrangebyscore", -4, Flags::READONLY, Keys::FIRST, zrangebyscore,
-        docs("1.0.5", RANGE, "Gives the members whose scores lie in a range."))
+        docs("1.0.5", RANGE, "Reads the members whose scores lie in a range."))
         .takes("key:key#0 min:double max:double withscores:token?^2.0.0='WITHSCORES' \
             offset_count:block?='LIMIT'(offset:integer count:integer)")
         .superseded("6.2.0", "`ZRANGE` with the `BYSCORE` argument"),
@@ -166,14 +166,14 @@ pub static COMMANDS: &[CommandSpec] = &[
         .notifies(&["zrangestore", "del"])
         .amplifies(),
     CommandSpec::engine("zrank", -3, READ_FAST, Keys::FIRST, zrank,
-        docs("2.0.0", "O(log(N))", "Gives the rank of a member, counted from the lowest score."))
+        docs("2.0.0", "O(log(N))", "Returns a member's rank, counted from the lowest score."))
         .takes("key:key#0 member:string"),
     CommandSpec::engine("zrem", -3, WRITE_FAST, Keys::FIRST, zrem,
         docs("1.2.0", PER_REMOVED, "Removes members."))
         .takes("key:key#0 member:string*")
         .uses(access::DELETE).notifies(&["zrem", "del"]),
     CommandSpec::engine("zremrangebylex", 4, Flags::WRITE, Keys::FIRST, zremrangebylex,
-        docs("2.8.9", RANGE_REMOVED, "Removes the members that lie between two members."))
+        docs("2.8.9", RANGE_REMOVED, "Removes the members in a lexicographic range."))
         .takes("key:key#0 min:string max:string")
         .uses(access::DELETE).notifies(&["zremrangebylex", "del"]),
     CommandSpec::engine("zremrangebyrank", 4, Flags::WRITE, Keys::FIRST, zremrangebyrank,
@@ -186,41 +186,41 @@ pub static COMMANDS: &[CommandSpec] = &[
         .uses(access::DELETE).notifies(&["zremrangebyscore", "del"]),
     CommandSpec::engine("zrevrange", -4, Flags::READONLY, Keys::FIRST, zrevrange,
         docs("1.2.0", RANGE,
-            "Gives the members in a range of ranks, from the highest score down."))
+            "Reads the members in a range of ranks, highest score first."))
         .takes("key:key#0 start:integer stop:integer withscores:token?='WITHSCORES'")
         .superseded("6.2.0", "`ZRANGE` with the `REV` argument"),
     CommandSpec::engine("zrevrangebylex", -4, Flags::READONLY, Keys::FIRST, zrevrangebylex,
         docs("2.8.9", RANGE,
-            "Gives the members that lie between two members, from the greater down."))
+            "Reads the members in a lexicographic range, in descending order."))
         .takes("key:key#0 max:string min:string offset_count:block?='LIMIT'(offset:integer \
             count:integer)")
         .superseded("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments"),
     CommandSpec::engine("zrevrangebyscore", -4, Flags::READONLY, Keys::FIRST, zrevrangebyscore,
         docs("2.2.0", RANGE,
-            "Gives the members whose scores lie in a range, from the highest score down."))
+            "Reads the members whose scores lie in a range, highest score first."))
         .takes("key:key#0 max:double min:double withscores:token?='WITHSCORES' \
             offset_count:block?='LIMIT'(offset:integer count:integer)")
         .superseded("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments"),
     CommandSpec::engine("zrevrank", -3, READ_FAST, Keys::FIRST, zrevrank,
         docs("2.0.0", "O(log(N))",
-            "Gives the rank of a member, counted from the highest score."))
+            "Returns a member's rank, counted from the highest score."))
         .takes("key:key#0 member:string"),
     CommandSpec::engine("zscan", -3, Flags::READONLY, Keys::FIRST, zscan,
-        docs("2.8.0", PER_CALL, "Visits the members and scores a part at a time."))
+        docs("2.8.0", PER_CALL, "Scans a sorted set with a cursor."))
         .takes("key:key#0 cursor:integer pattern:pattern?='MATCH' count:integer?='COUNT'")
         .varies(),
     CommandSpec::engine("zscore", 3, READ_FAST, Keys::FIRST, zscore,
-        docs("1.2.0", "O(1)", "Gives the score of a member."))
+        docs("1.2.0", "O(1)", "Reads the score of a member."))
         .takes("key:key#0 member:string"),
     CommandSpec::engine("zunion", -3, READ_MOVABLE, Keys::NONE, zunion,
-        docs("6.2.0", UNION, "Gives the members that any of the sorted sets has."))
+        docs("6.2.0", UNION, "Reads the members that are in any of the sorted sets."))
         .takes("numkeys:integer key:key#0* weight:integer?*='WEIGHTS' \
             aggregate:oneof?='AGGREGATE'(sum:token='SUM' min:token='MIN' max:token='MAX' \
             count:token^8.8.0='COUNT') \
             withscores:token?='WITHSCORES'")
         .keys_at(&[KeySpec::counted(1, access::READ)]),
     CommandSpec::engine("zunionstore", -4, GROW_MOVABLE, Keys::FIRST, zunionstore,
-        docs("2.0.0", UNION, "Stores the members that any of the sorted sets has."))
+        docs("2.0.0", UNION, "Stores the members that are in any of the sorted sets."))
         .takes("destination:key#0 numkeys:integer key:key#1* weight:integer?*='WEIGHTS' \
             aggregate:oneof?='AGGREGATE'(sum:token='SUM' min:token='MIN' max:token='MAX' \
             count:token^8.8.0='COUNT')")

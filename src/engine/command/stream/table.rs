@@ -29,11 +29,11 @@ const SECOND: Keys = Keys { first: 2, last: 2, step: 1 };
 #[rustfmt::skip]
 pub(in crate::engine::command) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("xack", -4, WRITE_FAST, Keys::FIRST, group::xack,
-        docs("5.0.0", PER_ID, "Tells that a group is done with entries."))
+        docs("5.0.0", PER_ID, "Acknowledges entries for a consumer group."))
         .takes("key:key#0 group:string id:string*")
         .uses(access::UPDATE).misses(),
     CommandSpec::engine("xackdel", -6, WRITE_FAST, Keys::FIRST, delete::xackdel,
-        docs("8.2.0", PER_ID, "Tells that a group is done with entries, and deletes them."))
+        docs("8.2.0", PER_ID, "Acknowledges entries for a consumer group, and deletes them."))
         .takes("key:key#0 group:string \
             condition:oneof?(keepref:token='KEEPREF' delref:token='DELREF' acked:token='ACKED') \
             ids:block='IDS'(numids:integer id:string*)")
@@ -52,17 +52,17 @@ pub(in crate::engine::command) static COMMANDS: &[CommandSpec] = &[
         .uses(access::UPDATE).varies().notifies(&["xadd", "xtrim"]),
     CommandSpec::engine("xautoclaim", -6, WRITE_FAST, Keys::FIRST, claim::xautoclaim,
         docs("6.2.0", "O(N) with N the number of pending entries looked at.",
-            "Lets a consumer take over what has been pending for long."))
+            "Assigns long-pending entries to a consumer."))
         .returns_data()
         .takes("key:key#0 group:string consumer:string min-idle-time:string start:string \
             count:integer?='COUNT' justid:token?='JUSTID'")
         .uses(access::DELETE).misses().varies().notifies(&["xgroup-createconsumer"]),
     CommandSpec::engine("xcfgset", -2, WRITE_FAST, Keys::FIRST, producer::xcfgset,
-        docs("8.6.0", "O(1)", "Sets how long and how many names of entries a stream remembers."))
+        docs("8.6.0", "O(1)", "Sets how many idempotency ids a stream keeps, and for how long."))
         .takes("key:key#0 duration:integer?='IDMP-DURATION' maxsize:integer?='IDMP-MAXSIZE'")
         .uses(access::UPDATE).since(Level::SECOND_RELEASE),
     CommandSpec::engine("xclaim", -6, WRITE_FAST, Keys::FIRST, claim::xclaim,
-        docs("5.0.0", PER_ID, "Lets a consumer take over pending entries."))
+        docs("5.0.0", PER_ID, "Assigns pending entries to a consumer."))
         .returns_data()
         .takes("key:key#0 group:string consumer:string min-idle-time:string id:string* \
             ms:integer?='IDLE' unix-time-milliseconds:time?='TIME' count:integer?='RETRYCOUNT' \
@@ -73,7 +73,8 @@ pub(in crate::engine::command) static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 id:string*")
         .uses(access::DELETE).notifies(&["xdel"]),
     CommandSpec::engine("xdelex", -5, WRITE_FAST, Keys::FIRST, delete::xdelex,
-        docs("8.2.0", PER_ENTRY, "Deletes entries by their ids, and what groups know of them."))
+        docs("8.2.0", PER_ENTRY,
+            "Deletes entries by id, optionally with their references in groups."))
         .takes("key:key#0 \
             condition:oneof?(keepref:token='KEEPREF' delref:token='DELREF' acked:token='ACKED') \
             ids:block='IDS'(numids:integer id:string*)")
@@ -81,13 +82,13 @@ pub(in crate::engine::command) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("xgroup", -2, Flags::empty(), Handler::Engine(group::xgroup), XGROUP,
         docs("5.0.0", "Depends on the subcommand.", "Makes, changes and removes groups.")),
     CommandSpec::container("xinfo", -2, Flags::empty(), Handler::Engine(info::xinfo), XINFO,
-        docs("5.0.0", "Depends on the subcommand.", "Tells of streams and groups.")),
+        docs("5.0.0", "Depends on the subcommand.", "Inspects streams and consumer groups.")),
     CommandSpec::engine("xlen", 2, READ_FAST, Keys::FIRST, xlen,
-        docs("5.0.0", "O(1)", "Tells how many entries a stream has."))
+        docs("5.0.0", "O(1)", "Counts the entries of a stream."))
         .takes("key:key#0")
         .uses(access::LOOK),
     CommandSpec::engine("xnack", -7, WRITE_FAST, Keys::FIRST, release::xnack,
-        docs("8.8.0", PER_ID, "Gives entries back that are pending, for others to claim."))
+        docs("8.8.0", PER_ID, "Releases pending entries for other consumers to claim."))
         .takes("key:key#0 group:string \
             mode:oneof(silent:token='SILENT' fail:token='FAIL' fatal:token='FATAL') \
             ids:block='IDS'(numids:integer id:string*) count:integer?='RETRYCOUNT' \
@@ -95,20 +96,20 @@ pub(in crate::engine::command) static COMMANDS: &[CommandSpec] = &[
         .uses(access::UPDATE).since(Level::SECOND_RELEASE),
     CommandSpec::engine("xpending", -3, Flags::READONLY, Keys::FIRST, group::xpending,
         docs("5.0.0", "O(N) with N the number of pending entries looked at.",
-            "Tells what is pending in a group."))
+            "Lists a consumer group's pending entries."))
         .takes("key:key#0 group:string filters:block?(min-idle-time:integer?^6.2.0='IDLE' \
             start:string end:string count:integer consumer:string?)")
         .varies(),
     CommandSpec::engine("xrange", -4, Flags::READONLY, Keys::FIRST, xrange,
-        docs("5.0.0", PER_READ, "Gives the entries between two ids."))
+        docs("5.0.0", PER_READ, "Reads the entries between two ids."))
         .takes("key:key#0 start:string end:string count:integer?='COUNT'"),
     CommandSpec::engine("xread", -4, READ_MOVABLE, Keys::NONE, read::xread,
-        docs("5.0.0", PER_READ, "Gives the entries of streams that follow ids."))
+        docs("5.0.0", PER_READ, "Reads the entries after the given ids from streams."))
         .takes("count:integer?='COUNT' milliseconds:integer?='BLOCK' \
             streams:block='STREAMS'(key:key#0* id:string*)")
         .keys_at(&[KeySpec::streams(1)]).awaits(Awaited::Stream),
     CommandSpec::engine("xreadgroup", -7, WRITE_MOVABLE, Keys::NONE, read::xreadgroup,
-        docs("5.0.0", PER_READ, "Gives a consumer entries of streams that its group has not had."))
+        docs("5.0.0", PER_READ, "Reads entries from streams as a consumer in a group."))
         .returns_data()
         .takes("group_consumer:block='GROUP'(group:string consumer:string) count:integer?='COUNT' \
             milliseconds:integer?='BLOCK' noack:token?='NOACK' \
@@ -118,10 +119,10 @@ pub(in crate::engine::command) static COMMANDS: &[CommandSpec] = &[
         .amplifies(),
     CommandSpec::engine("xrevrange", -4, Flags::READONLY, Keys::FIRST, xrevrange,
         docs("5.0.0", PER_READ,
-            "Gives the entries between two ids, from the last to the first."))
+            "Reads the entries between two ids, newest first."))
         .takes("key:key#0 end:string start:string count:integer?='COUNT'"),
     CommandSpec::engine("xsetid", -3, GROW_FAST, Keys::FIRST, xsetid,
-        docs("5.0.0", "O(1)", "Sets the last id of a stream, and what it counts."))
+        docs("5.0.0", "O(1)", "Sets a stream's last id and its counters."))
         .takes("key:key#0 last-id:string entries_added:integer?^7.0.0='ENTRIESADDED' \
             max_deleted_entry_id:string?^7.0.0='MAXDELETEDID'")
         .uses(access::UPDATE).notifies(&["xsetid"]),
@@ -138,12 +139,12 @@ pub(in crate::engine::command) static COMMANDS: &[CommandSpec] = &[
 #[rustfmt::skip]
 static XGROUP: &[CommandSpec] = &[
     CommandSpec::engine("create", -5, GROW, SECOND, group::create,
-        docs("5.0.0", "O(1)", "Makes a group."))
+        docs("5.0.0", "O(1)", "Creates a consumer group."))
         .takes("key:key#0 groupname:string id:oneof(id:string new_id:token='$') \
             mkstream:token?='MKSTREAM' entries_read:integer?='ENTRIESREAD'")
         .uses(access::INSERT).notifies(&["xgroup-create"]),
     CommandSpec::engine("createconsumer", 5, GROW, SECOND, group::createconsumer,
-        docs("6.2.0", "O(1)", "Makes a consumer."))
+        docs("6.2.0", "O(1)", "Creates a consumer."))
         .takes("key:key#0 groupname:string consumername:string")
         .uses(access::INSERT).notifies(&["xgroup-createconsumer"]),
     CommandSpec::engine("delconsumer", 5, Flags::WRITE, SECOND, group::delconsumer,
@@ -152,13 +153,13 @@ static XGROUP: &[CommandSpec] = &[
         .takes("key:key#0 groupname:string consumername:string")
         .uses(access::DELETE).notifies(&["xgroup-delconsumer"]),
     CommandSpec::engine("destroy", 4, Flags::WRITE, SECOND, group::destroy,
-        docs("5.0.0", "O(N) with N the number of pending entries.", "Removes a group."))
+        docs("5.0.0", "O(N) with N the number of pending entries.", "Removes a consumer group."))
         .takes("key:key#0 groupname:string")
         .uses(access::DELETE).notifies(&["xgroup-destroy"]),
     CommandSpec::engine("help", 2, QUERY, Keys::NONE, group::help,
-        docs("5.0.0", "O(1)", "Tells the subcommands.")),
+        docs("5.0.0", "O(1)", "Lists the subcommands.")),
     CommandSpec::engine("setid", -5, Flags::WRITE, SECOND, group::setid,
-        docs("5.0.0", "O(1)", "Sets where a group goes on."))
+        docs("5.0.0", "O(1)", "Sets a group's last delivered id."))
         .takes("key:key#0 groupname:string id:oneof(id:string new_id:token='$') \
             entries_read:integer?='ENTRIESREAD'")
         .uses(access::UPDATE).notifies(&["xgroup-setid"]),
@@ -167,15 +168,16 @@ static XGROUP: &[CommandSpec] = &[
 #[rustfmt::skip]
 static XINFO: &[CommandSpec] = &[
     CommandSpec::engine("consumers", 4, Flags::READONLY, SECOND, info::consumers,
-        docs("5.0.0", "O(N) with N the number of consumers.", "Tells the consumers of a group."))
+        docs("5.0.0", "O(N) with N the number of consumers.", "Lists the consumers of a group."))
         .takes("key:key#0 groupname:string")
         .varies(),
     CommandSpec::engine("groups", 3, Flags::READONLY, SECOND, info::groups,
-        docs("5.0.0", "O(N) with N the number of groups.", "Tells the groups of a stream."))
+        docs("5.0.0", "O(N) with N the number of groups.",
+            "Lists the consumer groups of a stream."))
         .takes("key:key#0"),
     CommandSpec::engine("help", 2, QUERY, Keys::NONE, info::help,
-        docs("5.0.0", "O(1)", "Tells the subcommands.")),
+        docs("5.0.0", "O(1)", "Lists the subcommands.")),
     CommandSpec::engine("stream", -3, Flags::READONLY, SECOND, info::stream,
-        docs("5.0.0", "O(1), or O(N) with N the number of items shown.", "Tells of a stream."))
+        docs("5.0.0", "O(1), or O(N) with N the number of items shown.", "Describes a stream."))
         .takes("key:key#0 full:block?='FULL'(count:integer?='COUNT')"),
 ];

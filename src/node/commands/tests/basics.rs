@@ -636,7 +636,7 @@ fn old_names_of_settings_still_work() {
         ("RAFT.CONFIG SET election-timeout", "-ERR 'election-timeout' requires a value|"),
         (
             "RAFT.CONFIG SET follower-proxy no",
-            "-ERR invalid 'follower-proxy' value: this server knows only the value 'yes'|",
+            "-ERR invalid 'follower-proxy' value: only the value 'yes' is supported|",
         ),
         ("RAFT.CONFIG SET raft-interval 50", "+OK|"),
         ("RAFT.CONFIG GET raft-interval", "*2|$13|raft-interval|$2|50|"),
@@ -679,8 +679,9 @@ fn help_tells_every_subcommand() {
         let text = Bench::new().say(&format!("{} HELP", container.name));
         let title = format!("+{} <subcommand> [<arg> ", container.name.to_uppercase());
         assert!(text.contains(&title), "{text}");
-        let is_told =
-            |it: &&CommandSpec| it.name != "slaves" && !it.docs.summary.starts_with("Is refused");
+        let is_told = |it: &&CommandSpec| {
+            it.name != "slaves" && !it.docs.summary.starts_with("Not supported")
+        };
         for subcommand in container.subcommands.iter().filter(is_told) {
             let line = format!("|+{}", subcommand.name.to_uppercase());
             assert!(text.contains(&line), "{} {}", container.name, subcommand.name);

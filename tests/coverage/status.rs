@@ -1,0 +1,74 @@
+//! The support status of every command of Redis and Valkey, and its differences from Redis.
+
+use std::collections::BTreeMap;
+
+use mayfly::engine::command::{CommandSpec, table as commands};
+use support::differential::differences::{AVOIDED, DIFFERENCES};
+use support::differential::reference::Reference;
+
+use crate::commands::is_own;
+use crate::differential;
+use crate::table::{code, markdown};
+
+/// The commands that are not in the command table: name, group, version and status.
+const MISSING: &str = include_str!("missing.tsv");
+
+/// The start of the summary of a command that always replies with an error.
+const REFUSED: &str = "Not supported";
+
+/// The differences from Redis 7.0, the differential test's default reference.
+fn differences(command: &str) -> Vec<&'static str> {
+    let found = DIFFERENCES.iter().filter(|it| it.only.contains(&Reference::Redis7));
+    let all = found.map(|it| (it.command, it.reason)).chain(AVOIDED.iter().copied());
+    let mut reasons: Vec<_> = all.filter(|it| it.0 == command).map(|it| it.1).collect();
+    reasons.dedup();
+    reasons
+}
+
+pub fn general_differences() -> String {
+    differences("*").iter().map(|reason| format!("- {reason}.\n")).collect()
+}
+
+/// The columns of the table after the name, by command.
+fn rows() -> BTreeMap<String, [String; 5]> {
+    let implemented = differential::implemented();
+    let excluded = differential::excluded(&implemented);
+    let mut rows = BTreeMap::new();
+    for name in implemented.iter().filter(|name| !is_own(name)) {
+        let CommandSpec { docs, .. } = commands::named(name).unwrap();
+        let mut notes = differences(name);
+        let refusal =
+            docs.summary.strip_prefix(REFUSED).map(|_| docs.summary.trim_end_matches('.'));
+        notes.extend(refusal);
+        let status = if refusal.is_some() { "refused" } else { "yes" };
+        // What follows "; see" points maintainers to other tests.
+        let reason = excluded.get(name).and_then(|reason| reason.split("; see ").next());
+        let compared = reason.map_or("yes".to_owned(), |reason| format!("no: {reason}"));
+        let notes: Vec<String> = notes.iter().map(|note| format!("{note}.")).collect();
+        let row = [docs.group, docs.since, status, &compared, &notes.join(" ")];
+        rows.insert(name.clone(), row.map(str::to_owned));
+    }
+    for line in MISSING.lines() {
+        let [name, group, since, status] = line.split('\t').collect::<Vec<_>>()[..] else {
+            panic!("missing.tsv: expected four columns: {line}");
+        };
+        let known = rows.insert(name.to_owned(), [group, since, status, "", ""].map(str::to_owned));
+        assert!(known.is_none(), "missing.tsv: {name} is implemented, or listed twice");
+    }
+    rows
+}
+
+pub fn summary_and_table() -> (String, String) {
+    let rows = rows();
+    let count = |column: usize| rows.values().filter(|row| row[column] == "yes").count();
+    let (all, supported, compared) = (rows.len(), count(2), count(3));
+    let summary = format!(
+        "Of these {all} commands and subcommands, {supported} are supported on the client port, \
+         and {compared} are compared with Redis."
+    );
+    let row = |(name, [group, since, status, compared, notes]): (String, [String; 5])| {
+        [code(&name.replace('|', " ").to_uppercase()), group, since, status, compared, notes]
+    };
+    let headings = ["Command", "Group", "Since", "Status", "Compared", "Differences"];
+    (summary, markdown(headings, rows.into_iter().map(row)))
+}
