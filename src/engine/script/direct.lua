@@ -1,7 +1,7 @@
 
--- Between the prelude and its end, for states whose functions the host calls directly.
+-- Follows the prelude in states whose functions the host calls directly.
 
--- To hash a text takes longer than the few instructions of the call.
+-- Hashing a string takes longer than the few instructions of the call.
 local hashed = redis.sha1hex
 
 function redis.sha1hex(...)

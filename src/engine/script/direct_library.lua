@@ -1,10 +1,10 @@
 
--- The end of the environment of libraries for states whose functions the host calls directly.
+-- Ends the library environment in states whose functions the host calls directly.
 
 -- The callback of the current call.
 local called
 
--- Runs the main function of a library, and then the function of this name in lower case. The host
+-- Runs the main function of a library, then the function with this lower-case name. The host
 -- catches their errors.
 local function enter(main, keys, arguments, names)
     logs, called = false, nil

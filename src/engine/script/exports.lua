@@ -1,4 +1,4 @@
--- The end of the prelude: the functions that the host calls, and the environment of scripts.
+-- Ends the prelude: returns the functions that the host calls, and the script environment.
 
 return {
     environment = environment,
@@ -6,7 +6,7 @@ return {
     start = start,
     strengthen = strengthen,
     weaken = weaken,
-    -- For libraries of functions.
+    -- For function libraries.
     base = base,
     copy = copy,
     fail = fail,

@@ -1,8 +1,8 @@
--- The environment of libraries of functions, while they are loaded and while their functions run.
--- It runs once for each state, behind the prelude, whose parts it is given.
+-- The environment of function libraries, both while they load and while their functions run.
+-- This chunk runs once per Lua state, after the prelude, and builds on the prelude's exports.
 --
--- Arguments: a table of functions of the host; the result of the prelude.
--- The host ends this chunk with its result: a table of functions.
+-- Arguments: the table of host functions, and the result of the prelude.
+-- The host appends this chunk's return statement, which yields a table of functions.
 
 local host, prelude = ...
 
@@ -13,12 +13,12 @@ local next, rawget, select, setmetatable, tostring, type, xpcall =
     next, rawget, select, setmetatable, tostring, type, xpcall
 local find, lower = string.find, string.lower
 
--- Callbacks of the library by the name of their function in lower case, and the names, flags and
--- descriptions of these functions in the order in which they are registered.
+-- The library's callbacks by lower-case function name, and the names, flags and descriptions of
+-- its functions in registration order.
 local callbacks, functions
--- Whether the main function of a library runs: only that may register functions.
+-- Whether a library's main function is running. Only then may functions be registered.
 local loads
--- Whether the library may write to the log: only when it is loaded, not at each call.
+-- Whether the library may log. It may when it is loaded, but not when it is re-run for a call.
 local logs
 
 local NAME = "ERR Library names can only contain letters, numbers, or underscores(_) and must be "
@@ -78,7 +78,7 @@ end
 
 local function register_named(named)
     local is_unknown
-    -- Their order may differ from node to node: the error must not depend on it.
+    -- Key order may differ between nodes, so the error must not depend on it.
     for key in next, named do
         if not text_of(key) then
             fail("ERR named argument key given to redis.register_function is not a string")
@@ -140,7 +140,7 @@ end
 
 setmetatable(api, { __index = missing })
 
--- The environment while a library is loaded, which has little, and later, without KEYS and ARGV.
+-- The minimal environment for loading a library, and the one for calls, without KEYS and ARGV.
 local loading, running = {}, copy(base)
 loading.redis = seal(api)
 loading.server = loading.redis
@@ -174,7 +174,7 @@ local function load(main)
     return done, done and functions or result
 end
 
--- Runs the main function of a library, and then the function of this name in lower case.
+-- Runs the main function of a library, then the function with this lower-case name.
 local function call(main, run, name, keys, arguments)
     logs = false
     local done, result = register_all(main, run)

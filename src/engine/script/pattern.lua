@@ -1,7 +1,7 @@
--- The functions of Lua that match patterns, charged for before they run. This runs once for each
--- state, behind the prelude.
+-- Wraps Lua's pattern matching functions, to charge for them before they run. This chunk runs once
+-- per Lua state, after the prelude.
 --
--- Arguments: a table of functions of the host; the result of the prelude.
+-- Arguments: the table of host functions, and the result of the prelude.
 
 local host, prelude = ...
 
@@ -12,7 +12,7 @@ local find, gmatch, gsub, match, sub =
 
 local SPECIAL, REPEATS = "[%^%$%*%+%?%.%(%[%%%-]", "[%*%+%?%-]"
 
--- Errors of Lua itself about arguments and patterns. All others come from a function of the script.
+-- Lua's own errors about arguments and patterns. Any other error comes from a script's function.
 local OWN = { "bad argument #", "malformed pattern", "missing '['", "invalid pattern capture",
     "invalid capture index", "unbalanced pattern", "too many captures", "unfinished capture",
     "invalid replacement value", "pattern too complex" }
@@ -36,7 +36,7 @@ local function is_text(value)
     return kind == "string" or kind == "number"
 end
 
--- Charges for a match. Lua itself refuses values that are no text.
+-- Charges for a match. Lua itself rejects arguments that are not strings.
 local function pay(text, pattern, kind, from, times)
     if not is_text(text) or not is_text(pattern) then
         return

@@ -1,7 +1,7 @@
--- The environment of scripts beside the libraries, and the function that runs them. This runs once
--- for each state, before any script, and sees the true globals; scripts see sealed views of them.
+-- Builds the script environment and the function that runs scripts. This chunk runs once per Lua
+-- state, before any script. It sees the real globals, while scripts see read-only views of them.
 --
--- Argument: a table of functions of the host.
+-- Argument: the table of host functions.
 -- The result is in `exports.lua`, which ends this chunk.
 
 local host = ...
@@ -14,17 +14,17 @@ local find, format = string.find, string.format
 
 -- Runs a command for the current script.
 local command
--- Keys of the table over which `next` was called last, in order, and its place among them.
+-- The table that `next` last iterated over, its sorted keys, and the position among them.
 local walked, walked_keys, walked_at
--- Metatables that the script has set. The content of weak tables must outlive a garbage collection.
+-- Metatables that the script has set. The contents of weak tables must survive garbage collection.
 local metatables
--- The numbers that `tostring` shows, by table or function, and how many there are.
+-- The number that `tostring` shows for each table or function, and how many have been assigned.
 local names, names_count
 
--- Views that cannot be changed.
+-- Read-only views.
 
 local READONLY = "Attempt to modify a readonly table"
--- The table that each view shows.
+-- Maps each view to its underlying table.
 local sealed = {}
 
 local function refuse()
@@ -56,10 +56,10 @@ local function bad_argument(number, name, wanted, value)
     error(format(text, number, name, wanted, kind(value)), 3)
 end
 
--- The error of a script that has exceeded a limit cannot be caught.
+-- An error caused by exceeding a limit cannot be caught.
 local uncaught = host.stopped
 
--- An error of the host is an object: scripts get its text.
+-- Host errors are objects, but scripts get their text.
 local function shown(failure)
     return type(failure) == "userdata" and host.message(failure) or failure
 end
@@ -87,7 +87,7 @@ local function resumed(done, failure, ...)
     return done, failure, ...
 end
 
--- The order of keys: numbers, booleans, strings, each ascending.
+-- Key order: numbers, then booleans, then strings, each ascending.
 
 local UNORDERED = "Script attempted to walk over a table with several tables or functions as "
     .. "keys: they have no order that all nodes agree on"
@@ -196,7 +196,7 @@ local function ordered_next(walked_table, key)
     return key, value
 end
 
--- The functions of Lua that scripts get.
+-- The Lua functions available to scripts.
 
 local base = {
     _VERSION = _VERSION,
@@ -315,7 +315,7 @@ function base.rawset(into, key, value)
     return rawset(into, key, value)
 end
 
--- Addresses differ between nodes, so values that have one are numbered in the order shown.
+-- Addresses differ between nodes, so objects are numbered in the order in which they are printed.
 function base.tostring(...)
     if select("#", ...) == 0 then
         error("bad argument #1 to 'tostring' (value expected)", 2)
@@ -335,7 +335,7 @@ function base.tostring(...)
     return name
 end
 
--- Libraries: copies, in which some functions are replaced.
+-- Copies of the standard libraries, with some functions replaced.
 
 local function copy(library)
     local copied = {}
@@ -437,7 +437,7 @@ function tables.foreach(list, visit)
     end
 end
 
--- The machine's own library may differ in the last digit from node to node.
+-- The system's math library may differ between nodes in the last digit.
 for name, of in next, host.math do
     maths[name] = function(first, second)
         local left = tonumber(first)
@@ -521,7 +521,7 @@ function coroutines.wrap(body)
     end
 end
 
--- The table `redis`.
+-- The `redis` table.
 
 local redis = {
     LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
@@ -533,7 +533,7 @@ local function fail(text)
     error({ err = text, ignore_error_stats_update = true }, 0)
 end
 
--- The host holds each argument by a reference, of which it has a few thousand: many come as a table.
+-- The host has only a few thousand references, one per argument, so long lists go in a table.
 local MANY = 200
 
 local function run(asks, ...)
@@ -649,7 +649,7 @@ end
 
 redis.debug = function() end
 
--- The libraries of the host.
+-- The libraries implemented by the host.
 for name, library in next, host.libraries do
     base[name] = seal(library)
 end
@@ -676,7 +676,7 @@ local function reset(run)
     names, names_count, metatables = {}, 0, {}
 end
 
--- Garbage is collected between `strengthen` and `weaken`: meanwhile no table is weak.
+-- Garbage is collected between `strengthen` and `weaken`, while no table is weak.
 local modes
 
 local function strengthen()
