@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_finite_number_is_refused() {
+    fn non_finite_numbers_are_rejected() {
         for text in [
             "", " 1", "1 ", "abc", "nan", "1e", "1e+", ".", "-", "1.2.3", "0x", "1e5000",
             "1e-5000", "--1", "1_0",

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_calls_are_lost_and_told_so() {
+    fn too_many_calls_are_dropped_and_flagged() {
         let mut witness = ScriptLog::default();
         witness.begin(true);
         let value = vec![0; SCRIPT_LINES_BYTES_MAX / 2];

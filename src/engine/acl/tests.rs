@@ -133,7 +133,7 @@ fn keys_channels_passwords_and_selectors_are_those_of_redis() {
 
 /// The expected errors come from redis-server.
 #[test]
-fn mistakes_are_told_in_the_words_of_redis_and_change_nothing() {
+fn invalid_rules_get_the_errors_of_redis_and_change_nothing() {
     const UNKNOWN: &str = "Unknown command or category name in ACL";
     const COVERED: &str = "is not valid and does not have any effect. Try";
     const HASH: &str = "The password hash must be exactly 64 characters and contain only lowercase \
@@ -283,7 +283,7 @@ fn users_may_do_what_one_of_their_selectors_allows() {
 }
 
 #[test]
-fn only_who_may_do_everything_is_unrestricted() {
+fn only_a_user_with_all_permissions_is_unrestricted() {
     for (rules, expected) in [
         ("allkeys allchannels allcommands", true),
         ("allkeys allchannels allcommands -get", false),
@@ -317,7 +317,7 @@ fn passwords_admit_while_the_user_is_on() {
 }
 
 #[test]
-fn users_that_follow_each_other_under_one_name_are_told_apart() {
+fn a_recreated_user_is_distinct_from_the_old_one() {
     let mut acl = Acl::default();
     acl.set_user(b"u", &[]).unwrap();
     let first = acl.get(b"u").unwrap().number;
@@ -332,7 +332,7 @@ fn users_that_follow_each_other_under_one_name_are_told_apart() {
 }
 
 #[test]
-fn files_replace_all_users_and_leave_those_who_stay_who_they_are() {
+fn a_file_replaces_all_users_and_preserves_their_identity() {
     let mut acl = Acl::default();
     for name in [b"a", b"b"] {
         acl.set_user(name, &words("on >p ~x +get")).unwrap();
@@ -424,7 +424,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_said_of_the_default_user_counts_for_more_than_requirepass() {
+fn rules_for_the_default_user_override_requirepass() {
     let admitted = |rules: &[&[u8]]| {
         let line = (DEFAULT_USER.to_vec(), rules.iter().map(|rule| rule.to_vec()).collect());
         let users = if rules.is_empty() { Vec::new() } else { vec![line] };

@@ -128,7 +128,7 @@ fn a_script_over_its_budget_is_rolled_back_and_cannot_catch_that() {
 }
 
 #[test]
-fn what_a_script_replaces_counts_while_it_is_kept() {
+fn replaced_values_count_while_the_undo_log_keeps_them() {
     let mut engine = small();
     (0..20).for_each(|key| check(&mut engine, &format!("SETRANGE {key} 999999 x"), ":1000000\r\n"));
     let replace = "for i = 0, 19 do redis.call('DEL', i) redis.call('SETRANGE', i, 1e6, 'y') end";

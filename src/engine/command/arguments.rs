@@ -11,7 +11,7 @@
 //!           | "+"                       its token is repeated with it
 //!           | "^" version               the first version of Redis that has it
 //!           | "~" version               the version of Redis that deprecates it
-//!           | "='" token "'"            the word before it; of a token, the word itself
+//!           | "='" token "'"            the preceding keyword, or a token's own keyword
 //!           | "(" argument... ")"       the choices of a oneof, or the parts of a block
 //! ```
 

@@ -80,26 +80,26 @@ fn record_key(
     removed: &Removed,
 ) {
     let before = &notes[0];
-    let mut pen = effects.on(before.database, &before.key);
+    let mut writer = effects.on(before.database, &before.key);
     let Some(entry) = keyspace.held(before.database, &before.key) else {
-        return pen.write("DEL", &[]);
+        return writer.write("DEL", &[]);
     };
     let change = notes.iter().fold(before.change, |most, note| most.max(note.change));
     let is_written = match (change, &entry.value) {
         (Change::Deadline, _) => true,
         // A command can fail halfway only on a corrupt HyperLogLog.
         (Change::InPlace, _) if cause.has_failed() => !cause.name.starts_with("pf"),
-        (Change::InPlace, value) => parts::write(&mut pen, cause, before, value, removed),
+        (Change::InPlace, value) => parts::write(&mut writer, cause, before, value, removed),
         // XADD is more useful to a change-stream consumer than an opaque RESTORE payload.
         (Change::Made, Value::Stream(stream)) if cause.name == "xadd" && !cause.has_failed() => {
-            stream::write(&mut pen, cause, before, stream, removed)
+            stream::write(&mut writer, cause, before, stream, removed)
         }
         (Change::Made | Change::Whole, _) => false,
     };
     if !is_written {
-        whole::write(&mut pen, entry, before.change != Change::Made);
+        whole::write(&mut writer, entry, before.change != Change::Made);
     } else if entry.deadline_ms != before.deadline_ms {
-        pen.write_deadline(entry.deadline_ms);
+        writer.write_deadline(entry.deadline_ms);
     }
 }
 

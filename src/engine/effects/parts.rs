@@ -19,30 +19,30 @@ const REPEATED: [&str; 19] = [
 ];
 
 pub(super) fn write(
-    pen: &mut CommandWriter<'_>,
+    writer: &mut CommandWriter<'_>,
     cause: Cause<'_>,
     before: &Note,
     value: &Value,
     removed: &Removed,
 ) -> bool {
     if let Some(name) = REPEATED.iter().find(|name| name.eq_ignore_ascii_case(cause.name)) {
-        pen.write(name, &cause.arguments[1..]);
+        writer.write(name, &cause.arguments[1..]);
         return true;
     }
     let taken = before.len.saturating_sub(value.element_count());
     match value {
         Value::String(_) => false,
-        Value::List(list) => of_list(pen, cause, list, taken),
-        Value::Set(set) => of_set(pen, cause, set),
-        Value::Hash(hash) => of_hash(pen, cause, hash),
-        Value::SortedSet(sorted_set) => of_sorted_set(pen, cause, sorted_set, taken, removed),
-        Value::Stream(stream) => stream::write(pen, cause, before, stream, removed),
+        Value::List(list) => of_list(writer, cause, list, taken),
+        Value::Set(set) => of_set(writer, cause, set),
+        Value::Hash(hash) => of_hash(writer, cause, hash),
+        Value::SortedSet(sorted_set) => of_sorted_set(writer, cause, sorted_set, taken, removed),
+        Value::Stream(stream) => stream::write(writer, cause, before, stream, removed),
     }
 }
 
-fn pop(pen: &mut CommandWriter<'_>, name: &str, count: usize) {
+fn pop(writer: &mut CommandWriter<'_>, name: &str, count: usize) {
     if count > 0 {
-        pen.write(name, &[count.to_string().as_bytes()]);
+        writer.write(name, &[count.to_string().as_bytes()]);
     }
 }
 
@@ -52,42 +52,42 @@ fn has_option_after_keys(cause: Cause<'_>, word: &str) -> bool {
     number(cause.arguments[count_at]).is_some_and(|keys| cause.says(count_at + 1 + keys, word))
 }
 
-fn of_list(pen: &mut CommandWriter<'_>, cause: Cause<'_>, list: &List, taken: usize) -> bool {
+fn of_list(writer: &mut CommandWriter<'_>, cause: Cause<'_>, list: &List, taken: usize) -> bool {
     let end_at = |position| if cause.says(position, "LEFT") { End::Left } else { End::Right };
     match cause.name {
-        "lpop" | "blpop" => pop(pen, "LPOP", taken),
-        "lmpop" | "blmpop" if has_option_after_keys(cause, "LEFT") => pop(pen, "LPOP", taken),
-        "rpop" | "brpop" | "lmpop" | "blmpop" => pop(pen, "RPOP", taken),
-        "lmove" | "blmove" => of_move(pen, cause, list, end_at(2), end_at(3)),
-        "rpoplpush" | "brpoplpush" => of_move(pen, cause, list, End::Right, End::Left),
+        "lpop" | "blpop" => pop(writer, "LPOP", taken),
+        "lmpop" | "blmpop" if has_option_after_keys(cause, "LEFT") => pop(writer, "LPOP", taken),
+        "rpop" | "brpop" | "lmpop" | "blmpop" => pop(writer, "RPOP", taken),
+        "lmove" | "blmove" => of_move(writer, cause, list, end_at(2), end_at(3)),
+        "rpoplpush" | "brpoplpush" => of_move(writer, cause, list, End::Right, End::Left),
         _ => return false,
     }
     true
 }
 
-fn of_move(pen: &mut CommandWriter<'_>, cause: Cause<'_>, list: &List, from: End, to: End) {
+fn of_move(writer: &mut CommandWriter<'_>, cause: Cause<'_>, list: &List, from: End, to: End) {
     // Push first, so that a rotated list does not become empty and lose its TTL.
-    if pen.key == cause.arguments[1] {
+    if writer.key == cause.arguments[1] {
         let name = if to == End::Left { "LPUSH" } else { "RPUSH" };
-        pen.write_many(name, list.peek(to).into_iter());
+        writer.write_many(name, list.peek(to).into_iter());
     }
-    if pen.key == cause.arguments[0] {
-        pop(pen, if from == End::Left { "LPOP" } else { "RPOP" }, 1);
+    if writer.key == cause.arguments[0] {
+        pop(writer, if from == End::Left { "LPOP" } else { "RPOP" }, 1);
     }
 }
 
-fn of_set(pen: &mut CommandWriter<'_>, cause: Cause<'_>, set: &Set) -> bool {
+fn of_set(writer: &mut CommandWriter<'_>, cause: Cause<'_>, set: &Set) -> bool {
     match (cause.name, cause.arguments) {
-        ("spop", _) => pen.write_many("SREM", cause.replied()),
-        ("smove", [.., member]) if set.contains(member) => pen.write("SADD", &[member]),
-        ("smove", [.., member]) => pen.write("SREM", &[member]),
+        ("spop", _) => writer.write_many("SREM", cause.replied()),
+        ("smove", [.., member]) if set.contains(member) => writer.write("SADD", &[member]),
+        ("smove", [.., member]) => writer.write("SREM", &[member]),
         _ => return false,
     }
     true
 }
 
 /// Writes the current state of each field that the command names.
-fn of_hash(pen: &mut CommandWriter<'_>, cause: Cause<'_>, hash: &Hash) -> bool {
+fn of_hash(writer: &mut CommandWriter<'_>, cause: Cause<'_>, hash: &Hash) -> bool {
     let keyword = || (1..cause.arguments.len()).find(|position| cause.says(*position, "FIELDS"));
     let (first, step) = match cause.name {
         "hset" | "hmset" | "hsetnx" | "hincrby" | "hincrbyfloat" => (Some(1), 2),
@@ -100,16 +100,17 @@ fn of_hash(pen: &mut CommandWriter<'_>, cause: Cause<'_>, hash: &Hash) -> bool {
     let Some(first) = first else { return false };
     let fields = || cause.arguments.iter().copied().skip(first).step_by(step);
     // HSET also clears a field's TTL.
-    pen.write_many("HSET", fields().filter_map(|field| Some([field, hash.get(field)?])).flatten());
-    pen.write_many("HDEL", fields().filter(|field| !hash.contains(field)));
+    writer
+        .write_many("HSET", fields().filter_map(|field| Some([field, hash.get(field)?])).flatten());
+    writer.write_many("HDEL", fields().filter(|field| !hash.contains(field)));
     for (field, at_ms) in fields().filter_map(|field| Some((field, hash.deadline(field)?))) {
-        pen.write_field_deadline(field, at_ms);
+        writer.write_field_deadline(field, at_ms);
     }
     true
 }
 
 fn of_sorted_set(
-    pen: &mut CommandWriter<'_>,
+    writer: &mut CommandWriter<'_>,
     cause: Cause<'_>,
     sorted_set: &SortedSet,
     taken: usize,
@@ -121,15 +122,18 @@ fn of_sorted_set(
             // score.
             let step = if cause.name == "geoadd" { 3 } else { 2 };
             let members = cause.arguments[1..].iter().rev().step_by(step);
-            whole::write_scores(pen, members.filter_map(|it| Some((*it, sorted_set.score(it)?))));
+            whole::write_scores(
+                writer,
+                members.filter_map(|it| Some((*it, sorted_set.score(it)?))),
+            );
         }
-        "zpopmin" | "bzpopmin" => pop(pen, "ZPOPMIN", taken),
-        "zmpop" | "bzmpop" if has_option_after_keys(cause, "MIN") => pop(pen, "ZPOPMIN", taken),
-        "zpopmax" | "bzpopmax" | "zmpop" | "bzmpop" => pop(pen, "ZPOPMAX", taken),
+        "zpopmin" | "bzpopmin" => pop(writer, "ZPOPMIN", taken),
+        "zmpop" | "bzmpop" if has_option_after_keys(cause, "MIN") => pop(writer, "ZPOPMIN", taken),
+        "zpopmax" | "bzpopmax" | "zmpop" | "bzmpop" => pop(writer, "ZPOPMAX", taken),
         "zremrangebylex" | "zremrangebyrank" | "zremrangebyscore" => {
             if let Removed::Ranks(ranks) = removed {
                 let (first, last) = (ranks.start.to_string(), (ranks.end - 1).to_string());
-                pen.write("ZREMRANGEBYRANK", &[first.as_bytes(), last.as_bytes()]);
+                writer.write("ZREMRANGEBYRANK", &[first.as_bytes(), last.as_bytes()]);
             }
         }
         _ => return false,

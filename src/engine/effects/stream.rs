@@ -11,7 +11,7 @@ use crate::engine::types::stream::{Group, Stream, StreamId};
 
 /// Returns false, and writes nothing, if the whole stream must be written.
 pub(super) fn write(
-    pen: &mut CommandWriter<'_>,
+    writer: &mut CommandWriter<'_>,
     cause: Cause<'_>,
     before: &Note,
     stream: &Stream,
@@ -22,20 +22,20 @@ pub(super) fn write(
     let replied = || cause.replied().filter(|word| word.contains(&b'-')).filter_map(stream_id);
     let reader = || (arguments[1], Some(arguments[2]));
     match cause.name {
-        "xadd" | "xtrim" => add_and_trim(pen, before, stream, removed),
+        "xadd" | "xtrim" => add_and_trim(writer, before, stream, removed),
         "xdelex" | "xackdel" => {
             let ids: Vec<StreamId> = named(3).collect();
             let gone = ids.iter().filter(|id| log.get(**id).is_none());
-            pen.write_many("XDEL", gone.map(StreamId::to_string));
-            acknowledge_in_all(pen, stream, &ids);
+            writer.write_many("XDEL", gone.map(StreamId::to_string));
+            acknowledge_in_all(writer, stream, &ids);
         }
-        "xsetid" => pen.write("XSETID", &arguments[1..]),
-        "xgroup" => return of_xgroup(pen, cause, stream),
-        "xclaim" => deliver(pen, stream, reader(), named(4)),
-        "xautoclaim" => deliver(pen, stream, reader(), replied()),
+        "xsetid" => writer.write("XSETID", &arguments[1..]),
+        "xgroup" => return of_xgroup(writer, cause, stream),
+        "xclaim" => deliver(writer, stream, reader(), named(4)),
+        "xautoclaim" => deliver(writer, stream, reader(), replied()),
         // An empty read changes nothing, unless it created the consumer.
         "xreadgroup" if replied().next().is_none() && stream.bytes() == before.bytes => {}
-        "xreadgroup" => deliver(pen, stream, reader_of(cause), replied()),
+        "xreadgroup" => deliver(writer, stream, reader_of(cause), replied()),
         "xnack" => {
             let group = stream.groups.get(arguments[1]);
             let is_pending = |id| group.is_some_and(|group| group.delivery(id).is_some());
@@ -43,7 +43,7 @@ pub(super) fn write(
             if named(5).any(|id| is_pending(id) && log.get(id).is_none()) {
                 return false;
             }
-            deliver(pen, stream, (arguments[1], None), named(5));
+            deliver(writer, stream, (arguments[1], None), named(5));
         }
         // Replicas do not store producer names.
         "xcfgset" => {}
@@ -52,7 +52,7 @@ pub(super) fn write(
     true
 }
 
-fn add_and_trim(pen: &mut CommandWriter<'_>, before: &Note, stream: &Stream, removed: &Removed) {
+fn add_and_trim(writer: &mut CommandWriter<'_>, before: &Note, stream: &Stream, removed: &Removed) {
     let log = &stream.log;
     let is_added = log.last_id() != before.last_id;
     if is_added {
@@ -63,49 +63,51 @@ fn add_and_trim(pen: &mut CommandWriter<'_>, before: &Note, stream: &Stream, rem
             // The entry was trimmed immediately, so it only advances the counters.
             None => words.extend([&b""[..], b""]),
         }
-        pen.write("XADD", &words);
+        writer.write("XADD", &words);
     }
     if let Removed::Entries(ids) = removed {
         let inner = ids.iter().filter(|id| log.first_id().is_some_and(|first| first < **id));
-        pen.write_many("XDEL", inner.map(StreamId::to_string));
-        acknowledge_in_all(pen, stream, ids);
+        writer.write_many("XDEL", inner.map(StreamId::to_string));
+        acknowledge_in_all(writer, stream, ids);
     }
     if log.len() < before.len + usize::from(is_added) {
-        pen.write("XTRIM", &[b"MAXLEN", log.len().to_string().as_bytes()]);
+        writer.write("XTRIM", &[b"MAXLEN", log.len().to_string().as_bytes()]);
     }
 }
 
 /// Writes XACK for these entries in each group where they are no longer pending.
-fn acknowledge_in_all(pen: &mut CommandWriter<'_>, stream: &Stream, ids: &[StreamId]) {
+fn acknowledge_in_all(writer: &mut CommandWriter<'_>, stream: &Stream, ids: &[StreamId]) {
     for (name, group) in &stream.groups {
-        acknowledge(pen, name, group, ids);
+        acknowledge(writer, name, group, ids);
     }
 }
 
-fn acknowledge(pen: &mut CommandWriter<'_>, name: &[u8], group: &Group, ids: &[StreamId]) {
+fn acknowledge(writer: &mut CommandWriter<'_>, name: &[u8], group: &Group, ids: &[StreamId]) {
     let ended = ids.iter().filter(|id| group.delivery(**id).is_none());
     let ended: Vec<String> = ended.map(StreamId::to_string).collect();
     if !ended.is_empty() {
         let words = std::iter::once(name).chain(ended.iter().map(String::as_bytes));
-        pen.write("XACK", &words.collect::<Vec<_>>());
+        writer.write("XACK", &words.collect::<Vec<_>>());
     }
 }
 
-fn of_xgroup(pen: &mut CommandWriter<'_>, cause: Cause<'_>, stream: &Stream) -> bool {
+fn of_xgroup(writer: &mut CommandWriter<'_>, cause: Cause<'_>, stream: &Stream) -> bool {
     let subcommand = String::from_utf8_lossy(cause.arguments[0]).to_ascii_uppercase();
     let words = &cause.arguments[2..];
     match (subcommand.as_str(), stream.groups.get(words[0])) {
-        ("CREATE" | "SETID", Some(group)) => write_position(pen, &subcommand, words[0], group),
-        ("CREATECONSUMER" | "DELCONSUMER" | "DESTROY", _) => pen.write_xgroup(&subcommand, words),
+        ("CREATE" | "SETID", Some(group)) => write_position(writer, &subcommand, words[0], group),
+        ("CREATECONSUMER" | "DELCONSUMER" | "DESTROY", _) => {
+            writer.write_xgroup(&subcommand, words)
+        }
         _ => return false,
     }
     true
 }
 
-fn write_position(pen: &mut CommandWriter<'_>, subcommand: &str, name: &[u8], group: &Group) {
+fn write_position(writer: &mut CommandWriter<'_>, subcommand: &str, name: &[u8], group: &Group) {
     let read = group.entries_read().and_then(|count| i64::try_from(count).ok()).unwrap_or(-1);
     let (id, read) = (group.last_id().to_string(), read.to_string());
-    pen.write_xgroup(subcommand, &[name, id.as_bytes(), b"ENTRIESREAD", read.as_bytes()]);
+    writer.write_xgroup(subcommand, &[name, id.as_bytes(), b"ENTRIESREAD", read.as_bytes()]);
 }
 
 /// A group, and the consumer that the command may have created.
@@ -126,14 +128,14 @@ fn reader_of(cause: Cause<'_>) -> Reader<'_> {
 
 /// Writes the consumer, the pending state of these entries, and the group's position.
 fn deliver(
-    pen: &mut CommandWriter<'_>,
+    writer: &mut CommandWriter<'_>,
     stream: &Stream,
     (name, consumer): Reader<'_>,
     ids: impl Iterator<Item = StreamId>,
 ) {
     let Some(group) = stream.groups.get(name) else { return };
     if let Some(consumer) = consumer {
-        pen.write_xgroup("CREATECONSUMER", &[name, consumer]);
+        writer.write_xgroup("CREATECONSUMER", &[name, consumer]);
     }
     // XCLAIM would remove a deleted entry from the pending list.
     let (present, deleted): (Vec<_>, Vec<_>) = ids.partition(|id| stream.log.get(*id).is_some());
@@ -142,8 +144,8 @@ fn deliver(
         let rest = format!("0 {id} TIME {at_ms} RETRYCOUNT {count} FORCE JUSTID");
         let mut words = vec![name, &delivery.consumer];
         words.extend(rest.split(' ').map(str::as_bytes));
-        pen.write("XCLAIM", &words);
+        writer.write("XCLAIM", &words);
     }
-    acknowledge(pen, name, group, &deleted);
-    write_position(pen, "SETID", name, group);
+    acknowledge(writer, name, group, &deleted);
+    write_position(writer, "SETID", name, group);
 }

@@ -74,7 +74,7 @@ fn fields_end_on_replicas_that_know_no_deadlines_of_them() {
 }
 
 #[test]
-fn a_write_that_meets_a_due_key_removes_it_on_the_replica_too() {
+fn a_write_to_an_expired_key_removes_it_on_the_replica_too() {
     let mut engine = recording();
     effects_of(&mut engine, "SET k v PX 5");
     advance(&mut engine, 5);

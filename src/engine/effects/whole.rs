@@ -11,39 +11,39 @@ use crate::engine::types::string::Digits;
 use crate::engine::value::Value;
 
 /// Writes the value and its TTL. `replaces` means that the key already exists on the replica.
-pub(super) fn write(pen: &mut CommandWriter<'_>, entry: &Entry, replaces: bool) {
+pub(super) fn write(writer: &mut CommandWriter<'_>, entry: &Entry, replaces: bool) {
     if replaces && !matches!(entry.value, Value::String(_)) {
-        pen.write("DEL", &[]);
+        writer.write("DEL", &[]);
     }
     match &entry.value {
         Value::String(string) => {
             let mut digits = Digits::default();
             let bytes = string.as_bytes(&mut digits);
             return match entry.deadline_ms {
-                0 => pen.write("SET", &[bytes]),
-                at_ms => pen.write("SET", &[bytes, b"PXAT", at_ms.to_string().as_bytes()]),
+                0 => writer.write("SET", &[bytes]),
+                at_ms => writer.write("SET", &[bytes, b"PXAT", at_ms.to_string().as_bytes()]),
             };
         }
-        Value::List(list) => pen.write_many("RPUSH", list.iter()),
-        Value::Set(set) => pen.write_many("SADD", set.iter().map(|it| SmallBytes::new(&it))),
+        Value::List(list) => writer.write_many("RPUSH", list.iter()),
+        Value::Set(set) => writer.write_many("SADD", set.iter().map(|it| SmallBytes::new(&it))),
         Value::Hash(hash) => {
-            pen.write_many("HSET", hash.iter().flat_map(<[_; 2]>::from));
+            writer.write_many("HSET", hash.iter().flat_map(<[_; 2]>::from));
             for (field, at_ms) in hash.expiring_fields() {
-                pen.write_field_deadline(field, at_ms);
+                writer.write_field_deadline(field, at_ms);
             }
         }
-        Value::SortedSet(sorted_set) => write_scores(pen, sorted_set.entries()),
+        Value::SortedSet(sorted_set) => write_scores(writer, sorted_set.entries()),
         // The payload repeats field names that entries share in memory.
-        Value::Stream(stream) if !pen.reserve(stream.log.bytes()) => return,
-        Value::Stream(_) => pen.write("RESTORE", &[b"0", &rdb::dump(&entry.value)]),
+        Value::Stream(stream) if !writer.reserve(stream.log.bytes()) => return,
+        Value::Stream(_) => writer.write("RESTORE", &[b"0", &rdb::dump(&entry.value)]),
     }
     if entry.deadline_ms != 0 {
-        pen.write_deadline(entry.deadline_ms);
+        writer.write_deadline(entry.deadline_ms);
     }
 }
 
 pub(super) fn write_scores<'a>(
-    pen: &mut CommandWriter<'_>,
+    writer: &mut CommandWriter<'_>,
     members: impl Iterator<Item = (&'a [u8], f64)>,
 ) {
     let words = members.flat_map(|(member, score)| {
@@ -51,5 +51,5 @@ pub(super) fn write_scores<'a>(
         format_double(&mut digits, score);
         [Cow::Owned(digits), Cow::Borrowed(member)]
     });
-    pen.write_many("ZADD", words);
+    writer.write_many("ZADD", words);
 }

@@ -85,7 +85,7 @@ impl Victims {
     ) -> Option<Victim> {
         for _ in 0..samples {
             let Some((database, entry)) = keyspace.pick(policy, random) else { break };
-            self.consider(database, entry, keyspace.usage.uselessness(entry));
+            self.consider(database, entry, keyspace.usage.eviction_score(entry));
         }
         while let Some((_, victim)) = self.pool.pop() {
             let entry = keyspace.peek(victim.database, &victim.key);
@@ -96,8 +96,8 @@ impl Victims {
         None
     }
 
-    fn consider(&mut self, database: u8, entry: &Entry, uselessness: u64) {
-        let place = self.pool.partition_point(|(other, _)| *other < uselessness);
+    fn consider(&mut self, database: u8, entry: &Entry, eviction_score: u64) {
+        let place = self.pool.partition_point(|(other, _)| *other < eviction_score);
         if place == 0 && self.pool.len() == POOL_LEN {
             return;
         }
@@ -105,7 +105,7 @@ impl Victims {
         if self.pool.iter().any(is_known) {
             return;
         }
-        self.pool.insert(place, (uselessness, Victim { database, key: entry.key.clone() }));
+        self.pool.insert(place, (eviction_score, Victim { database, key: entry.key.clone() }));
         if self.pool.len() > POOL_LEN {
             self.pool.remove(0);
         }

@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mean_is_that_of_what_is_there() {
+    fn the_mean_covers_only_current_deadlines() {
         let mut deadlines = Deadlines::default();
         assert_eq!((deadlines.mean(), deadlines.len()), (None, 0));
         for deadline_ms in [Millis::MAX, 100, 200, 200] {

@@ -289,7 +289,7 @@ impl Keyspace {
     }
 
     /// Applies the TTL limits to a deadline set explicitly by EXPIRE, PERSIST or a similar command.
-    pub(super) fn deadline_of_told(&self, deadline: Deadline) -> Deadline {
+    pub(super) fn deadline_of_explicit(&self, deadline: Deadline) -> Deadline {
         match deadline {
             Deadline::Clear => self.default_deadline(0),
             Deadline::Keep => Deadline::Keep,

@@ -444,7 +444,7 @@ impl Keyspace {
         self.touch(database, hash, key);
         self.open(database, position, Change::Deadline);
         self.databases[usize::from(database)].table.at_mut(position).set_version(self.version);
-        let deadline = self.deadline_of_told(deadline);
+        let deadline = self.deadline_of_explicit(deadline);
         self.move_deadline(database, hash, position, deadline);
         true
     }

@@ -205,7 +205,7 @@ fn scan_order_is_the_same_whatever_the_history() {
 }
 
 #[test]
-fn due_keys_go_by_deadline_and_a_bounded_number_at_a_time() {
+fn keys_expire_in_deadline_order_and_in_bounded_batches() {
     let mut keyspace = keyspace();
     for number in 0..100 {
         let deadline = Deadline::At(2_000 + (number as u64 * 37) % 100);
@@ -257,7 +257,7 @@ fn a_flush_empties_one_database_or_all() {
 }
 
 #[test]
-fn the_digest_tells_any_difference() {
+fn the_digest_detects_any_difference() {
     let base = || {
         let mut keyspace = keyspace();
         keyspace.store_string(0, b"k", b"v", Deadline::Clear);

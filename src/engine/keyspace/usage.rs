@@ -127,7 +127,7 @@ impl Usage {
     }
 
     /// The eviction score of an entry. Higher scores are evicted first.
-    pub fn uselessness(&self, entry: &Entry) -> u64 {
+    pub fn eviction_score(&self, entry: &Entry) -> u64 {
         if self.counts { COUNTER_MAX - self.counter(entry) } else { self.idle_seconds(entry) }
     }
 }

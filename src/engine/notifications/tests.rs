@@ -24,7 +24,7 @@ fn subscribe(engine: &mut Engine, pattern: &str) {
 }
 
 /// An engine with all events enabled.
-fn telling() -> Engine {
+fn notifying() -> Engine {
     let mut engine = engine();
     engine.keyspace.set_event_classes(everything());
     subscribe(&mut engine, "*");
@@ -59,10 +59,10 @@ fn events(engine: &mut Engine) -> String {
 
 #[test]
 fn each_command_has_the_events_of_redis() {
-    let (mut engine, mut database, mut differences) = (telling(), 0, Vec::new());
+    let (mut engine, mut database, mut differences) = (notifying(), 0, Vec::new());
     for row in EVENTS.lines().filter(|row| !row.is_empty()) {
         if row.starts_with('#') {
-            (engine, database) = (telling(), 0);
+            (engine, database) = (notifying(), 0);
             continue;
         }
         let (line, expected) = row.split_once(" =>").unwrap();
@@ -109,7 +109,7 @@ fn fields_that_expire_have_events() {
         ("HEXPIREAT h 1 FIELDS 1 a", "hdel h, del h"),
         ("HTTL h FIELDS 1 a", "keymiss h"),
     ];
-    let mut engine = telling();
+    let mut engine = notifying();
     for (line, expected) in cases {
         run_line(&mut engine, Protocol::Resp2, line);
         assert_eq!(events(&mut engine), expected, "{line}");
@@ -117,8 +117,8 @@ fn fields_that_expire_have_events() {
 }
 
 #[test]
-fn fields_that_are_due_tell_so_by_themselves_and_to_who_meets_them() {
-    let mut engine = telling();
+fn fields_raise_events_on_active_and_lazy_expiry() {
+    let mut engine = notifying();
     for line in ["HSET h a 1 b 2", "HPEXPIRE h 10 FIELDS 1 a", "HPEXPIRE h 30 FIELDS 1 b"] {
         run_line(&mut engine, Protocol::Resp2, line);
     }
@@ -132,8 +132,8 @@ fn fields_that_are_due_tell_so_by_themselves_and_to_who_meets_them() {
 }
 
 #[test]
-fn a_write_that_meets_a_due_key_tells_of_its_end_first() {
-    let mut engine = telling();
+fn a_write_to_an_expired_key_raises_expired_first() {
+    let mut engine = notifying();
     run_line(&mut engine, Protocol::Resp2, "SET k v PX 10");
     events(&mut engine);
     advance(&mut engine, 20);
@@ -145,14 +145,14 @@ fn a_write_that_meets_a_due_key_tells_of_its_end_first() {
 
 /// Redis raises the same events, but raises `expired` only when it next finds the key.
 #[test]
-fn a_string_that_ends_in_the_past_tells_of_its_end_at_once() {
+fn a_string_with_a_past_deadline_raises_its_event_immediately() {
     let cases = [
         ("SET k v PXAT 1", "new k, set k, expire k, expired k"),
         ("SET k v", "new k, set k"),
         ("SET k v EXAT 1 GET", "set k, expire k, expired k"),
         ("SET k v EXAT 1 XX", ""),
     ];
-    let mut engine = telling();
+    let mut engine = notifying();
     for (line, expected) in cases {
         run_line(&mut engine, Protocol::Resp2, line);
         assert_eq!(events(&mut engine), expected, "{line}");
@@ -160,7 +160,7 @@ fn a_string_that_ends_in_the_past_tells_of_its_end_at_once() {
 }
 
 #[test]
-fn only_the_classes_asked_for_are_told_on_the_channels_asked_for() {
+fn only_enabled_classes_are_published_on_enabled_channels() {
     let cases = [
         ("", ""),
         ("A", ""),
@@ -172,7 +172,7 @@ fn only_the_classes_asked_for_are_told_on_the_channels_asked_for() {
         ("KEd", ""),
     ];
     for (classes, expected) in cases {
-        let mut engine = telling();
+        let mut engine = notifying();
         engine.keyspace.set_event_classes(EventClasses::parse(classes.as_bytes()).unwrap());
         run_line(&mut engine, Protocol::Resp2, "SET k v EX 100");
         run_line(&mut engine, Protocol::Resp2, "GET gone");
@@ -182,7 +182,7 @@ fn only_the_classes_asked_for_are_told_on_the_channels_asked_for() {
 
 #[test]
 fn events_and_messages_come_in_the_order_of_the_commands() {
-    let mut engine = telling();
+    let mut engine = notifying();
     engine.keyspace.set_event_classes(EventClasses::parse(b"EA").unwrap());
     for line in ["SET k v", "PUBLISH c m", "DEL k", "PUBLISH c n"] {
         run_line(&mut engine, Protocol::Resp2, line);

@@ -55,7 +55,7 @@ fn a_message_reaches_channels_then_patterns_of_each_net_role() {
 }
 
 #[test]
-fn who_unsubscribes_leaves_nothing_behind() {
+fn unsubscribing_leaves_no_state() {
     let mut subscribers = Subscribers::default();
     let who = subscriber(1, 4);
     for topic in [Topic::Channel, Topic::Pattern, Topic::Shard] {
@@ -78,7 +78,7 @@ fn who_unsubscribes_leaves_nothing_behind() {
 }
 
 #[test]
-fn what_is_gathered_is_bounded_and_the_loss_is_told_once() {
+fn queued_messages_are_limited_and_their_loss_is_reported_once() {
     let mut subscribers = Subscribers::default();
     subscribers.apply(change(subscriber(0, 1), Topic::Channel, "a", true));
     subscribers.apply(change(subscriber(1, 2), Topic::Channel, "b", true));

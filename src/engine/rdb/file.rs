@@ -3,9 +3,9 @@
 //!
 //! ```text
 //! "REDIS" and 4 digits, or "VALKEY" and 3: the version
-//! opcodes, each with its data; a byte that is no opcode is the type of a value:
+//! opcodes, each with its data; any other byte is the type of a value:
 //!   type, key, value
-//! the opcode of the end, CRC-64 of all before (8)
+//! the EOF opcode, CRC-64 of everything before it (8 bytes)
 //! ```
 //!
 //! Values are not decoded here. They are parsed only far enough to find their end, and copied

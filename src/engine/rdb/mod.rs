@@ -2,7 +2,7 @@
 //! about keys or RESP.
 //!
 //! ```text
-//! type (1 byte), value, version of the format (2), CRC-64 of all before (8)
+//! type (1 byte), value, RDB version (2 bytes), CRC-64 of everything before it (8 bytes)
 //! ```
 //!
 //! Values are written in the plain encodings, which Redis 7.0 and later can read and then compact

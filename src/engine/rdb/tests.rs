@@ -83,7 +83,7 @@ fn values(random: &mut Random, len: usize) -> Vec<Value> {
 }
 
 #[test]
-fn what_is_dumped_is_loaded_as_it_was() {
+fn dumped_values_round_trip() {
     let mut random = Random::new(3);
     for round in 0..30 {
         for value in values(&mut random, [1, 4, 40, 300][round % 4]) {
@@ -222,7 +222,7 @@ fn integers_of_all_sizes_are_read_from_listpacks() {
 }
 
 #[test]
-fn what_cannot_be_in_a_collection_is_refused() {
+fn invalid_collection_contents_are_rejected() {
     let cases: [&[u8]; 22] = [
         // Empty collections.
         b"\x01\x00",
@@ -295,7 +295,7 @@ fn few_bytes_do_not_become_too_many() {
 /// Before 7.0, Redis had no entries-read counter. It can be derived if the group is at or before
 /// the first entry.
 #[test]
-fn what_the_groups_of_an_old_stream_have_read_is_estimated() {
+fn entries_read_is_estimated_for_an_old_stream() {
     let mut stream = Stream::default();
     for ms in [5, 6] {
         stream.log.append(StreamId { ms, seq: 0 }, &[b"f", b"v"]);

@@ -68,7 +68,7 @@ pub struct Caller<'a, 'b> {
     /// The number of recorded replies that have been replayed.
     replayed: usize,
     /// The range of the last reply, if it was replayed.
-    given_again: Option<Range<usize>>,
+    replayed_reply: Option<Range<usize>>,
     records: bool,
     recorded_max: usize,
     has_checkpoint: bool,
@@ -120,7 +120,7 @@ impl<'a, 'b> Caller<'a, 'b> {
             recorded: buffers.recorded,
             ends: buffers.ends,
             replayed: 0,
-            given_again: None,
+            replayed_reply: None,
             records: true,
             recorded_max,
         }
@@ -200,7 +200,7 @@ impl<'a, 'b> Caller<'a, 'b> {
 
     /// The reply to the last command.
     pub fn reply(&self) -> &[u8] {
-        match &self.given_again {
+        match &self.replayed_reply {
             Some(place) => &self.recorded[place.clone()],
             None => &self.reply.buffer,
         }
@@ -208,7 +208,7 @@ impl<'a, 'b> Caller<'a, 'b> {
 
     /// Answers the script without running a command.
     pub fn answer_with(&mut self, write: impl FnOnce(&mut Reply)) {
-        self.given_again = None;
+        self.replayed_reply = None;
         self.reply.buffer.clear();
         write(&mut self.reply);
     }
@@ -230,11 +230,11 @@ impl<'a, 'b> Caller<'a, 'b> {
         if self.pays_for_work {
             host.charge(cost_of_args(words))?;
         }
-        self.given_again = None;
+        self.replayed_reply = None;
         if let Some(&Recorded { end, steps }) = self.ends.get(self.replayed) {
             let start = self.replayed.checked_sub(1).map_or(0, |last| self.ends[last].end);
             self.replayed += 1;
-            self.given_again = Some(start..end);
+            self.replayed_reply = Some(start..end);
             host.charge(steps)?;
             return self.repeat(host, words);
         }

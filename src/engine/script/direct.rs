@@ -190,7 +190,7 @@ impl Service for Exchange<'_, '_, '_> {
     fn call(&mut self, function: u8, arguments: &[Token<'_>], is_deep: bool) -> bool {
         // The kept state may allow deeper recursion than a fresh one, and a retry would then never
         // reach the commands already run here.
-        if is_deep && self.host.leaves_doubts() {
+        if is_deep && self.host.defers_to_fresh() {
             self.host.stop(Stop::Memory);
             self.refuse(STOPPED);
             return true;

@@ -27,7 +27,7 @@ pub fn is_final(host: &Host, raised: &Value) -> bool {
     }
     match raised {
         Value::String(text) if *text == NO_MEMORY => true,
-        Value::String(text) => host.leaves_doubts() && is_about_depth(&text.as_bytes()),
+        Value::String(text) => host.defers_to_fresh() && is_about_depth(&text.as_bytes()),
         Value::Error(error) => is_memory(error),
         _ => false,
     }
@@ -58,7 +58,7 @@ pub fn failure(lua: &Lua, error: Value) -> mlua::Result<Table> {
     let mut level = 1;
     while let Some(found) = lua.inspect_stack(level, |debug| {
         let origin = debug.source();
-        let is_ours = |name: &str| name == PRELUDE_NAME || name == lib::FRONT_NAME;
+        let is_ours = |name: &str| name == PRELUDE_NAME || name == lib::WRAPPER_NAME;
         let source = origin.source.filter(|source| origin.what != "C" && !is_ours(source));
         source.zip(debug.current_line()).map(|(source, line)| format!(", on {source}:{line}."))
     }) {

@@ -53,7 +53,7 @@ struct State {
     /// The protocol selected by `redis.setresp`.
     is_resp3: AtomicBool,
     /// Whether a script that hits the stack depth limit is retried in a fresh state.
-    leaves_doubts: AtomicBool,
+    defers_to_fresh: AtomicBool,
     /// The script has logged something.
     has_logged: AtomicBool,
     is_of_library: AtomicBool,
@@ -108,12 +108,12 @@ impl Host {
 
     /// From now on, retry a script in a fresh state instead of failing it, whenever the point of
     /// failure might differ there.
-    pub fn leave_doubts(&self) {
-        self.0.leaves_doubts.store(true, Ordering::Relaxed);
+    pub fn defer_to_fresh(&self) {
+        self.0.defers_to_fresh.store(true, Ordering::Relaxed);
     }
 
-    pub fn leaves_doubts(&self) -> bool {
-        self.0.leaves_doubts.load(Ordering::Relaxed)
+    pub fn defers_to_fresh(&self) -> bool {
+        self.0.defers_to_fresh.load(Ordering::Relaxed)
     }
 
     pub fn note_logged(&self) {

@@ -30,7 +30,9 @@ pub fn answer(
                 describe::all(context.level).for_each(|it| reply.bulk(it.spec.name.as_bytes()));
                 return Ok(());
             }
-            (NodeCommand::Command, "getkeys") => return former_keys(context, &words[2..], reply),
+            (NodeCommand::Command, "getkeys") => {
+                return legacy_getkeys(context, &words[2..], reply);
+            }
             (NodeCommand::Command, _) | (_, "reset" | "doctor") => return Err(NOT_ALLOWED),
             _ => {}
         }
@@ -78,7 +80,7 @@ pub fn answer(
 }
 
 /// COMMAND GETKEYS, with the error texts of level 2.
-fn former_keys(context: &Context<'_>, words: &[&[u8]], reply: &mut Reply) -> Result {
+fn legacy_getkeys(context: &Context<'_>, words: &[&[u8]], reply: &mut Reply) -> Result {
     let command = describe::known(words[0], context.level);
     let command = command.ok_or(CommandError::text("ERR Invalid command specified"))?;
     let (resolved, _) = resolve(command, &words[1..]).map_err(|error| match error {

@@ -68,7 +68,7 @@ pub enum Kind {
 
 impl Kind {
     /// Instructions between limit checks. In a fresh state, some checks also collect garbage.
-    fn look_every(self) -> u32 {
+    fn check_every(self) -> u32 {
         match self {
             Self::Kept => 1000,
             Self::Fresh => 250,
@@ -181,7 +181,7 @@ impl Vm {
         let settings = lib::open(&lua)?;
         let api = host_api(&lua, &host)?;
         if kind == Kind::Kept {
-            host.leave_doubts();
+            host.defer_to_fresh();
             direct::prepare(&lua, &host)?;
         }
         let (prelude, library) = match kind {
@@ -495,7 +495,7 @@ impl Vm {
 
     /// Installs the hook that checks the limits, starting with the next instruction.
     fn watch(&self) -> mlua::Result<()> {
-        let every = self.kind.look_every();
+        let every = self.kind.check_every();
         let triggers = HookTriggers::new().every_nth_instruction(every);
         let (host, is_fresh) = (self.host.clone(), self.kind != Kind::Kept);
         let Limits { instructions_per_step, look, allotted_instructions, .. } = self.limits;
@@ -514,7 +514,7 @@ impl Vm {
                 {
                     sys::lua::model_cache();
                 }
-                look_at_memory(lua, &host)?;
+                check_memory(lua, &host)?;
             } else if lua.inspect_stack(DEPTH_SURE, |_| ()).is_some() {
                 return Err(host.stop(Stop::Memory));
             }
@@ -599,7 +599,7 @@ fn load(lua: &Lua, body: &[u8], name: &str, environment: &Table) -> mlua::Result
 }
 
 /// Charges for the memory allocated since the last check, and collects garbage when it is time.
-fn look_at_memory(lua: &Lua, host: &Host) -> mlua::Result<()> {
+fn check_memory(lua: &Lua, host: &Host) -> mlua::Result<()> {
     let Some(collector) = lua.app_data_ref::<Collector>() else { return Ok(()) };
     let held = lua.used_memory();
     let before = collector.held.swap(held, Ordering::Relaxed);
@@ -701,7 +701,7 @@ pub fn compile(
         Ok(function) => Ok((Some(function), None)),
         Err(Error::SyntaxError { message, .. }) => {
             if let Some(host) = lua.app_data_ref::<Host>()
-                && host.leaves_doubts()
+                && host.defers_to_fresh()
                 && is_about_depth(message.as_bytes())
             {
                 return Err(host.stop(Stop::Memory));

@@ -31,7 +31,7 @@ fn values_are_read_and_written_as_redis_does() {
 }
 
 #[test]
-fn changes_are_refused_in_the_words_of_redis() {
+fn invalid_changes_get_the_errors_of_redis() {
     let failed = |name: &str, why: &str| {
         Err(format!("CONFIG SET failed (possibly related to argument '{name}') - {why}"))
     };

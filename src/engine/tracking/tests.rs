@@ -45,7 +45,7 @@ fn elsewhere(engine: &mut Engine, line: &str) {
 }
 
 /// The keys invalidated for each of the two clients. `*` means a full flush.
-fn told(engine: &mut Engine) -> [String; 2] {
+fn invalidated(engine: &mut Engine) -> [String; 2] {
     let text = |key: &SmallBytes| String::from_utf8(key.to_vec()).unwrap();
     let mut all = engine.tracking.take_invalidations();
     [ONE, TWO].map(|client| {
@@ -67,11 +67,11 @@ fn told(engine: &mut Engine) -> [String; 2] {
 
 #[track_caller]
 fn expect(engine: &mut Engine, one: &str, two: &str) {
-    assert_eq!(told(engine), [one, two]);
+    assert_eq!(invalidated(engine), [one, two]);
 }
 
 #[test]
-fn who_has_read_a_key_is_told_once_of_a_change() {
+fn a_reader_is_notified_once_of_a_change() {
     let mut engine = tracking();
     say(&mut engine, ONE, "GET k");
     say(&mut engine, TWO, "MGET k l k");
@@ -89,7 +89,7 @@ fn who_has_read_a_key_is_told_once_of_a_change() {
 }
 
 #[test]
-fn what_reads_is_remembered_and_what_writes_is_not() {
+fn reads_are_tracked_and_writes_are_not() {
     let cases = [
         ("GET k", true),
         ("STRLEN k", true),
@@ -115,15 +115,15 @@ fn what_reads_is_remembered_and_what_writes_is_not() {
     for (line, is_remembered) in cases {
         let mut engine = tracking();
         say(&mut engine, ONE, line);
-        told(&mut engine);
+        invalidated(&mut engine);
         elsewhere(&mut engine, "SET k changed");
         let expected = if is_remembered { "k" } else { "" };
-        assert_eq!(told(&mut engine)[0], expected, "{line}");
+        assert_eq!(invalidated(&mut engine)[0], expected, "{line}");
     }
 }
 
 #[test]
-fn what_was_read_before_prefixes_were_asked_for_counts_no_more() {
+fn reads_from_before_broadcast_mode_are_ignored() {
     let mut engine = tracking();
     say(&mut engine, ONE, "GET k");
     track(&mut engine, ONE, None);
@@ -133,7 +133,7 @@ fn what_was_read_before_prefixes_were_asked_for_counts_no_more() {
 }
 
 #[test]
-fn a_script_that_reads_has_read_its_keys_and_what_it_looked_at() {
+fn a_reading_script_tracks_its_declared_and_accessed_keys() {
     let cases = [
         ("EVAL return(redis.call('get','a')) 2 k l", "a k l"),
         ("EVAL_RO return(redis.call('get','k')) 2 k l", "k l"),
@@ -147,9 +147,9 @@ fn a_script_that_reads_has_read_its_keys_and_what_it_looked_at() {
         // Keys that were read before the script do not count as read by it.
         say(&mut engine, ONE, "GET before");
         say(&mut engine, ONE, line);
-        told(&mut engine);
+        invalidated(&mut engine);
         elsewhere(&mut engine, "MSET a 1 k 2 l 3");
-        assert_eq!(told(&mut engine)[0], expected, "{line}");
+        assert_eq!(invalidated(&mut engine)[0], expected, "{line}");
     }
 }
 
@@ -165,7 +165,7 @@ fn a_client_that_does_not_ask_for_it_is_not_remembered() {
 }
 
 #[test]
-fn whatever_changes_a_key_is_told() {
+fn every_change_to_a_key_is_reported() {
     let cases = [
         ("SET k v", "EXPIRE k 100"),
         ("SET k v", "RENAME k l"),
@@ -195,7 +195,7 @@ fn whatever_changes_a_key_is_told() {
 }
 
 #[test]
-fn what_groups_do_is_told() {
+fn group_changes_are_reported() {
     let mut engine = tracking();
     for line in ["XADD k 1-1 f v", "XADD k 2-1 f v", "XGROUP CREATE k g 0"] {
         elsewhere(&mut engine, line);
@@ -212,12 +212,12 @@ fn what_groups_do_is_told() {
     ] {
         say(&mut engine, ONE, "XINFO GROUPS k");
         elsewhere(&mut engine, line);
-        assert_eq!(told(&mut engine)[0], "k", "{line}");
+        assert_eq!(invalidated(&mut engine)[0], "k", "{line}");
     }
 }
 
 #[test]
-fn what_expires_is_told() {
+fn expiry_is_reported() {
     let mut engine = tracking();
     elsewhere(&mut engine, "SET k v PX 10");
     for line in ["HSET h f v g w", "HPEXPIRE h 10 FIELDS 1 f"] {
@@ -244,7 +244,7 @@ fn flushing_and_swapping_lets_everybody_drop_all() {
 }
 
 #[test]
-fn who_broadcasts_is_told_by_prefix_whatever_it_reads() {
+fn broadcast_clients_are_notified_by_prefix_regardless_of_reads() {
     let mut engine = engine();
     track(&mut engine, ONE, Some(broadcast(ONE, &["a:", "b:"])));
     track(&mut engine, TWO, Some(broadcast(TWO, &[""])));
@@ -283,19 +283,19 @@ fn noloop_spares_its_own_changes_and_only_those() {
 }
 
 #[test]
-fn at_the_bound_keys_are_forgotten_and_their_readers_told() {
+fn at_the_limit_keys_are_evicted_and_invalidated() {
     let mut engine = tracking();
     engine.tracking.set_keys_max(2);
     for key in ["a", "b", "c", "d"] {
         say(&mut engine, ONE, &format!("GET {key}"));
     }
     assert_eq!(engine.tracking.key_count(), 2);
-    let forgotten = told(&mut engine)[0].clone();
+    let forgotten = invalidated(&mut engine)[0].clone();
     assert_eq!(forgotten.split(' ').count(), 2, "{forgotten}");
     for key in ["a", "b", "c", "d"] {
         elsewhere(&mut engine, &format!("SET {key} v"));
     }
-    let changed = told(&mut engine)[0].clone();
+    let changed = invalidated(&mut engine)[0].clone();
     let mut all: Vec<&str> = forgotten.split(' ').chain(changed.split(' ')).collect();
     all.sort_unstable();
     assert_eq!(all, ["a", "b", "c", "d"], "each is told once");
@@ -306,11 +306,11 @@ fn at_the_bound_keys_are_forgotten_and_their_readers_told() {
     assert_eq!(engine.tracking.key_count(), 100);
     engine.tracking.set_keys_max(10);
     assert_eq!(engine.tracking.key_count(), 10);
-    assert_eq!(told(&mut engine)[0].split(' ').count(), 90);
+    assert_eq!(invalidated(&mut engine)[0].split(' ').count(), 90);
 }
 
 #[test]
-fn too_much_to_tell_is_told_as_everything() {
+fn too_many_invalidations_become_a_flush() {
     let mut engine = engine();
     track(&mut engine, ONE, Some(broadcast(ONE, &[""])));
     track(&mut engine, TWO, Some(terms(TWO)));
@@ -318,7 +318,7 @@ fn too_much_to_tell_is_told_as_everything() {
     for number in 0..15 {
         elsewhere(&mut engine, &format!("SET {key}{number} v"));
     }
-    assert_eq!(told(&mut engine)[0].matches(&key).count(), 15);
+    assert_eq!(invalidated(&mut engine)[0].matches(&key).count(), 15);
     for number in 0..17 {
         elsewhere(&mut engine, &format!("SET {key}{number} v"));
     }
@@ -328,7 +328,7 @@ fn too_much_to_tell_is_told_as_everything() {
 }
 
 #[test]
-fn who_tracks_no_more_is_told_nothing_and_costs_nothing() {
+fn a_client_that_stops_tracking_gets_nothing_and_costs_nothing() {
     let mut engine = tracking();
     say(&mut engine, ONE, "GET k");
     say(&mut engine, TWO, "GET k");
@@ -344,7 +344,7 @@ fn who_tracks_no_more_is_told_nothing_and_costs_nothing() {
 }
 
 #[test]
-fn another_state_lets_everybody_drop_all_and_be_told_of_what_follows() {
+fn a_new_state_flushes_all_caches_and_tracking_continues() {
     let mut engine = tracking();
     say(&mut engine, ONE, "GET k");
     engine.replace_state(super::super::testing::engine());
@@ -395,7 +395,7 @@ fn reads_of_a_transaction_are_remembered_in_their_order_with_its_changes() {
 }
 
 #[test]
-fn who_has_waited_is_remembered_at_what_it_is_given() {
+fn an_unblocked_client_is_tracked_for_the_keys_it_gets() {
     let mut engine = tracking();
     let here = MemberId(7);
     let wait = |engine: &mut Engine, member: MemberId, client: Subscriber| {

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_field_has_no_room_for_is_dealt_with_as_told() {
+    fn overflow_follows_the_chosen_mode() {
         let (byte, signed) = (Field::new(false, 8).unwrap(), Field::new(true, 8).unwrap());
         for (field, wanted, wrapped, saturated) in [
             (byte, 255, 255, 255),

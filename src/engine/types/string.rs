@@ -259,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_come_back_whatever_their_form() {
+    fn bytes_round_trip_in_every_representation() {
         let long = [b'x'; 100];
         let samples: [&[u8]; 12] = [
             b"",
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_does_not_reach_those_who_share_the_bytes() {
+    fn shared_bytes_are_copied_on_write() {
         let long = vec![b'x'; SHARED_LEN_MIN];
         let mut value = StringValue::from_bytes(&long);
         for _ in 0..2 {

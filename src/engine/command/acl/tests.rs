@@ -9,7 +9,7 @@ fn text(engine: &mut crate::engine::Engine, line: &str) -> String {
 }
 
 #[test]
-fn users_are_made_told_and_removed() {
+fn users_are_created_listed_and_removed() {
     let mut engine = engine();
     check_all(
         &mut engine,
@@ -56,7 +56,7 @@ fn categories_are_listed_with_their_commands() {
 }
 
 #[test]
-fn a_dry_run_tells_what_would_be_denied() {
+fn a_dry_run_reports_what_would_be_denied() {
     let mut engine = engine();
     check(&mut engine, "ACL SETUSER u ~k* +get +publish", "+OK\r\n");
     let cases = [

@@ -193,7 +193,7 @@ fn fields_are_read_and_changed() {
 }
 
 #[test]
-fn a_field_overflows_as_told() {
+fn a_field_follows_its_overflow_option() {
     let cases = [
         ("BITFIELD k INCRBY u2 0 3 INCRBY u2 0 2", "*2\r\n:3\r\n:1\r\n"),
         ("BITFIELD k OVERFLOW SAT INCRBY u2 0 9 INCRBY u2 0 -9", "*2\r\n:3\r\n:0\r\n"),

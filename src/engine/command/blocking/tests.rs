@@ -75,7 +75,7 @@ fn check_wait(wait: &str, before: &str, then: &str, expected: &str) {
 }
 
 #[test]
-fn what_comes_ends_a_wait() {
+fn new_data_unblocks_a_client() {
     let cases = [
         ("BLPOP l 0", "", "RPUSH l a b", "1=*2|$1|l|$1|a|"),
         ("BRPOP l 0", "", "RPUSH l a b", "1=*2|$1|l|$1|b|"),
@@ -161,7 +161,7 @@ fn what_comes_ends_a_wait() {
 }
 
 #[test]
-fn databases_are_waited_for_apart_and_swapped() {
+fn blocking_is_per_database_and_follows_swaps() {
     let mut engine = engine();
     let wait = |engine: &mut Engine, session, database| {
         say_in(engine, (3, session), database, Protocol::Resp2, "BLPOP l 0")
@@ -181,7 +181,7 @@ fn databases_are_waited_for_apart_and_swapped() {
 
 /// A quadratic implementation would take minutes.
 #[test]
-fn a_client_waits_for_as_many_keys_as_it_names() {
+fn a_client_can_block_on_many_keys() {
     let mut engine = engine();
     let keys: Vec<String> = (0..100_000).map(|number| format!("k{number}")).collect();
     let keys = keys.join(" ");
@@ -215,7 +215,7 @@ fn the_first_that_came_is_the_first_that_is_served() {
 
 /// Unblocking one client can modify a key that another is blocked on, even in a cycle.
 #[test]
-fn what_is_moved_serves_on() {
+fn a_moved_element_unblocks_further_clients() {
     let mut engine = engine();
     for (session, line) in
         [(1, "BLMOVE a b LEFT LEFT 0"), (2, "BLMOVE b c LEFT LEFT 0"), (3, "BRPOPLPUSH c a 0")]
@@ -228,7 +228,7 @@ fn what_is_moved_serves_on() {
 }
 
 #[test]
-fn readers_of_streams_all_have_what_comes_but_those_of_a_group_share_it() {
+fn every_reader_gets_new_entries_but_a_group_shares_them() {
     let mut engine = engine();
     say(&mut engine, 9, "XGROUP CREATE s g 0 MKSTREAM");
     for session in [1, 2] {
@@ -248,7 +248,7 @@ fn readers_of_streams_all_have_what_comes_but_those_of_a_group_share_it() {
 }
 
 #[test]
-fn a_transaction_neither_waits_nor_serves_before_its_end() {
+fn a_transaction_never_blocks_and_unblocks_only_at_its_end() {
     let mut engine = engine();
     assert_eq!(say(&mut engine, 1, "BLPOP l 0"), None);
     let exec = |engine: &mut Engine, lines: &[&str]| {
@@ -281,7 +281,7 @@ fn a_transaction_neither_waits_nor_serves_before_its_end() {
 }
 
 #[test]
-fn a_wait_ends_at_its_time_by_the_clock_of_the_log() {
+fn a_blocked_client_times_out_by_the_log_clock() {
     let mut engine = engine();
     assert_eq!(say(&mut engine, 1, "BLPOP l 0.05"), None);
     assert_eq!(say(&mut engine, 2, "XREAD BLOCK 20 STREAMS s $"), None);
@@ -305,7 +305,7 @@ fn a_wait_ends_at_its_time_by_the_clock_of_the_log() {
 
 /// A client that claims pending entries can be unblocked by the passage of time alone.
 #[test]
-fn a_reader_is_served_when_what_is_pending_may_be_claimed() {
+fn a_reader_is_unblocked_when_a_pending_entry_becomes_claimable() {
     let mut engine = engine();
     for line in ["XADD s 1 f v", "XADD s 2 f v", "XGROUP CREATE s g 0"] {
         say(&mut engine, 9, line);
@@ -350,7 +350,7 @@ fn a_reader_is_served_when_what_is_pending_may_be_claimed() {
 }
 
 #[test]
-fn a_reader_that_claims_learns_of_what_becomes_pending() {
+fn a_claiming_reader_sees_newly_pending_entries() {
     let mut engine = engine();
     say(&mut engine, 9, "XADD s 1 f v");
     say(&mut engine, 9, "XGROUP CREATE s g 1");
@@ -454,7 +454,7 @@ fn time_outs_and_options_are_checked() {
 }
 
 #[test]
-fn waits_are_bounded_counted_and_go_with_their_member() {
+fn blocked_clients_are_limited_counted_and_dropped_with_their_member() {
     let mut engine = engine();
     let key = "k".repeat(1 << 20);
     let refused = "-ERR too many clients wait for keys|";
@@ -484,7 +484,7 @@ fn waits_are_bounded_counted_and_go_with_their_member() {
 /// The clients of an unreachable member are skipped. If the member is in fact alive, they block
 /// again at the back of the queue, and miss nothing that has arrived since.
 #[test]
-fn the_clients_of_a_silent_member_are_passed_over() {
+fn the_clients_of_an_unreachable_member_are_skipped() {
     let mut engine = engine();
     say_in(&mut engine, (3, 9), 2, Protocol::Resp2, "XADD s 1-1 f v");
     for (session, line) in [(1, "BLPOP l 0"), (2, "XREAD BLOCK 0 STREAMS s $")] {
@@ -516,7 +516,7 @@ fn the_clients_of_a_silent_member_are_passed_over() {
 }
 
 #[test]
-fn the_digest_tells_who_waits_for_what() {
+fn the_digest_covers_blocked_clients() {
     let digest = |lines: &[(u64, &str)]| {
         let mut engine = engine();
         for (session, line) in lines {

@@ -3,7 +3,7 @@ use crate::engine::slot::key_slot;
 use crate::engine::testing::{advance, check, check_all, check3, engine, run_line, run_words_in};
 
 #[test]
-fn the_keys_of_a_slot_are_counted_and_told() {
+fn the_keys_of_a_slot_are_counted_and_listed() {
     let mut engine = engine();
     let invalid = "-ERR Invalid slot\r\n";
     let invalid_or_number = "-ERR Invalid slot or number of keys\r\n";
@@ -56,7 +56,7 @@ fn all_keys_of_a_slot_are_found_among_many() {
 }
 
 #[test]
-fn slots_are_told_by_range_or_by_their_keys() {
+fn slots_are_listed_by_range_or_by_key_count() {
     let mut engine = engine();
     for key in ["{foo}1", "{foo}2", "bar"] {
         check(&mut engine, &format!("SET {key} v"), "+OK\r\n");

@@ -24,7 +24,7 @@ fn a_digest_stands_for_a_string() {
 }
 
 #[test]
-fn delex_removes_what_fits() {
+fn delex_deletes_only_if_the_condition_holds() {
     let arity = "-ERR wrong number of arguments for 'delex' command\r\n";
     let no_string = "-ERR Key should be of string type if conditions are specified\r\n";
     check_all(

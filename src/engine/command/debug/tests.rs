@@ -48,7 +48,7 @@ fn values_are_looked_at() {
 }
 
 #[test]
-fn digests_tell_what_is_stored_and_nothing_else() {
+fn digests_depend_only_on_the_stored_data() {
     let mut engine = engine();
     let zeros = format!("+{}\r\n", "0".repeat(40));
     check(&mut engine, "DEBUG DIGEST", &zeros);

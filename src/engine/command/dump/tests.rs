@@ -28,7 +28,7 @@ fn restore(engine: &mut Engine, words: &str, payload: &[u8], expected: &str) {
 }
 
 #[test]
-fn what_is_wrong_is_told_in_the_words_of_redis() {
+fn invalid_input_gets_the_errors_of_redis() {
     let footer = "-ERR DUMP payload version or checksum are wrong\r\n";
     let integer = "-ERR value is not an integer or out of range\r\n";
     let syntax = "-ERR syntax error\r\n";
@@ -83,7 +83,7 @@ fn a_long_string_stays_in_the_bytes_that_restore_it() {
 }
 
 #[test]
-fn a_restored_key_lives_as_long_as_it_is_told() {
+fn a_restored_key_gets_the_given_ttl() {
     let mut engine = engine();
     run_line(&mut engine, Protocol::Resp2, "SET a value EX 7");
     let payload = dump(&mut engine, "a");
@@ -103,7 +103,7 @@ fn a_restored_key_lives_as_long_as_it_is_told() {
 
 /// Payloads from redis-server 7.0.15.
 #[test]
-fn what_redis_dumps_is_restored() {
+fn payloads_from_redis_are_restored() {
     let cases = [
         ("00c17fff0a001760822854808480", "GET k", "$4\r\n-129\r\n"),
         ("00c2a08601000a00f12403506f2fa674", "GET k", "$6\r\n100000\r\n"),

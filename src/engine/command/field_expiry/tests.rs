@@ -30,7 +30,7 @@ fn arity(command: &str) -> String {
 }
 
 #[test]
-fn bad_requests_for_deadlines_are_told() {
+fn invalid_expiry_requests_are_rejected() {
     let mut engine = with_hash();
     for name in ["hexpire", "hpexpire", "hexpireat", "hpexpireat"] {
         let invalid = format!("-ERR invalid expire time in '{name}' command\r\n");
@@ -86,7 +86,7 @@ fn bad_requests_for_deadlines_are_told() {
 }
 
 #[test]
-fn deadlines_are_set_told_and_taken_away() {
+fn deadlines_are_set_reported_and_removed() {
     let mut engine = with_hash();
     let at_ms = START_MS + 1500;
     check_all(
@@ -146,7 +146,7 @@ fn conditions_decide_before_the_past_does() {
 }
 
 #[test]
-fn what_sets_a_value_decides_on_its_deadline() {
+fn the_command_that_sets_a_value_determines_its_deadline() {
     let mut engine = with_hash();
     check_all(
         &mut engine,
@@ -255,7 +255,7 @@ fn hsetex_sets_all_or_none() {
 }
 
 #[test]
-fn nothing_shows_what_is_due_before_it_is_removed() {
+fn expired_data_is_hidden_before_it_is_removed() {
     for large in [false, true] {
         let mut engine = with_hash();
         if large {
@@ -341,7 +341,7 @@ fn a_command_that_changes_nothing_leaves_the_version() {
 }
 
 #[test]
-fn deadlines_go_where_the_hash_goes() {
+fn field_deadlines_move_with_the_hash() {
     let mut engine = with_hash();
     check_all(
         &mut engine,

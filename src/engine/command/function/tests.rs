@@ -26,7 +26,7 @@ fn load(engine: &mut Engine, code: &str) -> String {
 }
 
 #[test]
-fn what_a_function_leaves_in_its_library_does_not_last() {
+fn library_state_does_not_persist_between_calls() {
     let mut engine = engine();
     load(
         &mut engine,

@@ -51,7 +51,7 @@ fn the_type_of_the_key_is_looked_at_before_centre_and_shape() {
 }
 
 #[test]
-fn places_and_distances_are_told() {
+fn positions_and_distances_are_reported() {
     let cases = [
         ("GEOADD g 13.361389 38.115556 Palermo 15.087269 37.502669 Catania", ":2\r\n"),
         ("GEOADD g 17.24151 38.788135 edge1 17.24151 38.788135 edge2", ":2\r\n"),

@@ -6,7 +6,7 @@ const CORRUPTED: &str = "-INVALIDOBJ Corrupted HLL object detected\r\n";
 const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n";
 
 #[test]
-fn what_is_no_hyperloglog_is_refused() {
+fn invalid_hyperloglogs_are_rejected() {
     let cases = [
         ("PFADD", "-ERR wrong number of arguments for 'pfadd' command\r\n"),
         ("PFCOUNT", "-ERR wrong number of arguments for 'pfcount' command\r\n"),

@@ -127,7 +127,7 @@ fn clients_may_not_write_meanwhile_unless_the_settings_say_so() {
 }
 
 #[test]
-fn an_import_takes_memory_and_keeps_what_is_due_until_the_source_says_so() {
+fn an_import_ignores_maxmemory_and_leaves_expiry_to_the_source() {
     let mut engine = following();
     check(&mut engine, "RAFT.SETTING SET maxmemory 1 default-ttl 1000 max-ttl 1000", "+OK\r\n");
     let at_ms = START_MS + 100;

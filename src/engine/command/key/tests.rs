@@ -38,7 +38,7 @@ fn keys_are_counted_removed_and_renamed() {
 }
 
 #[test]
-fn deadlines_are_set_told_and_cleared() {
+fn deadlines_are_set_reported_and_cleared() {
     let mut engine = engine();
     check_all(
         &mut engine,
@@ -82,7 +82,7 @@ fn deadlines_are_set_told_and_cleared() {
 }
 
 #[test]
-fn bad_times_are_refused_in_the_words_of_redis() {
+fn invalid_times_get_the_errors_of_redis() {
     let nx = "-ERR NX and XX, GT or LT options at the same time are not compatible\r\n";
     let invalid = "-ERR invalid expire time in 'expire' command\r\n";
     check_all(
@@ -124,7 +124,7 @@ fn an_empty_name_fits_a_lone_star_only() {
 }
 
 #[test]
-fn scan_and_keys_tell_what_fits() {
+fn scan_and_keys_return_the_matching_keys() {
     let mut engine = engine();
     check_all(
         &mut engine,

@@ -15,7 +15,7 @@ fn told(line: &str) -> String {
 
 /// redis-server gives the same replies to COMMAND GETKEYSANDFLAGS.
 #[test]
-fn what_is_done_with_keys_is_told_as_redis_does() {
+fn key_access_flags_match_redis() {
     let cases = [
         ("get a", "a:RO access"),
         ("set a 1", "a:OW update"),

@@ -1,7 +1,7 @@
 use crate::engine::testing::{check, check_all, check3, engine};
 
 #[test]
-fn what_is_wrong_is_told_in_the_words_of_redis() {
+fn invalid_input_gets_the_errors_of_redis() {
     let both = "-ERR If you want both the length and indexes, please just use IDX.\r\n";
     let kind = "-ERR The specified keys must contain string values\r\n";
     check_all(

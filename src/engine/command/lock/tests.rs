@@ -90,7 +90,7 @@ fn errors_are_those_of_redis() {
 }
 
 #[test]
-fn who_waits_gets_the_lock_in_order() {
+fn waiters_get_the_lock_in_order() {
     let mut engine = engine();
     let cases = [
         (1, "LOCK l ann 1000", &*token(0)),
@@ -118,7 +118,7 @@ fn who_waits_gets_the_lock_in_order() {
 /// Each of these releases a lock or creates another key with the same value. The token must never
 /// be reused.
 #[test]
-fn what_others_do_to_the_key_gives_no_token_twice() {
+fn other_commands_on_the_key_never_cause_token_reuse() {
     for (line, key) in [
         ("DEL l", "l"),
         ("SET l bob", "l"),
@@ -189,7 +189,7 @@ fn a_lock_can_end_with_the_connection() {
 
 /// A client that disconnects before receiving the reply does not keep the lock.
 #[test]
-fn a_lock_that_nobody_got_is_free() {
+fn an_undelivered_lock_is_released() {
     let mut engine = engine();
     let cases = [
         (1, "LOCK a ann 1000", &*token(0)),
@@ -245,7 +245,7 @@ fn a_late_return_does_not_free_a_renewed_lock() {
 }
 
 #[test]
-fn nothing_waits_in_a_transaction() {
+fn nothing_blocks_in_a_transaction() {
     let mut engine = engine();
     say(&mut engine, 1, "LOCK l ann 1000");
     let mut queued = Batch::default();
@@ -280,7 +280,7 @@ fn the_records_of_locks_are_bounded() {
 }
 
 #[test]
-fn the_digest_tells_who_has_which_lock() {
+fn the_digest_covers_locks() {
     let digest = |lines: &[(u64, &str)]| {
         let mut engine = engine();
         for (session, line) in lines {

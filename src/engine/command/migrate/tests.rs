@@ -3,7 +3,7 @@ use crate::engine::reply::Protocol;
 use crate::engine::testing::{advance, check, check_all, engine, run_line};
 
 #[test]
-fn what_is_sent_is_what_dump_tells_and_nothing_of_what_is_not_there() {
+fn raft_dump_matches_dump_and_skips_missing_keys() {
     let mut engine = engine();
     check(&mut engine, "RAFT.DUMP none", "*0\r\n");
     check(&mut engine, "RAFT.DUMP", "*0\r\n");
@@ -47,7 +47,7 @@ fn only_what_has_not_changed_is_released() {
 }
 
 #[test]
-fn the_keys_are_behind_keys_if_the_third_word_is_empty() {
+fn the_keys_follow_the_keys_option_if_the_key_argument_is_empty() {
     let keys = |line: &[&str]| {
         let words: Vec<&[u8]> = line.iter().map(|word| word.as_bytes()).collect();
         keys_of(spec(lookup(b"migrate").unwrap()), &words)

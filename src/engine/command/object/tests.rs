@@ -5,7 +5,7 @@ use crate::engine::reply::Protocol;
 use crate::engine::testing::{advance, check, check_all, check3, engine, run_line, run_words};
 
 #[test]
-fn object_tells_the_form_of_values() {
+fn object_reports_the_encoding_of_values() {
     let mut engine = engine();
     check_all(
         &mut engine,
@@ -50,7 +50,7 @@ fn encodings_are_those_of_each_type() {
 }
 
 #[test]
-fn uses_are_told_as_the_policy_has_them() {
+fn usage_is_reported_according_to_the_policy() {
     let freq = "-ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please \
                 note that when switching between policies at runtime LRU and LFU data will take \
                 some time to adjust.\r\n";
@@ -109,7 +109,7 @@ fn uses_are_told_as_the_policy_has_them() {
 }
 
 #[test]
-fn a_command_may_go_unnoticed() {
+fn a_command_can_skip_usage_tracking() {
     let mut engine = engine();
     check(&mut engine, "SET k v", "+OK\r\n");
     advance(&mut engine, 9000);
@@ -135,7 +135,7 @@ fn check_encoding(engine: &mut Engine, key: &str, expected: &str) {
 }
 
 #[test]
-fn values_that_change_keep_to_the_bounds_of_small_forms() {
+fn modified_values_respect_the_compact_encoding_limits() {
     let cases = [
         ("hash-max-listpack-entries 2", "HSET k a 1 b 2", "listpack", "HSET k c 3", "hashtable"),
         ("hash-max-ziplist-entries 0", "HSET other a 1", "listpack", "HSET k c 3", "hashtable"),
@@ -166,7 +166,7 @@ fn values_that_change_keep_to_the_bounds_of_small_forms() {
 }
 
 #[test]
-fn a_lower_bound_is_for_what_changes_from_then_on() {
+fn a_lowered_limit_applies_only_to_later_changes() {
     let mut engine = engine();
     let all = "SINTERSTORE copy words words";
     for line in ["SADD words a b", "HSET hash f v", "RAFT.SETTING SET set-max-listpack-entries 1"] {

@@ -34,7 +34,7 @@ fn all(engine: &mut Engine, key: &str) -> String {
 }
 
 #[test]
-fn what_a_client_did_not_get_is_where_it_was() {
+fn undelivered_elements_return_to_their_position() {
     let cases = [
         ("BLPOP k 0", "RPUSH k a b c", "a b c"),
         ("BRPOP k 0", "RPUSH k a b c", "a b c"),
@@ -61,7 +61,7 @@ fn what_a_client_did_not_get_is_where_it_was() {
 }
 
 #[test]
-fn the_next_who_waits_gets_what_returns() {
+fn the_next_waiter_gets_a_returned_element() {
     let mut engine = new();
     say(&mut engine, (3, 1), "BLPOP l 0");
     say(&mut engine, (4, 2), "BLPOP l 0");
@@ -121,7 +121,7 @@ fn elements_return_in_their_order_also_if_they_have_done_so_before() {
 
 /// Elements that are put back go to the next clients, and can be put back from those too.
 #[test]
-fn elements_return_in_their_order_also_from_the_next_who_waited() {
+fn elements_return_in_order_from_later_waiters_too() {
     // The sessions whose elements each command puts back.
     let cases: [&[&[u64]]; 4] = [
         &[&[1], &[2], &[3]],
@@ -159,7 +159,7 @@ fn elements_return_in_their_order_also_from_the_next_who_waited() {
 }
 
 #[test]
-fn what_a_member_did_not_learn_of_returns_and_its_clients_wait_anew() {
+fn handovers_that_a_member_missed_return_and_its_clients_block_again() {
     let mut engine = new();
     for session in 1..=3 {
         say(&mut engine, (3, session), "BLPOP l 0");
@@ -175,7 +175,7 @@ fn what_a_member_did_not_learn_of_returns_and_its_clients_wait_anew() {
 }
 
 #[test]
-fn a_lock_that_a_member_did_not_learn_of_goes_to_the_next_who_waits() {
+fn a_lock_grant_that_a_member_missed_goes_to_the_next_waiter() {
     let grant = || {
         let mut engine = new();
         for (client, line) in [
@@ -241,7 +241,7 @@ fn a_place_that_has_changed_takes_what_fits() {
 }
 
 #[test]
-fn what_was_handed_over_is_forgotten_in_time() {
+fn handovers_are_eventually_forgotten() {
     let mut engine = new();
     let take = |engine: &mut Engine, element: &str| {
         say(engine, (3, 1), "BLPOP l 0");

@@ -97,7 +97,7 @@ fn the_least_recently_used_script_of_eval_makes_room_and_a_loaded_one_stays() {
 }
 
 #[test]
-fn a_script_that_takes_too_much_is_undone_and_nobody_catches_that() {
+fn a_script_over_its_budget_is_rolled_back_uncatchably() {
     let mut engine = engine();
     let endless = [
         "redis.call('INCR', 'n') while true do end",
@@ -143,7 +143,7 @@ const BEYOND_ALLOTMENT: [&str; 4] = [
 ];
 
 #[test]
-fn a_script_that_begins_anew_runs_each_command_once() {
+fn a_restarted_script_runs_each_command_once() {
     let mut engine = engine();
     for (script, expected) in
         BEYOND_ALLOTMENT.iter().zip([":6893", "$4\\r\\n2200", "*2\\r\\n:4000000\\r\\n:6"])
@@ -186,7 +186,7 @@ fn nothing_of_a_script_is_left_for_the_next() {
 }
 
 #[test]
-fn a_script_wakes_who_waits_and_waits_itself_for_nothing() {
+fn a_script_unblocks_clients_but_never_blocks() {
     let mut engine = engine();
     check_script(&mut engine, "return redis.call('BLPOP', 'l', 0)", "$-1\r\n");
     check_script(

@@ -20,7 +20,7 @@ fn engine_with(lines: &[&str]) -> crate::engine::Engine {
 }
 
 #[test]
-fn what_is_wrong_is_told_in_the_words_of_redis() {
+fn invalid_input_gets_the_errors_of_redis() {
     let wrong = "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n";
     let not_integer = "-ERR value is not an integer or out of range\r\n";
     let syntax = "-ERR syntax error\r\n";
@@ -113,7 +113,7 @@ fn other_keys_give_weights_and_results() {
 }
 
 #[test]
-fn what_is_stored_is_a_list() {
+fn the_stored_result_is_a_list() {
     let mut engine = engine_with(&["SADD s b c a", "RPUSH l 2 1", "SET d old PX 1000"]);
     let cases = [
         ("SORT l STORE d", ":2\r\n".to_owned()),

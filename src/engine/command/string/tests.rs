@@ -116,7 +116,7 @@ fn a_string_that_ends_in_the_past_has_expired() {
 }
 
 #[test]
-fn a_time_given_with_a_value_ends_it() {
+fn a_value_set_with_a_ttl_expires() {
     let mut engine = engine();
     check_all(
         &mut engine,

@@ -22,7 +22,7 @@ fn every_command_is_found_by_its_name_in_any_case() {
 
 /// A first-release node knows exactly these ids.
 #[test]
-fn what_a_level_brings_is_numbered_behind_what_was_there() {
+fn commands_of_later_levels_get_higher_ids() {
     let of = |name: &str| lookup(name.as_bytes()).unwrap().0;
     assert_eq!((of("acl"), of("append")), (0, 1));
     let released = all().filter(|spec| spec.level == Level::FIRST).count() as u16;
@@ -176,7 +176,7 @@ fn subcommands_are_resolved_and_their_arguments_counted() {
 
 /// A write that is misclassified as a read would not be replicated.
 #[test]
-fn a_subcommand_tells_whether_a_command_line_writes() {
+fn the_subcommand_determines_whether_a_command_writes() {
     let writes = |line: &str| {
         let words = words(line);
         spec(lookup(words[0]).unwrap()).writes(words.get(1))

@@ -57,7 +57,7 @@ fn exec_in(
 }
 
 #[test]
-fn a_transaction_answers_each_command_and_goes_on_behind_errors() {
+fn a_transaction_answers_each_command_and_continues_after_errors() {
     let mut engine = engine();
     let lines = ["SET a b", "INCR a", "LPUSH a x", "GET a", "BLPOP none 0", "HGETALL none"];
     let errors = "-ERR value is not an integer or out of range|\
@@ -71,7 +71,7 @@ fn a_transaction_answers_each_command_and_goes_on_behind_errors() {
 }
 
 #[test]
-fn what_follows_a_transaction_that_is_refused_is_run() {
+fn commands_after_an_aborted_transaction_still_run() {
     let mut engine = engine();
     session(&mut engine, 1, 0, "WATCH k");
     check(&mut engine, "SET k 1", "+OK\r\n");
@@ -182,7 +182,7 @@ fn a_watch_is_broken_by_what_changes_the_key_and_by_nothing_else() {
 }
 
 #[test]
-fn a_watch_ends_with_expiry_but_not_for_a_key_that_was_due_before() {
+fn expiry_triggers_a_watch_unless_the_key_had_already_expired() {
     let mut engine = engine();
     check(&mut engine, "SET k v PX 10", "+OK\r\n");
     session(&mut engine, 1, 0, "WATCH k");
@@ -203,7 +203,7 @@ fn a_watch_ends_with_expiry_but_not_for_a_key_that_was_due_before() {
 }
 
 #[test]
-fn what_is_due_does_not_come_into_a_watched_database() {
+fn expired_keys_are_not_swapped_into_a_watched_database() {
     let mut engine = engine();
     session(&mut engine, 1, 1, "WATCH k");
     session(&mut engine, 2, 0, "WATCH k");
@@ -276,7 +276,7 @@ fn own_changes_count_even_in_the_same_entry() {
 }
 
 #[test]
-fn what_is_watched_is_bounded_and_goes_with_its_member() {
+fn watches_are_limited_and_dropped_with_their_member() {
     let mut engine = engine();
     let keys: Vec<String> = (0..WATCHED_KEYS_MAX).map(|number| format!("k{number}")).collect();
     assert_eq!(session(&mut engine, 1, 0, &format!("WATCH {}", keys.join(" "))), "+OK|");
@@ -300,7 +300,7 @@ fn what_is_watched_is_bounded_and_goes_with_its_member() {
 }
 
 #[test]
-fn the_digest_tells_who_watches_what() {
+fn the_digest_covers_watches() {
     let digest = |lines: &[(u64, &str)]| {
         let mut engine = engine();
         for (number, line) in lines {

@@ -132,7 +132,7 @@ fn evict(engine: &mut Engine) -> usize {
 }
 
 #[test]
-fn each_policy_lets_its_own_keys_go_until_the_account_fits() {
+fn each_policy_evicts_its_own_keys_until_memory_fits() {
     for policy in crate::engine::settings::Policy::NAMES {
         let mut engine = full(policy);
         let before = engine.keyspace.memory();
@@ -167,7 +167,7 @@ fn among_first(engine: &mut Engine) -> (usize, usize) {
 }
 
 #[test]
-fn what_was_not_used_lately_goes_first() {
+fn the_least_recently_used_keys_are_evicted_first() {
     let mut engine = full("allkeys-lru");
     for number in 0..10 {
         run_line(&mut engine, Protocol::Resp2, &format!("GET key:{number}"));
@@ -181,7 +181,7 @@ fn what_was_not_used_lately_goes_first() {
 }
 
 #[test]
-fn what_was_not_used_often_goes_first() {
+fn the_least_frequently_used_keys_are_evicted_first() {
     let mut engine = full("allkeys-lfu");
     for _ in 0..200 {
         for number in 50..100 {
@@ -194,7 +194,7 @@ fn what_was_not_used_often_goes_first() {
 }
 
 #[test]
-fn what_expires_first_goes_first() {
+fn the_earliest_expiring_keys_are_evicted_first() {
     let mut engine = full("volatile-ttl");
     let victims = choose(&engine, 3 * 88);
     let keys: Vec<&[u8]> = victims.iter().map(|victim| victim.key.as_slice()).collect();
@@ -225,7 +225,7 @@ fn a_choice_is_looked_at_again_when_it_is_applied() {
 }
 
 #[test]
-fn what_may_take_memory_is_refused_where_nothing_can_go() {
+fn growth_is_rejected_when_nothing_can_be_evicted() {
     let mut engine = full("noeviction");
     check_all(
         &mut engine,
@@ -254,7 +254,7 @@ fn what_may_take_memory_is_refused_where_nothing_can_go() {
 }
 
 #[test]
-fn more_than_goes_is_refused_beyond_the_slack() {
+fn writes_that_outrun_eviction_are_rejected_beyond_the_slack() {
     let mut engine = engine();
     check(&mut engine, "RAFT.SETTING SET maxmemory 1mb maxmemory-policy allkeys-lru", "+OK\r\n");
     let value = "x".repeat(1 << 20);

@@ -65,7 +65,7 @@ fn key_error(error: impl FnOnce(String) -> FileError<Ends>) -> Read {
 }
 
 #[test]
-fn opcodes_are_told_of_with_what_follows_them() {
+fn opcodes_apply_to_the_value_that_follows() {
     let body = [
         &b"\xfa\x09redis-ver\x057.4.0\xfa\x0credis-offset\xc1\x10\x27"[..],
         b"\xf5\x04code",
@@ -152,7 +152,7 @@ fn hashes_of_valkey_are_read() {
 }
 
 #[test]
-fn what_cannot_be_read_is_refused_by_name() {
+fn unreadable_content_is_rejected_by_name() {
     let module = b"\xf7\x81\x04\x20\xc4\x14\x61\xc8\x2c\x01\x02\x02\x05\x01x\0";
     let large = [b"\0\x01k\x81", &(1u64 << 40).to_be_bytes()[..]].concat();
     let cases = [

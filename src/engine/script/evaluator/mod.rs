@@ -24,12 +24,12 @@ use code::{Code, Instruction, Operation, REGISTERS};
 use values::{Global, Heap, Span, Value, Values};
 
 /// After the evaluator bails out of a script, this many runs go straight to Lua.
-const RESTS: u8 = 15;
+const BACKOFF_RUNS: u8 = 15;
 
 /// A script decoded for the evaluator.
 pub struct Program {
     code: Code,
-    rests: u8,
+    backoff: u8,
 }
 
 /// Working memory, reused by all scripts.
@@ -46,7 +46,7 @@ impl Default for Scratch {
 
 impl Program {
     pub fn of(script: &mlua::Function) -> Option<Self> {
-        Code::read(&script.dump(true)).map(|code| Self { code, rests: 0 })
+        Code::read(&script.dump(true)).map(|code| Self { code, backoff: 0 })
     }
 
     /// Returns whether the script finished and the service accepted its result.
@@ -56,8 +56,8 @@ impl Program {
         [keys, arguments]: [&[&[u8]]; 2],
         service: &mut impl Service,
     ) -> bool {
-        if self.rests > 0 {
-            self.rests -= 1;
+        if self.backoff > 0 {
+            self.backoff -= 1;
             return false;
         }
         let code = &self.code;
@@ -67,7 +67,7 @@ impl Program {
         let values = Values { literals: &code.literals, keys, arguments, heap };
         let mut machine = Machine { code, registers, values, next: 0, top: 0 };
         let is_done = machine.run(service).is_some_and(|it| machine.values.give(it, service, 0));
-        self.rests = if is_done { 0 } else { RESTS };
+        self.backoff = if is_done { 0 } else { BACKOFF_RUNS };
         is_done
     }
 }

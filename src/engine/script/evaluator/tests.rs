@@ -28,12 +28,12 @@ impl Twins {
         });
         assert_eq!(short, long, "{script}");
         let program = self.0[0].runtime.warm(Level::HIGHEST).program(&Sha::of(script.as_bytes()));
-        program.is_some_and(|it| it.rests == 0)
+        program.is_some_and(|it| it.backoff == 0)
     }
 }
 
 #[test]
-fn usual_limits_and_locks_take_the_shortcut() {
+fn typical_limiters_and_locks_run_in_the_evaluator() {
     let scripts = [
         "local n = redis.call('INCR', KEYS[1])
          if n == 1 then redis.call('EXPIRE', KEYS[1], 60) end return n",

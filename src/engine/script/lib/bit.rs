@@ -2,7 +2,7 @@
 
 use mlua::Lua;
 
-use super::call::{Args, Front, set};
+use super::call::{Args, Wrapper, set};
 
 /// 1.5 * 2^52. Adding it to an integer of up to 51 bits leaves that integer in the low bits of the
 /// mantissa.
@@ -52,12 +52,12 @@ type Binary = (&'static str, fn(u32, u32) -> u32);
 type Unary = (&'static str, fn(u32) -> u32);
 
 /// Sets the global `bit`.
-pub fn open(lua: &Lua, front: &Front) -> mlua::Result<()> {
+pub fn open(lua: &Lua, wrapper: &Wrapper) -> mlua::Result<()> {
     let library = lua.create_table()?;
     let folds: [Binary; 3] =
         [("band", |a, b| a & b), ("bor", |a, b| a | b), ("bxor", |a, b| a ^ b)];
     for (name, operation) in folds {
-        front.set(lua, &library, name, move |args| fold(args, operation))?;
+        wrapper.set(lua, &library, name, move |args| fold(args, operation))?;
     }
     let shifts: [Binary; 5] = [
         ("lshift", |value, distance| value << distance),

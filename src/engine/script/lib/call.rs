@@ -15,7 +15,7 @@ pub const RESULTS_MAX: usize = 7900;
 
 /// Creates the wrapper for one library function. `raw` receives the argument count, followed by the
 /// arguments or, if there are more than four, a table of them.
-const FRONT: &str = "
+const WRAPPER: &str = "
 local select = select
 return function(raw)
     return function(...)
@@ -27,8 +27,8 @@ return function(raw)
     end
 end";
 
-/// The chunk name of [`Front`] wrappers, which makes them look like host functions on the stack.
-pub const FRONT_NAME: &str = "=[C]";
+/// The chunk name of [`Wrapper`] wrappers, which makes them look like host functions on the stack.
+pub const WRAPPER_NAME: &str = "=[C]";
 
 /// The error of a library function: a Lua string.
 #[derive(Debug, thiserror::Error)]
@@ -45,19 +45,19 @@ pub fn raised_message(error: &mlua::Error) -> Option<&[u8]> {
 
 /// The position of a library function on the call stack.
 #[derive(Clone, Copy, Debug)]
-pub enum Seat {
+pub enum CallSite {
     /// Called directly by the script.
     Direct,
-    /// Called through a [`Front`] wrapper, under this name.
-    Behind(&'static str),
+    /// Called through a [`Wrapper`] wrapper, under this name.
+    Wrapped(&'static str),
 }
 
-impl Seat {
+impl CallSite {
     /// The stack level of the function that the script calls.
     fn level(self) -> usize {
         match self {
             Self::Direct => 0,
-            Self::Behind(_) => 1,
+            Self::Wrapped(_) => 1,
         }
     }
 
@@ -79,7 +79,7 @@ impl Seat {
         self.fail(lua, format!("bad argument #{number} to '{name}' ({text})"))
     }
 
-    /// [`Seat::bad_argument`] with a text that need not be UTF-8.
+    /// [`CallSite::bad_argument`] with a text that need not be UTF-8.
     pub fn bad_argument_bytes(self, lua: &Lua, number: usize, text: &[u8]) -> mlua::Error {
         let mut message = format!("bad argument #{number} to '{}' (", self.name(lua)).into_bytes();
         message.extend_from_slice(text);
@@ -100,7 +100,7 @@ impl Seat {
             .inspect_stack(self.level() + 1, |caller| caller.source().what == "tail")
             .unwrap_or(false);
         match self {
-            Self::Behind(name) if is_tail_call => name.to_owned(),
+            Self::Wrapped(name) if is_tail_call => name.to_owned(),
             _ => "?".to_owned(),
         }
     }
@@ -113,7 +113,7 @@ impl Seat {
 /// The arguments of a call.
 pub struct Args<'a> {
     lua: &'a Lua,
-    seat: Seat,
+    call_site: CallSite,
     count: usize,
     direct: [Value; DIRECT],
 }
@@ -140,9 +140,9 @@ impl<'a> Args<'a> {
     }
 
     fn type_error(&self, number: usize, expected: &str, found: &Value) -> mlua::Error {
-        let is_missing = matches!(self.seat, Seat::Behind(_)) && number > self.count;
+        let is_missing = matches!(self.call_site, CallSite::Wrapped(_)) && number > self.count;
         let found = if is_missing { "no value" } else { convert::type_name(found) };
-        self.seat.type_error(self.lua, number, expected, found)
+        self.call_site.type_error(self.lua, number, expected, found)
     }
 
     /// A number, or a string that converts to one.
@@ -174,7 +174,7 @@ impl<'a> Args<'a> {
     }
 
     pub fn fail(&self, text: impl AsRef<[u8]>) -> mlua::Error {
-        self.seat.fail(self.lua, text)
+        self.call_site.fail(self.lua, text)
     }
 
     /// An error like those that the VM raises itself, without a position prefix.
@@ -183,11 +183,11 @@ impl<'a> Args<'a> {
     }
 
     pub fn bad_argument(&self, number: usize, text: impl fmt::Display) -> mlua::Error {
-        self.seat.bad_argument(self.lua, number, text)
+        self.call_site.bad_argument(self.lua, number, text)
     }
 
     pub fn bad_argument_bytes(&self, number: usize, text: &[u8]) -> mlua::Error {
-        self.seat.bad_argument_bytes(self.lua, number, text)
+        self.call_site.bad_argument_bytes(self.lua, number, text)
     }
 }
 
@@ -204,7 +204,7 @@ pub fn set<R: mlua::IntoLuaMulti>(
     let function = lua.create_function(move |lua, direct: Direct| {
         let direct = <[Value; DIRECT]>::from(direct);
         let count = direct.iter().rposition(|value| !value.is_nil()).map_or(0, |last| last + 1);
-        body(&Args { lua, seat: Seat::Direct, count, direct })
+        body(&Args { lua, call_site: CallSite::Direct, count, direct })
     })?;
     library.raw_set(name, function)
 }
@@ -212,11 +212,11 @@ pub fn set<R: mlua::IntoLuaMulti>(
 /// Wraps library functions that take any number of arguments. If such a function is tail-called,
 /// its errors lack the caller's position, because Lua has discarded it.
 #[derive(Clone)]
-pub struct Front(Function);
+pub struct Wrapper(Function);
 
-impl Front {
+impl Wrapper {
     pub fn new(lua: &Lua) -> mlua::Result<Self> {
-        Ok(Self(lua.load(FRONT).set_name(FRONT_NAME).eval()?))
+        Ok(Self(lua.load(WRAPPER).set_name(WRAPPER_NAME).eval()?))
     }
 
     /// Sets `library[name]`.
@@ -228,7 +228,7 @@ impl Front {
         body: impl Fn(&Args<'_>) -> mlua::Result<R> + Send + 'static,
     ) -> mlua::Result<()> {
         let raw = lua.create_function(move |lua, (count, direct): (usize, Direct)| {
-            body(&Args { lua, seat: Seat::Behind(name), count, direct: direct.into() })
+            body(&Args { lua, call_site: CallSite::Wrapped(name), count, direct: direct.into() })
         })?;
         library.raw_set(name, self.0.call::<Function>(raw)?)
     }

@@ -43,17 +43,17 @@ use std::sync::Arc;
 
 use mlua::Lua;
 
-pub(in crate::engine::script) use call::{FRONT_NAME, raised_message};
+pub(in crate::engine::script) use call::{WRAPPER_NAME, raised_message};
 pub(in crate::engine::script) use json::Settings;
 pub(in crate::engine::script) use pattern::{Search, weigh};
 
 /// Installs the libraries as globals of a fresh state. Returns the settings that a script can
 /// change, which must be reset before the next script.
 pub(super) fn open(lua: &Lua) -> mlua::Result<Arc<Settings>> {
-    let front = call::Front::new(lua)?;
+    let wrapper = call::Wrapper::new(lua)?;
     let settings = json::open(lua)?;
-    msgpack::open(lua, &front)?;
-    pack::open(lua, &front)?;
-    bit::open(lua, &front)?;
+    msgpack::open(lua, &wrapper)?;
+    pack::open(lua, &wrapper)?;
+    bit::open(lua, &wrapper)?;
     Ok(settings)
 }

@@ -6,7 +6,7 @@ use mlua::{IntoLua, Lua, Table, Value, Variadic};
 use rmp::Marker;
 use rmp::encode::{self, ByteBuf};
 
-use super::call::{Args, Front, RESULTS_MAX, set};
+use super::call::{Args, RESULTS_MAX, Wrapper, set};
 use super::keys::{HELD_BYTES_MAX, Key, keys};
 use super::meter::{Meter, is_too_long};
 use crate::limits::SCRIPT_NESTING_MAX;
@@ -422,13 +422,13 @@ fn unpack(args: &Args<'_>, limit: i64, offset: i64) -> mlua::Result<Variadic<Unp
 }
 
 /// Sets the global `cmsgpack`.
-pub fn open(lua: &Lua, front: &Front) -> mlua::Result<()> {
+pub fn open(lua: &Lua, wrapper: &Wrapper) -> mlua::Result<()> {
     let library = lua.create_table()?;
     library.raw_set("_NAME", "cmsgpack")?;
     library.raw_set("_VERSION", "lua-cmsgpack 0.4.0")?;
     library.raw_set("_COPYRIGHT", "Copyright (C) 2012, Salvatore Sanfilippo")?;
     library.raw_set("_DESCRIPTION", "MessagePack C implementation for Lua")?;
-    front.set(lua, &library, "pack", pack)?;
+    wrapper.set(lua, &library, "pack", pack)?;
     set(lua, &library, "unpack", |args| unpack(args, 0, 0))?;
     set(lua, &library, "unpack_one", |args| unpack(args, 1, args.integer_or(2, 0)?))?;
     set(lua, &library, "unpack_limit", |args| {

@@ -2,7 +2,7 @@
 
 use mlua::{IntoLua, Lua, Value, Variadic};
 
-use super::call::{Args, Front, RESULTS_MAX, set};
+use super::call::{Args, RESULTS_MAX, Wrapper, set};
 use super::convert;
 use crate::sys;
 
@@ -339,9 +339,9 @@ fn size(args: &Args<'_>) -> mlua::Result<f64> {
 }
 
 /// Sets the global `struct`.
-pub fn open(lua: &Lua, front: &Front) -> mlua::Result<()> {
+pub fn open(lua: &Lua, wrapper: &Wrapper) -> mlua::Result<()> {
     let library = lua.create_table()?;
-    front.set(lua, &library, "pack", pack)?;
+    wrapper.set(lua, &library, "pack", pack)?;
     set(lua, &library, "unpack", unpack)?;
     set(lua, &library, "size", size)?;
     lua.globals().raw_set("struct", library)

@@ -10,7 +10,7 @@ fn point(random: &mut Random) -> Point {
 }
 
 #[test]
-fn a_score_gives_its_place_back_to_less_than_a_metre() {
+fn a_score_decodes_to_within_a_metre() {
     let mut random = Random::new(1);
     for _ in 0..2_000 {
         let from = point(&mut random);

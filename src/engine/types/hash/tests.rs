@@ -141,7 +141,7 @@ proptest! {
 }
 
 #[test]
-fn the_form_changes_behind_its_limits() {
+fn the_encoding_changes_beyond_its_limits() {
     let mut hash = Hash::default();
     for number in 0..COMPACT_LEN_MAX as u16 {
         hash.set(&name(number), &[b'v'; COMPACT_STRING_BYTES_MAX]);

@@ -91,7 +91,7 @@ fn an_estimate_of_the_header_is_taken_while_it_is_not_out_of_date() {
 }
 
 #[test]
-fn other_strings_are_told_apart() {
+fn other_strings_are_recognized() {
     let dense = of(0..20_000);
     let with = |at: usize, byte: u8| {
         let mut bytes = dense.clone();

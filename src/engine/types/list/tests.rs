@@ -133,7 +133,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_left_of_many_chunks_is_joined() {
+fn sparse_chunks_are_merged() {
     let mut list = List::default();
     for number in 0..100_000u32 {
         let is_kept = number.is_multiple_of(1000);

@@ -118,7 +118,7 @@ proptest! {
 }
 
 #[test]
-fn the_form_changes_behind_its_limits() {
+fn the_encoding_changes_beyond_its_limits() {
     let encoding = |members: &mut dyn Iterator<Item = String>| {
         let mut set = Set::default();
         members.for_each(|member| assert!(set.add(member.as_bytes())));

@@ -80,13 +80,13 @@ impl Packed {
     /// The number of items whose score satisfies `before`. Precondition: `before` partitions the
     /// scores.
     pub fn count_before(&self, before: impl Fn(f64) -> bool) -> usize {
-        let walk = Walk { bytes: &self.bytes, offset: 0 };
-        walk.take_while(|&(_, _, score)| before(score)).count()
+        let scan = Scan { bytes: &self.bytes, offset: 0 };
+        scan.take_while(|&(_, _, score)| before(score)).count()
     }
 
     /// Precondition: `rank < len`.
     pub fn at(&self, rank: usize) -> (&[u8], f64) {
-        let (_, member, score) = Walk { bytes: &self.bytes, offset: 0 }
+        let (_, member, score) = Scan { bytes: &self.bytes, offset: 0 }
             .nth(rank)
             .expect("invariant: ranks are below the length");
         (member, score)
@@ -101,7 +101,7 @@ impl Packed {
         // Members of one set often differ at the end, so checking the last byte first avoids most
         // comparisons.
         let last = member.last();
-        Walk { bytes: &self.bytes, offset: 0 }
+        Scan { bytes: &self.bytes, offset: 0 }
             .enumerate()
             .find(|(_, (_, other, _))| other.last() == last && *other == member)
             .map(|(rank, (offset, _, score))| (rank, offset, score))
@@ -109,7 +109,7 @@ impl Packed {
 
     /// The offset at which to insert an item.
     fn place(&self, member: &[u8], score: f64) -> usize {
-        Walk { bytes: &self.bytes, offset: 0 }
+        Scan { bytes: &self.bytes, offset: 0 }
             .find(|&(_, other, other_score)| !precedes(other_score, other, score, member))
             .map_or(self.bytes.len(), |(offset, _, _)| offset)
     }
@@ -138,12 +138,12 @@ fn item(bytes: &[u8], offset: usize) -> (&[u8], f64) {
 }
 
 /// Yields (offset, member, score).
-struct Walk<'a> {
+struct Scan<'a> {
     bytes: &'a [u8],
     offset: usize,
 }
 
-impl<'a> Iterator for Walk<'a> {
+impl<'a> Iterator for Scan<'a> {
     type Item = (usize, &'a [u8], f64);
 
     fn next(&mut self) -> Option<Self::Item> {

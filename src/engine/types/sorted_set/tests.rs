@@ -265,7 +265,7 @@ fn a_packed_set_is_scanned_at_once() {
 }
 
 #[test]
-fn the_form_changes_at_the_limits_of_redis_and_never_back() {
+fn the_encoding_changes_at_the_limits_of_redis_and_never_reverts() {
     let mut set = SortedSet::default();
     (0..128).for_each(|n| {
         set.insert(format!("{n}").as_bytes(), f64::from(n));

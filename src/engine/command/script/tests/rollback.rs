@@ -138,7 +138,7 @@ fn no_later_command_can_tell_that_a_stopped_script_has_run() {
 }
 
 #[test]
-fn a_walk_gets_the_keys_that_a_script_flushes() {
+fn a_snapshot_gets_the_keys_that_a_script_flushes() {
     let (mut flushed, mut twin) = (observed_engine(), observed_engine());
     let lines = ["DEL l1", "SWAPDB 0 3", "FLUSHALL", "SWAPDB 3 5", "SET k v", "FLUSHALL"];
     let [one, other] =
@@ -165,7 +165,7 @@ fn writes_stay_after_an_error_and_below_the_level() {
 
 /// All releases must account memory identically, since the total decides which writes are rejected.
 #[test]
-fn trails_count_for_no_memory() {
+fn undo_logs_are_not_accounted() {
     check_all(
         &mut engine(),
         &[
@@ -181,7 +181,7 @@ fn trails_count_for_no_memory() {
 
 /// Another node may get another reply, and finish the script.
 #[test]
-fn what_is_written_before_a_reply_of_this_node_alone_stays() {
+fn writes_before_a_node_local_reply_are_kept() {
     let mut engine = engine();
     let script = "redis.call('SET', 'k', 'v') redis.call('OBJECT', 'IDLETIME', 'k')
         return ('x'):rep(1e12)";

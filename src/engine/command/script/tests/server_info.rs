@@ -5,7 +5,7 @@ use crate::engine::testing::{check, check_all, engine};
 use crate::level::Level;
 
 #[test]
-fn scripts_are_told_what_is_the_same_on_all_nodes() {
+fn scripts_see_only_what_is_the_same_on_all_nodes() {
     let mut engine = engine();
     check(&mut engine, "SET k v", "+OK\r\n");
     check_all(
@@ -41,7 +41,7 @@ fn scripts_are_told_what_is_the_same_on_all_nodes() {
 }
 
 #[test]
-fn nodes_of_the_first_release_refuse_to_tell() {
+fn level_1_rejects_server_information() {
     let mut engine = engine();
     engine.set_level(Level::FIRST);
     let told = eval(&mut engine, "return redis.pcall('INFO').err");

@@ -30,7 +30,7 @@ fn compare(scripts: &[&str]) {
 }
 
 #[test]
-fn commands_get_the_same_words_and_give_the_same_values() {
+fn commands_get_the_same_arguments_and_return_the_same_values() {
     compare(&[
         "return redis.call('SET', KEYS[2], ARGV[2])",
         "return {KEYS, ARGV, #KEYS, KEYS[3] == nil}",
@@ -67,7 +67,7 @@ fn commands_get_the_same_words_and_give_the_same_values() {
 }
 
 #[test]
-fn a_command_can_have_as_many_words_as_lua_unpacks() {
+fn a_command_can_have_as_many_arguments_as_lua_unpacks() {
     let script = "local t = {} for i = 1, 7998 do t[i] = 'k' .. i end
         return #redis.call('MGET', unpack(t))";
     for mut engine in [engine(), without_allotment()] {
@@ -97,7 +97,7 @@ fn results_become_the_same_replies() {
 }
 
 #[test]
-fn what_differs_between_functions_of_lua_and_of_the_host_is_not_seen() {
+fn scripts_cannot_distinguish_host_functions_from_lua_functions() {
     compare(&[
         "return coroutine.wrap(redis.call)('INCR', 'n')",
         "return {coroutine.resume(coroutine.create(redis.pcall), 'INCR', 'n')}",
@@ -165,7 +165,7 @@ fn a_command_whose_reply_exceeds_the_allotment_runs_once() {
 
 /// A fresh state charges for memory, and the kept one does not.
 #[test]
-fn what_fits_the_kept_state_fits_a_low_limit() {
+fn a_script_that_fits_the_kept_state_fits_a_low_limit() {
     let script = "local s = ('x'):rep(1294) for i = 1, 12 do s = s .. s end
         for i = 1, 150000 do end return #s";
     for mut engine in [engine(), without_allotment()] {

@@ -84,7 +84,7 @@ fn each_command_of_a_script_is_checked_for_its_user() {
 }
 
 #[test]
-fn a_script_goes_by_the_users_of_its_entry() {
+fn a_script_is_checked_against_the_users_as_of_its_entry() {
     let mut engine = engine();
     let script = "return redis.call('get', 'k')";
     let denied = format!("-{DENIED} 'get' command");
@@ -102,7 +102,7 @@ fn a_script_goes_by_the_users_of_its_entry() {
 }
 
 #[test]
-fn a_script_that_begins_anew_is_denied_the_same() {
+fn a_restarted_script_gets_the_same_denials() {
     let mut engine = engine();
     engine.runtime.limits = Limits {
         instructions: 1_200_000,

@@ -121,7 +121,7 @@ fn scores_are_read_and_written_as_redis_does() {
 }
 
 #[test]
-fn members_are_told_their_rank_and_number() {
+fn ranks_and_counts_are_reported() {
     let cases = [
         ("set string x", "+OK\r\n"),
         ("zadd z 1 a 2 b 3 c", ":3\r\n"),

@@ -25,7 +25,7 @@ fn read_in_part() -> Engine {
 }
 
 #[test]
-fn what_a_group_needs_stays() {
+fn entries_that_a_group_needs_are_kept() {
     check_all(
         &mut read_in_part(),
         &[

@@ -333,7 +333,7 @@ fn pending_entries_are_listed() {
 }
 
 #[test]
-fn the_clock_of_the_entry_tells_how_long_entries_are_pending() {
+fn idle_times_follow_the_log_clock() {
     let mut engine = engine();
     check(&mut engine, "xadd s 1-1 f 1", "$3\r\n1-1\r\n");
     check(&mut engine, "xadd s 2-1 f 2", "$3\r\n2-1\r\n");

@@ -4,7 +4,7 @@ use super::*;
 use crate::engine::Engine;
 
 #[test]
-fn xinfo_tells_of_a_stream() {
+fn xinfo_describes_a_stream() {
     let cases = [
         ("xgroup create s g 0 MKSTREAM", "+OK\r\n"),
         (
@@ -274,7 +274,7 @@ fn consumers_are_seen_when_they_ask_and_active_when_they_get() {
 }
 
 #[test]
-fn all_of_a_group_is_told_in_full() {
+fn xinfo_full_shows_all_of_a_group() {
     let mut engine = engine();
     for line in ["xadd s 1-1 f 1", "xadd s 2-1 f 2", "xgroup create s g 0"] {
         run_line(&mut engine, Protocol::Resp3, line);
@@ -324,7 +324,7 @@ fn check_counts(engine: &mut Engine, line: &str, expected: (i64, i64)) {
 }
 
 #[test]
-fn entries_read_and_lag_are_told_where_they_can_be_known() {
+fn entries_read_and_lag_are_reported_when_known() {
     let mut engine = engine();
     check(&mut engine, "xgroup create s g $ MKSTREAM", "+OK\r\n");
     let cases = [

@@ -370,7 +370,7 @@ fn replies_of_resp3_are_maps() {
 
 /// Blocking is not allowed in a transaction, for example. The command still creates the consumer.
 #[test]
-fn who_may_not_wait_gets_a_null() {
+fn a_reader_that_may_not_block_gets_a_null() {
     let mut engine = engine();
     check(&mut engine, "xadd s 1-1 f v", "$3\r\n1-1\r\n");
     check(&mut engine, "xgroup create s g $", "+OK\r\n");

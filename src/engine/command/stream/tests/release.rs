@@ -32,7 +32,7 @@ fn read(entries: &[(u8, u64, i64)]) -> String {
 }
 
 #[test]
-fn a_reader_claims_what_is_pending_for_long_before_what_is_new() {
+fn a_reader_claims_idle_entries_before_new_ones() {
     let mut engine = delivered();
     let first = "XREADGROUP GROUP g c CLAIM 5 COUNT 1 STREAMS s >";
     check_short(&mut engine, &[(first, &read(&[(1, 10, 1)]))]);
@@ -59,7 +59,7 @@ fn a_reader_claims_what_is_pending_for_long_before_what_is_new() {
 }
 
 #[test]
-fn what_is_given_back_is_claimed_first() {
+fn released_entries_are_claimed_first() {
     let mut engine = delivered();
     check_short(
         &mut engine,
@@ -85,7 +85,7 @@ fn what_is_given_back_is_claimed_first() {
 }
 
 #[test]
-fn what_no_consumer_can_work_on_stays_known_as_such() {
+fn fatal_entries_stay_marked() {
     let mut engine = delivered();
     let entry = "*1|*2|$3|1-0|*2|$1|f|$1|v|";
     let claimed = read(&[(1, START_MS + 10, i64::MAX)]);

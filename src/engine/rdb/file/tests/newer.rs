@@ -43,7 +43,7 @@ fn through_file(magic: &str, payload: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn streams_keep_their_producers_and_what_was_given_back() {
+fn streams_keep_their_producers_and_released_entries() {
     for (magic, digits, is_released) in [("REDIS0013", OF_8_6, false), ("REDIS0014", OF_8_8, true)]
     {
         let payload = bytes(digits);

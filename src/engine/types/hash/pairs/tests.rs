@@ -97,7 +97,7 @@ proptest! {
 }
 
 #[test]
-fn ten_short_fields_take_a_byte_each_beside_their_own() {
+fn ten_short_fields_have_one_byte_of_overhead_each() {
     let mut pairs = Pairs::default();
     for number in 0..10 {
         pairs.set(format!("field{number}").as_bytes(), b"01234567");

@@ -77,7 +77,7 @@ fn random_operations_agree_with_the_model() {
 }
 
 #[test]
-fn ranges_of_what_is_pending_may_be_empty_or_turned_round() {
+fn pending_ranges_may_be_empty_or_reversed() {
     let mut group = Group::new(StreamId::MIN, None);
     let name = group.see_consumer(b"a", 5).0;
     for ms in 1..=3 {

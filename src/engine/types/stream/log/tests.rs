@@ -183,7 +183,7 @@ fn ids_may_lie_as_far_apart_as_they_like() {
 }
 
 #[test]
-fn entries_of_the_same_fields_take_little_beside_their_values() {
+fn entries_with_the_same_fields_have_little_overhead() {
     let mut stream = StreamLog::default();
     for ms in 1_700_000_000_000..1_700_000_001_000 {
         stream.append(id(ms, 0), &[b"a long name of a field", &[b'v'; 16]]);
