@@ -1,6 +1,5 @@
-//! ACL: the users of the cluster. Subcommands that change users go through the log, and most of
-//! those that show them are reads like any other. The node itself answers the rest, such as WHOAMI,
-//! LOG and LOAD.
+//! The ACL command. Subcommands that modify users go through the log, and most that display them
+//! are ordinary reads. The node answers the rest itself, such as WHOAMI, LOG and LOAD.
 
 use std::sync::Arc;
 
@@ -27,8 +26,8 @@ fn refused(error: &AclError) -> CommandError {
     failure(format!("ERR {error}"))
 }
 
-/// Refuses rules that name commands above the level of the cluster. Nodes of a former release do
-/// not know these commands, and all nodes must refuse the same rules.
+/// Rejects rules that name commands above the cluster's level. Older nodes do not know those
+/// commands, and all nodes must reject the same rules.
 fn check_level(context: &Context<'_>, rules: &[&[u8]]) -> Result {
     let is_above = |rule: &Vec<u8>| {
         let name = rule[1..].split(|byte| *byte == b'|').next().unwrap_or_default();
@@ -39,7 +38,7 @@ fn check_level(context: &Context<'_>, rules: &[&[u8]]) -> Result {
     Err(refused(&AclError::Rule { rule, source: RuleError::Unknown }))
 }
 
-/// Runs a change of the users, and undoes it if it has grown them beyond their bound.
+/// Applies a change to the users, and reverts it if it exceeds their size limit.
 fn bounded(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
@@ -165,7 +164,7 @@ fn dryrun(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// RAFT.ACL: the changes of users that the nodes themselves put into the log.
+/// RAFT.ACL: user changes that nodes propose internally.
 fn raft_acl(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     bounded(context, arguments, adopt)
 }
@@ -191,7 +190,7 @@ fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             let acl = Arc::make_mut(context.acl);
             acl.replace_users(&users).map_err(|error| refused(&error))?;
         }
-        // The first node with users in its configuration sets those of the cluster.
+        // The first node with users in its configuration seeds the cluster's users.
         [password, rule, lines @ ..] if is("seed") => {
             if !context.acl.is_seeded() {
                 let seed = Seed {

@@ -1,5 +1,5 @@
-//! Redis's commands on leadership, disks, replicas and modules. The node answers all of them.
-//! Consensus does the work of some, and the others have no meaning here.
+//! Redis's commands for failover, persistence, replication and modules. The node answers all of
+//! them. Some are implemented with Raft, and the others do not apply to Mayfly.
 
 use super::{Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, access};
 

@@ -1,4 +1,5 @@
-//! Strings as rows of bits: SETBIT, and the commands that count, search, combine or pack bits.
+//! Bitmap commands: SETBIT, and the commands that count, search, combine or pack the bits of a
+//! string.
 
 use super::options::is_word;
 use super::string::VALUE_LEN_MAX;
@@ -13,7 +14,7 @@ use crate::engine::value::Value;
 use crate::engine::work::steps_of_bytes;
 use crate::level::Level;
 
-/// The number of bits of the longest string.
+/// The maximum string length in bits.
 const BITS_MAX: u64 = VALUE_LEN_MAX as u64 * 8;
 
 const BAD_OFFSET: CommandError =
@@ -26,13 +27,13 @@ const BAD_FIELD: CommandError = CommandError::text(
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
-/// Reads the position of a bit, which must be within the longest string.
+/// Parses a bit offset, which must be within the maximum string length.
 fn bit_offset(argument: &[u8]) -> Result<u64> {
     let offset = parse_integer(argument).and_then(|offset| u64::try_from(offset).ok());
     offset.filter(|&offset| offset < BITS_MAX).ok_or(BAD_OFFSET)
 }
 
-/// The bytes that have the bits from `start` up to `end`.
+/// The byte range that contains bits `start..end`.
 fn bytes_with(start: u64, end: u64) -> std::ops::Range<usize> {
     (start / 8) as usize..end.div_ceil(8) as usize
 }
@@ -56,7 +57,7 @@ fn setbit(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Reports to all interested clients that bits of a string have changed.
+/// Notifies interested clients that bits of a string have changed.
 fn notify_bits(context: &mut Context<'_>, key: &[u8]) {
     context.keyspace.tell(context.database, key);
     context.notify(EventClasses::STRING, "setbit", key);
@@ -71,7 +72,7 @@ fn getbit(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// The unit in which the ends of a range are counted.
+/// The unit of a range's start and end.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Unit {
     Byte,
@@ -89,8 +90,8 @@ impl Unit {
         }
     }
 
-    /// The bits from `start` to `end`, both included and counted from the end when negative, of a
-    /// string of `len` bytes.
+    /// Resolves an inclusive range in a string of `len` bytes to a bit range. Negative offsets
+    /// count from the end.
     fn bits(self, start: i64, end: i64, len: usize) -> std::ops::Range<u64> {
         let bits_each = if self == Self::Bit { 1 } else { 8 };
         let len = (len * 8) as i64 / bits_each;
@@ -119,8 +120,8 @@ fn bitcount(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let bytes = value.map_or(&b""[..], |value| value.as_bytes(&mut digits));
     let bits = match range {
         None => 0..bytes.len() as u64 * 8,
-        // Both ends count from the end of the string and are in the wrong order. Then the range is
-        // empty, even if both lie before the start.
+        // Two negative offsets in the wrong order give an empty range, even if both are before the
+        // start of the string.
         Some((start, end, _)) if start < 0 && end < 0 && start > end => 0..0,
         Some((start, end, unit)) => unit.bits(start, end, bytes.len()),
     };
@@ -156,7 +157,7 @@ fn bitpos(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.work.add(steps_of_bytes(bytes_with(bits.start, found.unwrap_or(bits.end)).len()) / 4);
     let position = match found {
         Some(position) => position as i64,
-        // A string is followed by zeros, unless the client has given an end.
+        // The string is treated as padded with zeros, unless the client gave an end.
         None if !on && end.is_none() && !bits.is_empty() => bits.end as i64,
         None => -1,
     };
@@ -167,10 +168,10 @@ fn bitpos(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 /// How BITOP combines strings.
 #[derive(Clone, Copy)]
 enum Combination {
-    /// Joins the strings byte by byte, from the first to the last.
+    /// Folds the operation over all strings, byte by byte.
     Joined(Operation),
     Not,
-    /// Joins the first string with the bits that are set in any of the others.
+    /// Combines the first string with the OR of all the others.
     FirstAndRest(fn(u8, u8) -> u8),
     /// Keeps the bits that are set in exactly one of the strings.
     One,
@@ -228,8 +229,8 @@ fn combine(context: &Context<'_>, combination: Combination, sources: &[&[u8]]) -
         .map(|key| context.keyspace.read::<StringValue>(context.database, key))
         .collect::<Result<Vec<_>>>()?;
     let len = values.iter().flatten().map(|value| value.len()).max().unwrap_or(0);
-    // `other` is for `FirstAndRest`: the bits that are set in any string but the first, and for
-    // `One`: the bits that are set in several strings.
+    // For `FirstAndRest`, `other` is the OR of all strings but the first. For `One`, it holds the
+    // bits that are set in more than one string.
     let other_len = match combination {
         Combination::Joined(_) | Combination::Not => 0,
         Combination::FirstAndRest(_) | Combination::One => len,
@@ -264,7 +265,7 @@ fn combine(context: &Context<'_>, combination: Combination, sources: &[&[u8]]) -
     Ok(result)
 }
 
-/// One step of BITFIELD.
+/// One BITFIELD operation.
 #[derive(Clone, Copy)]
 struct Step {
     action: Action,
@@ -314,7 +315,7 @@ impl Step {
     fn parse(field: &[u8], offset: &[u8], action: Action) -> Result<Self> {
         let field = parse_field(field).ok_or(BAD_FIELD)?;
         let offset = match offset.strip_prefix(b"#") {
-            // The offset counts in fields of this width.
+            // The offset is in multiples of the field width.
             Some(index) => parse_integer(index)
                 .and_then(|index| u64::try_from(index).ok()?.checked_mul(field.width().into()))
                 .filter(|&offset| offset < BITS_MAX)
@@ -324,7 +325,7 @@ impl Step {
         Ok(Self { action, field, offset })
     }
 
-    /// The first bit behind the field.
+    /// The offset of the first bit after the field.
     fn end(&self) -> u64 {
         self.offset + u64::from(self.field.width())
     }
@@ -333,9 +334,9 @@ impl Step {
         self.field.read(bytes, self.offset)
     }
 
-    /// Runs the step on `bytes` and returns the number for the reply. Returns `None`, and changes
-    /// nothing, if the new number does not fit and OVERFLOW is FAIL. Precondition: the field lies
-    /// within `bytes`, unless it is only read.
+    /// Runs the operation on `bytes` and returns the number to reply with. With OVERFLOW FAIL, an
+    /// overflow changes nothing and returns `None`. Precondition: for a write, the field is within
+    /// `bytes`.
     fn run(&self, bytes: &mut [u8]) -> Option<i64> {
         let old = self.old(bytes);
         let (wanted, overflow) = match self.action {
@@ -349,7 +350,7 @@ impl Step {
     }
 }
 
-/// Reads the type of a field, such as `u8` or `i64`.
+/// Parses a field type, such as `u8` or `i64`.
 fn parse_field(argument: &[u8]) -> Option<Field> {
     let (signed, width) = match argument {
         [b'i', width @ ..] => (true, width),
@@ -374,7 +375,7 @@ fn bitfield(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let Some(end) = writes.map(Step::end).max() else {
         return read_fields(context, arguments[0], &steps);
     };
-    // A field may begin within the longest string and end beyond it.
+    // A field can start within the maximum string length but end beyond it.
     if end > BITS_MAX {
         return Err(BAD_OFFSET);
     }
@@ -422,8 +423,8 @@ fn read_fields(context: &mut Context<'_>, key: &[u8], steps: &[Step]) -> Result 
     Ok(())
 }
 
-/// The key of BITFIELD, which GET operations alone do not change. A command line with mistakes may
-/// count as either, since it is refused.
+/// BITFIELD's key, which is read-only if all operations are GET. A malformed command may be
+/// classified either way, since it will be rejected.
 fn keys_of_bitfield(argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
     let mut rest = argv.get(2..).unwrap_or_default();
     while let [operation, ..] = rest {

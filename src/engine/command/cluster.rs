@@ -1,9 +1,8 @@
-//! CLUSTER and the other commands for clients of Redis Cluster. The node answers them, except for
-//! those on the keys of slots, which the engine runs.
+//! CLUSTER and the other commands for Redis Cluster clients. The node answers them, except for
+//! those that list or count the keys in a slot, which the engine runs.
 //!
-//! There is no index of the keys of a slot. It would cost memory for every key and work for every
-//! write, for questions that only tools ask. So these commands look at all keys of the database, as
-//! KEYS does.
+//! There is no per-slot key index, because it would cost memory for every key and time for every
+//! write, and only tools need it. Instead these commands scan the whole database, like KEYS.
 
 use super::options::is_word;
 use super::{Categories, CommandSpec, Context, Docs, Flags, Handler, Keys, NodeCommand};
@@ -27,7 +26,7 @@ fn count_keys_in_slot(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result 
     Ok(())
 }
 
-/// Replies with keys in the order of the keyspace, which is the same on all nodes.
+/// Replies with keys in keyspace order, which is the same on all nodes.
 fn get_keys_in_slot(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     const REFUSAL: &str = "ERR Invalid slot or number of keys";
     let (slot, wanted) = (integer(arguments[0])?, integer(arguments[1])?);
@@ -51,11 +50,11 @@ fn get_keys_in_slot(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// How many keys are looked at before each check whether enough were found.
+/// Keys to scan between checks of whether enough have been found.
 const KEYS_PER_STEP: usize = 1000;
 
-/// CLUSTER SLOT-STATS of Valkey. Of its statistics there is only the number of keys: nothing else
-/// is counted by slot.
+/// Valkey's CLUSTER SLOT-STATS. Only the key count is reported, since nothing else is tracked per
+/// slot.
 fn slot_stats(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let Asked { mut slots, order } = Asked::parse(arguments)?;
     let mut counts = vec![0; usize::from(SLOT_COUNT)];
@@ -174,7 +173,7 @@ const fn sub(
     CommandSpec::node(name, arity, flags, NodeCommand::Cluster, docs)
 }
 
-/// A subcommand that the engine runs, and that looks at all keys.
+/// A subcommand that the engine runs by scanning all keys.
 const fn scan(
     name: &'static str,
     arity: i16,
@@ -186,7 +185,7 @@ const fn scan(
     CommandSpec::engine(name, arity, Flags::STALE, Keys::NONE, run, docs)
 }
 
-/// A subcommand whose work consensus does here. It replies with an error that says so.
+/// A subcommand that Raft makes unnecessary. It replies with an error that says so.
 const fn refused(name: &'static str, arity: i16, flags: Flags, since: &'static str) -> CommandSpec {
     let docs = docs(since, "O(1)", "Not supported: Raft manages the cluster.");
     CommandSpec::node(name, arity, flags, NodeCommand::Cluster, docs)

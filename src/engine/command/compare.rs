@@ -1,5 +1,5 @@
-//! Comparisons of strings: the conditions of SET and DELEX, and DIGEST, which gives a short number
-//! to compare in place of a long string.
+//! String comparisons: the conditions of SET and DELEX, and DIGEST, which returns a short hash to
+//! compare instead of a long string.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -13,11 +13,11 @@ use crate::level::Level;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
-/// A condition on the string of a key.
+/// A condition on a key's string value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Comparison<'a> {
     with: &'a [u8],
-    /// `with` is the digest of a string.
+    /// Whether `with` is a digest rather than the string itself.
     is_of_digest: bool,
     wants_equal: bool,
 }
@@ -34,7 +34,7 @@ impl<'a> Comparison<'a> {
         Some(Self { with, is_of_digest, wants_equal })
     }
 
-    /// Whether clusters of the first level know the condition.
+    /// Whether the condition is supported at level 1.
     pub fn is_released(&self) -> bool {
         !self.is_of_digest && self.wants_equal
     }
@@ -73,7 +73,7 @@ fn digest(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Removes a key if the condition holds. Without a condition, the key may be of any type.
+/// Deletes a key if the condition holds. Without a condition, the key may be of any type.
 fn delex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let key = arguments[0];
     let applies = match arguments[1..] {

@@ -1,5 +1,5 @@
-//! Commands on the connection of a client. The node answers them. Only CLIENT UNBLOCK and RESET
-//! also change replicated state.
+//! Connection commands, which the node answers. Only CLIENT UNBLOCK and RESET also change
+//! replicated state.
 
 use super::blocking::unblock;
 use super::{Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, SessionCommand};

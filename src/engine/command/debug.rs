@@ -1,8 +1,8 @@
-//! DEBUG, as far as test suites of Redis use it and it has a meaning here. Subcommands that look at
-//! values are reads. POPULATE and SET-ACTIVE-EXPIRE go through the log, so that all nodes stay
-//! equal, and so does CRASH-IN-APPLY. The node of the client answers the others alone.
+//! The DEBUG subcommands that Redis's test suites use and that apply to Mayfly. Those that inspect
+//! values are reads. POPULATE, SET-ACTIVE-EXPIRE and CRASH-IN-APPLY go through the log, so that
+//! they affect all nodes. The client's node answers the rest.
 //!
-//! DEBUG is off unless `enable-debug-command` allows it. The node of the client checks that.
+//! DEBUG is disabled unless `enable-debug-command` allows it. The client's node checks this.
 
 use super::object::encoding_of;
 use super::options::is_word;
@@ -19,14 +19,14 @@ use crate::limits::{POPULATE_BYTES_MAX, POPULATE_KEYS_MAX};
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
-/// DEBUG OBJECT key, in the form that tools parse. The address and the time of the last use are
-/// always 0: a value has no address to show, and its use is not a part of it.
+/// DEBUG OBJECT key, in the format that tools parse. The address and last access time are always 0:
+/// values have no address to show, and access times are not part of a value.
 fn object(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let entry = context.keyspace.peek(context.database, arguments[0]);
     let entry = entry.ok_or(CommandError::NoSuchKey)?;
     context.room().check(entry.bytes())?;
     let value = &entry.value;
-    // The dump has the type before the value, and version and checksum behind it.
+    // Exclude the dump's type byte, version and checksum.
     let bytes = rdb::dump(value).len().saturating_sub(1 + rdb::FOOTER_BYTES);
     let text = format!(
         "Value at:0x0 refcount:1 encoding:{} serializedlength:{bytes} lru:0 lru_seconds_idle:0",
@@ -36,8 +36,7 @@ fn object(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// DEBUG DIGEST: a digest of all databases. It is equal for equal data, different for different
-/// data but for chance, and all zeros if there are no keys.
+/// DEBUG DIGEST: a digest of all databases, or all zeros if there are no keys.
 fn digest(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     let digest = context.keyspace.digest_of_values();
     context.reply.simple(&hexadecimal(digest));
@@ -55,7 +54,7 @@ fn digest_value(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Writes 40 digits, as Redis's digests have: the first 8 are repeated at the end.
+/// Formats 40 digits, the length of a Redis digest, by repeating the first 8 at the end.
 fn hexadecimal(digest: u128) -> String {
     let digits = format!("{digest:032x}");
     format!("{digits}{}", &digits[..8])
@@ -91,8 +90,8 @@ fn table_stats_of_key(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result 
     Ok(())
 }
 
-/// DEBUG POPULATE count `[prefix] [size]`: makes the keys that do not exist yet. One entry of the
-/// log makes all of them, so their number and size are bounded.
+/// DEBUG POPULATE count `[prefix] [size]`: creates the keys that do not exist yet. A single log
+/// entry creates all of them, so their number and size are limited.
 fn populate(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let number = |word: &[u8]| {
         let number = parse_integer(word).and_then(|number| usize::try_from(number).ok());
@@ -121,10 +120,10 @@ fn populate(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// DEBUG SET-ACTIVE-EXPIRE 0 | 1. With 0, due keys are hidden from every read, but stay in memory
-/// until a write meets them.
+/// DEBUG SET-ACTIVE-EXPIRE 0 | 1. With 0, expired keys are hidden from reads but stay in memory
+/// until a write finds them.
 fn set_active_expire(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    // Redis reads a word that is no number as 0.
+    // Redis treats a non-numeric argument as 0.
     let is_active = parse_integer(arguments[0]).is_some_and(|number| number != 0);
     context.keyspace.set_active_expire(is_active);
     context.reply.ok();

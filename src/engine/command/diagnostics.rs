@@ -1,4 +1,4 @@
-//! Commands that show what a node has done, and how long it took. The node itself answers them.
+//! Commands that report what a node has run and how long it took. The node answers them itself.
 
 use super::{CommandSpec, Docs, Flags, Handler, NodeCommand};
 

@@ -1,4 +1,4 @@
-//! DUMP and RESTORE: values as bytes, in the format of Redis.
+//! DUMP and RESTORE, using Redis's serialization format.
 
 use std::borrow::Cow;
 
@@ -33,7 +33,7 @@ fn dump(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// The bytes of DUMP for a value. They lack the fields of a hash that are due at this time.
+/// The DUMP payload of a value. Hash fields that have expired at `clock_ms` are omitted.
 pub(super) fn payload(value: &Value, clock_ms: Millis) -> Vec<u8> {
     match value {
         Value::Hash(hash) if hash.at_time(clock_ms).hides_some() => {
@@ -126,7 +126,7 @@ fn restore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         _ => false,
     };
     let is_due = matches!(deadline, Deadline::At(at_ms) if at_ms <= clock_ms);
-    // The former value is removed first, so that the key is a new one.
+    // Remove the old value first, so that the key counts as new.
     let is_removed = context.keyspace.remove(context.database, key);
     if !is_due && !is_over {
         context.keyspace.store(context.database, key, value, deadline);

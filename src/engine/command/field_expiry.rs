@@ -1,7 +1,7 @@
-//! The commands of hash fields that expire.
+//! Commands for hash field expiry.
 //!
-//! A field whose new deadline is not after the clock is removed at once. A command that changes
-//! nothing must not break a WATCH, so each looks before it writes.
+//! A field whose new deadline has already passed is removed immediately. A command that changes
+//! nothing must not trigger WATCH, so each one checks before it writes.
 
 use super::hash::notify_taken;
 use super::options::{TimeForm, is_word};
@@ -28,7 +28,7 @@ fn view<'a>(context: &'a Context<'_>, key: &[u8]) -> Result<Option<View<'a>>> {
     context.keyspace.read_hash(context.database, key)
 }
 
-/// Reads the fields behind `FIELDS <count>`, with which `words` begin.
+/// Parses `FIELDS <count> field ...` at the start of `words`.
 fn fields<'a, 'b>(
     words: &'a [&'b [u8]],
     command: &'static str,
@@ -48,8 +48,7 @@ fn fields<'a, 'b>(
     Ok(fields)
 }
 
-/// Reads the deadline of a field, which must be neither negative nor beyond
-/// [`FIELD_DEADLINE_MAX_MS`].
+/// Parses a field's deadline, which must be between 0 and [`FIELD_DEADLINE_MAX_MS`].
 fn deadline(
     form: TimeForm,
     argument: &[u8],
@@ -67,7 +66,7 @@ fn deadline(
     Ok(at_ms)
 }
 
-/// The condition of HEXPIRE on the former deadline.
+/// HEXPIRE's condition on the existing deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Condition {
     Always,
@@ -88,7 +87,8 @@ impl Condition {
         }
     }
 
-    /// Whether the new deadline may replace the old one. No deadline counts as later than any.
+    /// Whether the new deadline may replace the old one. A field without a TTL is treated as never
+    /// expiring.
     fn allows(self, old_ms: Option<Millis>, new_ms: Millis) -> bool {
         match self {
             Self::Always => true,
@@ -100,7 +100,7 @@ impl Condition {
     }
 }
 
-/// A deadline for fields, as HEXPIRE gives it.
+/// The deadline and condition given to HEXPIRE.
 #[derive(Clone, Copy)]
 struct Expiry {
     condition: Condition,
@@ -114,7 +114,7 @@ impl Expiry {
         self.condition.allows(old_ms, self.at_ms)
     }
 
-    /// Reports that fields of a hash got this deadline, or were removed because it has passed.
+    /// Raises the event for fields that got this deadline, or were removed because it has passed.
     fn notify(&self, context: &Context<'_>, key: &[u8]) {
         if self.at_ms > self.clock_ms {
             context.notify(EventClasses::HASH, "hexpire", key);
@@ -123,7 +123,7 @@ impl Expiry {
         }
     }
 
-    /// Changes the field if the condition holds. Returns the reply of HEXPIRE for it.
+    /// Updates the field if the condition holds, and returns HEXPIRE's result code for it.
     fn apply(&self, hash: &mut Hash, field: &[u8]) -> i64 {
         if !hash.contains(field) {
             return NO_FIELD;
@@ -164,7 +164,7 @@ fn expire(
     command: &'static str,
 ) -> Result {
     let key = arguments[0];
-    // Redis looks at the type of the key before it reads the other arguments.
+    // Redis checks the key's type before it parses the other arguments.
     view(context, key)?;
     let at_ms = deadline(form, arguments[1], context.now_ms, command)?;
     let (condition, words) = match Condition::parse(arguments[2]) {
@@ -308,7 +308,7 @@ fn hgetex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         _ => (Touch::Nothing, &arguments[1..]),
     };
     let fields = fields(words, "hgetex", COUNT_NOT_POSITIVE)?;
-    // A field that is named twice may be removed at its first mention and missing at the second.
+    // A field that is named twice may be removed the first time and missing the second.
     read_and(context, key, fields, touch, |hash, field| touch.apply(hash, field))
 }
 
@@ -323,8 +323,8 @@ fn hgetdel(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     })
 }
 
-/// Replies with the values of the fields, and calls `change` for each behind its read. If `touch`
-/// would change none of them, `change` is not called.
+/// Replies with the values of the fields, calling `change` on each after reading it. `change` is
+/// not called if `touch` would modify none of them.
 fn read_and(
     context: &mut Context<'_>,
     key: &[u8],
@@ -372,16 +372,16 @@ enum Fate {
 #[derive(Clone, Copy)]
 enum SetCondition {
     Always,
-    /// No field is there.
+    /// None of the fields exist.
     IfNone,
-    /// All fields are there.
+    /// All of the fields exist.
     IfAll,
 }
 
 struct SetOptions<'a, 'b> {
     fate: Fate,
     condition: SetCondition,
-    /// Fields and values in turn.
+    /// Alternating fields and values.
     pairs: &'a [&'b [u8]],
 }
 
@@ -434,7 +434,7 @@ impl<'a, 'b> SetOptions<'a, 'b> {
         Err(arity())
     }
 
-    /// Checks that there are as many pairs of a field and its value as `count` says.
+    /// Checks that there are exactly `count` field-value pairs.
     fn pairs(count: &[u8], pairs: &'a [&'b [u8]]) -> Result<&'a [&'b [u8]]> {
         let count = parse_integer(count).and_then(|count| i32::try_from(count).ok());
         let count = count.filter(|count| *count > 0);

@@ -1,4 +1,4 @@
-//! FCALL and its like, and the libraries of functions.
+//! FCALL, FCALL_RO and FUNCTION.
 
 use super::options::is_word;
 use super::script::{RUN_LOGGED, RUN_RO};
@@ -19,7 +19,7 @@ fn fcall_ro(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     script::fcall(context, arguments, true)
 }
 
-/// An error that quotes a word of the client.
+/// An error that quotes one of the client's arguments.
 fn refused(what: &str, word: &[u8]) -> CommandError {
     CommandError::Text(format!("ERR {what}{}", String::from_utf8_lossy(word)).into())
 }
@@ -40,7 +40,7 @@ fn delete(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// SYNC and ASYNC are the same here.
+/// SYNC and ASYNC behave the same.
 fn flush(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     match arguments {
         [] => {}
@@ -104,7 +104,7 @@ fn list(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// No function is ever shown as running, since no other command runs while one does.
+/// Never reports a running function, since this command cannot run at the same time as one.
 fn stats(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     let libraries = &context.scripts.libraries;
     let reply = &mut *context.reply;
@@ -170,7 +170,7 @@ fn help(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Never called: the table refuses FUNCTION without a subcommand.
+/// Never called: the command table rejects FUNCTION without a subcommand.
 fn function(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Err(CommandError::Arity("function".into()))
 }

@@ -1,4 +1,4 @@
-//! The commands of hashes.
+//! Hash commands.
 
 use super::collection::{Picks, ScanOptions, parse_cursor, write_scan};
 use super::options::is_word;
@@ -121,7 +121,7 @@ fn hexists(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 fn hdel(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, fields) = (arguments[0], &arguments[1..]);
     let hash = read(context, key)?;
-    // If no field is removed, the key has not changed for WATCH.
+    // If no field is removed, WATCH must not see a change.
     if !hash.is_some_and(|hash| fields.iter().any(|field| hash.contains(field))) {
         context.reply.integer(0);
         return Ok(());
@@ -134,7 +134,7 @@ fn hdel(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Reports that fields were taken from a hash, and that the key was removed if it had no others.
+/// Raises the events for fields removed from a hash, and for the key if it is now gone.
 pub(super) fn notify_taken(context: &Context<'_>, event: &'static str, key: &[u8]) {
     context.notify(EventClasses::HASH, event, key);
     if context.keyspace.peek(context.database, key).is_none() {

@@ -1,7 +1,7 @@
-//! HyperLogLogs: PFADD, PFCOUNT, PFMERGE on strings of Redis's own format.
+//! PFADD, PFCOUNT and PFMERGE, on strings in Redis's HyperLogLog format.
 //!
-//! Unlike in Redis, PFCOUNT changes nothing, since reads are not replicated. It uses the estimate
-//! in the header while that is valid, and does not store a new one.
+//! Unlike in Redis, PFCOUNT never writes, because reads are not replicated. It uses the cached
+//! estimate in the header if that is valid, but does not update it.
 
 use super::{CommandSpec, Context, Docs, Flags, KeySpec, Keys, access};
 use crate::engine::error::CommandError;
@@ -38,8 +38,8 @@ fn checked(bytes: &[u8]) -> Result<&[u8]> {
     if hyperloglog::is_one(bytes) { Ok(bytes) } else { Err(NOT_ONE) }
 }
 
-/// Returns the HyperLogLog at a key, to be changed, and whether it is new. The caller reports the
-/// change to the clients that watch the key.
+/// Returns the HyperLogLog at a key for writing, and whether it is new. The caller must notify the
+/// key's watchers.
 fn change_or_create<'a>(
     keyspace: &'a mut Keyspace,
     database: u8,
@@ -85,7 +85,7 @@ fn pfcount(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn pfmerge(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    // The target is one of the sources.
+    // The destination is also a source.
     let union = union(context.keyspace, context.database, arguments)?;
     let (target, _) = change_or_create(context.keyspace, context.database, arguments[0])?;
     union.store(target)?;
@@ -103,7 +103,7 @@ fn union(keyspace: &Keyspace, database: u8, keys: &[&[u8]]) -> Result<Union> {
     Ok(union)
 }
 
-/// In Redis, PFCOUNT may write, and clients know it by these flags.
+/// Redis's PFCOUNT may write, so clients expect these flags.
 const READ_REPLICATED: Flags = Flags::of(&[Flags::READONLY, Flags::MAY_REPLICATE]);
 const GROW: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM]);
 const GROW_FAST: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST]);

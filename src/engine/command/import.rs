@@ -1,5 +1,5 @@
-//! The part of REPLICAOF that goes through the log. The leader reads from the source and proposes
-//! the changes: see [`crate::engine::import`].
+//! The replicated part of REPLICAOF. The leader reads from the source and proposes its changes; see
+//! [`crate::engine::import`].
 
 use super::options::is_word;
 use super::{CommandSpec, Context, Docs, Flags, Keys};
@@ -12,7 +12,8 @@ use crate::level::Feature;
 
 type Result = std::result::Result<(), CommandError>;
 
-/// RAFT.IMPORT, except for its units: [`crate::engine::Engine`] runs them with their commands.
+/// RAFT.IMPORT, except for units, which [`crate::engine::Engine`] runs together with their
+/// commands.
 fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (word, rest) = arguments.split_first().ok_or(CommandError::Syntax)?;
     let now_ms = context.now_ms;
@@ -23,7 +24,7 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
                 context.reply.simple("OK Already connected to specified master");
                 return Ok(());
             }
-            // No client may take what the source sends, so all waits end.
+            // Drop all blocked clients, since they must not pop what the source sends.
             context.waiting.keep_members(context.keyspace, |_| false);
         }
         [user, password] if is_word(word, "CREDENTIALS") => {
@@ -49,9 +50,9 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// RAFT.EXTEND: adds a part to a collection that is too large to be imported as one. Its arguments
-/// are the key, the deadline of the key (0: none) and the part. The key may be missing, if all
-/// fields of earlier parts were due. Then this makes it anew.
+/// RAFT.EXTEND key deadline part: appends to a collection that is too large to import in one piece.
+/// A deadline of 0 means no TTL. The key is recreated if it is missing, which happens when all
+/// fields of the earlier parts have expired.
 fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, deadline_ms) = (arguments[0], unsigned(arguments[1]).ok_or(CommandError::Syntax)?);
     let part = rdb::at_level(arguments[2], context.level).and_then(rdb::load);
@@ -63,7 +64,7 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let is_nothing = matches!(&part, Value::Hash(hash) if hash.is_empty());
     let is_due = deadline_ms != 0 && deadline_ms <= clock_ms;
     if is_nothing || is_due {
-        // There is nothing to add, or the key is due.
+        // There is nothing to add, or the key has expired.
     } else if context.keyspace.peek(database, key).is_none() {
         let deadline = if deadline_ms == 0 { Deadline::Clear } else { Deadline::At(deadline_ms) };
         context.keyspace.store(database, key, part, deadline);
@@ -79,8 +80,8 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 impl Context<'_> {
-    /// Must be called after each change of the import. Tells the keyspace whether clients may write
-    /// and whether due keys stay, and notes the change for apply.
+    /// Must be called after each change to the import state. Updates whether the keyspace accepts
+    /// client writes and keeps expired keys, and flags the change for the apply role.
     pub(in crate::engine) fn follow_import(&mut self) {
         if self.level.has(Feature::NewerSources) {
             self.import.fail_if_diverged(self.now_ms);

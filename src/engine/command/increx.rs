@@ -1,5 +1,5 @@
-//! INCREX: it adds to a number within bounds and sets the time to live of the key, for rate limits,
-//! quotas and stocks.
+//! INCREX: increments a number within bounds and sets the key's TTL. Meant for rate limits, quotas
+//! and inventory.
 
 use std::borrow::Cow;
 
@@ -17,13 +17,13 @@ use crate::level::Level;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
-/// A kind of number, integers or floats.
+/// An integer or floating-point type.
 trait Number: Copy + PartialOrd {
     const ZERO: Self;
-    /// The least and the greatest number: the bounds of a command without bounds.
+    /// The minimum and maximum values, which are the default bounds.
     const LEAST: Self;
     const MOST: Self;
-    /// The end of the error for a text that is no such number.
+    /// The end of the error message for an invalid number.
     const INVALID: &'static str;
     /// The error for a difference that is out of range.
     const TOO_FAR: CommandError;
@@ -37,7 +37,7 @@ trait Number: Copy + PartialOrd {
     fn to_value(self) -> Value;
     fn write(self, reply: &mut Reply);
 
-    /// Reads the number that errors call `name`.
+    /// Parses a number. `name` identifies it in errors.
     fn read(name: &str, text: &[u8]) -> Result<Self> {
         let invalid = || CommandError::Text(Cow::Owned(format!("ERR {name} {}", Self::INVALID)));
         Self::parse(text).ok_or_else(invalid)
@@ -116,7 +116,7 @@ enum Amount {
     Float(LongDouble),
 }
 
-/// The change of the deadline of the key.
+/// How the key's TTL changes.
 #[derive(Clone, Copy)]
 enum End<'a> {
     Kept,
@@ -128,15 +128,15 @@ struct Options<'a> {
     amount: Option<Amount>,
     lower: Option<&'a [u8]>,
     upper: Option<&'a [u8]>,
-    /// A number that would pass a bound becomes the bound. Without this it stays as it is.
+    /// Clamp a result that would cross a bound. Otherwise the value is left unchanged.
     saturates: bool,
     end: End<'a>,
-    /// A deadline is set only if the key has none.
+    /// Set a TTL only if the key has none.
     only_without_deadline: bool,
 }
 
 impl<'a> Options<'a> {
-    /// Reads the options. Each may be given once.
+    /// Parses the options. Each may be given once.
     fn parse(mut words: &[&'a [u8]]) -> Result<Self> {
         let mut options = Self {
             amount: None,
@@ -172,7 +172,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// An option with an argument.
+    /// Parses an option that takes a value.
     fn take(&mut self, word: &[u8], argument: &'a [u8]) -> Result {
         if is_word(word, "BYINT") && self.amount.is_none() {
             self.amount = Some(Amount::Integer(i64::read("Increment", argument)?));
@@ -222,8 +222,8 @@ fn increx(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     }
 }
 
-/// Adds to the number, and replies with the result and the difference. If a bound allows no change,
-/// the key and its deadline stay.
+/// Increments the number, and replies with the result and the applied difference. If a bound
+/// prevents any change, neither the key nor its TTL is modified.
 fn add<N: Number>(
     context: &mut Context<'_>,
     key: &[u8],

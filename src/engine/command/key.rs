@@ -1,4 +1,4 @@
-//! Keys of any type: their presence, names, deadlines, and walks over all of them.
+//! Generic key commands: existence, renaming, expiry and scanning.
 
 use super::collection::parse_cursor;
 use super::options::{TimeForm, database, is_word};
@@ -9,7 +9,7 @@ use crate::engine::notifications::EventClasses;
 use crate::engine::number::integer;
 use crate::engine::work::{Scope, Work};
 
-/// How many keys a step of SCAN looks at when the client does not say.
+/// SCAN's default COUNT.
 const SCAN_COUNT_DEFAULT: usize = 10;
 
 type Result = std::result::Result<(), CommandError>;
@@ -28,7 +28,7 @@ fn del(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// EXISTS does not count as a use.
+/// EXISTS does not update LRU/LFU data.
 fn exists(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let hidden = context.keyspace.hide_usage(true);
     count_present(context, arguments);
@@ -36,7 +36,7 @@ fn exists(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// TOUCH counts as a use, whatever CLIENT NO-TOUCH says.
+/// TOUCH updates LRU/LFU data even with CLIENT NO-TOUCH.
 fn touch(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let hidden = context.keyspace.hide_usage(false);
     count_present(context, arguments);
@@ -57,7 +57,7 @@ fn type_of(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// The conditions of EXPIRE and its kin on the former deadline.
+/// The conditions that EXPIRE and its variants place on the existing deadline.
 #[derive(Default)]
 struct ExpireOptions {
     if_none: bool,
@@ -96,8 +96,8 @@ impl ExpireOptions {
         Ok(parsed)
     }
 
-    /// Whether the new deadline may replace the old one. 0 is no deadline, which counts as later
-    /// than any.
+    /// Whether the new deadline may replace the old one. 0 means no TTL and is treated as never
+    /// expiring.
     fn allow(&self, old_ms: u64, new_ms: i64) -> bool {
         let old = if old_ms == 0 { i128::MAX } else { i128::from(old_ms) };
         let new = i128::from(new_ms);
@@ -182,8 +182,8 @@ fn pexpiretime(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     reply_deadline(context, arguments, |at_ms| at_ms)
 }
 
-/// Replies with the deadline, as `form` changes it. As in Redis, -2 stands for no key, and -1 for
-/// no deadline.
+/// Replies with the deadline, converted by `form`. As in Redis, -2 means no key and -1 means no
+/// TTL.
 fn reply_deadline(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
@@ -258,14 +258,14 @@ fn copy(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         context.reply.integer(0);
         return Ok(());
     };
-    // An allocation is larger than its counted size.
+    // Allow for overhead beyond the accounted size.
     context.room().check(entry.bytes() + entry.bytes() / 4)?;
     let value = entry.value.clone();
     let deadline = match entry.deadline_ms {
         0 => Deadline::Clear,
         at_ms => Deadline::At(at_ms),
     };
-    // The former value is removed first, so that the key is a new one.
+    // Remove the old value first, so that the key counts as new.
     context.keyspace.remove(target, to);
     context.keyspace.store(target, to, value, deadline);
     context.notify_of(EventClasses::GENERIC, "copy_to", target, to);
@@ -329,7 +329,7 @@ fn scan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
                 number => count = number as usize,
             },
             [name, value] if is_word(name, "MATCH") => {
-                // `*` fits all keys, even the empty one, which no other pattern fits.
+                // `*` matches every key, including the empty one, which no other pattern matches.
                 pattern = Some(*value).filter(|pattern| *pattern != *b"*");
             }
             [name, value] if is_word(name, "TYPE") => type_name = Some(value),
@@ -346,8 +346,8 @@ fn scan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             found.push(&entry.key);
         }
     });
-    // The keys that are visited outside a script differ between nodes, so a transaction must not
-    // count them.
+    // Outside a script, the keys visited differ between nodes, so a transaction must not be charged
+    // for them.
     let uncounted = Work::default();
     matcher.finish(if context.work.scope == Scope::Script { &context.work } else { &uncounted })?;
     context.reply.array(2);

@@ -1,4 +1,4 @@
-//! The commands of lists.
+//! List commands.
 
 use smallvec::SmallVec;
 
@@ -15,7 +15,7 @@ use crate::engine::work::Work;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
-/// Space for an element on its way from one list to another.
+/// A buffer for an element being moved between lists.
 type Element = SmallVec<[u8; 128]>;
 
 pub(super) fn parse_end(argument: &[u8]) -> Result<End> {
@@ -40,7 +40,7 @@ fn popped(end: End) -> &'static str {
     }
 }
 
-/// Reports that elements were taken from a list, and removes the list if it is empty.
+/// Raises the event for elements removed from a list, and deletes the list if it is empty.
 fn notify_taken(context: &mut Context<'_>, event: &'static str, key: &[u8]) {
     context.notify(EventClasses::LIST, event, key);
     if context.keyspace.remove_if_empty::<List>(context.database, key) {
@@ -48,7 +48,7 @@ fn notify_taken(context: &mut Context<'_>, event: &'static str, key: &[u8]) {
     }
 }
 
-/// Reads a number of at least `minimum`. `text` is the error for everything else.
+/// Parses a number of at least `minimum`. Fails with the error `text` otherwise.
 fn parse_count(argument: &[u8], minimum: usize, text: &'static str) -> Result<usize> {
     match integer(argument).map(usize::try_from) {
         Ok(Ok(count)) if count >= minimum => Ok(count),
@@ -56,15 +56,14 @@ fn parse_count(argument: &[u8], minimum: usize, text: &'static str) -> Result<us
     }
 }
 
-/// Turns an index, which counts from the back if it is negative, into one from the front. `None` if
-/// it lies before the front. It may lie behind the back.
+/// Resolves a possibly negative index to an offset from the front. Returns `None` if it is before
+/// the front, but does not check the upper end.
 fn from_front(index: i64, len: usize) -> Option<usize> {
     let index = if index < 0 { index.checked_add(len as i64)? } else { index };
     usize::try_from(index).ok()
 }
 
-/// The elements from `start` to `stop`, both included, as the first index and the number of those
-/// that exist.
+/// Clamps the inclusive range from `start` to `stop`, and returns its first index and length.
 fn clamp_range(start: i64, stop: i64, len: usize) -> (usize, usize) {
     let start = from_front(start, len).unwrap_or(0);
     match from_front(stop, len) {
@@ -139,8 +138,8 @@ fn pop_one(context: &mut Context<'_>, key: &[u8], end: End) -> Result {
     Ok(())
 }
 
-/// Takes up to `count` elements from one end and replies with an array of them. Returns false,
-/// without a reply, if there is no list.
+/// Pops up to `count` elements from one end and replies with them as an array. If there is no list,
+/// returns false without replying.
 pub(super) fn pop_count(
     context: &mut Context<'_>,
     key: &[u8],
@@ -293,9 +292,10 @@ struct Search {
     /// The first match to report, counted from 1.
     rank: u64,
     from: End,
-    /// `None`: one match, not as an array. 0: all.
+    /// COUNT, where 0 means all matches. With `None`, the reply is a single match instead of an
+    /// array.
     count: Option<usize>,
-    /// How many elements to compare; 0: all.
+    /// MAXLEN: how many elements to compare, or 0 for all.
     compared_max: usize,
 }
 
@@ -377,8 +377,8 @@ fn lpos(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Moves an element and replies with it. Returns false, without a reply, if there is no list at the
-/// source.
+/// Moves an element and replies with it. If there is no source list, returns false without
+/// replying.
 pub(super) fn move_element(
     context: &mut Context<'_>,
     source: (&[u8], End),
@@ -415,7 +415,7 @@ fn rpoplpush(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// The arguments of LMPOP, and those of BLMPOP behind the time-out.
+/// The arguments of LMPOP, or of BLMPOP after the timeout.
 pub(super) struct MultiPop<'a, 'b> {
     pub keys: &'a [&'b [u8]],
     pub end: End,
@@ -423,7 +423,7 @@ pub(super) struct MultiPop<'a, 'b> {
 }
 
 impl<'a, 'b> MultiPop<'a, 'b> {
-    /// `words` begin with the number of keys.
+    /// `words` starts with the key count.
     pub(super) fn parse(words: &'a [&'b [u8]]) -> Result<Self> {
         let key_count = parse_count(words[0], 1, "ERR numkeys should be greater than 0")?;
         let words = &words[1..];
@@ -446,8 +446,8 @@ impl<'a, 'b> MultiPop<'a, 'b> {
         Ok(Self { keys, end, count })
     }
 
-    /// Pops from the first key that has a list and replies with it. Returns false, without a reply,
-    /// if there is none.
+    /// Pops from the first key that holds a list and replies with the result. If there is none,
+    /// returns false without replying.
     pub(super) fn run(&self, context: &mut Context<'_>) -> Result<bool> {
         for key in self.keys {
             if context.keyspace.read::<List>(context.database, key)?.is_some() {
@@ -468,7 +468,7 @@ fn lmpop(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// BLPOP and BRPOP. `arguments` are the keys and the time-out.
+/// BLPOP and BRPOP. `arguments` holds the keys and the timeout.
 fn pop_waiting(context: &mut Context<'_>, arguments: &[&[u8]], end: End) -> Result {
     let (timeout, keys) = arguments.split_last().expect("invariant: the arity");
     let deadline_ms = deadline_of_seconds(timeout, context.now_ms)?;
@@ -531,7 +531,7 @@ const GROW: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const GROW_FAST: Flags = GROW.union(Flags::FAST);
 const READ_FAST: Flags = Flags::READONLY.union(Flags::FAST);
 const WRITE_MOVABLE: Flags = Flags::WRITE.union(Flags::MOVABLE_KEYS);
-/// All arguments but the last, which is the time-out.
+/// All arguments but the last, which is the timeout.
 const KEYS_THEN_TIMEOUT: Keys = Keys { first: 1, last: -2, step: 1 };
 const TWO_KEYS: Keys = Keys { first: 1, last: 2, step: 1 };
 

@@ -1,5 +1,5 @@
-//! Locks with an owner, a lease and a fencing token. [`crate::engine::locks`] says how they are
-//! kept.
+//! Lock commands. A lock has an owner, a lease and a fencing token; see [`crate::engine::locks`]
+//! for how they are stored.
 
 use super::blocking::deadline_of_millis;
 use super::options::{TimeForm, is_word};
@@ -25,7 +25,7 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    /// Reads the options. Each may be given once.
+    /// Parses the options. Each may be given once.
     fn parse(mut words: &[&'a [u8]]) -> Result<Self> {
         let mut options = Self::default();
         while let [word, rest @ ..] = words {
@@ -49,7 +49,7 @@ impl<'a> Options<'a> {
 fn lock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, owner) = (arguments[0], arguments[1]);
     let options = Options::parse(&arguments[3..])?;
-    // The lease begins when the lock is granted, not when the client began to wait.
+    // The lease starts when the lock is granted, not when the client blocked.
     let lease_end_ms = TimeForm::MillisFromNow.deadline(arguments[2], context.now_ms, "lock")?;
     let wait_end_ms =
         options.wait.map(|time| deadline_of_millis(time, context.now_ms)).transpose()?;
@@ -74,7 +74,7 @@ fn lock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     }
     let mut holder = session.map(|session| Holder { session, on_close });
     if !is_new && context.level.has(Feature::SafeRenewals) {
-        // The owner relies on the lock whether or not it gets this reply.
+        // This is a renewal, so the owner relies on the lock even if this reply is lost.
         holder = holder.filter(|holder| holder.on_close);
         if let Some(session) = session {
             context.waiting.handovers.forget_lock(session, &place);
@@ -111,8 +111,8 @@ fn unlock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// RAFT.UNLOCK: frees the locks that end with the connection of the client, which is closed.
-/// UNANSWERED: also the lock that its last LOCK has taken, since it did not get the reply.
+/// RAFT.UNLOCK: releases the ONCLOSE locks of a client that has disconnected. With UNANSWERED, also
+/// releases the lock from its last LOCK, whose reply it never received.
 fn unlock_closed(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let has_reply = match arguments {
         [] => true,

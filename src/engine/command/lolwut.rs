@@ -1,4 +1,4 @@
-//! LOLWUT: a swarm over the water, and the version below it.
+//! LOLWUT: draws a swarm of mayflies over water, with the version below.
 
 use super::options::is_word;
 use super::{Categories, CommandSpec, Context, Docs, Flags, Keys};
@@ -11,7 +11,7 @@ use crate::level::Level;
 const COLUMNS: usize = 64;
 const ROWS: usize = 14;
 
-/// A mayfly, seen from the side: three rows of it.
+/// Mayflies seen from the side, three rows each.
 const FLIES: [[&str; 3]; 3] =
     [[r"  \ | /", r"---(o)=", r"  / "], [r"_ \\", r" `-=@o", r"  ''"], [r" //_", r"<=@-.", r"  `"]];
 

@@ -1,5 +1,5 @@
-//! MEMORY: the memory of values, which the engine counts, and that of the process, which the node
-//! measures.
+//! MEMORY: reports the accounted size of values (in the engine) and the measured size of the
+//! process (in the node).
 
 use super::options::is_word;
 use super::{Categories, CommandSpec, Context, Docs, Flags, Handler, Keys, NodeCommand, access};
@@ -8,7 +8,7 @@ use crate::engine::number::integer;
 
 type Result = std::result::Result<(), CommandError>;
 
-/// The account of a value is exact, so how many elements SAMPLES allows to look at does not matter.
+/// The accounted size is exact, so SAMPLES is ignored.
 fn usage(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     for option in arguments[1..].chunks(2) {
         match option {

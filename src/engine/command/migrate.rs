@@ -1,5 +1,6 @@
-//! MIGRATE: moves keys to another server. The node reads them with RAFT.DUMP and sends them. Then
-//! RAFT.RELEASE lets all nodes remove those that have arrived, unless they have changed meanwhile.
+//! MIGRATE: moves keys to another server. The node reads them with RAFT.DUMP and sends them.
+//! RAFT.RELEASE then deletes the transferred keys on all nodes, unless they have been modified in
+//! the meantime.
 
 use super::dump::payload;
 use super::options::is_word;
@@ -10,12 +11,12 @@ use crate::engine::error::CommandError;
 use crate::engine::notifications::EventClasses;
 use crate::engine::number::integer;
 
-/// The number of words that RAFT.DUMP returns for each key.
+/// The number of reply elements that RAFT.DUMP returns per key.
 pub const DUMPED_WORDS: usize = 4;
 
-/// RAFT.DUMP: returns for each key that exists its name, the index of the entry that last changed
-/// it, how many milliseconds it has left (0: no deadline), and the bytes of DUMP. The keys do not
-/// count as used.
+/// RAFT.DUMP: for each existing key, returns its name, the index of the log entry that last
+/// modified it, its TTL in milliseconds (0 for none), and its DUMP payload. Does not update LRU/LFU
+/// data.
 fn dump(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let (keyspace, now_ms) = (&*context.keyspace, context.now_ms);
     let entry_of = |key| Some((key, keyspace.peek(context.database, key)?));
@@ -35,8 +36,8 @@ fn dump(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandErr
     Ok(())
 }
 
-/// RAFT.RELEASE: removes keys that no entry behind the given one has changed. Replies with the
-/// number of the others, which stay.
+/// RAFT.RELEASE: deletes the keys that have not been modified after the given log entry. Replies
+/// with the number of keys that were kept.
 fn release(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let (pairs, []) = arguments.as_chunks::<2>() else { return Err(CommandError::Syntax) };
     let mut changed = 0;
@@ -54,7 +55,7 @@ fn release(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
     Ok(())
 }
 
-/// The key of MIGRATE, or all words behind KEYS if it is empty.
+/// MIGRATE's key argument or, if that is empty, all arguments after KEYS.
 fn keys_of_migrate(argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
     let mut at = 6;
     while let Some(word) = argv.get(at) {

@@ -1,4 +1,4 @@
-//! OBJECT: the forms in which values are held, and the use of keys.
+//! OBJECT: a value's encoding and its LRU/LFU data.
 
 use super::{CommandSpec, Context, Docs, Flags, Handler, Keys, access, container};
 use crate::engine::error::CommandError;
@@ -41,7 +41,7 @@ fn refcount(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Replies with what this node has counted. Reads on other nodes leave no trace here.
+/// Replies with this node's counter, which does not include reads on other nodes.
 fn freq(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let Some(entry) = context.keyspace.peek(context.database, arguments[0]) else {
         context.reply.null();
@@ -56,7 +56,7 @@ fn freq(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// As with [`freq`], only uses on this node count.
+/// As with [`freq`], only accesses on this node count.
 fn idletime(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let Some(entry) = context.keyspace.peek(context.database, arguments[0]) else {
         context.reply.null();
@@ -87,7 +87,7 @@ fn help(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Never called: the table refuses OBJECT without a subcommand.
+/// Never called: the command table rejects OBJECT without a subcommand.
 fn object(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Err(CommandError::Arity("object".into()))
 }

@@ -1,11 +1,11 @@
-//! Pub/Sub. PUBLISH and SPUBLISH go through the log and change no key. The node that holds the
-//! client answers the others.
+//! Pub/Sub commands. PUBLISH and SPUBLISH go through the log but modify no key. The client's node
+//! answers the others.
 
 use super::{Channels, CommandSpec, Context, Docs, Flags, Handler, Keys, NodeCommand};
 use crate::engine::error::CommandError;
 
-/// Replies with the number of receivers on this node, which does not know those of other nodes. So
-/// the reply differs from node to node, and no replicated state may depend on it.
+/// Replies with the number of receivers on this node only. The reply therefore differs between
+/// nodes, and no replicated state may depend on it.
 fn publish(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let count = context.subscribers.publish(false, arguments[0], arguments[1]);
     context.reply.count(count);

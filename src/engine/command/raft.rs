@@ -1,5 +1,6 @@
-//! Commands on the consensus group, which the node answers, and commands that nodes put into the
-//! log themselves. The register of RAFT.WRITE and RAFT.READ is replicated like any key.
+//! RAFT.* commands: cluster administration, which the node answers, and internal commands that
+//! nodes propose themselves. The register used by RAFT.WRITE and RAFT.READ is replicated like any
+//! key.
 
 use super::options::{check_database, is_word};
 use super::{CommandSpec, Context, Docs, Flags, Keys, NodeCommand};
@@ -17,7 +18,7 @@ fn write(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandEr
     Ok(())
 }
 
-/// RAFT.UNBLOCK: ends the waits of the clients of a member that is not heard of.
+/// RAFT.UNBLOCK: skips the blocked clients of an unreachable member.
 fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let member = u64::try_from(integer(arguments[0])?).map_err(|_| CommandError::NotInteger)?;
     let count = context.waiting.pass_over(context.keyspace, MemberId(member));
@@ -25,9 +26,10 @@ fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
     Ok(())
 }
 
-/// RAFT.SETTING: changes settings on all nodes. CONFIG SET puts SET into the log, on any node.
-/// FOUND has the settings of the first leader. Once settings were set, it only brings those that
-/// came with a later level than the first, which a leader sends when the cluster has risen to it.
+/// RAFT.SETTING: changes settings on all nodes. CONFIG SET on any node proposes the SET form. The
+/// FOUND form carries the first leader's settings. Once settings have been initialized, FOUND
+/// affects only those introduced after level 1 that still have their defaults; a leader sends it
+/// after raising the cluster's level.
 fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let founds = match arguments[0] {
         word if is_word(word, "SET") => false,
@@ -67,7 +69,7 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
                  immutable config",
             ));
         }
-        // A cluster that was upgraded may have keys in databases that its leader would take away.
+        // An upgraded cluster may have keys in databases that the leader's setting would remove.
         if context
             .keyspace
             .numbers()
@@ -83,7 +85,7 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
     Ok(())
 }
 
-/// RAFT.SETTING MEMORY limit is-short: the report of the voter that proposed the entry.
+/// RAFT.SETTING MEMORY limit is-short: the memory report of the voter that proposed the entry.
 fn report_memory(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let [limit, is_short] = arguments else { return Err(CommandError::Syntax) };
     let limit_bytes = u64::try_from(integer(limit)?).map_err(|_| CommandError::MustBePositive)?;
@@ -95,8 +97,8 @@ fn report_memory(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), C
     Ok(())
 }
 
-/// RAFT.EVICT: removes keys that the leader chose, as long as memory is short. The arguments are
-/// the index of the entry that the leader had applied by then, and databases and keys in turn.
+/// RAFT.EVICT: evicts the keys that the leader chose, while memory is over the limit. The arguments
+/// are the leader's applied index when it chose them, followed by pairs of database and key.
 fn evict(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let index = u64::try_from(integer(arguments[0])?).map_err(|_| CommandError::NotInteger)?;
     let (pairs, []) = arguments[1..].as_chunks::<2>() else { return Err(CommandError::Syntax) };

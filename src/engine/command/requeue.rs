@@ -1,6 +1,5 @@
-//! RAFT.RETURN: elements that were taken for waiting clients go back to the places that they came
-//! from, since the clients certainly did not get them. Locks that were granted to such clients are
-//! free again.
+//! RAFT.RETURN: puts popped elements back in their original positions when the blocked client
+//! definitely did not receive them. Locks granted to such clients are released.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +18,8 @@ use crate::numbers::MemberId;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
-/// How far from the end of each list a command has put the last elements back. Those that it puts
-/// back next were taken before them. The flag stands for the left end.
+/// For each list end (`true` for left), the offset at which this command last reinserted elements.
+/// The elements it reinserts next were popped earlier.
 type Places = BTreeMap<(Place, bool), usize>;
 
 fn number(argument: &[u8]) -> Result<u64> {
@@ -28,9 +27,9 @@ fn number(argument: &[u8]) -> Result<u64> {
     number.ok_or(CommandError::NotInteger)
 }
 
-/// `CLIENTS session index ...` is sent by the node of these sessions, each with the entry that
-/// served it. `MEMBER id index` is sent by the leader: the member has certainly not learned of the
-/// entries behind `index`, and its clients that still wait are passed over.
+/// A node sends `CLIENTS session index ...` for its own sessions, each with the index of the entry
+/// that unblocked it. The leader sends `MEMBER id index` when that member definitely has not seen
+/// the entries after `index`; its remaining blocked clients are skipped as well.
 fn requeue(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (what, rest) = (arguments[0], &arguments[1..]);
     let (pairs, []) = rest.as_chunks::<2>() else { return Err(CommandError::Syntax) };
@@ -49,7 +48,7 @@ fn requeue(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         }
         _ => return Err(CommandError::Syntax),
     }
-    // What was taken last goes back first, so that the order is that from before.
+    // Put elements back in reverse order of popping, to restore the original order.
     numbers.sort_unstable();
     context.reply.count(numbers.len());
     let mut places = Places::new();
@@ -62,8 +61,8 @@ fn requeue(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// If the key holds another type now, its list or sorted set was replaced, and the elements would
-/// be gone with it.
+/// Does nothing if the key now holds another type: the list or sorted set was overwritten, which
+/// would have removed these elements too.
 fn put_back(
     context: &mut Context<'_>,
     (number, session): (u64, SessionId),
@@ -83,7 +82,7 @@ fn put_back(
                 return;
             };
             for (member, score) in members {
-                // A score that was given meanwhile is the newer one.
+                // If the member has been added again since, keep the newer score.
                 if set.score(member).is_none() {
                     set.insert(member, f64::from_bits(*score));
                 }
@@ -99,8 +98,8 @@ fn put_back(
     }
 }
 
-/// Puts elements back at an end of a list, the innermost first. They go behind those that have
-/// returned before them and were taken earlier.
+/// Reinserts elements at one end of a list, innermost first. They go after any elements that were
+/// popped earlier and have already been put back.
 fn put_into_list(
     context: &mut Context<'_>,
     number: u64,
@@ -112,7 +111,7 @@ fn put_into_list(
     let (database, key) = &taken.place;
     let Ok(list) = context.keyspace.change_or_create::<List>(*database, key) else { return };
     let before = context.waiting.handovers.count_before(number, &taken.place, end, list);
-    // Elements are found by their bytes, and others may have the same ones.
+    // `count_before` matches elements by value, so duplicates can make it count too many.
     let last = places.entry((taken.place.clone(), end == End::Left)).or_insert(before);
     *last = before.min(*last);
     let before = *last;

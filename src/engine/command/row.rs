@@ -196,7 +196,7 @@ impl CommandSpec {
         self
     }
 
-    /// Sets the arguments, in the form that `arguments.rs` describes.
+    /// Sets the argument description, in the syntax of `arguments.rs`.
     pub const fn takes(mut self, arguments: &'static str) -> Self {
         self.arguments = arguments;
         self

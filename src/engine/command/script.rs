@@ -1,4 +1,4 @@
-//! EVAL and its like, and the cache of scripts.
+//! EVAL and its variants, and SCRIPT.
 
 use super::options::is_word;
 use super::{CommandSpec, Context, Docs, Flags, Handler, KeySpec, Keys, access, container};
@@ -43,7 +43,7 @@ fn show(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// SYNC and ASYNC are the same here.
+/// SYNC and ASYNC behave the same.
 fn flush(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     match arguments {
         [] => {}
@@ -58,7 +58,7 @@ fn flush(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// There is never a script to end, since no other command runs while one does.
+/// There is never a script to kill here, since this handler cannot run at the same time as one.
 pub(super) fn kill(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Err(CommandError::text("NOTBUSY No scripts in execution right now."))
 }
@@ -89,7 +89,7 @@ fn help(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Never called: the table refuses SCRIPT without a subcommand.
+/// Never called: the command table rejects SCRIPT without a subcommand.
 fn script(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Err(CommandError::Arity("script".into()))
 }

@@ -1,5 +1,5 @@
-//! Commands on the server as a whole: those that empty, count and swap databases, and those on the
-//! node itself, such as INFO, CONFIG and SHUTDOWN.
+//! Server commands: those that flush, count and swap databases, and those about the node itself,
+//! such as INFO, CONFIG and SHUTDOWN.
 
 use super::options::{check_database, is_word};
 use super::{Categories, CommandSpec, Context, Docs, Flags, Handler, Keys, NodeCommand};
@@ -47,7 +47,7 @@ fn swapdb(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// SYNC and ASYNC are the same here: the data is gone at once, and its memory is freed bit by bit.
+/// SYNC and ASYNC behave the same: the data disappears immediately, and its memory is freed lazily.
 fn check_flush_option(arguments: &[&[u8]]) -> Result {
     match arguments {
         [] => Ok(()),

@@ -1,4 +1,4 @@
-//! The commands of sets.
+//! Set commands.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ fn read<'a>(context: &'a Context<'_>, key: &[u8]) -> Result<Option<&'a Set>> {
 fn sadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, members) = (arguments[0], &arguments[1..]);
     let set = read(context, key)?;
-    // If no member is added, the key has not changed for WATCH.
+    // If no member is added, WATCH must not see a change.
     if set.is_some_and(|set| members.iter().all(|member| set.contains(member))) {
         context.reply.integer(0);
         return Ok(());
@@ -52,7 +52,7 @@ fn srem(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Reports that members were taken from a set, and removes the set if it is empty.
+/// Raises the event for members removed from a set, and deletes the set if it is empty.
 fn notify_taken(context: &mut Context<'_>, event: &'static str, key: &[u8]) {
     context.notify(EventClasses::SET, event, key);
     if context.keyspace.remove_if_empty::<Set>(context.database, key) {
@@ -199,8 +199,8 @@ fn sscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// The sets at the keys, `None` where there is no key. All keys are looked at, so that one of
-/// another type is always an error.
+/// The sets at the keys, with `None` for missing keys. Every key is checked, so a wrong type is
+/// always an error.
 fn read_sets<'a>(
     keyspace: &'a Keyspace,
     database: u8,
@@ -209,7 +209,7 @@ fn read_sets<'a>(
     keys.iter().map(|key| keyspace.read::<Set>(database, key)).collect()
 }
 
-/// The members that all sets have, in the order of the smallest.
+/// The members common to all sets, in the order of the smallest set.
 fn intersection<'a>(
     sets: &[Option<&'a Set>],
     work: &'a Work,
@@ -242,7 +242,7 @@ fn difference<'a>(
     }))
 }
 
-/// The members of all sets, some of them repeatedly.
+/// The members of all sets, possibly with duplicates.
 fn union<'a>(sets: &[Option<&'a Set>]) -> impl Iterator<Item = Member<'a>> {
     sets.iter().flatten().flat_map(|set| set.iter())
 }
@@ -261,7 +261,7 @@ fn write_members(reply: &mut Reply, members: &[Member<'_>]) {
     members.iter().for_each(|member| reply.bulk(member));
 }
 
-/// Replaces the value at the key by `set`, and replies with its size. An empty set is not stored.
+/// Stores `set` at the key and replies with its size. An empty set deletes the key instead.
 fn store(context: &mut Context<'_>, key: &[u8], set: Set, event: &'static str) {
     context.work.add_result(set.len(), set.bytes());
     context.reply.count(set.len());

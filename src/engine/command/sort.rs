@@ -23,11 +23,11 @@ type Result<T = ()> = std::result::Result<T, CommandError>;
 
 type Bytes<'a> = Cow<'a, [u8]>;
 
-/// Working memory of an element, and of an item of the output, not counting their bytes.
+/// Working memory per element and per output item, excluding their bytes.
 const ELEMENT_BYTES: usize = 128;
 const OUTPUT_BYTES: usize = 40;
 
-/// Whether the command has the option STORE.
+/// Whether the command accepts STORE.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Store {
     Allowed,
@@ -37,7 +37,7 @@ enum Store {
 #[derive(Default)]
 struct Options<'a> {
     by: Option<&'a [u8]>,
-    /// A BY pattern names the same key for all elements, so they keep their order.
+    /// The BY pattern has no `*`, so sorting is skipped.
     keeps_order: bool,
     limit: Option<(i64, i64)>,
     gets: Vec<&'a [u8]>,
@@ -91,9 +91,9 @@ impl<'a> Options<'a> {
     }
 }
 
-/// The value that `pattern` names for an element. `#` is the element itself. Else the element takes
-/// the place of the first `*` in the name of a key, and the value is the string there, or the field
-/// of the hash there that stands behind `->`.
+/// Resolves a BY or GET pattern for an element. `#` is the element itself. Otherwise the element
+/// replaces the first `*` to form a key name, and the result is that key's string or, with
+/// `->field`, that hash field.
 fn follow(
     keyspace: &Keyspace,
     database: u8,
@@ -113,7 +113,7 @@ fn follow(
     };
     let key = [head, element, tail].concat();
     if keyspace.event_classes().contains(EventClasses::MISS) {
-        // The event of a miss keeps the name until the command ends.
+        // A key-miss event holds on to the name until the command ends.
         room.take(ELEMENT_BYTES + key.len())?;
     }
     let mut digits = Digits::default();
@@ -129,7 +129,7 @@ fn copy(bytes: &[u8], room: &mut Room) -> Result<Vec<u8>> {
     room.take(bytes.len()).map(|()| bytes.to_vec())
 }
 
-/// The elements in their own order, or backwards if `descends`. Those of a set have no order.
+/// The elements in their natural order, reversed if `descends`. Sets are unordered.
 fn elements<'a>(value: &'a Value, descends: bool, room: &mut Room) -> Result<Vec<Bytes<'a>>> {
     room.take(value.element_count() * ELEMENT_BYTES)?;
     let mut elements: Vec<_> = match value {
@@ -148,8 +148,8 @@ fn elements<'a>(value: &'a Value, descends: bool, room: &mut Room) -> Result<Vec
     Ok(elements)
 }
 
-/// Reads a number as C's strtod does, which Redis calls here: an empty text is 0, white space may
-/// come first, and a zero byte ends the text.
+/// Parses a number like C's `strtod`, which Redis uses here: an empty string is 0, leading
+/// whitespace is allowed, and a NUL ends the string.
 fn score(text: &[u8]) -> Result<f64> {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     if text.is_empty() {
@@ -161,7 +161,7 @@ fn score(text: &[u8]) -> Result<f64> {
         .ok_or(CommandError::text("ERR One or more scores can't be converted into double"))
 }
 
-/// Sorts elements in place. Elements with equal weights as text keep their order.
+/// Sorts elements in place. The sort is stable for equal string weights.
 fn sort_elements(
     context: &Context<'_>,
     elements: &mut Vec<Bytes<'_>>,
@@ -169,7 +169,7 @@ fn sort_elements(
     mut room: Room,
 ) -> Result {
     let pattern = options.by.unwrap_or(b"#");
-    // Any number of elements can name the same long weight, which no estimate shows.
+    // Any number of elements can refer to the same long weight, which the estimate cannot foresee.
     let spent_max = context.work.spent().saturating_add(context.work_left());
     let mut weight = |element: &Bytes<'_>| {
         let found = follow(context.keyspace, context.database, pattern, element, &mut room)?;
@@ -189,7 +189,7 @@ fn sort_elements(
         let weight = weight(&element)?.map_or(Ok(0.0), |text| score(&text))?;
         weighed.push((weight, element));
     }
-    // No score is NaN, and both zeros are equal.
+    // Scores are never NaN, and -0 equals 0.
     let order = |a: &(f64, Bytes<'_>), b: &(f64, Bytes<'_>)| {
         a.0.partial_cmp(&b.0).unwrap_or(Ordering::Equal).then_with(|| a.1.cmp(&b.1))
     };
@@ -206,15 +206,15 @@ fn limited(limit: Option<(i64, i64)>, len: usize) -> std::ops::Range<usize> {
     start..start + count
 }
 
-/// The elements in their new order, or for each of them the values that the GET patterns name.
+/// The sorted elements or, with GET, the values that the patterns resolve to for each.
 fn sorted(context: &Context<'_>, key: &[u8], options: &Options<'_>) -> Result<Output> {
     let (keyspace, database, room) = (&*context.keyspace, context.database, &mut context.room());
     let value = keyspace.get(database, key);
     let reverses = options.keeps_order && options.descends;
     let mut elements =
         value.map_or_else(|| Ok(Vec::new()), |value| elements(value, reverses, room))?;
-    // A set is sorted as text even then: it has no order to keep, and the stored list must have
-    // one.
+    // With STORE, a set is always sorted, as text if sorting was disabled: it has no natural order,
+    // and the stored list needs one.
     let is_stored_set = matches!(value, Some(Value::Set(_))) && options.store.is_some();
     if !options.keeps_order {
         sort_elements(context, &mut elements, options, *room)?;
@@ -240,7 +240,7 @@ fn sorted(context: &Context<'_>, key: &[u8], options: &Options<'_>) -> Result<Ou
 
 type Output = Vec<Option<Vec<u8>>>;
 
-/// The estimate of the work: sorting, and a lookup for each element and pattern.
+/// Estimates the work: the sort, plus one lookup per element and pattern.
 pub(super) fn steps(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     let Ok(options) = Options::parse(&arguments[1..], Store::Allowed) else { return 0 };
     let (len, bytes) = measure(context, arguments[0]);
@@ -255,7 +255,7 @@ pub(super) fn steps(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     };
     let selected = limited(options.limit, len as usize).len() as u64;
     let of_gets = selected.saturating_mul(options.gets.iter().map(of_pattern).sum());
-    // Each pattern copies the elements into the names of keys.
+    // Each pattern copies the elements into key names.
     let of_bytes = steps_of_bytes(bytes).saturating_mul(2 + options.gets.len() as u64);
     of_order.saturating_add(of_gets).saturating_add(of_bytes)
 }

@@ -14,7 +14,7 @@ use crate::engine::value::{Kind, Value};
 use crate::level::Level;
 use crate::numbers::Millis;
 
-/// The longest value, as Redis's proto-max-bulk-len has it by default.
+/// The maximum string length, which is Redis's default `proto-max-bulk-len`.
 pub(super) const VALUE_LEN_MAX: usize = 512 << 20;
 
 const TOO_LONG: CommandError =
@@ -51,7 +51,7 @@ fn holds(context: &Context<'_>, key: &[u8], expected: &[u8]) -> Result<bool> {
     Ok(value.is_some_and(|value| value.as_bytes(&mut Digits::default()) == expected))
 }
 
-/// The form of the reply to SET.
+/// What SET replies with.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Answer {
     Status,
@@ -150,7 +150,7 @@ fn set(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// The key of SET. Its value is read only if the command line has GET or a comparison.
+/// SET's key. Its value is read only with GET or a comparison option.
 fn keys_of_set(argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
     let reads = argv
         .iter()
@@ -223,11 +223,11 @@ fn delifeq(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// A time as an option gives it.
+/// An expiry option and its unparsed value.
 type Time<'a> = (TimeForm, &'a [u8]);
 
-/// Reads the options of GETEX: the last time, and whether PERSIST is given. An option may be
-/// repeated, but not combined with another.
+/// Parses GETEX's options, returning the last expiry option and whether PERSIST was given. An
+/// option may be repeated, but not combined with another.
 fn getex_options<'a>(mut words: &[&'a [u8]]) -> Result<(Option<Time<'a>>, bool)> {
     let (mut time, mut persists) = (None, false);
     loop {
@@ -312,8 +312,8 @@ fn msetnx(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// MSETEX: sets several strings with one deadline, on condition that none of the keys exists, or
-/// that all do.
+/// MSETEX: sets several strings with the same TTL, optionally only if none or all of the keys
+/// exist.
 fn msetex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let count = parse_integer(arguments[0]).and_then(|count| i32::try_from(count).ok());
     let count = count.and_then(|count| usize::try_from(count).ok()).filter(|count| *count > 0);
@@ -382,7 +382,7 @@ fn getrange(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// The part of `bytes` from `start` to `end`, both included, counted from the end when negative.
+/// The inclusive range of `bytes` from `start` to `end`. Negative offsets count from the end.
 fn range(bytes: &[u8], start: i64, end: i64) -> &[u8] {
     let len = bytes.len() as i64;
     if start < 0 && end < 0 && start > end {

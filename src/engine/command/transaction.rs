@@ -1,13 +1,13 @@
-//! Transactions. The node that holds the client queues commands and remembers that it watches keys.
-//! The replicated part is here: WATCH and its end. [`crate::engine::Engine`] runs EXEC with its
-//! queue.
+//! Transactions. The client's node queues the commands and remembers whether the client watches
+//! keys. This module has the replicated part: adding and dropping watches.
+//! [`crate::engine::Engine`] runs EXEC with its queued commands.
 
 use super::{CommandSpec, Context, Docs, Flags, Keys, SessionCommand, access};
 use crate::engine::blocked::Unserved;
 use crate::engine::error::CommandError;
 
 impl Context<'_> {
-    /// Runs the replicated part of a command on the session of its client.
+    /// Runs the replicated part of a session command.
     pub(in crate::engine) fn run_session(
         &mut self,
         command: SessionCommand,
@@ -40,7 +40,7 @@ impl Context<'_> {
     }
 
     fn unwatch(&mut self) {
-        // A command within a transaction has no session, and EXEC has ended its watches already.
+        // Inside a transaction there is no session, and EXEC has already dropped the watches.
         if let Some(session) = self.session {
             self.keyspace.unwatch(session);
         }
@@ -53,7 +53,7 @@ const FLAGS: Flags =
     Flags::of(&[Flags::NOSCRIPT, Flags::LOADING, Flags::STALE, Flags::FAST, Flags::ALLOW_BUSY]);
 const EXEC: Flags =
     Flags::of(&[Flags::NOSCRIPT, Flags::LOADING, Flags::STALE, Flags::SKIP_SLOWLOG]);
-/// The node refuses these two within a transaction with errors of their own.
+/// Inside a transaction, the node rejects these two with dedicated errors.
 const NO_MULTI: Flags = Flags::of(&[FLAGS, Flags::NO_MULTI]);
 
 const fn docs(since: &'static str, complexity: &'static str, summary: &'static str) -> Docs {

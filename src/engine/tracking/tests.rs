@@ -144,7 +144,7 @@ fn a_reading_script_tracks_its_declared_and_accessed_keys() {
     ];
     for (line, expected) in cases {
         let mut engine = tracking();
-        // Keys that were read before the script do not count as read by it.
+        // Keys read before the script are not attributed to it.
         say(&mut engine, ONE, "GET before");
         say(&mut engine, ONE, line);
         invalidated(&mut engine);

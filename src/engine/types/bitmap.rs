@@ -196,7 +196,7 @@ impl Field {
         u64::MAX >> (64 - self.width)
     }
 
-    /// The value of the lowest bits of `word`.
+    /// Interprets the low bits of `word` as a value of this type.
     fn value_of(self, word: u64) -> i64 {
         let unused = 64 - self.width;
         if self.signed { (word << unused) as i64 >> unused } else { (word & self.mask()) as i64 }

@@ -1,4 +1,4 @@
-//! The table of the commands on places.
+//! The table of geospatial commands.
 
 use super::super::{CommandSpec, Docs, Flags, KeySpec, Keys, access};
 use super::search::{

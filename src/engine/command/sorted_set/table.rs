@@ -16,7 +16,7 @@ const WRITE_MOVABLE: Flags = Flags::WRITE.union(Flags::MOVABLE_KEYS);
 const GROW: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const GROW_FAST: Flags = GROW.union(Flags::FAST);
 const GROW_MOVABLE: Flags = GROW.union(Flags::MOVABLE_KEYS);
-/// All arguments but the last, which is the time-out.
+/// All arguments but the last, which is the timeout.
 const KEYS_THEN_TIMEOUT: Keys = Keys { first: 1, last: -2, step: 1 };
 const TWO_KEYS: Keys = Keys { first: 1, last: 2, step: 1 };
 

@@ -55,7 +55,7 @@ pub fn trim(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     steps
 }
 
-/// XDELEX and XACKDEL, which looks up its group again for each id.
+/// XDELEX and XACKDEL. The latter looks up its group again for each id.
 pub fn delete(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     let stream = follows_references(&words[1..]).then(|| stream(context, words[0])).flatten();
     let per_id = stream.map_or(0, steps_per_entry) + steps_of_bytes(words[1].len()) / 8;

@@ -88,7 +88,7 @@ impl Encoder<'_> {
             }
             return Ok(());
         }
-        // Such a number has at most nine digits; -0 is excluded.
+        // The fast path for small integers, which have at most nine digits. It excludes -0.
         let small = number as i32;
         let is_small = precision >= 9 && small.unsigned_abs() < 1_000_000_000;
         if is_small && f64::from(small).to_bits() == number.to_bits() {
