@@ -56,7 +56,7 @@ const KEYS_PER_STEP: usize = 1000;
 /// Valkey's CLUSTER SLOT-STATS. Only the key count is reported, since nothing else is tracked per
 /// slot.
 fn slot_stats(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let Asked { mut slots, order } = Asked::parse(arguments)?;
+    let SlotQuery { mut slots, order } = SlotQuery::parse(arguments)?;
     let mut counts = vec![0; usize::from(SLOT_COUNT)];
     for entry in context.keyspace.entries(context.database) {
         counts[usize::from(key_slot(&entry.key))] += 1;
@@ -80,7 +80,7 @@ fn slot_stats(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 /// The slots that SLOT-STATS shows, and their order.
-struct Asked {
+struct SlotQuery {
     slots: Vec<u16>,
     order: Option<Order>,
 }
@@ -90,7 +90,7 @@ struct Order {
     limit: usize,
 }
 
-impl Asked {
+impl SlotQuery {
     fn parse(arguments: &[&[u8]]) -> Result<Self> {
         match arguments {
             [kind, first, last] if is_word(kind, "SLOTSRANGE") => {

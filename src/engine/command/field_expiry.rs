@@ -362,7 +362,7 @@ fn read_and(
 
 /// The effect of HSETEX on the deadlines of the fields that it sets.
 #[derive(Clone, Copy)]
-enum Fate {
+enum TtlEffect {
     Clear,
     Keep,
     At(Millis),
@@ -379,7 +379,7 @@ enum SetCondition {
 }
 
 struct SetOptions<'a, 'b> {
-    fate: Fate,
+    fate: TtlEffect,
     condition: SetCondition,
     /// Alternating fields and values.
     pairs: &'a [&'b [u8]],
@@ -398,7 +398,7 @@ impl<'a, 'b> SetOptions<'a, 'b> {
                     return Err(arity());
                 }
                 let pairs = Self::pairs(count, pairs)?;
-                let fate = fate.unwrap_or(Fate::Clear);
+                let fate = fate.unwrap_or(TtlEffect::Clear);
                 let condition = condition.unwrap_or(SetCondition::Always);
                 return Ok(Self { fate, condition, pairs });
             }
@@ -409,12 +409,12 @@ impl<'a, 'b> SetOptions<'a, 'b> {
                         "ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified",
                     ));
                 }
-                fate = Some(Fate::Keep);
+                fate = Some(TtlEffect::Keep);
                 if let Some(form) = form {
                     let [time, rest @ ..] = rest else {
                         return Err(CommandError::text("ERR missing expire time"));
                     };
-                    fate = Some(Fate::At(deadline(form, time, now_ms, "hsetex")?));
+                    fate = Some(TtlEffect::At(deadline(form, time, now_ms, "hsetex")?));
                     words = rest;
                 }
             } else if is_word(word, "FNX") || is_word(word, "FXX") {
@@ -460,13 +460,13 @@ fn hsetex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         context.keyspace.change_or_create_hash(context.database, arguments[0], |hash| {
             for pair in pairs.chunks_exact(2) {
                 match fate {
-                    Fate::Clear => {
+                    TtlEffect::Clear => {
                         hash.set(pair[0], pair[1]);
                     }
-                    Fate::Keep => {
+                    TtlEffect::Keep => {
                         hash.set_value(pair[0], pair[1]);
                     }
-                    Fate::At(at_ms) => {
+                    TtlEffect::At(at_ms) => {
                         hash.set_value(pair[0], pair[1]);
                         let condition = Condition::Always;
                         Expiry { condition, at_ms, clock_ms }.apply(hash, pair[0]);
@@ -475,7 +475,7 @@ fn hsetex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             }
         })?;
         context.notify(EventClasses::HASH, "hset", arguments[0]);
-        if let Fate::At(at_ms) = fate {
+        if let TtlEffect::At(at_ms) = fate {
             let condition = Condition::Always;
             Expiry { condition, at_ms, clock_ms }.notify(context, arguments[0]);
         }

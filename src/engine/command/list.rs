@@ -469,7 +469,7 @@ fn lmpop(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 /// BLPOP and BRPOP. `arguments` holds the keys and the timeout.
-fn pop_waiting(context: &mut Context<'_>, arguments: &[&[u8]], end: End) -> Result {
+fn pop_blocking(context: &mut Context<'_>, arguments: &[&[u8]], end: End) -> Result {
     let (timeout, keys) = arguments.split_last().expect("invariant: the arity");
     let deadline_ms = deadline_of_seconds(timeout, context.now_ms)?;
     for key in keys {
@@ -487,14 +487,14 @@ fn pop_waiting(context: &mut Context<'_>, arguments: &[&[u8]], end: End) -> Resu
 }
 
 fn blpop(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    pop_waiting(context, arguments, End::Left)
+    pop_blocking(context, arguments, End::Left)
 }
 
 fn brpop(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    pop_waiting(context, arguments, End::Right)
+    pop_blocking(context, arguments, End::Right)
 }
 
-fn move_waiting(
+fn move_blocking(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
     (from, to): (End, End),
@@ -510,11 +510,11 @@ fn move_waiting(
 
 fn blmove(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let ends = (parse_end(arguments[2])?, parse_end(arguments[3])?);
-    move_waiting(context, arguments, ends, arguments[4])
+    move_blocking(context, arguments, ends, arguments[4])
 }
 
 fn brpoplpush(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    move_waiting(context, arguments, (End::Right, End::Left), arguments[2])
+    move_blocking(context, arguments, (End::Right, End::Left), arguments[2])
 }
 
 fn blmpop(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {

@@ -190,15 +190,15 @@ pub(super) fn bzmpop(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(
 }
 
 pub(super) fn bzpopmin(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
-    pop_waiting(context, arguments, End::Min)
+    pop_blocking(context, arguments, End::Min)
 }
 
 pub(super) fn bzpopmax(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
-    pop_waiting(context, arguments, End::Max)
+    pop_blocking(context, arguments, End::Max)
 }
 
 /// `arguments` holds the keys and the timeout.
-fn pop_waiting(
+fn pop_blocking(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
     end: End,
