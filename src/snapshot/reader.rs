@@ -5,6 +5,7 @@ use rkyv::tuple::ArchivedTuple2;
 use rkyv::vec::ArchivedVec;
 
 use crate::engine::Engine;
+use crate::engine::blocked::Waiter;
 use crate::engine::bytes::SmallBytes;
 use crate::engine::command::{CommandId, command_count};
 use crate::engine::keyspace::{Entry, Keyspace, SessionId, Watching};
@@ -18,7 +19,6 @@ use crate::engine::types::stream::{
 };
 use crate::engine::types::string::StringValue;
 use crate::engine::value::Value;
-use crate::engine::waiting::Waiter;
 use crate::numbers::{Index, MemberId, Millis};
 
 use super::format::{

@@ -2,10 +2,10 @@
 
 use std::mem;
 
+use crate::engine::blocked::Waiter;
 use crate::engine::bytes::SmallBytes;
 use crate::engine::keyspace::{SessionId, Visit, WalkProgress, Watching};
 use crate::engine::reply::Protocol;
-use crate::engine::waiting::Waiter;
 use crate::engine::{Engine, Replicated};
 use crate::level::Feature;
 use crate::numbers::Index;

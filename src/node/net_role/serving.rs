@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::engine::blocked::{Served, UNBLOCKED, WaitEnd};
 use crate::engine::command::lookup;
-use crate::engine::waiting::{Served, UNBLOCKED, WaitEnd};
 use crate::net::ring::{Connection, Ring};
 
 use super::replies::end_if_done;

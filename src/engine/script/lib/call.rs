@@ -27,7 +27,8 @@ return function(raw)
     end
 end";
 
-/// The chunk name of [`Wrapper`] wrappers, which makes them look like host functions on the stack.
+/// The chunk name of the functions made by [`Wrapper`], which makes them look like host functions
+/// on the stack.
 pub const WRAPPER_NAME: &str = "=[C]";
 
 /// The error of a library function: a Lua string.
@@ -48,7 +49,7 @@ pub fn raised_message(error: &mlua::Error) -> Option<&[u8]> {
 pub enum CallSite {
     /// Called directly by the script.
     Direct,
-    /// Called through a [`Wrapper`] wrapper, under this name.
+    /// Called through a [`Wrapper`], under this name.
     Wrapped(&'static str),
 }
 
@@ -79,7 +80,7 @@ impl CallSite {
         self.fail(lua, format!("bad argument #{number} to '{name}' ({text})"))
     }
 
-    /// [`CallSite::bad_argument`] with a text that need not be UTF-8.
+    /// Like [`CallSite::bad_argument`], for a message that need not be UTF-8.
     pub fn bad_argument_bytes(self, lua: &Lua, number: usize, text: &[u8]) -> mlua::Error {
         let mut message = format!("bad argument #{number} to '{}' (", self.name(lua)).into_bytes();
         message.extend_from_slice(text);

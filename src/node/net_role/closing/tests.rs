@@ -1,7 +1,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::engine::blocked::{Served, WaitEnd};
 use crate::engine::keyspace::SessionId;
-use crate::engine::waiting::{Served, WaitEnd};
 use crate::level::Level;
 use crate::node::net_role::tests::Bench;
 use crate::node::runtime::mailbox::HeldLocks::{self, End, EndUnanswered, Stay};
