@@ -18,6 +18,6 @@ macro_rules! pages {
 }
 
 pages! {
-    architecture backup comparison concepts guarantees install kubernetes monitoring operations
-    recipes security tuning upgrade
+    architecture backup commands comparison concepts configuration guarantees install kubernetes
+    monitoring operations recipes security tuning upgrade
 }

@@ -3,6 +3,9 @@
 //!
 //! Output is held until the handshake completes. It is then encrypted one send at a time, so a
 //! large value is never copied in full. A TLS error closes the connection with a [`Failure`].
+//!
+//! Encryption is done in user space because kernel TLS needs a module that many kernels and
+//! sandboxes lack, so it could only ever be a second code path.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};

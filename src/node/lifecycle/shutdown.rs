@@ -4,6 +4,10 @@
 //!
 //! The leader decides whether a node may go ([`Permission`]), so that of several that are stopped
 //! at once only as many go as the cluster can spare. This runs on the main thread, since it blocks.
+//!
+//! The wait lasts at most `shutdown-timeout`. The announcement lets the others give this member's
+//! place to a replacement immediately. With `leave-on-terminate` or SHUTDOWN LEAVE, the member is
+//! removed instead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -70,3 +70,37 @@ fn the_page_on_kubernetes_can_be_typed() {
     let reason = "it needs a real cluster; tests/deploy runs the chart in simulated pods";
     page.check_complete(&[("docker", reason), ("helm", reason), ("kubectl", reason)]);
 }
+
+#[test]
+fn the_page_on_tuning_can_be_typed() {
+    let Some(shells) = Shells::open() else { return };
+    let page = Page::read_blocks("src/manual/tuning.md");
+    let root = env!("CARGO_MANIFEST_DIR");
+    let run = |start| shells.run(0, &format!("cd '{root}' && {}", page.command(start)));
+    let checked = run("tuning/tune check");
+    assert!(checked.contains(" checks: "), "{checked}");
+    let plan = run("tuning/tune plan");
+    assert!(plan.starts_with("#!/bin/sh"), "{plan}");
+    let (peer, _lines) = shells.start(1, "mayfly node --bind 10.0.0.2 --init-now");
+    shells.run_until(0, &ask("10.0.0.2:5001", "PING"), "PONG");
+    let measured = run("tuning/tune check --peer");
+    assert!(measured.contains(" ms away"), "{measured}");
+    stop(peer);
+    page.check_complete(&[("sudo", "it changes the machine; tests/tuning runs it on a fake root")]);
+}
+
+#[test]
+fn the_configuration_reference_can_be_typed() {
+    let Some(shells) = Shells::open() else { return };
+    let page = Page::read_blocks("src/manual/configuration.md");
+    let maxmemory = ask("127.0.0.1:5001", "CONFIG GET maxmemory");
+    let (node, _lines) = shells.start(0, page.command("mayfly node --port"));
+    shells.run_until(0, &maxmemory, "maxmemory\n2147483648");
+    stop(node);
+    shells.write("mayfly.conf", "init-now yes\n");
+    let (node, _lines) = shells.start(0, page.command("mayfly node mayfly.conf"));
+    shells.run_until(0, page.command("redis-cli"), "OK");
+    shells.run_until(0, &maxmemory, "maxmemory\n4294967296");
+    stop(node);
+    page.check_complete(&[]);
+}
