@@ -17,7 +17,7 @@
 //! case, which only affects how it is displayed.
 //!
 //! An argument may be an [`Attachment`]. In that case the command is marked, the length has the
-//! [`ATTACHED`] bit set, and `blob` holds the attachment's id instead of its bytes.
+//! `ATTACHED` bit set, and `blob` holds the attachment's id instead of its bytes.
 //!
 //! `shape` is a single column, rather than one per field, because it is read once from front to
 //! back. Several commands then share a cache line.

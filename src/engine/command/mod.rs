@@ -6,7 +6,7 @@
 //!
 //! To add a command, put its handler and row in its family's file, with tests alongside. Add a line
 //! to the grammar of the differential test and, if it writes, to `tests/formats/entries.txt`. A
-//! command added after the first release must declare its level ([`CommandSpec::since`]).
+//! command added after the first release must declare its level (`CommandSpec::since`).
 
 mod acl;
 mod administration;

@@ -10,7 +10,7 @@
 //!   id, and `tostring` numbers objects in the order in which they are printed. `pairs` sorts keys,
 //!   and rejects a table that has several tables or functions as keys. From level 4, `next` sorts
 //!   only small tables, and iterates over larger ones in slot order.
-//! - **Work** inside Lua's VM and libraries is metered from level 4 ([`crate::sys::lua`]): hash
+//! - **Work** inside Lua's VM and libraries is metered from level 4 (`crate::sys::lua`): hash
 //!   collisions, bytes copied and compared, compilation, errors and, in long scripts, cache misses.
 //!   It counts towards the same limit as instructions.
 //! - **Nothing carries over** to the next script. Globals and libraries are read-only, and `reset`
@@ -24,7 +24,7 @@
 //!   with the real limits. Commands that already ran are not repeated; their replies are replayed.
 //!   A fresh state has no history, so all nodes that reach it get the same outcome. The real limits
 //!   are several times the allotments, so a script that fits the allotments also fits the limits.
-//! - **Two call paths.** The kept state calls commands through [`crate::sys::Bridge`], which is
+//! - **Two call paths.** The kept state calls commands through `crate::sys::Bridge`, which is
 //!   three times as fast. In a cluster with first-release nodes, a fresh state matches their
 //!   instruction and byte counts exactly. Where a script could observe the difference (stack depth,
 //!   or host functions as coroutine bodies), the kept state defers to a fresh one.

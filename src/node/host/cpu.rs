@@ -21,7 +21,7 @@ pub fn within_quota(cpus: &[usize]) -> &[usize] {
     &cpus[..count.min(cpus.len())]
 }
 
-/// Whether a wake-up between the two CPUs takes longer than [`WAKE_MAX`]; false if it cannot be
+/// Whether a wake-up between the two CPUs takes longer than `WAKE_MAX`; false if it cannot be
 /// measured.
 pub fn is_slow(cpus: [usize; 2]) -> bool {
     let Ok(wake) = time_of_a_wake(cpus) else { return false };
