@@ -108,8 +108,8 @@ pub struct Runtime {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub instructions: u64,
-    /// The instruction limit once the cluster has [`Feature::FreeScripts`], in addition to
-    /// `script-max-instructions`.
+    /// The instruction limit once the cluster has [`Feature::FreeScripts`], unless
+    /// `script-max-instructions` is lower.
     pub long_instructions: u64,
     pub memory: usize,
     /// The allotments for the kept state.
