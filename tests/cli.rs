@@ -191,6 +191,9 @@ fn a_node_logs_its_configuration_and_stops_on_sigterm() {
 
 #[test]
 fn an_io_uring_that_was_asked_for_and_is_blocked_is_refused() {
+    if support::skip::without_program("python3") {
+        return;
+    }
     // The limits of a container.
     let confine = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/confine");
     let blocked = |error: &str| {

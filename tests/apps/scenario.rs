@@ -50,6 +50,8 @@ pub struct Stage {
 
 impl Stage {
     pub fn start(layout: Layout) -> Self {
+        // The cluster keeps the permit.
+        let _permit = support::permit::exclusive();
         let first_sentinel = free_ports(NODES);
         let cluster = Cluster::start_each(NODES, |position| {
             format!("{} --sentinel-port {}", layout.option(), first_sentinel + position)

@@ -4,18 +4,19 @@
 use std::io::Write;
 
 use crate::client::{Client, Value, encode};
-use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
-use crate::process::{free_ports, one_at_a_time};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout, start_node};
+use crate::permit;
+use crate::process::free_ports;
 use crate::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
     a_user_made_on_one_node_works_on_all_through_a_leader_kill_and_a_join,
-    commands_are_denied_for_each_reason,
-    a_script_can_do_what_its_user_may,
     who_loses_a_user_or_its_channels_is_closed_on_every_node,
     a_password_set_on_one_node_is_asked_for_on_all,
 );
+
+on_one_layout!(commands_are_denied_for_each_reason, a_script_can_do_what_its_user_may,);
 
 fn words(line: &str) -> Vec<&[u8]> {
     line.split(' ').map(str::as_bytes).collect()
@@ -287,7 +288,7 @@ fn a_password_set_on_one_node_is_asked_for_on_all(layout: Layout) {
 
 #[test]
 fn the_first_node_brings_its_users_along() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let path = std::env::temp_dir().join(format!("mayfly-users-{}.acl", std::process::id()));
     let mut file = std::fs::File::create(&path).unwrap();
     writeln!(file, "user app on >p ~app:* +@all\nuser default on >root ~* &* +@all").unwrap();

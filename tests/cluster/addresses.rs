@@ -1,10 +1,10 @@
 //! Nodes that are reached by name, by IPv6, and at another address than before.
 
-use std::net::{Ipv6Addr, TcpListener};
-
 use crate::client::{Client, Value};
 use crate::cluster::start_node;
-use crate::process::{PEER_PORT_OFFSET, Process, free_ports, one_at_a_time};
+use crate::permit;
+use crate::process::{PEER_PORT_OFFSET, Process, free_ports};
+use crate::skip;
 use crate::wait::{self, LONG};
 
 /// Waits until a node of the cluster is ready, and returns a client of it.
@@ -70,22 +70,22 @@ fn check_host(host: &str, bound: &str) {
 
 #[test]
 fn nodes_are_reached_by_name() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     check_host("localhost", "127.0.0.1");
 }
 
 #[test]
 fn nodes_are_reached_by_ipv6() {
-    if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
+    if skip::without_ipv6() {
         return;
     }
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     check_host("::1", "::1");
 }
 
 #[test]
 fn a_node_comes_back_at_another_address() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let first = free_ports(4);
     let join = format!("--join 127.0.0.1:{first}");
     let roles =

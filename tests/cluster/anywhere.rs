@@ -2,12 +2,14 @@
 //! kernels, with few rights and half of the file system hidden. What is missing costs speed only.
 //!
 //! `tests/confine` takes away what a test wants to be missing. Where this machine does not allow
-//! that, the test prints a line that begins with `SKIPPED`.
+//! that, the test is skipped.
 
 use crate::client::{Client, Value};
 use crate::cluster::{CONFINE, Cluster, NODES};
 use crate::local;
+use crate::permit;
 use crate::process::run_tool;
+use crate::skip;
 use crate::wait::{self, LONG};
 
 /// All restrictions together: another user with one CPU, who may lock no memory, sees nothing of
@@ -20,9 +22,12 @@ const EVERYTHING: &str = "--cpus 1 --locked-kib 0 --read-only --hide /proc --hid
 
 /// Whether this machine allows `confinement`.
 fn can_confine(confinement: &str) -> bool {
+    if skip::without_program("python3") {
+        return false;
+    }
     let (success, printed) = run_tool(CONFINE, &format!("{confinement} true"));
     if !success {
-        println!("SKIPPED: {confinement}: {}", printed.trim());
+        skip::report(&format!("{confinement}: {}", printed.trim()));
     }
     success
 }
@@ -82,6 +87,8 @@ fn without_memory_that_may_be_locked() {
 
 #[test]
 fn on_one_cpu_and_a_read_only_file_system() {
+    // All processes of a user share the locked memory that io_uring needs.
+    let _permit = permit::exclusive();
     check("--cpus 1 --read-only --user 65534", "", &["io_uring"], &[]);
 }
 
@@ -103,7 +110,7 @@ fn a_local_cluster_with_next_to_nothing_is_ready_and_leaves_nothing() {
     if !can_confine(EVERYTHING) {
         return;
     }
-    let _turn = crate::process::one_at_a_time();
+    let _permit = permit::light();
     let mut local = local::start_confined(EVERYTHING, 3, "");
     assert_eq!(Client::connect(local.ports[1]).call("SET k v"), Value::ok());
     // Only the nodes themselves can notice that the supervisor is gone, since the kernel refuses to

@@ -2,6 +2,7 @@
 
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, check_same_digests};
+use crate::permit;
 use crate::process::{cap_address_space, peak_memory};
 use crate::wait::{self, LONG};
 
@@ -46,6 +47,7 @@ fn check_refused(reply: &Value) {
 
 #[test]
 fn a_huge_reply_is_an_error_and_other_nodes_do_not_build_it() {
+    let _permit = permit::exclusive();
     let mut cluster = start([200; 3], "");
     let mut client = cluster.client(1);
     client.call(&format!("SADD s {}", "x".repeat(10_000)));
@@ -72,6 +74,7 @@ fn a_huge_reply_is_an_error_and_other_nodes_do_not_build_it() {
 
 #[test]
 fn one_entry_cannot_outgrow_maxmemory_or_the_smallest_voter() {
+    let _permit = permit::heavy();
     let mut cluster = start([4000, 4000, 250], "");
     let mut client = cluster.client(0);
     let setbits: Vec<String> = (0..10).map(|key| format!("SETBIT k{key} 400000000 1")).collect();

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
+use crate::permit;
 use crate::wait::LONG;
 
 on_both_layouts!(a_command_that_takes_long_changes_no_leader, a_leader_that_sleeps_is_replaced,);
@@ -27,6 +28,7 @@ fn work(client: &mut Client, command: &str, times: u32) -> Duration {
 }
 
 fn a_command_that_takes_long_changes_no_leader(layout: Layout) {
+    let _permit = permit::exclusive();
     let mut cluster = Cluster::start(layout);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let terms =

@@ -1,13 +1,12 @@
 //! Nodes that are started as people and supervisors start them: each by a line of its own, which is
 //! run again when its process has ended.
 
-use std::sync::MutexGuard;
-
 use rustix::process::Signal;
 
 use crate::client::{Client, Value};
 use crate::cluster::start_node;
-use crate::process::{Process, free_ports, is_free, one_at_a_time};
+use crate::permit::{self, Permit};
+use crate::process::{Process, free_ports, is_free};
 use crate::wait::{self, LONG};
 
 pub struct ByHand {
@@ -15,19 +14,19 @@ pub struct ByHand {
     /// The options of each node after `mayfly node --port P`.
     pub lines: Vec<String>,
     processes: Vec<Option<Process>>,
-    _turn: MutexGuard<'static, ()>,
+    _permit: Permit,
 }
 
 impl ByHand {
     /// `count` nodes, none of them started yet. `line` gives the options for a position, and gets
     /// the ports of all.
     pub fn new(count: u16, line: impl Fn(usize, &[u16]) -> String) -> Self {
-        let turn = one_at_a_time();
+        let permit = permit::light();
         let first = free_ports(count);
         let ports: Vec<u16> = (first..first + count).collect();
         let lines = (0..ports.len()).map(|position| line(position, &ports)).collect();
         let processes = ports.iter().map(|_| None).collect();
-        Self { ports, lines, processes, _turn: turn }
+        Self { ports, lines, processes, _permit: permit }
     }
 
     /// The lines of the manual: the first node founds, the others join through it.

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
 use crate::local;
-use crate::process::{binary, one_at_a_time};
+use crate::permit;
+use crate::process::binary;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -55,7 +56,7 @@ impl Drop for Stop<'_> {
 
 #[test]
 fn a_supervised_cluster_outlives_crashes_with_every_acknowledged_write() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let rounds = std::env::var("MAYFLY_CRASH_ROUNDS").ok().map(|it| it.parse::<usize>().unwrap());
     // A long run measures the default time-out.
     let timeout = if rounds.is_some() { "5s" } else { "1s" };

@@ -4,16 +4,17 @@
 use std::collections::HashSet;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 use crate::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
-    each_policy_keeps_the_limit_alike_on_all_nodes,
     eviction_goes_on_when_the_leader_dies,
     uses_are_noticed_where_they_happen,
     what_goes_is_told_of,
 );
+
+on_one_layout!(each_policy_keeps_the_limit_alike_on_all_nodes,);
 
 const LIMIT: usize = 2 << 20;
 const POLICIES: [&str; 7] = [

@@ -5,7 +5,8 @@ use rustix::process::Signal;
 
 use crate::by_hand::ByHand;
 use crate::client::{Client, Value};
-use crate::process::{Process, binary, free_ports, one_at_a_time};
+use crate::permit;
+use crate::process::{Process, binary, free_ports};
 use crate::wait::{self, LONG};
 
 #[test]
@@ -144,7 +145,7 @@ fn a_member_that_is_left_half_way_begins_anew_and_the_others_do_not_wait_for_it(
 
 #[test]
 fn a_node_that_nobody_admits_says_why_and_may_give_up() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let first = free_ports(3);
     let (port, other, nobody) = (first, first + 1, first + 2);
     let foreign = Process::start("redis-server", &format!("--port {other} --save ''"));

@@ -11,6 +11,7 @@ use rustix::process::Signal;
 use crate::chaos::variable;
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout};
+use crate::permit;
 use crate::process::run_tool;
 use crate::wait::{self, LONG};
 use crate::walkers::{Nodes, check};
@@ -34,6 +35,7 @@ fn a_full_cluster_is_restarted_by_who_looks_at_nothing() {
 
 /// Stops and starts each node. `pause` waits between a start and the next stop.
 fn restart_full_cluster(pause: impl Fn(u16)) {
+    let _permit = permit::exclusive();
     let usual = if std::env::var("MAYFLY_BIN").is_ok() { 3_000_000 } else { 300_000 };
     let keys = variable("MAYFLY_ROLLING_KEYS", usual);
     let options = "--enable-debug-command local";

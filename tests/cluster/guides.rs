@@ -11,7 +11,8 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value};
 use crate::cluster::start_node;
-use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports, one_at_a_time};
+use crate::permit;
+use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports};
 use crate::wait::{self, LONG};
 
 fn connect(port: u16) -> Client {
@@ -57,7 +58,7 @@ fn form(ports: [u16; 3]) -> [Client; 3] {
 
 #[test]
 fn redisrafts_deployment_guide_forms_a_cluster() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let first = free_ports(3);
     let ports = [first, first + 1, first + 2];
     // An older edition of the page has the settings after the module, the newer one has them as
@@ -83,7 +84,7 @@ fn redisrafts_deployment_guide_forms_a_cluster() {
 
 #[test]
 fn redisrafts_parameters_are_known_by_their_old_names() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let port = free_ports(1);
     let _node = start_node(port, "--init");
     let mut client = connect(port);
@@ -124,7 +125,7 @@ fn redisrafts_parameters_are_known_by_their_old_names() {
 
 #[test]
 fn redisrafts_tests_start_a_node() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let first = free_ports(2);
     let node = |port: u16| {
         let id = port - first + 1;
@@ -174,7 +175,7 @@ impl Drop for Folder {
 
 #[test]
 fn prezs_page_forms_a_cluster() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let folder = Folder::new("prez");
     // As on the page, the cluster ports lie above the client ports, here by 5.
     let first = free_ports(10);
@@ -229,7 +230,7 @@ fn publish(published: u16, bound: u16) {
 
 #[test]
 fn nodes_are_reached_by_published_ports() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     // The bound port of each node, followed by the ports under which clients and peers know it.
     let first = free_ports(9);
     let bound = [first, first + 3, first + 6];
@@ -265,7 +266,7 @@ fn nodes_are_reached_by_published_ports() {
 
 #[test]
 fn a_port_that_is_taken_for_a_moment_is_waited_for() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let port = free_ports(1);
     for taken in [port, port + PEER_PORT_OFFSET] {
         // The kernel frees the ports of the previous node shortly after its end.
@@ -282,7 +283,7 @@ fn a_port_that_is_taken_for_a_moment_is_waited_for() {
 
 #[test]
 fn a_stop_ends_the_wait_for_a_port() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let port = free_ports(1);
     let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
     let mut node = start_node(port, "--init");

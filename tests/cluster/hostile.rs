@@ -15,6 +15,7 @@ use support::hostile::{Command, Hostile};
 use crate::budgets::{check_unharmed, start};
 use crate::client::encode;
 use crate::cluster::Cluster;
+use crate::permit;
 use crate::process::{cap_address_space, peak_memory};
 
 const BRIEF_REQUESTS: usize = 400;
@@ -29,6 +30,7 @@ fn number(name: &str) -> Option<u64> {
 
 #[test]
 fn hostile_requests_harm_no_node() {
+    let _permit = permit::heavy();
     let seed = number("MAYFLY_HOSTILE_SEED").unwrap_or(1);
     let end = number("MAYFLY_HOSTILE_SECONDS").map(|it| Instant::now() + Duration::from_secs(it));
     let (megabytes, request_bytes) = if end.is_some() { (1024, 16 << 20) } else { (400, 1 << 20) };

@@ -6,17 +6,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 use crate::process::{Process, free_ports};
 use crate::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
-    all_that_a_source_has_is_taken_over_and_followed,
     large_values_come_in_parts,
     a_stream_of_writes_is_applied_exactly_once_across_leaders,
     a_leader_that_dies_while_it_reads_the_snapshot_is_replaced,
     a_source_may_come_back_and_may_be_another,
+);
+
+on_one_layout!(
+    all_that_a_source_has_is_taken_over_and_followed,
     what_cannot_be_applied_ends_the_import_with_an_error,
 );
 

@@ -2,7 +2,9 @@
 
 use crate::client::Value;
 use crate::cluster::{Cluster, NODES};
+use crate::permit;
 use crate::process::{binary, run_tool};
+use crate::skip;
 use crate::wait::{self, LONG};
 
 const INTERFACES: [(&str, &str); 3] =
@@ -13,6 +15,7 @@ const VALUE_BYTES: usize = 6 << 20;
 
 #[test]
 fn nodes_with_epoll_and_with_io_uring_are_one_cluster() {
+    let _permit = permit::heavy();
     if !has_uring() {
         return;
     }
@@ -52,7 +55,7 @@ fn has_uring() -> bool {
     let (_, printed) = run_tool(&binary(), "node --io uring --bind 192.0.2.1");
     let is_refused = printed.contains("io_uring");
     if is_refused {
-        println!("SKIPPED: {}", printed.trim());
+        skip::report(printed.trim());
     }
     !is_refused
 }

@@ -7,7 +7,8 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, Node, start_node};
-use crate::process::{free_ports, is_free, one_at_a_time};
+use crate::permit;
+use crate::process::{free_ports, is_free};
 use crate::wait::{self, LONG};
 
 /// A stop that waits for no other node takes less than this.
@@ -24,7 +25,7 @@ fn wait_for_voters(node: &Node, count: u64) {
 /// process of the previous one has started.
 #[test]
 fn restarts_upon_restarts_without_a_probe_lose_nothing() {
-    let turn = one_at_a_time();
+    let permit = permit::light();
     let first = free_ports(3);
     let ports = [first, first + 1, first + 2];
     let list = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
@@ -47,7 +48,7 @@ fn restarts_upon_restarts_without_a_probe_lose_nothing() {
         assert_eq!(node.info("raft_dbid"), cluster, "the same cluster");
         assert_eq!(node.client().call("DBSIZE"), Value::Integer(2_000));
     }
-    drop((nodes, turn));
+    drop((nodes, permit));
 }
 
 #[test]

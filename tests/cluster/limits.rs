@@ -3,6 +3,7 @@
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::permit;
 use crate::process::{peak_memory, raise_open_files, run_tool};
 use crate::wait::{self, LONG};
 
@@ -15,6 +16,7 @@ on_both_layouts!(
 
 fn thousands_of_clients_work_beside_thousands_of_idle_ones(layout: Layout) {
     const IDLE: usize = 4000;
+    let _permit = permit::exclusive();
     let files = raise_open_files();
     assert!(files >= 16_384, "only {files} files may be open: raise the hard limit (ulimit -Hn)");
     let mut cluster = Cluster::start(layout);
@@ -44,6 +46,7 @@ const MIB: usize = 1 << 20;
 
 fn a_client_that_never_reads_cannot_grow_memory(layout: Layout) {
     const ASKED_MIB: usize = 1000;
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
     let (port, pid) = (cluster.nodes[1].port, cluster.nodes[1].pid());
     let mut admin = Client::connect(port);

@@ -1,12 +1,11 @@
 //! Links between nodes: over IPv6 and by name, to nodes that come back, and to removed ones that
 //! must not.
 
-use std::net::{Ipv6Addr, TcpListener};
-
 use rustix::process::Signal;
 
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::skip;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -16,8 +15,7 @@ on_both_layouts!(
 
 #[test]
 fn peers_find_each_other_over_ipv6() {
-    // Without an IPv6 loopback there is nothing to test.
-    if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
+    if skip::without_ipv6() {
         return;
     }
     let cluster = Cluster::start_with(Layout::Folded, "--bind ::1,127.0.0.1");

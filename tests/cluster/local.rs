@@ -7,7 +7,8 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value};
 use crate::cluster::CONFINE;
-use crate::process::{Process, binary, free_ports, is_alive, one_at_a_time};
+use crate::permit;
+use crate::process::{Process, binary, free_ports, is_alive};
 use crate::wait::{self, LONG};
 
 /// A cluster under its supervisor.
@@ -87,7 +88,7 @@ impl Local {
 
 #[test]
 fn a_ready_cluster_serves_on_every_port() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let local = start(3, "");
     // Without a further wait: "ready" must mean that every node serves.
     for writer in &local.ports {
@@ -104,14 +105,14 @@ fn a_ready_cluster_serves_on_every_port() {
 
 #[test]
 fn a_cluster_of_one_is_a_cluster() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let local = start(1, "");
     assert_eq!(Client::connect(local.ports[0]).call("SET k v"), Value::ok());
 }
 
 #[test]
 fn stopping_signals_stop_every_node_and_leave_nothing() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     for signal in [Signal::TERM, Signal::INT] {
         let mut local = start(3, "");
         local.supervisor.signal(signal);
@@ -125,14 +126,14 @@ fn stopping_signals_stop_every_node_and_leave_nothing() {
 
 #[test]
 fn no_node_outlives_a_killed_supervisor() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let mut local = start(3, "");
     local.kill_supervisor();
 }
 
 #[test]
 fn a_node_that_dies_stays_away_unless_asked_for() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let mut local = start(3, "");
     let victim = local.ports[2];
     kill_node(&local, victim);
@@ -146,7 +147,7 @@ fn a_node_that_dies_stays_away_unless_asked_for() {
 
 #[test]
 fn a_node_that_dies_is_replaced_when_asked_for() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let local = start(3, "--respawn");
     let victim = local.ports[1];
     assert_eq!(Client::connect(local.ports[0]).call("SET k before"), Value::ok());

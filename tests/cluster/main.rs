@@ -1,11 +1,11 @@
-//! Real clusters of real processes on loopback: what users rely on, seen from outside.
+//! End-to-end tests: clusters of real processes on loopback, observed as a client sees them.
 //!
-//! The server under test is `MAYFLY_BIN`, else the binary that cargo built for this test.
-//! `MAYFLY_IO=epoll` sets the interface of all nodes.
+//! The server under test is `MAYFLY_BIN`, or else the binary that cargo built for this test.
+//! `MAYFLY_IO=epoll` selects the I/O interface of all nodes.
 //!
-//! One cluster runs at a time, since several would compete for the CPU and make time limits a
-//! matter of chance. No test sleeps for a fixed time: every wait is for a condition, with a
-//! deadline.
+//! Tests run in parallel as far as [`permit`] allows. Most of them wait, so pass more threads than
+//! there are cores: `cargo test --test cluster -- --test-threads 64`. Tests wait for conditions
+//! with a deadline, never for a fixed time.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]
@@ -70,4 +70,4 @@ mod tools;
 mod tracking;
 mod transactions;
 
-use support::{client, cluster, process, wait, walkers};
+use support::{client, cluster, permit, process, skip, wait, walkers};

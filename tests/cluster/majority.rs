@@ -4,7 +4,8 @@
 use crate::client::{Client, Value};
 use crate::cluster::{Node, start_node};
 use crate::local::{kill_node, start};
-use crate::process::{free_ports, is_free, one_at_a_time};
+use crate::permit;
+use crate::process::{free_ports, is_free};
 use crate::wait::{self, LONG};
 
 /// Options for recovery, with a short time-out so that a lost quorum is noticed soon.
@@ -32,7 +33,7 @@ fn wait_for_state(node: &Node, state: &str) {
 
 #[test]
 fn a_cache_under_a_supervisor_outlives_the_loss_of_its_majority() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let mut local = start(3, &format!("--respawn {RECOVER}"));
     assert_eq!(Client::connect(local.ports[0]).call("SET k v"), Value::ok());
     let (survivor, victims) = (local.ports[0], [local.ports[1], local.ports[2]]);
@@ -51,7 +52,7 @@ fn a_cache_under_a_supervisor_outlives_the_loss_of_its_majority() {
 
 #[test]
 fn a_survivor_waits_while_one_of_the_lost_is_silent() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let (mut nodes, options) = listed(3, RECOVER);
     assert_eq!(nodes[0].client().call("SET k v"), Value::ok());
     // One of the lost voters still lives, behind a possible partition.
@@ -73,7 +74,7 @@ fn a_survivor_waits_while_one_of_the_lost_is_silent() {
 
 #[test]
 fn of_two_survivors_one_goes_on_and_the_other_ends_to_join_it() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let (mut nodes, options) = listed(5, RECOVER);
     assert_eq!(nodes[0].client().call("SET k v"), Value::ok());
     nodes[2..].iter_mut().for_each(Node::kill);

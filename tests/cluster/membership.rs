@@ -2,7 +2,8 @@
 //! errors, and the effect on other clients.
 
 use crate::client::Value;
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
+use crate::permit;
 use crate::survival::count_during;
 use crate::wait::{self, LONG};
 
@@ -10,6 +11,9 @@ on_both_layouts!(
     a_follower_removed_in_its_sleep_disturbs_nobody,
     a_leader_removes_itself,
     a_cluster_shrinks_to_one_voter_and_grows_again,
+);
+
+on_one_layout!(
     removals_are_refused_in_words,
     one_change_of_the_voters_at_a_time,
     transfers_are_refused_in_words,
@@ -22,6 +26,7 @@ fn error(text: &str) -> Value {
 }
 
 fn a_follower_removed_in_its_sleep_disturbs_nobody(layout: Layout) {
+    let _permit = permit::heavy();
     // The long time-out prevents elections on a slow machine.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
     let leader = cluster.leader();

@@ -3,9 +3,10 @@
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
+use crate::permit;
 use mayfly::limits::RING_BYTES;
 
-use crate::process::{free_ports, one_at_a_time};
+use crate::process::free_ports;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(who_has_no_memory_left_refuses_what_takes_more, what_was_flushed_is_given_back,);
@@ -26,6 +27,7 @@ fn fill(client: &mut Client, prefix: &str, count: usize) -> Option<Value> {
 }
 
 fn who_has_no_memory_left_refuses_what_takes_more(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, "--memory-limit 250mb");
     assert_eq!(memory(&cluster, 0, "mem_limit"), 250 * MB);
     assert_eq!(cluster.nodes[0].info("mem_limit_source").unwrap(), "memory-limit");
@@ -45,6 +47,7 @@ fn who_has_no_memory_left_refuses_what_takes_more(layout: Layout) {
 }
 
 fn what_was_flushed_is_given_back(layout: Layout) {
+    let _permit = permit::heavy();
     let cluster = Cluster::start(layout);
     let before = memory(&cluster, 1, "used_memory");
     // Allowance for the receive buffers of each core: the load touches all of them.
@@ -65,7 +68,7 @@ fn what_was_flushed_is_given_back(layout: Layout) {
 
 #[test]
 fn a_start_says_what_does_not_fit() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let port = free_ports(1);
     let mut node = start_node(port, "--layout folded --memory-limit 20mb");
     assert!(!node.wait("a node without memory ends").success());

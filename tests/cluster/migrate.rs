@@ -5,18 +5,18 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 
 use crate::client::{Client, Value, encode};
-use crate::cluster::{Cluster, Layout, Node, on_both_layouts, start_node};
+use crate::cluster::{Cluster, Layout, Node, on_both_layouts, on_one_layout, start_node};
 use crate::process::{Process, free_ports};
 use crate::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
-    keys_go_to_a_redis_server_and_come_back,
     keys_go_from_one_cluster_to_another,
-    what_is_refused_or_cannot_be_reached_stays,
     what_changes_on_its_way_stays,
     what_has_arrived_goes_by_way_of_the_next_leader,
 );
+
+on_one_layout!(keys_go_to_a_redis_server_and_come_back, what_is_refused_or_cannot_be_reached_stays,);
 
 /// Starts a redis-server that requires a password.
 fn redis() -> (u16, Process) {

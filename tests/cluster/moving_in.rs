@@ -7,7 +7,8 @@ use std::net::{TcpListener, TcpStream};
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, Node, check_same_digests, start_node};
-use crate::process::{Process, binary, free_ports, one_at_a_time, run_tool};
+use crate::permit;
+use crate::process::{Process, binary, free_ports, run_tool};
 use crate::wait::{self, LONG};
 
 const FOLDER: &str = env!("CARGO_TARGET_TMPDIR");
@@ -137,12 +138,12 @@ fn saved_file() -> String {
 
 #[test]
 fn a_cluster_begins_with_all_of_a_file_and_only_once() {
-    let turn = one_at_a_time();
+    let permit = permit::light();
     let (file, first) = (saved_file(), free_ports(3));
     let (founds, joins) = (format!("--init --load {file}"), format!("--join 127.0.0.1:{first}"));
     let start =
         |port| Node::new(port, start_node(port, if port == first { &founds } else { &joins }));
-    let mut cluster = Cluster::of((first..first + 3).map(start).collect(), turn);
+    let mut cluster = Cluster::of((first..first + 3).map(start).collect(), permit);
     let size = wait::until("the first answer of any node", LONG, || {
         let ask = |node: &Node| Client::try_connect(node.port).ok()?.try_call("DBSIZE").ok();
         cluster.nodes.iter().filter_map(ask).find(|reply| matches!(reply, Value::Integer(_)))
@@ -165,7 +166,7 @@ fn a_cluster_begins_with_all_of_a_file_and_only_once() {
 
 #[test]
 fn a_file_that_cannot_be_loaded_ends_the_node() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let file = saved_file();
     let refused = |options: &str, why: &str| {
         let mut node = start_node(free_ports(1), &format!("{options} --load {file}"));

@@ -5,7 +5,8 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
-use crate::process::{Process, free_ports, one_at_a_time};
+use crate::permit;
+use crate::process::{Process, free_ports};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -146,7 +147,7 @@ fn a_second_process_of_a_slot_waits_until_the_first_has_died() {
 
 #[test]
 fn a_cluster_with_a_password_is_joined_by_who_has_it() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let first = free_ports(2);
     let password = format!("--requirepass sesame {}", Layout::Folded.option());
     let _first = start_node(first, &format!("--init {password}"));

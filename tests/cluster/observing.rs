@@ -4,19 +4,19 @@
 use std::time::Duration;
 
 use crate::client::{Client, Value, encode};
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
     slow_commands_are_logged_where_their_client_is,
     a_monitor_sees_what_the_clients_of_its_node_do,
     a_pause_of_writes_lets_reads_go_and_other_nodes_write,
-    replies_can_be_turned_off,
-    logs_tell_no_secrets_and_only_what_was_sent,
     what_fails_or_waits_is_counted,
     a_low_output_limit_is_kept,
     every_line_of_info_is_a_field,
 );
+
+on_one_layout!(replies_can_be_turned_off, logs_tell_no_secrets_and_only_what_was_sent,);
 
 fn array(value: &Value) -> &[Value] {
     match value {

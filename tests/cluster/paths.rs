@@ -1,18 +1,18 @@
 //! Broken paths between single pairs of nodes: real processes in network namespaces, where nftables
 //! drops certain packets.
 //!
-//! Needs root, `ip` and `nft`; without them each test prints that it is skipped.
+//! Needs root, `ip` and `nft`; without them the tests are skipped.
 
 use std::net::Ipv4Addr;
-use std::process::{Command, Stdio};
-use std::sync::MutexGuard;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::client::{Client, Value};
 use crate::elements::{check_all_there, received};
+use crate::permit::{self, Permit};
 use crate::places::Places;
-use crate::process::{Process, binary, one_at_a_time};
+use crate::process::{Process, binary};
+use crate::skip;
 use crate::wait::{self, LONG};
 
 const PORT: u16 = 21_000;
@@ -25,26 +25,16 @@ const PAUSE: Duration = Duration::from_millis(3500);
 struct Net {
     nodes: Vec<Process>,
     places: Places,
-    _turn: MutexGuard<'static, ()>,
-}
-
-fn has_nft() -> bool {
-    let mut nft = Command::new("nft");
-    let run = nft.arg("--version").stdout(Stdio::null()).status();
-    let has_nft = run.is_ok_and(|status| status.success());
-    if !has_nft {
-        eprintln!("PASSED BY: this needs nft");
-    }
-    has_nft
+    _permit: Permit,
 }
 
 impl Net {
     /// Starts a cluster of `count` nodes; `None` where namespaces are not possible.
     fn start(count: usize) -> Option<Self> {
-        if !has_nft() {
+        if skip::without_program("nft") {
             return None;
         }
-        let turn = one_at_a_time();
+        let permit = permit::light();
         let places = Places::new(Ipv4Addr::new(10, 90, 0, 1), count)?;
         let peers: Vec<_> =
             (0..count).map(|node| format!("{}:{PORT}", places.address(node))).collect();
@@ -54,7 +44,7 @@ impl Net {
             Process::start("ip", &format!("netns exec {place} {} {options}", binary()))
         };
         let nodes = (0..count).map(start).collect();
-        let net = Self { nodes, places, _turn: turn };
+        let net = Self { nodes, places, _permit: permit };
         for node in 0..count {
             let ready =
                 || net.places.try_client(node, PORT)?.try_call("RAFT.WAIT_READY 25000").ok();
@@ -124,6 +114,7 @@ fn small() -> [String; 2] {
 
 #[test]
 fn a_follower_that_is_cut_off_from_the_leader_alone_serves_its_clients() {
+    let _permit = permit::heavy();
     let Some(net) = Net::start(3) else { return };
     let leader = net.leader();
     let (follower, relay) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -153,6 +144,7 @@ fn a_follower_that_is_cut_off_from_the_leader_alone_serves_its_clients() {
 
 #[test]
 fn a_path_that_loses_large_packets_delays_and_fails_nobody() {
+    let _permit = permit::heavy();
     let Some(net) = Net::start(3) else { return };
     let leader = net.leader();
     let follower = (leader + 1) % 3;

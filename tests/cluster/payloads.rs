@@ -5,6 +5,7 @@ use std::thread;
 
 use crate::client::{Value, encode};
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
+use crate::permit;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(long_values_stop_nobody, what_a_dying_node_has_half_sent_is_dropped,);
@@ -41,6 +42,7 @@ fn check_value(cluster: &Cluster, key: &str, expected: &[u8]) {
 }
 
 fn long_values_stop_nobody(layout: Layout) {
+    let _permit = permit::exclusive();
     let mut cluster = start(layout);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
     let terms = |cluster: &Cluster| cluster.nodes.iter().map(|it| it.term()).collect::<Vec<_>>();
@@ -92,6 +94,7 @@ fn long_values_stop_nobody(layout: Layout) {
 
 /// The others do not read while the value is on its way to them, and its node dies.
 fn what_a_dying_node_has_half_sent_is_dropped(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = start(layout);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let (sender, others) = (followers[0], [leader, followers[1]]);

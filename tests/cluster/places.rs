@@ -12,6 +12,8 @@ use std::thread;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::client::Client;
+use crate::process::unique_name;
+use crate::skip;
 
 pub struct Places {
     name: String,
@@ -27,14 +29,12 @@ fn ip(arguments: &str) -> bool {
 }
 
 impl Places {
-    /// Returns `None`, and says so, if there can be no network namespaces.
-    ///
-    /// Precondition: it is the turn of this test.
+    /// Returns `None`, and reports a skip, if network namespaces are not available.
     pub fn new(first: Ipv4Addr, count: usize) -> Option<Self> {
-        let places = Self { name: format!("mayfly{}", std::process::id()), first, count };
+        let places = Self { name: unique_name("mayfly"), first, count };
         let hub = places.hub();
         if !ip(&format!("netns add {hub}")) {
-            eprintln!("PASSED BY: this needs root, network namespaces and ip");
+            skip::report("network namespaces need root and iproute2");
             return None;
         }
         for command in ["link set lo up", "link add br0 type bridge", "link set br0 up"] {

@@ -6,6 +6,7 @@ use rustix::process::Signal;
 
 use crate::by_hand::ByHand;
 use crate::client::{Client, Value};
+use crate::permit;
 use crate::wait::{self, LONG};
 
 fn answers_ping(port: u16) -> bool {
@@ -19,6 +20,7 @@ fn answers_ping(port: u16) -> bool {
 #[test]
 fn a_rolling_restart_that_only_pings_loses_nothing() {
     const THOUSANDS: usize = 200;
+    let _permit = permit::heavy();
     for line in ["peers", "manual"] {
         let options = "--enable-debug-command local";
         let mut nodes = match line {

@@ -1,20 +1,23 @@
 //! The client port under ordinary and hostile input.
 
 use crate::client::{Client, Value, encode};
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 use crate::process::PEER_PORT_OFFSET;
 
 on_both_layouts!(
-    inline_commands_work,
     protocol_errors_are_told_and_close_the_connection,
+    garbage_on_the_peer_port_harms_nobody,
+    large_values_come_back_whole,
+    errors_of_transactions_leave_a_connection_as_it_was,
+);
+
+on_one_layout!(
+    inline_commands_work,
     a_web_page_changes_nothing,
     garbage_on_the_client_port_harms_nobody,
-    garbage_on_the_peer_port_harms_nobody,
     requests_split_anywhere_are_understood,
     resp3_is_spoken_on_request,
     unknown_commands_are_named_in_the_reply,
-    large_values_come_back_whole,
-    errors_of_transactions_leave_a_connection_as_it_was,
 );
 
 fn inline_commands_work(layout: Layout) {

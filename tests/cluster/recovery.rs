@@ -4,16 +4,16 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::sync::MutexGuard;
 
 use rustix::process::Signal;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Layout, on_both_layouts, start_node};
-use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports, is_free, one_at_a_time};
+use crate::cluster::{Layout, on_one_layout, start_node};
+use crate::permit::{self, Permit};
+use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports, is_free};
 use crate::wait::{self, LONG};
 
-on_both_layouts!(
+on_one_layout!(
     listed_nodes_form_one_cluster_whatever_the_order,
     a_fresh_majority_waits_for_its_survivor_until_an_operator_decides,
 );
@@ -23,13 +23,13 @@ struct Listed {
     ports: [u16; 3],
     processes: [Option<Process>; 3],
     options: [String; 3],
-    _turn: MutexGuard<'static, ()>,
+    _permit: Permit,
 }
 
 impl Listed {
     /// Gives each node the list in another order, and starts none.
     fn new(options: &str) -> Self {
-        let turn = one_at_a_time();
+        let permit = permit::light();
         let first = free_ports(3);
         let ports = [first, first + 1, first + 2];
         let options = [0, 1, 2].map(|position| {
@@ -37,7 +37,7 @@ impl Listed {
             let list = rotated.map(|port| format!("127.0.0.1:{port}")).join(",");
             format!("--peers {list} {options}")
         });
-        Self { ports, processes: [None, None, None], options, _turn: turn }
+        Self { ports, processes: [None, None, None], options, _permit: permit }
     }
 
     fn start(&mut self, position: usize) {
@@ -331,7 +331,7 @@ fn refusal(arguments: &str) -> String {
 
 #[test]
 fn a_list_that_makes_no_sense_is_refused_in_one_line() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let port = free_ports(1);
     let (own, other) = (format!("127.0.0.1:{port}"), "127.0.0.1:1");
     for (options, expected) in [

@@ -6,7 +6,8 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, check_same_digests, start_node};
-use crate::process::{Process, binary, free_ports, one_at_a_time};
+use crate::permit;
+use crate::process::{Process, binary, free_ports};
 use crate::wait::{self, LONG};
 
 fn write(name: &str, content: &[u8]) -> String {
@@ -42,7 +43,7 @@ fn renamed_commands_are_unknown_by_their_own_names() {
 
 #[test]
 fn a_password_may_have_any_bytes() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let file = write("bytes", b"# caf\xe9\nrequirepass \"\\xff\\a\xe9\"\n");
     let served = |port| {
         wait::until("a node that serves", LONG, || {
@@ -63,7 +64,7 @@ fn a_password_may_have_any_bytes() {
 
 #[test]
 fn systemd_is_told_once_the_node_serves() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let port = free_ports(2);
     let name = format!("mayfly-test-manager-{port}");
     let manager = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();

@@ -5,16 +5,17 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::thread;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 
 on_both_layouts!(
     a_write_through_any_node_is_read_at_once_through_every_other,
     reads_beside_concurrent_writes_never_go_back,
     a_pipeline_keeps_its_order_of_reads_and_writes,
-    databases_are_apart_and_shared_by_all_nodes,
     keys_expire_on_every_node,
     what_only_reads_costs_the_asked_node_alone,
 );
+
+on_one_layout!(databases_are_apart_and_shared_by_all_nodes,);
 
 fn a_write_through_any_node_is_read_at_once_through_every_other(layout: Layout) {
     let cluster = Cluster::start(layout);

@@ -2,6 +2,7 @@
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::permit;
 use crate::process::peak_memory;
 use crate::wait::{self, LONG};
 
@@ -20,6 +21,7 @@ fn long(mebibytes: usize) -> Vec<u8> {
 }
 
 fn replies_of_any_size_arrive_whole(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
     let (mut client, value) = (cluster.client(1), long(70));
     let whole = Value::Bulk(value.clone());
@@ -86,6 +88,7 @@ fn a_long_pipeline_is_answered_in_order_while_its_client_reads(layout: Layout) {
 fn clients_that_never_read_hold_little(layout: Layout) {
     const CLIENTS: usize = 10;
     const COMMANDS: usize = 300;
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
     let mut other = cluster.client(1);
     other.call_words(&[b"SET", b"v", &long(2)]);
@@ -138,6 +141,7 @@ fn clients_that_never_read_hold_little(layout: Layout) {
 }
 
 fn clients_that_hold_most_are_closed_first(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
     let mut admin = cluster.client(1);
     admin.call_words(&[b"SET", b"large", &long(40)]);

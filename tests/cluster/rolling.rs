@@ -5,11 +5,13 @@
 use rustix::process::Signal;
 
 use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::permit;
 use crate::walkers::{Nodes, check};
 
 on_both_layouts!(all_nodes_restart_one_after_the_other);
 
 fn all_nodes_restart_one_after_the_other(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
     let nodes = Nodes::of(&cluster, 6);
     let results = nodes.work_during(|| {

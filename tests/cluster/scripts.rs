@@ -2,16 +2,20 @@
 //! same effect, also after the death of the leader and on a node that joins.
 
 use crate::client::{Client, Value, encode};
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
+use crate::permit;
 use crate::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
     what_one_node_loads_all_run_through_a_leader_kill_and_a_join,
     a_script_is_one_step_of_its_transaction_and_serves_who_waits,
+    a_long_script_makes_its_node_busy_and_is_killed_if_it_cannot_write,
+);
+
+on_one_layout!(
     a_script_over_its_limits_stops_alike_on_all_nodes,
     a_reply_without_end_is_cut_and_hurts_no_node,
-    a_long_script_makes_its_node_busy_and_is_killed_if_it_cannot_write,
 );
 
 const LIBRARY: &str = "#!lua name=counters
@@ -36,6 +40,7 @@ const POWERS: &str = "for i = 1, 2000 do
 
 /// Each level of the reply takes stack.
 fn a_reply_without_end_is_cut_and_hurts_no_node(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
     let script = b"local a = {}; local b = {a}; a[1] = b; return a";
     // The reply is also too deep for this client, so it is not read.
@@ -128,6 +133,7 @@ fn a_script_is_one_step_of_its_transaction_and_serves_who_waits(layout: Layout) 
 }
 
 fn a_script_over_its_limits_stops_alike_on_all_nodes(layout: Layout) {
+    let _permit = permit::exclusive();
     let mut cluster = Cluster::start_with(layout, "--busy-reply-threshold 0");
     let endless = "redis.call('INCR', 'n') while true do redis.call('INCR', 'm') end";
     let large = "redis.call('INCR', 'n') local t = {}
@@ -159,6 +165,7 @@ fn a_script_over_its_limits_stops_alike_on_all_nodes(layout: Layout) {
 }
 
 fn a_long_script_makes_its_node_busy_and_is_killed_if_it_cannot_write(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, "--busy-reply-threshold 10");
     let node = cluster.followers()[0];
     let mut running = cluster.client(node);

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, Node, start_node};
-use crate::process::{free_ports, one_at_a_time, run_tool};
+use crate::permit;
+use crate::process::{free_ports, run_tool};
 use crate::wait::{self, LONG};
 
 /// Starts three nodes, each with a discovery port. Returns the first of these ports.
@@ -34,7 +35,7 @@ fn leader_of(client: &mut Client) -> u16 {
 
 #[test]
 fn a_switch_is_told_to_those_who_subscribe() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let (mut nodes, sentinel) = start("--layout split");
     let mut asking: Vec<Client> = (0..3).map(|at| Client::connect(sentinel + at)).collect();
     let leader = leader_of(&mut asking[0]);
@@ -74,7 +75,7 @@ fn a_switch_is_told_to_those_who_subscribe() {
 
 #[test]
 fn sentinel_of_redis_py_follows_the_leader() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let (nodes, sentinel) = start("--layout folded");
     let installed = concat!(env!("CARGO_MANIFEST_DIR"), "/target/python/bin/python3");
     let python = std::env::var("MAYFLY_PYTHON").unwrap_or_else(|_| installed.to_owned());

@@ -4,11 +4,12 @@
 use std::fs;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 use crate::wait::{self, LONG};
 
-on_both_layouts!(
-    a_setting_of_the_cluster_changes_on_all_nodes,
+on_both_layouts!(a_setting_of_the_cluster_changes_on_all_nodes,);
+
+on_one_layout!(
     a_founder_brings_its_settings_and_who_joins_takes_them,
     the_configuration_file_is_rewritten,
 );

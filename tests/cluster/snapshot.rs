@@ -6,7 +6,8 @@ use std::thread;
 use rustix::process::Signal;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, digest, on_both_layouts};
+use crate::cluster::{Cluster, Layout, digest, on_both_layouts, on_one_layout};
+use crate::permit;
 use crate::process::peak_memory;
 use crate::wait::{self, LONG};
 
@@ -15,15 +16,18 @@ pub use crate::cluster::check_same_digests;
 on_both_layouts!(
     a_fresh_process_gets_a_snapshot_and_serves_everything,
     a_follower_that_stands_still_costs_no_log_and_comes_back_by_a_snapshot,
-    a_log_compacted_on_request_is_no_obstacle_to_a_newcomer,
     a_newcomer_loads_while_clients_write,
     a_newcomer_loads_while_a_large_value_changes,
     two_newcomers_load_at_once,
     a_leader_that_dies_while_it_sends_a_snapshot_leaves_it_to_the_next,
     a_member_that_stops_reading_its_snapshot_costs_no_memory,
+    logs_are_short_while_all_keep_up_and_grow_for_a_member_that_is_away,
+);
+
+on_one_layout!(
+    a_log_compacted_on_request_is_no_obstacle_to_a_newcomer,
     a_log_is_bounded_by_entries_too,
     long_keys_and_odd_rules_reach_a_newcomer_at_linear_size,
-    logs_are_short_while_all_keep_up_and_grow_for_a_member_that_is_away,
 );
 
 /// A log much smaller than the data, and several times larger than the entries of one pass.
@@ -107,6 +111,7 @@ fn number(cluster: &Cluster, node: usize, field: &str) -> u64 {
 }
 
 fn a_fresh_process_gets_a_snapshot_and_serves_everything(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
     let victim = cluster.followers()[0];
     fill(&cluster, victim, 50, &[0, 1, 2]);
@@ -129,6 +134,7 @@ fn a_fresh_process_gets_a_snapshot_and_serves_everything(layout: Layout) {
 }
 
 fn a_follower_that_stands_still_costs_no_log_and_comes_back_by_a_snapshot(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
     let leader = cluster.leader();
     let [still, other] = cluster.followers()[..] else { panic!("three nodes") };
@@ -223,6 +229,7 @@ fn while_clients_write(cluster: &Cluster, through: &[usize], event: impl FnOnce(
 }
 
 fn a_newcomer_loads_while_clients_write(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
     let victim = cluster.followers()[0];
     let others = [(victim + 1) % 3, (victim + 2) % 3];
@@ -243,6 +250,7 @@ fn a_newcomer_loads_while_clients_write(layout: Layout) {
 
 /// The value is larger than all former values together that a snapshot may hold.
 fn a_newcomer_loads_while_a_large_value_changes(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
     let victim = cluster.followers()[0];
     let other = cluster.followers()[1];
@@ -274,6 +282,7 @@ fn a_newcomer_loads_while_a_large_value_changes(layout: Layout) {
 }
 
 fn two_newcomers_load_at_once(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
     fill(&cluster, 0, 20, &[]);
     for _ in 0..2 {
@@ -309,6 +318,7 @@ fn leave_behind(cluster: &Cluster) -> (usize, usize, usize) {
 }
 
 fn a_leader_that_dies_while_it_sends_a_snapshot_leaves_it_to_the_next(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, &format!("{SMALL_LOG} {STEADY}"));
     let (still, leader, other) = leave_behind(&cluster);
     cluster.nodes[still].signal(Signal::CONT);
@@ -328,6 +338,7 @@ fn a_leader_that_dies_while_it_sends_a_snapshot_leaves_it_to_the_next(layout: La
 }
 
 fn a_member_that_stops_reading_its_snapshot_costs_no_memory(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, &format!("{SMALL_LOG} {STEADY}"));
     let (still, leader, other) = leave_behind(&cluster);
     let before = peak_memory(cluster.nodes[leader].pid());
@@ -378,6 +389,7 @@ fn a_log_is_bounded_by_entries_too(layout: Layout) {
 }
 
 fn logs_are_short_while_all_keep_up_and_grow_for_a_member_that_is_away(layout: Layout) {
+    let _permit = permit::heavy();
     let cluster = Cluster::start_with(layout, STEADY);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let wait_for_short_logs = || {

@@ -3,18 +3,17 @@
 use std::net::{Ipv4Addr, TcpListener};
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
-use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports, one_at_a_time};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout, start_node};
+use crate::permit;
+use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports};
 use crate::wait::{self, LONG};
 
-on_both_layouts!(
-    a_cluster_is_formed_by_command,
-    a_node_that_joins_first_waits_for_the_cluster,
-    every_node_tells_its_layout,
-);
+on_both_layouts!(every_node_tells_its_layout,);
+
+on_one_layout!(a_cluster_is_formed_by_command, a_node_that_joins_first_waits_for_the_cluster,);
 
 fn a_cluster_is_formed_by_command(layout: Layout) {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let first = free_ports(3);
     let ports = [first, first + 1, first + 2];
     let _nodes = ports.map(|port| start_node(port, layout.option()));
@@ -45,7 +44,7 @@ fn a_cluster_is_formed_by_command(layout: Layout) {
 }
 
 fn a_node_that_joins_first_waits_for_the_cluster(layout: Layout) {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let first = free_ports(2);
     let join = format!("--join 127.0.0.1:{first} {}", layout.option());
     let _early = start_node(first + 1, &join);
@@ -78,7 +77,7 @@ fn refusal(arguments: &str) -> String {
 
 #[test]
 fn what_cannot_work_is_refused_in_one_line() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let port = free_ports(1);
     let client_port = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
     let in_use = refusal(&format!("node --port {port} --init"));

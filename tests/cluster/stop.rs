@@ -7,7 +7,8 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
-use crate::process::{free_ports, one_at_a_time};
+use crate::permit;
+use crate::process::free_ports;
 use crate::survival::count_during;
 use crate::wait::{self, LONG};
 
@@ -23,6 +24,7 @@ on_both_layouts!(
 const STOP: Duration = Duration::from_secs(10);
 
 fn a_leader_that_stops_is_hardly_missed(layout: Layout) {
+    let _permit = permit::heavy();
     // The long time-out prevents elections on a slow machine.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
     let leader = cluster.leader();
@@ -108,7 +110,7 @@ fn with_nobody_to_hand_over_to_it_stops_all_the_same(layout: Layout) {
     assert!(asked.elapsed() < STOP, "took {:?}", asked.elapsed());
     drop(cluster);
 
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     for options in ["--init", ""] {
         let port = free_ports(1);
         let mut process = start_node(port, &format!("{options} {}", layout.option()));

@@ -2,15 +2,16 @@
 
 use std::net::Ipv4Addr;
 
+use crate::permit;
 use crate::places::Places;
-use crate::process::{Process, binary, one_at_a_time};
+use crate::process::{Process, binary};
 use crate::wait::{self, LONG};
 
 const PORT: u16 = 21_000;
 
 #[test]
 fn protected_mode_lets_strangers_in_only_with_a_password() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let Some(places) = Places::new(Ipv4Addr::new(10, 91, 0, 1), 3) else { return };
     let warning = "no password is set: whoever reaches";
     for (place, options, reply, warns) in [

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::permit;
 use crate::wait::{self, LONG};
 use crate::walkers::SetOnDrop;
 
@@ -92,6 +93,7 @@ fn a_leader_kill_is_a_pause_and_every_command_runs_once(layout: Layout) {
 }
 
 fn a_follower_kill_is_not_even_a_pause(layout: Layout) {
+    let _permit = permit::heavy();
     // Far longer than a client ever waits for the CPU. A pause of that length would show a wait for
     // a time-out of consensus.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");

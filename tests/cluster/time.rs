@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use crate::client::{Client, Value};
 use crate::clock::WallClock;
 use crate::cluster::Node;
-use crate::process::{Process, binary, free_ports, one_at_a_time};
+use crate::permit;
+use crate::process::{Process, binary, free_ports};
 use crate::wait::{self, LONG};
 
 /// A node with a wall clock of its own.
@@ -70,7 +71,7 @@ fn check_ends(client: &mut Client) {
 
 #[test]
 fn what_ends_by_itself_ends_in_time_while_clocks_jump() {
-    let _turn = one_at_a_time();
+    let _permit = permit::heavy();
     let nodes = start([0; 3]);
     let mut client = nodes[0].node.client();
     assert_eq!(client.call("SET session v EX 600"), Value::ok());
@@ -89,7 +90,7 @@ fn what_ends_by_itself_ends_in_time_while_clocks_jump() {
 
 #[test]
 fn a_successor_goes_on_from_the_time_of_the_last_leader() {
-    let _turn = one_at_a_time();
+    let _permit = permit::light();
     let mut nodes = start([0, 600, -600]);
     let offsets = |nodes: &[Skewed]| {
         let known =

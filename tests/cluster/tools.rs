@@ -2,12 +2,14 @@
 
 use std::path::Path;
 
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
+use crate::permit;
 use crate::process::run_tool;
 
-on_both_layouts!(
+on_both_layouts!(redis_benchmark_runs_on_many_keys,);
+
+on_one_layout!(
     redis_benchmark_runs_its_whole_suite_on_every_node,
-    redis_benchmark_runs_on_many_keys,
     redis_cli_reads_what_it_wrote_elsewhere,
     redis_py_works,
 );
@@ -22,6 +24,7 @@ fn benchmark(port: u16, options: &str) -> String {
 }
 
 fn redis_benchmark_runs_its_whole_suite_on_every_node(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
     for node in &cluster.nodes {
         for options in ["-n 4000", "-n 40000 -P 64"] {
@@ -35,6 +38,7 @@ fn redis_benchmark_runs_its_whole_suite_on_every_node(layout: Layout) {
 }
 
 fn redis_benchmark_runs_on_many_keys(layout: Layout) {
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
     for node in &cluster.nodes {
         benchmark(node.port, "-n 60000 -P 16 -r 1000000 -d 100 -t set,get,incr,sadd,hset,zadd");

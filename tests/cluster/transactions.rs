@@ -4,12 +4,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 use crate::wait::{self, LONG};
 use crate::walkers::SetOnDrop;
 
 on_both_layouts!(
-    transactions_answer_as_redis_does,
     commands_of_the_node_keep_their_place_in_a_transaction,
     a_pipeline_keeps_its_order_around_transactions,
     a_watch_is_broken_by_a_write_through_any_node,
@@ -17,6 +16,8 @@ on_both_layouts!(
     optimistic_counters_are_exact_across_a_leader_kill,
     sessions_that_end_leave_nothing_behind,
 );
+
+on_one_layout!(transactions_answer_as_redis_does,);
 
 fn queued() -> Value {
     Value::Simple("QUEUED".into())

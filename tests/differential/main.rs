@@ -67,6 +67,8 @@ struct Sides {
 
 impl Sides {
     fn start() -> Self {
+        // The cluster keeps the permit.
+        let _permit = support::permit::heavy();
         let cluster = Cluster::start(Layout::Folded);
         let port = free_ports(1);
         let options = format!("--port {port} --bind 127.0.0.1 --daemonize no --save ''");

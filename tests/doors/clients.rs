@@ -6,14 +6,15 @@ use mayfly::client::Reply;
 use rustix::process::Signal;
 use support::client::Client;
 use support::cluster::start_node;
-use support::process::{PEER_PORT_OFFSET, Process, binary, free_ports, one_at_a_time, run_tool};
+use support::permit;
+use support::process::{PEER_PORT_OFFSET, Process, binary, free_ports, run_tool};
 use support::wait::{self, LONG};
 
 use crate::site::{Site, cli, expect_logged};
 
 #[test]
 fn a_cluster_with_tls_alone_serves_and_heals() {
-    let (_turn, site, first) = (one_at_a_time(), Site::new(), free_ports(6));
+    let (_permit, site, first) = (permit::light(), Site::new(), free_ports(6));
     let ports = [first, first + 1, first + 2];
     let peers = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
     let start = |position: usize| {
@@ -56,7 +57,7 @@ fn a_cluster_with_tls_alone_serves_and_heals() {
 
 #[test]
 fn strangers_are_logged_and_get_no_answer() {
-    let (_turn, site, other, port) = (one_at_a_time(), Site::new(), Site::new(), free_ports(2));
+    let (_permit, site, other, port) = (permit::light(), Site::new(), Site::new(), free_ports(2));
     let node = site.start(port, &format!("--init-now --tls-cluster yes --port {}", port + 1));
     let logged = |words| expect_logged(|| node.complaints(), words);
     site.expect(port, "PING", "PONG");
@@ -89,7 +90,7 @@ fn strangers_are_logged_and_get_no_answer() {
 
 #[test]
 fn certificates_are_exchanged_under_open_connections() {
-    let (_turn, site, port) = (one_at_a_time(), Site::new(), free_ports(1));
+    let (_permit, site, port) = (permit::light(), Site::new(), free_ports(1));
     let node = site.start(port, "--init-now");
     site.expect(port, "PING", "PONG");
     let mut client = site.client(port);
@@ -118,7 +119,7 @@ fn certificates_are_exchanged_under_open_connections() {
 
 #[test]
 fn a_certificate_names_the_user() {
-    let (_turn, site, port) = (one_at_a_time(), Site::new(), free_ports(1));
+    let (_permit, site, port) = (permit::light(), Site::new(), free_ports(1));
     let _node = site.start(port, "--init-now --requirepass word --tls-auth-clients-user CN");
     for (rules, reply) in
         [("other on +@all", "NOAUTH"), ("client on +@all", "client"), ("client off", "NOAUTH")]
@@ -131,7 +132,7 @@ fn a_certificate_names_the_user() {
 /// RSA keys with a password, certificates of version 1 without names, and one that signs itself.
 #[test]
 fn the_certificates_of_usual_guides_work() {
-    let (_turn, site, other, port) = (one_at_a_time(), Site::new(), Site::new(), free_ports(4));
+    let (_permit, site, other, port) = (permit::light(), Site::new(), Site::new(), free_ports(4));
     let guide = "openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.crt -subj /CN=ca
         openssl req -newkey rsa:2048 -passout pass:sesame -keyout node.key -subj /CN=node |
             openssl x509 -req -CA ca.crt -CAkey ca.key -set_serial 2 -out node.crt

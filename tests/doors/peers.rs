@@ -8,7 +8,8 @@ use std::{fs, thread};
 use rustix::process::Signal;
 use support::client::Value;
 use support::cluster::{Cluster, Layout, Node, check_same_digests, start_node};
-use support::process::{PEER_PORT_OFFSET, free_ports, one_at_a_time};
+use support::permit;
+use support::process::{PEER_PORT_OFFSET, free_ports};
 use support::wait::{self, LONG};
 
 use crate::site::{Site, expect_logged};
@@ -133,7 +134,7 @@ fn tap(port: u16, target: u16, seen: Arc<Mutex<Vec<u8>>>) {
 
 #[test]
 fn nothing_crosses_the_network_in_the_clear() {
-    let (_turn, site) = (one_at_a_time(), Site::new());
+    let (_permit, site) = (permit::light(), Site::new());
     site.shell(&format!("echo {PRESENT} >secret"));
     let secret = format!("--cluster-secret-file {}/secret", site.folder);
     // Without a lock everything is seen, which shows that the taps work.

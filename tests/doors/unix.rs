@@ -1,14 +1,15 @@
 //! The Unix socket.
 
 use support::cluster::start_node;
-use support::process::{binary, free_ports, one_at_a_time, run_tool};
+use support::permit;
+use support::process::{binary, free_ports, run_tool};
 use support::wait::{self, LONG};
 
 use crate::site::{Site, cli};
 
 #[test]
 fn a_unix_socket_serves_and_replaces_only_a_dead_one() {
-    let (_turn, site, port) = (one_at_a_time(), Site::new(), free_ports(2));
+    let (_permit, site, port) = (permit::light(), Site::new(), free_ports(2));
     let path = format!("{}/socket", site.folder);
     // The second node finds the file that the first has left.
     for own in ["--layout split", "--io epoll"] {

@@ -5,7 +5,8 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 
 use support::client::Value;
 use support::cluster::start_node;
-use support::process::{Process, binary, free_ports, one_at_a_time, run_tool};
+use support::permit;
+use support::process::{Process, binary, free_ports, run_tool};
 use support::wait::{self, LONG};
 
 use crate::http::{await_status, get, patiently, send};
@@ -51,7 +52,7 @@ fn a_voter_that_stands_still_forbids_the_next_restart() {
 
 #[test]
 fn a_node_without_a_cluster_lives_and_is_not_ready() {
-    let _turn = one_at_a_time();
+    let _permit = permit::exclusive();
     let (port, http) = (free_ports(1), free_ports(1));
     let _node = start_node(port, &format!("--http-port {http}"));
     await_status(http, "/livez", 200);
@@ -164,7 +165,7 @@ fn wrong_options_are_refused_with_their_names() {
 
 #[test]
 fn a_local_cluster_names_its_pages_also_if_a_port_is_taken() {
-    let _turn = one_at_a_time();
+    let _permit = permit::exclusive();
     let port = free_ports(2);
     // If this fails, another process has the port, which does as well.
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port + 20_000));

@@ -7,7 +7,8 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::client::Client;
 use support::cluster::start_node;
-use support::process::{Process, binary, free_ports, one_at_a_time};
+use support::permit;
+use support::process::{Process, binary, free_ports};
 
 use crate::http::{await_status, get, patiently};
 use crate::rules::RULES;
@@ -104,7 +105,7 @@ fn start_failover(folder: &Folder, http: u16) -> (Process, Vec<String>) {
 
 #[test]
 fn alerts_fire_at_a_failover_and_clear_and_every_panel_has_data() {
-    let _turn = one_at_a_time();
+    let _permit = permit::exclusive();
     let (folder, first) = (Folder::new("prometheus"), free_ports(3));
     let ports = [first, first + 1, first + 2];
     let prometheus = Prometheus::start(&folder, ports);

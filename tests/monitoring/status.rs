@@ -4,7 +4,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use support::cluster::{Cluster, Layout};
-use support::process::{Process, binary, free_ports, one_at_a_time, run_tool};
+use support::permit;
+use support::process::{Process, binary, free_ports, run_tool};
 use support::wait::LONG;
 
 use crate::http::{get, patiently};
@@ -75,7 +76,7 @@ fn the_answers_on_memory_and_backup_hold() {
 
 #[test]
 fn a_cluster_behind_tls_and_a_password_is_seen_whole() {
-    let _turn = one_at_a_time();
+    let _permit = permit::exclusive();
     let folder = Folder::new("status-tls");
     let (keys, port, http) = (&folder.0, free_ports(2), free_ports(2));
     assert!(run_tool(&binary(), &format!("certificates --out {keys}")).0);

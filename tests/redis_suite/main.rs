@@ -22,7 +22,7 @@ mod own;
 mod run;
 mod skipped;
 
-use support::{client, cluster, process, wait};
+use support::{client, cluster, permit, process, wait};
 
 #[test]
 fn the_suite_passes() {

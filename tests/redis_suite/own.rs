@@ -13,7 +13,8 @@ use std::sync::Once;
 use std::sync::mpsc::RecvTimeoutError;
 
 use crate::output::{Outcome, Results};
-use crate::process::{Process, binary, one_at_a_time};
+use crate::permit;
+use crate::process::{Process, binary};
 use crate::run::{SILENCE, folder, judge, rows_of};
 use crate::skipped::parse;
 
@@ -33,7 +34,7 @@ const UNITS: [&str; 9] = [
 
 #[test]
 fn the_suite_passes_on_servers_of_its_own() {
-    let _turn = one_at_a_time();
+    let _permit = permit::exclusive();
     let folder = folder();
     put_programs(&folder);
     let failing = parse(include_str!("failing_own.txt"));

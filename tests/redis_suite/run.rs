@@ -30,6 +30,7 @@ pub const SILENCE: Duration = Duration::from_secs(150);
 
 /// Runs all units, or those that `MAYFLY_SUITE_UNITS` names.
 pub fn suite() {
+    let _permit = crate::permit::exclusive();
     let folder = folder();
     put_programs(&folder);
     let listed = std::env::var_os("MAYFLY_SUITE_LISTED").is_some();

@@ -8,10 +8,9 @@ use std::collections::HashSet;
 /// Released tests could also run against a redis-server, and some returned early in that case.
 const REDIS_GUARD: &str = "    if is_stand_in() {\n        return;\n    }\n";
 
-/// The items of a file, without comments, `pub` and [`REDIS_GUARD`].
+/// The items of a file, without irrelevant lines, `pub` and [`REDIS_GUARD`].
 pub fn items(text: &str) -> Vec<String> {
-    let code: Vec<&str> =
-        text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+    let code: Vec<&str> = text.lines().filter(|line| !is_irrelevant(line.trim_start())).collect();
     let mut items: Vec<String> = Vec::new();
     for part in code.join("\n").replace("pub ", "").replace(REDIS_GUARD, "").split("\n\n") {
         match items.last_mut() {
@@ -21,6 +20,11 @@ pub fn items(text: &str) -> Vec<String> {
         }
     }
     items
+}
+
+/// Whether a line is a comment, or only decides which other tests may run at the same time.
+fn is_irrelevant(line: &str) -> bool {
+    ["//", "let _turn = ", "let _permit = "].iter().any(|start| line.starts_with(start))
 }
 
 /// The names of the tests that `today`, the items of all of today's files, lacks.

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use support::process::one_at_a_time;
+use support::permit;
 
 use crate::{released, root};
 
@@ -19,7 +19,7 @@ const FORMAT: u64 = 57;
 #[test]
 fn the_library_offers_what_it_offered() {
     let Some(commit) = released::first() else { return };
-    let _turn = one_at_a_time();
+    let _permit = permit::exclusive();
     let kept = released::folder(commit).join("library.json");
     if !is_readable(&kept) {
         let source = released::folder(commit).join("library");
@@ -29,8 +29,8 @@ fn the_library_offers_what_it_offered() {
     }
     let today = document(root());
     if !is_readable(&kept) || !is_readable(&today) {
-        released::say(&format!(
-            "SKIPPED: rustdoc of this toolchain does not write format {FORMAT}, so the library is \
+        support::skip::report(&format!(
+            "rustdoc of this toolchain does not write format {FORMAT}, so the library is \
              not compared with that of {commit}: use Rust 1.95"
         ));
         return;

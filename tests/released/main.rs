@@ -25,7 +25,8 @@ use std::fs;
 use std::path::Path;
 
 use suite::Suite;
-use support::process::{binary, one_at_a_time};
+use support::permit;
+use support::process::binary;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -44,7 +45,7 @@ fn today() -> HashSet<String> {
 #[test]
 fn released_tests_pass_or_have_changed_with_a_reason() {
     let Some(commit) = released::first() else { return };
-    let _turn = one_at_a_time();
+    let _permit = permit::exclusive();
     let (suite, today) = (Suite::of(commit), today());
     let run = |target, mut tests: Vec<String>| {
         let mut outcomes = changed::take_endless(&mut tests);

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use mayfly::client::{Client, Reply};
-use support::process::{Process, binary, free_ports, one_at_a_time, run_tool};
+use support::permit;
+use support::process::{Process, binary, free_ports, run_tool};
 use support::wait::{self, LONG};
 
 /// Settings with another default than in the first release.
@@ -25,7 +26,7 @@ fn lines(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn released_settings_are_taken_and_have_their_defaults() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/settings.conf");
-    let _turn = one_at_a_time();
+    let _permit = permit::exclusive();
     let port = free_ports(2);
     let start = |line: &str, port| Process::start(&binary(), &format!("{line} --port {port}"));
     let _nodes =

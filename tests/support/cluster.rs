@@ -1,12 +1,12 @@
 //! A cluster of processes, usually three, which a test can kill one by one.
 
 use std::process::ExitStatus;
-use std::sync::MutexGuard;
 
 use rustix::process::Signal;
 
 use crate::client::{Client, Value};
-use crate::process::{Process, binary, free_ports, is_free, one_at_a_time};
+use crate::permit::{self, Permit};
+use crate::process::{Process, binary, free_ports, is_free};
 use crate::wait::{self, LONG};
 
 pub const NODES: u16 = 3;
@@ -44,11 +44,22 @@ macro_rules! on_both_layouts {
 }
 pub use on_both_layouts;
 
+/// Like [`on_both_layouts`], for behaviour that does not depend on which threads run the roles.
+#[macro_export]
+macro_rules! on_one_layout {
+    ($($name:ident),+ $(,)?) => {
+        mod folded_only {
+            $(#[test] fn $name() { super::$name($crate::cluster::Layout::Folded) })+
+        }
+    };
+}
+pub use on_one_layout;
+
 pub struct Cluster {
     pub nodes: Vec<Node>,
     /// Options of `tests/confine` for its nodes; empty: they run without it.
     confinement: String,
-    _turn: MutexGuard<'static, ()>,
+    _permit: Permit,
 }
 
 pub struct Node {
@@ -150,7 +161,7 @@ impl Cluster {
 
     /// Like [`Cluster::start_each`], under the limits of `tests/confine`.
     pub fn start_confined(confinement: &str, count: u16, options: impl Fn(u16) -> String) -> Self {
-        let turn = one_at_a_time();
+        let permit = permit::light();
         let first = free_ports(count);
         let nodes = (0..count)
             .map(|position| {
@@ -163,15 +174,15 @@ impl Cluster {
                 Node { port, process: start_node_confined(confinement, port, &options) }
             })
             .collect();
-        let mut cluster = Self::of(nodes, turn);
+        let mut cluster = Self::of(nodes, permit);
         cluster.confinement = confinement.to_owned();
         cluster.wait_until_complete();
         cluster
     }
 
-    /// A cluster of nodes that the test has started while it held `turn`.
-    pub fn of(nodes: Vec<Node>, turn: MutexGuard<'static, ()>) -> Self {
-        Self { nodes, confinement: String::new(), _turn: turn }
+    /// A cluster of nodes that the test has started while it held `permit`.
+    pub fn of(nodes: Vec<Node>, permit: Permit) -> Self {
+        Self { nodes, confinement: String::new(), _permit: permit }
     }
 
     /// Waits until all nodes are voters and know a leader.

@@ -7,8 +7,10 @@ pub mod client;
 pub mod cluster;
 pub mod hostile;
 pub mod lines;
+pub mod permit;
 pub mod process;
 pub mod rng;
+pub mod skip;
 pub mod wait;
 pub mod walkers;
 

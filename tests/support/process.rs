@@ -2,14 +2,16 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{LazyLock, Mutex};
 use std::thread;
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit, setrlimit};
+use socket2::{Domain, Socket, Type};
 
 use crate::wait::{self, LONG};
 
@@ -39,13 +41,6 @@ fn interface_option(program: &str, arguments: &str) -> Vec<String> {
     }
 }
 
-/// Every test that starts servers holds this lock.
-pub fn one_at_a_time() -> MutexGuard<'static, ()> {
-    static TURN: Mutex<()> = Mutex::new(());
-    // The lock is still valid after a failed test, which has dropped its processes.
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Lets this process and its children open as many files as the system allows.
 pub fn raise_open_files() -> u64 {
     let mut limit = getrlimit(Resource::Nofile);
@@ -62,7 +57,13 @@ pub const PEER_PORT_OFFSET: u16 = 10_000;
 
 /// Whether a port and its peer port are free.
 pub fn is_free(port: u16) -> bool {
-    let can_bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    // The probe must not listen. A process that another test is spawning holds a copy of the socket
+    // until it calls exec, and a listener would keep the port from its real user for that long.
+    let can_bind = |port| {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        socket.set_reuse_address(true).unwrap();
+        socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into()).is_ok()
+    };
     can_bind(port) && can_bind(port + PEER_PORT_OFFSET)
 }
 
@@ -83,6 +84,8 @@ pub fn free_ports(count: u16) -> u16 {
     let mut next = NEXT.lock().unwrap();
     let span = PORTS.end - PORTS.start;
     if *next == 0 {
+        // Each reservation keeps two sockets open.
+        raise_open_files();
         *next = PORTS.start + (std::process::id() as u16).wrapping_mul(13) % span;
     }
     for _ in 0..span {
@@ -93,6 +96,12 @@ pub fn free_ports(count: u16) -> u16 {
         }
     }
     panic!("no {count} free ports in a row in {PORTS:?}");
+}
+
+/// A name for a file or a namespace that no other running test uses.
+pub fn unique_name(prefix: &str) -> String {
+    static COUNT: AtomicU32 = AtomicU32::new(0);
+    format!("{prefix}-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
 }
 
 /// A process that is killed when this is dropped. Its output goes to a file, whose end is shown if
@@ -122,15 +131,9 @@ impl Process {
     }
 
     fn start_logging(program: &str, arguments: &str, stdout: Stdio) -> Self {
-        static COUNT: Mutex<u32> = Mutex::new(0);
-        let mut count = COUNT.lock().unwrap();
-        *count += 1;
-        let name = format!("process-{}-{count}.log", std::process::id());
+        let name = format!("{}.log", unique_name("process"));
         let log = built().with_file_name("tmp").join(name);
-        // The kernel kills the process when the test's thread ends, in case the guard is not
-        // dropped.
-        let child = Command::new("setpriv")
-            .args(["--pdeathsig", "KILL", "--", program])
+        let child = bound_to_thread(program)
             .args(arguments.split(' ').map(|word| if word == "''" { "" } else { word }))
             .args(interface_option(program, arguments))
             .stdin(Stdio::null())
@@ -166,6 +169,19 @@ impl Process {
     pub fn complaints(&self) -> String {
         fs::read_to_string(&self.log).unwrap()
     }
+}
+
+/// A command whose process the kernel kills when the calling thread ends, even if no destructor
+/// runs. Without the `setpriv` of util-linux, only the destructor of [`Process`] kills it.
+fn bound_to_thread(program: &str) -> Command {
+    fn setpriv(program: &str) -> Command {
+        let mut command = Command::new("setpriv");
+        command.args(["--pdeathsig", "KILL", "--", program]);
+        command
+    }
+    static HAS_SETPRIV: LazyLock<bool> =
+        LazyLock::new(|| setpriv("true").output().is_ok_and(|output| output.status.success()));
+    if *HAS_SETPRIV { setpriv(program) } else { Command::new(program) }
 }
 
 impl Drop for Process {

@@ -4,7 +4,8 @@ use rustix::process::Signal;
 
 use crate::cluster::{Cluster, Node};
 use crate::guests::Guests;
-use crate::process::{Process, binary, free_ports, is_free, one_at_a_time};
+use crate::permit;
+use crate::process::{Process, binary, free_ports, is_free};
 use crate::wait::{self, LONG};
 use crate::walkers::Nodes;
 
@@ -19,14 +20,14 @@ pub struct Fleet {
 impl Fleet {
     /// Starts nodes with the same list and program.
     pub fn start(program: &str, count: u16) -> Self {
-        let turn = one_at_a_time();
+        let permit = permit::exclusive();
         let first = free_ports(count);
         let peers: Vec<String> =
             (first..first + count).map(|port| format!("127.0.0.1:{port}")).collect();
         let options = format!("--layout folded --peers {}", peers.join(","));
         let node = |port| start(program, port, &options);
         let nodes = (first..first + count).map(node).collect();
-        let mut cluster = Cluster::of(nodes, turn);
+        let mut cluster = Cluster::of(nodes, permit);
         cluster.wait_until_complete();
         let highest = cluster.nodes[0].info("raft_level_max");
         wait::until_true("the level of the release", LONG, || {

@@ -18,7 +18,7 @@ mod released;
 use rustix::process::Signal;
 
 use support::differential::{generate, grammar};
-use support::{client, cluster, lines, process, wait, walkers};
+use support::{client, cluster, lines, permit, process, wait, walkers};
 
 use cluster::check_same_digests;
 use fleet::Fleet;

@@ -39,7 +39,7 @@ fn commits() -> impl Iterator<Item = &'static str> {
 fn is_known(commit: &str, lost: &str) -> bool {
     let known = git(&["cat-file", "-e", &format!("{commit}^{{commit}}")]);
     if !known {
-        say(&format!("SKIPPED: the history lacks {commit}, so {lost}: {HOW_TO_GET}"));
+        support::skip::report(&format!("the history lacks {commit}, so {lost}: {HOW_TO_GET}"));
     }
     known
 }

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Layout, on_both_layouts};
+use crate::permit;
 use crate::wait;
 use load::{Account, Kind, Load, Pace};
 use random::Random;
@@ -50,6 +51,7 @@ fn five_nodes_lose_nothing_to_random_kills_two_at_once_among_them(layout: Layout
 }
 
 fn run(count: u16, layout: Layout, kills: usize) {
+    let _permit = permit::heavy();
     let seed = variable("MAYFLY_CHAOS_SEED", 1) as u64;
     println!("chaos: MAYFLY_CHAOS_SEED={seed} MAYFLY_CHAOS_KILLS={kills} {count} {layout:?}");
     let mut swarm = Swarm::start(count, layout, OPTIONS);
@@ -252,6 +254,7 @@ impl Chaos<'_> {
 }
 
 fn nodes_rejoin_under_full_load(layout: Layout) {
+    let _permit = permit::heavy();
     let mut swarm = Swarm::start(3, layout, OPTIONS);
     prefill(swarm.ports()[0]);
     let follower = swarm.cluster.followers()[0];

@@ -7,13 +7,13 @@ use super::{OPTIONS, check, prefill, swarm};
 use crate::client::Client;
 use crate::cluster::{Layout, on_both_layouts};
 use crate::local;
-use crate::process::one_at_a_time;
+use crate::permit;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(every_node_of_a_local_cluster_is_replaced_under_load);
 
 fn every_node_of_a_local_cluster_is_replaced_under_load(layout: Layout) {
-    let _turn = one_at_a_time();
+    let _permit = permit::heavy();
     let mut local = local::start(3, &format!("--respawn {} {OPTIONS}", layout.option()));
     prefill(local.ports[0]);
     let load = Load::new("run", local.ports.clone());

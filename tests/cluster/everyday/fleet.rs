@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::os::unix::process::ExitStatusExt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -11,7 +11,8 @@ use rustix::process::Signal;
 use crate::chaos::swarm::Info;
 use crate::client::{Client, Value};
 use crate::clock::WallClock;
-use crate::process::{Process, binary, free_ports, is_free, one_at_a_time};
+use crate::permit::{self, Permit};
+use crate::process::{Process, binary, free_ports, is_free};
 use crate::wait::{self, LONG};
 
 /// The longest time for an answer that needs no other node, on a machine that has other work.
@@ -26,7 +27,7 @@ pub struct Fleet {
     spare: VecDeque<u16>,
     /// The ports at which clients look for a node.
     pub served: Arc<Mutex<Vec<u16>>>,
-    _turn: MutexGuard<'static, ()>,
+    _permit: Permit,
 }
 
 pub struct Machine {
@@ -163,10 +164,10 @@ impl Machine {
 
 impl Fleet {
     pub fn new() -> Self {
-        let turn = one_at_a_time();
+        let permit = permit::heavy();
         let first = free_ports(PORTS);
         let spare = (first..first + PORTS).collect();
-        Self { machines: Vec::new(), spare, served: Arc::default(), _turn: turn }
+        Self { machines: Vec::new(), spare, served: Arc::default(), _permit: permit }
     }
 
     /// Prints the shell function that the later lines call.

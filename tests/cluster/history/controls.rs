@@ -19,7 +19,7 @@ use super::workload::Window;
 use super::{CLIENTS_MAX, check, disturb, this_build};
 use crate::chaos::random::Random;
 use crate::cluster::Layout;
-use crate::process::one_at_a_time;
+use crate::permit;
 use crate::wait;
 
 /// Attempts to convict a control. One is enough unless the machine stalls.
@@ -47,7 +47,7 @@ fn patched_binary() -> &'static str {
     static BINARY: std::sync::OnceLock<String> = std::sync::OnceLock::new();
     BINARY.get_or_init(|| {
         // The build takes all CPU time, so no cluster may run meanwhile.
-        let _turn = one_at_a_time();
+        let _permit = permit::exclusive();
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let folder = root.join("target/controls");
         // The manifest names all of these. Other test folders have files that are not text.

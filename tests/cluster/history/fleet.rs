@@ -3,14 +3,15 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::sync::{MutexGuard, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use super::proxy::{ANNOUNCED, Network};
 use crate::chaos::swarm::Info;
 use crate::client::{Client, Value};
 use crate::cluster::{Layout, Node};
-use crate::process::{Process, free_ports, is_free, one_at_a_time, run_tool};
+use crate::permit::{self, Permit};
+use crate::process::{Process, free_ports, is_free, run_tool};
 use crate::wait;
 
 /// Limit on a death, a start, a snapshot and a swap together, on a slow machine under load.
@@ -39,7 +40,7 @@ pub struct Fleet {
     /// `NAME=value` words for `env`.
     environment: String,
     options: String,
-    _turn: MutexGuard<'static, ()>,
+    _permit: Permit,
 }
 
 /// The program under test.
@@ -53,7 +54,7 @@ impl Fleet {
     /// Starts `count` nodes that reach each other only through the network of the test, and waits
     /// until all are voters.
     pub fn start(count: u16, layout: Layout, options: &str, build: &Build<'_>) -> Self {
-        let turn = one_at_a_time();
+        let permit = permit::heavy();
         let first = free_ports(count);
         let ports: Vec<u16> = (first..first + count).collect();
         let options = format!("--announce-address {ANNOUNCED} {} {options}", layout.option());
@@ -65,7 +66,7 @@ impl Fleet {
             binary: build.binary.to_owned(),
             environment: build.environment.to_owned(),
             options: options.trim().to_owned(),
-            _turn: turn,
+            _permit: permit,
         };
         for (position, port) in ports.iter().enumerate() {
             let role = match position {

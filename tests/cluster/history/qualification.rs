@@ -7,6 +7,7 @@ use super::record::{History, Op, Operation, Outcome, Reply};
 use super::workload::OPERATIONS_MAX;
 use crate::chaos::random::Random;
 use crate::history::spec::State;
+use crate::permit;
 
 use Op::{
     Append, AppendAndRange, Delete, DeleteIfEqual, Get, Increment, Range, Set, SetIfAbsent,
@@ -360,6 +361,7 @@ fn true_history(seed: u64, operations: usize, clients: usize) -> History {
 
 #[test]
 fn long_histories_of_ten_clients_are_judged_in_bounded_time() {
+    let _permit = permit::heavy();
     for seed in 0..3 {
         let mut history = true_history(seed, OPERATIONS_MAX, 10);
         assert_eq!(check(&history), Ok(()), "seed {seed}");

@@ -7,11 +7,11 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::MutexGuard;
 use std::sync::mpsc::Receiver;
 
+use crate::permit::{self, Permit};
 use crate::places::Places;
-use crate::process::{Process, binary, one_at_a_time};
+use crate::process::{Process, binary, unique_name};
 use crate::wait::{self, LONG};
 
 /// Takes the place of cargo, which would build for minutes: it runs the program that is built
@@ -29,17 +29,16 @@ pub struct Shells {
     pub places: Places,
     /// How many lines were started.
     started: Cell<u32>,
-    _turn: MutexGuard<'static, ()>,
+    _permit: Permit,
 }
 
 impl Shells {
     /// Opens a shell on each of three machines, from 10.0.0.1 on. `None` if there can be no such
     /// machines.
     pub fn open() -> Option<Self> {
-        let turn = one_at_a_time();
+        let permit = permit::light();
         let places = Places::new(Ipv4Addr::new(10, 0, 0, 1), 3)?;
-        let name = format!("pages-{}", std::process::id());
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(unique_name("pages"));
         let programs = folder.join("bin");
         fs::create_dir_all(&programs).unwrap();
         let program = fs::canonicalize(binary()).unwrap();
@@ -47,7 +46,7 @@ impl Shells {
         let cargo = programs.join("cargo");
         fs::write(&cargo, CARGO).unwrap();
         fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).unwrap();
-        Some(Self { folder, places, started: Cell::new(0), _turn: turn })
+        Some(Self { folder, places, started: Cell::new(0), _permit: permit })
     }
 
     pub fn write(&self, file: &str, text: &str) {

@@ -53,6 +53,7 @@ fn change_leader(cluster: &Cluster) {
 
 #[test]
 fn a_replica_has_the_same_data_through_ten_leaders() {
+    let _permit = support::permit::heavy();
     let mut cluster = Cluster::start(Layout::Folded);
     // The first replica never needs a second snapshot; the other one gets a new one under load.
     let (steady, restless) = (Server::start(), Server::start());
