@@ -8,7 +8,7 @@ use std::thread;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::wait::{self, LONG};
-use crate::walkers::SetOnDrop;
+use crate::writers::SetOnDrop;
 use rustix::process::Signal;
 
 on_both_layouts!(

@@ -210,7 +210,7 @@ fn a_wait_that_times_out_is_told_nothing_of_members_that_are_replaced() {
     let port = cluster.nodes[leader].port;
     let done = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let _end = crate::walkers::SetOnDrop(&done);
+        let _end = crate::writers::SetOnDrop(&done);
         for number in 0..CLIENTS {
             let done = &done;
             scope.spawn(move || {

@@ -3,8 +3,8 @@
 
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
+use crate::failover::count_during;
 use crate::permit;
-use crate::survival::count_during;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(

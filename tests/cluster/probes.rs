@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::by_hand::ByHand;
 use crate::client::{Client, Value};
+use crate::manual_nodes::ManualNodes;
 use crate::permit;
 use crate::wait::{self, LONG};
 
@@ -24,8 +24,8 @@ fn a_rolling_restart_that_only_pings_loses_nothing() {
     for line in ["peers", "manual"] {
         let options = "--enable-debug-command local";
         let mut nodes = match line {
-            "peers" => ByHand::listed(3, options),
-            _ => ByHand::manual(options),
+            "peers" => ManualNodes::listed(3, options),
+            _ => ManualNodes::manual(options),
         };
         nodes.start_all();
         let cluster = nodes.cluster_id(0);
@@ -48,7 +48,7 @@ fn a_rolling_restart_that_only_pings_loses_nothing() {
 /// An orchestrator starts each node only after the previous one is ready.
 #[test]
 fn a_first_start_in_order_does_not_lock_itself_up() {
-    let mut nodes = ByHand::listed(3, "");
+    let mut nodes = ManualNodes::listed(3, "");
     for position in 0..3 {
         nodes.start(position);
         let port = nodes.ports[position];
@@ -59,7 +59,7 @@ fn a_first_start_in_order_does_not_lock_itself_up() {
 
 #[test]
 fn a_node_may_serve_while_the_next_one_must_not_be_restarted() {
-    let mut nodes = ByHand::listed(3, "");
+    let mut nodes = ManualNodes::listed(3, "");
     nodes.start_all();
     nodes.kill(2);
     wait::until_true("they notice", LONG, || {
@@ -77,7 +77,7 @@ fn a_node_may_serve_while_the_next_one_must_not_be_restarted() {
 
 #[test]
 fn of_five_one_may_be_away_and_another_be_restarted() {
-    let mut nodes = ByHand::listed(5, "");
+    let mut nodes = ManualNodes::listed(5, "");
     nodes.start_all();
     nodes.kill(4);
     wait::until_true("it is missed", LONG, || {
@@ -94,7 +94,7 @@ fn of_five_one_may_be_away_and_another_be_restarted() {
 /// WAIT counts the other nodes that have a client's writes, on whichever node the client is.
 #[test]
 fn wait_counts_alike_on_every_node() {
-    let mut nodes = ByHand::listed(3, "");
+    let mut nodes = ManualNodes::listed(3, "");
     nodes.start_all();
     for position in 0..3 {
         let mut client = nodes.client(position);
@@ -113,7 +113,7 @@ fn wait_counts_alike_on_every_node() {
 /// HAProxy's usual check: PING, and the role in INFO.
 #[test]
 fn a_node_without_a_leader_is_no_master_and_lives() {
-    let mut nodes = ByHand::listed(3, "");
+    let mut nodes = ManualNodes::listed(3, "");
     nodes.start_all();
     let role = |position| {
         let text = nodes.client(position).call("INFO replication").text();

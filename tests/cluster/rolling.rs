@@ -6,7 +6,7 @@ use rustix::process::Signal;
 
 use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::permit;
-use crate::walkers::{Nodes, check};
+use crate::writers::{Nodes, check};
 
 on_both_layouts!(all_nodes_restart_one_after_the_other);
 

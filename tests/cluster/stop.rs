@@ -7,9 +7,9 @@ use rustix::process::Signal;
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
+use crate::failover::count_during;
 use crate::permit;
 use crate::process::free_ports;
-use crate::survival::count_during;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(

@@ -6,7 +6,7 @@ use std::thread;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 use crate::wait::{self, LONG};
-use crate::walkers::SetOnDrop;
+use crate::writers::SetOnDrop;
 
 on_both_layouts!(
     commands_of_the_node_keep_their_place_in_a_transaction,

@@ -45,7 +45,7 @@ def wait_until(what, condition, seconds=300):
 
 
 def skip(reason):
-    # tests/run repeats such lines in its summary.
+    # tests/run lists these lines in its summary, and fails on them in CI.
     print(f"\nSKIPPED: {reason}")
     raise unittest.SkipTest(reason)
 

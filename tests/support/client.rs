@@ -1,11 +1,12 @@
-//! A blocking client that returns every reply as it came: RESP2 and RESP3, pipelines, raw bytes.
+//! A blocking client that returns replies unconverted. It supports RESP2, RESP3, pipelines and raw
+//! bytes.
 
 use std::fmt;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-/// Limit on each reply: longer than any of them takes, even after a wait for a leader.
+/// Timeout for each reply. It leaves room for a leader election.
 const REPLY_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, PartialEq)]
@@ -71,8 +72,8 @@ impl Client {
         Ok(Self { stream: BufReader::with_capacity(4096, stream) })
     }
 
-    /// From here on, a reply that takes longer is an error. The connection cannot be used after
-    /// that, since the reply may still come.
+    /// Sets the read timeout. After a timeout the connection is unusable, since the reply may still
+    /// arrive.
     pub fn set_patience(&self, time: Duration) -> io::Result<()> {
         self.stream.get_ref().set_read_timeout(Some(time))
     }
@@ -85,7 +86,7 @@ impl Client {
         Self::try_connect(port).unwrap_or_else(|error| panic!("connect to {port}: {error}"))
     }
 
-    /// Sends one command, its words separated by single spaces, and returns its reply.
+    /// Sends one command, split into arguments at single spaces, and returns its reply.
     pub fn call(&mut self, command: &str) -> Value {
         self.try_call(command).unwrap_or_else(|error| panic!("{command}: {error}"))
     }
@@ -96,7 +97,7 @@ impl Client {
         self.receive()
     }
 
-    /// Sends one command whose words may have any bytes.
+    /// Sends one command with binary-safe arguments.
     pub fn call_words(&mut self, words: &[&[u8]]) -> Value {
         self.send(&encode(words)).unwrap();
         self.receive().unwrap()
@@ -123,8 +124,8 @@ impl Client {
         self.stream.get_mut().write_all(bytes)
     }
 
-    /// Ends the requests; replies can still be read. It is no error if the node has already closed
-    /// the connection because of an earlier request.
+    /// Shuts down the write side; replies can still be read. The node may already have closed the
+    /// connection because of an earlier request, which is not an error.
     pub fn finish_sending(&mut self) {
         match self.stream.get_ref().shutdown(Shutdown::Write) {
             Err(error) if error.kind() != ErrorKind::NotConnected => panic!("shutdown: {error}"),
@@ -173,7 +174,7 @@ impl Client {
         }
     }
 
-    /// Reads everything until the server closes the connection, by an end or by a reset.
+    /// Reads until the server closes or resets the connection.
     pub fn read_to_end(&mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
         match self.stream.read_to_end(&mut bytes) {

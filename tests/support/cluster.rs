@@ -11,7 +11,7 @@ use crate::wait::{self, LONG};
 
 pub const NODES: u16 = 3;
 
-/// Runs a program with fewer rights and resources.
+/// A script that runs a program with reduced privileges and resources.
 pub const CONFINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../confine");
 
 /// The placement of a node's roles.
@@ -30,7 +30,7 @@ impl Layout {
     }
 }
 
-/// Makes one test for each layout of each function `fn name(layout: Layout)`.
+/// Defines one test per layout for each function `fn name(layout: Layout)`.
 #[macro_export]
 macro_rules! on_both_layouts {
     ($($name:ident),+ $(,)?) => {
@@ -57,7 +57,7 @@ pub use on_one_layout;
 
 pub struct Cluster {
     pub nodes: Vec<Node>,
-    /// Options of `tests/confine` for its nodes; empty: they run without it.
+    /// Options of `tests/confine` for the nodes. If empty, they run unconfined.
     confinement: String,
     _permit: Permit,
 }
@@ -101,7 +101,7 @@ impl Node {
         self.signal(Signal::CONT);
     }
 
-    /// Waits for the process to end by itself.
+    /// Waits for the process to exit.
     pub fn wait(&mut self, what: &str) -> ExitStatus {
         self.process.wait(what)
     }
@@ -110,12 +110,12 @@ impl Node {
         self.process.is_running()
     }
 
-    /// A field of INFO. `None` also while the node does not answer.
+    /// A field of INFO, or `None` if it is missing or the node does not answer.
     pub fn info(&self, name: &str) -> Option<String> {
         Client::try_connect(self.port).ok()?.info(name)
     }
 
-    /// Its log so far.
+    /// The node's log so far.
     pub fn log(&self) -> String {
         self.process.complaints()
     }
@@ -128,7 +128,7 @@ impl Node {
         self.info("raft_num_voting_nodes").unwrap().parse().unwrap()
     }
 
-    /// Waits until it is ready, as an operator would.
+    /// Waits for readiness with RAFT.WAIT_READY, as an operator would.
     pub fn wait_ready(&self) {
         let mut client = wait::until("a node", LONG, || Client::try_connect(self.port).ok());
         assert_eq!(client.call("RAFT.WAIT_READY 25000"), Value::ok(), "node at {}", self.port);
@@ -144,7 +144,7 @@ impl Cluster {
         Self::start_with(layout, "")
     }
 
-    /// Starts three nodes with further options, and waits until all are voters and know a leader.
+    /// Starts three nodes with extra options, and waits until all are voters and know a leader.
     pub fn start_with(layout: Layout, options: &str) -> Self {
         Self::start_many(NODES, layout, options)
     }
@@ -190,7 +190,7 @@ impl Cluster {
         wait::until_true("all voters that know a leader", LONG, || self.is_complete());
     }
 
-    /// Starts a fresh process in the place of one that has ended. It joins through all other nodes.
+    /// Starts a new process in place of one that has exited. It joins through all other nodes.
     pub fn restart(&mut self, position: usize, options: &str) {
         let others = (0..self.nodes.len()).filter(|other| *other != position);
         self.restart_through(position, &others.collect::<Vec<_>>(), options);
@@ -202,7 +202,7 @@ impl Cluster {
         let others: Vec<String> = through.iter().map(address).collect();
         let port = self.nodes[position].port;
         // The kernel closes an io_uring, and the sockets that it holds, shortly after its process
-        // ends.
+        // exits.
         wait::until_true("free ports", LONG, || is_free(port));
         let options = format!("--join {} {options}", others.join(","));
         let process = start_node_confined(&self.confinement, port, &options);
@@ -225,7 +225,7 @@ impl Cluster {
         let complete = self.nodes.iter().all(|node| {
             let voters = node.info("raft_num_voting_nodes").as_ref() == Some(&count);
             let serves = node.info("raft_state").as_deref() == Some("up");
-            // The last node counts as a voter while its promotion is still under way.
+            // The last node already counts as a voter while its promotion is in progress.
             let is_settled = node.info("raft_is_joint").as_deref() == Some("no");
             voters
                 && is_settled
@@ -240,7 +240,7 @@ impl Cluster {
         self.nodes.iter().position(leads)
     }
 
-    /// Position of the leader; waits for there to be one.
+    /// Waits for a leader and returns its position.
     pub fn leader(&self) -> usize {
         wait::until("a leader", LONG, || self.try_leader())
     }
@@ -255,7 +255,7 @@ impl Cluster {
         self.nodes[position].client()
     }
 
-    /// Checks that every process which the test did not kill still runs and answers.
+    /// Checks that every node is still running and answers PING.
     pub fn check_alive(&mut self) {
         for node in &mut self.nodes {
             assert!(node.is_running(), "node at {} has ended", node.port);
@@ -288,7 +288,7 @@ pub fn digest(cluster: &Cluster, node: usize) -> (i64, Value) {
     }
 }
 
-/// Checks that the nodes have the same data, including versions and deadlines, once they have
+/// Checks that the nodes have the same data, including versions and expiry times, once they have
 /// applied the same entries.
 pub fn check_same_digests(cluster: &Cluster, nodes: &[usize]) {
     let digests = wait::until("the same index on all nodes", LONG, || {

@@ -7,7 +7,7 @@ use crate::rng::Rng;
 
 pub type Command = Vec<Vec<u8>>;
 
-/// Families that change the connection or the server, and would cut the test itself off.
+/// Families that change the connection or the server, and could lock the test out.
 const SKIPPED_FAMILIES: [&str; 5] =
     ["transactions", "users", "connections", "server", "subscriptions"];
 
@@ -69,7 +69,7 @@ const FILL: &str = "local n, pad, k = tonumber(ARGV[1]), ('a'):rep(ARGV[2]), ARG
 pub struct Hostile {
     rng: Rng,
     rules: Vec<Rule>,
-    /// About the most bytes of one request, and of one value that is prepared.
+    /// Approximate size limit for one request and for one prepared value.
     request_bytes: u64,
 }
 
@@ -140,7 +140,7 @@ impl Hostile {
                 let repeated = words[at..end].to_vec();
                 let times = self.magnitude(room / size(&repeated)) as usize;
                 words.splice(at..at, (0..times).flat_map(|_| repeated.clone()));
-                // Keeps a preceding count of keys or fields right.
+                // Keeps a preceding count of keys or fields consistent.
                 let is_count = |word: &&mut Vec<u8>| matches!(word[..], [b'1'..=b'4']);
                 if let Some(count) = words[1..at].iter_mut().rfind(is_count) {
                     *count = (usize::from(count[0] - b'0') + times).to_string().into();
@@ -202,7 +202,7 @@ fn command(words: &[&str]) -> Command {
     words.iter().map(|word| word.as_bytes().to_vec()).collect()
 }
 
-/// Bytes of the words on the wire, roughly.
+/// The approximate size of the command on the wire.
 fn size(words: &[Vec<u8>]) -> u64 {
     words.iter().map(|word| word.len() as u64 + 16).sum()
 }

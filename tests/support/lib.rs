@@ -1,7 +1,7 @@
-//! The parts that several test suites share. A suite imports them in its `main.rs`.
+//! Code shared by several test suites.
 //!
-//! A failed call panics, and so fails the test that made it. Nothing here may depend on the
-//! product's crate: its unit tests would then compile it twice.
+//! A failed call panics, which fails the calling test. This crate must not depend on `mayfly`, or
+//! the unit tests would compile that twice.
 
 pub mod client;
 pub mod cluster;
@@ -12,7 +12,7 @@ pub mod process;
 pub mod rng;
 pub mod skip;
 pub mod wait;
-pub mod walkers;
+pub mod writers;
 
 /// Random commands, and how the replies of two servers to them are compared.
 pub mod differential {
@@ -26,7 +26,7 @@ pub mod differential {
     pub mod words;
 }
 
-/// Changes of the product's sources that the tests must notice.
+/// Bugs to inject into the server's sources, which the tests must detect.
 pub mod mutants {
     pub mod patch;
     pub mod table;

@@ -1,6 +1,7 @@
-//! Command lines of the tables in `tests/formats`.
+//! Parses the command lines in the tables of `tests/formats`.
 
-/// The words of a line. A word in double quotes may have spaces, and `\n`, `\"`, `\\` and `\xHH`.
+/// Splits a line into arguments. One in double quotes may contain spaces and the escapes `\n`,
+/// `\"`, `\\` and `\xHH`.
 pub fn words(line: &str) -> Vec<Vec<u8>> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
@@ -23,7 +24,7 @@ pub fn words(line: &str) -> Vec<Vec<u8>> {
     words
 }
 
-/// The word up to its closing quote, and the text after that.
+/// The argument up to its closing quote, and the rest of the text.
 fn unquote(text: &str) -> (Vec<u8>, &str) {
     let mut word = Vec::new();
     let mut at = 0;

@@ -1,4 +1,4 @@
-//! Processes that cannot outlive their test, and facts about them from the kernel.
+//! Child processes that cannot outlive their test, their ports, and their statistics from `/proc`.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -15,7 +15,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::wait::{self, LONG};
 
-/// The server under test: `MAYFLY_BIN`, else the program that cargo built for the suites.
+/// The server under test: `MAYFLY_BIN`, or else the binary that cargo built with the tests.
 pub fn binary() -> String {
     std::env::var("MAYFLY_BIN").unwrap_or_else(|_| {
         let program = built().join("mayfly");
@@ -24,7 +24,7 @@ pub fn binary() -> String {
     })
 }
 
-/// The folder of the programs that cargo built. The program of this suite lies in `deps` there.
+/// The directory of the binaries that cargo built. Test binaries are in its subdirectory `deps`.
 fn built() -> PathBuf {
     let suite = std::env::current_exe().unwrap();
     suite.parent().and_then(Path::parent).expect("cargo puts it into a folder").to_owned()
@@ -49,9 +49,9 @@ pub fn raise_open_files() -> u64 {
     limit.current.unwrap_or(u64::MAX)
 }
 
-/// Ports lie below the ephemeral range, with their peer ports 10000 above. Both stay clear of
-/// the ports that are taken without a reservation: 19,500 to 22,700 and those 10000 above, by
-/// Redis's suite, the load generator and the tests of the first release.
+/// Client ports. These and their peer ports, 10000 higher, are below the ephemeral range. They also
+/// avoid 19,500 to 22,700 and the corresponding peer ports, which the Redis test suite, the load
+/// generator and the tests of the first release use without reserving them.
 const PORTS: std::ops::Range<u16> = 12_700..19_400;
 pub const PEER_PORT_OFFSET: u16 = 10_000;
 
@@ -67,9 +67,9 @@ pub fn is_free(port: u16) -> bool {
     can_bind(port) && can_bind(port + PEER_PORT_OFFSET)
 }
 
-/// Reserves a port against other test programs that run at the same time, until this one ends: all
-/// of them bind the UDP port of that number first, which no server here uses. The TCP port is free
-/// for a moment now and then, while its node starts or restarts.
+/// Reserves a port until this process exits, by binding the UDP port of the same number. All suites
+/// do this and no server uses UDP. Probing the TCP port is not enough, because it is briefly free
+/// while its node starts or restarts.
 fn reserve(port: u16) -> bool {
     static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
     let bind = |port| UdpSocket::bind((Ipv4Addr::LOCALHOST, port));
@@ -78,7 +78,7 @@ fn reserve(port: u16) -> bool {
     true
 }
 
-/// The first of `count` ports in a row that are free, with their peer ports.
+/// Reserves `count` consecutive ports and their peer ports, and returns the first.
 pub fn free_ports(count: u16) -> u16 {
     static NEXT: Mutex<u16> = Mutex::new(0);
     let mut next = NEXT.lock().unwrap();
@@ -104,8 +104,8 @@ pub fn unique_name(prefix: &str) -> String {
     format!("{prefix}-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// A process that is killed when this is dropped. Its output goes to a file, whose end is shown if
-/// the test fails.
+/// A process that is killed on drop. Its standard error goes to a file, whose last lines are
+/// printed if the test fails.
 pub struct Process {
     child: Child,
     log: PathBuf,
@@ -116,7 +116,7 @@ impl Process {
         Self::start_logging(program, arguments, Stdio::null())
     }
 
-    /// Also returns every line of its standard output, as it comes.
+    /// Like [`Process::start`], and also streams the lines of standard output.
     pub fn start_with_lines(program: &str, arguments: &str) -> (Self, Receiver<String>) {
         let mut process = Self::start_logging(program, arguments, Stdio::piped());
         let stdout = BufReader::new(process.child.stdout.take().unwrap());
@@ -186,7 +186,7 @@ fn bound_to_thread(program: &str) -> Command {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Fails only if the process has ended, and then the wait returns at once.
+        // This fails only if the process has exited, and then `wait` returns at once.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if thread::panicking() {
@@ -200,14 +200,14 @@ impl Drop for Process {
     }
 }
 
-/// Whether the process exists and is no zombie.
+/// Whether the process exists and is not a zombie.
 pub fn is_alive(pid: u32) -> bool {
     let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else { return false };
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
 }
 
-/// Keeps a node that blows up from taking the machine with it. The allocator reserves gigabytes of
-/// addresses that it never touches, so the cap is far above any memory limit of a test.
+/// Keeps a runaway node from exhausting the machine's memory. The allocator reserves gigabytes of
+/// address space that it never touches, so the cap is far above any memory limit in a test.
 pub fn cap_address_space(pid: u32) {
     const BYTES: Option<u64> = Some(6 << 30);
     let limit = Rlimit { current: BYTES, maximum: BYTES };
@@ -221,7 +221,7 @@ pub fn peak_memory(pid: u32) -> u64 {
     line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() * 1024
 }
 
-/// Runs a tool to its end. Returns whether it succeeded, and its output.
+/// Runs a tool to completion. Returns whether it succeeded, and its output.
 pub fn run_tool(program: &str, arguments: &str) -> (bool, String) {
     let output = Command::new(program).args(arguments.split(' ')).output();
     let output = output.unwrap_or_else(|error| panic!("{program}: {error}"));

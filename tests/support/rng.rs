@@ -32,7 +32,7 @@ impl Rng {
     }
 }
 
-/// A quick hash that is the same in every run, unlike those of the standard library.
+/// A fast hash that, unlike the standard library's, is the same in every run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Fold(u64);
 

@@ -1,11 +1,11 @@
-//! Waits for conditions: the only place that reads the clock.
+//! Waits for conditions with a deadline.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 const STEP: Duration = Duration::from_millis(5);
 
-/// Limit for anything that needs an election, a join or a start, on a busy machine.
+/// Timeout for anything that needs an election, a join or a start, on a busy machine.
 pub const LONG: Duration = Duration::from_secs(30);
 
 /// Calls `condition` until it returns a value. Fails after `limit`.
@@ -20,8 +20,8 @@ pub fn until<T>(what: &str, limit: Duration, mut condition: impl FnMut() -> Opti
     }
 }
 
-/// Waits for a fixed time, where the pace is part of the test: between two requests of a client, or
-/// while a node is paused. Never use it in the hope that something has happened by then.
+/// Sleeps where timing is part of the test: between two requests of a client, or while a node is
+/// paused. Never use it in the hope that something will have happened by then.
 pub fn rest(time: Duration) {
     thread::sleep(time);
 }

@@ -7,7 +7,7 @@ use crate::guests::Guests;
 use crate::permit;
 use crate::process::{Process, binary, free_ports, is_free};
 use crate::wait::{self, LONG};
-use crate::walkers::Nodes;
+use crate::writers::Nodes;
 
 pub struct Fleet {
     pub cluster: Cluster,

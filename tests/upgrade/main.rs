@@ -1,7 +1,7 @@
 //! Clusters of released programs are upgraded node by node under load, completely, or half-way and
 //! back.
 //!
-//! `cargo test --test upgrade` runs this, and so does `tests/run`. `released.txt` lists the
+//! `cargo test --test upgrade` runs this, and so does `tests/run full`. `released.txt` lists the
 //! released commits. Each is built once, which takes some minutes, and kept in `target/released`.
 //! Today's program is `MAYFLY_BIN`, else the one that cargo built for this test.
 
@@ -18,12 +18,12 @@ mod released;
 use rustix::process::Signal;
 
 use support::differential::{generate, grammar};
-use support::{client, cluster, lines, permit, process, wait, walkers};
+use support::{client, cluster, lines, permit, process, wait, writers};
 
 use cluster::check_same_digests;
 use fleet::Fleet;
 use generate::Generator;
-use walkers::Nodes;
+use writers::Nodes;
 
 /// Number of clients that count while nodes are replaced.
 const CLIENTS: usize = 6;
@@ -33,10 +33,10 @@ const COMMANDS: usize = 2000;
 const SEQUENCES: u64 = 6;
 
 /// Checks that every node has all data, from before and from during the replacement of nodes.
-fn check_all(fleet: &Fleet, before: &[client::Value], done: &[walkers::Done]) {
+fn check_all(fleet: &Fleet, before: &[client::Value], done: &[writers::Done]) {
     for node in &fleet.cluster.nodes {
         data::check(&mut node.client(), before);
-        walkers::check(&mut node.client(), done);
+        writers::check(&mut node.client(), done);
     }
     check_same_digests(&fleet.cluster, &fleet.all());
 }
@@ -63,6 +63,15 @@ fn check_that_the_former_is_refused(fleet: &mut Fleet, program: &str) {
     assert_eq!(fleet.cluster.client(0).call("SET still there"), client::Value::ok());
     fleet.end_and_start(2, Signal::TERM, &process::binary());
     fleet.cluster.nodes[2].wait_ready();
+}
+
+/// `tests/run` runs this on its own first, so that the builds overlap with other suites.
+#[test]
+fn each_released_binary_builds_and_runs() {
+    for program in released::programs() {
+        let (success, version) = process::run_tool(program, "--version");
+        assert!(success && version.starts_with("mayfly "), "{program}: {version}");
+    }
 }
 
 /// The leader is replaced first, so a new node leads released ones.

@@ -45,7 +45,7 @@ use on_every_driver;
 fn has_uring() -> bool {
     let answer = probe();
     if let Err(reason) = &answer {
-        eprintln!("not tested with io_uring: {reason}");
+        support::skip::report(&format!("io_uring is not available: {reason}"));
     }
     answer.is_ok()
 }

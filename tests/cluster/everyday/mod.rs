@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use crate::chaos::random::Random;
 use crate::chaos::variable;
-use crate::walkers::SetOnDrop;
+use crate::writers::SetOnDrop;
 use clients::Clients;
 use fleet::{Fleet, rest, say};
 use operations::Operator;

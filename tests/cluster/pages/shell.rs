@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::Receiver;
 
+use crate::namespaces::Namespaces;
 use crate::permit::{self, Permit};
-use crate::places::Places;
 use crate::process::{Process, binary, unique_name};
 use crate::wait::{self, LONG};
 
@@ -26,7 +26,7 @@ esac
 pub struct Shells {
     /// The folder in which the shells begin. It has the programs in `bin`.
     folder: PathBuf,
-    pub places: Places,
+    pub places: Namespaces,
     /// How many lines were started.
     started: Cell<u32>,
     _permit: Permit,
@@ -37,7 +37,7 @@ impl Shells {
     /// machines.
     pub fn open() -> Option<Self> {
         let permit = permit::light();
-        let places = Places::new(Ipv4Addr::new(10, 0, 0, 1), 3)?;
+        let places = Namespaces::new(Ipv4Addr::new(10, 0, 0, 1), 3)?;
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(unique_name("pages"));
         let programs = folder.join("bin");
         fs::create_dir_all(&programs).unwrap();

@@ -1,5 +1,5 @@
-//! Decides when two replies to the same command are equal: exactly, except where Redis leaves
-//! something open.
+//! Decides whether two replies to the same command are equal. They must match exactly, except where
+//! Redis leaves something unspecified.
 
 use super::differences;
 use super::wire::Value;
@@ -18,7 +18,7 @@ pub enum Promise {
     Jumbled,
     /// Pairs in any order, as a map or as a flat list.
     Pairs,
-    /// A cursor that only its server understands, and elements in any order.
+    /// An opaque cursor, and elements in any order.
     Scan,
     /// Times that depend on the clock. The number is their unit in milliseconds.
     Clock(i64),
@@ -28,7 +28,7 @@ pub enum Promise {
     Anything,
 }
 
-/// The guarantee for the reply to these words.
+/// The guarantee for the reply to this command.
 pub fn promise(words: &[Vec<u8>]) -> Promise {
     let upper =
         |at: usize| words.get(at).map(|word| String::from_utf8_lossy(word).to_ascii_uppercase());
@@ -46,7 +46,8 @@ pub fn promise(words: &[Vec<u8>]) -> Promise {
         ("SCAN" | "SSCAN" | "HSCAN" | "ZSCAN", _) => Promise::Scan,
         ("TTL" | "EXPIRETIME" | "OBJECT", _) if name != "OBJECT" => Promise::Clock(1000),
         ("PTTL" | "PEXPIRETIME", _) => Promise::Clock(1),
-        // After a change of the policy, Redis computes the one from the stored value of the other.
+        // After a change of the eviction policy, Redis derives each of these from the other's
+        // stored value.
         ("OBJECT", "IDLETIME" | "FREQ") => Promise::Type,
         ("XPENDING" | "XINFO", _) => Promise::Clock(1),
         ("CLIENT", "ID" | "LIST" | "INFO") => Promise::Type,
@@ -85,7 +86,7 @@ pub fn keeps(promise: Promise, redis: &Value, mayfly: &Value) -> bool {
         Promise::Jumbled => jumbled(redis) == jumbled(mayfly),
         Promise::Pairs => same_kind(redis, mayfly) && pairs(redis) == pairs(mayfly),
         Promise::Scan => match (redis.elements(), mayfly.elements()) {
-            // Only complete walks can be compared, as `special::walk` does.
+            // Only complete iterations can be compared, as `special::walk` does.
             ([Value::Text(..), Value::Many(b'*', _)], [Value::Text(..), Value::Many(b'*', _)]) => {
                 true
             }
@@ -133,7 +134,7 @@ fn same_but_for_clocks(unit: i64, redis: &Value, mayfly: &Value) -> bool {
             let (Some(left), Some(right)) = (redis.integer(), mayfly.integer()) else {
                 return false;
             };
-            // A negative number is no time but a code: no key, or no time to live.
+            // A negative number is a code, not a time: the key is missing or has no TTL.
             let is_time = left >= 0 && right >= 0;
             left == right || is_time && left.abs_diff(right) <= (CLOCK_MS / unit) as u64
         }

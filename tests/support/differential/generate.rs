@@ -22,25 +22,25 @@ pub fn is_resp3(connection: usize) -> bool {
 pub struct Step {
     pub connection: usize,
     pub words: Vec<Vec<u8>>,
-    /// The key or field that it sets expires within milliseconds.
+    /// The key or field that the command sets expires within milliseconds.
     pub rests: bool,
-    /// The command may wait, until another connection serves it or its own one is needed.
+    /// The command may block until another connection unblocks it or its own connection is needed.
     pub blocks: bool,
 }
 
 impl Step {
-    /// The name in capitals.
+    /// The command name in upper case.
     pub fn name(&self) -> String {
         let name = self.words.first().map_or(&[][..], Vec::as_slice);
         String::from_utf8_lossy(name).to_ascii_uppercase()
     }
 }
 
-/// Numbers for which some commands take as much memory or time.
+/// Counts that make some commands use a proportional amount of memory or time.
 const COSTLY: std::ops::Range<u128> = 5_000..1 << 40;
 
-/// Commands whose numbers are times, not counts. A missing or additional word must not make such a
-/// time short, since the two sides do not read the clock at the same moment.
+/// Commands whose numbers are times, not counts. A missing or extra argument must not produce a
+/// short time, since the two servers do not read the clock at the same moment.
 #[rustfmt::skip]
 const TIMED: [&str; 18] = [
     "HEXPIRE", "HPEXPIRE", "HEXPIREAT", "HPEXPIREAT", "HGETEX", "HSETEX",
@@ -51,7 +51,7 @@ const TIMED: [&str; 18] = [
 /// Commands that return as many elements as a negative count says, however large it is.
 const PICKS: [&str; 3] = ["SRANDMEMBER", "HRANDFIELD", "ZRANDMEMBER"];
 
-/// Whether the answer would take too long, or the two sides would have different data afterwards.
+/// Whether the reply would take too long, or the two servers would have different data afterwards.
 fn is_avoided(step: &Step) -> bool {
     let says = |numbers: &[&str]| {
         step.words.iter().any(|word| numbers.iter().any(|number| word == number.as_bytes()))
@@ -61,7 +61,7 @@ fn is_avoided(step: &Step) -> bool {
         "BITFIELD" => says(&[LEAST]),
         // Only 7.0 accepts this number, and removes all elements.
         "LREM" => reference == Reference::Redis7 && says(&[LEAST]),
-        // Later servers mistake the extreme numbers for others.
+        // Later versions misread the extreme numbers.
         "LSET" | "LINDEX" => reference != Reference::Redis7 && says(&[LEAST, GREATEST]),
         // Valkey 8.1.1 and Redis 8.0.2 do not answer a wrong password if further commands follow
         // it.
@@ -83,8 +83,8 @@ pub fn ends_server(library: impl AsRef<[u8]>) -> bool {
 const LEAST: &str = "-9223372036854775808";
 const GREATEST: &str = "9223372036854775807";
 
-/// Whether Redis 8 reads the command differently: it accepts no scores in hexadecimal or after a
-/// space, and treats a negative offset as none, where 7.0 returns nothing.
+/// Whether Redis 8 parses the command differently: it rejects scores in hexadecimal or with a
+/// leading space, and ignores a negative offset, for which 7.0 returns nothing.
 fn is_read_anew(step: &Step) -> bool {
     let is_negative =
         |pair: &[Vec<u8>]| pair[0].eq_ignore_ascii_case(b"LIMIT") && pair[1].starts_with(b"-");
@@ -134,7 +134,8 @@ impl Generator<'_> {
                     }
                 };
                 steps.push(step);
-                // Other connections must be able to serve it before its own goes on.
+                // Other connections need a chance to unblock it before its own connection
+                // continues.
                 if steps.last().is_some_and(|step| step.blocks) {
                     break;
                 }
@@ -143,7 +144,7 @@ impl Generator<'_> {
         steps
     }
 
-    /// The weight of each family. In most sequences, two families are the theme.
+    /// The weight of each family. Most sequences focus on two families.
     fn weights(&self, rng: &mut Rng) -> Vec<u64> {
         let mut weights: Vec<u64> =
             self.families.iter().map(|family| weight(&family.name)).collect();
@@ -179,7 +180,7 @@ impl Generator<'_> {
     }
 }
 
-/// The weight of a family that is not the theme.
+/// The weight of a family that the sequence does not focus on.
 fn weight(family: &str) -> u64 {
     match family {
         "keys" => 3,
@@ -200,7 +201,7 @@ fn pick(rng: &mut Rng, weights: &[u64]) -> usize {
         .expect("a weight is not zero")
 }
 
-/// Makes a command wrong: a word too many, too few, in the wrong place, or of the wrong kind.
+/// Makes a command invalid: an argument is added, missing, misplaced or of the wrong type.
 fn spoil(step: &mut Step, words: &mut Words<'_>) {
     let timed = TIMED.contains(&step.name().as_str());
     let blocks = step.name().starts_with('B') || step.name().starts_with("XREAD");
@@ -231,7 +232,7 @@ fn spoil(step: &mut Step, words: &mut Words<'_>) {
     }
 }
 
-/// Changes the case of the command's name, and of words that look like options.
+/// Changes the case of the command name and of arguments that look like options.
 fn change_case(words: &mut [Vec<u8>], rng: &mut Rng) {
     for word in words.iter_mut() {
         let is_option = word.len() > 1 && word.iter().all(u8::is_ascii_uppercase);

@@ -1,4 +1,4 @@
-//! Reads the grammar of `grammar.txt` and draws commands from it.
+//! Parses `grammar.txt` and generates commands from it.
 
 use super::reference::{ALL, Reference};
 use super::words::{POOLS, Words};
@@ -21,7 +21,7 @@ pub struct Rule {
     sequence: Vec<Part>,
     /// The key or field that the command sets expires within milliseconds.
     pub rests: bool,
-    /// The command may wait without a time-out.
+    /// The command may block without a timeout.
     pub blocks: bool,
     /// The servers that have the command.
     pub only: Vec<Reference>,
@@ -39,7 +39,7 @@ enum Part {
     Again(Vec<Part>),
 }
 
-/// The families in the order of the text, or the error in it.
+/// Returns the families in file order, or a syntax error.
 pub fn read(text: &str) -> Result<Vec<Family>, String> {
     let mut families: Vec<Family> = Vec::new();
     for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
@@ -77,7 +77,8 @@ fn rule(line: &str) -> Result<Rule, String> {
     }
 }
 
-/// Reads the servers that `@` names before a rule, separated by commas; without it, all servers.
+/// Parses the comma-separated servers after an `@` at the start of a rule. The default is all
+/// servers.
 fn known_by(line: &str) -> Result<(Vec<Reference>, &str), String> {
     let Some(named) = line.strip_prefix('@') else { return Ok((ALL.to_vec(), line)) };
     let (names, rest) = named.split_once(' ').ok_or("no command")?;
@@ -135,7 +136,7 @@ fn word(token: &str) -> Result<Part, String> {
 }
 
 impl Rule {
-    /// The words with which every command of this rule begins, in small letters.
+    /// The fixed arguments at the start of every command of this rule, in lower case.
     pub fn name(&self) -> Vec<String> {
         let literal = |part: &Part| match part {
             Part::Literal(text) => Some(text.to_ascii_lowercase()),

@@ -3,16 +3,16 @@
 
 use std::sync::OnceLock;
 
-/// The servers that rows and rules can name, in the order of their abilities.
+/// The servers that rows and rules can name, from fewest features to most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reference {
     /// 7.0: the newest version in Debian 12, and the default.
     Redis7,
     /// 8.1: a descendant of Redis 7.2, whose replies are our model.
     Valkey8,
-    /// 8.0: has times to live for the fields of a hash.
+    /// 8.0: has TTLs for hash fields.
     Redis8,
-    /// 9.x: has those too, and DELIFEQ.
+    /// 9.x: has TTLs for hash fields, and DELIFEQ.
     Valkey9,
 }
 

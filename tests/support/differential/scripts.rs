@@ -40,7 +40,7 @@ pub fn libraries() -> &'static [&'static str] {
     &LIBRARIES
 }
 
-/// The name by which EVALSHA finds a script.
+/// The SHA-1 digest by which EVALSHA finds a script.
 pub fn sha(text: &str) -> Vec<u8> {
     Sha1::digest(text).iter().map(|byte| format!("{byte:02x}")).collect::<String>().into_bytes()
 }

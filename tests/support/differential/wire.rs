@@ -1,12 +1,11 @@
-//! RESP without any conversion: every type of RESP2 and RESP3 is distinct. Also a connection that
-//! speaks it.
+//! A RESP connection whose values keep every type of RESP2 and RESP3 distinct.
 
 use std::fmt;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
-/// Limit on each reply: longer than any of them takes, even after a wait for a leader.
+/// Timeout for each reply. It leaves room for a leader election.
 const REPLY_TIME: Duration = Duration::from_secs(30);
 
 /// A reply with its type byte.
@@ -18,7 +17,7 @@ pub enum Value {
     Text(u8, Vec<u8>),
     /// `$-1` or `*-1`
     Null(u8),
-    /// `* ~ > %`; a map as its keys and values in turn.
+    /// `* ~ > %`; a map is stored as alternating keys and values.
     Many(u8, Vec<Value>),
 }
 
@@ -101,7 +100,7 @@ impl fmt::Debug for Value {
 
 pub struct Connection {
     stream: BufReader<TcpStream>,
-    /// Messages of a subscriber that came between replies.
+    /// Pub/Sub messages that arrived between replies.
     pub messages: Vec<Value>,
 }
 

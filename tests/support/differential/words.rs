@@ -1,5 +1,5 @@
-//! The pools from which words are drawn: few keys, so that commands meet, and for each kind of
-//! argument usual, extreme and invalid values.
+//! The pools from which arguments are drawn. There are few keys, so that commands interact, and
+//! each kind of argument has ordinary, extreme and invalid values.
 
 use super::scripts::{self, Kind};
 use crate::rng::Rng;
@@ -20,7 +20,7 @@ const KINDS: &[u8] = b"snblhtzyxpg";
 
 const RARE_KEYS: [&[u8]; 5] = [b"", b"\0\xff\r\n", b"{s1}t", b"k with spaces", b"s1\0"];
 
-/// Words for wrong places. Numbers come last, so that they can be left out.
+/// Arguments to insert where they do not belong. Numbers come last, so that they can be left out.
 #[rustfmt::skip]
 const JUNK: [&[u8]; 40] = [
     b"", b"abc", b"nan", b"\xff\x00", b"*", b"-", b"+", b"(", b"[", b"NX", b"GET", b"COUNT",
@@ -30,17 +30,17 @@ const JUNK: [&[u8]; 40] = [
     b"-9223372036854775808",
 ];
 
-/// The words at the start of [`JUNK`] that no command reads as a short time.
+/// How many entries at the start of [`JUNK`] cannot be parsed as a short time.
 const JUNK_WITHOUT_TIMES: usize = 33;
 
-/// A word that is too long for the compact form of any container.
+/// A value that is too long for the compact encoding of any container.
 const LONG: &str = "0123456789012345678901234567890123456789012345678901234567890123456789";
 
 pub struct Words<'a> {
     pub rng: &'a mut Rng,
-    /// Payloads that DUMP has made of values of every type.
+    /// DUMP payloads of values of every type.
     pub payloads: &'a [Vec<u8>],
-    /// Payloads that FUNCTION DUMP has made of libraries.
+    /// FUNCTION DUMP payloads.
     pub libraries: &'a [Vec<u8>],
 }
 
@@ -149,7 +149,7 @@ impl Words<'_> {
         text.into_bytes()
     }
 
-    /// A word from the pool of this name.
+    /// An argument from the named pool.
     pub fn word(&mut self, pool: &str) -> Vec<u8> {
         match pool {
             "s" | "n" | "b" | "l" | "h" | "t" | "z" | "y" | "x" | "p" | "g" | "k" => {
@@ -205,8 +205,8 @@ impl Words<'_> {
             "atms" => {
                 self.one_of(&["4102444800000", "4102444800001", "1000000", "0", "-1", "abc", ""])
             }
-            // Two of these are never close to each other: the sides do not read the clock at the
-            // same moment.
+            // These are far apart, because the two servers do not read the clock at the same
+            // moment.
             "sometime" => self.rng.below(1 << 36).to_string().into_bytes(),
             "soon" => self.numbered("", 3),
             "wait" => self.one_of(&["0.001", "0.002", "0.003", "-1", "abc", "", "1e300", "0.001"]),
@@ -306,14 +306,14 @@ const BITS: [&str; 14] = [
     "u1", "u4", "u8", "u8", "u16", "u63", "u64", "i4", "i8", "i8", "i64", "i65", "x8", "u0",
 ];
 
-/// Times to live in seconds: long, zero, or out of range.
+/// TTLs in seconds: long, zero, or out of range.
 #[rustfmt::skip]
 const SECONDS: [&str; 11] = [
     "1000", "2000", "100000", "1000000", "0", "-1", "9223372036854775807", "9223372036854776",
     "abc", "1.5", "",
 ];
 
-/// Rules of users that Redis 7.0 and 7.2 list in the same order.
+/// ACL rules that Redis 7.0 and 7.2 list in the same order.
 #[rustfmt::skip]
 const RULES: [&str; 34] = [
     "on", "off", "nopass", "resetpass", "reset", ">secret", ">other", "<secret", "#abc",
@@ -330,8 +330,8 @@ const FUNCTIONS: [&str; 20] = [
     "calls", "globals", "defines", "registers", "version", "none", "late", "PLAIN", "nosuch", "",
 ];
 
-/// Classes of events, without expiry (`x`), which redis-server reports only when it finds the key,
-/// and without misses of reads (`m`), which only the node of the read reports.
+/// Keyspace event classes, except expiry (`x`), which redis-server reports only when it finds the
+/// key, and key misses (`m`), which only the node that served the read reports.
 #[rustfmt::skip]
 const EVENTS: [&str; 10] = [
     "KEg$lshzt", "KEg$lshzt", "KEg$lshzt", "Eg$lshzt", "Kg$lshzt", "Kg$", "KEn", "", "g", "abc",

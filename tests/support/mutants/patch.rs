@@ -1,8 +1,8 @@
-//! Patches of the product's own sources: small named changes, each of which breaks one rule.
+//! Patches for the server's sources: small named changes, each of which breaks one rule.
 //!
-//! A test tool applies them to a copy of the sources; the sources themselves have no switches for
-//! tests. [`apply`] makes one change, [`apply_switchable`] makes many at once, of which the running
-//! program then obeys at most one. Nothing here builds or runs anything.
+//! Tests apply them to a copy of the sources, so the real sources need no test switches. [`apply`]
+//! makes one change. [`apply_switchable`] makes many at once, of which at most one is active at run
+//! time. Nothing here builds or runs anything.
 //!
 //! # The files
 //! A file holds any number of patches. Each begins with `patch: <name>` and has these lines:
@@ -16,10 +16,10 @@
 //! + true
 //! ```
 //!
-//! `-` lines are text that must occur exactly once in the file, to the letter and with its
-//! indentation; `+` lines are what replaces it, or what replaces the part between `«` and `»` where
-//! there is one. More `-` and `+` lines are more changes. What other keys mean is up to the tool.
-//! Lines that begin with `#` are comments.
+//! `-` lines are text that must occur exactly once in the file, verbatim and with its indentation.
+//! `+` lines replace it, or only the part between `«` and `»` if there is one. Further `-` and `+`
+//! lines are further changes. The caller interprets any other keys. Lines that begin with `#` are
+//! comments.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -64,7 +64,7 @@ struct Change {
     replacement: String,
 }
 
-/// The place of a change: the file, the first byte, and the byte after the last.
+/// The location of a change: the file, and the start and end offsets.
 type Place = (String, usize, usize);
 
 impl Patch {
@@ -180,7 +180,7 @@ pub fn apply(sources: &mut Sources, patch: &Patch) -> Result<(), PatchError> {
     let mut edits: Vec<(Place, &str)> =
         places.into_iter().zip(patch.changes.iter().map(|c| c.replacement.as_str())).collect();
     edits.sort_unstable();
-    // Begins with the last change, so that the places of earlier ones stay valid.
+    // Starts with the last change, so that the offsets of earlier ones stay valid.
     for ((file, start, end), replacement) in edits.into_iter().rev() {
         let source = sources.get_mut(&file).expect("it has the change's place");
         source.replace_range(start..end, replacement);
@@ -188,11 +188,11 @@ pub fn apply(sources: &mut Sources, patch: &Patch) -> Result<(), PatchError> {
     Ok(())
 }
 
-/// Makes the changes of all `patches`, each behind an `if switch(n)`. Here `switch` is the path of
-/// a function from `usize` to `bool`, and `n` the place of the patch in `patches`, from 0 on.
+/// Makes the changes of all `patches`, each guarded by `if switch(n)`. `switch` is the path of a
+/// function from `usize` to `bool`, and `n` is the patch's index in `patches`.
 ///
-/// A change of statements, which end with `;` or `}`, becomes a statement, and any other an
-/// expression. So a name that only one branch binds is unknown after it.
+/// A change that ends with `;` or `}` becomes a statement, and any other an expression. A variable
+/// that only one branch binds is therefore out of scope afterwards.
 pub fn apply_switchable(
     sources: &mut Sources,
     patches: &[Patch],

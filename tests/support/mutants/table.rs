@@ -1,4 +1,4 @@
-//! Reads the mutants from the patches beside this file, and writes their table in the README.
+//! Reads the mutants from the patches in `tests/mutants`, and generates the table in its README.
 
 use std::fmt::Write;
 use std::fs;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::patch::{self, Patch};
 
-/// The folder of the patches and their README, from the root of the repository.
+/// The directory of the patches and their README, relative to the repository root.
 pub const FOLDER: &str = "tests/mutants";
 
 /// The lines before and after the table.
@@ -27,7 +27,7 @@ pub struct Mutant {
 pub enum Simulator {
     /// This test of this suite must fail with one of the first `seeds` seeds.
     Within { suite: String, test: String, seeds: u64 },
-    /// No simulation can notice the mutant, for this reason.
+    /// No simulation can detect the mutant, for this reason.
     Cannot(String),
 }
 
@@ -83,7 +83,7 @@ pub fn read(root: &Path) -> Result<Vec<Mutant>, String> {
     }
 }
 
-/// The README with a table that fits the mutants, and the README as it is.
+/// The README with an up-to-date table, and the README as it is on disk.
 pub fn readme(root: &Path, mutants: &[Mutant]) -> Result<(String, String), String> {
     let path = root.join(FOLDER).join("README.md");
     let text = fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;

@@ -1,5 +1,5 @@
-//! Clients that count and write while nodes end and come back. When a client's node ends, it moves
-//! on to the next one. Each client knows exactly which data must exist afterwards.
+//! Clients that increment counters and write keys while nodes restart. When its node exits, a
+//! client reconnects to the next one. Each client records exactly which data must exist afterwards.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -23,7 +23,7 @@ impl Drop for SetOnDrop<'_> {
 /// The nodes as clients see them: their ports, and how often each was stopped or killed.
 pub struct Nodes {
     ports: Vec<u16>,
-    /// By node: twice the number of its ends, and one more while it is ending.
+    /// Per node: twice the number of its exits, plus one while it is exiting.
     stops: Vec<AtomicU64>,
     kills: Vec<AtomicU64>,
     clients: usize,
@@ -47,7 +47,7 @@ impl Nodes {
         thread::scope(|scope| {
             let clients: Vec<_> =
                 (0..self.clients).map(|number| scope.spawn(move || work(self, number))).collect();
-            // Ends the clients also if this fails; they would go on for ever.
+            // Stops the clients even if `event` panics, or they would run forever.
             let end = SetOnDrop(&self.done);
             event();
             drop(end);
@@ -68,7 +68,7 @@ impl Nodes {
         (0..self.clients).map(|number| value(number).parse::<i64>().unwrap()).sum()
     }
 
-    /// Ends a node by a signal. Clients learn whether it was killed.
+    /// Stops a node with a signal, and lets the clients know whether it was killed.
     pub fn end(&self, cluster: &mut Cluster, victim: usize, signal: Signal) {
         let counted = if signal == Signal::TERM { &self.stops } else { &self.kills };
         counted[victim].fetch_add(1, Ordering::SeqCst);
@@ -79,19 +79,19 @@ impl Nodes {
     }
 }
 
-/// The record of one client: its counter, and its keys, each of which has its number as value.
+/// What one client wrote: its counter, and its keys, each with its own number as the value.
 #[derive(Default)]
 pub struct Done {
     counted: i64,
-    /// Commands whose connection ended with a killed node: each ran or did not.
+    /// Increments whose node was killed before it replied. Each may or may not have run.
     counts_unknown: i64,
     keys: Vec<u64>,
     keys_tried: u64,
     longest_gap: Duration,
 }
 
-/// A client that moves on to the next node when its own ends.
-struct Walker<'a> {
+/// A client that reconnects to the next node when its own exits.
+struct Writer<'a> {
     nodes: &'a Nodes,
     position: usize,
     client: Client,
@@ -99,13 +99,13 @@ struct Walker<'a> {
     kills_seen: u64,
 }
 
-impl<'a> Walker<'a> {
+impl<'a> Writer<'a> {
     fn start(nodes: &'a Nodes, position: usize) -> Self {
         let client = Client::connect(nodes.ports[position]);
         Self { nodes, position, client, stops_seen: 0, kills_seen: 0 }
     }
 
-    /// The reply; without one, whether the command may have run.
+    /// Returns the reply or, if the connection is lost, whether the command may have run.
     fn call(&mut self, command: &str) -> Result<Value, Lost> {
         let failure = match self.client.try_call(command) {
             Ok(Value::Error(error)) => panic!("{command}: {error} from node {}", self.position),
@@ -116,7 +116,7 @@ impl<'a> Walker<'a> {
         let killed = has_ended(&self.nodes.kills[self.position], self.kills_seen);
         assert!(stopped || killed, "{command}: {failure} from node {} that lives", self.position);
         self.move_on();
-        // A node that stops answers every command that it has run.
+        // In a graceful shutdown, a node replies to every command that it has run.
         Err(if killed { Lost::Unknown } else { Lost::NotRun })
     }
 
@@ -134,8 +134,8 @@ impl<'a> Walker<'a> {
     }
 }
 
-/// Whether a node has ended since `seen`, or is about to: one that is told to stop may serve on for
-/// a while, and take new clients.
+/// Whether a node has exited since `seen`, or is about to. After SIGTERM, a node may keep serving
+/// and accepting clients for a while.
 fn has_ended(counted: &AtomicU64, seen: u64) -> bool {
     let count = counted.load(Ordering::SeqCst);
     count > seen || !count.is_multiple_of(2)
@@ -147,17 +147,17 @@ enum Lost {
 }
 
 fn work(nodes: &Nodes, number: usize) -> Done {
-    let mut walker = Walker::start(nodes, number % nodes.ports.len());
+    let mut writer = Writer::start(nodes, number % nodes.ports.len());
     let mut done = Done::default();
     while !nodes.done.load(Ordering::Relaxed) {
         let asked = Instant::now();
-        let (position, key) = (walker.position, done.keys_tried);
+        let (position, key) = (writer.position, done.keys_tried);
         done.keys_tried += 1;
-        if let Ok(reply) = walker.call(&format!("SET key:{number}:{key} {key}")) {
+        if let Ok(reply) = writer.call(&format!("SET key:{number}:{key} {key}")) {
             assert_eq!(reply, Value::ok());
             done.keys.push(key);
         }
-        match walker.call(&format!("INCR counter:{number}")) {
+        match writer.call(&format!("INCR counter:{number}")) {
             Ok(Value::Integer(value)) => {
                 let known = done.counted..=done.counted + done.counts_unknown;
                 assert!(known.contains(&(value - 1)), "{value} is not next of {known:?}");
@@ -168,7 +168,7 @@ fn work(nodes: &Nodes, number: usize) -> Done {
             Err(Lost::NotRun) => {}
             Err(Lost::Unknown) => done.counts_unknown += 1,
         }
-        if walker.position == position {
+        if writer.position == position {
             done.longest_gap = done.longest_gap.max(asked.elapsed());
         }
     }

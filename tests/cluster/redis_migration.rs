@@ -1,5 +1,5 @@
-//! Moving in from Redis loses nothing silently: not by the source's Sentinel, by a write or a
-//! snapshot that is not understood, or by a file that is damaged.
+//! A migration from Redis never loses data silently, whether the cause is the source's Sentinel, an
+//! unsupported write or snapshot, or a corrupt file.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

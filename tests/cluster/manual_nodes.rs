@@ -1,5 +1,5 @@
-//! Nodes that are started as people and supervisors start them: each by a line of its own, which is
-//! run again when its process has ended.
+//! Nodes started the way operators and supervisors start them: each with its own command line,
+//! which is run again after the process exits.
 
 use rustix::process::Signal;
 
@@ -9,7 +9,7 @@ use crate::permit::{self, Permit};
 use crate::process::{Process, free_ports, is_free};
 use crate::wait::{self, LONG};
 
-pub struct ByHand {
+pub struct ManualNodes {
     pub ports: Vec<u16>,
     /// The options of each node after `mayfly node --port P`.
     pub lines: Vec<String>,
@@ -17,7 +17,7 @@ pub struct ByHand {
     _permit: Permit,
 }
 
-impl ByHand {
+impl ManualNodes {
     /// `count` nodes, none of them started yet. `line` gives the options for a position, and gets
     /// the ports of all.
     pub fn new(count: u16, line: impl Fn(usize, &[u16]) -> String) -> Self {

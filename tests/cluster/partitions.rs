@@ -1,5 +1,5 @@
-//! Broken paths between single pairs of nodes: real processes in network namespaces, where nftables
-//! drops certain packets.
+//! Partial network partitions: nodes run in network namespaces, and nftables drops selected packets
+//! between pairs of them.
 //!
 //! Needs root, `ip` and `nft`; without them the tests are skipped.
 
@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Client, Value};
 use crate::elements::{check_all_there, received};
+use crate::namespaces::Namespaces;
 use crate::permit::{self, Permit};
-use crate::places::Places;
 use crate::process::{Process, binary};
 use crate::skip;
 use crate::wait::{self, LONG};
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(3500);
 /// Nodes on machines of their own.
 struct Net {
     nodes: Vec<Process>,
-    places: Places,
+    places: Namespaces,
     _permit: Permit,
 }
 
@@ -35,7 +35,7 @@ impl Net {
             return None;
         }
         let permit = permit::light();
-        let places = Places::new(Ipv4Addr::new(10, 90, 0, 1), count)?;
+        let places = Namespaces::new(Ipv4Addr::new(10, 90, 0, 1), count)?;
         let peers: Vec<_> =
             (0..count).map(|node| format!("{}:{PORT}", places.address(node))).collect();
         let start = |node| {

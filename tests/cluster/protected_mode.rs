@@ -1,9 +1,9 @@
-//! Clients on other machines while there is no password. Needs root, network namespaces and `ip`.
+//! Protected mode: remote clients while no password is set. Needs root and `ip`.
 
 use std::net::Ipv4Addr;
 
+use crate::namespaces::Namespaces;
 use crate::permit;
-use crate::places::Places;
 use crate::process::{Process, binary};
 use crate::wait::{self, LONG};
 
@@ -12,7 +12,7 @@ const PORT: u16 = 21_000;
 #[test]
 fn protected_mode_lets_strangers_in_only_with_a_password() {
     let _permit = permit::light();
-    let Some(places) = Places::new(Ipv4Addr::new(10, 91, 0, 1), 3) else { return };
+    let Some(places) = Namespaces::new(Ipv4Addr::new(10, 91, 0, 1), 3) else { return };
     let warning = "no password is set: whoever reaches";
     for (place, options, reply, warns) in [
         (0, "", "PONG", true),

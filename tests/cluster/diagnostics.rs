@@ -1,5 +1,5 @@
-//! Commands that show the work of a node: SLOWLOG, COMMANDLOG, LATENCY, MONITOR and INFO on
-//! commands; and commands that hold clients or replies back: CLIENT PAUSE and CLIENT REPLY.
+//! Diagnostic commands (SLOWLOG, COMMANDLOG, LATENCY, MONITOR, INFO commandstats), and CLIENT PAUSE
+//! and CLIENT REPLY.
 
 use std::time::Duration;
 

@@ -33,7 +33,7 @@ fn a_cluster_with_tls_alone_serves_and_heals() {
         assert!(run_tool("redis-benchmark", &load).0);
     }
     let python = concat!(env!("CARGO_MANIFEST_DIR"), "/target/python/bin/python3");
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/doors/redis_py.py");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/access_control/redis_py.py");
     let (has_passed, text) = run_tool(python, &format!("-B {script} {} {first}", site.folder));
     assert!(has_passed, "{text}");
     let mut count: i64 = site.cli(first, "GET counter:__rand_int__").parse().unwrap();

@@ -1,6 +1,5 @@
-//! Machines of a test's own: network namespaces, each with an address and with all ports free. A
-//! bridge in one more namespace connects them. They reach nothing outside, and nothing outside
-//! reaches them.
+//! Network namespaces that act as separate machines, each with its own address and ports. A bridge
+//! in one more namespace connects them. They are isolated from the host's network.
 
 use std::fs::File;
 use std::io::Write;
@@ -15,7 +14,7 @@ use crate::client::Client;
 use crate::process::unique_name;
 use crate::skip;
 
-pub struct Places {
+pub struct Namespaces {
     name: String,
     /// The address of the first machine. Those of the others follow.
     first: Ipv4Addr,
@@ -28,7 +27,7 @@ fn ip(arguments: &str) -> bool {
     run.status().is_ok_and(|status| status.success())
 }
 
-impl Places {
+impl Namespaces {
     /// Returns `None`, and reports a skip, if network namespaces are not available.
     pub fn new(first: Ipv4Addr, count: usize) -> Option<Self> {
         let places = Self { name: unique_name("mayfly"), first, count };
@@ -103,7 +102,7 @@ impl Places {
     }
 }
 
-impl Drop for Places {
+impl Drop for Namespaces {
     fn drop(&mut self) {
         (0..self.count).for_each(|place| _ = ip(&format!("netns del {}", self.name(place))));
         ip(&format!("netns del {}", self.hub()));

@@ -1,5 +1,6 @@
-//! Nodes start and serve wherever Linux runs: under the seccomp filters of containers, on old
-//! kernels, with few rights and half of the file system hidden. What is missing costs speed only.
+//! Nodes start and serve in restricted environments: under container seccomp filters, on old
+//! kernels, unprivileged, and with parts of the file system hidden. A missing feature costs only
+//! speed.
 //!
 //! `tests/confine` takes away what a test wants to be missing. Where this machine does not allow
 //! that, the test is skipped.

@@ -1,5 +1,4 @@
-//! The death of the leader, of a follower and of a majority, as clients of the surviving nodes see
-//! it.
+//! The loss of the leader, a follower or a majority, as seen by clients of the surviving nodes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -9,7 +8,7 @@ use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::permit;
 use crate::wait::{self, LONG};
-use crate::walkers::SetOnDrop;
+use crate::writers::SetOnDrop;
 
 on_both_layouts!(
     a_leader_kill_is_a_pause_and_every_command_runs_once,

@@ -19,7 +19,7 @@ impl Site {
     pub fn new() -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let (process, number) = (std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
-        let folder = format!("{}/mayfly-doors-{process}-{number}", std::env::temp_dir().display());
+        let folder = format!("{}/mayfly-access-{process}-{number}", std::env::temp_dir().display());
         let (is_made, text) = run_tool(&binary(), &format!("certificates --out {folder}"));
         assert!(is_made, "{text}");
         Self { folder }

@@ -1,17 +1,17 @@
-//! Which nodes found a cluster and which join one. A node that takes the place of a member joins
-//! its cluster, even if its command line says otherwise, and explains why if it cannot.
+//! Which nodes bootstrap a cluster and which join one. A node that replaces a member joins that
+//! member's cluster even if its command line says otherwise, and explains why if it cannot.
 
 use rustix::process::Signal;
 
-use crate::by_hand::ByHand;
 use crate::client::{Client, Value};
+use crate::manual_nodes::ManualNodes;
 use crate::permit;
 use crate::process::{Process, binary, free_ports};
 use crate::wait::{self, LONG};
 
 #[test]
 fn the_lines_of_the_manual_are_run_again_and_nothing_is_lost() {
-    let mut nodes = ByHand::manual("");
+    let mut nodes = ManualNodes::manual("");
     nodes.start_all();
     let cluster = nodes.cluster_id(0);
     assert_eq!(nodes.client(1).call("SET greeting hello"), Value::ok());
@@ -36,7 +36,7 @@ fn the_lines_of_the_manual_are_run_again_and_nothing_is_lost() {
 
 #[test]
 fn a_bare_line_in_the_place_of_a_member_joins_and_founds_nothing() {
-    let mut nodes = ByHand::manual("");
+    let mut nodes = ManualNodes::manual("");
     nodes.lines[2] = String::new();
     nodes.start(0);
     nodes.start(1);
@@ -63,7 +63,7 @@ fn a_bare_line_in_the_place_of_a_member_joins_and_founds_nothing() {
 /// Of four, one that ends is dropped at once, since three survive as many deaths.
 #[test]
 fn the_founder_comes_back_by_its_line_after_it_was_dropped() {
-    let mut nodes = ByHand::new(4, |position, ports| match position {
+    let mut nodes = ManualNodes::new(4, |position, ports| match position {
         0 => "--init".to_owned(),
         _ => format!("--join 127.0.0.1:{}", ports[0]),
     });
@@ -81,7 +81,7 @@ fn the_founder_comes_back_by_its_line_after_it_was_dropped() {
 /// The names of these nodes do not contain the addresses for clients.
 #[test]
 fn who_is_called_and_cannot_find_the_caller_says_so_until_an_operator_decides() {
-    let mut nodes = ByHand::new(3, |position, ports| match position {
+    let mut nodes = ManualNodes::new(3, |position, ports| match position {
         0 => "--name red --init".to_owned(),
         1 => format!("--name green --join 127.0.0.1:{}", ports[0]),
         _ => format!("--name blue --join 127.0.0.1:{}", ports[0]),
@@ -111,7 +111,7 @@ fn who_is_called_and_cannot_find_the_caller_says_so_until_an_operator_decides() 
     assert_eq!(nodes.client(1).call("GET k"), Value::bulk("v"));
 }
 
-fn who_calls(nodes: &ByHand) -> Option<String> {
+fn who_calls(nodes: &ManualNodes) -> Option<String> {
     let waiting = nodes.info(0, "raft_waiting_for")?;
     waiting.contains("has this node for a member").then_some(waiting)
 }
@@ -119,7 +119,7 @@ fn who_calls(nodes: &ByHand) -> Option<String> {
 /// The voters die while a new member receives their data, so that it has only a part.
 #[test]
 fn a_member_that_is_left_half_way_begins_anew_and_the_others_do_not_wait_for_it() {
-    let mut nodes = ByHand::listed(3, "--no-leader-timeout 1s --enable-debug-command local");
+    let mut nodes = ManualNodes::listed(3, "--no-leader-timeout 1s --enable-debug-command local");
     nodes.start_all();
     let former = nodes.cluster_id(0);
     nodes.fill(300);
@@ -177,7 +177,7 @@ fn a_node_that_nobody_admits_says_why_and_may_give_up() {
 /// of data.
 #[test]
 fn a_single_node_that_is_cut_off_advises_no_recovery() {
-    let mut nodes = ByHand::listed(3, "--no-leader-timeout 1s");
+    let mut nodes = ManualNodes::listed(3, "--no-leader-timeout 1s");
     nodes.start_all();
     for position in [0, 1] {
         nodes.signal(position, Signal::STOP);

@@ -1,5 +1,5 @@
-//! Rolling restarts of a cluster full of data, under load, by operators who hardly look at it. Each
-//! new process takes seconds to get its snapshot, and nothing is lost meanwhile.
+//! Rolling restarts of a large dataset under load, with weak or no readiness checks. Each new
+//! process takes seconds to load its snapshot, and no data is lost meanwhile.
 //!
 //! `MAYFLY_ROLLING_KEYS` sets how many keys there are: else 3 million, or a tenth of that where
 //! `MAYFLY_BIN` names no release build.
@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, Layout};
 use crate::permit;
 use crate::process::run_tool;
 use crate::wait::{self, LONG};
-use crate::walkers::{Nodes, check};
+use crate::writers::{Nodes, check};
 
 /// PING is the usual probe of containers.
 #[test]
