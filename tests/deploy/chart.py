@@ -14,7 +14,7 @@ OLDEST_KUBERNETES = "1.30.0"
 
 def helm(*words, values):
     if not shutil.which("helm"):
-        skip("the chart and its pods: install helm, or micromamba, by which tests/run installs it")
+        skip("the chart and its pods: install helm, or micromamba so that this run can fetch it")
     options = ["--namespace", NAMESPACE, "--kube-version", OLDEST_KUBERNETES, "--values", "-"]
     values = json.dumps({"image": {"repository": "mayfly"}, **values})
     environment = {**os.environ, "KUBECONFIG": os.devnull}

@@ -1,7 +1,7 @@
 //! Sends the same random commands to a redis-server 7.0 and to a cluster of three nodes: every
 //! reply must be the same, and so must all data afterwards.
 //!
-//! `cargo test --test differential -- --nocapture` runs it, and so does `tests/run`. `excluded.txt`
+//! `cargo test --test differential -- --nocapture` and `tests/run full` run it. `excluded.txt`
 //! lists the commands that are left out, with the reason. In `tests/support/differential`,
 //! `grammar.txt` and `words.rs` have the commands, and [`differences`] lists the replies that may
 //! differ, with the reason.

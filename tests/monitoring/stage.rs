@@ -18,7 +18,7 @@ pub fn start(nodes: u16, options: &str) -> (Cluster, Vec<u16>) {
     (cluster, ports)
 }
 
-/// A program of Prometheus: the one that `tests/run` has unpacked, else the one in PATH.
+/// A program of Prometheus: the one that `tests/install` unpacked, else the one in PATH.
 pub fn program(name: &str) -> String {
     let unpacked = format!("{}/target/services/usr/bin/{name}", env!("CARGO_MANIFEST_DIR"));
     if fs::exists(&unpacked).unwrap() { unpacked } else { name.to_owned() }
