@@ -145,6 +145,8 @@ fn the_page_on_backups_can_be_typed() {
         let info = shells.run(0, &node(page.command("INFO replication")));
         info.contains("port=6380,state=online") && info.contains("behind=0")
     });
+    let listed = shells.run(0, &node(page.command("CLIENT LIST TYPE replica")));
+    assert!(listed.starts_with("id=") && listed.lines().count() == 1, "{listed}");
     shells.run_until(0, &replica(page.command("REPLICAOF NO ONE")), "OK");
     shells.run_until(0, &replica("GET kept"), "safe");
     // Redis refuses to exit while it writes its first append-only file.
