@@ -1,9 +1,8 @@
-//! Builds Lua, and tells the program from which commit it is built, as `MAYFLY_VERSION` in the
-//! compiler's environment.
+//! Builds Lua, and passes the version and commit to the compiler as `MAYFLY_VERSION`.
 //!
-//! It runs again when a source of the program has changed, which must be compiled then in any case.
-//! A new commit alone, or a changed test, causes no rebuild. So a program that was built before a
-//! commit names the commit before, marked as changed.
+//! The script reruns only when a source file changes, which forces a rebuild anyway. A new commit
+//! or a changed test does not trigger one, so a binary built before a commit reports the previous
+//! commit with `-dirty`.
 
 #[path = "build/edits.rs"]
 mod edits;
@@ -14,7 +13,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Digits of the commit that are shown.
+/// Number of commit hash digits shown.
 const DIGITS: usize = 9;
 
 fn main() {
@@ -52,7 +51,8 @@ fn commit_of_package() -> Option<String> {
     Some(format!("{commit}{changed}"))
 }
 
-/// The commit of the repository whose top is this folder. One around it may be unrelated.
+/// The current commit, if this folder is the root of a repository. An enclosing repository may be
+/// unrelated.
 fn commit_of_checkout() -> Option<String> {
     if git(&["rev-parse", "--show-prefix"])?.is_empty() {
         let digits = format!("--abbrev={DIGITS}");

@@ -1,5 +1,5 @@
-//! Runs the program as users do: what it refuses and with which words, and whether a local cluster
-//! leaves anything behind.
+//! Tests the binary's command line: its error messages and version, and that a local cluster leaves
+//! no process behind.
 
 #![allow(clippy::unwrap_used, reason = "a failed call is a failed test here")]
 
@@ -15,12 +15,12 @@ use support::wait;
 const MAYFLY: &str = env!("CARGO_BIN_EXE_mayfly");
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Runs `mayfly` to its end.
+/// Runs `mayfly` to completion.
 fn mayfly(arguments: &[&str]) -> Output {
     Command::new(MAYFLY).args(arguments).stdin(Stdio::null()).output().unwrap()
 }
 
-/// Runs a shell line in which `$MAYFLY` names the program.
+/// Runs a shell command in which `$MAYFLY` is the binary.
 fn shell(line: &str) -> Output {
     Command::new("bash").args(["-c", line]).env("MAYFLY", MAYFLY).output().unwrap()
 }
@@ -34,8 +34,7 @@ fn unprivileged(line: &str) -> Command {
     command
 }
 
-/// The one line with the reason, of a run that must have failed. Earlier warnings of the log are
-/// left out.
+/// The single error line of a run that must have failed, ignoring earlier log warnings.
 fn refusal(output: &Output) -> String {
     let text = String::from_utf8(output.stderr.clone()).unwrap();
     assert!(!output.status.success(), "{text}");
@@ -52,13 +51,12 @@ fn check_refused(output: &Output, expected: &[&str]) {
     }
 }
 
-/// A listener whose port, and the `count` ports from there on, can be client ports of nodes: they
-/// and their peer ports were free a moment ago.
+/// The first of `count` consecutive client ports that were free a moment ago, as were their peer
+/// ports.
 fn free_ports(count: u16) -> u16 {
     let free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    // Below the ephemeral ports, so that no outgoing connection takes one meanwhile. The search
-    // begins at a place that depends on the process id, so that concurrent test programs look
-    // elsewhere.
+    // Stay below the ephemeral range, so that no outgoing connection takes a port meanwhile. The
+    // starting point depends on the process id, so that concurrent test binaries search elsewhere.
     static NEXT: std::sync::atomic::AtomicU16 = std::sync::atomic::AtomicU16::new(0);
     loop {
         let step = NEXT.fetch_add(count, std::sync::atomic::Ordering::Relaxed);
@@ -71,8 +69,8 @@ fn free_ports(count: u16) -> u16 {
     }
 }
 
-/// Reserves a port against other test programs that run at the same time, until this one ends: all
-/// of them bind the UDP port of that number first, which no server here uses.
+/// Reserves a port until this test binary exits. All test binaries first bind the UDP port with the
+/// same number, which no server here uses.
 fn reserve(port: u16) -> bool {
     static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
     let bind = |port| UdpSocket::bind((Ipv4Addr::LOCALHOST, port));
@@ -155,12 +153,12 @@ fn too_few_files_for_any_client_are_refused() {
     );
 }
 
-/// A process that is killed when the test ends, also if it fails.
+/// A process that is killed when the test ends, even if the test fails.
 struct Killed(Child);
 
 impl Drop for Killed {
     fn drop(&mut self) {
-        // Fails if the process has ended by itself, as it should.
+        // Fails if the process has already exited, as it should have.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -207,7 +205,7 @@ fn an_io_uring_that_was_asked_for_and_is_blocked_is_refused() {
 
 #[test]
 fn a_node_whose_supervisor_is_gone_does_not_start() {
-    // Process 1 has started neither this test nor the node.
+    // Process 1 is not the node's parent.
     check_refused(&mayfly(&["node", "--supervisor", "1"]), &["that started this node is gone"]);
 }
 
@@ -224,7 +222,7 @@ fn version_and_help_are_printed() {
         let digits = text.strip_suffix("-dirty").unwrap_or(text);
         digits.len() >= 9 && digits.chars().all(|c| c.is_ascii_hexdigit())
     };
-    // A source without its history has no commit.
+    // A source tree without git history has no commit.
     assert!(suffix.is_empty() || commit.is_some_and(is_commit), "{printed}");
     assert!(mayfly(&["node", "--help"]).status.success());
 }
@@ -308,7 +306,7 @@ fn no_node_outlives_a_killed_parent() {
     let port = free_ports(2);
     let mut local = Local::start(&["--nodes", "2", "--port", &port.to_string()]);
     let pids = [local.pid(1, port), local.pid(2, port + 1)];
-    // The nodes depend on their parent as soon as they listen.
+    // Once the nodes listen, they are set up to die with their parent.
     wait::until_true("the nodes listen", wait::LONG, || {
         (port..port + 2)
             .all(|port| std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok())

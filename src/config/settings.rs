@@ -306,7 +306,7 @@ impl Settings {
     /// Precondition: `clients` is above 0 and below the current value.
     pub fn lower_maxclients(&mut self, clients: u64) {
         let index = find("maxclients").expect("invariant: the table has maxclients");
-        let clients = i64::try_from(clients).expect("invariant: it is below a present i64");
+        let clients = i64::try_from(clients).expect("invariant: it is below the current i64 value");
         assert!(clients > 0);
         self.values[index] = Value::Number(clients);
     }

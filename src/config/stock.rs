@@ -94,5 +94,5 @@ fn stock_files_start_a_node_and_ignored_settings_are_logged() {
     let warned = remarks.iter().filter(|(level, _)| *level == log::Level::Warn);
     let names: Vec<&str> = warned.filter_map(|(_, text)| text.split(' ').next()).collect();
     assert_eq!(names, ["daemonize", "pidfile"]);
-    assert_eq!(remarks.len(), 1 + names.len(), "all others are told in one line");
+    assert_eq!(remarks.len(), 1 + names.len(), "all others are logged in one line");
 }

@@ -28,7 +28,7 @@ fn pairs(reply: Value) -> Vec<(String, String)> {
 /// The warnings in a log, and the lines among them that list settings without effect.
 fn remarks(log: &str) -> (Vec<&str>, Vec<&str>) {
     let warnings = log.lines().filter(|line| line.contains(" warning ") && line.contains("kept"));
-    let summaries = log.lines().filter(|line| line.contains("without effect on this server: "));
+    let summaries = log.lines().filter(|line| line.contains("have no effect in Mayfly: "));
     (warnings.collect(), summaries.collect())
 }
 
@@ -108,7 +108,7 @@ fn redisrafts_parameters_are_known_by_their_old_names() {
         ("raft-log-filename x.db", "ERR 'raft-log-filename' only supported at load time"),
         (
             "raft-log-fsync yes",
-            "ERR invalid 'raft-log-fsync' value: this server knows only the value 'no'",
+            "ERR invalid 'raft-log-fsync' value: only the value 'no' is supported",
         ),
         ("request-timeout 250", "ERR invalid 'request-timeout' value: raft.election-timeout must"),
         ("election-timeout 500", "OK"),
@@ -152,7 +152,7 @@ fn redisrafts_tests_start_a_node() {
     let (warnings, summaries) = remarks(&log);
     assert_eq!(summaries.len(), 1, "{log}");
     let [warning] = warnings[..] else { panic!("{log}") };
-    assert!(warning.contains("raft.id is not kept as it was asked for: the cluster"), "{warning}");
+    assert!(warning.contains("raft.id is ignored: the cluster"), "{warning}");
 }
 
 struct Folder(PathBuf);
@@ -205,7 +205,7 @@ fn prezs_page_forms_a_cluster() {
         assert_eq!(client.call("GET key"), Value::bulk("value"));
     }
     let log = nodes[0].complaints();
-    assert!(log.contains("without effect on this server: cluster-node-timeout"), "{log}");
+    assert!(log.contains("have no effect in Mayfly: cluster-node-timeout"), "{log}");
 }
 
 /// Forwards connections from one port to another one of this machine until the test ends, as a

@@ -13,7 +13,7 @@ const PORT: u16 = 21_000;
 fn protected_mode_lets_strangers_in_only_with_a_password() {
     let _permit = permit::light();
     let Some(places) = Namespaces::new(Ipv4Addr::new(10, 91, 0, 1), 3) else { return };
-    let warning = "no password is set: whoever reaches";
+    let warning = "no password is set: anyone who can reach";
     for (place, options, reply, warns) in [
         (0, "", "PONG", true),
         (1, "--protected-mode yes", "DENIED Redis is running in protected mode", false),

@@ -153,9 +153,9 @@ fn bad_requests_and_idle_connections_keep_no_probe_out() {
 fn wrong_options_are_refused_with_their_names() {
     let port = free_ports(1);
     for (options, words) in [
-        (format!("--http-port {port}").as_str(), "is another port of this node"),
+        (format!("--http-port {port}").as_str(), "is also used by another listener"),
         ("--http-password a --http-password-file b", "exclude each other"),
-        ("--http-password-file /dev/null", "must hold one line"),
+        ("--http-password-file /dev/null", "must contain the password on one line"),
         ("--http-password-file /no/such/file", "--http-password-file /no/such/file: "),
     ] {
         let (success, told) = run_tool(&binary(), &format!("node --port {port} {options}"));
