@@ -58,29 +58,29 @@ const MAGIC: u32 = u32::from_le_bytes(*b"MfP1");
 pub enum FrameError {
     #[error("not a peer frame")]
     Magic,
-    #[error("version {0} of the protocol, and this node speaks version {PROTOCOL_VERSION}")]
+    #[error("version {0} of the peer protocol is not supported; expected {PROTOCOL_VERSION}")]
     Version(u32),
-    #[error("a frame of consensus group {0}, and this node knows of one group alone")]
+    #[error("frame for unknown Raft group {0}; only group 0 exists")]
     Group(u32),
-    #[error("a level in a frame that is no hello")]
+    #[error("unexpected level in a frame that is not a hello")]
     Level,
-    #[error("a hello of {0} bytes, more than the {HELLO_BYTES_MAX} that one may have")]
+    #[error("hello of {0} bytes exceeds the limit of {HELLO_BYTES_MAX}")]
     HelloTooLong(usize),
-    #[error("an append request of {0} entries, more than {APPEND_ENTRIES_MAX}")]
+    #[error("append request of {0} entries exceeds the limit of {APPEND_ENTRIES_MAX}")]
     TooManyEntries(usize),
     #[error("header of {0} bytes is over the limit")]
     HeaderTooLong(u32),
     #[error("frame of {0} bytes is over the limit")]
     FrameTooLong(u64),
-    #[error("the checksum of the header does not match")]
+    #[error("header checksum mismatch")]
     Checksum,
     #[error("the header is not a valid archive")]
     Archive,
-    #[error("a payload does not lie in the frame or its checksum does not match")]
+    #[error("a payload is out of bounds or has the wrong checksum")]
     Payload,
     #[error("a payload is not a batch of commands")]
     Batch,
-    #[error("attachments of a batch are not there: {0:?}")]
+    #[error("a batch references {} missing attachment(s)", .0.len())]
     Lacking(Vec<AttachmentId>),
 }
 
@@ -116,7 +116,7 @@ impl Purpose {
         match self {
             Self::Consensus => "consensus",
             Self::Snapshot => "snapshot",
-            Self::StandIn => "stand-in",
+            Self::StandIn => "keepalive",
         }
     }
 }
@@ -709,11 +709,11 @@ impl Frame {
         match self {
             Self::Hello(..) => "hello",
             Self::Refused(_) => "refusal",
-            Self::Raft { .. } => "message of consensus",
-            Self::Snapshot { .. } => "part of a snapshot",
-            Self::Pulse(_) => "pulse",
-            Self::Finding(_) => "finding",
-            Self::Attachment(_) => "message about an attachment",
+            Self::Raft { .. } => "Raft message",
+            Self::Snapshot { .. } => "snapshot message",
+            Self::Pulse(_) => "ping",
+            Self::Finding(_) => "consistency check",
+            Self::Attachment(_) => "attachment message",
         }
     }
 }

@@ -262,7 +262,7 @@ impl Links {
                     Ok(Next::Wait) => {}
                     Err(error) => {
                         link.postpone(now_ms + self.reconnect_ms);
-                        let text = format!("cannot look up the address of member {id}: {error}");
+                        let text = format!("cannot resolve the address of member {id}: {error}");
                         self.warnings.warn(text, now_ms);
                     }
                 }
@@ -285,7 +285,7 @@ impl Links {
                     link.route.on_found(Vec::new());
                     link.postpone(self.now_ms + self.reconnect_ms);
                     peer.errors += 1;
-                    let text = format!("cannot look up {}: {error}", answer.address);
+                    let text = format!("cannot resolve {}: {error}", answer.address);
                     self.warnings.warn(text, self.now_ms);
                 }
             }
@@ -300,7 +300,8 @@ impl Links {
             now_ms.saturating_sub(since_ms) > HANDSHAKE_MS_MAX
         };
         for pending in self.pending_hellos.extract_if(.., is_late) {
-            let text = format!("a connection from {} to the peer port says nothing", pending.from);
+            let text =
+                format!("closing a peer connection from {}: handshake timed out", pending.from);
             self.warnings.warn(text, now_ms);
             ring.close(pending.connection);
         }
@@ -315,8 +316,8 @@ impl Links {
                 if link.is_overdue(now_ms) {
                     let address = link.route.address();
                     let text = match link.is_checking_mtu() {
-                        false => format!("member {id} at {address} does not answer"),
-                        true => format!("large packets do not reach member {id} at {address}"),
+                        false => format!("connection to member {id} at {address} timed out"),
+                        true => format!("path to member {id} at {address} drops large packets"),
                     };
                     self.warnings.warn(text, now_ms);
                     errors += 1;
@@ -342,7 +343,7 @@ impl Links {
             peer.leaving_since_ms.is_some_and(is_late) && !peer.is_missed
         };
         for peer in self.peers.extract_if(.., is_over) {
-            log::info!("member {} has left: closing its links", peer.id);
+            log::info!("member {} was removed; closing its links", peer.id);
             if peer.snapshot.open().is_some() {
                 self.events.push(LinkEvent::SnapshotDown(peer.id));
             }
@@ -419,7 +420,7 @@ impl Links {
         let found = self.pending_hellos.iter().position(|pending| pending.connection == connection);
         if let Some(position) = found {
             let PendingHello { from, .. } = self.pending_hellos.remove(position);
-            let text = format!("closing a connection from {from} to the peer port: {error}");
+            let text = format!("closing a peer connection from {from}: {error}");
             self.warnings.warn(text, self.now_ms);
             if let LinkError::Frame(error) = error
                 && let Some(refusal) = handshake::other_version(error)
@@ -490,7 +491,7 @@ impl Links {
                 if !matches!(refusal.kind, RefusalKind::Crossed | RefusalKind::Itself) {
                     let (member, slot) = (hello.member, &hello.slot);
                     let reason = &refusal.reason;
-                    let text = format!("refusing member {member} of slot {slot}: {reason}");
+                    let text = format!("refusing member {member} ({slot}): {reason}");
                     self.warnings.warn(text, self.now_ms);
                 }
                 send(ring, connection, frame::encode_refused(refusal));
@@ -516,7 +517,7 @@ impl Links {
         // If both sides dial simultaneously, the newer member's connection wins.
         let own = peer.link_mut(hello.purpose);
         if own.is_dialling_out() && peer.id < self.identity.member {
-            let reason = format!("member {} dials already", self.identity.member);
+            let reason = format!("member {} is already connecting", self.identity.member);
             return Err(refusal(RefusalKind::Crossed, reason));
         }
         Ok(position)
@@ -647,7 +648,7 @@ impl Links {
         } else {
             link.refused(self.now_ms, self.reconnect_ms);
             let (address, reason) = (link.route.address(), &refusal.reason);
-            let text = format!("member {id} at {address} refuses this node: {reason}");
+            let text = format!("member {id} at {address} refused this node: {reason}");
             self.warnings.warn(text, self.now_ms);
             self.events.push(LinkEvent::Refused { member: id, refusal });
         }

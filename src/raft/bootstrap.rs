@@ -95,7 +95,7 @@ pub fn decide(own: &FreshNode, others: &[(String, Answer)], policy: OnTotalLoss)
     }
     let founders = seen(own, others);
     if let Some(pair) = founders.windows(2).find(|pair| pair[0].slot == pair[1].slot) {
-        return Decision::Wait(format!("two of the listed nodes have the name {}", pair[0].slot));
+        return Decision::Wait(format!("two of the listed nodes are named {}", pair[0].slot));
     }
     if policy == OnTotalLoss::Manual {
         return Decision::Wait("all listed nodes are fresh: RAFT.CLUSTER INIT decides".to_owned());
@@ -104,15 +104,17 @@ pub fn decide(own: &FreshNode, others: &[(String, Answer)], policy: OnTotalLoss)
         addresses(&|answer| !matches!(answer, Answer::Fresh { seen, .. } if *seen == founders));
     if !differs.is_empty() {
         return Decision::Wait(format!(
-            "another list of nodes, or not yet all of them, at {differs}"
+            "the list of nodes differs or is still incomplete at {differs}"
         ));
     }
     if !is_valid(&founders) {
-        return Decision::Wait(format!("more than {MEMBERS_MAX} nodes, or one of them twice"));
+        return Decision::Wait(format!(
+            "the list has more than {MEMBERS_MAX} nodes or names one twice"
+        ));
     }
     match founders.first() {
         Some(first) if first == own => Decision::Found(founders),
-        _ => Decision::Wait(format!("{} is to found the cluster", founders[0].slot)),
+        _ => Decision::Wait(format!("{} has yet to bootstrap the cluster", founders[0].slot)),
     }
 }
 
@@ -156,7 +158,7 @@ pub fn decide_alone(
         _ if callers.iter().any(is_of_cluster) => decide(own, callers, OnTotalLoss::Manual),
         (Listened::CalledInVain(who), _) => Decision::Wait(who.clone()),
         (Listened::TooBriefly, _) => {
-            Decision::Wait("members that may call this node as one of theirs".to_owned())
+            Decision::Wait("listening for peers of an existing cluster".to_owned())
         }
         (Listened::LongEnough, Alone::Founds) => Decision::Found(vec![own.clone()]),
         (Listened::LongEnough, Alone::Waits) => {

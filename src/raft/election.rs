@@ -10,7 +10,7 @@ use super::{NUMBER_MAX, Raft};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 pub enum CampaignError {
-    #[error("this member already leads")]
+    #[error("this member is already the leader")]
     AlreadyLeader,
     #[error("this member is not a voter")]
     NotVoter,

@@ -39,15 +39,15 @@ pub enum Doubt {
     QuorumNotLost,
     #[error("this node is not a voter")]
     NotVoter,
-    #[error("nobody answers at the address of member {0}")]
+    #[error("no response from the address of member {0}")]
     Silent(MemberId),
-    #[error("a member of a cluster answers at the address of member {0}")]
+    #[error("the process at the address of member {0} belongs to a cluster")]
     Member(MemberId),
-    #[error("the process at the address of member {0} was not there before")]
+    #[error("the process at the address of member {0} changed between two probes")]
     Changed(MemberId),
-    #[error("those that live are a majority, and only lack a connection")]
+    #[error("the surviving voters are a majority and only need to reconnect")]
     QuorumLives,
-    #[error("this node has made way for member {0}")]
+    #[error("this node has yielded recovery to member {0}")]
     MadeWay(MemberId),
 }
 
@@ -58,7 +58,7 @@ pub enum Objection {
     QuorumNotLost,
     #[error("no such voter")]
     NotVoter,
-    #[error("the log of this node is longer: it ends with {last}")]
+    #[error("this node's log is longer: its last log id is {last}")]
     LongerLog { last: LogId },
 }
 

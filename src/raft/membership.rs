@@ -33,15 +33,15 @@ pub enum MembershipError {
     /// responds again.
     #[error("member {member} of this slot is alive")]
     SlotAlive { member: MemberId, free_in_ms: Millis },
-    #[error("this slot is an observer's: remove member {member} first")]
+    #[error("this node name is an observer's: remove member {member} first")]
     ObserverSlot { member: MemberId },
-    #[error("this slot is a voter's: remove member {member} first")]
+    #[error("this node name is a voter's: remove member {member} first")]
     VoterSlot { member: MemberId },
     #[error("the last voter cannot be removed")]
     LastVoter,
-    #[error("the voters that would remain have no majority that answers")]
+    #[error("a majority of the remaining voters is not responding")]
     QuorumUnreachable,
-    #[error("the cluster has as many members as it can have")]
+    #[error("the cluster already has the maximum number of members")]
     Full,
 }
 

@@ -19,7 +19,7 @@ pub enum TransferError {
     InvalidTarget,
     #[error("the target did not take over in time")]
     TimedOut,
-    #[error("the transfer was called off")]
+    #[error("the transfer was aborted")]
     Aborted,
     #[error("member {leader} took over instead")]
     DifferentLeader { leader: MemberId },

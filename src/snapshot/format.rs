@@ -79,17 +79,17 @@ pub enum SnapshotError {
     Archive,
     #[error("a chunk has format {0}, not {FORMAT}")]
     Format(u32),
-    #[error("chunk {0} came where {1} was due")]
+    #[error("received chunk {0}, expected chunk {1}")]
     Sequence(u64, u64),
-    #[error("a chunk of another kind was due")]
+    #[error("unexpected kind of chunk")]
     Kind,
-    #[error("the words of a chunk do not add up")]
+    #[error("a chunk's records are malformed")]
     Shape,
-    #[error("an impossible value")]
+    #[error("a chunk contains an invalid value")]
     Value,
-    #[error("a key is there twice")]
+    #[error("the snapshot contains a duplicate key")]
     Twice,
-    #[error("the snapshot ends early or does not end")]
+    #[error("the snapshot is truncated or its end marker is misplaced")]
     Incomplete,
 }
 

@@ -58,7 +58,7 @@ pub fn write(order: &Order) -> Result<(), TlsError> {
         [(path(file, "crt"), certificate, 0o644), (path(file, "key"), key, 0o600)]
     });
     if let Some((path, ..)) = files.clone().find(|(path, ..)| path.exists()) {
-        return Err(problem(&path, "this file exists; choose another folder by --out"));
+        return Err(problem(&path, "the file already exists; choose another directory with --out"));
     }
     let failed = |path: &Path, source| TlsError::Io { path: path.to_owned(), source };
     fs::create_dir_all(&order.folder).map_err(|error| failed(&order.folder, error))?;

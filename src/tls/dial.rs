@@ -50,7 +50,11 @@ impl Dialler {
             (Some(certificate), Some(key)) => {
                 Some(files.identity(&Identity { certificate, key, password: String::new() })?)
             }
-            _ => return Err(TlsError::Setting("--cert and --key go together".to_owned())),
+            _ => {
+                return Err(TlsError::Setting(
+                    "--cert and --key must be given together".to_owned(),
+                ));
+            }
         };
         let named = files.authorities(options.cacert.as_deref(), options.cacertdir.as_deref())?;
         let verifier = match named {
@@ -61,7 +65,11 @@ impl Dialler {
             }
             None => {
                 let bundle = SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.exists());
-                let none = || TlsError::Setting("name the authority by --cacert".to_owned());
+                let none = || {
+                    TlsError::Setting(
+                        "no system CA bundle found; give an authority with --cacert".to_owned(),
+                    )
+                };
                 let trust = Trust::new(files.authorities(bundle, None)?.ok_or_else(none)?)?;
                 Verifier::Server { trust, name: Name::Dialled }
             }

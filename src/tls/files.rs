@@ -69,7 +69,7 @@ impl Files {
 
     fn sections(&mut self, path: &Path) -> Result<Vec<pem::Pem>, TlsError> {
         // Discard the parser's error, which may quote part of a key.
-        pem::parse_many(self.text(path)?).map_err(|_| problem(path, "the PEM text is damaged"))
+        pem::parse_many(self.text(path)?).map_err(|_| problem(path, "the PEM data is malformed"))
     }
 
     /// Loads a certificate chain and its private key.
@@ -85,7 +85,7 @@ impl Files {
             )
         })?;
         if key.public_key().is_some_and(|public| *public != *own.public_key) {
-            let text = format!("this is not the key of the certificate in {}", path.display());
+            let text = format!("the key does not match the certificate in {}", path.display());
             return Err(problem(&identity.key, text));
         }
         Ok(Arc::new(CertifiedKey::new(chain, key)))
@@ -95,9 +95,9 @@ impl Files {
         let Identity { key: path, password, .. } = identity;
         let sections = self.sections(path)?;
         let section = sections.into_iter().find(|section| section.tag().ends_with("PRIVATE KEY"));
-        let section = section.ok_or_else(|| problem(path, "no private key in PEM form"))?;
+        let section = section.ok_or_else(|| problem(path, "no PEM private key found"))?;
         let outdated = || {
-            problem(path, "the key has an outdated encryption; `openssl pkcs8 -topk8` converts it")
+            problem(path, "the key uses legacy encryption; convert it with `openssl pkcs8 -topk8`")
         };
         if section.headers().get("DEK-Info").is_some() {
             return Err(outdated());
@@ -106,7 +106,7 @@ impl Files {
             "ENCRYPTED PRIVATE KEY" => EncryptedPrivateKeyInfo::try_from(section.contents())
                 .map_err(|_| outdated())?
                 .decrypt(password)
-                .map_err(|_| problem(path, "the password of the key is missing or wrong"))?
+                .map_err(|_| problem(path, "the key's password is missing or wrong"))?
                 .as_bytes()
                 .to_vec(),
             _ => section.into_contents(),
@@ -139,7 +139,7 @@ impl Files {
     }
 }
 
-const NO_CERTIFICATE: &str = "no certificate in PEM form";
+const NO_CERTIFICATE: &str = "no PEM certificate found";
 
 fn tagged<T: From<Vec<u8>>>(sections: &[pem::Pem], tag: &str) -> impl Iterator<Item = T> {
     let found = sections.iter().filter(move |section| section.tag() == tag);

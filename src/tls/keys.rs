@@ -98,7 +98,7 @@ impl Keys {
             (Some(path), "") => {
                 Some(secret::derive(&files.text(path)?).map_err(|error| problem(path, error))?)
             }
-            _ => return Err(setting("cluster-secret and cluster-secret-file exclude each other")),
+            _ => return Err(setting("set either cluster-secret or cluster-secret-file, not both")),
         };
         if let Some((identity, verifier)) = secret {
             keys.nodes = Some(choice.proof(identity, verifier)?);
@@ -195,8 +195,11 @@ impl Keys {
     /// For connecting to another node's announced port without peer authentication. That port is
     /// assumed to use TLS if this node's does.
     pub fn for_unproven(&self) -> Result<Option<&Dialler>, TlsError> {
-        let none =
-            || setting("this node needs tls-ca-cert-file or a cluster-secret to call others");
+        let none = || {
+            setting(
+                "this node needs tls-ca-cert-file or a cluster-secret to connect to other nodes",
+            )
+        };
         self.options.announces_tls.then(|| self.outward.as_ref().ok_or_else(none)).transpose()
     }
 

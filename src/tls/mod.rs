@@ -57,8 +57,8 @@ pub enum TlsError {
     Setting(String),
     #[error("{0}")]
     Library(#[from] rustls::Error),
-    #[error("the authorities cannot be used: {0}")]
+    #[error("cannot use the CA certificates: {0}")]
     Authorities(#[from] rustls::server::VerifierBuilderError),
-    #[error("cannot make a certificate: {0}")]
+    #[error("cannot generate a certificate: {0}")]
     Making(#[from] rcgen::Error),
 }

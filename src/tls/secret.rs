@@ -43,8 +43,8 @@ pub(super) fn derive(text: &str) -> Result<(Arc<CertifiedKey>, Verifier), TlsErr
     };
     if !(1..=SECRETS_MAX).contains(&secrets.len()) || !secrets.iter().all(is_fit) {
         return Err(TlsError::Setting(format!(
-            "a cluster secret is a text of at least {SECRET_BYTES_MIN} characters without spaces, \
-             and there are 1 to {SECRETS_MAX} of them; `openssl rand -hex 32` makes one"
+            "a cluster secret must have at least {SECRET_BYTES_MIN} characters and no spaces, \
+             and 1 to {SECRETS_MAX} may be given; generate one with `openssl rand -hex 32`"
         )));
     }
     let pairs = secrets.into_iter().map(key_pair).collect::<Result<Vec<_>, _>>()?;

@@ -35,19 +35,19 @@ pub struct Gate {
 /// Why a connection was rejected. The messages describe the remote side.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
-    #[error("it sends plain text to a port for TLS")]
+    #[error("it sent plaintext to a TLS port")]
     Plain,
-    #[error("it does not prove that it is a node of this cluster (tls-cluster, cluster-secret)")]
+    #[error("it did not authenticate as a node of this cluster (tls-cluster, cluster-secret)")]
     Unproven,
-    #[error("it speaks TLS to a port for plain text")]
+    #[error("it started TLS on a plaintext port")]
     NoTls,
-    #[error("it asks for a proof, and this node has neither tls-cluster nor cluster-secret")]
+    #[error("it requires peer authentication, but neither tls-cluster nor cluster-secret is set")]
     NoProof,
-    #[error("its handshake does not end in time")]
+    #[error("the TLS handshake timed out")]
     Late,
-    #[error("too many handshakes are waiting")]
+    #[error("too many TLS handshakes are pending")]
     Crowded,
-    #[error("it has closed the connection during the handshake; it may have no TLS or secret")]
+    #[error("it closed the connection during the handshake; it may lack TLS or a cluster-secret")]
     Closed,
     #[error("{}", explain(.0))]
     Tls(#[from] Error),
@@ -60,22 +60,27 @@ fn explain(error: &Error) -> String {
     use CertificateError as Wrong;
     let text = match error {
         Error::InvalidCertificate(wrong) => match wrong {
-            _ if *wrong == OTHER_SECRET => "it has another cluster-secret",
-            Wrong::UnknownIssuer => "its certificate is of an unknown authority",
-            Wrong::BadSignature => "its certificate is of an unknown authority, or not its own",
+            _ if *wrong == OTHER_SECRET => "it has a different cluster-secret",
+            Wrong::UnknownIssuer => "its certificate is from an unknown authority",
+            Wrong::BadSignature => {
+                "its certificate is from an unknown authority or has a bad signature"
+            }
             Wrong::Expired | Wrong::ExpiredContext { .. } => "its certificate has expired",
             Wrong::NotValidYet | Wrong::NotValidYetContext { .. } => {
                 "its certificate is not valid yet"
             }
             Wrong::Revoked => "its certificate is revoked",
             Wrong::NotValidForName | Wrong::NotValidForNameContext { .. } => {
-                return format!("its certificate has another name ({wrong})");
+                return format!("its certificate is for a different name ({wrong})");
             }
-            _ => return format!("its certificate is refused ({wrong})"),
+            _ => return format!("its certificate was rejected ({wrong})"),
         },
-        Error::NoCertificatesPresented => "it shows no certificate",
-        Error::AlertReceived(Alert::AccessDenied) => "it has another cluster-secret",
-        Error::AlertReceived(alert) => return format!("it refuses this side ({alert:?})"),
+        Error::NoCertificatesPresented => "it presented no certificate",
+        Error::AlertReceived(Alert::AccessDenied) => "it has a different cluster-secret",
+        Error::AlertReceived(alert) => {
+            let alert = alert.as_str().unwrap_or("of an unknown type");
+            return format!("it rejected the handshake with TLS alert {alert}");
+        }
         _ => return error.to_string(),
     };
     text.to_owned()

@@ -111,7 +111,7 @@ fn only_a_valid_certificate_from_the_ca_is_accepted() {
         let keys = load(Options { protocols: protocols.to_owned(), ..ours.node() });
         assert!(!shake(&client(Some(ours.issue(|_| ()))), &keys, Port::Tls).unwrap().is_node());
         for (identity, words) in [
-            (None, "shows no certificate"),
+            (None, "presented no certificate"),
             (Some(other.issue(|_| ())), "unknown authority"),
             (Some(ours.issue(|it| it.not_after = date_time_ymd(2001, 1, 1))), "has expired"),
             (Some(ours.issue(|it| it.not_before = date_time_ymd(3001, 1, 1))), "not valid yet"),
@@ -122,7 +122,10 @@ fn only_a_valid_certificate_from_the_ca_is_accepted() {
     }
     let optional = load(Options { client_auth: ClientAuth::Optional, ..ours.node() });
     assert!(shake(&client(None), &optional, Port::Tls).is_ok());
-    assert_refused(shake(&client(None).of_node(), &optional, Port::Tls), "shows no certificate");
+    assert_refused(
+        shake(&client(None).of_node(), &optional, Port::Tls),
+        "presented no certificate",
+    );
     assert_refused(shake(&client(Some(other.issue(|_| ()))), &optional, Port::Tls), "unknown");
 }
 
@@ -137,7 +140,7 @@ fn a_certificate_without_its_key_is_of_no_use() {
         let builder = builder.with_protocol_versions(&[version]).unwrap();
         let caller =
             Dialler::new(builder, verify::Verifier::Anybody.into(), Some(forged.clone().into()));
-        assert_refused(shake(&caller, &load(ours.node()), Port::Tls), "not its own");
+        assert_refused(shake(&caller, &load(ours.node()), Port::Tls), "a bad signature");
     }
 }
 
@@ -150,16 +153,16 @@ fn a_node_needs_a_certificate_for_servers_with_the_name_of_the_cluster() {
     }
     let of_client =
         client(Some(ours.issue(|it| it.extended_key_usages = vec![Purpose::ClientAuth])));
-    assert_refused(shake(&of_client, &keys, Port::Cluster), "does not prove");
-    assert_refused(shake(&of_client, &keys, Port::Plain), "TLS to a port for plain text");
-    assert_refused(shake(&of_client.of_node(), &keys, Port::Cluster), "certificate is refused");
+    assert_refused(shake(&of_client, &keys, Port::Cluster), "did not authenticate");
+    assert_refused(shake(&of_client, &keys, Port::Plain), "TLS on a plaintext port");
+    assert_refused(shake(&of_client.of_node(), &keys, Port::Cluster), "certificate was rejected");
     let identity = Some(ours.issue(|it| it.subject_alt_names.clear()));
     let nameless = load(Options { identity, ..ours.node() });
-    assert_refused(shake(nameless.for_nodes().unwrap(), &keys, Port::Cluster), "another name");
-    assert_refused(shake(keys.for_nodes().unwrap(), &nameless, Port::Cluster), "another name");
+    assert_refused(shake(nameless.for_nodes().unwrap(), &keys, Port::Cluster), "a different name");
+    assert_refused(shake(keys.for_nodes().unwrap(), &nameless, Port::Cluster), "a different name");
     assert!(shake(keys.for_migration().unwrap(), &keys, Port::Tls).is_ok());
     let strict = load(Options { verifies_names: true, ..ours.node() });
-    assert_refused(shake(strict.for_migration().unwrap(), &keys, Port::Tls), "another name");
+    assert_refused(shake(strict.for_migration().unwrap(), &keys, Port::Tls), "a different name");
 }
 
 #[test]
@@ -171,7 +174,7 @@ fn a_reload_revokes_and_a_broken_one_changes_nothing() {
     let link = shake(&caller.clone().of_node(), &locks.keys(), Port::Cluster).unwrap();
     assert!(!locks.reload().unwrap());
     fs::write(&file, "").unwrap();
-    assert_refused(locks.reload(), "no certificate");
+    assert_refused(locks.reload(), "no PEM certificate");
     assert!(locks.keys().keeps_link(Some(&link)) && !locks.keys().keeps_link(None));
     let then = date_time_ymd(2001, 1, 1);
     let list = CertificateRevocationListParams {
@@ -205,7 +208,7 @@ fn each_step_of_a_rotation_talks_to_the_next_and_the_first_not_to_the_last() {
             let shaken = shake(caller.for_nodes().unwrap(), called, Port::Cluster);
             match from.abs_diff(to) {
                 0 | 1 => assert!(shaken.unwrap().is_node()),
-                _ => assert_refused(shaken, "another cluster-secret"),
+                _ => assert_refused(shaken, "a different cluster-secret"),
             }
         }
     }
@@ -262,7 +265,7 @@ fn invalid_settings_get_a_clear_error() {
     let mixed = Identity { key: ours.issue(|_| ()).key, ..ours.issue(|_| ()) };
     let expired = ours.issue(|it| it.not_after = date_time_ymd(2001, 1, 1));
     for (options, words) in [
-        (Options { identity: Some(mixed), ..ours.node() }, "not the key of the certificate"),
+        (Options { identity: Some(mixed), ..ours.node() }, "does not match the certificate"),
         (Options { identity: Some(expired), ..ours.node() }, "has expired"),
         (Options { authority_file: None, ..ours.node() }, "Either tls-ca-cert-file or"),
         (Options { authority_file: Some("/dev/zero".into()), ..ours.node() }, "is longer than"),

@@ -69,12 +69,12 @@ fn strangers_are_logged_and_get_no_answer() {
     let flood: Vec<_> =
         [port, port + PEER_PORT_OFFSET].repeat(200).into_iter().map(half_open).collect();
     for (arguments, words) in [
-        (format!("-p {port}"), "plain text to a port for TLS"),
-        (site.reach(port + 1), "TLS to a port for plain text"),
-        (format!("-p {port} --tls --insecure"), "shows no certificate"),
+        (format!("-p {port}"), "plaintext to a TLS port"),
+        (site.reach(port + 1), "TLS on a plaintext port"),
+        (format!("-p {port} --tls --insecure"), "presented no certificate"),
         (other.reach(port) + " --insecure", "unknown authority"),
-        (other.reach(port), "it refuses this side (UnknownCA)"),
-        (site.reach(port + PEER_PORT_OFFSET), "does not prove that it is a node"),
+        (other.reach(port), "with TLS alert UnknownCA"),
+        (site.reach(port + PEER_PORT_OFFSET), "did not authenticate as a node"),
     ] {
         assert_ne!(cli(&format!("{arguments} SET stranger in")), "OK");
         logged(words);
@@ -84,7 +84,7 @@ fn strangers_are_logged_and_get_no_answer() {
     for mut caller in flood {
         assert_eq!(caller.read_to_end(), b"");
     }
-    logged("does not end in time");
+    logged("handshake timed out");
     assert!(node.complaints().lines().count() < 50, "{}", node.complaints());
 }
 
@@ -141,7 +141,7 @@ fn the_certificates_of_usual_guides_work() {
     site.shell(guide);
     other.shell(guide);
     let (_, text) = run_tool(&binary(), &format!("node --tls-port {port} {}", site.files()));
-    assert!(text.contains("node.key: the password of the key is missing or wrong"), "{text}");
+    assert!(text.contains("node.key: the key's password is missing or wrong"), "{text}");
     let first = site.start(port, "--init-now --tls-cluster yes --tls-key-file-pass sesame");
     let own = "--tls-cert-file @/ca.crt --tls-key-file @/ca.key --tls-ca-cert-dir @/trusted"
         .replace('@', &site.folder);
@@ -166,6 +166,6 @@ fn no_certificate_is_overwritten() {
     let site = Site::new();
     site.shell("cp ca.key kept; rm ca.crt");
     let (is_made, text) = run_tool(&binary(), &format!("certificates --out {}", site.folder));
-    assert!(!is_made && text.contains("this file exists"), "{text}");
+    assert!(!is_made && text.contains("the file already exists"), "{text}");
     site.shell("cmp ca.key kept; test ! -e ca.crt; test $(stat -c %a node.key) = 600");
 }

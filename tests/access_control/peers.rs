@@ -62,9 +62,9 @@ fn a_secret_is_switched_on_and_rotated_in_a_running_cluster() {
     check_same_digests(&cluster, &[0, 1, 2]);
     let node = &cluster.nodes[0];
     expect_kept_out(&cluster, "", "NOPERM only a node");
-    expect_logged(|| node.log(), "does not prove that it is a node");
-    expect_kept_out(&cluster, &format!("--cluster-secret {FORMER}"), "another cluster-secret");
-    expect_logged(|| node.log(), "another cluster-secret");
+    expect_logged(|| node.log(), "did not authenticate as a node");
+    expect_kept_out(&cluster, &format!("--cluster-secret {FORMER}"), "a different cluster-secret");
+    expect_logged(|| node.log(), "a different cluster-secret");
     assert_eq!(node.info("cluster_proof").unwrap(), "secret");
     let mut shown =
         node.log() + &fs::read_to_string(format!("/proc/{}/cmdline", node.pid())).unwrap();
@@ -99,7 +99,7 @@ fn a_member_whose_secret_is_withdrawn_loses_its_links_and_founds_no_second_clust
         let set = format!("CONFIG SET cluster-secret {PRESENT}");
         assert_eq!(cluster.client(position).call(&set), Value::ok());
     }
-    expect_logged(|| cluster.nodes[0].log(), "another cluster-secret");
+    expect_logged(|| cluster.nodes[0].log(), "a different cluster-secret");
     assert_eq!(cluster.client(1).call("SET k v"), Value::ok());
     assert_eq!(cluster.client(0).call("RAFT.DEBUG EXEC GET k"), Value::Null);
     cluster.nodes[0].kill();

@@ -86,6 +86,6 @@ fn a_restarted_node_disturbs_nobody_and_no_log(layout: Layout) {
         let log = node.log();
         let refusals: Vec<_> = log.lines().filter(|line| line.contains("refus")).collect();
         assert!(refusals.len() <= 8, "{refusals:#?}");
-        assert!(!log.contains("the very process"), "it dialled itself: {log}");
+        assert!(!log.contains("has connected to itself"), "it dialled itself: {log}");
     }
 }

@@ -61,7 +61,7 @@ fn a_survivor_waits_while_one_of_the_lost_is_silent() {
     restart(&mut nodes[2], &options);
     wait_for_state(&nodes[0], "quorum_lost");
     wait::until_true("it says why it waits", LONG, || {
-        nodes[0].log().contains("nobody answers at the address of member")
+        nodes[0].log().contains("no response from the address of member")
     });
     assert_eq!(nodes[0].info("raft_state").as_deref(), Some("quorum_lost"));
     nodes[1].resume();

@@ -132,7 +132,7 @@ fn a_follower_that_is_cut_off_from_the_leader_alone_serves_its_clients() {
     let (there, back) = (net.link(follower, leader), net.link(leader, follower));
     assert!(there.contains(&relay) && back.contains(&relay), "{there}\n{back}");
     let log = net.nodes[follower].complaints();
-    assert!(log.contains("nothing comes from member"), "{log}");
+    assert!(log.contains("timed out; reconnecting"), "{log}");
     net.heal();
     wait::until_true("the direct path is used again", LONG, || {
         let link = net.link(follower, leader);
@@ -160,7 +160,7 @@ fn a_path_that_loses_large_packets_delays_and_fails_nobody() {
     let pause = longest_answer(&mut client, &large, Duration::from_millis(500));
     assert!(pause < PAUSE, "{pause:?}");
     let log = net.nodes[follower].complaints() + &net.nodes[leader].complaints();
-    assert!(log.contains("large packets do not reach member"), "{log}");
+    assert!(log.contains("drops large packets"), "{log}");
 }
 
 #[test]

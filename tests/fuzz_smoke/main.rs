@@ -1,5 +1,5 @@
-//! Runs every fuzz target of `tests/fuzz` without a fuzzer: with its seeds, its corpus, and
-//! mutations of both from a fixed seed, so that a run can be repeated.
+//! Runs every fuzz target of `tests/fuzz` without a fuzzer, on its seeds, its corpus, and mutations
+//! of both. The mutations use a fixed seed, so runs are reproducible.
 //!
 //! ```text
 //! cargo test --test fuzz_smoke
@@ -7,16 +7,16 @@
 //! MAYFLY_FUZZ_REPLAY=resp:2a310d0a cargo test --test fuzz_smoke replay
 //! ```
 //!
-//! A failure prints the target, the input in hexadecimal and the line that runs it again. With a
-//! nightly toolchain and cargo-fuzz the same targets run under libFuzzer, which finds more:
+//! A failure prints the target, the input in hex, and a command to replay it. With a nightly
+//! toolchain and cargo-fuzz, the same targets run under libFuzzer, which finds more:
 //!
 //! ```text
 //! MAYFLY_FUZZ_SEEDS=/tmp/seeds cargo test --test fuzz_smoke write_seeds
 //! cargo +nightly fuzz run --fuzz-dir tests/fuzz resp /tmp/seeds/resp -- -rss_limit_mb=1024
 //! ```
 //!
-//! An input that it finds goes into `tests/fuzz/corpus/<target>/`, under a name that describes it
-//! and ends in `.bin`. From then on it is part of this test.
+//! Save any failing input in `tests/fuzz/corpus/<target>/`, with a descriptive name ending in
+//! `.bin`. It then becomes part of this test.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]
@@ -31,10 +31,11 @@ use std::path::Path;
 use mutate::Mutator;
 use targets::Target;
 
-/// Limit on the memory of the whole process, in bytes: no input may take memory out of proportion.
+/// The memory limit for the whole process, in bytes. No input may cause disproportionate memory
+/// use.
 const MEMORY_BYTES_MAX: u64 = 400 << 20;
 
-/// Limit on the bytes of an input. Only the seed of a long line comes near it.
+/// The maximum input size. Only the seed with a long line comes close to it.
 const INPUT_BYTES_MAX: usize = 80_000;
 
 fn hex(bytes: &[u8]) -> String {
@@ -157,7 +158,7 @@ fn replay() {
     execute(target, &input);
 }
 
-/// Writes the seeds of all targets to `MAYFLY_FUZZ_SEEDS`, a folder for each target, for a fuzzer.
+/// Writes every target's seeds to its own directory under `MAYFLY_FUZZ_SEEDS`, for use by a fuzzer.
 #[test]
 fn write_seeds() {
     let Ok(folder) = env::var("MAYFLY_FUZZ_SEEDS") else { return };

@@ -1,4 +1,4 @@
-//! Mutates inputs by damage as it occurs on a wire or is done on purpose, from a fixed seed.
+//! Deterministically mutates inputs, imitating both network corruption and deliberate attacks.
 
 /// Numbers that replace lengths and indexes.
 const EXTREMES: [u64; 10] =
@@ -9,7 +9,7 @@ pub struct Mutator {
 }
 
 impl Mutator {
-    /// Each name has a sequence of its own, which is always the same.
+    /// Each name yields its own fixed sequence of mutations.
     pub fn new(name: &str) -> Self {
         let seed = |state: u64, byte| state.wrapping_mul(0x0100_0000_01b3) ^ u64::from(byte);
         Self { state: name.bytes().fold(0xcbf2_9ce4_8422_2325, seed) | 1 }

@@ -1,8 +1,8 @@
-//! A crate of the consensus core alone, with every mutant in it behind a switch.
+//! Builds a crate that contains only the Raft core, with every mutant behind a runtime switch.
 //!
-//! The crate is made in `target/` from copies of the sources, and built once. The variable
-//! [`SWITCH`] in the environment of a process chooses its mutant. The library has the product's
-//! name, so the unit tests of the core, and the suites that drive it, compile against it unchanged.
+//! The crate is generated in `target/` from copies of the sources and built once. The environment
+//! variable [`SWITCH`] selects the mutant. The library has the same name as the real one, so the
+//! core's unit tests and the simulators compile against it unchanged.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -30,10 +30,10 @@ const SUITES: [&str; 2] = ["raft_adversary", "raft_sim"];
 
 const GROWS: &str = "a string takes all that is written";
 
-/// The test programs of the crate.
+/// The crate's test binaries.
 pub struct Programs {
     pub unit: PathBuf,
-    /// The programs of the suites, by name.
+    /// The suites' binaries, by name.
     pub suites: BTreeMap<&'static str, PathBuf>,
 }
 
@@ -59,8 +59,8 @@ pub fn build(patches: &[Patch]) -> Programs {
     compile(&folder)
 }
 
-/// Cargo removes the packages from the lock file that the core does not need. So the lock file is
-/// replaced only after a change of the product's.
+/// Cargo prunes the packages that the core does not need from the lock file, so replace it only
+/// when the project's lock file has changed.
 fn kept_lock(folder: &Path, lock: &str) -> Sources {
     let known = fs::read_to_string(folder.join("Cargo.lock.origin"));
     let pruned = fs::read_to_string(folder.join("Cargo.lock"));
@@ -72,7 +72,7 @@ fn kept_lock(folder: &Path, lock: &str) -> Sources {
     texts.map(|(path, text)| (path.to_owned(), text)).into()
 }
 
-/// The code that reads which mutant this process is, as a number.
+/// Generates the code that looks up the selected mutant's number.
 fn switch_source(patches: &[Patch]) -> String {
     let mut text = format!(
         "//! Which mutant this process is.\n\
@@ -91,7 +91,7 @@ fn switch_source(patches: &[Patch]) -> String {
     text + "];\n"
 }
 
-/// The product's dependencies that the core and the suites use.
+/// Generates a manifest with the project's dependencies that the core and the suites use.
 fn manifest(root: &Path, sources: &Sources) -> String {
     let product = fs::read_to_string(root.join("Cargo.toml")).expect("it is in the repository");
     let folders = SUITES.map(|name| format!("tests/{name}"));
@@ -110,7 +110,7 @@ fn manifest(root: &Path, sources: &Sources) -> String {
         .filter(|line| line.contains('=') && !line.starts_with('#'))
         .filter(is_named)
         .collect();
-    // The paths of the product's own packages are relative to its root.
+    // Path dependencies are relative to the repository root.
     let path = format!("path = \"{}/", root.display());
     let dependencies = dependencies.join("\n").replace("path = \"", &path);
     let mut suites = String::new();
@@ -118,8 +118,8 @@ fn manifest(root: &Path, sources: &Sources) -> String {
         let path = root.join("tests").join(name).join("main.rs");
         write!(suites, "[[test]]\nname = {name:?}\npath = {path:?}\n\n").expect(GROWS);
     }
-    // A little optimisation pays, since the simulator runs for minutes and a build takes seconds.
-    // Mutants leave unused names behind, so warnings are off.
+    // Light optimization pays off, since the simulator runs for minutes and a build takes seconds.
+    // Warnings are off because mutants leave unused names behind.
     format!(
         "[package]\nname = \"mayfly\"\nversion = \"0.0.0\"\nedition = \"2024\"\npublish = false\n\
          autotests = false\n\n[workspace]\n\n[dependencies]\n{dependencies}\n\n\
@@ -142,7 +142,7 @@ fn compile(folder: &Path) -> Programs {
         .args(["test", "--no-run", "--message-format=json-render-diagnostics"])
         .current_dir(folder)
         .env("CARGO_TARGET_DIR", folder.with_file_name("build"))
-        // The simulator uses its light machine, since the engine is missing here.
+        // The engine is not in this crate, so the simulator uses its lightweight state machine.
         .env("RUSTFLAGS", "--cfg core_only")
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())

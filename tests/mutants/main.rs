@@ -1,9 +1,9 @@
-//! Mutants of the consensus core: each breaks one of the rules that make it safe. A named unit test
-//! must fail with it, and so must a simulation within a stated number of seeds.
+//! Mutation tests for the Raft core. Each mutant breaks one safety rule, and must be caught both by
+//! a named unit test and by a simulation within a given number of seeds.
 //!
-//! `cargo test --test mutants -- --nocapture` builds the core once with all mutants in it (see
-//! [`core`]) and runs the tests without a mutant, which must pass, and then with each. It takes
-//! minutes, so the plain `cargo test` leaves it out. `README.md` beside this file says how to add a
+//! `cargo test --test mutants -- --nocapture` builds the core once with all mutants (see [`core`]).
+//! It runs the tests without a mutant, which must pass, and then with each mutant. This takes
+//! minutes, so a plain `cargo test` skips it. `README.md` in this directory explains how to add a
 //! mutant.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
@@ -53,7 +53,8 @@ fn every_mutant_is_killed() {
     assert!(survivors.is_empty(), "not killed as stated:\n{}", survivors.join("\n"));
 }
 
-/// Checks that all tests that a mutant must fail pass without one, with as many seeds.
+/// Checks that every test that must catch a mutant passes without one, using the same number of
+/// seeds.
 fn check_unmutated(programs: &Programs, mutants: &[Mutant]) {
     let unit = run::run(&programs.unit, None, &[], &[]);
     assert!(matches!(unit, Outcome::Passed(_)), "unmutated, the unit tests: {unit:?}");

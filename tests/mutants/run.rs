@@ -1,11 +1,11 @@
-//! Runs the test programs as a certain mutant, and judges the result.
+//! Runs a test binary with a given mutant and classifies the result.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::core::SWITCH;
 
-/// Limit on the run of a program, in seconds: far more than any of them needs.
+/// The timeout for one run, in seconds. It is far more than any run needs.
 const SECONDS_MAX: &str = "900";
 /// Limit on the address space in KiB, since a mutant may do anything.
 const MEMORY_KIB_MAX: &str = "4000000";
@@ -16,7 +16,7 @@ pub enum Outcome {
     Passed(usize),
     /// These tests failed. `said` is the message of the first, `seed` the seed of a simulation.
     Failed { tests: Vec<String>, said: String, seed: Option<u64> },
-    /// No verdict: the program did not end in time, ran out of memory, or ran no test.
+    /// No verdict: the binary timed out, ran out of memory, or ran no tests.
     Broken(String),
 }
 
@@ -39,7 +39,7 @@ pub fn run(
     judge(&said, output.status.code())
 }
 
-/// Judges the output of a test program and its exit status.
+/// Classifies a test binary's output and exit status.
 fn judge(said: &str, status: Option<i32>) -> Outcome {
     let count = |what: &str| -> usize {
         let line = said.lines().find(|line| line.starts_with("test result: ")).unwrap_or("");

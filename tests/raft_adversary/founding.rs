@@ -1,9 +1,9 @@
-//! Nodes with a list of each other, none of which has a cluster at first. They ask, answer, decide,
-//! die and restart in any order, and the answers that they know may be old.
+//! Adversarial bootstrap: fresh nodes that share a node list query each other, decide, die and
+//! restart in any order, and may act on stale answers.
 //!
-//! A cluster could commit something once a majority of its founders has entered it. From then on,
-//! and as long as such a majority lives, no other cluster may get that far: it would serve the same
-//! slots beside it.
+//! A cluster can commit once a majority of its initial members has entered it. From then on, while
+//! such a majority is alive, no other cluster may reach that point, since both would serve under
+//! the same node names.
 
 use mayfly::raft::types::{Boot, ClusterId};
 use mayfly::raft::{Answer, Decision, FreshNode, OnTotalLoss, decide, seen};
@@ -24,7 +24,8 @@ struct Cluster {
     founders: Vec<FreshNode>,
     /// The processes that have entered it.
     entered: Vec<Boot>,
-    /// Whether a process has joined since. Then answers no longer name founders.
+    /// Whether another process has joined since bootstrap. If so, answers no longer list the
+    /// initial members.
     is_changed: bool,
 }
 
@@ -79,7 +80,7 @@ impl Founding {
         Node { own, cluster: None, heard: Vec::new() }
     }
 
-    /// The answers that a node knows just after its start: none.
+    /// A newly started node's view: no answers yet.
     fn silence(&self, at: usize) -> Vec<(String, Answer)> {
         let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != at);
         others.map(|(_, node)| (node.own.client_address.clone(), Answer::Silent)).collect()
@@ -90,7 +91,7 @@ impl Founding {
         self.nodes[at].heard = self.silence(at);
     }
 
-    /// One of the others answers, or does not.
+    /// Queries one other node, which may or may not answer.
     fn ask(&mut self, at: usize) {
         let count = self.nodes.len() as u64;
         let other = (at + 1 + self.rng.below(count - 1) as usize) % count as usize;
@@ -132,7 +133,7 @@ impl Founding {
                 assert!(founders.contains(&own), "followed by who is no founder");
                 self.enter(at, cluster);
             }
-            // A process that joins is admitted by a majority, or asks again.
+            // A joining process is admitted by a majority, or retries.
             Decision::Join => self.join(at),
             Decision::Wait(_) => {}
         }
@@ -161,7 +162,8 @@ impl Founding {
         let id = asked.expect("who joins has heard of a cluster");
         let place = self.clusters.iter().position(|known| known.id == id).expect("founded");
         if self.has_majority(&self.clusters[place]) {
-            // The newcomer takes over its slot. From now on the cluster reports no founders.
+            // The new process takes over its node name. From now on, the cluster reports no initial
+            // members.
             let cluster = &mut self.clusters[place];
             cluster.is_changed = true;
             let own = self.nodes[at].own.clone();
@@ -174,7 +176,7 @@ impl Founding {
         }
     }
 
-    /// Whether a majority of the voters of `cluster` has entered it and lives.
+    /// Whether a majority of the voters of `cluster` has entered it and is alive.
     fn has_majority(&self, cluster: &Cluster) -> bool {
         let is_alive = |boot: Boot| self.nodes.iter().any(|node| node.own.boot == boot);
         let is_in =

@@ -1,6 +1,6 @@
-//! The laws that must hold under every schedule: the properties of Raft (figure 3), the rules for
-//! members of a configuration, and the promises to clients. They are checked after every pass of
-//! every member, with a view of all members at once.
+//! The invariants that must hold under every schedule: Raft's safety properties (figure 3), the
+//! membership rules, and the guarantees to clients. They are checked after every pass of every
+//! member, with a global view.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -11,14 +11,14 @@ use mayfly::raft::types::{
 };
 use mayfly::raft::{Raft, ReadReady, SnapshotState, Status};
 
-/// The earlier state of one member.
+/// One member's state at the previous check.
 #[derive(Clone, Default)]
 pub struct Seen {
     term: Term,
     commit_index: Index,
     /// The terms of its log at the last check, from entry 1 on.
     checked: Vec<Term>,
-    /// A transfer that it leads: the term, the target, and the end of the log.
+    /// The leadership transfer that it is running: term, target and last log index.
     transfer: Option<(Term, MemberId, Index)>,
     pub applied: Index,
     /// A digest of the state after the applied entries.
@@ -30,9 +30,9 @@ pub struct Laws {
     leaders: BTreeMap<Term, MemberId>,
     /// The vote of each voter in each term.
     votes: BTreeMap<(Term, MemberId), MemberId>,
-    /// The only member that each process may be.
+    /// The one member id that each process may have.
     bound: BTreeMap<Boot, MemberId>,
-    /// All that have ever voted.
+    /// All members that have ever been voters.
     voters: BTreeSet<MemberId>,
     /// The only entry that may have this index and term, and the term of the entry before it.
     entries: BTreeMap<(Index, Term), (Entry, Term)>,
@@ -48,7 +48,7 @@ pub struct Laws {
     pub counts: Counts,
 }
 
-/// Counts of events. They show that a run had something to check.
+/// Event counts, which show that a run exercised the checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub elections: u64,
@@ -222,8 +222,8 @@ impl Laws {
         assert_eq!(slots.len(), next.voters.len(), "two voters of one slot");
     }
 
-    /// One vote per term (Raft 5.2); only voters are candidates; no message goes to a member before
-    /// its admission. `raft` is the sender.
+    /// Checks a message sent by `raft`: one vote per term (Raft 5.2), only voters campaign, and no
+    /// message goes to a member before its admission.
     pub fn on_message(&mut self, raft: &Raft, message: &Message) {
         let known = self.committed.len() as u64;
         assert!(message.to.0 <= known, "sent to {} before its admission was committed", message.to);
@@ -244,7 +244,7 @@ impl Laws {
         assert_eq!(known, candidate, "{voter} voted twice in term {}", message.term);
     }
 
-    /// State machine safety (Raft 5.4.3), and every batch at most once.
+    /// Checks state machine safety (Raft 5.4.3), and that every batch is committed at most once.
     pub fn on_committed(&mut self, raft: &Raft, seen: &mut Seen, entry: &Entry) {
         assert_eq!(entry.index, seen.applied.next(), "handed out in order, without a gap");
         seen.applied = entry.index;
@@ -274,7 +274,8 @@ impl Laws {
             let before = self.configuration_at(Index(u64::MAX)).cloned().unwrap_or_default();
             for member in &known.members {
                 let former = self.bound.insert(member.boot, member.id);
-                // A newcomer that was dropped as dead before it voted may ask again.
+                // A joining process that was removed as dead before it became a voter may be
+                // admitted again.
                 let is_new = former.is_none_or(|id| {
                     id == member.id || !self.voters.contains(&id) && before.member(id).is_none()
                 });

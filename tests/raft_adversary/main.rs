@@ -1,9 +1,9 @@
-//! Adversarial schedules of the consensus core: short runs with many leaders, in which any message
-//! may arrive at any time, twice, or at the next process in the receiver's slot.
+//! Adversarial schedules for the Raft core: short runs with many leaders, in which any message may
+//! arrive at any time, arrive twice, or reach a later incarnation of its recipient.
 //!
-//! The simulator (`raft_sim`) runs whole clusters on virtual time with realistic faults, and
-//! requires that all goes well in the end. Nothing has to go well here: these runs search for an
-//! order of events that breaks a promise. They are as hostile as the laws allow, and so quick that
+//! The simulator (`raft_sim`) runs whole clusters in virtual time with realistic faults, and
+//! requires them to recover in the end. These runs check only safety: they search for an order of
+//! events that violates an invariant. They are as hostile as the model allows, and so fast that
 //! tens of thousands of schedules take seconds.
 //!
 //! A failure prints its seed: `MAYFLY_SIM_SEED=n cargo test --test raft_adversary` runs that one
@@ -50,7 +50,7 @@ fn seeds(default: u64) -> impl Iterator<Item = u64> {
     first..first + count
 }
 
-/// Runs every seed, each with the style that `style` draws for it.
+/// Runs every seed, each with the adversary parameters that `style` generates for it.
 fn run(scenario: &'static str, count: u64, style: impl Fn(&mut Rng) -> Style) -> Counts {
     let mut total = Counts::default();
     for seed in seeds(count) {
@@ -78,7 +78,7 @@ fn one_of<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     *rng.pick(choices).expect("there are choices")
 }
 
-/// Leaders change often, and the members stay: elections, replication, figure 8.
+/// Frequent leader changes with fixed membership. Exercises elections, replication and figure 8.
 fn leaders(rng: &mut Rng) -> Style {
     Style {
         voters: one_of(rng, &[2, 3, 3, 4, 5, 5]),
@@ -103,7 +103,7 @@ fn leaders(rng: &mut Rng) -> Style {
     }
 }
 
-/// Almost only reads, by leaders that may have been deposed without knowing.
+/// Mostly reads, on leaders that may have been deposed without noticing.
 fn readers(rng: &mut Rng) -> Style {
     Style {
         voters: 3,
@@ -117,13 +117,13 @@ fn readers(rng: &mut Rng) -> Style {
         isolate: one_of(rng, &[10, 30]),
         submit: one_of(rng, &[5, 30]),
         read: one_of(rng, &[1, 2]),
-        // Late answers are kept, since they may mislead it.
+        // Keep delayed responses, since they may mislead the leader.
         forget: 1_000,
         ..leaders(rng)
     }
 }
 
-/// Readers on the side of a deposed leader, while members come and go.
+/// Reads on the same side of a partition as a deposed leader, during membership changes.
 fn sides(rng: &mut Rng) -> Style {
     Style {
         voters: one_of(rng, &[3, 4, 5, 5]),
@@ -138,7 +138,7 @@ fn sides(rng: &mut Rng) -> Style {
     }
 }
 
-/// Members that are far behind, and get snapshots in place of entries that the others have dropped.
+/// Members that lag so far that they need snapshots.
 fn laggards(rng: &mut Rng) -> Style {
     Style {
         voters: one_of(rng, &[3, 5]),
@@ -167,7 +167,7 @@ fn members(rng: &mut Rng) -> Style {
     }
 }
 
-/// Majorities die, and survivors go on by themselves. Each address belongs to one slot.
+/// Majorities die, and survivors recover automatically. Each address belongs to one node name.
 fn survivors(rng: &mut Rng) -> Style {
     Style {
         voters: one_of(rng, &[2, 3, 3, 4, 5, 5]),

@@ -1,8 +1,8 @@
-//! Members, the messages between them, and an adversary that decides which message arrives when,
-//! whose clock runs, and which member dies or campaigns.
+//! The members, their messages, and an adversary that decides when each message arrives, whose
+//! clock advances, and which member dies or campaigns.
 //!
-//! There is no common time: each process has a clock of its own with a random speed. Logs are short
-//! and leaders many, so that unlikely orders of events occur soon.
+//! There is no global time: each process has its own clock, running at a random speed. Logs are
+//! short and leaders change often, so that unlikely interleavings occur quickly.
 
 mod survivors;
 
@@ -20,19 +20,19 @@ use crate::laws::{Laws, Seen};
 use crate::rng::Rng;
 
 const T: Millis = 100;
-/// Limit on the messages under way; beyond it, a random one is lost.
+/// Maximum messages in flight. Beyond this, a random one is dropped.
 const POOL_MAX: usize = 150;
-/// Limit on the requests that the clients of a process wait for.
+/// Maximum pending client requests per process.
 const OUTSTANDING_MAX: usize = 6;
 
-/// The habits of an adversary.
+/// The adversary's parameters.
 #[derive(Clone, Copy, Debug)]
 pub struct Style {
     pub voters: usize,
     pub steps: u64,
     /// The adversary chooses among this many of the oldest messages.
     pub reorder: u64,
-    /// Each of these happens once in so many steps; 0 is never.
+    /// Each of these events happens on average once in this many steps. 0 means never.
     pub campaign: u64,
     pub timeout: u64,
     pub crash: u64,
@@ -41,19 +41,19 @@ pub struct Style {
     pub transfer: u64,
     pub compact: u64,
     pub isolate: u64,
-    /// Those that are cut off still reach each other.
+    /// Whether isolated members can still reach each other.
     pub has_sides: bool,
     /// Batches are held until the slowest voter has them.
     pub hold: u64,
     pub submit: u64,
     pub read: u64,
-    /// A member ends its pass once in so many messages, so a larger number puts more of them into
-    /// one pass.
+    /// A member ends its pass on average once in this many messages, so a larger number batches
+    /// more messages per pass.
     pub hasty: u64,
     pub append_bytes_max: usize,
-    /// Survivors of a lost quorum ask which voters are left, and may go on by themselves.
+    /// Survivors of a quorum loss probe the other voters, and may recover automatically.
     pub inquire: u64,
-    /// A message held up by a cut is lost once in so many attempts to deliver it.
+    /// A message blocked by a partition is dropped on average once in this many delivery attempts.
     pub forget: u64,
 }
 
@@ -62,7 +62,7 @@ struct Process {
     slot: usize,
     alive: bool,
     clock_ms: Millis,
-    /// The latest time that it was given.
+    /// The latest time passed to the member.
     told_ms: Millis,
     isolated: bool,
     seen: Seen,
@@ -71,7 +71,7 @@ struct Process {
     reads: BTreeMap<Ticket, Index>,
     last_ticket: u64,
     inquiry: survivors::Inquiry,
-    /// Whether it leads a cluster of its own.
+    /// Whether it has recovered into a new cluster.
     has_gone_on: bool,
 }
 
@@ -97,7 +97,7 @@ pub struct World {
     loading: Vec<Loading>,
     last_boot: Boot,
     last_payload: u64,
-    /// The members that were announced to end, truly or not.
+    /// The members whose shutdown was announced, truthfully or not.
     announced: BTreeSet<MemberId>,
     pub gone_on: u64,
     pub laws: Laws,
@@ -158,7 +158,7 @@ impl World {
 
     fn add(&mut self, mut raft: Raft, slot: usize) {
         raft.drop_silent_after([None, Some(2 * T), Some(20 * T)][self.rng.below(3) as usize]);
-        // One slot stands for a node of a former release.
+        // One node behaves like an older release.
         raft.count_readers(slot != 2);
         self.processes.push(Process {
             raft,
@@ -189,7 +189,7 @@ impl World {
         let style = self.style;
         let Some(at) = self.any() else { return };
         if self.rng.once_in(style.campaign) {
-            // Members that are no voters, or that lead, refuse.
+            // Non-voters and leaders refuse.
             let _refused = self.processes[at].raft.campaign_now();
             self.look(at);
         }
@@ -235,7 +235,8 @@ impl World {
         }
     }
 
-    /// Moves the clock of a process, by a heartbeat or an election time-out, and sometimes back.
+    /// Advances a process's clock by a heartbeat interval or an election timeout, or occasionally
+    /// sets it back.
     fn run_clock(&mut self, at: usize) {
         let process = &mut self.processes[at];
         process.clock_ms += [T / 5, T / 2, 2 * T][self.rng.below(3) as usize];
@@ -272,7 +273,8 @@ impl World {
         }
     }
 
-    /// Ends a process for good, and starts a new one for its slot. Mostly this spares the majority.
+    /// Kills a process and starts a new one with the same node name. Usually keeps a majority
+    /// alive.
     fn crash(&mut self, at: usize) {
         let id = self.processes[at].raft.id();
         let configuration = self.laws.configuration_at(Index(u64::MAX)).cloned();
@@ -295,7 +297,7 @@ impl World {
         self.start(slot);
     }
 
-    /// Tells some of the others that a process is about to end.
+    /// Announces a process's shutdown to some of the others.
     fn announce_end(&mut self, at: usize) {
         let id = self.processes[at].raft.id();
         self.announced.insert(id);
@@ -311,7 +313,7 @@ impl World {
         self.joiners.push(Joiner { slot, boot: self.last_boot });
     }
 
-    /// Asks `at` for a change of the membership or of the leader.
+    /// Asks `at` for a membership change or a leadership transfer.
     fn change(&mut self, at: usize) {
         let style = self.style;
         if self.rng.once_in(style.rival) && self.joiners.len() < 3 {
@@ -346,7 +348,7 @@ impl World {
         let process = &mut self.processes[at];
         let (now, own) = (process.told_ms, process.raft.id());
         let voters = process.raft.configuration().voters.clone();
-        // Members that do not lead, or have another change under way, refuse.
+        // Non-leaders refuse, as does a leader with another change in progress.
         if process.raft.remove(id).is_err() || !voters.contains(&id) {
             return;
         }
@@ -360,7 +362,7 @@ impl World {
         assert!(2 * answering > left.len(), "a removal that nobody can commit");
     }
 
-    /// A process asks `at` for a slot. If it is admitted, it learns that from the committed log.
+    /// A process asks `at` to join. If it is admitted, it learns so from the committed log.
     fn join(&mut self, at: usize) {
         if let Some(Joiner { slot, boot }) = self.rng.pick(&self.joiners) {
             let applicant = Applicant {
@@ -407,8 +409,8 @@ impl World {
         }
     }
 
-    /// Delivers a message, loses it, or delivers it and keeps a copy for later. A message that a
-    /// cut holds up mostly stays under way, and may arrive long after the cut.
+    /// Delivers a message, drops it, or delivers it and keeps a duplicate. A message blocked by a
+    /// partition usually stays in flight, and may arrive much later.
     fn deliver(&mut self) {
         if self.pool.len() > POOL_MAX {
             let lost = self.rng.below(self.pool.len() as u64) as usize;
@@ -436,7 +438,8 @@ impl World {
         }
     }
 
-    /// Messages go to a slot, as to an address: the process that has the slot by now gets them.
+    /// Messages are routed by node name, like by address, so the node's current process receives
+    /// them.
     fn arrive(&mut self, message: Message) {
         let Some(slot) = self.process(message.to).map(|process| process.slot) else { return };
         let has_slot = |process: &Process| process.alive && process.slot == slot;
@@ -453,7 +456,7 @@ impl World {
             assert!(before == *raft, "moved by a frame that is addressed to a former life");
             return;
         }
-        // A leader that has removed itself may still name its successor.
+        // A leader that has removed itself may still send `TimeoutNow` to its successor.
         let is_farewell = message.body == Body::TimeoutNow
             && self.processes[at].raft.leader_id() == Some(message.from);
         if self.is_removed(at, message.from) && !is_farewell {
@@ -469,8 +472,8 @@ impl World {
         }
     }
 
-    /// Whether `id` was admitted earlier and is missing both in the active configuration of `at`
-    /// and in the one that `at` knows to be committed.
+    /// Whether `id` was admitted earlier but is in neither the active nor the last committed
+    /// configuration of `at`.
     fn is_removed(&self, at: usize, id: MemberId) -> bool {
         let raft = &self.processes[at].raft;
         let applied = self.processes[at].seen.applied;
@@ -482,7 +485,7 @@ impl World {
             && newest.is_some_and(|newest| id.0 < newest)
     }
 
-    /// Delivers a message, and checks that no candidate deposes a working leader by it.
+    /// Delivers a message and checks that it does not let a candidate depose a healthy leader.
     fn protect_leader(&mut self, at: usize, message: Message) {
         let raft = &mut self.processes[at].raft;
         let term = raft.term();
@@ -602,8 +605,8 @@ impl World {
         }
     }
 
-    /// Dissertation 4.2.1: a new voter has at least the entries that were committed when it was
-    /// admitted, which is the index that is its id.
+    /// Dissertation 4.2.1: a new voter has at least the entries up to its admission, whose index is
+    /// its id.
     fn check_promotions(&self, at: usize) {
         let raft = &self.processes[at].raft;
         let configuration: &Configuration = raft.configuration();

@@ -1,9 +1,9 @@
-//! The real core under a model checker: every behaviour of a small cluster within stated bounds.
+//! Model checking of the real Raft core: every behavior of a small cluster within given bounds.
 //!
-//! Each run explores all orders in which messages can arrive, be lost or arrive again, together
-//! with a few elections, proposals or a swap, breadth first, and prints how far it came. Nothing
-//! is left to chance: a run ends when there are no more states, or at a bound on their number.
-//! `MAYFLY_MODEL_STATES=n` sets that bound for each run.
+//! Each run does a breadth-first search of all message orderings, losses and duplications, combined
+//! with a few elections, proposals or a swap, and prints how deep it got. Nothing is random: a run
+//! ends when it has exhausted the states or reached a limit on their number.
+//! `MAYFLY_MODEL_STATES=n` sets that limit.
 
 mod model;
 mod properties;
@@ -19,13 +19,12 @@ use stateright::{Checker, Expectation, Model};
 const FOUNDERS: usize = 3;
 const CLUSTER: ClusterId = 7;
 const NEW_BOOT: Boot = 99;
-/// So short that members nearly always draw the same time-out from it.
+/// So short that members almost always pick the same randomized timeout.
 const ELECTION_TIMEOUT_MS: Millis = 2;
 /// The same for all members at every step, so that randomness does not multiply the states.
 const SEED: u64 = 1;
 
-/// Limit on the states that a run generates. A third of them are new, which takes some 250 MiB for
-/// each run.
+/// Maximum states generated per run. A third of them are distinct, which takes about 250 MiB.
 const GENERATED: usize = 2_000_000;
 
 const NONE: Budget = Budget { campaigns: 0, time_outs: 0, proposals: 0, crashes: 0, admissions: 0 };
@@ -35,7 +34,7 @@ const NONE: Budget = Budget { campaigns: 0, time_outs: 0, proposals: 0, crashes:
 enum Extent {
     /// Every state that can be reached within the budget.
     All,
-    /// Every behaviour of as many actions as [`GENERATED`] allows.
+    /// Every behavior up to the depth that [`GENERATED`] allows.
     Bounded,
 }
 
@@ -96,7 +95,7 @@ fn elections_by_time_out_are_safe() {
     explore("time-outs", Extent::Bounded, budget, &[]);
 }
 
-/// A follower has died. Its successor is admitted, catches up and takes its place, while another
+/// A follower has died. Its replacement is admitted, catches up and is promoted, while another
 /// member may die.
 #[test]
 fn swap_of_a_dead_follower_is_safe() {

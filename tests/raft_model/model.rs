@@ -1,8 +1,8 @@
 //! A cluster of real members as a state machine, with the actions that are possible in each state.
 //!
-//! The network is the set of all messages that were ever sent. Any of them may arrive at any time,
-//! repeatedly, or never, so loss, delay, reordering and duplication need no actions of their own.
-//! Time stands still, except where an action moves one member's clock.
+//! The network is the set of all messages ever sent. Any of them may arrive at any time, repeatedly
+//! or never, so loss, delay, reordering and duplication need no separate actions. Time advances
+//! only when an action moves one member's clock.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard};
@@ -17,14 +17,14 @@ use crate::{CLUSTER, ELECTION_TIMEOUT_MS, FOUNDERS, NEW_BOOT, SEED};
 /// Limits on these events within one behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Budget {
-    /// A voter campaigns without a pre-vote and in spite of a leader, as after a transfer.
+    /// A voter campaigns without a pre-vote despite a live leader, as in a transfer.
     pub campaigns: u8,
-    /// A member's clock passes its election time-out: it asks for pre-votes, or, as a leader
-    /// without answers, steps down.
+    /// A member's election timeout expires. A follower requests pre-votes, and a leader without
+    /// responses steps down.
     pub time_outs: u8,
     pub proposals: u8,
     pub crashes: u8,
-    /// A new process is admitted to the slot of the dead member.
+    /// A new process is admitted under the dead member's name.
     pub admissions: u8,
 }
 
@@ -33,7 +33,7 @@ pub enum Seat {
     /// No member yet.
     Free,
     Dead,
-    /// A live member, by the number of its state.
+    /// A live member, given by the id of its interned state.
     Alive(u32),
 }
 
@@ -43,18 +43,18 @@ pub const SEATS: usize = FOUNDERS + 1;
 pub struct State {
     pub seats: [Seat; SEATS],
     pub network: u32,
-    /// The number of the past.
+    /// The id of the interned history.
     pub past: u32,
     pub left: Budget,
 }
 
-/// The facts of earlier states that the properties need.
+/// The history that the properties need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Past {
     /// The leaders of each term. A term with two of them breaks election safety.
     pub leaders: Vec<(Term, MemberId)>,
-    /// The number of each committed entry, from entry 1 on, and the term in which it was first seen
-    /// as committed.
+    /// For each committed entry, starting at index 1, its interned id and the term in which it was
+    /// first seen committed.
     pub committed: Vec<(u32, Term)>,
 }
 
@@ -92,7 +92,7 @@ pub enum Deed {
     Crash(u64),
 }
 
-/// The members, messages and entries behind the numbers of a state.
+/// The interned members, messages and entries that states refer to by id.
 pub struct World {
     pub table: Table,
     pasts: Numbered<Past>,
@@ -105,7 +105,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// `before` leads to the first state. It does not count against `budget`.
+    /// The actions in `before` produce the initial state and do not count against `budget`.
     pub fn new(budget: Budget, before: &[Deed]) -> Self {
         let applicant = Applicant {
             slot: slot(FOUNDERS),
@@ -146,7 +146,7 @@ impl Cluster {
         state
     }
 
-    /// Describes an action with the message that it delivers, for people.
+    /// A human-readable description of an action and the message it delivers.
     pub fn tell(&self, action: Action) -> String {
         match action {
             Action::Member { seat, act: Act::Deliver(message) } => {
@@ -220,7 +220,7 @@ impl World {
         self.pasts.get(state.past)
     }
 
-    /// The past, with the additions of a member's new state.
+    /// Extends the history with a member's new state.
     fn remember(&mut self, past: u32, local: u32) -> u32 {
         let facts = &self.table.facts[local as usize];
         let known = self.pasts.get(past);

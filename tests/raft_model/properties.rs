@@ -1,4 +1,4 @@
-//! The properties of Raft (figure 3), as functions of a state and its past.
+//! Raft's safety properties (figure 3), as predicates on a state and its history.
 
 use crate::NEW_BOOT;
 use crate::model::{State, World};

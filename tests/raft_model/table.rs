@@ -1,6 +1,5 @@
-//! Numbers for members, messages, entries and networks. Each distinct value is stored once, and the
-//! reaction of a member to a situation is computed once. So a state of the model is only a few
-//! numbers.
+//! Interning for members, messages, entries and networks. Each distinct value is stored once, and
+//! each member transition is computed once, so a model state is just a few ids.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry as Slot;
@@ -16,7 +15,7 @@ use rkyv::util::AlignedVec;
 
 use crate::{ELECTION_TIMEOUT_MS, SEED};
 
-/// Stores each distinct value once, by number.
+/// Interns values and assigns each an id.
 pub struct Numbered<T> {
     numbers: HashMap<Arc<T>, u32>,
     values: Vec<Arc<T>>,
@@ -48,7 +47,7 @@ impl<T: Hash + Eq> Numbered<T> {
     }
 }
 
-/// A member, and the number of steps of its clock, which the member itself does not show.
+/// A member and the number of times its clock has advanced, which the member does not expose.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Local {
     pub raft: Raft,
@@ -73,7 +72,7 @@ pub struct Facts {
     pub term: Term,
     pub is_leader: bool,
     pub commit_index: usize,
-    /// The numbers and terms of the entries of the log, from entry 1 on.
+    /// The interned id and the term of each log entry, starting at index 1.
     pub log: Vec<(u32, Term)>,
 }
 
@@ -89,7 +88,7 @@ pub enum Act {
     Admit,
 }
 
-/// The result of an event: the new state of the member, and the numbers of its messages.
+/// The result of an event: the member's new state and the ids of the messages it sent.
 #[derive(Clone)]
 pub struct Step {
     pub local: u32,
@@ -100,7 +99,7 @@ pub struct Table {
     pub locals: Numbered<Local>,
     pub facts: Vec<Facts>,
     pub messages: Numbered<Message>,
-    /// Entries without the values that come from chance and from the clock.
+    /// Entries with their seeds and timestamps cleared.
     pub entries: Numbered<Entry>,
     /// All messages ever sent, sorted.
     pub networks: Numbered<Vec<u32>>,
@@ -173,7 +172,7 @@ impl Table {
             Act::Wake => {}
             Act::Deliver(message) => local.raft.step(Message::clone(self.messages.get(message))),
             Act::Campaign => {
-                // Leaders and members that are no voters refuse.
+                // Leaders and non-voters refuse.
                 let _refused = local.raft.campaign_now();
             }
             Act::TimeOut => {
@@ -184,14 +183,14 @@ impl Table {
                 local.raft.submit(0, Ticket(u64::from(number)), payload(number));
             }
             Act::Admit => {
-                // So long that silent members count as dead.
+                // Long enough that unresponsive members count as dead.
                 local.pass_time(4 * ELECTION_TIMEOUT_MS + 1);
                 let _refused = local.raft.admit(self.applicant.clone());
             }
         }
     }
 
-    /// `network` with the new messages.
+    /// Adds the sent messages to `network`.
     pub fn send(&mut self, network: u32, sent: &[u32]) -> u32 {
         let known = self.networks.get(network);
         if sent.iter().all(|message| known.binary_search(message).is_ok()) {

@@ -25,8 +25,7 @@ const FOLLOWERS: [&[u64]; 6] = [
 #[test]
 fn leader_sync_follower_log() {
     for follower in FOLLOWERS {
-        // The third member has granted the vote that makes the first the leader, whatever the
-        // second has.
+        // Member 3's vote makes member 1 the leader, whatever member 2's log contains.
         let mut net = Network::with_logs(&[&LEADER, follower, &[]]);
         net.tell(message(3, 1, 7, granted(false)));
         net.elect(1);
@@ -47,7 +46,8 @@ fn leader_election_overwrite_newer_logs() {
     for id in [4, 5] {
         net.tell(message(3, id, 3, granted(false)));
     }
-    // With 2, 4 and 5, member 1 has a majority, but not for a term that they have already seen.
+    // Members 2, 4 and 5 would give member 1 a majority, but not in a term that they have already
+    // seen.
     net.campaign(1);
     assert_eq!((net.role(1), net.term(1)), (Follower, 3));
     net.elect(1);
@@ -92,7 +92,8 @@ fn figure_8() {
     net.assert_leader(5);
     net.submit(5, "three");
     net.deliver_all();
-    // (c) 1 leads again and brings its old entry to a majority, but nothing of its own term.
+    // (c) 1 leads again and replicates its old entry to a majority, but no entry of its current
+    // term.
     net.heal();
     net.isolate(5);
     net.lose(|message| {
@@ -127,7 +128,8 @@ fn entries_of_a_former_term() -> Network {
     net.write(1, "some more");
     assert_eq!(net.commit(1), 6);
     net.heal();
-    // The leader changes. The new one brings the old entries to all members, but none of its own.
+    // The leader changes. The new one replicates the old entries to all members, but none of its
+    // own.
     net.lose(|message| {
         matches!(&message.body, Body::AppendRequest { entries, .. }
             if entries.iter().any(|entry| entry.term > Term(2)))
@@ -159,7 +161,7 @@ fn cannot_commit_without_new_term_entry() {
 fn commit_without_new_term_entry() {
     let mut net = entries_of_a_former_term();
     net.heal();
-    // The first entry of a term, which no client has asked for, commits all entries before it.
+    // The new term's no-op commits all earlier entries.
     net.heartbeat();
     for id in 1..=5 {
         assert_eq!(net.commit(id), 9);
@@ -288,7 +290,7 @@ fn old_messages() {
     net.elect(1);
     net.elect(2);
     net.elect(1);
-    // An entry of the second leader that was overtaken on its way.
+    // A delayed entry from the second leader arrives.
     net.tell(message(2, 1, 3, append((5, 3), 6, vec![noop(6, 3)])));
     net.write(1, "new");
     net.heartbeat();
@@ -298,9 +300,9 @@ fn old_messages() {
     }
 }
 
-/// Member 1 of four led a change of the voters to its joint phase, and only `knows` has learned
-/// that it is committed. Then 1 fell silent. Votes carry no commit index, so the successor starts
-/// without it.
+/// Member 1 of four brought a voter change to its joint phase and then went silent. Only `knows`
+/// learned that the joint configuration is committed. Votes carry no commit index, so the successor
+/// starts without that knowledge.
 fn successor_in_a_joint_configuration(knows: u64, successor: u64) {
     let mut net = Network::led(4);
     net.lose(is_append_answer);

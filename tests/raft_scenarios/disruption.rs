@@ -1,5 +1,5 @@
-//! Members must not disturb a live leader, and a leader that is cut off must step down: pre-vote
-//! and check-quorum, which are always on.
+//! Pre-vote and check-quorum, which are always on: members must not disrupt a live leader, and a
+//! partitioned leader must step down.
 
 use mayfly::raft::RoleKind::{Candidate, Follower, Leader, PreCandidate};
 use mayfly::raft::message::Body;
@@ -9,7 +9,7 @@ use mayfly::raft::{Config, Raft};
 use crate::messages::{append, in_role, is_vote_request, message, pre_granted, tell};
 use crate::network::{HEARTBEAT, Network, T, at, config};
 
-/// The election time-out of `id` alone passes. All messages that follow are delivered.
+/// Expires the election timeout of `id` only, and delivers all resulting messages.
 fn stand(net: &mut Network, id: u64) {
     assert!(net.time_out(id));
     net.deliver_all();
@@ -28,7 +28,8 @@ fn disruptive_follower() {
     net.campaign_now(3);
     net.deliver_all();
     net.assert_roles(&[(1, Leader), (3, Candidate)]);
-    // It answers the leader's heartbeat with its own term. That frees it, but costs a new term.
+    // It answers the leader's heartbeat with its higher term. That gets it unstuck, but forces a
+    // new election.
     net.run_until("the leader is deposed", |net| net.role(1) == Follower);
     assert_eq!(net.term(1), 3);
     net.heal();
@@ -73,7 +74,7 @@ fn pre_vote_with_check_quorum() {
     let mut net = Network::led(3);
     net.isolate(1);
     stand(&mut net, 2);
-    // 3 has heard the leader recently, so it does not answer 2, which has given the leader up.
+    // 3 has heard from the leader recently, so it ignores 2, which has timed out.
     net.assert_roles(&[(2, PreCandidate), (3, Follower)]);
     stand(&mut net, 3);
     net.assert_roles(&[(2, Follower), (3, Leader)]);
@@ -133,7 +134,7 @@ fn leader_superseding_with_check_quorum() {
 #[test]
 fn leader_election_with_check_quorum() {
     let mut net = Network::of(3);
-    // No member has heard of a leader yet, so none has to wait for its end.
+    // No member has heard from a leader yet, so none has to wait for a timeout.
     stand(&mut net, 1);
     net.assert_roles(&[(1, Leader), (2, Follower), (3, Follower)]);
     net.elect(3);
@@ -216,7 +217,7 @@ fn checkquorum() {
     let mut net = Network::led(3);
     stand(&mut net, 2);
     net.assert_roles(&[(1, Leader), (2, PreCandidate)]);
-    // The leader hears nothing for an election time-out. Its heartbeats are late, and arrive
+    // The leader hears nothing for an election timeout. Its heartbeats are late, and arrive
     // afterwards.
     net.hold(|_| true);
     net.run(HEARTBEAT);
@@ -238,7 +239,8 @@ fn prevote() {
     net.write(1, "unknown to 3");
     net.heal();
     net.isolate(1);
-    // No member follows the leader any longer, but 3 is behind: its pre-vote costs no term.
+    // No member follows the leader any longer, but 3's log is stale, so its pre-vote fails without
+    // raising the term.
     net.campaign(3);
     net.assert_terms(&[2, 2, 2]);
     assert_eq!(net.leader(), None);
@@ -254,18 +256,18 @@ fn prevote_checkquorum() {
     let mut net = Network::led(3);
     stand(&mut net, 2);
     net.assert_roles(&[(1, Leader), (2, PreCandidate), (3, Follower)]);
-    // A pre-candidate has given up the leader, so its vote and that of a second one are a majority.
+    // A pre-candidate no longer follows the leader, so it grants its vote, which makes a majority.
     stand(&mut net, 3);
     net.assert_roles(&[(1, Follower), (2, Follower), (3, Leader)]);
     net.assert_terms(&[3, 3, 3]);
-    // The same for a follower that has heard nothing for an election time-out.
+    // The same holds for a follower that has heard nothing for an election timeout.
     net.skip(2, T);
     stand(&mut net, 1);
     net.assert_roles(&[(1, Leader), (2, Follower), (3, Follower)]);
     net.assert_terms(&[4, 4, 4]);
 }
 
-/// Makes a member give up the leader: the connection to it breaks.
+/// Makes a member stop following the leader by breaking its connection.
 fn forget(net: &mut Network, id: u64, leader: u64) {
     net.get(id).raft.peer_unreachable(MemberId(leader));
     net.collect();
@@ -300,7 +302,7 @@ fn forget_leader_prevote_checkquorum() {
     forget(&mut net, 2, 1);
     stand(&mut net, 3);
     net.assert_leader(3);
-    // It still does not vote for a member that is behind.
+    // It still does not vote for a member with a stale log.
     net.cut(3, 1);
     net.write(3, "unknown to 1");
     forget(&mut net, 2, 3);
@@ -309,8 +311,8 @@ fn forget_leader_prevote_checkquorum() {
     net.assert_terms(&[3, 3, 3]);
 }
 
-/// Member 3 campaigned without a pre-vote while it was cut off, so its term is ahead and its log
-/// behind.
+/// Member 3 campaigned without a pre-vote while partitioned, so its term is higher but its log is
+/// stale.
 fn ahead_by_terms_and_behind_by_entries() -> Network {
     let mut net = Network::led(3);
     net.isolate(3);
@@ -350,7 +352,7 @@ fn pre_vote_migration_with_free_stuck_pre_candidate() {
 
 #[test]
 fn one_way_partition() {
-    // The others hear the leader, and it does not hear them: it steps down, and they elect.
+    // The leader can send but not receive, so it steps down and the others elect a new one.
     let mut net = Network::led(3);
     for follower in [2, 3] {
         net.cut_one_way(follower, 1);
@@ -362,7 +364,7 @@ fn one_way_partition() {
     net.heal();
     net.heartbeat();
     net.assert_applied(1, &["x"]);
-    // The others hear a follower, and it does not hear them: it disturbs no one.
+    // A follower can send but not receive, and disrupts no one.
     let mut net = Network::led(3);
     for other in [1, 2] {
         net.cut_one_way(other, 3);

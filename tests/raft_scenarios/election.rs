@@ -121,7 +121,7 @@ fn dueling_candidates() {
     net.heal();
     net.campaign_now(3);
     net.deliver_all();
-    // Its log is behind, so it cannot win. But all members have learned its term.
+    // Its log is stale, so it cannot win, but all members have learned its term.
     net.assert_roles(&[(1, Follower), (2, Follower), (3, Follower)]);
     net.assert_terms(&[3, 3, 3]);
     assert_eq!([net.log_terms(1), net.log_terms(2), net.log_terms(3)], [vec![2], vec![2], vec![]]);
@@ -190,7 +190,7 @@ fn vote_from_any_state() {
         let mut raft = in_role(role);
         let term = raft.term().0 + 1;
         let body = match role {
-            // A leader accepts only an election that it has asked for itself.
+            // A leader accepts only an election that is marked as a transfer.
             Leader => transfer_vote_request((4, 2)),
             _ => vote_request((4, 1)),
         };
@@ -221,8 +221,8 @@ fn pre_vote_from_any_state() {
 
 #[test]
 fn voter() {
-    // The terms of the voter's log after entries 1 to 3, the end of the candidate's log, and the
-    // vote.
+    // Columns: the terms of the voter's log after entries 1 to 3, the candidate's last log id, and
+    // whether the vote is granted.
     let cases: [(&[u64], (u64, u64), bool); 9] = [
         (&[1], (4, 1), true),
         (&[1], (5, 1), true),
@@ -281,7 +281,7 @@ fn recv_msg_vote() {
         let raft = &mut net.get(1).raft;
         let output = tell(raft, message(3, 1, 3, vote_request(last)));
         assert_eq!(said_to(&output, 3), [&granted(up_to_date)], "{last:?}");
-        // In this term no other candidate gets the vote, and none that is behind.
+        // In this term, the vote goes neither to a second candidate nor to one with a stale log.
         let output = tell(raft, message(2, 1, 3, vote_request((5, 2))));
         assert_eq!(said_to(&output, 2), [&granted(!up_to_date)]);
     }
@@ -401,7 +401,7 @@ fn leader_update_term_from_message() {
     learns_the_term_of_a_message(Leader);
 }
 
-/// Checks the spread of the time-outs that a member of 3 draws from many seeds.
+/// Checks the distribution of the election timeouts that a member picks across many seeds.
 fn assert_spread(time_out: impl Fn(u64) -> u64) {
     let drawn: BTreeSet<u64> = (0..1000).map(time_out).collect();
     assert!(drawn.iter().all(|ms| (T..2 * T).contains(ms)), "{drawn:?}");
@@ -422,7 +422,7 @@ fn candidate_election_timeout_randomized() {
     });
 }
 
-/// In how many of these rounds five members draw time-outs without a single shortest one.
+/// Counts the rounds in which the shortest of five members' timeouts is tied.
 fn conflicts(rounds: u64, time_out: impl Fn(u64, u64) -> u64) -> usize {
     let is_conflict = |round: &u64| {
         let mut drawn: Vec<u64> = (1..=5).map(|id| time_out(id, *round)).collect();
@@ -598,7 +598,7 @@ fn pre_campaign_while_leader() {
 
 #[test]
 fn election_with_priority_log() {
-    // The logs, the candidate, and whether it can win: no preference outweighs the log.
+    // Columns: the logs, the candidate, and whether it can win. Only the log decides.
     let cases: [([&[u64]; 3], u64, bool); 6] = [
         ([&[2], &[2], &[2]], 1, true),
         ([&[2, 2], &[2], &[2]], 1, true),

@@ -1,5 +1,5 @@
-//! Flow control: limits on entries that are sent ahead to a peer, and on requests that a node sends
-//! to a leader before they are committed; and the treatment of what is over the limit.
+//! Flow control: the limits on entries in flight to a peer and on uncommitted requests forwarded to
+//! the leader, and what happens at those limits.
 
 use mayfly::raft::message::Body;
 use mayfly::raft::types::{Index, MemberId, Ticket};
@@ -13,7 +13,7 @@ fn window(inflight_messages_max: usize) -> Config {
     Config { inflight_messages_max, ..config() }
 }
 
-/// Three requests are sent ahead. Each acknowledgement makes room for further ones.
+/// Three requests can be in flight. Each acknowledgement makes room for more.
 #[test]
 fn progress_flow_control() {
     let mut raft = settled(3, Config { append_bytes_max: 2_048, ..window(3) });
@@ -21,7 +21,7 @@ fn progress_flow_control() {
         raft.submit(0, Ticket(ticket), zeroes(1_000));
     }
     let output = raft.take_output();
-    // A request takes up to 2048 bytes of entries, including headers: one of these entries.
+    // A request holds up to 2048 bytes of entries including headers, which is one of these entries.
     assert_eq!(requests_to(&output, 2), [(4, vec![5]), (5, vec![6]), (6, vec![7])]);
     let output = tell(&mut raft, message(2, 1, 2, accepted(5)));
     assert_eq!(requests_to(&output, 2), [(7, vec![8])]);
@@ -41,7 +41,7 @@ fn msg_app_flow_control_full() {
     assert_eq!(peer(&raft, 2).inflight_messages, 3);
 }
 
-/// An acknowledgement makes room for as many requests as it covers, a late one for none.
+/// An acknowledgement frees as many window slots as it covers. A stale one frees none.
 #[test]
 fn msg_app_flow_control_move_forward() {
     let mut raft = settled(3, window(3));
@@ -172,8 +172,8 @@ fn uncommitted_entry_limit() {
     assert!(tickets.is_sorted());
 }
 
-/// A leader without a majority steps down after an election time-out. Until then its log takes one
-/// window of requests, however many its clients send.
+/// A leader without a majority steps down after an election timeout. Until then, its log grows by
+/// at most one window of requests, however many its clients send.
 #[test]
 fn bounded_log_growth_with_partition() {
     let bounded = Config { inflight_bytes_max: 10_000, ..config() };
@@ -220,7 +220,7 @@ fn uncommitted_entry_after_leader_election() {
     }
 }
 
-/// A pass hands out all committed entries, however many there are, in order and once.
+/// A pass delivers all committed entries, however many there are, in order and exactly once.
 #[test]
 fn commit_pagination() {
     let mut raft = settled(3, config());
@@ -248,7 +248,7 @@ fn window_across_reconnect() {
     let output = raft.take_output();
     assert_eq!(requests_to(&output, 2), [(4, vec![5, 6, 7, 8])]);
     assert_eq!(peer(&raft, 2).inflight_messages, 0, "it probes");
-    // This acknowledgement belongs to the broken connection, but is still true.
+    // This acknowledgement is from the broken connection, but is still valid.
     tell(&mut raft, message(2, 1, 2, accepted(6)));
     let now = peer(&raft, 2);
     assert_eq!((now.state, now.match_index), (ProgressState::Replicate, Index(6)));
@@ -257,8 +257,8 @@ fn window_across_reconnect() {
     assert_eq!((peer(&raft, 2).inflight_messages, peer(&raft, 2).next_index), (0, Index(9)));
 }
 
-/// On a new connection to the leader, a node repeats at once the requests that the old one may have
-/// lost: batches, and the request for a read index.
+/// After reconnecting to the leader, a node immediately resends what the old connection may have
+/// lost: batches and the read index request.
 #[test]
 fn what_was_asked_across_reconnect() {
     let mut net = Network::led(3);
@@ -273,8 +273,8 @@ fn what_was_asked_across_reconnect() {
     assert!(net.read_index(2, read).is_some());
 }
 
-/// A batch that the leader may have got keeps its number after its client was answered, so that no
-/// other batch is taken for it. A batch that was never sent frees its number.
+/// An aborted batch that the leader may have received keeps its number, so that no other batch is
+/// mistaken for it. A batch that was never sent frees its number.
 #[test]
 fn numbers_of_what_was_given_up() {
     let mut net = Network::led(3);

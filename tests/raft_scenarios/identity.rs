@@ -21,7 +21,7 @@ fn admit(raft: &mut Raft, slot: &str, boot: Boot) -> Result<Index, MembershipErr
     raft.admit(applicant(slot, boot))
 }
 
-/// The process of `id` ends and restarts in its slot. Returns the id of the new member.
+/// Kills `id` and restarts it under the same node name. Returns the new member's id.
 fn restart(net: &mut Network, id: u64) -> u64 {
     net.kill(id);
     net.run_until("there is a leader", |net| net.leader().is_some());
@@ -52,8 +52,8 @@ fn voting_slots(net: &Network) -> Vec<String> {
     slots
 }
 
-/// Member 3 votes for 2 and restarts. Its successor has no vote that counts, so this slot gives no
-/// second vote in that term.
+/// Member 3 votes for 2 and restarts. The new incarnation's vote does not count, so this node
+/// cannot vote twice in that term.
 #[test]
 fn vote_crash_restart_vote() {
     let mut net = Network::led(3);
@@ -62,7 +62,7 @@ fn vote_crash_restart_vote() {
     net.campaign(2);
     let term = net.term(2);
     assert_eq!((net.role(2), net.term(3)), (RoleKind::Candidate, term));
-    // In that term the successor helps no candidate, whatever it is asked.
+    // The new incarnation helps no candidate in that term, whatever it is asked.
     let mut successor = Raft::join(config(), MemberId(9), at(0));
     let asked = message(1, 9, term, vote_request((99, term - 1)));
     let answers = tell(&mut successor, asked).messages;
@@ -90,7 +90,8 @@ fn ack_crash_restart_then_leader_crash_of_three() {
     net.run(20 * T);
     assert_eq!(net.leader(), None, "3 has not got it, and halts");
     assert!(net.raft(3).is_quorum_lost());
-    // If the successor of 2 had come back in time, it would have got the entry before it counted.
+    // If 2's replacement had joined in time, it would have received the entry before becoming a
+    // voter.
     let mut net = Network::led(3);
     net.lose(|m| m.to.0 == 3);
     net.write(1, "a");
@@ -120,8 +121,8 @@ fn ack_crash_restart_then_leader_crash_of_five() {
     }
 }
 
-/// Messages of a dead process are accepted as long as it is a member. Once a committed
-/// configuration has replaced it, they are dropped.
+/// A dead process's messages are accepted while it is still a member, and dropped once a committed
+/// configuration has replaced it.
 #[test]
 fn delayed_frames_from_a_dead_boot() {
     let mut net = Network::led(3);
@@ -147,8 +148,8 @@ fn delayed_frames_from_a_dead_boot() {
     net.assert_applied(1, &["a"]);
 }
 
-/// A member that missed a replacement asks the old id for its vote. The new process in that slot
-/// does not answer for it, and the candidate does not win.
+/// A member that missed a replacement requests a vote from the old id. The new process with that
+/// name does not answer for it, so the candidate does not win.
 #[test]
 fn old_config_candidate_asking_a_replaced_slot() {
     let mut net = Network::led(5);
@@ -163,8 +164,8 @@ fn old_config_candidate_asking_a_replaced_slot() {
     assert_eq!(*net.raft(successor), before);
 }
 
-/// A new process replays the log from its start and meets a configuration with its predecessor as
-/// the only voter. These configurations do not contain its own id.
+/// A new process replays the log from the start and sees a configuration with its predecessor as
+/// the only voter. These old configurations do not contain its own id.
 #[test]
 fn historical_single_node_config() {
     let mut raft = Raft::join(config(), MemberId(12), at(0));
@@ -197,7 +198,7 @@ fn restart_during_learner_catch_up() {
     assert_eq!(voting_slots(&net), ["slot-01", "slot-02", "slot-03"]);
 }
 
-/// While one slot is being replaced, a voter of another slot restarts.
+/// While one node is being replaced, another voter restarts.
 #[test]
 fn restart_during_joint() {
     let mut net = Network::led(5);
@@ -256,7 +257,7 @@ fn leader_restart_during_swap() {
     }
 }
 
-/// A second process of a slot is refused as long as the leader hears the first one.
+/// A second process with the same node name is refused while the leader hears from the first.
 #[test]
 fn duplicate_slot() {
     let mut net = Network::led(3);
@@ -294,7 +295,7 @@ fn majority_restart_is_refused() {
     assert_eq!((net.leader(), net.term(3)), (None, 2), "not even its term has moved");
 }
 
-/// The answer of a listed node, with all nodes that it has heard.
+/// A listed node's answer, with all the nodes that it has seen.
 fn says(node: u64, all: &[u64]) -> (String, Answer) {
     let seen = all.iter().map(|id| fresh(*id)).collect();
     (format!("host-{node}"), Answer::Fresh { node: fresh(node), seen })
@@ -308,7 +309,8 @@ fn all_restart_unanimous_only() {
     assert_eq!(seen(&fresh(1), &unanimous), founders);
     let policy = OnTotalLoss::Unanimous;
     assert_eq!(decide(&fresh(1), &unanimous, policy), Decision::Found(founders));
-    // One node is silent, or has not heard all others, or the operator wants to decide.
+    // One node is unreachable or has not seen all others, or the policy leaves the decision to the
+    // operator.
     let silent = [says(2, &all), ("host-3".into(), Answer::Silent)];
     let behind = [says(2, &all), says(3, &[2, 3])];
     for (others, policy) in
@@ -328,8 +330,8 @@ fn survivor_and_fresh_majority_no_bootstrap() {
     }
 }
 
-/// The survivor goes on alone under its own id. Messages of the former members, in their lineage,
-/// cannot acknowledge its entries: they are no members of its configuration.
+/// The survivor recovers alone and keeps its id. Former members cannot acknowledge its entries,
+/// because they are not in its configuration.
 #[test]
 fn force_recover_lineage_separation() {
     let mut net = Network::led(3);
@@ -345,7 +347,7 @@ fn force_recover_lineage_separation() {
     assert!(survivor.is_leader());
     assert_eq!(survivor.configuration().voters, [MemberId(3)]);
     assert_eq!(survivor.configuration().members.len(), 1);
-    // The majority was alive after all, and goes on in its own lineage, which has other members.
+    // The majority turns out to be alive, and continues as a separate cluster.
     net.write(1, "b");
     let term = survivor.term().0;
     let index = survivor.last_log_id().index.0;
@@ -392,11 +394,11 @@ fn read_round_and_fresh_boot() {
         // It has not caught up yet, or it would have been promoted.
         assert!(tell(&mut raft, message(id, 1, 2, answered(1, 1))).reads.is_empty());
     }
-    // The one of the two others that was asked.
+    // Only one of the two other voters was asked, and it responds.
     assert_eq!(tell(&mut raft, message(3, 1, 2, answered(11, 1))).reads.len(), 1);
 }
 
-/// B.5: messages to another member, from any sender.
+/// Messages addressed to another member are ignored, whoever sends them.
 #[test]
 fn refused_word_for_another_member() {
     for state in [RoleKind::Follower, RoleKind::Leader] {
@@ -423,7 +425,7 @@ fn refused_word_for_another_member() {
     }
 }
 
-/// B.5: acknowledgements and votes of members that are no voters.
+/// Acknowledgements and votes from non-voters do not count.
 #[test]
 fn refused_acknowledgement_of_a_foreign_id() {
     let mut raft = leader_of(configuration(&[1, 2, 3], &[], &[4]), &[2], false);
@@ -439,8 +441,8 @@ fn refused_acknowledgement_of_a_foreign_id() {
     assert!(!candidate.is_leader());
 }
 
-/// B.5: a learner is promoted only if it has all entries that were committed when its round began,
-/// and only if that round was quick.
+/// A learner is promoted only if it has all entries that were committed when its catch-up round
+/// began, and only if that round was fast.
 #[test]
 fn refused_promotion_before_catch_up() {
     let mut raft = leader_of(configuration(&[1, 2, 3], &[], &[4]), &[2, 3], true);
@@ -448,7 +450,7 @@ fn refused_promotion_before_catch_up() {
         tell(&mut raft, message(4, 1, 2, accepted(match_index)));
         assert!(raft.configuration().is_learner(MemberId(4)), "{match_index}");
     }
-    // It has all of them, but the round took an election time-out.
+    // It has all of them, but the round took an election timeout.
     raft.set_now(at(T - 1));
     tell(&mut raft, message(2, 1, 2, accepted(11)));
     tell(&mut raft, message(3, 1, 2, accepted(11)));
@@ -460,8 +462,8 @@ fn refused_promotion_before_catch_up() {
     assert!(raft.configuration().is_voter(MemberId(4)), "the next round was quick");
 }
 
-/// B.5: a change before an entry of the leader's own term is committed, during another change, and
-/// in a joint configuration.
+/// A change is refused before an entry of the leader's term is committed, during another change,
+/// and in a joint configuration.
 #[test]
 fn refused_change_at_the_wrong_time() {
     let mut raft = leader_of(configuration(&[1, 2, 3], &[], &[]), &[2], false);
@@ -477,7 +479,7 @@ fn refused_change_at_the_wrong_time() {
     assert_eq!(joint.remove(MemberId(2)), Err(MembershipError::ChangeInProgress));
 }
 
-/// B.5: the removal of the last voter, and one after which no voter would answer.
+/// A removal is refused for the last voter, and if no remaining voter would respond.
 #[test]
 fn refused_removal_to_an_empty_or_unreachable_set() {
     let mut alone = leader_of(configuration(&[1], &[], &[]), &[], true);
@@ -489,7 +491,7 @@ fn refused_removal_to_an_empty_or_unreachable_set() {
     assert!(net.get(1).raft.remove(MemberId(3)).is_ok());
 }
 
-/// B.5: founding a cluster with a node that is not fresh, or that is silent.
+/// Bootstrap is refused if a listed node is in a cluster or unreachable.
 #[test]
 fn refused_bootstrap_with_a_member_or_a_silent_slot() {
     let all = [1, 2, 3];
@@ -505,7 +507,7 @@ fn refused_bootstrap_with_a_member_or_a_silent_slot() {
     }
 }
 
-/// B.5: a process that joins, or is a learner, has no clients.
+/// A joining process or a learner refuses client requests.
 #[test]
 fn refused_requests_of_a_learner() {
     let learner = member_of(4, configuration(&[1, 2, 3], &[], &[4]));
@@ -525,7 +527,7 @@ fn refused_requests_of_a_learner() {
     assert_eq!(leader.last_log_id().index, Index(11));
 }
 
-/// B.5: a round confirms reads that came before it, and no answer to it confirms a later one.
+/// A round confirms only the reads that arrived before it began.
 #[test]
 fn refused_reuse_of_a_read_round() {
     let mut raft = settled(3, config());
@@ -541,7 +543,7 @@ fn refused_reuse_of_a_read_round() {
     assert_eq!(tell(&mut raft, message(3, 1, 2, answered(4, 2))).reads.len(), 1);
 }
 
-/// B.5: forced recovery with another log id, or while the quorum may still live.
+/// Forced recovery is refused with the wrong log id, or while the quorum may still be alive.
 #[test]
 fn refused_force_recover() {
     let mut net = Network::led(3);
@@ -561,7 +563,7 @@ fn refused_force_recover() {
     assert!(net.get(3).raft.force_recover(last).is_ok());
 }
 
-/// B.5: leadership goes only to a voter of the new half.
+/// Leadership can be transferred only to an incoming voter.
 #[test]
 fn refused_transfer_to_who_is_no_voter() {
     let refused = Err(TransferError::InvalidTarget);

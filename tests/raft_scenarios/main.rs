@@ -1,9 +1,9 @@
-//! The scenarios that a Raft implementation must survive, each under the name by which the authors
-//! of etcd and raft-rs know it: `names.tsv` says which test stands for which name.
+//! The standard scenarios that a Raft implementation must handle, named as in etcd and raft-rs.
+//! `names.tsv` maps those names to our tests.
 //!
-//! Each scenario tells a short story to a few members of an in-memory [`network`]. A message is
-//! lost, late or out of order only if the story says so. The scenarios use only the public
-//! interface of the core, so they outlive any change inside it.
+//! Each scenario drives a few members on an in-memory [`network`]. A message is lost, delayed or
+//! reordered only if the scenario arranges it. The scenarios use only the core's public API, so
+//! internal changes do not affect them.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]

@@ -1,5 +1,5 @@
-//! Members in a given state, for scenarios that look at one of them: a leader whose peers are
-//! played by the test, a follower with a given log, a member of any configuration.
+//! Fixtures for single-member scenarios: a leader whose peers the test plays, a follower with a
+//! given log, and a member of any configuration.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use rkyv::util::AlignedVec;
 use crate::messages::{accepted, append, granted, message, noop, said_to, tell};
 use crate::network::{at, config, founder};
 
-/// Member 1 of `count` founders, which leads term 2. Its no-op follows the founders' entries, and
-/// no other member has acknowledged it yet.
+/// Member 1 of `count` initial members, as leader of term 2. Its no-op follows the bootstrap
+/// entries and is not acknowledged yet.
 pub fn leader(count: u64, config: Config) -> Raft {
     let mut raft = founder(1, count, config);
     take_the_lead(&mut raft, 2..=count);
@@ -32,8 +32,8 @@ pub fn settled(count: u64, config: Config) -> Raft {
     raft
 }
 
-/// Member 2 of three, at term `terms.last()`. After the three founding entries of term 1, its log
-/// has uncommitted entries of these terms.
+/// Member 2 of three, at term `terms.last()`. After the three bootstrap entries of term 1, its log
+/// has uncommitted entries with these terms.
 pub fn follower(terms: &[u64]) -> Raft {
     let mut raft = founder(2, 3, config());
     let mut previous = (3, 1);
@@ -62,7 +62,7 @@ fn ids(numbers: &[u64]) -> Vec<MemberId> {
     numbers.iter().map(|number| MemberId(*number)).collect()
 }
 
-/// A configuration in which each member `id` is the process `id` of the slot `slot-id`.
+/// A configuration in which each member `id` has incarnation id `id` and node name `slot-id`.
 pub fn configuration(voters: &[u64], outgoing: &[u64], learners: &[u64]) -> Configuration {
     let mut all = [voters, outgoing, learners].concat();
     all.sort_unstable();
@@ -108,7 +108,7 @@ pub fn leader_of(configuration: Configuration, voters: &[u64], settled: bool) ->
     raft
 }
 
-/// A process that asks for a slot.
+/// A process that asks to join under the node name `slot`.
 pub fn applicant(slot: &str, boot: Boot) -> Applicant {
     Applicant {
         slot: slot.to_owned(),
@@ -119,7 +119,7 @@ pub fn applicant(slot: &str, boot: Boot) -> Applicant {
     }
 }
 
-/// Submits a batch of `bytes` bytes by a client of `raft`, in a pass of its own.
+/// Submits a batch of `bytes` bytes to `raft` and runs one pass.
 pub fn write(raft: &mut Raft, ticket: u64, bytes: usize) -> Output {
     raft.submit(0, Ticket(ticket), zeroes(bytes));
     raft.take_output()
@@ -159,7 +159,7 @@ pub fn peer(raft: &Raft, id: u64) -> PeerStatus {
     raft.peer_status(MemberId(id)).unwrap_or_else(|| panic!("{id} is no peer of a leader"))
 }
 
-/// The AppendRequests to `to`: the index before their entries, and the indexes of these.
+/// The AppendRequests sent to `to`, each as its previous index and the indexes of its entries.
 pub fn requests_to(output: &Output, to: u64) -> Vec<(u64, Vec<u64>)> {
     let request = |body: &Body| match body {
         Body::AppendRequest { prev_index, entries, .. } => {

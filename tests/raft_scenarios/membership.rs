@@ -79,14 +79,14 @@ fn remove_node() {
     net.heartbeat();
     assert_eq!(voters(net.raft(1)), [1, 2]);
     assert!(net.raft(3).configuration().member(MemberId(3)).is_none(), "it was told");
-    // A removed member is ignored, so its elections disturb no one.
+    // A removed member is ignored, so its elections disrupt no one.
     assert!(!net.time_out(3));
     net.write(1, "a");
     net.assert_applied(1, &["a"]);
     assert_eq!(net.raft(1).peer_status(MemberId(3)), None);
 }
 
-/// The last voter cannot be removed: no member would be left to decide anything.
+/// The last voter cannot be removed, since no member would be left to form a quorum.
 #[test]
 fn remove_node_itself() {
     let mut raft = leader_of(configuration(&[1], &[], &[2]), &[], true);
@@ -319,8 +319,8 @@ fn confchange_v1_remove_leader() {
     assert!(!requests_to(&output, 2).is_empty());
 }
 
-/// The leader steps down with the commit, and the voter that it tells takes over without a
-/// time-out.
+/// The leader steps down when its removal commits, and its chosen successor takes over without
+/// waiting for a timeout.
 #[test]
 fn confchange_v1_remove_leader_stepdown() {
     let mut net = Network::led(3);
@@ -335,7 +335,7 @@ fn confchange_v1_remove_leader_stepdown() {
     assert!(!net.time_out(1), "it never campaigns again");
 }
 
-/// Every change of the voters is two entries: a joint configuration, and its end.
+/// Every voter change takes two entries: the joint configuration and the final one.
 #[test]
 fn confchange_v2_add_single_explicit() {
     let mut net = alone();
@@ -370,7 +370,8 @@ fn confchange_v2_add_double_auto() {
     assert_eq!(joint, 2, "{found:?}");
 }
 
-/// No client asks for the end of a joint configuration, so it can be neither early nor forgotten.
+/// The leader leaves a joint configuration automatically, so that step can be neither premature nor
+/// forgotten.
 #[test]
 fn confchange_v2_add_double_implicit() {
     let mut net = Network::led(3);
@@ -388,8 +389,8 @@ fn confchange_v2_add_double_implicit() {
     }
 }
 
-/// Leadership moves to another voter during the change that removes the leader. The new leader ends
-/// the change.
+/// Leadership moves to another voter during the change that removes the leader. The new leader
+/// completes the change.
 #[test]
 fn confchange_v2_replace_leader() {
     let mut net = Network::led(3);
@@ -423,7 +424,7 @@ fn confchange_v2_replace_leader_stepdown() {
     net.assert_applied(id, &["a"]);
 }
 
-/// A follower does not end a joint configuration; it does so once it leads.
+/// A member does not leave a joint configuration as a follower, but does so once it is the leader.
 #[test]
 fn raw_node_joint_auto_leave() {
     let mut raft = member_of(1, configuration(&[1, 2, 4], &[1, 2, 3], &[]));
@@ -437,7 +438,7 @@ fn raw_node_joint_auto_leave() {
     assert_eq!(raft.status().configuration_index, Index(12));
 }
 
-/// A process that asks again gets its first answer, whatever has happened to it since.
+/// A repeated join request gets the original answer, whatever has happened to the member since.
 #[test]
 fn propose_add_duplicate_node() {
     let mut net = Network::led(3);
@@ -497,7 +498,7 @@ fn joint_safety() {
     let mut raft = leader_of(configuration(&[1, 2, 4], &[1, 2, 3], &[]), &[2, 4], false);
     let refused = Err(MembershipError::NoEntryOfOwnTerm);
     assert_eq!(raft.remove(MemberId(2)), refused, "nothing begins before the no-op is committed");
-    // During a transfer of leadership, the joint configuration is committed but not ended.
+    // During a leadership transfer, the joint configuration is committed but not left.
     raft.transfer_leadership(Some(MemberId(3))).expect_err("3 is leaving");
     raft.transfer_leadership(Some(MemberId(2))).unwrap();
     tell(&mut raft, message(4, 1, 2, accepted(11)));
@@ -506,7 +507,8 @@ fn joint_safety() {
     assert_eq!(raft.commit_index(), Index(11));
     assert_eq!(raft.remove(MemberId(2)), Err(MembershipError::TransferInProgress));
     assert_eq!(raft.admit(applicant("slot-9", 9)), Err(MembershipError::TransferInProgress));
-    // The transfer has failed, and the next heartbeat must end the joint configuration.
+    // The transfer has failed, so the leader must leave the joint configuration on the next
+    // heartbeat.
     raft.set_now(at(T - 1));
     for id in [2, 3, 4] {
         tell(&mut raft, message(id, 1, 2, accepted(11)));
@@ -521,14 +523,14 @@ fn joint_safety() {
 #[test]
 fn simple_idempotency() {
     let mut raft = leader_of(configuration(&[1, 2, 3], &[], &[4]), &[2, 3], true);
-    // The boot of member 4 is 4.
+    // Member 4's incarnation id is 4.
     let last = raft.last_log_id();
     assert_eq!(raft.admit(applicant("slot-4", 4)), Ok(Index(4)));
     assert_eq!(raft.admit(applicant("slot-9", 4)), Ok(Index(4)));
     assert_eq!((raft.last_log_id(), voters(&raft)), (last, vec![1, 2, 3]));
 }
 
-/// A learner becomes a voter, and never the reverse: a voter that is to count no longer leaves.
+/// A learner can be promoted, but a voter is never demoted. It can only be removed.
 #[test]
 fn simple_promote_demote() {
     let mut net = Network::led(3);
@@ -546,7 +548,7 @@ fn simple_promote_demote() {
     assert!(net.raft(1).configuration().member(MemberId(id)).is_none());
 }
 
-/// No entry in the whole life of a cluster changes the voters directly.
+/// No entry ever changes the voters without going through a joint configuration.
 #[test]
 fn simple_safety() {
     let mut net = Network::led(3);
@@ -567,7 +569,7 @@ fn simple_safety() {
     }
 }
 
-/// 0 is no valid id: it is never a member, and its messages are ignored.
+/// 0 is not a valid id: it is never a member, and its messages are ignored.
 #[test]
 fn zero() {
     let mut raft = leader_of(configuration(&[1, 2, 3], &[], &[]), &[2, 3], true);
@@ -578,8 +580,8 @@ fn zero() {
     assert_eq!(raft, before);
 }
 
-/// A new leader ends a joint configuration of its log only after both halves have acknowledged an
-/// entry of its own term, even if the former leader had committed the configuration.
+/// A new leader leaves a joint configuration only after both voter sets have acknowledged an entry
+/// of its own term, even if the previous leader had committed that configuration.
 #[test]
 fn leave_joint_only_under_both_halves_after_recovery() {
     for (acknowledged, left) in [
@@ -642,8 +644,8 @@ fn overlapping_change_refused() {
     assert!(net.get(1).raft.remove(MemberId(4)).is_ok());
 }
 
-/// A leader may die with any message of a change on its way. One of the remaining members ends the
-/// change, or goes on without it.
+/// The leader may die with any message of a change in flight. One of the remaining members
+/// completes the change or continues without it.
 #[test]
 fn leader_crash_in_each_joint_phase() {
     let mut ends = [0; 6];

@@ -1,5 +1,5 @@
-//! Single members to which a test sends messages by hand: short names for messages, and for the
-//! searches among them.
+//! Helpers for sending messages to a single member by hand: short constructors and predicates for
+//! messages.
 
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{Entry, EntryBody, Index, MemberId, Round, Term};

@@ -1,7 +1,7 @@
 //! The index of the scenarios: every name that must be covered, and the tests for it.
 //!
-//! `names.tsv` has a line for each name: the group, the name in etcd or raft-rs, and the tests, or
-//! `not applicable:` with the reason. These tests keep the file correct.
+//! `names.tsv` has one line per scenario: its group, its name in etcd or raft-rs, and either our
+//! tests or `not applicable:` with a reason. These tests check that the file is accurate.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -30,8 +30,8 @@ fn lines() -> impl Iterator<Item = [&'static str; 3]> {
     })
 }
 
-/// The names of all test functions of this suite, of the core, and of the links, which bind a peer
-/// to its cluster and its process.
+/// The names of all test functions in this suite, the core, and the peer links, which enforce
+/// cluster and incarnation ids.
 fn tests() -> BTreeSet<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut names = BTreeSet::new();

@@ -1,5 +1,5 @@
-//! A network of members in one thread, with virtual time. Messages are lost, late or out of order
-//! only if a scenario asks for it, so the same story always takes the same course.
+//! A single-threaded network of members with virtual time. Messages are lost, delayed or reordered
+//! only if a scenario asks for it, so every scenario is deterministic.
 //!
 //! A member handles one message per pass. After every pass the network checks the rules that always
 //! hold: one leader per term, the same committed entry at an index on all members, and terms and
@@ -14,11 +14,12 @@ use mayfly::raft::{
 };
 use rkyv::util::AlignedVec;
 
-/// The election time-out: elections begin after T to 2T of silence.
+/// The election timeout: elections begin after T to 2T of silence.
 pub const T: u64 = 100;
 pub const HEARTBEAT: u64 = 20;
 const STREAM: Stream = 0;
-/// Limit on the messages of one story. More would mean that members answer answers.
+/// Maximum messages per scenario. Exceeding it means that members are responding to each other in a
+/// loop.
 const MESSAGES_MAX: usize = 100_000;
 
 type Chosen = Box<dyn Fn(&Message) -> bool>;
@@ -64,7 +65,7 @@ pub fn fresh(id: u64) -> FreshNode {
     }
 }
 
-/// Founder `id` of `count`, whose log holds the entries 1 to `count`, all committed, of term 1.
+/// Initial member `id` of `count`. Its log holds the committed entries 1 to `count` of term 1.
 pub fn founder(id: u64, count: u64, config: Config) -> Raft {
     let founders: Vec<FreshNode> = (1..=count).map(fresh).collect();
     Raft::found(config, 7, MemberId(id), &founders, at(0))
@@ -74,9 +75,9 @@ pub struct Node {
     pub raft: Raft,
     /// The member's clock is ahead of the network's by this time.
     ahead_ms: i64,
-    /// The member takes no messages and does not notice time.
+    /// The member is suspended: it receives no messages and does not tick.
     paused: bool,
-    /// The entries that it got as committed or with a snapshot, by index.
+    /// The entries that it received as committed or through a snapshot, by index.
     pub applied: BTreeMap<u64, Entry>,
     /// Its own batches that were committed.
     pub answered: Vec<Ticket>,
@@ -111,19 +112,19 @@ impl Node {
 pub struct Network {
     pub nodes: BTreeMap<u64, Node>,
     now_ms: u64,
-    /// The travel time of a message.
+    /// The network latency.
     pub delay_ms: u64,
-    /// Messages on their way, with their times of arrival.
+    /// Messages in flight, with their arrival times.
     transit: VecDeque<(u64, Message)>,
     /// All messages ever sent, in order, whether they arrived or not.
     pub sent: Vec<Message>,
-    /// Cut directions: sender and receiver.
+    /// Blocked directions, as sender and receiver.
     cuts: Vec<(u64, u64)>,
     lost: Vec<Chosen>,
     late: Vec<Chosen>,
     /// The messages that were held back.
     pub held: Vec<Message>,
-    /// Sender and receiver of each wanted snapshot.
+    /// The sender and receiver of each requested snapshot.
     pub snapshots_wanted: Vec<(u64, u64)>,
     pub hold_snapshots: bool,
     last_ticket: u64,
@@ -133,7 +134,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// The voters 1 to `count`, which have founded a cluster and have no leader yet.
+    /// Voters 1 to `count`, which have bootstrapped a cluster and have no leader yet.
     pub fn of(count: u64) -> Self {
         Self::with_config(count, &config())
     }
@@ -166,8 +167,8 @@ impl Network {
         net
     }
 
-    /// Continues the log of `id` after the founding entries with entries of these terms. Each comes
-    /// from a leader of its term that then fell silent.
+    /// Extends the log of `id` after the bootstrap entries with entries of these terms. Each comes
+    /// from a leader of that term that then went silent.
     fn feed(&mut self, id: u64, terms: &[u64]) {
         let count = self.nodes.len() as u64;
         let ghost = MemberId(id % count + 1);
@@ -205,13 +206,13 @@ impl Network {
 
 /// Faults.
 impl Network {
-    /// Cuts both directions between two members, without notice to either.
+    /// Blocks both directions between two members, without notifying either.
     pub fn cut(&mut self, one: u64, other: u64) {
         self.cut_one_way(one, other);
         self.cut_one_way(other, one);
     }
 
-    /// Loses all messages from `from` to `to`.
+    /// Drops all messages from `from` to `to`.
     pub fn cut_one_way(&mut self, from: u64, to: u64) {
         self.cuts.push((from, to));
     }
@@ -234,7 +235,7 @@ impl Network {
         }
     }
 
-    /// Loses the chosen messages from now on.
+    /// Drops the chosen messages from now on.
     pub fn lose(&mut self, chosen: impl Fn(&Message) -> bool + 'static) {
         self.lost.push(Box::new(chosen));
     }
@@ -251,15 +252,15 @@ impl Network {
         self.late.clear();
     }
 
-    /// Sends the held messages on their way, in their present order, and holds none from now on.
+    /// Releases the held messages in their current order and stops holding messages.
     pub fn release(&mut self) {
         self.late.clear();
         let due = self.now_ms;
         self.transit.extend(self.held.drain(..).map(|message| (due, message)));
     }
 
-    /// Breaks the connection of two members. Messages on their way are lost, and both members
-    /// notice.
+    /// Breaks the connection between two members. In-flight messages are lost, and both members are
+    /// notified.
     pub fn break_link(&mut self, one: u64, other: u64) {
         let between =
             |m: &Message| (m.from.0, m.to.0) == (one, other) || (m.from.0, m.to.0) == (other, one);
@@ -280,7 +281,7 @@ impl Network {
         self.collect();
     }
 
-    /// Ends the process of `id`: its memory is gone, and all connections to it break.
+    /// Kills `id`. Its state is lost, and all its connections break.
     pub fn kill(&mut self, id: u64) {
         self.nodes.remove(&id);
         self.transit.retain(|(_, message)| message.to.0 != id);
@@ -289,7 +290,7 @@ impl Network {
         }
     }
 
-    /// Stops the process of `id`; messages to it wait.
+    /// Suspends `id`. Messages to it are queued.
     pub fn pause(&mut self, id: u64) {
         self.get(id).paused = true;
     }
@@ -299,7 +300,7 @@ impl Network {
         self.get(id).paused = false;
     }
 
-    /// Like [`Self::resume`] after `ms` milliseconds in which its clock stood still, too.
+    /// Like [`Self::resume`], but the member's clock was also stopped for the `ms` milliseconds.
     pub fn resume_unaware(&mut self, id: u64, ms: u64) {
         self.get(id).paused = false;
         self.get(id).ahead_ms -= ms as i64;
@@ -317,7 +318,8 @@ impl Network {
         }
     }
 
-    /// A new process asks `leader` for `slot` until it is admitted and informed. Returns its id.
+    /// A new process retries joining through `leader` as `slot` until its admission is committed.
+    /// Returns its id.
     pub fn join(&mut self, leader: u64, slot: &str, observer: bool) -> u64 {
         self.last_boot += 1;
         let applicant = Applicant {
@@ -387,7 +389,7 @@ impl Network {
         self.deliver_where(|_| true);
     }
 
-    /// Like [`Self::deliver_all`], for the chosen messages only; the others stay on their way.
+    /// Like [`Self::deliver_all`], but only for the chosen messages. The others stay in flight.
     pub fn deliver_where(&mut self, chosen: impl Fn(&Message) -> bool) {
         for _ in 0..MESSAGES_MAX {
             self.collect();
@@ -418,7 +420,7 @@ impl Network {
         }
     }
 
-    /// Sends one of the wanted snapshots. False if there is none.
+    /// Sends one of the requested snapshots. Returns false if there is none.
     fn deliver_snapshot(&mut self) -> bool {
         if self.hold_snapshots || self.snapshots_wanted.is_empty() {
             return false;
@@ -451,7 +453,7 @@ impl Network {
         true
     }
 
-    /// Delivers a message that no member has sent, and all messages that follow from it.
+    /// Injects a message, and delivers it and all resulting messages.
     pub fn tell(&mut self, message: Message) {
         self.get(message.to.0).raft.step(message);
         self.deliver_all();
@@ -476,7 +478,7 @@ impl Network {
         }
     }
 
-    /// Lets time pass until `so` holds, for ten elections at most.
+    /// Advances time until `so` holds, for at most ten elections.
     pub fn run_until(&mut self, what: &str, so: impl Fn(&mut Self) -> bool) {
         for _ in 0..20 * T {
             if so(self) {
@@ -527,8 +529,8 @@ impl Network {
         self.collect();
     }
 
-    /// Puts all members except one in the state after an election time-out of silence: they follow
-    /// no leader, and do not campaign yet.
+    /// Simulates an election timeout of silence on all members except one: they have no leader but
+    /// have not campaigned yet.
     pub fn lapse(&mut self, except: u64) {
         for id in self.ids() {
             if id != except && !self.nodes[&id].paused {
@@ -541,7 +543,7 @@ impl Network {
         self.collect();
     }
 
-    /// After an election time-out without a leader, `id` is the first to campaign. Delivers all
+    /// After an election timeout without a leader, `id` is the first to campaign. Delivers all
     /// messages that follow.
     pub fn campaign(&mut self, id: u64) {
         self.lapse(id);
@@ -587,7 +589,7 @@ impl Network {
         ticket
     }
 
-    /// The index for the read of `id`. `None` if it waits, or was given up.
+    /// The read index for this read on `id`. `None` if the read is pending or was aborted.
     pub fn read_index(&self, id: u64, ticket: Ticket) -> Option<u64> {
         let ready = self.nodes[&id].reads.iter().find(|ready| ready.ticket == ticket);
         ready.map(|ready| ready.index.0)
@@ -623,7 +625,7 @@ impl Network {
         self.nodes.keys().copied().filter(leads).max_by_key(|id| self.term(*id))
     }
 
-    /// The terms in the log of `id` after the founding entries.
+    /// The terms in the log of `id` after the bootstrap entries.
     pub fn log_terms(&self, id: u64) -> Vec<u64> {
         let raft = self.raft(id);
         let entries = (1..=self.last(id)).filter_map(|index| raft.entry(Index(index)));
@@ -631,7 +633,7 @@ impl Network {
         entries.filter(is_founding).map(|entry| entry.term.0).collect()
     }
 
-    /// Whether a chosen message is on its way.
+    /// Whether a chosen message is in flight.
     pub fn is_on_its_way(&self, chosen: impl Fn(&Message) -> bool) -> bool {
         self.transit.iter().any(|(_, message)| chosen(message))
     }

@@ -1,5 +1,5 @@
-//! Tables of quorums: the committed index and the result of elections for each set of voters and
-//! each pair of sets. The expected values are counted independently here.
+//! Table-driven quorum tests: the commit index and the election result for each voter set and each
+//! pair of sets. The expected values are computed independently here.
 
 use mayfly::raft::RoleKind;
 use mayfly::raft::types::Configuration;
@@ -7,7 +7,7 @@ use mayfly::raft::types::Configuration;
 use crate::members::{configuration, member_of, take_the_lead};
 use crate::messages::{accepted, granted, message, tell};
 
-/// Entries of the leader's log after the founding ones: its no-op and these ticks.
+/// The leader's log after the bootstrap entries holds its no-op and this many ticks.
 const TICKS: u64 = 6;
 const NOOP: u64 = 11;
 
@@ -25,8 +25,8 @@ fn committed(new: &[u64], old: &[u64], reached: impl Fn(u64) -> u64) -> u64 {
     (NOOP..=NOOP + TICKS).rev().find(|index| by_most(*index)).unwrap_or(NOOP - 1)
 }
 
-/// Member 1 leads, and the others acknowledge up to their index of the list, in this order. Returns
-/// the commit index after each of them.
+/// Member 1 is the leader, and the others acknowledge the listed indexes in order. Returns the
+/// commit index after each acknowledgement.
 fn commits(both: Configuration, others: &[(u64, u64)]) -> Vec<u64> {
     let mut raft = member_of(1, both.clone());
     let voters = both.voters.iter().chain(&both.voters_outgoing);
@@ -38,8 +38,7 @@ fn commits(both: Configuration, others: &[(u64, u64)]) -> Vec<u64> {
     raft.take_output();
     let mut found = Vec::new();
     for (id, index) in others {
-        // A clone, since a joint configuration ends when it is committed, and then other votes
-        // count.
+        // Use a clone, because committing a joint configuration leaves it and changes the quorum.
         let mut asked = raft.clone();
         asked.step(message(*id, 1, 2, accepted(*index)));
         raft.step(message(*id, 1, 2, accepted(*index)));

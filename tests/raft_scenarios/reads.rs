@@ -1,6 +1,6 @@
-//! Reads: the index covers every write that was acknowledged before the read, whichever member is
-//! asked, and whatever a leader believes. There are no lease reads; the scenarios of leases show
-//! that no read is answered because of one.
+//! Reads: the read index covers every write acknowledged before the read, whichever member is asked
+//! and whatever a leader believes. There are no lease reads, and the lease scenarios check that no
+//! read relies on one.
 
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{MemberId, Ticket};
@@ -83,7 +83,7 @@ fn read_only_option_lease() {
 #[test]
 fn read_only_option_lease_without_check_quorum() {
     let mut net = Network::led(3);
-    // With these time-outs, check-quorum would take so long that it has no effect here.
+    // With these timeouts, check-quorum would take so long that it has no effect here.
     let (election_timeout_ms, no_leader_timeout_ms) = (1000 * T, 1000 * T);
     let patient = Config { election_timeout_ms, no_leader_timeout_ms, ..config() };
     net.get(1).raft.set_config(patient);
@@ -126,7 +126,7 @@ fn read_only_duplicate_request() {
     assert!(again.iter().any(|m| matches!(m.body, Body::ReadIndexRequest { .. })));
     let index = supersede(&mut net);
     let ticket = net.ask_read(1);
-    // The confirmations of the earlier reads arrive once more, and so does the request.
+    // The confirmations of the earlier reads are duplicated, and so is the request.
     for message in again {
         net.tell(message);
     }
@@ -169,7 +169,7 @@ fn raft_frees_read_only_mem() {
         net.deliver_all();
     }
     assert_eq!(net.raft(1).status().pending_reads, 2);
-    // Two rounds are on their way. Later reads are gathered for the next one.
+    // Two rounds are in flight. Later reads are collected for the next one.
     assert_eq!(net.raft(1).status().unconfirmed_requests, 5);
     net.heal();
     net.heartbeat();
@@ -199,7 +199,8 @@ fn read_when_quorum_becomes_less() {
 #[test]
 fn forget_leader_read_only_lease_based() {
     let mut net = Network::led(3);
-    // 2 gives up the leader, which the others hear well. The votes of 2 and 3 are a majority.
+    // 2 loses its connection to the leader, which the others still hear from. The votes of 2 and 3
+    // are a majority.
     net.get(2).raft.peer_unreachable(MemberId(1));
     net.isolate(1);
     assert!(net.time_out(3));

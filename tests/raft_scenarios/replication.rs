@@ -1,5 +1,5 @@
-//! Replication: which entries a follower accepts, how a leader finds the place where logs agree,
-//! and which acknowledgements count.
+//! Replication: which entries a follower accepts, how a leader finds where the logs match, and
+//! which acknowledgements count.
 
 use mayfly::raft::ProgressState;
 use mayfly::raft::message::Body;
@@ -61,8 +61,8 @@ fn follower_check_msg_app() {
 
 #[test]
 fn follower_append_entries() {
-    // The entry before the new ones; the new entries' indexes and terms; then the terms of the log
-    // after entry 3.
+    // Columns: the previous entry, the new entries' indexes and terms, and the resulting terms of
+    // the log after entry 3.
     let cases: [(At, &[At], &[u64]); 5] = [
         ((5, 3), &[(6, 4)], &[2, 3, 4]),
         ((4, 2), &[(5, 4), (6, 4)], &[2, 4, 4]),
@@ -85,8 +85,8 @@ fn follower_append_entries() {
 #[test]
 fn handle_msg_app() {
     let cases: [(At, u64, usize, u64, u64); 9] = [
-        // The previous entry, the leader's commit index, the number of new entries; then the last
-        // index and the commit index.
+        // Columns: the previous entry, the leader's commit index, the number of new entries, and
+        // the resulting last index and commit index.
         ((5, 2), 6, 0, 5, 3),
         ((6, 3), 6, 0, 5, 3),
         ((5, 3), 4, 0, 5, 4),
@@ -132,7 +132,7 @@ fn handle_msg_app_that_makes_no_sense() {
 #[test]
 fn fast_log_rejection() {
     let cases: [(&[u64], &[u64], usize); 8] = [
-        // The log of the next leader, the other log, and the number of refused requests.
+        // Columns: the next leader's log, the follower's log, and the number of rejected requests.
         (&[1, 1, 4, 4, 4], &[1, 1, 2, 2, 2], 1),
         (&[1, 1, 4, 4, 5], &[1, 1, 2, 2, 2], 1),
         (&[1, 1, 3, 3, 3, 3], &[1, 1, 1, 1, 1], 1),
@@ -157,8 +157,8 @@ fn fast_log_rejection() {
     }
 }
 
-/// An acknowledgement of more entries overtakes one of fewer, and a refusal of an earlier probe
-/// comes last. Neither takes anything back.
+/// A later acknowledgement overtakes an earlier one, and the rejection of an old probe arrives
+/// last. Neither undoes any progress.
 #[test]
 fn log_replication_with_reordered_message() {
     let mut raft = settled(3, config());
@@ -179,7 +179,8 @@ fn log_replication_with_reordered_message() {
 #[test]
 fn leader_app_resp() {
     let cases = [
-        // The peer's answer; then match and next, the requests that follow, and the commit index.
+        // Columns: the peer's response, the resulting match and next index, the requests sent, and
+        // the commit index.
         (accepted(4), (4, 5), 0, 4),
         (accepted(3), (3, 5), 1, 3),
         (accepted(9), (0, 4), 0, 3),
@@ -290,7 +291,7 @@ fn progress_paused() {
     assert_eq!(sent, 0, "the no-op is the one that is on its way");
 }
 
-/// The answer to a heartbeat replaces a lost message to a peer that is being probed.
+/// For a peer that is being probed, a heartbeat response makes up for a lost message.
 #[test]
 fn progress_resume_by_heartbeat_resp() {
     let mut raft = leader(3, config());
@@ -347,9 +348,9 @@ fn leader_msg_app_self_ack_after_term_change() {
     assert_eq!(raft.commit_index(), Index(6));
 }
 
-/// Within one pass, a follower accepts entries of one leader, the next leader replaces them, and
-/// the first leader's entries come again with a new term. Its answer then describes the log that it
-/// has.
+/// Within one pass, a follower accepts one leader's entries, the next leader overwrites them, and
+/// the first leader's entries arrive again in a new term. The follower's response must describe its
+/// final log.
 #[test]
 fn async_storage_writes_append_aba_race() {
     let mut raft = founder(2, 3, config());
@@ -364,7 +365,7 @@ fn async_storage_writes_append_aba_race() {
     assert_eq!(terms_from(&raft, 4), [2]);
 }
 
-/// Only committed entries are handed out, so replaced ones never reach a client.
+/// Only committed entries are delivered, so overwritten ones never reach a client.
 #[test]
 fn raw_node_overwrite_entries() {
     let mut raft = founder(2, 3, config());
@@ -410,8 +411,8 @@ fn stale_acknowledgement_of_a_former_term() {
     assert_eq!(peer(net.raft(1), 3).match_index, Index(0));
 }
 
-/// The number of a batch within its stream counts, not that of a message. So a late copy of an
-/// earlier batch is not taken for a new one.
+/// Deduplication uses the batch's sequence number, not the message. So a delayed copy of an earlier
+/// batch is not mistaken for a new one.
 #[test]
 fn stale_word_on_a_stream() {
     let mut net = Network::led(3);
@@ -435,7 +436,8 @@ fn stale_word_on_a_stream() {
     }
 }
 
-/// A lost batch leaves a gap: later ones are refused, and the leader says where the stream goes on.
+/// A lost batch leaves a gap. Later ones are rejected, and the leader reports which number it
+/// expects.
 #[test]
 fn gap_in_a_stream() {
     let mut raft = settled(3, config());
@@ -489,7 +491,7 @@ fn ack_reordering() {
     }
 }
 
-/// Of read rounds that are answered out of order, the larger number counts.
+/// If read rounds are answered out of order, the higher number counts.
 #[test]
 fn round_acknowledgements_in_any_order() {
     let mut net = Network::led(3);
@@ -504,7 +506,7 @@ fn round_acknowledgements_in_any_order() {
     assert!(net.read_index(1, first).is_some() && net.read_index(1, second).is_some());
 }
 
-/// If a leader commits batches without telling their node, the next leader tells it.
+/// If a leader commits batches without notifying their origin, the next leader does.
 #[test]
 fn a_commit_that_was_never_told() {
     let mut net = Network::led(3);

@@ -1,5 +1,5 @@
-//! Snapshots: when a leader wants one, what goes on meanwhile, which state a member takes from it,
-//! and which snapshots are refused.
+//! Snapshots: when a leader requests one, what happens during the transfer, which state a member
+//! restores, and which snapshots are rejected.
 
 use std::sync::Arc;
 
@@ -67,8 +67,8 @@ fn provide_snap() {
     assert!(output.snapshots_wanted.is_empty());
 }
 
-/// For a peer with a broken link, a snapshot is wanted once, with a heartbeat, and not with each
-/// batch. It could not be sent anyway, so the caller makes it when the peer is back.
+/// For a disconnected peer, a snapshot is requested once, on a heartbeat, and not for every batch.
+/// It could not be sent anyway, so the caller builds it when the peer is back.
 #[test]
 fn ignore_providing_snap() {
     let mut net = Network::led(3);
@@ -166,8 +166,8 @@ fn restore_with_voters_outgoing() {
     assert!(raft.is_leader());
 }
 
-/// A voter learns from the snapshot that it was removed and that its slot has a new member. A
-/// process has one id for all its life, so a voter never comes back as a learner.
+/// A voter learns from the snapshot that it was removed and that a new member has its node name. A
+/// process keeps one id for life, so a voter never comes back as a learner.
 #[test]
 fn restore_voter_to_learner() {
     let mut raft = member_of(3, configuration(&[1, 2, 3], &[], &[]));
@@ -199,8 +199,8 @@ fn learner_receive_snapshot() {
     net.assert_applied(id, &["a"]);
 }
 
-/// The announcement of a snapshot is a message of the leader: it counts as contact, and a member of
-/// an earlier term follows.
+/// A snapshot offer comes from the leader, so it counts as leader contact, and a member with a
+/// lower term becomes a follower.
 #[test]
 fn restore_from_snap_msg() {
     let mut raft = follower(&[2]);
@@ -245,7 +245,7 @@ fn pending_snapshot_pause_replication() {
     for ticket in 10..15 {
         assert_eq!(requests_to(&write(&mut raft, ticket, 8), 3), []);
     }
-    // Heartbeats go on, so that the peer knows its leader, but they compare no entries.
+    // Heartbeats continue, so that the peer knows its leader, but they skip the consistency check.
     let output = look(&mut raft, HEARTBEAT);
     assert_eq!(requests_to(&output, 3), [(0, vec![])]);
 }
@@ -272,8 +272,8 @@ fn snapshot_succeed() {
     assert_eq!((now.state, now.match_index), (ProgressState::Replicate, Index(6)));
 }
 
-/// A peer that has got the entries in another way, for example from an earlier leader, does not
-/// wait for the snapshot.
+/// A peer that received the entries some other way, such as from an earlier leader, does not wait
+/// for the snapshot.
 #[test]
 fn snapshot_abort() {
     let mut raft = sending();
@@ -281,7 +281,7 @@ fn snapshot_abort() {
     let output = tell(&mut raft, message(3, 1, 2, accepted(6)));
     assert_eq!(requests_to(&output, 3), [(6, vec![7])]);
     assert_eq!(peer(&raft, 3).state, ProgressState::Replicate);
-    // The late message that the snapshot is installed changes nothing.
+    // A late `SnapshotInstalled` changes nothing.
     tell(&mut raft, message(3, 1, 2, Body::SnapshotInstalled { last_index: Index(6) }));
     assert_eq!(peer(&raft, 3).next_index, Index(8));
 }
@@ -300,8 +300,7 @@ fn snapshot_with_min_term() {
     assert!(output.messages.is_empty());
 }
 
-/// The message that the snapshot is installed is lost. The acknowledgement of the next heartbeat
-/// replaces it.
+/// `SnapshotInstalled` is lost, and the response to the next heartbeat makes up for it.
 #[test]
 fn snapshot_succeed_via_app_resp() {
     let mut net = left_behind();
@@ -422,8 +421,8 @@ fn leader_change_mid_stream() {
     assert_eq!(net.snapshots_wanted, [], "member 2 has sent none");
 }
 
-/// The log is compacted beyond a snapshot that is on its way. That one is installed, and another
-/// one is wanted.
+/// The log is compacted past a snapshot that is in flight. That snapshot is installed, and another
+/// is requested.
 #[test]
 fn compaction_during_catch_up() {
     let mut net = left_behind();

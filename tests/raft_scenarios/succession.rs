@@ -1,5 +1,6 @@
-//! The connection to the leader breaks, as it does when its process is killed. The survivors do not
-//! wait for an election time-out, and members that still hear a leader are not disturbed.
+//! Fast failover after the connection to the leader breaks, as it does when the process is killed.
+//! The survivors do not wait for an election timeout, and members that still hear from a leader are
+//! not disrupted.
 
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::{Config, RoleKind};
@@ -7,7 +8,7 @@ use mayfly::raft::{Config, RoleKind};
 use crate::messages::{is_append, is_vote_request};
 use crate::network::{Network, T, config};
 
-/// Like [`Network::led`]; the members draw different pauses for each seed.
+/// Like [`Network::led`], but the members' random delays depend on `seed`.
 fn led(seed: u64, count: u64) -> Network {
     let mut net = Network::with_config(count, &Config { seed, ..config() });
     net.elect(1);
@@ -91,8 +92,8 @@ fn a_member_that_is_cut_off_alone_keeps_its_term_and_soon_its_peace() {
         assert_eq!(net.term(2), 2);
         let others = count as usize - 1;
         let campaigns = pre_vote_requests(&net.sent[before..]) / others;
-        // Four quick attempts, then one for each election time-out of at least T. Of two members,
-        // the other one asks as well, since it has lost its quorum.
+        // Four fast retries, then one attempt per election timeout. With two members, the other one
+        // campaigns too, since it has lost its quorum.
         let members = if count == 2 { 2 } else { 1 };
         assert!((6..=members * 14).contains(&campaigns), "{campaigns} of {count}");
     }

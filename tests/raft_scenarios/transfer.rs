@@ -15,7 +15,7 @@ fn transfer(net: &mut Network, from: u64, to: u64) -> Result<(), TransferError> 
     result
 }
 
-/// A transfer from 1 to 3 that is stuck, since 3 cannot be reached.
+/// A transfer from 1 to 3 that is stuck because 3 is unreachable.
 fn stuck() -> Network {
     let mut net = Network::led(3);
     net.isolate(3);
@@ -25,7 +25,7 @@ fn stuck() -> Network {
     net
 }
 
-/// Asserts that the transfer was given up, and that 1 still leads in its term.
+/// Asserts that the transfer was aborted and that 1 is still the leader of the same term.
 fn assert_given_up(net: &mut Network) {
     net.run(T + 1);
     assert_eq!(net.nodes[&1].transfer, Some(Err(TransferError::TimedOut)));
@@ -53,7 +53,7 @@ fn leader_transfer_to_up_to_date_node() {
 #[test]
 fn leader_transfer_to_up_to_date_node_from_follower() {
     let mut net = Network::led(3);
-    // A member that does not lead names the leader, and the caller asks that one.
+    // A non-leader returns the leader's id, and the caller retries there.
     let Err(TransferError::NotLeader { leader: Some(leader) }) = transfer(&mut net, 2, 3) else {
         panic!("it is to name the leader");
     };
@@ -217,7 +217,8 @@ fn leader_transfer_demote_node() {
 #[test]
 fn leader_transfer_back() {
     let mut net = stuck();
-    // The transfer cannot be taken back, since the target may be about to win. It ends soon.
+    // The transfer cannot be undone this way, since the target may be about to win. It times out
+    // soon.
     assert_eq!(transfer(&mut net, 1, 1), Err(TransferError::InProgress));
     assert_given_up(&mut net);
 }
@@ -313,7 +314,7 @@ fn a_target_that_stood_still_takes_over_as_long_as_it_is_wanted() {
     let mut net = told_while_it_stands_still(2 * HEARTBEAT + 1);
     goes_on(&mut net);
     net.assert_leader(1);
-    // It is told again once the leader hears it.
+    // The leader resends `TimeoutNow` once it hears from the target.
     net.run(2 * HEARTBEAT);
     net.assert_leader(3);
     assert_eq!(net.nodes[&1].transfer, Some(Ok(())));

@@ -1,4 +1,5 @@
-//! The commands of a script, one a line. Members are named by their ids, processes by their slots.
+//! The commands of a script, one per line. Members are identified by id, and processes by node
+//! name.
 //!
 //! ```text
 //! cluster 3 [inflight=2] [append-bytes=200]   voters 1 to 3 found a cluster: entries 1 to 3 of
@@ -329,7 +330,7 @@ impl World {
         true
     }
 
-    /// The answers of the other listed nodes to `slot`. A node that runs as a member says so.
+    /// The other listed nodes' answers to `slot`. A node that is running as a member reports that.
     fn answers(&self, slot: &str, depth: usize) -> Vec<(String, Answer)> {
         let others = self.listed.iter().filter(|(other, _)| *other != slot);
         let answer = |(other, (node, answers)): (&String, &(_, bool))| {

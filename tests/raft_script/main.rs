@@ -1,13 +1,13 @@
 //! Golden interaction scripts: the messages between the members of a cluster, step by step.
 //!
-//! A script of `tests/script` is a text with commands, each followed by its trace, and is meant to
-//! be read. The members are cores of [`mayfly::raft`]. Time passes and messages arrive only when a
-//! command says so, so a script always runs the same way. [`commands`] explains the commands, and
-//! [`trace`] the lines of the trace.
+//! Each script in `tests/script` is a list of commands, each followed by its expected trace, and is
+//! meant to be read. The members are instances of [`mayfly::raft`]. Time passes and messages arrive
+//! only on command, so scripts are deterministic. [`commands`] documents the commands, and
+//! [`trace`] the trace format.
 //!
-//! `REWRITE=1 cargo test --test raft_script` writes the traces anew; the changes must then be read
-//! line by line. The members are also checked during each script: no two commit different entries
-//! at one index, and no two lead in one term.
+//! `REWRITE=1 cargo test --test raft_script` regenerates the traces; review the changes line by
+//! line. Every script also checks that no two members commit different entries at one index or lead
+//! the same term.
 
 mod commands;
 mod trace;
@@ -56,7 +56,8 @@ scripts! {
     slow_follower_after_compaction snapshot_failure split_vote stale_acknowledgement
 }
 
-/// Every script must have a test of its name, and must begin with its purpose.
+/// Every script must have a test with the same name, and must start with a comment stating its
+/// purpose.
 #[test]
 fn every_script_has_a_test_and_a_reason() {
     // Another test may be writing these files at the moment.

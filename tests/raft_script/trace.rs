@@ -36,7 +36,7 @@ fn content(body: &EntryBody) -> String {
         EntryBody::Configuration(configuration) => {
             format!("[{}]", self::configuration(configuration))
         }
-        // The rest of a batch that was given up.
+        // The placeholder for an aborted batch.
         EntryBody::Batch { payload, .. } if payload.is_empty() => "(empty)".into(),
         EntryBody::Batch { .. } => name_of(body).expect("it is a batch"),
     }

@@ -1,5 +1,5 @@
-//! A few members, the messages between them, and a clock for each. It carries out commands and
-//! writes the trace; it does not read scripts.
+//! A few members, their messages, and a clock for each. This module executes commands and writes
+//! the trace, but does not parse scripts.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,12 +13,12 @@ use rkyv::util::AlignedVec;
 
 use crate::trace;
 
-/// Elections begin after one to two of these without a message of a leader.
+/// An election starts after one to two times this long without a message from the leader.
 pub const ELECTION_TIMEOUT_MS: Millis = 100;
 const HEARTBEAT_MS: Millis = 20;
 /// The length of a step of time.
 const STEP_MS: Millis = 5;
-/// One stream is enough, since the names of batches tell them apart.
+/// One proposal queue is enough, since batches are identified by name.
 const STREAM: Stream = 0;
 pub const CLUSTER: ClusterId = 7;
 
@@ -63,16 +63,16 @@ impl Node {
 pub struct World {
     pub config: Option<Config>,
     pub nodes: BTreeMap<u64, Node>,
-    /// Messages on their way, oldest first.
+    /// Messages in flight, oldest first.
     pub network: VecDeque<Message>,
     /// Directions in which all messages are lost.
     pub cut: BTreeSet<(u64, u64)>,
     /// Directions in which all messages wait.
     pub held: BTreeSet<(u64, u64)>,
-    /// Wanted snapshots, with their content once they are made.
+    /// Requested snapshots, with their content once it has been built.
     pub snapshots: BTreeMap<(u64, u64), Option<SnapshotState>>,
     pub boots: BTreeMap<String, Boot>,
-    /// Processes of listed nodes without a cluster, and whether they answer.
+    /// The listed nodes that are not in a cluster, and whether each is reachable.
     pub listed: BTreeMap<String, (FreshNode, bool)>,
     pub trace: Vec<String>,
     /// Whether messages are left out of the trace.
@@ -130,8 +130,8 @@ impl World {
         boot
     }
 
-    /// Founds a cluster of the voters 1 to `count`. If there is a `leader`, it is elected, and all
-    /// members know what is committed.
+    /// Bootstraps a cluster of voters 1 to `count`. If `leader` is given, it is elected and all
+    /// members learn the commit index.
     pub fn found(&mut self, count: u64, leader: Option<u64>) {
         let told = self.trace.len();
         let founders: Vec<FreshNode> =
@@ -150,7 +150,7 @@ impl World {
         self.trace.truncate(told);
     }
 
-    /// Makes the listed process of `slot` one of the founders.
+    /// Starts the listed node `slot` as one of the initial members.
     pub fn found_as(&mut self, slot: &str) {
         let founders: Vec<FreshNode> = self.listed.values().map(|(node, _)| node.clone()).collect();
         let position = self.listed.keys().position(|listed| listed == slot);
@@ -206,7 +206,7 @@ impl World {
         node.raft.submit_read(STREAM, ticket);
     }
 
-    /// Lets time pass for all members. `delivers`: messages arrive meanwhile.
+    /// Advances time for all members, delivering messages along the way if `delivers` is set.
     pub fn pass_time(&mut self, ms: Millis, delivers: bool) {
         for _ in 0..ms / STEP_MS {
             self.nodes.values_mut().for_each(|node| node.pass_time(STEP_MS));
@@ -217,7 +217,7 @@ impl World {
         }
     }
 
-    /// Ends a pass of every member, and sends its messages on their way.
+    /// Ends the current pass of every member and sends its messages.
     pub fn conclude(&mut self) {
         let ids: Vec<u64> = self.nodes.keys().copied().collect();
         for id in ids {
@@ -298,12 +298,13 @@ impl World {
         self.held.contains(&(message.from.0, message.to.0))
     }
 
-    /// Delivers all messages on their way, and the answers to them, until there are none left.
+    /// Delivers all in-flight messages and their responses until none are left.
     pub fn deliver(&mut self) {
         while self.deliver_some(|_, held| !held) {}
     }
 
-    /// Delivers the wanted ones of the present messages, held or not, in one pass of each receiver.
+    /// Delivers the in-flight messages that `wanted` selects, held or not, in one pass per
+    /// receiver.
     pub fn deliver_some(&mut self, wanted: impl Fn(&Message, bool) -> bool) -> bool {
         let (now, later): (VecDeque<_>, _) = std::mem::take(&mut self.network)
             .into_iter()

@@ -9,13 +9,13 @@ use crate::numbers::{ClusterId, MemberId};
 pub(super) enum LinkError {
     #[error("{0}")]
     Frame(#[from] FrameError),
-    #[error("a {frame} on a {link} link")]
+    #[error("unexpected {frame} on a {link} link")]
     OutOfPlace { frame: &'static str, link: &'static str },
-    #[error("expected {expected}, came {came}")]
+    #[error("expected {expected}, got {came}")]
     NotForMe { expected: Address, came: Address },
     #[error("{}", .0.reason)]
     Hello(Refusal),
-    #[error("member {member} answers in its place")]
+    #[error("member {member} answered at that address instead")]
     OtherHello { member: MemberId },
 }
 

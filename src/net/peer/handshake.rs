@@ -72,18 +72,18 @@ pub(super) fn check(
     let is_it = |peer: &Peer| peer.id == id && peer.leaving_since_ms.is_none();
     let Some(position) = peers.iter().position(is_it) else {
         return Err(match committed.is_former(id) {
-            true => refusal(RefusalKind::Removed, format!("REMOVED: {id} is no member any more")),
-            false => refusal(RefusalKind::Unknown, format!("{id} is not a member, or not yet")),
+            true => refusal(RefusalKind::Removed, format!("REMOVED: {id} is no longer a member")),
+            false => refusal(RefusalKind::Unknown, format!("{id} is not a known member")),
         });
     };
     if let Some(known) = &peers[position].known {
         if known.slot != hello.slot {
-            let reason = format!("member {id} is of slot {}, not of {}", known.slot, hello.slot);
+            let reason = format!("member {id} is named {}, not {}", known.slot, hello.slot);
             return Err(refusal(RefusalKind::Slot, reason));
         }
         if known.boot != hello.boot {
             let (expected, came) = (known.boot, hello.boot);
-            let reason = format!("member {id} is process {expected:032x}, not {came:032x}");
+            let reason = format!("member {id} has incarnation id {expected:032x}, not {came:032x}");
             return Err(refusal(RefusalKind::Boot, reason));
         }
     }
@@ -94,7 +94,7 @@ pub(super) fn check(
 fn check_party(mine: &Identity, hello: &Hello) -> Result<(), Refusal> {
     if hello.commands != table::fingerprint() {
         let (expected, came) = (table::fingerprint(), hello.commands);
-        let reason = format!("the command table here is {expected:016x}, not {came:016x}");
+        let reason = format!("this node's command table is {expected:016x}, not {came:016x}");
         return Err(refusal(RefusalKind::Commands, reason));
     }
     if hello.cluster != mine.cluster {
@@ -103,7 +103,7 @@ fn check_party(mine: &Identity, hello: &Hello) -> Result<(), Refusal> {
         return Err(refusal(RefusalKind::Cluster, reason));
     }
     if hello.boot == mine.boot {
-        let reason = format!("this is the very process {:032x} that dials", mine.boot);
+        let reason = format!("process {:032x} has connected to itself", mine.boot);
         return Err(refusal(RefusalKind::Itself, reason));
     }
     if hello.to != mine.member.0 {

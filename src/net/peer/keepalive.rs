@@ -149,7 +149,9 @@ impl Link {
         let longer = Duration::from_millis(if is_busy { BUSY_MS_MAX } else { 0 });
         let socket = self.connection().and_then(|connection| ring.lend(connection));
         if let Some(Err(error)) = socket.map(|socket| extend_peer_timeout(&socket, longer)) {
-            log::warn!("the link to a busy member may break: {error}");
+            log::warn!(
+                "cannot adjust the TCP timeout for a busy member; its link may close: {error}"
+            );
         }
     }
 }

@@ -132,7 +132,10 @@ impl Links {
             let peer = &mut self.peers[position];
             match (peer.relay, via) {
                 (Some((former, false)), Some(relay)) if former == relay => {
-                    log::warn!("member {} is reached through member {relay} alone", peer.id);
+                    log::warn!(
+                        "no direct link to member {}; relaying through member {relay}",
+                        peer.id
+                    );
                     peer.relay = Some((relay, true));
                 }
                 (Some((former, true)), Some(relay)) if former == relay => {}
@@ -164,7 +167,7 @@ impl Links {
             }
             let peer = &mut self.peers[position];
             let (id, address) = (peer.id, peer.consensus.route.address());
-            let text = format!("nothing comes from member {id} at {address} any more");
+            let text = format!("link to member {id} at {address} timed out; reconnecting");
             self.warnings.warn(text, self.now_ms);
             ring.close(connection);
             peer.errors += 1;

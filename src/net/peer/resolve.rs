@@ -71,7 +71,7 @@ impl Resolver {
         let address = address.to_owned();
         let look = move || {
             let found = lookup(&address).and_then(|found| match found.is_empty() {
-                true => Err(io::Error::other("the name has no address")),
+                true => Err(io::Error::other("the hostname resolves to no address")),
                 false => Ok(found),
             });
             // The node may have left its cluster meanwhile.

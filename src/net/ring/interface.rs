@@ -62,14 +62,14 @@ impl Io {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoUring {
     #[error(
-        "io_uring is blocked: by the sysctl kernel.io_uring_disabled (set it to 0) or by seccomp \
+        "io_uring is blocked by the sysctl kernel.io_uring_disabled (set it to 0) or by seccomp \
          (in docker run with --security-opt seccomp=unconfined or a profile that allows io_uring)"
     )]
     Blocked,
     #[error("this kernel is too old for Mayfly's use of io_uring; run Linux 6.1 or newer")]
     TooOld,
     #[error(
-        "io_uring cannot get its memory; raise the limit of locked memory (ulimit -l), or free some"
+        "io_uring cannot allocate memory; raise the locked memory limit (ulimit -l) or free some"
     )]
     Memory,
     #[error("io_uring does not work here: {0}")]
@@ -126,7 +126,7 @@ fn self_test() -> io::Result<()> {
         }
         ring.wait(SELF_TEST_WAIT)?;
     }
-    Err(io::Error::other("a ring returns nothing of what it was sent"))
+    Err(io::Error::other("the self-test received none of the data it sent"))
 }
 
 #[cfg(test)]

@@ -368,7 +368,7 @@ fn poll_busily(uring: &IoUring, setting: &str) {
     let Ok(micros @ 1..) = setting.trim().parse::<u32>() else { return };
     let mut napi = Napi::new().set_busy_poll_timeout(micros);
     if let Err(error) = uring.submitter().register_napi(&mut napi) {
-        log::debug!("net.core.busy_poll needs Linux 6.9 with io_uring: {error}");
+        log::debug!("ignoring net.core.busy_poll, which needs Linux 6.9 with io_uring: {error}");
     }
 }
 

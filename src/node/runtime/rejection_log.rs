@@ -47,7 +47,7 @@ fn a_flood_fills_no_log() {
         let (peer, refusal) = (Some((host.to_be_bytes(), port).into()), crate::tls::Refusal::Late);
         refusals.line(&Failure { refusal, peer, port: Some(Port::Tls), claims_node: false }, now_ms)
     };
-    let first = "refusing 0.0.0.1:7 at a client port: its handshake does not end in time";
+    let first = "refusing 0.0.0.1:7 at a client port: the TLS handshake timed out";
     assert_eq!(line(1, 7, 0).as_deref(), Some(first));
     assert_eq!(line(1, 8, 1), None);
     assert_eq!((2..10_000).filter_map(|host| line(host, 7, 1)).count(), COMPLAINTS_MAX - 1);

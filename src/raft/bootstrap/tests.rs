@@ -54,7 +54,7 @@ fn the_first_node_name_bootstraps_when_all_are_fresh_and_agree() {
     assert_eq!(unanimous(0, OnTotalLoss::Unanimous), Decision::Found(three()));
     for own in [1, 2] {
         let decision = unanimous(own, OnTotalLoss::Unanimous);
-        assert_eq!(decision, Decision::Wait("a is to found the cluster".to_owned()));
+        assert_eq!(decision, Decision::Wait("a has yet to bootstrap the cluster".to_owned()));
     }
     let alone = node("a", 1);
     assert_eq!(decide(&alone, &[], OnTotalLoss::Unanimous), Decision::Found(vec![alone.clone()]));
@@ -87,8 +87,8 @@ fn no_bootstrap_while_a_node_is_unreachable_or_disagrees() {
 fn no_bootstrap_with_a_duplicate_name_or_process() {
     let [a, b, twin] = [node("a", 1), node("b", 2), node("b", 3)];
     let all = [a.clone(), b.clone(), twin.clone()];
-    waits(&a, &[fresh(&b, &all), fresh(&twin, &all)], "have the name b");
-    waits(&a, &[fresh(&b, &all), fresh(&b, &all)], "have the name b");
+    waits(&a, &[fresh(&b, &all), fresh(&twin, &all)], "are named b");
+    waits(&a, &[fresh(&b, &all), fresh(&b, &all)], "are named b");
     let alias = node("c", 1);
     let all = [a.clone(), b.clone(), alias.clone()];
     waits(&a, &[fresh(&b, &all), fresh(&alias, &all)], "twice");
@@ -122,8 +122,8 @@ fn a_node_without_a_list_bootstraps_if_no_peer_connects_in_time() {
     let in_vain = Listened::CalledInVain("b cannot be asked".to_owned());
     for (listened, goal, expected) in [
         (&Listened::LongEnough, Alone::Waits, "RAFT.CLUSTER INIT"),
-        (&Listened::TooBriefly, Alone::Founds, "members that may call"),
-        (&Listened::TooBriefly, Alone::Waits, "members that may call"),
+        (&Listened::TooBriefly, Alone::Founds, "listening for peers"),
+        (&Listened::TooBriefly, Alone::Waits, "listening for peers"),
         (&in_vain, Alone::Founds, "b cannot be asked"),
     ] {
         let Decision::Wait(why) = alone(listened, goal) else { panic!("{listened:?}") };

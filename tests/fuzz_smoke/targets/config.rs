@@ -1,4 +1,4 @@
-//! Input by operators: values of directives, configuration files, lists of nodes, command lines.
+//! Fuzzes operator input: setting values, configuration files, node lists and command lines.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ fn with_file(text: &[u8], use_it: impl FnOnce(PathBuf)) {
     std::fs::remove_file(path).expect("the file is there");
 }
 
-/// Whether the text could make the reader open any file of the machine, even an endless one.
+/// Whether the text could make the parser open an arbitrary file, possibly an endless one.
 fn names_files(text: &[u8]) -> bool {
     let text = String::from_utf8_lossy(text).to_ascii_lowercase();
     ["/", "\\x2f"].iter().any(|slash| text.contains(slash))
@@ -28,7 +28,7 @@ fn preset(name: &str, text: String) -> (usize, String) {
     (index.expect("a directive"), text)
 }
 
-/// The first byte is the kind of the rest.
+/// The first byte selects how the rest is interpreted.
 pub fn run(data: &[u8]) {
     let mut input = Input::new(data);
     match input.below(4) {
@@ -49,8 +49,7 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// A value that a directive accepts must be accepted again in the form in which the directive
-/// reports it.
+/// Any value that a setting accepts must be accepted again in the form that the setting reports.
 fn set(name: &str, text: &str) {
     if let Ok(address) = HostPort::parse(text) {
         assert_eq!(HostPort::parse(&address.to_string()).ok(), Some(address), "{text:?}");
@@ -63,7 +62,7 @@ fn set(name: &str, text: &str) {
         });
         assert_eq!(settings.get(name), Some(told));
         if settings.check().is_ok() {
-            // Every accepted value must fit into the settings in use.
+            // Every accepted value must convert to the runtime settings.
             settings.tunables();
         }
     }
@@ -83,7 +82,7 @@ fn nodes_conf(text: &[u8]) {
     });
 }
 
-/// Reads words that are separated by zero bytes.
+/// Parses NUL-separated arguments.
 fn command_line(text: &[u8]) {
     if names_files(text) {
         return;
@@ -93,7 +92,7 @@ fn command_line(text: &[u8]) {
     drop(cli::parse([OsString::from("mayfly")].into_iter().chain(words)));
 }
 
-/// The input that gives the directive at this position a value.
+/// The input that sets the setting at this position to `value`.
 fn setting(position: usize, value: &str) -> Vec<u8> {
     let [low, high] = u16::try_from(position).expect("fewer directives than that").to_le_bytes();
     [&[0, low, high], value.as_bytes()].concat()

@@ -1,6 +1,6 @@
-//! Members of a cluster that get any messages, from any sender, in any order, and any calls that
-//! their callers may make. No input may make a member panic, or take back what it has committed,
-//! voted or handed out.
+//! Fuzzes Raft members with arbitrary messages, from any sender and in any order, and with any
+//! valid API call. No input may make a member panic, or revert a commit, a vote or a delivered
+//! entry.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -22,17 +22,17 @@ const WAITING_MAX: usize = 256;
 
 const ELECTION_TIMEOUT_MS: u64 = 100;
 
-/// State of a member that must not go back.
+/// The parts of a member's state that must never regress.
 #[derive(Clone)]
 struct Seen {
     term: Term,
     voted_for: Option<MemberId>,
     commit_index: Index,
-    /// The next entry to be handed out.
+    /// The next entry to be delivered.
     next_index: Index,
 }
 
-/// The voters 1 to 3, which found a cluster, and the learner 4.
+/// Voters 1 to 3, which bootstrap a cluster, and learner 4.
 #[derive(Clone)]
 pub struct Cluster {
     rafts: Vec<Raft>,
@@ -82,8 +82,7 @@ impl Cluster {
         let id = cluster.rafts[0].configuration().learners[0];
         cluster.rafts.push(Raft::join(config(), id, cluster.now()));
         cluster.seen.push(Seen::of(&cluster.rafts[3]));
-        // The leader does not hear yet that the learner is connected, so the learner is not
-        // promoted.
+        // The leader is not told yet that the learner is connected, so it does not promote it.
         cluster.run(1);
         assert!(cluster.rafts[0].is_leader());
         cluster
@@ -135,7 +134,7 @@ impl Cluster {
         self.look(at);
     }
 
-    /// Asserts that the member has taken nothing back.
+    /// Asserts that the member's state has not regressed.
     fn look(&mut self, at: usize) {
         let (raft, before) = (&self.rafts[at], &self.seen[at]);
         let after = Seen { next_index: before.next_index, ..Seen::of(raft) };
@@ -171,7 +170,7 @@ impl Cluster {
         self.look(at);
     }
 
-    /// Makes a call that the caller of a member may make.
+    /// Makes an arbitrary valid API call.
     fn ask(&mut self, at: usize, input: &mut Input<'_>) {
         let choice = input.below(16);
         let id = MemberId(self.id(input));
@@ -217,7 +216,7 @@ impl Cluster {
             }],
         };
         let last_index = state.last_index;
-        // Entries that were handed out come before the snapshot.
+        // Take the delivered entries first, since they precede the snapshot.
         self.take_output(at);
         if self.rafts[at].install_snapshot(state) {
             self.seen[at].next_index = last_index.next();
@@ -232,7 +231,7 @@ impl Cluster {
         }
     }
 
-    /// Any message to this member.
+    /// An arbitrary message to this member.
     fn message(&self, at: usize, input: &mut Input<'_>) -> Message {
         let raft = &self.rafts[at];
         let status = raft.status();
@@ -284,7 +283,7 @@ impl Cluster {
         Message { from, to: raft.id(), term: Term(said_term), body }
     }
 
-    /// Entries that often continue the member's log, and often do not.
+    /// Entries that may or may not continue the member's log.
     fn append(&self, at: usize, input: &mut Input<'_>, said_term: u64) -> Body {
         let raft = &self.rafts[at];
         let last = raft.status().last_index;
@@ -403,7 +402,7 @@ pub fn run(data: &[u8]) {
     cluster.run(10);
 }
 
-/// Bytes without a pattern: each of them makes a choice.
+/// Pseudorandom bytes, each of which drives one choice.
 pub fn seeds() -> Vec<Vec<u8>> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = || {

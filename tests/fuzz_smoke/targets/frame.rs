@@ -1,4 +1,4 @@
-//! Bytes of a peer: frames, their effect on live members, and the greeting of a link.
+//! Fuzzes peer input: frames, their effect on running members, and the link handshake.
 
 use mayfly::attachment::AttachmentId;
 use mayfly::engine::batch::Batch;
@@ -20,7 +20,7 @@ const CLUSTER: u128 = 77;
 /// Limit on the frames of one input.
 const FRAMES_MAX: usize = 16;
 
-/// A first byte that asks for valid checksums and lengths.
+/// The first byte that requests valid checksums and lengths.
 const SEALED: u8 = 1;
 
 /// The bytes of a frame as they are sent.
@@ -33,8 +33,8 @@ fn bytes_of(encoded: &Encoded) -> Vec<u8> {
     bytes
 }
 
-/// Corrects the checksum and the lengths of the first frame, so that damage after them gets past
-/// their check.
+/// Fixes the first frame's checksum and lengths, so that corruption in the rest gets past those
+/// checks.
 fn seal(bytes: &[u8]) -> Vec<u8> {
     let mut sealed = bytes.to_vec();
     let real =
@@ -82,7 +82,7 @@ fn read_back(encoded: &Encoded) -> Frame {
     decode(aligned(&bytes_of(encoded))).expect("what was encoded is decoded")
 }
 
-/// The first bytes say whether to correct the checksums, and into which pieces the rest is cut.
+/// The first bytes select whether to fix the checksums and how to split the rest into pieces.
 pub fn peer_frame(data: &[u8]) {
     let mut input = Input::new(data);
     let seals = input.byte() == SEALED;
@@ -123,7 +123,7 @@ pub fn peer_frame(data: &[u8]) {
     }
 }
 
-/// Sends the message to each member as its addressee, from its sender and from each other member.
+/// Delivers the message to every member, as if from its sender and from every other member.
 fn say_to_all(members: &mut Cluster, message: &Message) {
     for to in 1..=3 {
         members.step(Message { to: MemberId(to), ..message.clone() });
@@ -132,7 +132,7 @@ fn say_to_all(members: &mut Cluster, message: &Message) {
     }
 }
 
-/// Like [`peer_frame`], on a connection without a greeting so far.
+/// Like [`peer_frame`], but on a connection that has not sent a hello yet.
 pub fn handshake(data: &[u8]) {
     let mut input = Input::new(data);
     let seals = input.byte() == SEALED;

@@ -1,4 +1,4 @@
-//! Snapshot files of Redis, as the source of an import sends them.
+//! Fuzzes RDB files, as sent by the source of an import.
 
 use mayfly::engine::Engine;
 use mayfly::engine::rdb::file::{Feed, FileReader, Item};
@@ -22,7 +22,7 @@ impl Feed for Bytes<'_> {
     }
 }
 
-/// Loads the items as an import does, up to the first damage.
+/// Loads the items as an import does, stopping at the first corruption.
 pub fn run(data: &[u8]) {
     let mut reader = FileReader::new(Bytes(data));
     let mut engine = Engine::new(7);
@@ -50,7 +50,7 @@ pub fn run(data: &[u8]) {
     assert_snapshot_holds(&mut engine, 1);
 }
 
-/// Values of all kinds, alone and together, with everything that a file may have around them.
+/// Values of every type, alone and combined, with all the metadata that an RDB file may contain.
 pub fn seeds() -> Vec<Vec<u8>> {
     const AROUND: &[u8] =
         b"\xfa\x09redis-ver\x057.4.0\xf5\x04code\xf7\x81\0\0\0\0\0\0\0\x01\x02\x02\0\

@@ -1,10 +1,10 @@
-//! Requests of clients: arrays and inline commands, whole and in pieces.
+//! Fuzzes client requests: arrays and inline commands, whole and in pieces.
 
 use mayfly::net::resp::{Authentication, Limits, ParseState, Parsed, ProtocolError, Words, parse};
 
 use super::input::Input;
 
-/// Limit on the bytes of a word. Longer ones only take more memory.
+/// The maximum argument size. Longer arguments would only use more memory.
 const BULK_BYTES_MAX: usize = 1 << 20;
 
 /// Inputs up to this length may be cut into pieces of any size.
@@ -19,7 +19,8 @@ struct Seen {
     error: Option<ProtocolError>,
 }
 
-/// The first byte says whether the client has authenticated, the next two how the rest is cut.
+/// The first byte selects whether the client is authenticated, and the next two how the rest is
+/// split.
 pub fn run(data: &[u8]) {
     let mut input = Input::new(data);
     let authentication = match input.flag() {
@@ -29,14 +30,13 @@ pub fn run(data: &[u8]) {
     let (first, step) = (usize::from(input.byte()), 1 + usize::from(input.byte()));
     let limits = Limits::new(BULK_BYTES_MAX, authentication);
     let bytes = input.rest();
-    // The parser reads a long line again from its start with each piece, so long inputs get few
-    // pieces.
+    // The parser rescans a long line for every piece, so split long inputs into only a few pieces.
     let step = if bytes.len() > SHORT_BYTES { step.max(bytes.len() / 16) } else { step };
     let whole = receive(bytes, &limits, bytes.len(), 1);
     let mut pieces = receive(bytes, &limits, first, step);
     if pieces.error.is_none() {
-        // The parser looks at an incomplete request again only when it may be complete, so it may
-        // not have seen the error yet.
+        // The parser reparses an incomplete request only when it could be complete, so it may not
+        // have seen the error yet.
         pieces.error = whole.error;
     }
     assert_eq!(whole, pieces, "in pieces of {step} after {first}");

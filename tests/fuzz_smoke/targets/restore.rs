@@ -1,4 +1,4 @@
-//! RESTORE: values in Redis's own form, from any client.
+//! Fuzzes RESTORE, which accepts values in Redis's DUMP format from any client.
 
 use mayfly::engine::Engine;
 use mayfly::engine::batch::Command;
@@ -11,7 +11,7 @@ use super::input::Input;
 
 const VERSION: u16 = 11;
 
-/// CRC-64 of Jones, bit by bit, as payloads of DUMP end with it.
+/// A bitwise CRC-64 (Jones), the checksum at the end of a DUMP payload.
 fn checksum(bytes: &[u8]) -> u64 {
     const REVERSED_POLYNOMIAL: u64 = 0x95ac_9329_ac4b_c9b5;
     bytes.iter().fold(0, |crc, byte| {
@@ -35,7 +35,7 @@ fn bulk(reply: &[u8]) -> &[u8] {
     &reply[start..reply.len() - 2]
 }
 
-/// The first byte says whether the rest lacks its footer, which is then added.
+/// The first byte selects whether to append a valid footer to the rest.
 pub fn run(data: &[u8]) {
     let mut input = Input::new(data);
     let is_whole = input.byte() == 0xff;
@@ -51,7 +51,7 @@ pub fn run(data: &[u8]) {
         assert!(reply.starts_with(b"-ERR "), "{}", reply.escape_ascii());
         return;
     }
-    // An accepted value must be dumped again, and that dump be accepted as the same value.
+    // An accepted value must round-trip through DUMP and RESTORE.
     let told = call(&mut engine, &[b"DUMP", b"k"]);
     let mut second = Engine::new(7);
     second.begin_entry(1, 1_000);

@@ -1,4 +1,4 @@
-//! Snapshots as a member receives them: any chunks, in any order, with any end.
+//! Fuzzes snapshot loading with arbitrary chunks, in any order and cut off anywhere.
 
 use mayfly::engine::Engine;
 use mayfly::engine::batch::Command;
@@ -46,7 +46,7 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// Reads the chunk of consensus, if it is one. An accepted chunk must be written again as it was.
+/// Reads the chunk as Raft state, if it is that. An accepted chunk must re-encode identically.
 fn consensus(chunk: &[u8]) -> bool {
     let Ok(state) = read_consensus(chunk) else { return false };
     let told = write_consensus(&state);
@@ -111,7 +111,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         let chunks = write(&mut filled(lines), Index(9));
         let slices: Vec<&[u8]> = chunks.iter().map(|chunk| chunk.as_slice()).collect();
         seeds.push(encode(slices.iter().copied()));
-        // Chunks out of order, chunks twice, and a snapshot without its end.
+        // Reordered chunks, duplicated chunks, and a truncated snapshot.
         seeds.push(encode(slices.iter().rev().copied()));
         seeds.push(encode(slices.iter().flat_map(|chunk| [*chunk, *chunk])));
         seeds.push(encode(slices[..slices.len() - 1].iter().copied()));

@@ -1,4 +1,4 @@
-//! The bytes of a caller before it has proven anything, and the certificate that it shows.
+//! Fuzzes the input of an unauthenticated TLS client, and its certificate.
 
 use std::sync::LazyLock;
 
@@ -10,10 +10,11 @@ static KEYS: LazyLock<Keys> = LazyLock::new(|| {
     Keys::load(Options { secret: SECRET.to_owned(), ..Options::default() }).unwrap()
 });
 
-/// The first byte chooses the port and the size of the pieces. No recording lets anybody in.
+/// The first byte selects the port and the piece size. No replayed handshake may succeed.
 pub fn run(data: &[u8]) {
     let Some((choice, bytes)) = data.split_first() else { return };
-    // A certificate travels encrypted, where no mutation would reach its parser.
+    // Parse the certificate directly: in a handshake it is encrypted, so no mutation would reach
+    // its parser.
     for field in [UserField::CommonName, UserField::Uri] {
         assert!(names(&bytes.into(), field).concat().len() <= bytes.len());
     }

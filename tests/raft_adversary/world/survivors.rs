@@ -1,27 +1,27 @@
-//! Survivors of a dead majority that go on by themselves. They ask at the addresses of all voters,
-//! one after the other, while other processes die, start, join and ask as well.
+//! Automatic recovery after a majority has died. Survivors probe each voter's address in turn,
+//! while other processes die, start, join and probe too.
 //!
-//! An address belongs to one slot for ever, as the rule demands, and one process at a time has it.
-//! A survivor that goes on must be the only one that ever does, must have the longest log of all
-//! live members, and must leave no group behind that could commit.
+//! As the rule requires, an address belongs to one node name forever, and to one process at a time.
+//! A survivor that recovers must be the only one that ever does, must have the longest log of all
+//! live members, and must not leave behind a group that could still commit.
 
 use mayfly::raft::types::{Configuration, MemberId};
 use mayfly::raft::{LogId, Witness};
 
 use super::{World, slot_name};
 
-/// The state of a survivor's inquiry.
+/// The state of a survivor's probing.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inquiry {
     before: Vec<(MemberId, Witness)>,
     after: Vec<(MemberId, Witness)>,
-    /// The survivors that have agreed to make way for it, and the end of its log at that time.
+    /// The survivors that have yielded to it, and its last log id at that time.
     words: Vec<MemberId>,
     last: LogId,
 }
 
 impl World {
-    /// Asks one more voter on behalf of `at`, if that has lost its quorum.
+    /// Probes one more voter on behalf of `at`, if `at` has lost its quorum.
     pub fn inquire(&mut self, at: usize) {
         if !self.processes[at].raft.is_quorum_lost() || self.processes[at].isolated {
             self.processes[at].inquiry = Inquiry::default();
@@ -59,8 +59,8 @@ impl World {
         fresh.map_or(Witness::Silent, |joiner| Witness::Fresh(joiner.boot))
     }
 
-    /// After two rounds of questions, asks the next survivor to make way. If none is left, `at`
-    /// goes on alone.
+    /// After two rounds of probes, asks the next survivor to yield. If none is left, `at` recovers
+    /// alone.
     fn conclude(&mut self, at: usize) {
         let inquiry = self.processes[at].inquiry.clone();
         let raft = &self.processes[at].raft;
@@ -115,7 +115,7 @@ impl World {
         }
         let process = &mut self.processes[at];
         process.raft.force_recover(last).expect("it has judged so");
-        // From here on it belongs to another cluster, and no member of this one hears it.
+        // From now on it belongs to another cluster, whose messages never reach this one.
         process.has_gone_on = true;
         self.gone_on += 1;
     }

@@ -37,14 +37,14 @@ fn a_wrong_identity_is_refused_and_both_sides_log_why() {
             other_boot,
             known,
             RefusalKind::Boot,
-            format!("member 9 is process {:032x}, not {:032x}", 9, 1234),
+            format!("member 9 has incarnation id {:032x}, not {:032x}", 9, 1234),
         ),
         (
             identity(1),
             other_slot,
             known,
             RefusalKind::Slot,
-            "member 9 is of slot slot-9, not of elsewhere".to_owned(),
+            "member 9 is named slot-9, not elsewhere".to_owned(),
         ),
         (
             successor,
@@ -58,7 +58,7 @@ fn a_wrong_identity_is_refused_and_both_sides_log_why() {
             identity(9),
             known,
             RefusalKind::Itself,
-            format!("this is the very process {:032x} that dials", 9),
+            format!("process {:032x} has connected to itself", 9),
         ),
     ];
     for (acceptor, dialler, known, kind, reason) in cases {
@@ -71,12 +71,12 @@ fn a_wrong_identity_is_refused_and_both_sides_log_why() {
         let said = |links: &Links| links.warnings.texts().map(str::to_owned).collect::<Vec<_>>();
         let (given, taken) = (said(&pair.acceptor), said(&pair.dialler));
         assert_eq!(taken.len(), 1, "{taken:?}");
-        assert!(taken[0].ends_with(&format!("refuses this node: {}", refusal.reason)), "{taken:?}");
+        assert!(taken[0].ends_with(&format!("refused this node: {}", refusal.reason)), "{taken:?}");
         if kind == RefusalKind::Itself {
             assert!(given.is_empty(), "{given:?}");
         } else {
             assert_eq!(given.len(), 1, "{given:?}");
-            assert!(given[0].starts_with("refusing member 9 of slot "), "{given:?}");
+            assert!(given[0].starts_with("refusing member 9 ("), "{given:?}");
             assert!(given[0].ends_with(&refusal.reason), "{given:?}");
         }
     }
@@ -101,7 +101,7 @@ fn only_former_members_are_refused_as_removed() {
     pair.acceptor.set_committed_members(&one);
     pair.run(|pair| pair.refusals().any(|refusal| refusal.kind == RefusalKind::Removed));
     let told = pair.refusals().last().unwrap();
-    assert_eq!(told.reason, "REMOVED: 9 is no member any more");
+    assert_eq!(told.reason, "REMOVED: 9 is no longer a member");
     // Member 12 is known and member 9 is not, so 9 must have been removed.
     let mut pair = Pair::new(identity(1), identity(9), &[1, 12]);
     pair.acceptor.set_committed_members(&configuration(&[(1, address), (12, address)]));
@@ -128,7 +128,7 @@ fn the_dialler_checks_who_answers() {
     let other_boot = Identity { boot: 55, ..identity(1) };
     let mut pair = Pair::new(other_boot, identity(9), &[1, 9]);
     let closing = format!(
-        "closing the consensus link to member 1: member 1 is process {:032x}, not {:032x}",
+        "closing the consensus link to member 1: member 1 has incarnation id {:032x}, not {:032x}",
         1, 55
     );
     pair.run(|pair| pair.dialler.warnings.texts().any(|text| text == closing));
@@ -165,18 +165,15 @@ fn an_unknown_peer_is_rejected_with_one_log_line() {
     };
     let cases = [
         (vec![b'x'; 100], "not a peer frame"),
-        (other_version[..PREFIX_BYTES].to_vec(), "version 99 of the protocol, and this node"),
-        (
-            flatten(&encode_hello(&long_name, Level::HIGHEST)),
-            "more than the 4096 that one may have",
-        ),
-        (flatten(&encode_refused(cut)), "a refusal on a new link"),
-        (flatten(&encode_message(CLUSTER, message(9, 1))), "a message of consensus on a new link"),
-        (flatten(&encode_snapshot(CLUSTER, snapshot)), "a part of a snapshot on a new link"),
+        (other_version[..PREFIX_BYTES].to_vec(), "version 99 of the peer protocol is not"),
+        (flatten(&encode_hello(&long_name, Level::HIGHEST)), "exceeds the limit of 4096"),
+        (flatten(&encode_refused(cut)), "unexpected refusal on a new link"),
+        (flatten(&encode_message(CLUSTER, message(9, 1))), "unexpected Raft message on a new link"),
+        (flatten(&encode_snapshot(CLUSTER, snapshot)), "unexpected snapshot message on a new link"),
     ];
     for (bytes, reason) in cases {
         let (received, said, counters) = answer(&bytes);
-        assert!(said.starts_with("closing a connection from 127.0.0.1 to the peer port: "));
+        assert!(said.starts_with("closing a peer connection from 127.0.0.1: "));
         assert!(said.contains(reason), "{said}");
         assert_eq!(counters.bad_frames, 1, "{reason}");
         // A node with another protocol version can see from the reply's prefix that it was refused.
@@ -188,7 +185,7 @@ fn an_unknown_peer_is_rejected_with_one_log_line() {
 fn a_hello_of_another_command_table_is_refused() {
     let hello = Hello { commands: 1, ..hello_of(9) };
     let (received, said, _) = answer(&flatten(&encode_hello(&hello, Level::HIGHEST)));
-    assert!(said.contains("the command table here is") && said.contains("not 0000000000000001"));
+    assert!(said.contains("this node's command table is") && said.contains("not 0000000000000001"));
     let mut reader = FrameReader::for_hello();
     let frame = reader.read(&mut &received[..]).unwrap().unwrap();
     let Ok(Frame::Refused(refusal)) = frame::decode(frame) else { panic!("not a refusal") };
@@ -256,7 +253,7 @@ fn an_unresponsive_peer_is_redialed() {
     }
     assert_eq!(links.report()[0].errors, 1);
     let said = links.warnings.texts().next().unwrap();
-    assert!(said.starts_with("member 1 at 127.0.0.1:") && said.ends_with(" does not answer"));
+    assert!(said.starts_with("connection to member 1 at ") && said.ends_with(" timed out"));
 }
 
 #[test]
@@ -264,7 +261,7 @@ fn a_misaddressed_frame_closes_the_link_and_is_counted() {
     let other = |from, to, cluster| {
         format!(
             "expected a frame from member 9 to 1 of cluster {CLUSTER:032x}, \
-             came a frame from member {from} to {to} of cluster {cluster:032x}"
+             got a frame from member {from} to {to} of cluster {cluster:032x}"
         )
     };
     let cases = [
@@ -287,7 +284,10 @@ fn a_misaddressed_frame_closes_the_link_and_is_counted() {
 #[test]
 fn a_second_hello_or_garbage_closes_the_link() {
     for (bytes, reason) in [
-        (flatten(&encode_hello(&hello_of(9), Level::HIGHEST)), "a hello on a consensus link"),
+        (
+            flatten(&encode_hello(&hello_of(9), Level::HIGHEST)),
+            "unexpected hello on a consensus link",
+        ),
         (vec![b'x'; 100], "not a peer frame"),
     ] {
         let mut pair = Pair::up();

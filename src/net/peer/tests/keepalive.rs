@@ -91,6 +91,6 @@ fn the_keepalive_link_carries_nothing_else() {
     send(&mut pair.ring, connection, encode_message(CLUSTER, message(9, 1)));
     pair.run(|pair| pair.acceptor.warnings.texts().next().is_some());
     let said = pair.acceptor.warnings.texts().next().unwrap();
-    assert!(said.ends_with("a message of consensus on a stand-in link"), "{said}");
+    assert!(said.ends_with("unexpected Raft message on a keepalive link"), "{said}");
     assert!(!pair.has(1, is_message) && !pair.is_down(1));
 }

@@ -40,7 +40,7 @@ fn a_name_is_resolved_in_the_background_and_after_each_failure() {
     answer.send(Err("no such name")).unwrap();
     pair.run(|_| begun.try_recv().is_ok());
     let said: Vec<_> = pair.dialler.warnings.texts().collect();
-    assert_eq!(said, ["cannot look up peer.example:4: no such name"]);
+    assert_eq!(said, ["cannot resolve peer.example:4: no such name"]);
     let free = TcpListener::bind("127.0.0.1:0").unwrap();
     let nobody = free.local_addr().unwrap();
     drop(free);

@@ -199,7 +199,7 @@ fn members_use_a_relay_until_their_path_recovers() {
     assert_eq!(web.nodes[1].counters.relayed_messages, 2);
     assert!(web.messages.iter().all(|(at, _)| *at != 2), "it concerns nobody else");
     // The member that notices first closes the connection, and the other finds it closed.
-    let said = |text: &str| text.starts_with("nothing comes from member ");
+    let said = |text: &str| text.ends_with("timed out; reconnecting");
     assert!([0, 2].iter().any(|at| web.nodes[*at].warnings.texts().any(said)));
     web.blocked.clear();
     web.run("the path is used again", Web::is_complete);

@@ -66,7 +66,7 @@ fn a_frame_on_the_wrong_link_closes_that_link() {
     pair.run(|pair| pair.has(1, is_snapshot_down) && pair.has(9, is_snapshot_down));
     assert!(!pair.has(1, is_message) && !pair.is_down(1) && !pair.is_down(9));
     let said = pair.acceptor.warnings.texts().next().unwrap();
-    assert!(said.ends_with("a message of consensus on a snapshot link"), "{said}");
+    assert!(said.ends_with("unexpected Raft message on a snapshot link"), "{said}");
 
     let mut pair = Pair::with_snapshot_link();
     let connection = pair.connection(Purpose::Consensus);
