@@ -179,7 +179,7 @@ fn a_file_that_cannot_be_loaded_ends_the_node() {
     *bytes.last_mut().unwrap() ^= 1;
     for (bytes, why) in [
         (&bytes[..], "the checksum of the snapshot is wrong"),
-        (&bytes[..1000], "the file ends before its snapshot does"),
+        (&bytes[..1000], "the file is truncated"),
         (
             b"REDIS0010\x02\x01k\x02\x01a\x01a\xff\0\0\0\0\0\0\0\0",
             "'k' in database 0: ERR Bad data",

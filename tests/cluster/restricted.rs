@@ -98,7 +98,7 @@ fn without_the_calls_that_only_make_it_faster() {
     let confinement = "--refuse membarrier=ENOSYS --refuse sched_setaffinity=EPERM \
                        --refuse sched_getaffinity=EPERM --refuse prctl=EPERM \
                        --refuse setrlimit=EPERM";
-    check(confinement, "--cores 1", &["io_uring"], &["may not choose its CPUs"]);
+    check(confinement, "--cores 1", &["io_uring"], &["cannot set the CPU affinity"]);
 }
 
 #[test]

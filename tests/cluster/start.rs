@@ -92,7 +92,7 @@ fn what_cannot_work_is_refused_in_one_line() {
     let contradiction = refusal(&format!("node --port {port} --init --join 127.0.0.1:1"));
     // The node first reports that it retries, and before that, whether it lacks io_uring.
     for complaint in [&in_use, &peer_in_use] {
-        let lines = complaint.lines().filter(|line| !line.contains("Sockets go through epoll"));
+        let lines = complaint.lines().filter(|line| !line.contains("Falling back to epoll"));
         assert_eq!(lines.count(), 2, "{complaint}");
     }
     for complaint in [&no_cpu, &contradiction] {

@@ -43,7 +43,7 @@ fn the_exit_code_and_the_advice_follow_the_cluster() {
     cluster.nodes[0].kill();
     let no = format!("no (voter {id} is not connected)");
     await_status(&format!("{first},{third}"), 1, &[&no, &format!("RAFT.NODE REMOVE {id}")]);
-    await_status(&first, 3, &["UNKNOWN: ", "nobody listens there"]);
+    await_status(&first, 3, &["UNKNOWN: ", "connection refused"]);
     await_watched("voters_gone", json!([id]));
     patiently("the same in INFO", || {
         let info = |name| cluster.nodes[cluster.leader()].info(name);

@@ -87,6 +87,6 @@ fn a_replica_has_the_same_data_through_ten_leaders() {
     cluster.nodes[1].kill();
     send(&ports[..1], &generator.sequence(0, SEQUENCE));
     steady.check_same(ports[0]);
-    assert_eq!(cluster.nodes[0].log().matches("a snapshot for the replica").count(), 1);
+    assert_eq!(cluster.nodes[0].log().matches("a snapshot for replica").count(), 1);
     assert!(exports(ports[0]).contains(&format!("port={},state=online", steady.port)));
 }
