@@ -1,4 +1,7 @@
-//! The state machine: entry in, reply out. Time and randomness come with the entry.
+//! The deterministic state machine: runs commands against the keyspace and writes their replies.
+//!
+//! It does no I/O and knows nothing of Raft. Time and randomness come from the log entry.
+//! [`Replicated`] is the state on which all nodes agree, and [`Engine`] adds the node-local state.
 
 pub mod acl;
 pub mod batch;

@@ -1,9 +1,9 @@
-//! Runs commands against the keyspace and keeps count of them.
+//! [`Engine`] and its command loop: dispatch, error replies and statistics.
 
 mod panics;
-mod refusing;
-mod serving;
+mod rejection;
 mod transaction;
+mod unblocking;
 mod unit;
 
 use std::borrow::Cow;
@@ -43,8 +43,8 @@ use super::work::{Scope, Work};
 use crate::level::Level;
 use crate::numbers::{MemberId, Millis};
 
-/// A reply buffer of up to this size is reused between batches whose replies nobody wants.
-const UNWANTED_REPLY_BYTES_MAX: usize = 64 << 10;
+/// The capacity that the scratch buffer for discarded replies keeps between batches.
+const DISCARDED_REPLY_BYTES_MAX: usize = 64 << 10;
 
 /// The state machine of one node: the [`Replicated`] state, to which it dereferences, and the
 /// node-local state around it.
@@ -108,7 +108,7 @@ impl DerefMut for Engine {
     }
 }
 
-/// An event in a command that also ends the script that has called it.
+/// A failure in a command that also aborts the calling script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Incident {
     ReplyTooLarge,
@@ -119,7 +119,7 @@ pub(super) enum Incident {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ran {
     Replied,
-    /// The client of this session waits: its reply comes later, from [`Engine::take_served`].
+    /// The client is blocked. Its reply comes later, from [`Engine::take_served`].
     Waits(SessionId),
 }
 
@@ -147,20 +147,21 @@ impl Engine {
         engine
     }
 
-    /// The level of the cluster at the entry that is applied. Code whose effect on the state
-    /// depends on the level asks for it here.
+    /// The cluster's feature level at the current entry. Code whose effect on the state differs
+    /// between levels must check this.
     #[inline]
     pub fn level(&self) -> Level {
         self.replicated.level
     }
 
-    /// Called at the entry that raises the level, and after [`Engine::replace_state`], since a
-    /// loaded state does not know its level.
+    /// Call at the entry that raises the level, and after [`Engine::replace_state`], since a loaded
+    /// snapshot does not include its level.
     pub fn set_level(&mut self, level: Level) {
         self.replicated.level = level;
     }
 
-    /// Bounds the replies to blocked clients. With a bound, only those of this node get one.
+    /// Limits the size of replies to blocked clients. With a limit, replies are built only for this
+    /// node's clients.
     pub fn set_reply_bound(&mut self, bound: ReplyBound) {
         self.local.reply_bound = bound;
     }
@@ -187,7 +188,7 @@ impl Engine {
         &self.replicated.settings
     }
 
-    /// Replaces the settings by those of another node.
+    /// Replaces the cluster-wide settings, as when a snapshot is loaded.
     pub fn set_settings(&mut self, settings: Settings) {
         self.replicated.keyspace.follow_settings(&settings);
         self.replicated.settings = settings;
@@ -195,12 +196,12 @@ impl Engine {
         self.set_import(self.replicated.import.clone());
     }
 
-    /// The server that the cluster follows, if any, and how far it has followed it.
+    /// The Redis server that the cluster replicates from, if any, and the position reached.
     pub fn import(&self) -> &Import {
         &self.replicated.import
     }
 
-    /// Replaces the import by that of another node.
+    /// Replaces the import state, as when a snapshot is loaded.
     pub fn set_import(&mut self, import: Import) {
         self.replicated.import = import;
         self.local.import_changed = true;
@@ -210,12 +211,12 @@ impl Engine {
         self.replicated.keyspace.set_importing(self.replicated.import.is_active());
     }
 
-    /// The import if it has changed since the last call.
+    /// The import state, if it has changed since the last call.
     pub fn take_import_change(&mut self) -> Option<&Import> {
         std::mem::take(&mut self.local.import_changed).then_some(&self.replicated.import)
     }
 
-    /// Whether settings or import have changed.
+    /// Whether the settings or the import state have changed.
     #[inline]
     pub fn has_news_for_node(&self) -> bool {
         self.local.settings_changed | self.local.import_changed
@@ -232,8 +233,7 @@ impl Engine {
         std::mem::take(&mut self.local.settings_changed).then_some(&self.replicated.settings)
     }
 
-    /// Goes on from the state of `loaded`. The counts, the subscribers and the tracking clients of
-    /// this node stay.
+    /// Replaces the replicated state with that of `loaded`. Node-local state is kept.
     pub fn replace_state(&mut self, loaded: Self) {
         let old = std::mem::replace(&mut self.replicated, loaded.replicated);
         self.replicated.keyspace.succeed(old.keyspace);
@@ -243,14 +243,13 @@ impl Engine {
         self.set_settings(self.replicated.settings.clone());
     }
 
-    /// A digest of the whole replicated state: equal on nodes that have applied the same entries,
-    /// and different for different states, but for chance. Walks over all keys and values.
+    /// A 128-bit hash of the whole replicated state, equal on nodes that have applied the same
+    /// entries. Reads every key and value.
     pub fn digest(&self) -> u128 {
         self.replicated.keyspace.digest().wrapping_add(self.digest_beside_keys())
     }
 
-    /// The part of [`Engine::digest`] beside keys: clock, hash seed, register, settings, scripts,
-    /// watched keys, waiting clients and what was handed to them, locks, users and import.
+    /// The part of [`Engine::digest`] that covers everything except keys and values.
     pub fn digest_beside_keys(&self) -> u128 {
         self.replicated.digest_without_keys()
     }
@@ -267,14 +266,13 @@ impl Engine {
         self.replicated.keyspace.reset_stats();
     }
 
-    /// Sets the clock that commands are timed by, in nanoseconds. The state does not depend on it.
+    /// Sets the nanosecond clock that times commands. It does not affect the replicated state.
     pub fn set_stopwatch(&mut self, clock: fn() -> u64) {
         self.local.stats.timing.set_clock(clock);
     }
 
-    /// Begins to time commands that follow each other with nothing in between, until
-    /// [`Engine::end_timing`]. With `is_own` they are from clients of this node, and those over the
-    /// thresholds are noted.
+    /// Starts timing consecutive commands, until [`Engine::end_timing`]. If `is_own`, they come
+    /// from this node's clients, and those above the thresholds are recorded for the slow log.
     pub fn begin_timing(&mut self, is_own: bool, thresholds: Thresholds) {
         self.local.stats.begin_timing(is_own, thresholds);
     }
@@ -283,7 +281,7 @@ impl Engine {
         self.local.stats.end_timing();
     }
 
-    /// Counts an error that was replied in place of running a command.
+    /// Counts the error reply to a command that did not run.
     pub fn count_error(&mut self, text: &str) {
         self.local.stats.count_error(text);
     }
@@ -293,25 +291,25 @@ impl Engine {
         self.local.stats.timing.has_notable()
     }
 
-    /// The commands that were over the thresholds since the last call.
+    /// The commands that have exceeded the thresholds since the last call.
     #[inline]
     pub fn take_notable(&mut self) -> Vec<Notable> {
         self.local.stats.timing.take_notable()
     }
 
-    /// Begins the log entry `index`, which the leader appended at `at_ms`. All commands that are
-    /// run from here on belong to it.
+    /// Starts log entry `index`, which the leader appended at `at_ms`. Subsequent commands belong
+    /// to it.
     pub fn begin_entry(&mut self, index: u64, at_ms: Millis) {
         self.replicated.keyspace.begin(index, at_ms);
     }
 
-    /// Begins a batch that was sent by clients of `origin`.
+    /// Starts a batch sent by clients of `origin`.
     pub fn begin_batch(&mut self, origin: MemberId) {
         self.current.origin = origin;
     }
 
-    /// Drops the watched keys and the waits of clients whose members are not in the cluster any
-    /// more.
+    /// Forgets the watches, blocked clients, lock holders and memory reports of members that have
+    /// left the cluster.
     pub fn keep_members(&mut self, is_member: impl Fn(MemberId) -> bool) {
         self.replicated.keyspace.keep_watches_of(&is_member);
         self.replicated.waiting.keep_members(&mut self.replicated.keyspace, &is_member);
@@ -319,37 +317,36 @@ impl Engine {
         reports.retain(|member, _| is_member(*member));
         self.replicated.keyspace.set_ceiling(Ceiling::from_reports(reports));
         self.replicated.locks.keep_members(is_member);
-        // Passes on events, should any of this have caused some.
-        spread_news(&mut self.replicated.keyspace, &mut self.subscribers, &mut self.tracking);
+        // The cleanup may have caused keyspace events.
+        propagate(&mut self.replicated.keyspace, &mut self.subscribers, &mut self.tracking);
     }
 
-    /// A client of this node begins or ends tracking the keys that it reads.
+    /// Turns CLIENT TRACKING on or off for a client of this node.
     pub fn track(&mut self, change: tracking::Change) {
         self.tracking.apply(change);
         self.replicated.keyspace.gather_changes(self.tracking.is_active());
     }
 
-    /// The current batch was sent by clients of this node.
+    /// Marks the current batch as sent by this node's clients.
     pub fn begin_own_batch(&mut self) {
         self.local.member = self.current.origin;
         self.tracking.set_member(self.current.origin);
     }
 
-    /// Until [`Engine::end_client`] the commands are those of this client of this node, in the
-    /// current batch or beside it. With `remembers` the keys that they read are remembered for it.
-    /// Only needed while some client tracks.
+    /// Attributes all commands until [`Engine::end_client`] to this local client. If `remembers`,
+    /// the keys that they read are tracked for it. Only needed while any client has tracking on.
     pub fn begin_client(&mut self, client: Subscriber, remembers: bool) {
         self.tracking.begin(client, remembers);
         self.replicated.keyspace.set_always_news(self.tracking.remembers());
     }
 
-    /// Ends what [`Engine::begin_client`] has begun.
+    /// The counterpart of [`Engine::begin_client`].
     pub fn end_client(&mut self) {
         self.tracking.end();
         self.replicated.keyspace.set_always_news(false);
     }
 
-    /// When the next key or wait is due.
+    /// When the next key expires or the next blocked client times out.
     pub fn next_deadline(&self) -> Option<Millis> {
         let deadlines =
             [self.replicated.keyspace.next_deadline(), self.replicated.waiting.next_deadline()];
@@ -360,7 +357,7 @@ impl Engine {
         &self.replicated.waiting
     }
 
-    /// The waiting clients, with the keyspace, which knows the keys that they wait for.
+    /// The blocked clients, together with the keyspace, which flags the keys that they block on.
     pub fn waiting_mut(&mut self) -> (&mut BlockedClients, &mut Keyspace) {
         (&mut self.replicated.waiting, &mut self.replicated.keyspace)
     }
@@ -369,12 +366,12 @@ impl Engine {
         &self.replicated.locks
     }
 
-    /// The locks, with the keyspace, which knows their keys.
+    /// The locks, together with the keyspace, which flags their keys.
     pub fn locks_mut(&mut self) -> (&mut Locks, &mut Keyspace) {
         (&mut self.replicated.locks, &mut self.replicated.keyspace)
     }
 
-    /// The replies to waiting clients since the last call.
+    /// The clients that were unblocked since the last call, with their replies.
     #[inline]
     pub fn take_served(&mut self) -> Vec<Served> {
         self.replicated
@@ -383,8 +380,8 @@ impl Engine {
         self.replicated.waiting.take_served()
     }
 
-    /// Reads what the next commands will read, so that their cache misses overlap instead of adding
-    /// up: to be called before each run of [`WARM_RUN`] commands of a batch.
+    /// Prefetches the keys of the next commands, so that their cache misses overlap. Call once
+    /// every [`WARM_RUN`] commands of a batch.
     ///
     /// [`WARM_RUN`]: super::keyspace::WARM_RUN
     #[inline]
@@ -407,14 +404,13 @@ impl Engine {
         let refuses_some =
             self.replicated.keyspace.refuses_some() | self.replicated.quarantine.is_active();
         let mut context = self.context(reply, now_ms, random);
-        if !(refuses_some && context.refuses(command, &mut Commands::default())) {
+        if !(refuses_some && context.rejects(command, &mut Commands::default())) {
             context.run(command);
         }
     }
 
-    /// Runs the next command of a batch and appends its reply: EXEC with the transaction that
-    /// follows it. Then serves the clients that wait for keys that it has changed. `None` when
-    /// there is no command.
+    /// Runs the next command of a batch, or the next whole transaction, and appends its reply. Then
+    /// retries the clients blocked on keys that it changed. Returns `None` at the end of the batch.
     #[inline]
     pub fn run_next(
         &mut self,
@@ -430,7 +426,7 @@ impl Engine {
             self.replicated.keyspace.refuses_some() | self.replicated.quarantine.is_active();
         let mut context = self.context(reply, now_ms, random);
         match command.group {
-            _ if refuses_some && context.refuses(&command, commands) => {}
+            _ if refuses_some && context.rejects(&command, commands) => {}
             None => context.run_timed(&command),
             Some(count) => {
                 let ahead = commands.clone().take(count as usize);
@@ -440,7 +436,7 @@ impl Engine {
         }
         let waiting = context.session.filter(|_| context.waits);
         if self.replicated.keyspace.has_ready() {
-            self.serve(now_ms, random);
+            self.unblock_ready(now_ms, random);
         }
         Some(waiting.map_or(Ran::Replied, Ran::Waits))
     }
@@ -494,9 +490,9 @@ impl Engine {
         }
     }
 
-    /// The bound of replies that no client of this node gets. They are built only for Redis
-    /// replicas, since some effects are derived from them.
-    fn unwanted_reply_bound(&mut self) -> ReplyBound {
+    /// The limit for replies that no local client receives. They are built only while there are
+    /// Redis replicas, since some effects are derived from replies.
+    fn discarded_reply_bound(&mut self) -> ReplyBound {
         if self.replicated.keyspace.effects().is_some() {
             self.local.reply_bound
         } else {
@@ -504,7 +500,7 @@ impl Engine {
         }
     }
 
-    /// Runs a batch whose replies no client of this node gets. `reply` is scratch space.
+    /// Runs a batch and discards its replies. `reply` is scratch space.
     pub fn apply_batch(
         &mut self,
         commands: Commands<'_>,
@@ -514,27 +510,26 @@ impl Engine {
     ) {
         let mut random = Random::new(seed);
         let mut commands = Prefetched::new(commands);
-        reply.set_bound(self.unwanted_reply_bound());
+        reply.set_bound(self.discarded_reply_bound());
         while self.run_ahead(&mut commands, reply, at_ms, &mut random).is_some() {
             reply.truncate(0);
         }
-        reply.buffer.shrink_to(UNWANTED_REPLY_BYTES_MAX);
+        reply.buffer.shrink_to(DISCARDED_REPLY_BYTES_MAX);
     }
 }
 
-/// Turns the events of the last command into messages, and its changes into notices for clients
-/// that track and into effects for replicas.
+/// Propagates the last command's changes: effects for Redis replicas, keyspace notifications, and
+/// invalidations for tracking clients.
 #[cold]
-fn spread_news(keyspace: &mut Keyspace, subscribers: &mut Subscribers, tracking: &mut Tracking) {
+fn propagate(keyspace: &mut Keyspace, subscribers: &mut Subscribers, tracking: &mut Tracking) {
     effects::record(keyspace, Cause::default());
     publish_events(keyspace, subscribers);
     tracking.invalidate(keyspace.take_changes());
 }
 
 impl Context<'_> {
-    /// Runs a command as a part of the current one, with the same clock and randomness, and puts
-    /// its reply into `reply`. It is counted like any other; it cannot wait, nor leave anything
-    /// behind for the session.
+    /// Runs a nested command with the current command's clock and randomness, and writes its reply
+    /// to `reply`. It counts in the statistics, but cannot block or change session state.
     pub fn call(&mut self, command: &Command<'_>, reply: &mut Reply) {
         std::mem::swap(self.reply, reply);
         let began = self.stats.begin_nested();
@@ -552,20 +547,20 @@ impl Context<'_> {
         self.run(command);
         if !self.waits {
             let reply_bytes = self.reply.written() - start;
-            self.stats.note_run(command, alone, reply_bytes);
+            self.stats.record_command(command, alone, reply_bytes);
         }
     }
 
     #[inline]
     fn run(&mut self, command: &Command<'_>) {
         if command.sender.hides_usage || command.sender.user.is_some() {
-            return self.run_of_sender(command);
+            return self.run_as_sender(command);
         }
         self.run_counted(command);
     }
 
     #[cold]
-    fn run_of_sender(&mut self, command: &Command<'_>) {
+    fn run_as_sender(&mut self, command: &Command<'_>) {
         let hidden = self.keyspace.hide_usage(command.sender.hides_usage);
         let user = command.sender.user.map(|name| self.acl.user_of_script(name));
         let outer = std::mem::replace(&mut self.user, user);
@@ -578,16 +573,16 @@ impl Context<'_> {
     fn run_counted(&mut self, command: &Command<'_>) {
         let start = self.reply.buffer.len();
         self.count(command);
-        // After a panic, only a key that this command has opened may be removed.
+        // A panic removes the open key, so close the one that an earlier command opened.
         self.keyspace.settle();
         let depth = self.checkpoints.depth();
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.run_and_reply(command, start))) {
-            let error = self.contain(command, depth, panic);
+            let error = self.recover_from_panic(command, depth, panic);
             self.reply.truncate(start);
             self.fail(command, &error);
         }
         if self.keyspace.has_news() {
-            self.spread_news(command, start);
+            self.propagate(command, start);
         }
     }
 
@@ -596,7 +591,7 @@ impl Context<'_> {
         match self.dispatch(command) {
             Ok(()) if self.waits => {
                 self.reply.truncate(start);
-                // A command that waits is counted when it is done.
+                // A blocked command is counted when it completes.
                 self.stats.commands[slot_of(command)].calls -= 1;
                 self.stats.total_commands -= 1;
             }
@@ -609,25 +604,25 @@ impl Context<'_> {
         }
     }
 
-    /// Replaces the incomplete reply of a command that has run by an error.
+    /// Replaces a reply that exceeded its size limit with an error. The command has run.
     #[cold]
     fn replace_reply(&mut self, command: &Command<'_>, start: usize) {
         self.reply.truncate(start);
         self.fail(command, &CommandError::ReplyTooLarge);
         *self.incident = Some(Incident::ReplyTooLarge);
-        // Some effects are derived from the reply. Replicas resynchronize instead.
+        // Some effects are derived from the reply. Without it, Redis replicas must resynchronize.
         if let (true, Some(effects)) = (spec(command.id).is_write(), self.keyspace.effects()) {
             effects.lose();
         }
     }
 
-    /// Passes on the events and changes of a command, behind those of the commands that it ran
-    /// itself, and remembers the keys that its client has read.
+    /// Propagates a command's changes, after those of its nested commands, and tracks the keys that
+    /// its client has read.
     #[cold]
-    fn spread_news(&mut self, command: &Command<'_>, reply_start: usize) {
+    fn propagate(&mut self, command: &Command<'_>, reply_start: usize) {
         let spec = spec(command.id);
         let arguments = &command.arguments;
-        // A key that a command looks for in order to change it does not count as missed.
+        // Looking up a key in order to write it is not a key miss.
         if spec.writes(arguments.first()) && !spec.tells_misses {
             self.keyspace.drop_misses();
         }
@@ -638,11 +633,11 @@ impl Context<'_> {
             effects::record_beside_keys(effects, cause, &self.scripts.libraries);
             effects::record(self.keyspace, cause);
         }
-        spread_news(self.keyspace, self.subscribers, self.tracking);
+        propagate(self.keyspace, self.subscribers, self.tracking);
         if !self.tracking.remembers() {
             return;
         }
-        // If a script reads anything, its client has read all keys that the script was given.
+        // If a script reads anything, all of its declared keys count as read.
         let reads = match spec.runs_script() {
             true => self.tracking.script_reads(),
             false => spec.only_reads(arguments.first()),
@@ -691,7 +686,7 @@ impl Context<'_> {
         }
     }
 
-    /// Checks the work limit of a command, and makes room for it.
+    /// Checks a command against the work limit. Frees flushed data first if it may allocate a lot.
     #[inline(never)]
     fn admit(&mut self, command: &Command<'_>) -> Result<(), CommandError> {
         if self.keyspace.has_condemned() && spec(command.id).may_amplify() {
@@ -706,11 +701,11 @@ impl Context<'_> {
             self.checkpoints.fail(Failure::OverBudget);
         }
         self.stats.commands[slot_of(command)].failed += 1;
-        self.tell_error(error);
+        self.reply_error(error);
     }
 
     #[cold]
-    fn tell_error(&mut self, error: &CommandError) {
+    fn reply_error(&mut self, error: &CommandError) {
         let text = error.to_string();
         self.stats.count_error(&text);
         self.reply.unbounded(|reply| reply.error_text(&text));

@@ -1,4 +1,4 @@
-//! Counts of what the engine runs, for INFO. No part of the replicated state.
+//! Node-local command and error counters for INFO.
 
 use std::collections::BTreeMap;
 
@@ -6,19 +6,19 @@ use super::blocked::{UNBLOCKED, Unserved};
 use super::command::{CommandId, stat_slot};
 use super::timing::{Histograms, Timing};
 
-/// Distinct codes that are counted: those of the engine itself are fewer.
+/// The limit on distinct error codes. The engine's own codes stay below it.
 const ERROR_CODES_MAX: usize = 128;
 
-/// Counts since the start of the node or CONFIG RESETSTAT.
+/// Counters since the node started or since CONFIG RESETSTAT.
 #[derive(Clone, Debug, Default)]
 pub struct EngineStats {
-    /// By [`stat_slot`].
+    /// Indexed by [`stat_slot`].
     pub commands: Vec<CommandStats>,
-    /// How long commands took, by slot, if that is tracked.
+    /// Latency histograms, indexed like `commands`. Each is allocated on first use.
     pub histograms: Histograms,
     pub timing: Timing,
     pub total_commands: u64,
-    /// By the first word of the error.
+    /// Keyed by error code, the first word of the reply.
     pub errors: BTreeMap<String, u64>,
     pub total_errors: u64,
 }
@@ -27,14 +27,14 @@ pub struct EngineStats {
 pub struct CommandStats {
     pub calls: u64,
     pub failed: u64,
-    /// Refused before they ran.
+    /// Rejected before running.
     pub rejected: u64,
-    /// How long they ran in all, in nanoseconds.
+    /// Total run time in nanoseconds.
     pub nanos: u64,
 }
 
 impl EngineStats {
-    /// A command has waited in vain.
+    /// Counts a blocked command that ended without a result.
     #[cold]
     pub(super) fn count_unserved(&mut self, command: CommandId, how: Unserved) {
         let stats = &mut self.commands[usize::from(stat_slot(command, None))];
@@ -53,8 +53,8 @@ impl EngineStats {
     }
 }
 
-/// Counts an error by its code, the first word of its reply, in which line breaks are spaces; codes
-/// beyond the bound count for none.
+/// Counts an error under its code: the text up to the first space or line break. New codes beyond
+/// the limit are ignored.
 pub fn count_error(errors: &mut BTreeMap<String, u64>, text: &str) {
     let code = text.split([' ', '\r', '\n']).next().unwrap_or_default();
     if let Some(count) = errors.get_mut(code) {

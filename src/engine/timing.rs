@@ -1,12 +1,12 @@
-//! Measures how long commands run, and picks those that the logs of slow and large commands name.
+//! Times commands, and selects those for the logs of slow commands and large replies.
 //!
-//! Reading the clock costs a good part of what a small command does, so brief commands are timed in
-//! runs: the clock is read around up to [`RUN_MAX`] of them, and each counts for an equal share.
-//! Sums are exact that way, and the share of one command is off by what makes it differ from its
-//! neighbours. All others are timed one by one. So is everything while the log asks for commands
-//! under [`ALONE_NANOS_MIN`], and for a while after a run that was slow as a whole.
+//! Reading the clock is a large part of the cost of a small command. So brief commands are timed in
+//! runs of up to [`RUN_MAX`], and each is charged an equal share: totals are exact, but a single
+//! command's time is the average of its run. All other commands are timed individually. So is every
+//! command while the slow log threshold is below [`ALONE_NANOS_MIN`], and for a while after a slow
+//! run.
 //!
-//! The clock is given from outside, and nothing here is a part of the replicated state.
+//! The node supplies the clock. Nothing here is replicated.
 
 use std::borrow::Cow;
 
@@ -15,34 +15,34 @@ use super::command::{brief, stat_slot};
 use super::histogram::Histogram;
 use super::stats::{CommandStats, EngineStats};
 
-/// Commands of a run that share its time.
+/// The most commands that share one measurement.
 pub const RUN_MAX: usize = 32;
 
-/// Commands with more arguments are timed alone, whatever they are.
+/// A command with more arguments is always timed individually.
 const ARGUMENTS_BRIEF_MAX: usize = 64;
 
-/// If the log asks for commands that are faster than this, all are timed alone: a run of brief ones
-/// may take as long.
+/// Below this slow log threshold every command is timed individually, since a run of brief commands
+/// can take this long.
 pub const ALONE_NANOS_MIN: u64 = 1_000_000;
 
-/// Commands timed alone after a run that was slow as a whole.
+/// How many commands are timed individually after a slow run.
 const ALONE_AFTER_SLOW_RUN: u32 = 4096;
 
-/// Of the commands that another timed command runs, one in this many is timed.
+/// One in this many nested commands is timed.
 const NESTED_SAMPLE: u64 = 8;
 
-/// Words of a command that are kept, and bytes of each; Redis's.
-const WORDS_MAX: usize = 32;
-const WORD_BYTES_MAX: usize = 128;
+/// How many arguments the slow log keeps, and how many bytes of each, as in Redis.
+const EXCERPT_ARGUMENTS_MAX: usize = 32;
+const EXCERPT_BYTES_MAX: usize = 128;
 
-/// The time and the size from which on a command is notable.
+/// The duration and reply size at which a command is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Thresholds {
-    /// `u64::MAX`: never.
+    /// `u64::MAX` disables this threshold.
     pub nanos: u64,
-    /// The size of the reply; `usize::MAX`: never.
+    /// `usize::MAX` disables this threshold.
     pub reply_bytes: usize,
-    /// Whether distributions are kept.
+    /// Whether to keep latency histograms.
     pub tracks: bool,
 }
 
@@ -53,23 +53,23 @@ impl Thresholds {
 /// A command that was slow or had a large reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notable {
-    /// Name and arguments, cut as [`excerpt`] does.
+    /// Name and arguments, truncated by [`excerpt`].
     pub words: Vec<Vec<u8>>,
     pub nanos: u64,
     pub reply_bytes: usize,
-    /// As the command's flags say.
+    /// Whether the command has the `FAST` flag.
     pub is_fast: bool,
 }
 
 /// The stopwatch of an engine.
 #[derive(Clone, Debug)]
 pub struct Timing {
-    /// Nanoseconds since any moment. Without it nothing is timed.
+    /// A monotonic clock in nanoseconds. Without one, nothing is timed.
     clock: Option<fn() -> u64>,
     thresholds: Thresholds,
-    /// The current commands are those of clients of this node.
+    /// The current commands come from this node's clients.
     is_own: bool,
-    /// The time up to which all was shared out among commands.
+    /// The time up to which commands have been charged.
     mark: u64,
     run: [u16; RUN_MAX],
     run_len: usize,
@@ -104,7 +104,7 @@ impl Timing {
         !self.notable.is_empty()
     }
 
-    /// The commands that are notable since the last call.
+    /// The commands that have exceeded a threshold since the last call.
     #[inline]
     pub fn take_notable(&mut self) -> Vec<Notable> {
         std::mem::take(&mut self.notable)
@@ -112,7 +112,7 @@ impl Timing {
 }
 
 impl EngineStats {
-    /// Commands are run from here on, one after the other.
+    /// Starts timing consecutive commands.
     pub(super) fn begin_timing(&mut self, is_own: bool, thresholds: Thresholds) {
         let timing = &mut self.timing;
         timing.is_own = is_own;
@@ -123,15 +123,14 @@ impl EngineStats {
         }
     }
 
-    /// The last command for now has run.
+    /// Charges the commands of the unfinished run.
     pub(super) fn end_timing(&mut self) {
         if self.timing.run_len > 0 {
-            self.share_out();
+            self.end_run();
         }
     }
 
-    /// Whether a command that is about to run is timed by itself; then the time of those before it
-    /// is shared out.
+    /// Whether the next command is timed individually. If so, ends the current run.
     #[inline]
     pub(super) fn is_timed_alone(&mut self, command: &Command<'_>) -> bool {
         let timing = &self.timing;
@@ -143,35 +142,40 @@ impl EngineStats {
             return false;
         }
         if alone && timing.run_len > 0 {
-            self.share_out();
+            self.end_run();
         }
         alone
     }
 
-    /// A command has run.
+    /// Records a command that has just run.
     #[inline]
-    pub(super) fn note_run(&mut self, command: &Command<'_>, alone: bool, reply_bytes: usize) {
+    pub(super) fn record_command(
+        &mut self,
+        command: &Command<'_>,
+        alone: bool,
+        reply_bytes: usize,
+    ) {
         let timing = &mut self.timing;
         if timing.clock.is_none() {
             return;
         }
         let slot = stat_slot(command.id, command.arguments.first());
         if alone {
-            self.note_alone(command, slot, reply_bytes);
+            self.record_alone(command, slot, reply_bytes);
         } else {
             timing.run[timing.run_len] = slot;
             timing.run_len += 1;
             let is_large = reply_bytes >= timing.thresholds.reply_bytes && timing.is_own;
             if timing.run_len == RUN_MAX || is_large {
-                self.share_out();
+                self.end_run();
             }
             if is_large {
-                self.note_notable(command, 0, reply_bytes);
+                self.record_notable(command, 0, reply_bytes);
             }
         }
     }
 
-    fn note_alone(&mut self, command: &Command<'_>, slot: u16, reply_bytes: usize) {
+    fn record_alone(&mut self, command: &Command<'_>, slot: u16, reply_bytes: usize) {
         let nanos = self.elapsed();
         self.add(slot, nanos, 1);
         let timing = &mut self.timing;
@@ -179,11 +183,11 @@ impl EngineStats {
         let thresholds = timing.thresholds;
         let is_notable = nanos >= thresholds.nanos || reply_bytes >= thresholds.reply_bytes;
         if is_notable && timing.is_own {
-            self.note_notable(command, nanos, reply_bytes);
+            self.record_notable(command, nanos, reply_bytes);
         }
     }
 
-    /// Nanoseconds since this was last asked.
+    /// Nanoseconds since the last call.
     fn elapsed(&mut self) -> u64 {
         let timing = &mut self.timing;
         let Some(clock) = timing.clock else { return 0 };
@@ -191,8 +195,8 @@ impl EngineStats {
         now.saturating_sub(std::mem::replace(&mut timing.mark, now))
     }
 
-    /// Ends the run of brief commands.
-    fn share_out(&mut self) {
+    /// Ends the run of brief commands and divides its time among them.
+    fn end_run(&mut self) {
         let nanos = self.elapsed();
         let (run, len) = (self.timing.run, std::mem::take(&mut self.timing.run_len));
         let share = nanos / len as u64;
@@ -214,7 +218,7 @@ impl EngineStats {
     }
 
     #[cold]
-    fn note_notable(&mut self, command: &Command<'_>, nanos: u64, reply_bytes: usize) {
+    fn record_notable(&mut self, command: &Command<'_>, nanos: u64, reply_bytes: usize) {
         let spec = super::command::spec(command.id);
         let is_fast = spec.flags.contains(super::command::Flags::FAST);
         let name = command.name();
@@ -223,13 +227,14 @@ impl EngineStats {
         self.timing.notable.push(Notable { words, nanos, reply_bytes, is_fast });
     }
 
-    /// A transaction begins, whose commands are timed by themselves.
+    /// Starts timing a transaction. Its commands are also timed separately.
     pub(super) fn begin_group(&mut self) -> u64 {
         self.end_timing();
         self.timing.mark
     }
 
-    /// The transaction's time is that of all its commands. No log names it, since they are named.
+    /// Charges EXEC with the time of all its commands. The slow log lists the commands, not the
+    /// EXEC.
     pub(super) fn end_group(&mut self, began: u64, exec: &Command<'_>) {
         if self.timing.clock.is_some() {
             self.end_timing();
@@ -239,7 +244,7 @@ impl EngineStats {
         }
     }
 
-    /// When a nested command begins, if it is one to be timed.
+    /// The start time of a nested command, if it is sampled.
     pub(super) fn begin_nested(&mut self) -> Option<u64> {
         let clock = self.timing.clock?;
         self.timing.nested += 1;
@@ -263,27 +268,27 @@ impl CommandStats {
     }
 }
 
-/// The distributions of commands that were timed, by slot.
+/// Latency histograms, indexed by [`stat_slot`]. `None` until the command is first timed.
 pub type Histograms = Vec<Option<Box<Histogram>>>;
 
-/// The words that a log keeps of a command with `count` words: not all of many, nor all of long
-/// ones.
+/// Truncates a command for the slow log, in both the number and the length of its arguments.
+/// `count` includes the command's name.
 pub fn excerpt<'a>(words: impl Iterator<Item = &'a [u8]>, count: usize) -> Vec<Vec<u8>> {
-    let kept = if count > WORDS_MAX { WORDS_MAX - 1 } else { count };
-    let mut excerpt: Vec<Vec<u8>> = words.take(kept).map(|word| cut(word).into_owned()).collect();
+    let kept = if count > EXCERPT_ARGUMENTS_MAX { EXCERPT_ARGUMENTS_MAX - 1 } else { count };
+    let mut excerpt: Vec<Vec<u8>> = words.take(kept).map(|it| truncate(it).into_owned()).collect();
     if count > kept {
         excerpt.push(format!("... ({} more arguments)", count - kept).into_bytes());
     }
     excerpt
 }
 
-fn cut(word: &[u8]) -> Cow<'_, [u8]> {
-    match word.split_at_checked(WORD_BYTES_MAX) {
+fn truncate(argument: &[u8]) -> Cow<'_, [u8]> {
+    match argument.split_at_checked(EXCERPT_BYTES_MAX) {
         Some((head, rest)) if !rest.is_empty() => {
             let tail = format!("... ({} more bytes)", rest.len());
             Cow::Owned([head, tail.as_bytes()].concat())
         }
-        _ => Cow::Borrowed(word),
+        _ => Cow::Borrowed(argument),
     }
 }
 

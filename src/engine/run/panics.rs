@@ -1,11 +1,11 @@
-//! Contains a panic in a command, which would otherwise end every node that applies the entry.
+//! Catches a panic in a command, which would otherwise crash every node that applies the entry.
 //!
 //! The client gets an error. A script or transaction with a checkpoint is rolled back. Otherwise
 //! the key that the command had opened for writing is removed: its value may be inconsistent, and
 //! could cause a later panic outside of any command.
 //!
-//! A panic may strike only some nodes. So panics in writes are counted in the replicated state,
-//! which every consistency check covers, and a node with a different count replaces itself.
+//! A panic may hit only some nodes. So the replicated state counts panics in writes, every
+//! consistency check covers that count, and a node whose count differs replaces itself.
 
 use std::any::Any;
 
@@ -16,13 +16,13 @@ use crate::engine::error::CommandError;
 use crate::engine::rollback::Failure;
 use crate::level::Feature;
 
-/// Panics that are kept until the node logs them. Further ones are only counted.
+/// How many panics are kept until the node logs them. Further ones are only counted.
 const UNLOGGED_MAX: usize = 16;
 
-/// Bytes of a key or a message that a log line shows.
+/// Keys and messages are truncated to this length in the log.
 const SHOWN_BYTES_MAX: usize = 200;
 
-/// The panics that were caught.
+/// The panics that this node has caught.
 #[derive(Debug, Default)]
 pub struct Panics {
     /// In any command, since this node started.
@@ -46,7 +46,7 @@ impl Context<'_> {
     /// Cleans up after a panic in `command`, which began with `depth` open checkpoints. Returns the
     /// error for its client.
     #[cold]
-    pub(super) fn contain(
+    pub(super) fn recover_from_panic(
         &mut self,
         command: &Command<'_>,
         depth: usize,

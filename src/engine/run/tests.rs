@@ -26,7 +26,7 @@ fn calls_and_errors_are_counted() {
 }
 
 #[test]
-fn what_a_peer_should_not_have_sent_is_an_error_and_no_panic() {
+fn an_invalid_command_from_a_peer_fails_without_a_panic() {
     let mut engine = engine();
     let mut batch = Batch::default();
     batch.push(id("get"), 16, &[b"k"]);

@@ -1,6 +1,6 @@
 //! Runs EXEC with its queued commands, and rolls them back if they exceed their memory budget.
 
-use super::{is_unit, spread_news};
+use super::{is_unit, propagate};
 use crate::engine::batch::Command;
 use crate::engine::budget::{Budget, growth_bound};
 use crate::engine::command::{Context, spec};
@@ -10,8 +10,8 @@ use crate::engine::work::Scope;
 use crate::level::Feature;
 
 impl Context<'_> {
-    /// Runs EXEC with the commands of its transaction, unless a key that its session watches has
-    /// changed. The session watches no key from here on.
+    /// Runs a transaction unless a watched key has changed. Either way, the session's watches are
+    /// cleared.
     pub(super) fn run_transaction<'b>(
         &mut self,
         exec: &Command<'_>,
@@ -26,9 +26,9 @@ impl Context<'_> {
         let began = self.stats.begin_group();
         let session = self.session_of(exec);
         let has_changed = session.is_some_and(|session| !self.keyspace.unwatch(session));
-        // Watched keys that were due may have expired just now.
+        // Checking the watched keys may have expired some of them.
         if self.keyspace.has_news() {
-            spread_news(self.keyspace, self.subscribers, self.tracking);
+            propagate(self.keyspace, self.subscribers, self.tracking);
         }
         if has_changed {
             self.reply.unbounded(|reply| reply.null_array());
@@ -54,7 +54,8 @@ impl Context<'_> {
         }
         let growth = commands.try_fold(0, |sum, command| match spec(command.id) {
             spec if spec.may_amplify() => None,
-            // Its work counts towards the limit, and only with an undo log do all nodes scan alike.
+            // SCAN counts towards the work limit, and visits the same keys on all nodes only under
+            // an undo log.
             spec if spec.name == "scan" => None,
             spec if spec.is_write() => Some(sum + growth_bound(&command.arguments)),
             _ => Some(sum),

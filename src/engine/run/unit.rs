@@ -1,19 +1,19 @@
-//! Units of an import: commands that run as one, if the unit is the next in order.
+//! Runs import units: numbered groups of commands from a Redis source, each applied exactly once.
 
 use crate::engine::batch::Command;
 use crate::engine::command::{Context, spec};
 use crate::engine::import::{UNIT, Unit};
 use crate::engine::reply::{Reply, ReplyBound};
 
-/// Whether the command begins a unit of an import: an EXEC of a client has no arguments.
+/// Whether the command starts an import unit. A client's EXEC has no arguments.
 #[inline]
 pub(super) fn is_unit(command: &Command<'_>) -> bool {
     command.group.is_some() && command.arguments.first() == Some(&UNIT)
 }
 
 impl Context<'_> {
-    /// Runs a unit of an import, if it is the next one: its commands may write and take memory, and
-    /// their replies are only checked for errors.
+    /// Runs an import unit if it is the next in sequence. Its commands bypass the read-only and
+    /// memory checks, and their replies are only inspected for errors.
     #[cold]
     pub(super) fn run_unit<'b>(
         &mut self,

@@ -8,7 +8,7 @@ use crate::engine::random::Random;
 use crate::engine::reply::Reply;
 use crate::engine::testing::engine;
 
-/// Nanoseconds by which each reading of the clock of [`timed`] moves it on.
+/// Each reading advances the test clock by this many nanoseconds.
 const TICK: u64 = 1000;
 
 fn clock() -> u64 {
@@ -16,8 +16,8 @@ fn clock() -> u64 {
     NOW.fetch_add(TICK, Ordering::Relaxed)
 }
 
-/// Runs command lines as one burst. Tests share the clock, which others may move meanwhile: times
-/// are at least as long as expected.
+/// Runs command lines back to back. Concurrent tests advance the same clock, so measured times are
+/// at least the expected ones.
 fn timed(engine: &mut Engine, is_own: bool, thresholds: Thresholds, lines: &[&str]) {
     let mut batch = Batch::default();
     for line in lines {
@@ -59,7 +59,7 @@ fn brief_commands_share_the_time_of_their_run_and_others_have_their_own() {
 }
 
 #[test]
-fn nothing_is_timed_without_a_clock_and_nothing_noted_of_other_nodes_clients() {
+fn nothing_is_timed_without_a_clock_or_logged_for_remote_clients() {
     let all = Thresholds { nanos: 0, reply_bytes: 0, tracks: true };
     let mut engine = engine();
     timed(&mut engine, true, all, &["SET k v", "KEYS *"]);
@@ -72,7 +72,7 @@ fn nothing_is_timed_without_a_clock_and_nothing_noted_of_other_nodes_clients() {
 }
 
 #[test]
-fn what_is_over_a_threshold_is_noted_with_its_words() {
+fn a_command_over_a_threshold_is_logged_with_its_arguments() {
     let mut engine = watched();
     let slow = Thresholds { nanos: 0, ..Thresholds::NONE };
     timed(&mut engine, true, slow, &["SET k v", "OBJECT ENCODING k", "INCR k"]);
@@ -107,7 +107,7 @@ fn after_a_run_that_was_slow_as_a_whole_commands_are_timed_alone() {
 }
 
 #[test]
-fn a_log_keeps_an_excerpt_of_many_or_long_words() {
+fn a_log_keeps_an_excerpt_of_many_or_long_arguments() {
     let long = vec![b'x'; 130];
     let words = [&b"mset"[..], &long, &long[..128]];
     let kept = excerpt(words.into_iter(), 3);

@@ -73,7 +73,7 @@ fn a_half_changed_key_is_removed_or_restored() {
             })
         }));
         let command = Command::new(lookup(b"hdel").unwrap(), 0, Arguments::new());
-        context.contain(&command, 0, panic.map(drop).unwrap_err());
+        context.recover_from_panic(&command, 0, panic.map(drop).unwrap_err());
         check(&mut engine, "HLEN h", if has_checkpoint { ":2\r\n" } else { ":0\r\n" });
         advance(&mut engine, 200);
         engine.expire_due(10);

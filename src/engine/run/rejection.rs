@@ -1,5 +1,5 @@
-//! Refuses commands before they run: those in quarantine, those that write while clients may not
-//! write, and those that may take memory while it is short.
+//! Rejects commands before they run: quarantined requests, writes while the cluster is read-only,
+//! and commands that may allocate while memory is low.
 
 use super::{is_unit, slot_of};
 use crate::engine::batch::{Command, Commands};
@@ -7,11 +7,10 @@ use crate::engine::command::{Context, Flags, resolve, spec};
 use crate::engine::error::CommandError;
 
 impl Context<'_> {
-    /// Refuses a command, or a transaction with one, that writes while clients may not write, or
-    /// that may take memory while it is short. Returns whether it did. Units of an import are
-    /// refused only if they are in quarantine.
+    /// Replies with an error and returns true if the command, or any command of its transaction,
+    /// must be rejected. Import units are rejected only if they are quarantined.
     #[cold]
-    pub(super) fn refuses(&mut self, command: &Command<'_>, rest: &mut Commands<'_>) -> bool {
+    pub(super) fn rejects(&mut self, command: &Command<'_>, rest: &mut Commands<'_>) -> bool {
         if let Some(error) = self.quarantine.refusal(command, rest) {
             self.reject(command, rest, &error);
             return true;
@@ -21,7 +20,7 @@ impl Context<'_> {
         }
         let growth_refusal = self.keyspace.growth_refusal();
         let reason_of = |command: &Command<'_>| {
-            // A command with a wrong number of arguments gets the error for that.
+            // An arity error takes precedence.
             let (spec, _) = resolve(spec(command.id), &command.arguments).ok()?;
             let is_write = spec.flags.contains(Flags::WRITE);
             let grows = spec.flags.contains(Flags::DENYOOM);
@@ -49,6 +48,6 @@ impl Context<'_> {
             self.session_of(command).map(|session| self.keyspace.unwatch(session));
         }
         self.stats.commands[slot_of(command)].rejected += 1;
-        self.tell_error(error);
+        self.reply_error(error);
     }
 }

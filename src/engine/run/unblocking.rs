@@ -1,6 +1,6 @@
-//! Runs the commands of waiting clients again: when one of their keys changes, and at their times.
+//! Retries the commands of blocked clients when one of their keys changes or their timer fires.
 
-use super::{Engine, spread_news};
+use super::{Engine, propagate};
 use crate::engine::batch::Command;
 use crate::engine::blocked::{Due, Waiter};
 use crate::engine::command::{Awaited, spec};
@@ -11,16 +11,15 @@ use crate::limits::BLOCKED_REPLY_UNCHECKED_BYTES;
 use crate::numbers::Millis;
 
 impl Engine {
-    /// Removes keys and ends waits that are due, the earliest first, and about `limit` of each at
-    /// most.
+    /// Expires keys and times out blocked clients, earliest first, up to about `limit` of each.
     pub fn expire_due(&mut self, limit: usize) {
         self.replicated.keyspace.expire_due(limit);
         if self.replicated.keyspace.has_news() {
-            spread_news(&mut self.replicated.keyspace, &mut self.subscribers, &mut self.tracking);
+            propagate(&mut self.replicated.keyspace, &mut self.subscribers, &mut self.tracking);
         }
         let now_ms = self.replicated.keyspace.clock_ms();
         self.replicated.waiting.handovers.forget_old(now_ms);
-        // No command that can wait uses random numbers.
+        // No blocking command uses random numbers.
         let mut random = Random::new(0);
         for _ in 0..limit {
             match self.replicated.waiting.time_out_next(&mut self.replicated.keyspace, now_ms) {
@@ -28,42 +27,41 @@ impl Engine {
                 Some(Due::Ended) => {}
                 Some(Due::Again(number)) => {
                     if let Some(waiter) = self.replicated.waiting.get(number).cloned() {
-                        self.run_again(number, &waiter, now_ms, &mut random);
+                        self.retry(number, &waiter, now_ms, &mut random);
                     }
                 }
             }
         }
         if self.replicated.keyspace.has_ready() {
-            self.serve(now_ms, &mut random);
+            self.unblock_ready(now_ms, &mut random);
         }
     }
 
-    /// Runs the commands of clients again that wait for changed keys, in the order in which they
-    /// came. That may change the keys of other clients.
+    /// Retries the clients blocked on changed keys, in the order in which they blocked. A retry may
+    /// change further keys.
     #[cold]
-    pub(super) fn serve(&mut self, now_ms: Millis, random: &mut Random) {
+    pub(super) fn unblock_ready(&mut self, now_ms: Millis, random: &mut Random) {
         while self.replicated.keyspace.has_ready() {
             for place in self.replicated.keyspace.take_ready() {
-                self.serve_waiters_of(&place, now_ms, random);
+                self.unblock_key(&place, now_ms, random);
                 self.replicated.locks.review(&mut self.replicated.keyspace, &place);
-                self.hand_over(&place, now_ms, random);
+                self.grant_lock(&place, now_ms, random);
             }
         }
     }
 
-    fn serve_waiters_of(&mut self, place: &Place, now_ms: Millis, random: &mut Random) {
+    fn unblock_key(&mut self, place: &Place, now_ms: Millis, random: &mut Random) {
         let (database, key) = place;
         let mut from = 0;
         while let Some(number) = self.replicated.waiting.next_of_key(place, from) {
             from = number + 1;
-            // Another key may have served the client already.
+            // Another key may have unblocked the client already.
             let waiter =
-                self.replicated.waiting.get(number).filter(|waiter| self.is_served_by(waiter, key));
+                self.replicated.waiting.get(number).filter(|waiter| self.may_unblock(waiter, key));
             if let Some(waiter) = waiter.cloned() {
-                self.run_again(number, &waiter, now_ms, random);
+                self.retry(number, &waiter, now_ms, random);
             }
-            // The key is gone, so the clients that still wait for it, perhaps many, need not be
-            // tried.
+            // Once the key is gone, skip its remaining clients, of which there may be many.
             let is_gone = self.replicated.keyspace.peek(*database, key).is_none();
             if is_gone && !self.replicated.waiting.has_group_readers() {
                 return;
@@ -71,18 +69,19 @@ impl Engine {
         }
     }
 
-    /// Gives a lock that is free to the client that has waited longest.
-    fn hand_over(&mut self, place: &Place, now_ms: Millis, random: &mut Random) {
+    /// Grants a free lock to the client that has waited longest.
+    fn grant_lock(&mut self, place: &Place, now_ms: Millis, random: &mut Random) {
         while let Some(number) = self.replicated.waiting.next_for_lock(place)
             && self.replicated.keyspace.peek(place.0, &place.1).is_none()
             && let Some(waiter) = self.replicated.waiting.get(number).cloned()
         {
-            self.run_again(number, &waiter, now_ms, random);
+            self.retry(number, &waiter, now_ms, random);
         }
     }
 
-    /// Runs the command of a waiting client. The client goes on waiting if there is no reply yet.
-    fn run_again(&mut self, number: u64, waiter: &Waiter, now_ms: Millis, random: &mut Random) {
+    /// Retries the command of a blocked client. The client stays blocked if there is still no
+    /// reply.
+    fn retry(&mut self, number: u64, waiter: &Waiter, now_ms: Millis, random: &mut Random) {
         let outer = self.tracking.begin_for_waiter(waiter.session);
         self.replicated.keyspace.set_always_news(self.tracking.remembers());
         let ready_before = self.replicated.keyspace.ready_len();
@@ -90,9 +89,9 @@ impl Engine {
             || matches!(self.local.reply_bound, ReplyBound::None);
         let mut reply = Reply::new(waiter.protocol);
         if !is_wanted {
-            reply.set_bound(self.unwanted_reply_bound());
+            reply.set_bound(self.discarded_reply_bound());
         } else if matches!(spec(waiter.command).awaits, Some(Awaited::Stream | Awaited::Group)) {
-            // One entry goes to any number of readers, while a popped element goes to one.
+            // One stream entry goes to any number of readers, whereas a popped element goes to one.
             reply.set_bound_after(self.local.reply_bound, BLOCKED_REPLY_UNCHECKED_BYTES);
         }
         let mut context = self.context(&mut reply, now_ms, random);
@@ -113,7 +112,7 @@ impl Engine {
         self.tracking.go_on(outer);
         self.replicated.keyspace.set_always_news(self.tracking.remembers());
         if waits {
-            // The keys that this attempt marked as ready would have it tried again for ever.
+            // Keys that this attempt marked as ready would cause an endless retry loop.
             self.replicated.keyspace.truncate_ready(ready_before);
             if let Some(next_try_ms) = next_try_ms {
                 self.replicated.waiting.put_off(number, next_try_ms);
@@ -135,7 +134,7 @@ impl Engine {
     }
 
     /// Whether the key may now hold something for the client.
-    fn is_served_by(&self, waiter: &Waiter, key: &[u8]) -> bool {
+    fn may_unblock(&self, waiter: &Waiter, key: &[u8]) -> bool {
         let entry = self.replicated.keyspace.peek(waiter.database, key);
         let awaited = spec(waiter.command).awaits;
         awaited.is_some_and(|awaited| awaited.may_be(entry.map(|entry| &entry.value)))
