@@ -9,7 +9,9 @@ use mayfly::engine::command::{Flags, Handler, lookup, spec, table};
 use mayfly::engine::random::Random;
 use mayfly::engine::reply::{Protocol, Reply};
 use mayfly::level::Level;
-use mayfly::raft::types::MemberId;
+use mayfly::node::apply_role::StateMachine;
+use mayfly::numbers::{Index, MemberId, Seq, Term};
+use mayfly::raft::types::{Entry, EntryBody, Payload};
 
 use super::lines::words;
 use super::{differ, read};
@@ -51,32 +53,39 @@ fn batch_of(line: &str) -> Batch {
     batch
 }
 
+/// Applies one line as the entry at `index`, and returns its reply.
+fn apply(machine: &mut StateMachine, index: u64, line: &str) -> Reply {
+    let (at_ms, payload) =
+        (1_700_000_000_000 + 10 * index, Payload::new(batch_of(line).to_archive()));
+    let body = EntryBody::Batch { origin: MemberId(1), stream: 0, seq: Seq(index), payload };
+    let entry = Entry { index: Index(index), term: Term(1), at_ms, seed: index, body };
+    let mut reply = Reply::default();
+    machine.apply(&entry, |engine, mut commands| {
+        engine.run_next(&mut commands, &mut reply, at_ms, &mut Random::new(entry.seed));
+    });
+    machine.engine.take_served();
+    reply
+}
+
 #[test]
 fn an_entry_does_what_it_did_on_released_nodes() {
-    let mut engine = Engine::new(1);
+    let mut machine = StateMachine::new(Engine::new(1));
     let (mut made, mut first, mut errors) = (String::new(), None, Vec::new());
     let released = read(FILE);
     for (index, line) in (1..).zip(released.lines()) {
         if line.is_empty() || line.starts_with(['#', '=']) {
             writeln!(made, "{line}").unwrap();
             if let Some(level) = line.strip_prefix("== level ") {
-                engine.set_level(Level::from_hello(level.parse().unwrap()));
+                machine.engine.set_level(Level::from_hello(level.parse().unwrap()));
             }
             continue;
         }
         let (digest, command) = line.split_once(' ').unwrap();
-        let at_ms = 1_700_000_000_000 + 10 * index;
-        engine.begin_entry(index, at_ms);
-        engine.expire_due(100);
-        engine.begin_batch(MemberId(1));
-        let batch = batch_of(command);
-        let (mut reply, mut random) = (Reply::default(), Random::new(index));
-        engine.run_next(&mut batch.commands(), &mut reply, at_ms, &mut random);
-        engine.take_served();
+        let reply = apply(&mut machine, index, command);
         if reply.buffer.starts_with(b"-") {
             errors.push(format!("{command}: {}", reply.buffer.escape_ascii()));
         }
-        let state = format!("{:032x}", engine.digest());
+        let state = format!("{:032x}", machine.engine.digest());
         writeln!(made, "{} {command}", &state[..DIGITS]).unwrap();
         if state[..DIGITS] != *digest {
             first = first.or(Some(command));

@@ -52,14 +52,14 @@ pub use engine::EngineMachine;
 
 #[cfg(not(core_only))]
 mod engine {
-    use mayfly::engine::Engine;
     use mayfly::engine::batch::{ArchivedBatch, Batch};
     use mayfly::engine::command::lookup;
     use mayfly::engine::random::Random;
     use mayfly::engine::reply::Reply;
-    use mayfly::limits::EXPIRE_PER_ENTRY_MAX;
+    use mayfly::level::Level;
+    use mayfly::node::apply_role::StateMachine;
     use mayfly::raft::SnapshotState;
-    use mayfly::raft::types::{Entry, EntryBody, Index, Millis, Payload};
+    use mayfly::raft::types::{Entry, Index, Millis, Payload};
     use mayfly::snapshot::{
         ReadProgress, Reader, WriteProgress, Writer, read_consensus, write_consensus,
     };
@@ -68,7 +68,7 @@ mod engine {
     use crate::oracle::{Op, TRIMMED};
 
     pub struct EngineMachine {
-        engine: Engine,
+        machine: StateMachine,
         reply: Reply,
     }
 
@@ -110,7 +110,7 @@ mod engine {
         type Loading = Reader;
 
         fn new() -> Self {
-            Self { engine: Engine::new(0), reply: Reply::default() }
+            Self { machine: StateMachine::default(), reply: Reply::default() }
         }
 
         fn encode(ops: &[Op]) -> Payload {
@@ -123,36 +123,26 @@ mod engine {
             digits.parse().expect("a number")
         }
 
-        /// Applies an entry like the apply role of a node.
         fn apply(&mut self, entry: &Entry, replies: &mut Vec<u8>) {
-            if entry.index == Index(1) {
-                self.engine = Engine::new(entry.seed);
-            }
-            self.engine.begin_entry(entry.index.0, entry.at_ms);
-            self.engine.keyspace.expire_due(EXPIRE_PER_ENTRY_MAX);
-            let EntryBody::Batch { payload, .. } = &entry.body else { return };
-            if payload.is_empty() {
-                return;
-            }
-            let mut random = Random::new(entry.seed);
             self.reply.buffer.clear();
-            for command in ArchivedBatch::commands(payload.as_slice()) {
-                self.engine.run(&command, &mut self.reply, entry.at_ms, &mut random);
-            }
+            self.machine.apply(entry, |engine, mut commands| {
+                let (reply, random) = (&mut self.reply, &mut Random::new(entry.seed));
+                while engine.run_next(&mut commands, reply, entry.at_ms, random).is_some() {}
+            });
             replies.extend_from_slice(&self.reply.buffer);
         }
 
         fn read(&mut self, ops: &[Op], at_ms: Millis, replies: &mut Vec<u8>) {
-            let now_ms = at_ms.max(self.engine.keyspace.clock_ms());
+            let now_ms = at_ms.max(self.machine.engine.keyspace.clock_ms());
             self.reply.buffer.clear();
             for command in batch_of(ops).commands() {
-                self.engine.run(&command, &mut self.reply, now_ms, &mut Random::new(1));
+                self.machine.engine.run(&command, &mut self.reply, now_ms, &mut Random::new(1));
             }
             replies.extend_from_slice(&self.reply.buffer);
         }
 
         fn digest(&self) -> u128 {
-            self.engine.digest()
+            self.machine.engine.digest()
         }
 
         fn write_state(state: &SnapshotState) -> Payload {
@@ -164,18 +154,18 @@ mod engine {
         }
 
         fn begin_making(&mut self, last_index: Index) -> Writer {
-            self.engine.keyspace.end_walk();
-            Writer::begin(&mut self.engine, last_index)
+            self.machine.engine.keyspace.end_walk();
+            Writer::begin(&mut self.machine.engine, last_index)
         }
 
         fn make_some(&mut self, writer: &mut Writer, chunks: &mut Vec<Payload>) -> bool {
-            let progress = writer.write_some(&mut self.engine, PIECE_BYTES);
+            let progress = writer.write_some(&mut self.machine.engine, PIECE_BYTES);
             chunks.extend(writer.take_chunks());
             progress == WriteProgress::Complete
         }
 
         fn end_making(&mut self) {
-            self.engine.keyspace.end_walk();
+            self.machine.engine.keyspace.end_walk();
         }
 
         fn begin_loading() -> Reader {
@@ -188,9 +178,9 @@ mod engine {
 
         fn install(&mut self, reader: Reader) -> Option<Index> {
             let loaded = reader.finish().ok()?;
-            self.engine.keyspace.end_walk();
-            self.engine.replace_state(loaded.engine);
-            Some(loaded.applied_index)
+            // The simulated clusters never raise their level.
+            self.machine.install(loaded, Level::FIRST);
+            Some(self.machine.applied_index())
         }
     }
 }

@@ -6,13 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mayfly::engine::Ran;
 use mayfly::engine::batch::{ArchivedBatch, Batch, Caller};
+use mayfly::engine::blocked::WaitEnd;
 use mayfly::engine::command::lookup;
 use mayfly::engine::random::Random;
 use mayfly::engine::reply::{Protocol, Reply};
-use mayfly::engine::waiting::WaitEnd;
-use mayfly::engine::{Engine, Ran};
 use mayfly::level::{Level, RETURNS};
+use mayfly::node::apply_role::StateMachine;
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{Entry, EntryBody, Index, MemberId, Payload, Ticket};
 use mayfly::raft::{Config, FreshNode, Now, Output, Raft};
@@ -26,7 +27,7 @@ const CLIENTS: usize = 4;
 
 struct Member {
     raft: Raft,
-    engine: Engine,
+    machine: StateMachine,
     /// The sessions of its clients, and whether each waits.
     clients: Vec<(u64, bool)>,
     /// Replies that are not settled: session, index and element.
@@ -100,7 +101,7 @@ impl World {
             Member {
                 clients: clients.collect(),
                 raft,
-                engine: Engine::new(0),
+                machine: StateMachine::default(),
                 held: Vec::new(),
                 ticket: 0,
                 is_dead: false,
@@ -195,18 +196,16 @@ impl World {
 
     fn apply(&mut self, at: usize, entry: &Entry, is_own: bool) {
         let member = &mut self.members[at];
+        let (mut reply, mut ran) = (Reply::default(), None);
+        member.machine.apply(entry, |engine, mut commands| {
+            let mut random = Random::new(entry.seed);
+            ran = engine.run_next(&mut commands, &mut reply, entry.at_ms, &mut random);
+        });
         if entry.index == Index(1) {
-            member.engine = Engine::new(entry.seed);
-            member.engine.set_level(Level::HIGHEST);
+            member.machine.engine.set_level(Level::HIGHEST);
         }
-        member.engine.begin_entry(entry.index.0, entry.at_ms);
-        member.engine.expire_due(100);
         let EntryBody::Batch { origin, payload, .. } = &entry.body else { return };
-        member.engine.begin_batch(*origin);
-        let (mut reply, mut random) = (Reply::default(), Random::new(entry.seed));
-        let mut commands = ArchivedBatch::commands(payload.as_slice());
-        let first = commands.clone().next().unwrap();
-        let ran = member.engine.run_next(&mut commands, &mut reply, entry.at_ms, &mut random);
+        let first = ArchivedBatch::commands(payload.as_slice()).next().unwrap();
         let mut direct = None;
         if first.id == lookup(b"blpop").unwrap() && ran == Some(Ran::Replied) {
             let element = element_of(&reply.buffer);
@@ -221,7 +220,7 @@ impl World {
         if first.id == lookup(b"raft.return").unwrap() && reply.buffer != b":0\r\n" {
             self.outcome.returned += 1;
         }
-        for served in self.members[at].engine.take_served() {
+        for served in self.members[at].machine.engine.take_served() {
             let (owner, session) = (served.session.member.0 as usize - 1, served.session.number);
             match served.end {
                 WaitEnd::Elements { reply, index } => {
@@ -249,14 +248,14 @@ impl World {
 
     /// The leader looks for silent members with clients that wait, or were served.
     fn pass_over(&mut self, at: usize) {
-        let Member { raft, engine, .. } = &mut self.members[at];
+        let Member { raft, machine, .. } = &mut self.members[at];
         if !raft.is_leader() || !self.now.is_multiple_of(50) {
             return;
         }
         for peer in raft.status().peers {
             let alive_ms = raft.last_alive_ms(peer.id).unwrap_or(0);
             let Some(known) = raft.known_to(peer.id) else { continue };
-            let waiting = engine.waiting();
+            let waiting = machine.engine.waiting();
             let concerns = waiting.has_member(peer.id)
                 || waiting.handovers.of_member_behind(peer.id, known.0).next().is_some();
             if concerns && self.now >= alive_ms + 2 * ELECTION_TIMEOUT_MS {
@@ -363,7 +362,7 @@ impl World {
 
     fn conclude(mut self) -> Outcome {
         let living = self.members.iter().position(|it| !it.is_dead && it.raft.is_leader());
-        let engine = &mut self.members[living.expect("a leader")].engine;
+        let engine = &mut self.members[living.expect("a leader")].machine.engine;
         let (mut reply, mut batch) = (Reply::default(), Batch::default());
         batch.push(lookup(b"lrange").unwrap(), 0, &[b"q", b"0", b"-1"]);
         engine.run(&batch.commands().next().unwrap(), &mut reply, 0, &mut Random::new(1));

@@ -7,9 +7,10 @@ use mayfly::engine::command::lookup;
 use mayfly::engine::keyspace::Deadline;
 use mayfly::engine::random::Random;
 use mayfly::engine::reply::{Protocol, Reply};
-use mayfly::raft::types::Index;
+use mayfly::node::apply_role::StateMachine;
+use mayfly::numbers::{Index, MemberId, Seq, Term};
+use mayfly::raft::types::{Entry, EntryBody, Payload};
 use mayfly::snapshot;
-use rkyv::util::AlignedVec;
 
 use crate::process::ProcessError;
 
@@ -24,15 +25,14 @@ const SNAPSHOT_KEYS: usize = 100_000;
 
 pub fn run(bench: &mut Bench<'_>) -> Result<(), ProcessError> {
     for keys in [1, 1_000_000] {
-        let mut engine = Engine::new(1);
-        let mut applier = Applier::new(&mut engine);
+        let mut applier = Applier::new();
         for first in (0..keys).step_by(COMMANDS_PER_BATCH) {
             let last = keys.min(first + COMMANDS_PER_BATCH);
             applier.apply(&batch("SET", first..last));
         }
         for command in ["SET", "GET"] {
             let mut random = Random::new(7);
-            let batches: Vec<AlignedVec> = (0..BATCHES)
+            let batches: Vec<Payload> = (0..BATCHES)
                 .map(|_| batch(command, (0..COMMANDS_PER_BATCH).map(|_| random.below(keys))))
                 .collect();
             let mut turn = batches.iter().cycle();
@@ -69,7 +69,7 @@ fn snapshots(bench: &mut Bench<'_>) -> Result<(), ProcessError> {
 }
 
 /// One command for each of the keys, named as redis-benchmark names them.
-fn batch(command: &str, keys: impl Iterator<Item = usize>) -> AlignedVec {
+fn batch(command: &str, keys: impl Iterator<Item = usize>) -> Payload {
     let id = lookup(command.as_bytes()).expect("invariant: a known command");
     let mut batch = Batch::default();
     for key in keys {
@@ -81,31 +81,32 @@ fn batch(command: &str, keys: impl Iterator<Item = usize>) -> AlignedVec {
     }
     let archive = batch.to_archive();
     ArchivedBatch::validate(&archive).expect("invariant: just made");
-    archive
+    Payload::new(archive)
 }
 
 /// Applies committed entries as a node does for its own clients.
-struct Applier<'a> {
-    engine: &'a mut Engine,
+struct Applier {
+    machine: StateMachine,
     reply: Reply,
-    index: u64,
 }
 
-impl<'a> Applier<'a> {
-    fn new(engine: &'a mut Engine) -> Self {
-        Self { engine, reply: Reply::new(Protocol::Resp2), index: 0 }
+impl Applier {
+    fn new() -> Self {
+        Self { machine: StateMachine::default(), reply: Reply::new(Protocol::Resp2) }
     }
 
-    fn apply(&mut self, archive: &[u8]) {
-        self.index += 1;
-        // A millisecond for every entry, so that the clock moves on as it does under load.
-        let at_ms = 1_700_000_000_000 + self.index;
-        self.engine.begin_entry(self.index, at_ms);
-        let mut random = Random::new(self.index);
+    fn apply(&mut self, payload: &Payload) {
+        let index = self.machine.applied_index().next();
+        // A millisecond for every entry, so that the clock advances as it does under load.
+        let at_ms = 1_700_000_000_000 + index.0;
+        let (origin, seq, payload) = (MemberId(1), Seq(index.0), payload.clone());
+        let body = EntryBody::Batch { origin, stream: 0, seq, payload };
+        let entry = Entry { index, term: Term(1), at_ms, seed: index.0, body };
         self.reply.buffer.clear();
-        for command in ArchivedBatch::commands(archive) {
-            self.engine.run(&command, &mut self.reply, at_ms, &mut random);
-        }
+        self.machine.apply(&entry, |engine, commands| {
+            let mut random = Random::new(entry.seed);
+            commands.for_each(|command| engine.run(&command, &mut self.reply, at_ms, &mut random));
+        });
         assert!(self.reply.buffer.first().is_some_and(|byte| *byte != b'-'), "no errors");
     }
 }

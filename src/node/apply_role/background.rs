@@ -1,215 +1,137 @@
-//! Work on the whole state, piece by piece, while entries are applied: a snapshot for other
-//! members, one for a replica, or the digest that an administrator asked for. Each walks over the
-//! state as it was when the walk began. One walk runs at a time, and members go first.
+//! Schedules the jobs that iterate over the whole keyspace between entries: a snapshot for other
+//! members, an RDB file for a Redis replica, or a digest.
 //!
-//! While the core has nothing else to do, piece follows piece, so that a learner loads from an idle
-//! leader as fast as it can. Under load pieces still get a share of the time, but no more than
-//! twice that share even when the core runs out of work: it may share its CPU with the learner that
-//! loads, and with the clients.
+//! Each job sees the state as of its start. The keyspace has a single snapshot iterator, so one job
+//! runs at a time, and a snapshot for members preempts the others.
 
-use std::ops::ControlFlow;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
-use crate::engine::keyspace::{Keyspace, WalkProgress};
-use crate::engine::reply::{Protocol, Reply};
-use crate::limits::{SNAPSHOT_DISPLACED_BYTES, SNAPSHOT_PIECE_BYTES, SNAPSHOT_TIME_SHARE};
-use crate::node::runtime::mailbox::{ClientHandle, ToNet};
-use crate::numbers::Index;
+use super::digests::Digests;
+use super::outbox::Outbox;
+use super::pace::Pace;
+use super::snapshot_builder::SnapshotBuilder;
+use super::state_machine::StateMachine;
+use crate::engine::Engine;
+use crate::engine::keyspace::Keyspace;
+use crate::limits::SNAPSHOT_DISPLACED_BYTES;
+use crate::node::export::Feeds;
+use crate::node::runtime::mailbox::{MakingNews, MakingOrder};
+use crate::node::runtime::settings::{Live, SharedSettings};
+use crate::node::runtime::shared::Shared;
+use crate::snapshot::WriteProgress;
 
-use super::ApplyRole;
-
-/// A client that waits for a digest.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct DigestRequest {
-    pub client: ClientHandle,
-    pub protocol: Protocol,
+pub(super) struct Background {
+    pub snapshot: Option<SnapshotBuilder>,
+    pub digests: Digests,
+    /// The Redis replicas of this node.
+    pub replicas: Feeds,
+    pub pace: Pace,
+    settings: Live,
 }
 
-pub(super) struct Digesting {
-    request: DigestRequest,
-    index: Index,
-    digest: u128,
-}
-
-/// How long the load is measured before it is judged.
-const PACE_WINDOW: Duration = Duration::from_millis(10);
-
-/// A node counts as loaded when entries take more than this part of its time, as a divisor. A few
-/// thousand single requests a second take a tenth of that.
-const PACE_LOADED_SHARE: u32 = 20;
-
-pub(super) struct Pace {
-    /// Under load, no piece that takes time from other work is done before this.
-    next_piece_at: Instant,
-    /// Under load, no piece at all is done before this.
-    idle_piece_at: Instant,
-    window_began: Instant,
-    /// Time spent on messages in this window.
-    busy: Duration,
-    is_loaded: bool,
-}
-
-impl Pace {
-    pub fn new() -> Self {
-        let now = Instant::now();
+impl Background {
+    pub fn new(settings: Arc<SharedSettings>) -> Self {
+        let settings = Live::new(settings);
         Self {
-            next_piece_at: now,
-            idle_piece_at: now,
-            window_began: now,
-            busy: Duration::ZERO,
-            is_loaded: false,
+            snapshot: None,
+            digests: Digests::default(),
+            replicas: Feeds::new(settings.client_output_buffer_limit.replica),
+            pace: Pace::new(),
+            settings,
         }
     }
 
-    /// Messages were handled from `start` to `end`.
-    pub fn note(&mut self, start: Instant, end: Instant) {
-        self.busy += end - start;
-        let elapsed = end - self.window_began;
-        if elapsed >= PACE_WINDOW {
-            self.is_loaded = self.busy * PACE_LOADED_SHARE > elapsed;
-            self.window_began = end;
-            self.busy = Duration::ZERO;
+    #[inline]
+    pub fn has_work(&self) -> bool {
+        self.snapshot.is_some() || !self.digests.is_empty() || self.replicas.needs_snapshot()
+    }
+
+    /// Runs a piece if one is due even under load. Returns whether it did.
+    #[inline]
+    pub fn work_if_due(&mut self, machine: &mut StateMachine, outbox: &Outbox) -> bool {
+        self.has_work() && self.pace.is_due(Instant::now()) && self.work(machine, outbox)
+    }
+
+    /// Runs a piece on an idle core if the pace allows it. Returns whether it did.
+    pub fn work_while_idle(&mut self, machine: &mut StateMachine, outbox: &Outbox) -> bool {
+        self.has_work() && self.pace.allows_idle(Instant::now()) && self.work(machine, outbox)
+    }
+
+    pub fn on_snapshot_order(
+        &mut self,
+        machine: &mut StateMachine,
+        outbox: &Outbox,
+        number: u64,
+        order: MakingOrder,
+    ) {
+        let current = self.snapshot.as_mut().filter(|snapshot| snapshot.number == number);
+        match (order, current) {
+            (MakingOrder::Begin { given_up }, _) => {
+                self.interrupt(&mut machine.engine.keyspace);
+                self.snapshot = Some(SnapshotBuilder::begin(machine, outbox, number, given_up));
+                machine.engine.keyspace.limit_walk(spare_bytes(&outbox.shared));
+            }
+            (MakingOrder::Grant { bytes }, Some(snapshot)) => snapshot.granted_bytes = bytes,
+            (MakingOrder::End, Some(_)) => self.interrupt(&mut machine.engine.keyspace),
+            // That snapshot has already ended.
+            (MakingOrder::Grant { .. } | MakingOrder::End, None) => {}
         }
     }
 
-    fn note_piece(&mut self, start: Instant, end: Instant) {
-        let took = end - start;
-        self.next_piece_at = end + took * (SNAPSHOT_TIME_SHARE - 1);
-        self.idle_piece_at = end + took * (SNAPSHOT_TIME_SHARE / 2 - 1);
+    /// Stops the running job, if any. A digest starts over later.
+    pub fn interrupt(&mut self, keyspace: &mut Keyspace) {
+        self.snapshot = None;
+        self.replicas.end_snapshot(keyspace, "a snapshot for a cluster member takes priority");
+        self.digests.interrupt();
+        keyspace.end_walk();
     }
 
-    fn is_due(&self, now: Instant) -> bool {
-        now >= self.next_piece_at
-    }
-
-    fn allows_idle(&self, now: Instant) -> bool {
-        // Without messages nothing updates `is_loaded`.
-        !self.is_loaded || now >= self.idle_piece_at || now - self.window_began > 2 * PACE_WINDOW
-    }
-}
-
-impl ApplyRole {
-    pub(super) fn has_background_work(&self) -> bool {
-        self.making.is_some()
-            || self.digesting.is_some()
-            || !self.digests_wanted.is_empty()
-            || self.feeds.needs_snapshot()
-    }
-
-    /// Does a piece if one is due even under load; returns whether there was anything to do.
-    pub(super) fn work_if_due(&mut self) -> bool {
-        self.has_background_work() && self.pace.is_due(Instant::now()) && self.work_a_piece()
-    }
-
-    /// Does a piece while the core is idle; returns whether there was anything to do.
-    pub fn use_idle_time(&mut self) -> bool {
-        // Otherwise only entries free flushed data, and there may be none to come.
-        if self.engine.keyspace.free_some() {
-            let is_freeing = self.engine.keyspace.has_condemned();
-            self.shared.apply.is_freeing.store(is_freeing, Ordering::Relaxed);
-            return true;
+    /// Aborts a snapshot or digest whose copy-on-write data has grown too large.
+    pub fn enforce_copy_limits(&mut self, keyspace: &mut Keyspace, outbox: &Outbox) {
+        if let Some(snapshot) = self.snapshot.take_if(|snapshot| snapshot.must_abort(keyspace)) {
+            self.interrupt(keyspace);
+            snapshot.report(outbox, MakingNews::GivenUp);
         }
-        self.has_background_work() && self.pace.allows_idle(Instant::now()) && self.work_a_piece()
+        self.digests.enforce_copy_limit(keyspace, outbox);
     }
 
-    fn work_a_piece(&mut self) -> bool {
+    /// Sends the latest changes to the Redis replicas.
+    #[cold]
+    pub fn feed_replicas(&mut self, engine: &mut Engine, shared: &Shared) {
+        self.settings.refresh();
+        self.replicas.limit = self.settings.client_output_buffer_limit.replica;
+        self.replicas.spare_bytes = spare_bytes(shared);
+        if shared.state().refusal().is_some() {
+            self.replicas.end_all(&mut engine.keyspace, "this node is not in a cluster");
+        }
+        self.replicas.turn(engine, shared.raft.is_short_of_memory.load(Relaxed));
+    }
+
+    fn work(&mut self, machine: &mut StateMachine, outbox: &Outbox) -> bool {
         let start = Instant::now();
-        let worked = match () {
-            () if self.making.is_some() => self.make_piece(),
-            () if self.feeds.is_writing() => self.feeds.write_piece(&mut self.engine),
-            () => self.digest_piece() || self.feeds.write_piece(&mut self.engine),
+        let worked = if let Some(snapshot) = &mut self.snapshot {
+            let progress = snapshot.write_piece(&mut machine.engine, outbox);
+            if progress == Some(WriteProgress::Complete) {
+                self.snapshot = None;
+            }
+            progress.is_some()
+        } else if self.replicas.is_writing() || self.digests.is_empty() {
+            self.replicas.write_piece(&mut machine.engine)
+        } else {
+            self.digests.hash_piece(machine, outbox, spare_bytes(&outbox.shared));
+            true
         };
         if worked {
-            self.pace.note_piece(start, Instant::now());
+            self.pace.record_piece(start, Instant::now());
         }
         worked
     }
-
-    /// Ends the walk that is under way, if any. A digest begins anew later.
-    pub(super) fn end_walk(&mut self) {
-        self.making = None;
-        self.feeds.end_snapshot(&mut self.engine.keyspace, "a member needs a snapshot first");
-        if let Some(digesting) = self.digesting.take() {
-            self.digests_wanted.push_front(digesting.request);
-        }
-        self.engine.keyspace.end_walk();
-    }
-
-    fn digest_piece(&mut self) -> bool {
-        if self.digesting.is_none() {
-            let Some(request) = self.digests_wanted.pop_front() else { return false };
-            self.engine.keyspace.begin_walk();
-            self.limit_walk();
-            let (index, digest) = (self.applied_index, self.engine.digest_beside_keys());
-            self.digesting = Some(Digesting { request, index, digest });
-        }
-        let Some(digesting) = &mut self.digesting else { return false };
-        let mut bytes = 0;
-        let progress = self.engine.keyspace.walk_some(|database, entry| {
-            digesting.digest = digesting.digest.wrapping_add(Keyspace::digest_of(database, entry));
-            bytes += entry.bytes();
-            if bytes < SNAPSHOT_PIECE_BYTES {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        });
-        if progress == WalkProgress::Complete {
-            let Digesting { request, index, digest } = *digesting;
-            self.digesting = None;
-            self.answer_digest(request, |reply| {
-                reply.array(2);
-                reply.count(index.0 as usize);
-                reply.bulk(format!("{digest:032x}").as_bytes());
-            });
-        }
-        true
-    }
-
-    /// Gives a digest up if clients change the state much faster than it is computed.
-    pub(super) fn bound_digesting(&mut self) {
-        if self.digesting.is_some()
-            && (self.engine.keyspace.displaced_bytes_beside_largest() > SNAPSHOT_DISPLACED_BYTES
-                || self.engine.keyspace.is_walk_aborted())
-            && let Some(Digesting { request, .. }) = self.digesting.take()
-        {
-            self.engine.keyspace.end_walk();
-            let text = "ERR too much changes while the digest is taken";
-            self.answer_digest(request, |reply| reply.error_text(text));
-        }
-    }
-
-    fn answer_digest(&self, request: DigestRequest, write: impl FnOnce(&mut Reply)) {
-        let DigestRequest { client: ClientHandle { stream, connection }, protocol } = request;
-        let mut reply = Reply::new(protocol);
-        write(&mut reply);
-        self.nets[usize::from(stream)].send(ToNet::Answer { connection, reply: reply.buffer });
-    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn under_load_pieces_have_their_share_and_at_rest_all_the_time() {
-        let mut pace = Pace::new();
-        let start = pace.window_began;
-        let at = |ms| start + Duration::from_millis(ms);
-        let micros = Duration::from_micros;
-        pace.note(at(11) - micros(100), at(11));
-        pace.note_piece(at(11), at(12));
-        assert!(pace.allows_idle(at(12)), "a hundredth of the time is no load");
-        let next = 12 + u64::from(SNAPSHOT_TIME_SHARE) - 1;
-        assert!(!pace.is_due(at(next - 1)));
-        assert!(pace.is_due(at(next)));
-        pace.note(at(20), at(22));
-        pace.note_piece(at(22), at(23));
-        let half = u64::from(SNAPSHOT_TIME_SHARE) / 2;
-        assert!(!pace.allows_idle(at(22 + half) - micros(1)), "a fifth of it is");
-        assert!(pace.allows_idle(at(22 + half)));
-        pace.note_piece(at(23), at(40));
-        assert!(pace.allows_idle(at(22 + 21)), "nothing has come since");
-    }
+/// The memory that a job or a replica may use. The rest of the headroom is for allocator overhead
+/// and for the writes that arrive in the meantime.
+fn spare_bytes(shared: &Shared) -> usize {
+    (shared.raft.memory_headroom.load(Relaxed) / 4 * 3).max(SNAPSHOT_DISPLACED_BYTES)
 }

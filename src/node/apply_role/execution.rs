@@ -1,9 +1,8 @@
-//! The execution of one pass: its commands run in the order of its steps, and each client gets the
-//! replies to its own.
+//! Runs the commands of one pass in step order, and divides the replies among its clients.
 //!
-//! Some reads may be left undone ([`Step::may_stay`]). They are, once their client is owed more
-//! than it may leave unread. The net role gets them back ([`Undone`]), and sends them again when
-//! the client has read.
+//! Output backpressure: once a client's replies exceed its soft output limit, its remaining reads
+//! are deferred if they allow it ([`Step::may_stay`]). The net role gets them back ([`Undone`]) and
+//! resubmits them when the client has caught up.
 
 use std::collections::HashMap;
 
@@ -19,29 +18,54 @@ use crate::engine::{Engine, Ran};
 use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::Connection;
 use crate::node::memory::REPLY_BOUND;
-use crate::node::runtime::mailbox::{Pending, Segment, Source, Step, Undone};
+use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source, Step, Undone};
 use crate::numbers::{Millis, Stream};
+use crate::raft::GiveUpReason;
+
+/// The error for a write that may or may not take effect.
+pub(super) const OUTCOME_UNKNOWN: &str = "TIMEOUT not committed yet";
 
 pub(super) struct Execution<'a> {
-    pub engine: &'a mut Engine,
+    engine: &'a mut Engine,
     pub reply: Reply,
     pub segments: Vec<Segment>,
     /// Seeded by the entry, so that all nodes draw the same numbers.
-    pub random: Random,
-    pub now_ms: Millis,
-    /// Clients whose last command waits.
-    pub waiters: &'a mut Vec<(SessionId, Connection)>,
+    random: Random,
+    now_ms: Millis,
+    /// Clients whose last command has blocked.
+    pub blocked: Vec<(SessionId, Connection)>,
     /// Commands that were slow or had large replies.
     pub notable: Vec<(Connection, Notable)>,
     /// Commands that scripts were denied.
     pub denials: Vec<(Connection, ScriptDenial)>,
-    /// Of clients that have to read first.
+    /// Deferred reads.
     pub undone: Vec<Undone>,
-    /// Bytes of the replies so far to reads that may be left undone, by client.
-    pub owed: HashMap<Connection, usize>,
+    /// Per client: the reply bytes so far of reads that could have been deferred.
+    owed: HashMap<Connection, usize>,
 }
 
-impl Execution<'_> {
+impl<'a> Execution<'a> {
+    #[inline]
+    pub fn new(
+        engine: &'a mut Engine,
+        pending: &mut Pending,
+        random: Random,
+        now_ms: Millis,
+    ) -> Self {
+        Self {
+            engine,
+            reply: pending.reply_room(),
+            segments: std::mem::take(&mut pending.segments),
+            random,
+            now_ms,
+            blocked: Vec::new(),
+            notable: Vec::new(),
+            denials: Vec::new(),
+            undone: Vec::new(),
+            owed: HashMap::new(),
+        }
+    }
+
     pub fn run(
         &mut self,
         pending: &Pending,
@@ -55,7 +79,7 @@ impl Execution<'_> {
         let bytes_max = pending.reply_bytes_max;
         let bytes_max = if bytes_max == 0 { usize::MAX } else { bytes_max };
         for step in &pending.steps {
-            if !self.undone.is_empty() && self.leave_too(step, &mut reads, &mut canned) {
+            if !self.undone.is_empty() && self.defer_if_behind(step, &mut reads, &mut canned) {
                 continue;
             }
             let (start, written) = (self.reply.buffer.len(), self.reply.written());
@@ -74,10 +98,10 @@ impl Execution<'_> {
                     let Self { engine, reply, now_ms, random, .. } = self;
                     for _ in 0..step.count {
                         let ran = engine.run_ahead(commands, reply, *now_ms, random);
-                        // A waiting command is the last of its client, which is not read from
-                        // meanwhile.
+                        // A blocking command is its client's last in the pass, since the net role
+                        // stops parsing there.
                         if let Some(Ran::Waits(session)) = ran {
-                            self.waiters.push((session, step.connection));
+                            self.blocked.push((session, step.connection));
                             waits = true;
                         }
                     }
@@ -88,7 +112,7 @@ impl Execution<'_> {
             }
             if self.engine.has_notable() {
                 let noted = self.engine.take_notable().into_iter();
-                // Commands of the node itself belong to no client, so no log shows them.
+                // The node's own commands have no client, so they are not logged.
                 if step.source != Source::Quiet {
                     self.notable.extend(noted.map(|notable| (step.connection, notable)));
                 }
@@ -106,10 +130,10 @@ impl Execution<'_> {
         if self.engine.tracking.is_active() {
             self.engine.end_client();
         }
-        self.retract_undone();
+        self.uncount_deferred_steps();
     }
 
-    /// Runs the reads of a step, up to the bytes of replies that its client may be owed.
+    /// Runs the reads of a step until the client's replies exceed its output limit.
     fn read(
         &mut self,
         pending: &Pending,
@@ -125,7 +149,7 @@ impl Execution<'_> {
         };
         for done in 0..step.count {
             if owed + self.reply.written() - start > bytes_max {
-                return self.stop(step, step.count - done, reads);
+                return self.defer(step, step.count - done, reads);
             }
             let Self { engine, reply, now_ms, .. } = self;
             engine.run_ahead(reads, reply, *now_ms, read_random);
@@ -135,15 +159,15 @@ impl Execution<'_> {
         }
     }
 
-    /// Bytes of replies that earlier steps have for a client.
+    /// The reply bytes that earlier steps have produced for a client.
     #[cold]
     fn owed_to(&self, connection: Connection) -> usize {
         self.owed.get(&connection).copied().unwrap_or_default()
     }
 
-    /// Leaves the last `count` reads of a step. A client that is closed for its replies needs none.
+    /// Defers the last `count` reads of a step, or skips them if the client will be disconnected.
     #[cold]
-    fn stop(&mut self, step: &Step, count: u32, reads: &mut Prefetched<'_>) {
+    fn defer(&mut self, step: &Step, count: u32, reads: &mut Prefetched<'_>) {
         if step.may_stay {
             let mut undone = Undone::new(step.connection);
             undone.add_reads(Step { count, ..*step }, reads);
@@ -153,9 +177,14 @@ impl Execution<'_> {
         }
     }
 
-    /// Leaves a step undone if an earlier one of the same client is. Returns whether it did.
+    /// Defers a step if an earlier step of the same client was deferred. Returns whether it did.
     #[cold]
-    fn leave_too(&mut self, step: &Step, reads: &mut Prefetched<'_>, canned: &mut &[u8]) -> bool {
+    fn defer_if_behind(
+        &mut self,
+        step: &Step,
+        reads: &mut Prefetched<'_>,
+        canned: &mut &[u8],
+    ) -> bool {
         let undone = self.undone.iter_mut().find(|undone| undone.connection == step.connection);
         match (undone, step.source) {
             (Some(undone), Source::Reads) => undone.add_reads(*step, reads),
@@ -163,18 +192,18 @@ impl Execution<'_> {
                 take_canned(canned, step, &mut undone.canned);
                 undone.steps.push(*step);
             }
-            // The net role holds the writes of such a client back.
+            // The net role holds back such a client's writes.
             (_, Source::Entry | Source::Quiet) | (None, _) => return false,
         }
         true
     }
 
-    /// The step at which a client was stopped has some of its replies, and is not answered yet.
-    fn retract_undone(&mut self) {
+    /// A partly deferred step has some of its replies, but must not count as answered.
+    fn uncount_deferred_steps(&mut self) {
         for undone in &self.undone {
             let of_client = |segment: &&mut Segment| segment.connection == undone.connection;
             let last = self.segments.iter_mut().rev().find(of_client);
-            last.expect("invariant: the replies before it are there").steps -= 1;
+            last.expect("invariant: the earlier replies have a segment").steps -= 1;
         }
     }
 
@@ -186,19 +215,41 @@ impl Execution<'_> {
     }
 }
 
-pub(super) fn take_canned(canned: &mut &[u8], step: &Step, reply: &mut Vec<u8>) {
+/// Answers each command of an aborted pass with an error that says whether it may have run.
+pub(super) fn abort(engine: &mut Engine, pending: Pending, reason: GiveUpReason) -> Replies {
+    let mut reply = Reply::default();
+    let mut segments = Vec::with_capacity(pending.steps.len());
+    let mut canned = &pending.canned[..];
+    for step in &pending.steps {
+        let start = reply.buffer.len();
+        match step.source {
+            Source::Canned => take_canned(&mut canned, step, &mut reply.buffer),
+            Source::Quiet => {}
+            Source::Entry | Source::Reads => {
+                let text = match (reason, step.source) {
+                    (GiveUpReason::OutcomeUnknown, Source::Entry) => OUTCOME_UNKNOWN,
+                    (GiveUpReason::OutcomeUnknown, _) => "TIMEOUT no quorum for read",
+                    _ => "CLUSTERDOWN No raft leader",
+                };
+                for _ in 0..step.count {
+                    reply.error_text(text);
+                    engine.count_error(text);
+                }
+            }
+        }
+        push_segment(&mut segments, step, reply.buffer.len() - start, false, false);
+    }
+    let (lent, undone) = (Vec::new(), Vec::new());
+    Replies { given_up: true, bytes: reply.buffer, lent, segments, undone, pending }
+}
+
+fn take_canned(canned: &mut &[u8], step: &Step, reply: &mut Vec<u8>) {
     let (taken, rest) = canned.split_at(step.count as usize);
     reply.extend_from_slice(taken);
     *canned = rest;
 }
 
-pub(super) fn push_segment(
-    segments: &mut Vec<Segment>,
-    step: &Step,
-    len: usize,
-    cut: bool,
-    waits: bool,
-) {
+fn push_segment(segments: &mut Vec<Segment>, step: &Step, len: usize, cut: bool, waits: bool) {
     let (connection, steps) = (step.connection, u32::from(!waits));
     match segments.last_mut() {
         Some(last) if last.connection == connection => {

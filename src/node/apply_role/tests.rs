@@ -1,4 +1,9 @@
+use std::sync::atomic::Ordering;
+
+use super::pace::Pace;
 use crate::config::Settings;
+use crate::engine::Engine;
+use crate::engine::acl::Acl;
 use crate::engine::batch::Batch;
 use crate::engine::command::{CommandId, lookup};
 use crate::engine::pubsub::{Change, Subscriber, Topic};
@@ -6,12 +11,17 @@ use crate::engine::reply::Protocol;
 use crate::level::Level;
 use crate::limits::SNAPSHOT_DISPLACED_BYTES;
 use crate::net::ring::{Connection, Ring};
-use crate::node::runtime::mailbox::{MakingNews, MakingOrder, Step};
-use crate::snapshot;
+use crate::node::runtime::mailbox::{
+    MakingNews, MakingOrder, Pending, SnapshotProgress, Source, Step, Wants,
+};
+use crate::numbers::{Index, Ticket};
+use crate::raft::GiveUpReason;
+use crate::raft::types::{Entry, Payload};
+use crate::snapshot::{self, Reader};
 
 use super::*;
 
-mod serving;
+mod blocked_clients;
 
 struct Bench {
     role: ApplyRole,
@@ -92,7 +102,7 @@ fn get_key() -> Batch {
 }
 
 #[test]
-fn passes_that_wait_are_answered_when_a_snapshot_takes_the_place_of_the_state() {
+fn queued_passes_are_answered_after_a_snapshot_is_installed() {
     let mut bench = Bench::new();
     bench.wait(1, Wants::Commit, Source::Entry, Batch::default());
     bench.wait(2, Wants::ReadIndex, Source::Reads, get_key());
@@ -110,12 +120,12 @@ fn passes_that_wait_are_answered_when_a_snapshot_takes_the_place_of_the_state() 
     let given_up = GivenUp { stream: 0, ticket: Ticket(1), reason };
     bench.send(ToApply::Run(Box::new(Run { given_up: vec![given_up], ..Run::default() })));
     assert_eq!(bench.replies(), ["-TIMEOUT not committed yet\r\n", "$6\r\ntheirs\r\n"]);
-    assert_eq!(bench.role.engine.stats().errors["TIMEOUT"], 1);
+    assert_eq!(bench.role.machine.engine.stats().errors["TIMEOUT"], 1);
     assert_eq!(bench.role.shared.apply.applied_index.load(Ordering::Acquire), 9);
 }
 
 #[test]
-fn slow_commands_are_handed_over_before_their_replies() {
+fn slow_commands_are_reported_before_their_replies() {
     let mut bench = Bench::new();
     let mut settings = crate::config::Settings::default();
     settings.set("slowlog-log-slower-than", "0").unwrap();
@@ -143,19 +153,19 @@ fn reads_that_wait_for_entries_lost_with_the_quorum_run_in_the_recovered_cluster
     let ready = ReadReady { stream: 0, ticket: Ticket(1), index: Index(9), at_ms: 0 };
     bench.send(ToApply::Run(Box::new(Run { reads: vec![ready], ..Run::default() })));
     bench.send(ToApply::Recovered { index: Index(2) });
-    assert_eq!(bench.replies(), [""; 0], "the recovered cluster has not begun");
+    assert_eq!(bench.replies(), [""; 0], "the recovered cluster has not started");
     bench.send(tick(2));
     assert_eq!(bench.replies(), ["$4\r\nkept\r\n"]);
 }
 
 #[test]
-fn what_was_read_of_a_snapshot_that_failed_has_no_effect() {
+fn a_failed_snapshot_transfer_has_no_effect() {
     let mut bench = Bench::new();
     let chunks = chunks();
     bench.read(1, &chunks[..2]);
     bench.send(ToApply::DropSnapshot);
     bench.send(ToApply::ReadSnapshot { transfer: 1, payload: chunks[2].clone() });
-    assert_eq!(bench.to_raft.try_iter().count(), 2, "the late chunk is passed by");
+    assert_eq!(bench.to_raft.try_iter().count(), 2, "the late chunk is ignored");
     bench.read(2, &chunks[1..]);
     let first = bench.to_raft.try_iter().next();
     assert!(matches!(first, Some(ToRaft::SnapshotRead { transfer: 2, result: Err(_) })));
@@ -203,11 +213,11 @@ fn theirs(index: u64, batch: &Batch) -> ToApply {
 }
 
 impl Bench {
-    /// Takes turns, and uses idle time, until there is nothing left to do.
+    /// Runs the role, including background work, until there is nothing left to do.
     fn settle(&mut self) {
         loop {
             // Forgets the load, so that a slow machine does not count as loaded.
-            self.role.pace = Pace::new();
+            self.role.background.pace = Pace::new();
             if !self.role.turn() && !self.role.use_idle_time() {
                 break;
             }
@@ -224,24 +234,27 @@ impl Bench {
 }
 
 #[test]
-fn what_was_flushed_is_freed_without_further_entries() {
+fn flushed_data_is_freed_without_further_entries() {
     let mut bench = Bench::new();
     bench.send(writes(1, 50_000, b"v"));
     let mut batch = Batch::default();
     batch.push(id("flushall"), 0, &[]);
     bench.send(theirs(2, &batch));
-    assert!(bench.role.engine.keyspace.condemned_len() > 10_000, "all at once would be a pause");
+    assert!(
+        bench.role.machine.engine.keyspace.condemned_len() > 10_000,
+        "all at once would be a pause"
+    );
     assert!(bench.role.shared.apply.is_freeing.load(Ordering::Relaxed));
     bench.settle();
-    assert_eq!(bench.role.engine.keyspace.condemned_len(), 0);
+    assert_eq!(bench.role.machine.engine.keyspace.condemned_len(), 0);
     assert!(!bench.role.shared.apply.is_freeing.load(Ordering::Relaxed));
 }
 
 #[test]
-fn a_snapshot_is_made_as_far_as_it_is_granted_while_entries_are_applied() {
+fn a_snapshot_is_written_up_to_its_grant_while_entries_are_applied() {
     let mut bench = Bench::new();
     bench.send(writes(1, 5_000, &[b'v'; 200]));
-    let digest = bench.role.engine.digest();
+    let digest = bench.role.machine.engine.digest();
     bench.send(order(7, MakingOrder::Begin { given_up: 0 }));
     bench.settle();
     assert_eq!(bench.news(), [(7, MakingNews::Begun { last_index: Index(1) })]);
@@ -253,7 +266,7 @@ fn a_snapshot_is_made_as_far_as_it_is_granted_while_entries_are_applied() {
     let mut chunks = Vec::new();
     for (number, news) in bench.news() {
         let MakingNews::Made { chunks: made, estimated_bytes, is_complete: false } = news else {
-            panic!("not whole yet");
+            panic!("not complete yet");
         };
         assert_eq!(number, 7);
         assert!((1_000_000..1_500_000).contains(&estimated_bytes), "{estimated_bytes}");
@@ -270,32 +283,32 @@ fn a_snapshot_is_made_as_far_as_it_is_granted_while_entries_are_applied() {
         chunks.extend(made);
         is_whole = is_complete;
     }
-    assert!(is_whole && bench.role.making.is_none());
+    assert!(is_whole && bench.role.background.snapshot.is_none());
     let mut reader = Reader::default();
     for chunk in &chunks {
         reader.read(chunk.as_slice()).unwrap();
     }
     let loaded = reader.finish().unwrap();
     assert_eq!((loaded.applied_index, loaded.engine.digest()), (Index(1), digest));
-    assert_ne!(bench.role.engine.digest(), digest);
+    assert_ne!(bench.role.machine.engine.digest(), digest);
 }
 
 #[test]
-fn a_snapshot_that_nobody_needs_any_more_is_dropped() {
+fn a_cancelled_snapshot_is_dropped() {
     let mut bench = Bench::new();
     bench.send(writes(1, 5_000, &[b'v'; 200]));
     bench.send(order(1, MakingOrder::Begin { given_up: 0 }));
     bench.send(order(1, MakingOrder::Grant { bytes: 300_000 }));
     bench.settle();
     bench.send(writes(2, 5_000, b"later"));
-    assert!(bench.role.engine.keyspace.displaced_bytes() > 0);
+    assert!(bench.role.machine.engine.keyspace.displaced_bytes() > 0);
     bench.send(order(1, MakingOrder::End));
-    assert_eq!(bench.role.engine.keyspace.displaced_bytes(), 0);
+    assert_eq!(bench.role.machine.engine.keyspace.displaced_bytes(), 0);
     bench.news();
     bench.send(order(1, MakingOrder::Grant { bytes: u64::MAX }));
     bench.settle();
     assert_eq!(bench.news(), []);
-    // A new snapshot replaces the one under way.
+    // A new snapshot replaces the one in progress.
     bench.send(order(2, MakingOrder::Begin { given_up: 0 }));
     bench.send(tick(3));
     bench.send(order(3, MakingOrder::Begin { given_up: 0 }));
@@ -304,7 +317,7 @@ fn a_snapshot_that_nobody_needs_any_more_is_dropped() {
 }
 
 #[test]
-fn a_snapshot_for_which_too_much_is_held_is_given_up() {
+fn a_snapshot_over_its_copy_on_write_limit_is_aborted() {
     let mut bench = Bench::new();
     let keys = 40_000;
     bench.send(writes(1, keys, &[b'v'; 1_000]));
@@ -312,19 +325,19 @@ fn a_snapshot_for_which_too_much_is_held_is_given_up() {
     bench.send(order(1, MakingOrder::Grant { bytes: 100_000 }));
     bench.settle();
     bench.news();
-    // 26 MB are held, which is within the bound.
+    // 26 MB are copied, which is within the limit.
     bench.send(writes(2, keys * 6 / 10, b"later"));
     assert_eq!(bench.news(), []);
-    assert!(bench.role.engine.keyspace.displaced_bytes() > 20_000_000);
+    assert!(bench.role.machine.engine.keyspace.displaced_bytes() > 20_000_000);
     bench.send(writes(3, keys, b"later"));
     assert_eq!(bench.news(), [(1, MakingNews::GivenUp)]);
-    assert_eq!(bench.role.engine.keyspace.displaced_bytes(), 0);
+    assert_eq!(bench.role.machine.engine.keyspace.displaced_bytes(), 0);
     bench.settle();
     assert_eq!(bench.news(), []);
 }
 
 #[test]
-fn users_that_many_entries_change_are_told_once() {
+fn user_changes_are_sent_once_per_run() {
     let mut bench = Bench::new();
     let mut run = Run::default();
     for index in 1..=300_u64 {
@@ -349,10 +362,10 @@ fn write(index: u64, command: &str, words: &[&[u8]]) -> ToApply {
     theirs(index, &batch)
 }
 
-/// A value larger than all that may be held keeps no snapshot from its end. What else changes
-/// counts as before, and each further snapshot may hold twice as much.
+/// One value above the copy-on-write limit does not abort a snapshot. Other changes still count,
+/// and each retry doubles the limit.
 #[test]
-fn a_snapshot_may_hold_one_value_of_any_size_and_more_with_each_try() {
+fn the_copy_on_write_limit_excludes_the_largest_value_and_doubles_on_retry() {
     let mut bench = Bench::new();
     let huge = SNAPSHOT_DISPLACED_BYTES * 3 / 2;
     bench.send(write(1, "setrange", &[b"huge", huge.to_string().as_bytes(), b"x"]));
@@ -368,11 +381,11 @@ fn a_snapshot_may_hold_one_value_of_any_size_and_more_with_each_try() {
         let expected = [(number, MakingNews::GivenUp)];
         assert_eq!(bench.news(), expected[..usize::from(is_given_up)]);
     }
-    assert!(bench.role.engine.keyspace.displaced_bytes() > huge + SNAPSHOT_DISPLACED_BYTES);
+    assert!(bench.role.machine.engine.keyspace.displaced_bytes() > huge + SNAPSHOT_DISPLACED_BYTES);
 }
 
 #[test]
-fn an_installed_snapshot_ends_the_one_being_made() {
+fn installing_a_snapshot_cancels_the_one_being_written() {
     let mut bench = Bench::new();
     bench.send(tick(1));
     bench.send(order(1, MakingOrder::Begin { given_up: 0 }));
@@ -399,13 +412,14 @@ impl Bench {
     }
 
     fn expected_digest(&self) -> Option<String> {
-        let (index, digest) = (self.role.applied_index, self.role.engine.digest());
+        let (index, digest) =
+            (self.role.machine.applied_index(), self.role.machine.engine.digest());
         Some(format!("*2\r\n:{index}\r\n$32\r\n{digest:032x}\r\n"))
     }
 }
 
 #[test]
-fn the_digest_is_that_of_the_moment_it_was_begun() {
+fn a_digest_covers_the_state_at_its_start() {
     let mut bench = Bench::new();
     bench.send(writes(1, 5_000, &[b'v'; 200]));
     let expected = bench.expected_digest();
@@ -420,7 +434,7 @@ fn the_digest_is_that_of_the_moment_it_was_begun() {
 }
 
 #[test]
-fn a_digest_waits_for_the_snapshot_and_is_refused_when_it_costs_too_much() {
+fn a_digest_waits_for_the_snapshot_and_is_aborted_when_it_copies_too_much() {
     let mut bench = Bench::new();
     let keys = 40_000;
     bench.send(writes(1, keys, &[b'v'; 1_000]));
@@ -436,9 +450,9 @@ fn a_digest_waits_for_the_snapshot_and_is_refused_when_it_costs_too_much() {
     assert!(bench.role.turn());
     bench.apply.send(writes(2, keys, b"later")).unwrap();
     bench.settle();
-    let refusal = "-ERR too much changes while the digest is taken\r\n";
+    let refusal = "-ERR digest aborted: the data is changing too fast; retry with fewer writes\r\n";
     assert_eq!(bench.answer().as_deref(), Some(refusal));
-    assert_eq!(bench.role.engine.keyspace.displaced_bytes(), 0);
+    assert_eq!(bench.role.machine.engine.keyspace.displaced_bytes(), 0);
 }
 
 /// Two clients of the net role subscribe to a channel each.
@@ -454,7 +468,7 @@ fn with_subscribers() -> Bench {
     bench
 }
 
-/// An entry that publishes `payload` to a channel; with a `ticket`, of that pass of this node.
+/// An entry that publishes `payload` to a channel. With a `ticket`, it is this node's own.
 fn publishes(index: u64, channel: &[u8], payload: &[u8], ticket: Option<u64>) -> ToApply {
     let mut batch = Batch::default();
     batch.push(id("publish"), 0, &[channel, payload]);
@@ -471,7 +485,7 @@ fn publishes(index: u64, channel: &[u8], payload: &[u8], ticket: Option<u64>) ->
 }
 
 #[test]
-fn messages_stand_before_the_reply_of_who_published_them() {
+fn a_message_precedes_the_reply_to_its_publisher() {
     let mut bench = with_subscribers();
     bench.wait(1, Wants::Commit, Source::Entry, Batch::default());
     bench.send(publishes(1, b"a", b"own", Some(1)));
@@ -492,7 +506,7 @@ fn messages_stand_before_the_reply_of_who_published_them() {
 }
 
 #[test]
-fn a_net_role_that_does_not_keep_up_loses_its_subscribers_and_then_goes_on() {
+fn a_net_role_that_falls_behind_loses_its_subscribers_and_recovers() {
     let mut bench = with_subscribers();
     let payload = vec![b'x'; crate::limits::PUBLISHED_BYTES_MAX / 4];
     let lost = |bench: &Bench| {
@@ -507,7 +521,7 @@ fn a_net_role_that_does_not_keep_up_loses_its_subscribers_and_then_goes_on() {
         bench.send(publishes(index, b"a", &payload, None));
     }
     assert_eq!(lost(&bench), [false, false, false, true, true]);
-    // It has taken all of them by now.
+    // The net role has caught up by now.
     bench.send(publishes(6, b"b", &payload, None));
     assert_eq!(lost(&bench), [false]);
     bench.read(1, &chunks());
@@ -515,13 +529,13 @@ fn a_net_role_that_does_not_keep_up_loses_its_subscribers_and_then_goes_on() {
     assert_eq!(lost(&bench), [true], "the entries in between are unknown");
 }
 
-/// Reads that may stay undone are run until their client is owed 1 MiB. What follows of the same
-/// client stays with them, and others are answered.
+/// Deferrable reads run until their client has 1 MiB of replies. That client's later steps are
+/// deferred too, while other clients are answered.
 #[test]
-fn reads_stop_when_their_client_has_to_read_first() {
+fn reads_are_deferred_under_output_backpressure() {
     let mut bench = Bench::new();
     let value = crate::engine::value::Value::string(&[b'x'; 600 << 10]);
-    bench.role.engine.keyspace.insert(0, b"key", value);
+    bench.role.machine.engine.keyspace.insert(0, b"key", value);
     let mut reads = Batch::default();
     (0..8).for_each(|_| reads.append(&get_key()));
     reads.push(id("exists"), 0, &[b"key"]);
@@ -557,12 +571,12 @@ fn reads_stop_when_their_client_has_to_read_first() {
     assert_eq!((undone.reads.commands().count(), &undone.canned[..]), (3, &b"-no\r\n"[..]));
 }
 
-/// Each error between reads begins a new step. None of these may run another read.
+/// Each error between reads starts a new step. None of these may run another read.
 #[test]
-fn reads_stay_undone_in_later_steps_too() {
+fn reads_in_later_steps_are_deferred_too() {
     let mut bench = Bench::new();
     let value = crate::engine::value::Value::string(&[b'x'; 600 << 10]);
-    bench.role.engine.keyspace.insert(0, b"key", value);
+    bench.role.machine.engine.keyspace.insert(0, b"key", value);
     let mut reads = Batch::default();
     (0..4).for_each(|_| reads.append(&get_key()));
     let connection = bench.connection;

@@ -4,6 +4,7 @@
 mod limit;
 mod pressure;
 mod process;
+mod resident;
 
 use std::path::Path;
 
@@ -11,6 +12,7 @@ pub use limit::{MemoryLimit, Source};
 pub use pressure::Pressure;
 pub use process::{ALLOCATOR, Allocator};
 pub(super) use process::{REPLY_BOUND, set_process_limit, with_bounded_reply};
+pub(super) use resident::ResidentMemory;
 
 use crate::config::{Settings, Tunables};
 use crate::limits::{

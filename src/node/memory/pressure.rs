@@ -1,12 +1,9 @@
 //! Detects that the node is about to run out of memory, early enough to refuse commands that need
 //! more. Otherwise the OOM killer would end the process and lose its data.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt;
-
+use super::ResidentMemory;
 use crate::limits::{MEMORY_LOOK_MS, MEMORY_RESERVE_BYTES_MAX, MEMORY_RESERVE_SHARE};
 use crate::numbers::Millis;
-use crate::sys::page_bytes;
 
 #[derive(Debug)]
 pub struct Pressure {
@@ -17,8 +14,7 @@ pub struct Pressure {
     limit: u64,
     /// Bytes in use at the last measurement.
     last_taken: u64,
-    /// `/proc/self/statm`.
-    file: Option<File>,
+    resident: ResidentMemory,
     next_look_ms: Millis,
     is_short: bool,
 }
@@ -34,7 +30,7 @@ impl Pressure {
             enough_below: short_above - reserve.min(short_above) / 4,
             limit,
             last_taken: 0,
-            file: File::open("/proc/self/statm").ok(),
+            resident: ResidentMemory::of_this_process(),
             next_look_ms: 0,
             is_short: false,
         }
@@ -68,17 +64,8 @@ impl Pressure {
 
     /// Resident bytes, excluding file-backed pages, which the kernel can reclaim by itself.
     pub fn taken(&self) -> Option<u64> {
-        let mut buffer = [0; 128];
-        let len = self.file.as_ref()?.read_at(&mut buffer, 0).ok()?;
-        resident(std::str::from_utf8(&buffer[..len]).ok()?, page_bytes() as u64)
+        self.resident.bytes()
     }
-}
-
-/// The first fields are the total size, the resident part and the shared part, in pages.
-fn resident(statm: &str, page_bytes: u64) -> Option<u64> {
-    let mut pages = statm.split(' ').skip(1).map(str::parse::<u64>);
-    let (resident, shared) = (pages.next()?.ok()?, pages.next()?.ok()?);
-    Some(resident.saturating_sub(shared) * page_bytes)
 }
 
 #[cfg(test)]
@@ -96,26 +83,5 @@ mod tests {
         assert_eq!(pressure.headroom() as u64, 55 * MB);
         let large = Pressure::new(1 << 40, 64 * MB);
         assert!(large.short_above > (1 << 40) - 1200 * MB, "a large machine gives up little");
-    }
-
-    #[test]
-    fn pages_of_any_size_are_counted() {
-        for (page_bytes, is_short) in
-            [(4 << 10, None), (16 << 10, Some(true)), (64 << 10, Some(true))]
-        {
-            let taken = resident("90000 25600 100 7 0 200 0\n", page_bytes).unwrap();
-            assert_eq!(taken, 25_500 * page_bytes);
-            assert_eq!(Pressure::new(400 * MB, 0).judge(taken), is_short);
-        }
-        assert_eq!(resident("", 4 << 10), None);
-    }
-
-    #[test]
-    fn the_page_size_is_that_of_the_kernel() {
-        let smaps = std::fs::read_to_string("/proc/self/smaps").unwrap();
-        let size = smaps.lines().find_map(|line| line.strip_prefix("KernelPageSize:")).unwrap();
-        assert_eq!(size.trim(), format!("{} kB", page_bytes() >> 10));
-        let pressure = Pressure::new(1 << 30, 0);
-        assert!(pressure.taken().is_some_and(|bytes| bytes > MB / 4));
     }
 }

@@ -3,12 +3,14 @@
 //! value of the client's protocol, and a snapshot must contain the whole state.
 
 use mayfly::engine::Engine;
-use mayfly::engine::batch::{ArchivedBatch, Batch};
+use mayfly::engine::batch::{ArchivedBatch, Batch, Commands};
 use mayfly::engine::command::table::all;
 use mayfly::engine::command::{CommandId, command_count, lookup, spec};
 use mayfly::engine::random::Random;
 use mayfly::engine::reply::{Protocol, Reply};
-use mayfly::raft::types::Index;
+use mayfly::node::apply_role::StateMachine;
+use mayfly::numbers::{Index, MemberId, Seq, Term};
+use mayfly::raft::types::{Entry, EntryBody, Payload};
 use mayfly::snapshot::{Reader, write};
 
 use super::input::{Input, aligned};
@@ -50,18 +52,25 @@ pub fn run(data: &[u8]) {
     }
     let entries = entries(&mut input);
     let protocol = if input.flag() { Protocol::Resp3 } else { Protocol::Resp2 };
-    let (mut origin, mut other) = (Engine::new(7), Engine::new(7));
-    let mut unwanted = Reply::default();
+    let (mut origin, mut other) = (StateMachine::default(), StateMachine::default());
     for (index, (at_ms, batch)) in (1..).zip(&entries) {
-        for engine in [&mut origin, &mut other] {
-            engine.begin_entry(index, *at_ms);
-            engine.keyspace.expire_due(100);
-        }
-        other.apply_batch(batch.commands(), index, *at_ms, &mut unwanted);
-        answer(&mut origin, batch, index, *at_ms, protocol);
+        let entry = entry_of(index, *at_ms, Payload::new(batch.to_archive()));
+        apply_without_replies(&mut other, &entry);
+        origin.apply(&entry, |engine, commands| answer(engine, commands, &entry, protocol));
     }
-    assert_eq!(origin.digest(), other.digest(), "two nodes that ran the same differ");
-    assert_snapshot_holds(&mut origin, entries.len() as u64);
+    assert_eq!(origin.engine.digest(), other.engine.digest(), "two nodes have diverged");
+    assert_snapshot_holds(&mut origin.engine, entries.len() as u64);
+}
+
+fn entry_of(index: u64, at_ms: u64, payload: Payload) -> Entry {
+    let body = EntryBody::Batch { origin: MemberId(1), stream: 0, seq: Seq(index), payload };
+    Entry { index: Index(index), term: Term(1), at_ms, seed: index, body }
+}
+
+fn apply_without_replies(machine: &mut StateMachine, entry: &Entry) {
+    machine.apply(entry, |engine, commands| {
+        engine.apply_batch(commands, entry.seed, entry.at_ms, &mut Reply::default());
+    });
 }
 
 /// Asserts that a snapshot of the engine is read as the same state.
@@ -75,11 +84,11 @@ pub fn assert_snapshot_holds(engine: &mut Engine, index: u64) {
 }
 
 /// Runs the commands of a batch one by one, as the node of their clients does.
-fn answer(engine: &mut Engine, batch: &Batch, index: u64, at_ms: u64, protocol: Protocol) {
-    let mut random = Random::new(index);
-    for command in batch.commands() {
+fn answer(engine: &mut Engine, commands: Commands<'_>, entry: &Entry, protocol: Protocol) {
+    let mut random = Random::new(entry.seed);
+    for command in commands {
         let mut reply = Reply::new(protocol);
-        engine.run(&command, &mut reply, at_ms, &mut random);
+        engine.run(&command, &mut reply, entry.at_ms, &mut random);
         let rest = syntax::value(&reply.buffer);
         assert!(
             rest.is_some_and(<[u8]>::is_empty),
@@ -97,14 +106,12 @@ fn damaged(bytes: &[u8]) {
     if ArchivedBatch::validate(&archive).is_err() {
         return;
     }
-    let commands = ArchivedBatch::commands(&archive);
-    if commands.clone().any(|command| is_costly(&command.arguments)) {
+    if ArchivedBatch::commands(&archive).any(|command| is_costly(&command.arguments)) {
         return;
     }
-    let mut engine = Engine::new(7);
-    engine.begin_entry(1, 1_000);
-    engine.apply_batch(commands, 1, 1_000, &mut Reply::default());
-    assert_snapshot_holds(&mut engine, 1);
+    let mut machine = StateMachine::default();
+    apply_without_replies(&mut machine, &entry_of(1, 1_000, Payload::new(archive)));
+    assert_snapshot_holds(&mut machine.engine, 1);
 }
 
 fn entries(input: &mut Input<'_>) -> Vec<(u64, Batch)> {

@@ -1,37 +1,37 @@
-//! When clients that have waited are answered.
+//! When unblocked clients get their replies.
 
 use super::*;
 use crate::engine::batch::Caller;
+use crate::engine::blocked::{Served, WaitEnd};
 use crate::engine::keyspace::SessionId;
-use crate::engine::waiting::WaitEnd;
 use crate::node::runtime::mailbox::ClientHandle;
 use crate::numbers::MemberId;
 
-/// Two clients wait for lists of their own, and the first list gets an element by entry 4.
-fn with_waiting_clients() -> Bench {
+/// Two clients block on one list each, and entry 4 pushes an element to the first list.
+fn with_blocked_clients() -> Bench {
     let mut bench = Bench::new();
-    // The first entry founds a cluster of the first level.
+    // The first entry bootstraps a cluster at level 1.
     bench.send(tick(1));
-    bench.role.engine.set_level(Level::HIGHEST);
+    bench.role.machine.engine.set_level(Level::HIGHEST);
     let member = MemberId(9);
-    // The clients are to count as those of this node.
-    bench.role.engine.begin_batch(member);
-    bench.role.engine.begin_own_batch();
+    // Makes the clients count as local.
+    bench.role.machine.engine.begin_batch(member);
+    bench.role.machine.engine.begin_own_batch();
     for (number, key) in [(1, b"a"), (2, b"b")] {
         let mut batch = Batch::default();
         let caller = Caller { session: number, protocol: Protocol::Resp2 };
         batch.push_for(caller, id("blpop"), 0, &[key, b"0"]);
         bench.send(theirs(number + 1, &batch));
         let client = ClientHandle { stream: 0, connection: bench.connection };
-        bench.role.waiters.insert(SessionId { member, number }, client);
+        bench.role.responder.blocked.insert(SessionId { member, number }, client);
     }
     bench.send(write(4, "rpush", &[b"a", b"x"]));
-    assert_eq!(bench.ends(), [], "the element may still be taken back");
+    assert_eq!(bench.ends(), [], "the element may still be requeued");
     bench
 }
 
 impl Bench {
-    /// The sessions whose waits have ended since the last call, with their replies.
+    /// The sessions unblocked since the last call, with their replies.
     fn ends(&self) -> Vec<(u64, String)> {
         let served = self.to_net.try_iter().filter_map(|message| match message {
             ToNet::Served(served) => Some(served),
@@ -41,7 +41,7 @@ impl Bench {
             WaitEnd::Reply(reply) | WaitEnd::Elements { reply, .. } => {
                 (served.session.number, String::from_utf8(reply).unwrap().replace("\r\n", "|"))
             }
-            WaitEnd::Again(_) => panic!("nobody waits anew"),
+            WaitEnd::Again(_) => panic!("no client blocks again"),
         };
         let mut ends: Vec<_> = served.flatten().map(|(_, served)| reply(served)).collect();
         ends.sort_unstable();
@@ -50,8 +50,8 @@ impl Bench {
 }
 
 #[test]
-fn elements_are_handed_over_once_their_entry_is_settled() {
-    let mut bench = with_waiting_clients();
+fn elements_are_delivered_once_their_entry_is_settled() {
+    let mut bench = with_blocked_clients();
     bench.send(ToApply::Run(Box::new(Run { settled: Index(3), ..Run::default() })));
     assert_eq!(bench.ends(), []);
     // No further entry has to come.
@@ -60,8 +60,8 @@ fn elements_are_handed_over_once_their_entry_is_settled() {
 }
 
 #[test]
-fn all_who_wait_at_a_removed_node_are_answered() {
-    let mut bench = with_waiting_clients();
+fn a_removed_node_answers_all_its_blocked_clients() {
+    let mut bench = with_blocked_clients();
     bench.send(ToApply::Removed);
     let refusal = format!("-{REMOVED}|");
     assert_eq!(bench.ends(), [(1, refusal.clone()), (2, refusal)]);

@@ -1,0 +1,60 @@
+//! Chooses keys to evict when the data exceeds `maxmemory`.
+//!
+//! Only the leader chooses, and one of its net roles proposes the choice as a log entry. One
+//! proposal is in flight at a time. It names more keys than are needed right now, to make up for
+//! the writes that are applied before it.
+
+use std::sync::atomic::Ordering;
+
+use super::outbox::Outbox;
+use super::state_machine::StateMachine;
+use crate::engine::keyspace::Victims;
+use crate::engine::random::Random;
+use crate::engine::settings::SettingId;
+use crate::limits::{EVICT_AHEAD_BYTES, EVICT_PER_ENTRY_MAX};
+use crate::node::host::clock::{nanoseconds, unix_seconds};
+use crate::node::runtime::mailbox::ToNet;
+use crate::node::stats::latency::EVICTION_CYCLE;
+
+pub(super) struct Eviction {
+    victims: Victims,
+    random: Random,
+    is_in_flight: bool,
+}
+
+impl Eviction {
+    pub fn new(seed: u64) -> Self {
+        Self { victims: Victims::default(), random: Random::new(seed), is_in_flight: false }
+    }
+
+    /// The proposal was applied or aborted.
+    pub fn on_proposal_ended(&mut self) {
+        self.is_in_flight = false;
+    }
+
+    #[inline]
+    pub fn propose_if_needed(&mut self, machine: &StateMachine, outbox: &Outbox) {
+        if machine.engine.keyspace.is_over_limit()
+            && !machine.engine.import().is_active()
+            && !self.is_in_flight
+            && outbox.shared.raft.leads.load(Ordering::Acquire)
+        {
+            self.propose(machine, outbox);
+        }
+    }
+
+    #[cold]
+    fn propose(&mut self, machine: &StateMachine, outbox: &Outbox) {
+        let keyspace = &machine.engine.keyspace;
+        let samples = machine.engine.settings().unsigned(SettingId::MaxmemorySamples) as usize;
+        let goal = (2 * keyspace.excess() + EVICT_AHEAD_BYTES, EVICT_PER_ENTRY_MAX);
+        let start = nanoseconds();
+        let victims = self.victims.choose(keyspace, samples, goal, &mut self.random);
+        let nanos = nanoseconds().saturating_sub(start);
+        outbox.shared.observed.note_latency(EVICTION_CYCLE, nanos, unix_seconds);
+        if !victims.is_empty() {
+            self.is_in_flight = true;
+            outbox.nets[0].send(ToNet::Evict { index: machine.applied_index(), victims });
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! What the apply role tells the other roles, through their mailboxes and the shared status.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
+
+use super::state_machine::{LevelChange, StateMachine};
+use crate::engine::Engine;
+use crate::engine::acl::Acl;
+use crate::engine::reply::Reply;
+use crate::level::Level;
+use crate::node::import;
+use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet, ToRaft};
+use crate::node::runtime::settings::SharedSettings;
+use crate::node::runtime::shared::{Ending, Shared};
+use crate::numbers::{Index, MemberId};
+
+pub(super) struct Outbox {
+    /// Indexed by [`crate::numbers::Stream`].
+    pub nets: Vec<Mailbox<ToNet>>,
+    pub raft: Mailbox<ToRaft>,
+    pub shared: Arc<Shared>,
+    pub settings: Arc<SharedSettings>,
+    /// The user table that the net roles last received.
+    users: Arc<Acl>,
+    /// Cleared by [`Outbox::take_import_started`].
+    import_started: bool,
+}
+
+impl Outbox {
+    pub fn new(
+        nets: Vec<Mailbox<ToNet>>,
+        raft: Mailbox<ToRaft>,
+        shared: Arc<Shared>,
+        settings: Arc<SharedSettings>,
+        engine: &Engine,
+    ) -> Self {
+        let users = Arc::clone(engine.acl());
+        Self { nets, raft, shared, settings, users, import_started: false }
+    }
+
+    pub fn net_of(&self, client: ClientHandle) -> &Mailbox<ToNet> {
+        &self.nets[usize::from(client.stream)]
+    }
+
+    /// Replies to a command that is not part of a pass.
+    pub fn answer(&self, client: ClientHandle, reply: Reply) {
+        let (connection, reply) = (client.connection, reply.buffer);
+        self.net_of(client).send(ToNet::Answer { connection, reply });
+    }
+
+    /// Sends the user table if it has changed. This must precede the reply to the command that
+    /// changed it. Changes from other nodes wait for the end of the run, because each copy lives
+    /// until it is received and a joining node may apply many.
+    #[inline]
+    pub fn publish_users(&mut self, engine: &Engine) {
+        let acl = engine.acl();
+        if !Arc::ptr_eq(&self.users, acl) {
+            let old = std::mem::replace(&mut self.users, Arc::clone(acl));
+            if old == self.users {
+                return;
+            }
+            for net in &self.nets {
+                net.send(ToNet::Users(Arc::clone(&self.users)));
+            }
+        }
+    }
+
+    /// Publishes the cluster-wide settings if they have changed.
+    #[cold]
+    pub fn publish_settings(&self, engine: &mut Engine) {
+        let level = engine.level();
+        if let Some(settings) = engine.take_settings_change() {
+            self.shared.apply.has_cluster_settings.store(settings.is_founded(), Release);
+            self.settings.adopt(settings, level);
+        }
+    }
+
+    /// Tells the import thread how far it is applied, and the net roles whether clients may write.
+    #[cold]
+    pub fn publish_import(&mut self, engine: &mut Engine) {
+        import::note_read_only(&self.shared, engine.keyspace.is_read_only());
+        if let Some(state) = engine.take_import_change() {
+            self.import_started |= import::adopt(&self.shared, &self.settings, state);
+        }
+    }
+
+    /// Whether the cluster has started replicating from a new source since the last call.
+    #[inline]
+    pub fn take_import_started(&mut self) -> bool {
+        std::mem::take(&mut self.import_started)
+    }
+
+    #[cold]
+    pub fn publish_level(&self, LevelChange { old, new }: LevelChange) {
+        if new != old {
+            log::info!("cluster feature level is {new}; this node supports {}", Level::HIGHEST);
+        }
+        if new > Level::HIGHEST {
+            // No leader should admit such a node. It must not apply entries under unknown rules.
+            let text = new.refuse_member(Level::HIGHEST).unwrap_or_default();
+            self.shared.end(Ending::NotAdmitted(text));
+        }
+        self.shared.apply.set_level(new);
+        if new > old && self.shared.raft.leads.load(Acquire) {
+            self.nets[0].send(ToNet::OfferSettings);
+        }
+    }
+
+    /// Lets followers apply the entries that this node has survived. The store and the load pair
+    /// with the opposite order in the raft role, so that no wake-up is lost.
+    pub fn publish_survival(&self, applied_index: Index) {
+        self.shared.apply.survived_index.store(applied_index.0, SeqCst);
+        let is_awaited = &self.shared.raft.is_survival_awaited;
+        if is_awaited.load(SeqCst) {
+            is_awaited.store(false, SeqCst);
+            self.raft.send(ToRaft::Survived);
+        }
+    }
+
+    pub fn publish_status(&self, machine: &StateMachine) {
+        let (status, keyspace) = (&self.shared.apply, &machine.engine.keyspace);
+        status.applied_index.store(machine.applied_index().0, Release);
+        status.next_deadline_ms.store(machine.engine.next_deadline().unwrap_or(u64::MAX), Release);
+        status.data_bytes.store(keyspace.memory(), Relaxed);
+        status.is_freeing.store(keyspace.has_condemned(), Relaxed);
+        status.denies_growth.store(keyspace.denies_growth(), Release);
+        let member = MemberId(self.shared.raft.member.load(Relaxed));
+        status.set_memory_report(keyspace.ceiling().reports().get(&member).copied());
+    }
+}

@@ -1,0 +1,99 @@
+//! The unanswered passes of one net role, in ticket order.
+//!
+//! A pass is answered once it is at the head of its queue and Raft has decided it: its entry is
+//! committed, its read index is applied, or it is aborted.
+
+use std::collections::VecDeque;
+
+use crate::node::runtime::mailbox::{Pending, Wants};
+use crate::numbers::{Index, Millis, Ticket};
+use crate::raft::GiveUpReason;
+
+#[derive(Default)]
+pub(super) struct PassQueue(VecDeque<Queued>);
+
+struct Queued {
+    pass: Pending,
+    verdict: Verdict,
+}
+
+/// Raft's decision on a pass.
+#[derive(Clone, Copy)]
+pub(super) enum Verdict {
+    Undecided,
+    Readable { index: Index, at_ms: Millis },
+    Aborted(GiveUpReason),
+}
+
+/// How to answer a pass that has no committed entry.
+#[derive(Clone, Copy)]
+pub(super) enum Action {
+    /// Run its reads at this time, or at the log's clock if that is later.
+    Read {
+        at_ms: Millis,
+    },
+    Abort(GiveUpReason),
+}
+
+impl PassQueue {
+    pub fn push(&mut self, pass: Pending) {
+        self.0.push_back(Queued { pass, verdict: Verdict::Undecided });
+    }
+
+    /// Ignores an unknown ticket: reads that ran ahead of a later entry are already answered.
+    pub fn decide(&mut self, ticket: Ticket, verdict: Verdict) {
+        if let Ok(position) = self.0.binary_search_by_key(&ticket, |queued| queued.pass.ticket) {
+            self.0[position].verdict = verdict;
+        }
+    }
+
+    /// Lowers all read indexes to at most `limit`.
+    pub fn cap_read_indexes(&mut self, limit: Index) {
+        for queued in &mut self.0 {
+            if let Verdict::Readable { index, .. } = &mut queued.verdict {
+                *index = limit.min(*index);
+            }
+        }
+    }
+
+    /// The first pass, if it can be answered without an entry.
+    #[inline]
+    pub fn pop_ready(&mut self, applied_index: Index) -> Option<(Pending, Action)> {
+        let first = self.0.front()?;
+        let action = match (first.verdict, first.pass.wants) {
+            (Verdict::Aborted(reason), _) => Action::Abort(reason),
+            (Verdict::Readable { index, at_ms }, _) if index <= applied_index => {
+                Action::Read { at_ms }
+            }
+            (_, Wants::Turn) => Action::Read { at_ms: 0 },
+            _ => return None,
+        };
+        Some((self.0.pop_front()?.pass, action))
+    }
+
+    /// The first pass, if it precedes `committed`, whose entry is about to be applied.
+    ///
+    /// Its reads need no read index: that entry was appended after they arrived, so the state just
+    /// before it includes every write that was acknowledged before they started.
+    #[inline]
+    pub fn pop_before(&mut self, committed: Ticket) -> Option<(Pending, Action)> {
+        let first = self.0.front().filter(|first| first.pass.ticket < committed)?;
+        let action = match first.verdict {
+            Verdict::Aborted(reason) => Action::Abort(reason),
+            Verdict::Readable { at_ms, .. } => Action::Read { at_ms },
+            Verdict::Undecided => {
+                assert_ne!(first.pass.wants, Wants::Commit, "proposals commit in order");
+                Action::Read { at_ms: 0 }
+            }
+        };
+        Some((self.0.pop_front()?.pass, action))
+    }
+
+    /// The pass whose entry is being applied.
+    #[inline]
+    pub fn pop_committed(&mut self, ticket: Ticket) -> Pending {
+        let pass = self.0.pop_front().expect("invariant: a pass arrives before its entry").pass;
+        assert_eq!(pass.ticket, ticket, "all earlier passes are answered");
+        pass
+    }
+}

@@ -1,0 +1,81 @@
+//! Forwards pub/sub messages and client-side cache invalidations from the engine to the net roles.
+//!
+//! The engine collects both while it runs commands. They are sent once per run, or earlier if a
+//! reply must follow them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::outbox::Outbox;
+use crate::engine::Engine;
+use crate::engine::pubsub::Published;
+use crate::limits::{PUBLISHED_BYTES_MAX, PUBLISHED_SEND_BYTES};
+use crate::node::runtime::mailbox::{Invalidations, Queued, ToNet};
+use crate::numbers::Stream;
+
+pub(super) struct PushMessages {
+    /// Per net role: the bytes that were sent to it and that it has not processed yet.
+    backlog: Vec<Arc<AtomicUsize>>,
+}
+
+impl PushMessages {
+    pub fn new(net_count: usize) -> Self {
+        Self { backlog: (0..net_count).map(|_| Arc::default()).collect() }
+    }
+
+    #[inline]
+    pub fn send_published(&self, engine: &mut Engine, outbox: &Outbox) {
+        if engine.subscribers.has_published() {
+            (0..self.backlog.len()).for_each(|net| self.send_published_to(engine, outbox, net));
+        }
+    }
+
+    #[inline]
+    pub fn send_published_if_large(&self, engine: &mut Engine, outbox: &Outbox) {
+        let subscribers = &engine.subscribers;
+        if subscribers.has_published() && subscribers.published_bytes_max() > PUBLISHED_SEND_BYTES {
+            self.send_published(engine, outbox);
+        }
+    }
+
+    /// If the net role has fallen behind, the messages are dropped. It then disconnects its
+    /// subscribers, so that they notice the gap.
+    pub fn send_published_to(&self, engine: &mut Engine, outbox: &Outbox, net: usize) {
+        let Some(mut published) = engine.subscribers.take_published(net as Stream) else { return };
+        if self.would_overflow(net, published.bytes()) {
+            published = Published::lost();
+        }
+        let bytes = published.bytes();
+        let queued = Queued::new(published, bytes, &self.backlog[net]);
+        outbox.nets[net].send(ToNet::Published(Box::new(queued)));
+    }
+
+    #[cold]
+    pub fn send_invalidations(&self, engine: &mut Engine, outbox: &Outbox) {
+        let mut by_net: Vec<Invalidations> = self.backlog.iter().map(|_| Vec::new()).collect();
+        for (client, invalidation) in engine.tracking.take_invalidations() {
+            let receiver = invalidation.target.unwrap_or(client);
+            by_net[usize::from(receiver.stream)].push((client, invalidation));
+        }
+        for (net, invalidations) in by_net.into_iter().enumerate() {
+            if !invalidations.is_empty() {
+                self.send_invalidations_to(outbox, net, invalidations);
+            }
+        }
+    }
+
+    /// If the net role has fallen behind, its clients are told to flush their whole cache instead.
+    fn send_invalidations_to(&self, outbox: &Outbox, net: usize, mut invalidations: Invalidations) {
+        let bytes_of = |all: &Invalidations| all.iter().map(|(_, it)| it.bytes()).sum::<usize>();
+        if self.would_overflow(net, bytes_of(&invalidations)) {
+            invalidations.iter_mut().for_each(|(_, invalidation)| invalidation.drop_all());
+        }
+        let bytes = bytes_of(&invalidations);
+        let queued = Queued::new(invalidations, bytes, &self.backlog[net]);
+        outbox.nets[net].send(ToNet::Invalidations(Box::new(queued)));
+    }
+
+    fn would_overflow(&self, net: usize, bytes: usize) -> bool {
+        self.backlog[net].load(Ordering::Relaxed) + bytes > PUBLISHED_BYTES_MAX
+    }
+}

@@ -1,0 +1,222 @@
+//! Answers this node's clients, and orders each reply with the messages that must precede it.
+
+use super::blocked_clients::LocalBlockedClients;
+use super::execution::{self, Execution};
+use super::outbox::Outbox;
+use super::pass_queue::{Action, PassQueue};
+use super::push_messages::PushMessages;
+use super::state_machine::StateMachine;
+use crate::engine::Engine;
+use crate::engine::batch::{Command, Commands};
+use crate::engine::command::lookup;
+use crate::engine::random::Random;
+use crate::engine::reply::{Protocol, Reply};
+use crate::engine::script_log::ScriptCall;
+use crate::engine::timing::Notable;
+use crate::net::ring::Connection;
+use crate::node::host::clock::unix_seconds;
+use crate::node::memory::REPLY_BOUND;
+use crate::node::runtime::mailbox::{ClientHandle, Pending, Replies, ToNet};
+use crate::node::stats::latency::{COMMAND, FAST_COMMAND};
+use crate::node::stats::monitor::{SCRIPT, write_line};
+use crate::numbers::{Millis, Stream, Ticket};
+use crate::raft::types::Entry;
+
+pub(super) struct Responder {
+    /// One per net role.
+    pub queues: Vec<PassQueue>,
+    pub blocked: LocalBlockedClients,
+    pushes: PushMessages,
+    /// For random reads such as RANDOMKEY, on which nodes need not agree.
+    read_random: Random,
+    /// Cleared by [`Responder::take_eviction_ended`].
+    eviction_ended: bool,
+}
+
+impl Responder {
+    pub fn new(net_count: usize, seed: u64) -> Self {
+        Self {
+            queues: (0..net_count).map(|_| PassQueue::default()).collect(),
+            blocked: LocalBlockedClients::new(net_count),
+            pushes: PushMessages::new(net_count),
+            read_random: Random::new(seed),
+            eviction_ended: false,
+        }
+    }
+
+    pub fn enqueue(&mut self, machine: &mut StateMachine, outbox: &mut Outbox, pass: Pending) {
+        let net = usize::from(pass.stream);
+        self.queues[net].push(pass);
+        self.answer_ready_of(machine, outbox, net);
+        // A read that misses may publish a `keymiss` event.
+        self.send_pushes(&mut machine.engine, outbox);
+    }
+
+    /// Answers the passes of each net role, up to its first undecided one.
+    pub fn answer_ready(&mut self, machine: &mut StateMachine, outbox: &mut Outbox) {
+        (0..self.queues.len()).for_each(|net| self.answer_ready_of(machine, outbox, net));
+    }
+
+    /// Answers all passes that precede `ticket`, whose entry is about to be applied.
+    pub fn answer_before(
+        &mut self,
+        engine: &mut Engine,
+        outbox: &mut Outbox,
+        (stream, ticket): (Stream, Ticket),
+    ) {
+        while let Some((pass, action)) = self.queues[usize::from(stream)].pop_before(ticket) {
+            self.answer(engine, outbox, pass, action);
+        }
+    }
+
+    /// Runs an entry that this node proposed, together with the reads of its pass.
+    pub fn run_entry(
+        &mut self,
+        engine: &mut Engine,
+        outbox: &mut Outbox,
+        (stream, ticket): (Stream, Ticket),
+        entry: &Entry,
+        commands: Commands<'_>,
+    ) {
+        let pass = self.queues[usize::from(stream)].pop_committed(ticket);
+        self.eviction_ended |= pass.evicts;
+        engine.begin_own_batch();
+        self.run_pass(engine, outbox, pass, Some(commands), (entry.seed, entry.at_ms));
+    }
+
+    /// Runs a command on this node alone, bypassing the log. It does not change the state, unless a
+    /// test wants this node to diverge (RAFT.DEBUG DIVERGE).
+    pub fn run_local(
+        &mut self,
+        engine: &mut Engine,
+        protocol: Protocol,
+        database: u8,
+        request: &[Vec<u8>],
+    ) -> Reply {
+        let mut reply = Reply::new(protocol);
+        reply.set_bound(REPLY_BOUND);
+        let id = lookup(&request[0]).expect("invariant: the net role has found it");
+        let arguments = request[1..].iter().map(Vec::as_slice).collect();
+        let now_ms = engine.keyspace.clock_ms();
+        let command = Command::new(id, database, arguments);
+        engine.run(&command, &mut reply, now_ms, &mut self.read_random);
+        reply
+    }
+
+    /// Whether an eviction proposal was applied or aborted since the last call.
+    #[inline]
+    pub fn take_eviction_ended(&mut self) -> bool {
+        std::mem::take(&mut self.eviction_ended)
+    }
+
+    /// Sends all pending pub/sub messages and invalidations.
+    #[inline]
+    pub fn send_pushes(&mut self, engine: &mut Engine, outbox: &Outbox) {
+        self.pushes.send_published(engine, outbox);
+        self.send_invalidations(engine, outbox);
+    }
+
+    /// Sends pub/sub messages before the end of the run if many have accumulated.
+    #[inline]
+    pub fn send_published_if_large(&self, engine: &mut Engine, outbox: &Outbox) {
+        self.pushes.send_published_if_large(engine, outbox);
+    }
+
+    #[inline]
+    pub fn send_invalidations(&mut self, engine: &mut Engine, outbox: &Outbox) {
+        if engine.tracking.has_invalidations() {
+            // The replies to unblocked clients were read before these changes.
+            self.blocked.send_replies(outbox);
+            self.pushes.send_invalidations(engine, outbox);
+        }
+    }
+
+    fn answer_ready_of(&mut self, machine: &mut StateMachine, outbox: &mut Outbox, net: usize) {
+        while let Some((pass, action)) = self.queues[net].pop_ready(machine.applied_index()) {
+            self.answer(&mut machine.engine, outbox, pass, action);
+        }
+    }
+
+    #[inline]
+    fn answer(&mut self, engine: &mut Engine, outbox: &mut Outbox, pass: Pending, action: Action) {
+        match action {
+            Action::Read { at_ms } => {
+                let (seed, now_ms) =
+                    (self.read_random.next(), at_ms.max(engine.keyspace.clock_ms()));
+                self.run_pass(engine, outbox, pass, None, (seed, now_ms));
+            }
+            Action::Abort(reason) => {
+                self.eviction_ended |= pass.evicts;
+                let net = &outbox.nets[usize::from(pass.stream)];
+                net.send(ToNet::Replies(Box::new(execution::abort(engine, pass, reason))));
+            }
+        }
+    }
+
+    fn run_pass(
+        &mut self,
+        engine: &mut Engine,
+        outbox: &mut Outbox,
+        mut pass: Pending,
+        writes: Option<Commands<'_>>,
+        (seed, now_ms): (u64, Millis),
+    ) {
+        let (stream, net) = (pass.stream, usize::from(pass.stream));
+        // Earlier invalidations must precede these replies, which may hold newer values of the same
+        // keys. Invalidations that the pass itself causes follow its replies.
+        self.send_invalidations(engine, outbox);
+        let observed = &outbox.shared.observed;
+        engine.witness.begin(observed.monitoring.has_monitors());
+        engine.begin_timing(true, observed.thresholds());
+        let mut execution = Execution::new(engine, &mut pass, Random::new(seed), now_ms);
+        execution.run(&pass, writes, &mut self.read_random);
+        let Execution { mut reply, segments, blocked, notable, denials, undone, .. } = execution;
+        if !notable.is_empty() {
+            send_notable(outbox, net, notable);
+        }
+        engine.witness.end();
+        if engine.witness.has_news() {
+            send_script_calls(engine, outbox, net);
+        }
+        if !denials.is_empty() {
+            outbox.nets[net].send(ToNet::ScriptDenials(denials));
+        }
+        for (session, connection) in blocked {
+            self.blocked.insert(session, ClientHandle { stream, connection });
+        }
+        outbox.publish_users(engine);
+        // A client that publishes to itself gets the message before the reply to PUBLISH.
+        if engine.subscribers.has_published() {
+            self.pushes.send_published_to(engine, outbox, net);
+        }
+        // A client that changes a setting must see the new value after the reply.
+        if engine.has_settings_change() {
+            outbox.publish_settings(engine);
+        }
+        let (lent, bytes) = (reply.take_lent(), reply.buffer);
+        let replies = Replies { given_up: false, bytes, lent, segments, undone, pending: pass };
+        outbox.nets[net].send(ToNet::Replies(Box::new(replies)));
+    }
+}
+
+/// Sends slow commands and those with large replies to the net role, which knows their clients and
+/// keeps the logs.
+#[cold]
+fn send_notable(outbox: &Outbox, net: usize, notable: Vec<(Connection, Notable)>) {
+    for (_, Notable { nanos, is_fast, .. }) in &notable {
+        let event = if *is_fast { FAST_COMMAND } else { COMMAND };
+        outbox.shared.observed.note_latency(event, *nanos, unix_seconds);
+    }
+    outbox.nets[net].send(ToNet::Notable(notable));
+}
+
+/// Sends MONITOR lines for the commands that scripts have called.
+#[cold]
+fn send_script_calls(engine: &mut Engine, outbox: &Outbox, net: usize) {
+    let mut lines = Vec::new();
+    for ScriptCall { database, words } in &engine.witness.take_calls().calls {
+        let arguments: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        write_line(&arguments, *database, &SCRIPT, &mut lines);
+    }
+    outbox.nets[net].send(ToNet::ScriptLines(lines));
+}
