@@ -141,7 +141,7 @@ fn cpus_that_are_not_there_are_refused() {
     );
     check_refused(
         &shell(&format!("taskset -c {own} $MAYFLY node --cores 2")),
-        &["--cores 2 is more than there is", &format!("1 CPUs ({own})")],
+        &["--cores 2 is too high", &format!("1 CPUs ({own})")],
     );
 }
 
@@ -183,7 +183,7 @@ fn a_node_logs_its_configuration_and_stops_on_sigterm() {
         assert!(line.contains(&expected), "{line} lacks {expected}");
         assert!(line.starts_with(&format!("{}:N ", node.id())), "{line}");
     }
-    assert!(Command::new("kill").arg(node.id().to_string()).status().unwrap().success());
+    assert!(shell(&format!("kill {}", node.id())).status.success());
     assert!(node.wait().unwrap().success());
 }
 
@@ -274,8 +274,7 @@ impl Local {
     }
 
     fn signal(&self, name: &str) {
-        let pid = self.process.id().to_string();
-        assert!(Command::new("kill").args(["-s", name, &pid]).status().unwrap().success());
+        assert!(shell(&format!("kill -s {name} {}", self.process.id())).status.success());
     }
 }
 

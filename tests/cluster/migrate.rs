@@ -16,7 +16,7 @@ on_both_layouts!(
     what_has_arrived_goes_by_way_of_the_next_leader,
 );
 
-on_one_layout!(keys_go_to_a_redis_server_and_come_back, what_is_refused_or_cannot_be_reached_stays,);
+on_one_layout!(keys_go_to_a_redis_server_and_come_back, what_is_refused_or_cannot_be_reached_stays);
 
 /// Starts a redis-server that requires a password.
 fn redis() -> (u16, Process) {

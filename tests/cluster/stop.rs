@@ -45,6 +45,8 @@ fn what_was_accepted_before_a_stop_is_answered(layout: Layout) {
     const CLIENTS: usize = 4;
     // Few enough that the node receives all of them at once.
     const COUNTS: usize = 40;
+    // The node has only a short time to answer all of them.
+    let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
     let victim = cluster.leader();
     let mut clients: Vec<Client> = (0..CLIENTS).map(|_| cluster.client(victim)).collect();

@@ -66,7 +66,7 @@ fn a_client_is_told_of_the_changes_of_all_nodes(layout: Layout) {
         writer.call("FLUSHALL");
         expect(&mut caching, &[everything()]);
     }
-    clients[0].call("SET brief v PX 50");
+    clients[0].call("SET brief v PX 1500");
     assert_eq!(caching.call("GET brief"), Value::bulk("v"));
     assert_eq!(caching.receive().unwrap(), invalidation(&["brief"]));
     assert_eq!(caching.call("GET brief"), Value::Null);

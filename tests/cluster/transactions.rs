@@ -221,7 +221,7 @@ fn a_watch_is_broken_by_a_write_through_any_node(layout: Layout) {
     }
     // WATCH also notices that a key has expired.
     let mut client = cluster.client(2);
-    client.call("SET brief v PX 30");
+    client.call("SET brief v PX 1500");
     client.call("WATCH brief");
     wait::until_true("expiry", LONG, || cluster.client(0).call("GET brief") == Value::Null);
     client.call("MULTI");
