@@ -10,7 +10,7 @@
 //! that they do not delay Raft messages. This link closes when idle. Sending a frame on the wrong
 //! link is an error.
 //!
-//! A third link carries only the keepalives of a busy member ([`keepalive`]).
+//! A third link carries only the keepalives of a busy member (`keepalive`).
 //!
 //! Each side sends a [`Hello`] and checks the other's version, command table, cluster id, member
 //! id, node name and incarnation id. If a later frame is addressed to another member or cluster, it
@@ -19,10 +19,26 @@
 //!
 //! A broken link is reported immediately and redialed after the reconnect interval. A refused link
 //! is redialed with backoff. Errors are logged when they change, not on every attempt. While there
-//! is no open link to a member, its messages are relayed through another member ([`relay`]).
+//! is no open link to a member, its messages are relayed through another member (`relay`).
 //!
 //! A link's [`Level`] is the lower of the two levels in the hellos. It determines which frame types
 //! added since the first release may be sent.
+//!
+//! # Life of a broken path
+//! 1. Several times a second, nodes report over each link which members they can hear. If a link
+//!    has been silent for about a second while others still hear that member, it is closed without
+//!    waiting for the kernel, and redialed.
+//! 2. Until it reopens, messages are relayed, over one hop at most. A follower that is cut off only
+//!    from its leader thus resumes serving after a pause.
+//! 3. A path that drops large packets would pass small probes, so a link counts as open only once a
+//!    frame larger than any packet has crossed it in both directions. If that fails, the next
+//!    connection uses small packets.
+//! 4. A request that still cannot be served fails within its timeout. This is the only step that
+//!    applies to nodes of the first release, which cannot relay.
+//!
+//! Links receive into the ring's shared buffers, and copy the bytes once into an aligned buffer
+//! that lives as long as the frame's entries. Copying 16 KiB at a time is cheaper than a separate
+//! receive for each frame.
 
 mod attachments;
 mod authentication;

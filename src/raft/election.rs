@@ -1,4 +1,8 @@
 //! Elections: pre-vote, voting, randomized timeouts and check-quorum.
+//!
+//! When the leader's connection breaks, all followers notice at the same moment and tend to split
+//! the vote. A campaign that started that way is therefore retried quickly, rather than after a
+//! full election timeout, which would be the longest pause that clients see.
 
 use thiserror::Error;
 

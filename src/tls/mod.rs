@@ -5,7 +5,7 @@
 //!   settings, files        +--> Dialler   how to dial others  --+
 //! ```
 //!
-//! A node that connects to another requests the ALPN protocol [`NODE_PROTOCOL`] in its ClientHello.
+//! A node that connects to another requests the ALPN protocol `NODE_PROTOCOL` in its ClientHello.
 //! Every port accepts such a connection, even a plaintext port, and both sides then authenticate as
 //! nodes of this cluster. The credential is either a server certificate from the cluster's CA or a
 //! key derived from the shared secret (`secret`). One mechanism thus covers links, snapshots, joins

@@ -18,7 +18,7 @@
 //! ```
 //!
 //! A driver looks only at connections that the ring has marked dirty. With both drivers, all input
-//! goes through [`Ring::on_received`] and all output through [`Endpoint::next_send`]. TLS hooks in
+//! goes through `Ring::on_received` and all output through `Endpoint::next_send`. TLS hooks in
 //! at these two points (`layer`).
 //!
 //! Invariants:

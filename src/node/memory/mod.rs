@@ -1,5 +1,15 @@
 //! The memory of a node: its limit, the worst case that the settings allow, and what happens near
 //! the limit.
+//!
+//! 1. A node's limit is the lowest of its cgroup limits, or else the machine's memory. By default,
+//!    the log, writes in flight and client buffers are each capped at a fraction of it. Settings
+//!    that do not fit are reported at startup.
+//! 2. Near its limit, a node refuses its own clients' commands that may allocate, and keeps a
+//!    shorter log. Eviction follows only `maxmemory`, which is the same on all nodes.
+//! 3. Voters publish their limits through the log (`engine::ceiling`). The smallest determines each
+//!    request's budget (`engine::budget`).
+//! 4. Only the client's node builds a reply, within its own free memory.
+//! 5. An idle node keeps its log no larger than its data, and returns freed memory to the system.
 
 mod limit;
 mod pressure;
