@@ -3,7 +3,7 @@
 use std::hint::black_box;
 
 use mayfly::engine::command::lookup;
-use mayfly::net::resp::{Authentication, Limits, ParseState, Parsed, Words, parse};
+use mayfly::net::resp::{Arguments, Authentication, Limits, ParseState, Parsed, parse};
 
 use crate::process::ProcessError;
 
@@ -21,7 +21,7 @@ pub fn run(bench: &mut Bench<'_>) -> Result<(), ProcessError> {
     for (name, request) in requests {
         let input = request.repeat(PIPELINE as usize);
         let limits = Limits::new(512 << 20, Authentication::Done);
-        let mut words = Words::default();
+        let mut words = Arguments::default();
         let mut work = || {
             let requests = parse_all(&input, &limits, &mut words);
             assert_eq!(requests, PIPELINE);
@@ -39,7 +39,7 @@ const MSET: &[u8] = b"*21\r\n$4\r\nMSET\r\n\
     $5\r\nkey:9\r\n$3\r\nxxx\r\n";
 
 /// Reads all requests of `input`, finds their commands, and returns how many there were.
-fn parse_all(mut input: &[u8], limits: &Limits, words: &mut Words) -> u64 {
+fn parse_all(mut input: &[u8], limits: &Limits, words: &mut Arguments) -> u64 {
     let mut requests = 0;
     let mut state = ParseState::default();
     while let Ok(Parsed::Request { consumed }) = parse(input, limits, &mut state, words) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use crate::limits::{LOOK_AROUND_MICROS, TICK_MS, TURNS_PER_PASS};
+use crate::limits::{SPIN_MICROS, TICK_MS, TURNS_PER_PASS};
 use crate::net::ring::{CloseReason, Connection, Event, Failure, Listener, OwnedRing, Ring};
 use crate::raft::Now;
 use crate::sys;
@@ -62,9 +62,7 @@ impl Core {
                 || apply.as_mut().is_some_and(ApplyRole::use_idle_time)
             {
                 worked_at = core.borrow().polls_before_sleep.then(Instant::now);
-            } else if worked_at
-                .is_some_and(|at| at.elapsed().as_micros() < LOOK_AROUND_MICROS.into())
-            {
+            } else if worked_at.is_some_and(|at| at.elapsed().as_micros() < SPIN_MICROS.into()) {
                 // Another process may be pinned to the same CPU.
                 std::thread::yield_now();
             } else if let Err(error) = core.borrow_mut().sleep() {

@@ -8,9 +8,7 @@ use super::replica::{Link, OVER_LIMIT, Phase, Replica};
 use crate::config::OutputLimit;
 use crate::engine::Engine;
 use crate::engine::keyspace::Keyspace;
-use crate::limits::{
-    REPLICA_WINDOW_BYTES, REPLICAS_MAX, SNAPSHOT_DISPLACED_BYTES, SNAPSHOT_DISPLACED_SHARE,
-};
+use crate::limits::{REPLICA_WINDOW_BYTES, REPLICAS_MAX, SNAPSHOT_COW_BYTES, SNAPSHOT_COW_SHARE};
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::{FromReplica, Request};
 use crate::numbers::Millis;
@@ -137,12 +135,12 @@ impl Feeds {
                 replica.end(keyspace, reason);
             }
         }
-        let mut displaced_max = SNAPSHOT_DISPLACED_BYTES;
+        let mut displaced_max = SNAPSHOT_COW_BYTES;
         if is_short_of_memory {
             let lags = |replica: &Replica| replica.waiting_bytes() > REPLICA_WINDOW_BYTES as u64;
             self.end_where(keyspace, "this node has no memory left", lags);
         } else {
-            displaced_max += keyspace.memory() / SNAPSHOT_DISPLACED_SHARE;
+            displaced_max += keyspace.memory() / SNAPSHOT_COW_SHARE;
             displaced_max = displaced_max.max(self.bytes_max());
         }
         if keyspace.displaced_bytes_beside_largest() > displaced_max || keyspace.is_walk_aborted() {

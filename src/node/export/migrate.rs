@@ -14,7 +14,7 @@ use crate::engine::command::migrate::DUMPED_WORDS;
 use crate::engine::number::parse_integer;
 use crate::engine::rdb::for_valkey;
 use crate::net::resolve::resolve;
-use crate::net::resp::{Authentication, Limits, ParseState, Parsed, Words, parse};
+use crate::net::resp::{Arguments, Authentication, Limits, ParseState, Parsed, parse};
 use crate::net::ring::Connection;
 use crate::node::runtime::payloads::transfer::{SendError, Sent};
 
@@ -86,7 +86,7 @@ pub fn dumped(reply: &[u8]) -> Vec<Dumped> {
         bulk_bytes_max: i64::MAX,
         authentication: Authentication::Done,
     };
-    let mut words = Words::default();
+    let mut words = Arguments::default();
     match parse(reply, &limits, &mut ParseState::default(), &mut words) {
         Ok(Parsed::Request { .. }) => {}
         Ok(Parsed::Empty { .. }) => return Vec::new(),

@@ -10,7 +10,7 @@ use crate::engine::effects::Recorded;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::rdb::{FieldDeadlines, FileWriter};
 use crate::limits::{
-    REPLICA_KEPT_BYTES, REPLICA_PATIENCE_MS, REPLICA_PING_MS, REPLICA_WINDOW_BYTES,
+    REPLICA_KEPT_BYTES, REPLICA_PING_MS, REPLICA_TIMEOUT_MS, REPLICA_WINDOW_BYTES,
     SNAPSHOT_PIECE_BYTES,
 };
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
@@ -296,7 +296,7 @@ impl Replica {
         if is_over_hard || self.over_soft_since_ms.is_some_and(is_late) {
             return Some(OVER_LIMIT);
         }
-        (now_ms > self.moved_ms + REPLICA_PATIENCE_MS).then_some("it has stopped reading")
+        (now_ms > self.moved_ms + REPLICA_TIMEOUT_MS).then_some("it has stopped reading")
     }
 
     pub fn end(&mut self, keyspace: &mut Keyspace, reason: &str) {

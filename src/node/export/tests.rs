@@ -4,7 +4,7 @@ use crate::engine::Engine;
 use crate::engine::reply::Protocol;
 use crate::engine::testing::{advance, engine, run_line};
 use crate::limits::{
-    REPLICA_PATIENCE_MS, REPLICA_PING_MS, REPLICA_WINDOW_BYTES, REPLICAS_MAX, SNAPSHOT_PIECE_BYTES,
+    REPLICA_PING_MS, REPLICA_TIMEOUT_MS, REPLICA_WINDOW_BYTES, REPLICAS_MAX, SNAPSHOT_PIECE_BYTES,
 };
 use crate::net::ring::Connection;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
@@ -76,7 +76,7 @@ fn a_snapshot_is_written_no_faster_than_it_is_read() {
     assert_eq!(bench.psync(2, "?", -1), "");
     assert_eq!(bench.wait(REPLICA_PING_MS), "\n");
     bench.run("DEL long");
-    assert!(bench.wait(REPLICA_PATIENCE_MS).starts_with("Close\n+FULLRESYNC"));
+    assert!(bench.wait(REPLICA_TIMEOUT_MS).starts_with("Close\n+FULLRESYNC"));
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_stream_goes_on_at_any_byte_that_is_kept() {
     }
     assert!(bench.psync(9, &id, 100_001) == format!("+CONTINUE {id}\r\n{}", &stream[100_000..]));
     bench.tell(9, FromReplica::Closed);
-    bench.wait(REPLICA_PATIENCE_MS + 1);
+    bench.wait(REPLICA_TIMEOUT_MS + 1);
     assert!(bench.costs_nothing());
 }
 

@@ -11,7 +11,7 @@ use crate::engine::keyspace::database_among;
 use crate::engine::number::parse_integer;
 use crate::level::Level;
 use crate::limits::{IMPORT_UNIT_BYTES, IMPORT_UNIT_COMMANDS, TRANSACTION_BYTES_MAX};
-use crate::net::resp::{Authentication, Limits, ParseState, Parsed, Words, parse};
+use crate::net::resp::{Arguments, Authentication, Limits, ParseState, Parsed, parse};
 
 /// The source enforces its own limits. Here a command only has to fit into a unit.
 const LIMITS: Limits = Limits {
@@ -23,7 +23,7 @@ const LIMITS: Limits = Limits {
 /// Proposes the source's commands from the given position until the session ends.
 pub fn run(proposer: &mut Proposer, link: &mut Link, reached: Reached) -> Result<(), SessionError> {
     let mut state = ParseState::default();
-    let mut found = Words::default();
+    let mut found = Arguments::default();
     let mut gathered = Gathered::new(reached, proposer.databases());
     loop {
         match parse(link.bytes(), &LIMITS, &mut state, &mut found) {

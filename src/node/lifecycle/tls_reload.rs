@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use signal_hook::consts::SIGHUP;
 
 use crate::node::runtime::settings::SharedSettings;
-use crate::tls::Locks;
+use crate::tls::SharedKeys;
 
 /// How often the interval is read, since CONFIG SET may change it at any time.
 const STEP: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ pub fn begin(settings: Arc<SharedSettings>) -> io::Result<()> {
 }
 
 /// Returns the error text, or an empty string. The same error is not logged twice in a row.
-fn reload(locks: &Locks, last_error: &str) -> String {
+fn reload(locks: &SharedKeys, last_error: &str) -> String {
     let reloaded = locks.reload().map_err(|error| error.to_string());
     match &reloaded {
         Ok(true) => log::info!("certificates and secrets are reloaded"),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::client::{Client, ClientError, Reply};
 use crate::config::{Tunables, raw};
 use crate::net::resolve::look_up;
-use crate::tls::{Keys, Locks};
+use crate::tls::{Keys, SharedKeys};
 
 /// The user, password and TLS keys with which a node connects to other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct Credentials {
     pub user: String,
     /// Empty if no password is needed.
     pub password: String,
-    pub locks: Locks,
+    pub locks: SharedKeys,
 }
 
 impl Credentials {

@@ -16,7 +16,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::limits::BUSY_MS_MAX;
-use crate::net::peer::Lines;
+use crate::net::peer::KeepaliveSockets;
 use crate::node::host::clock::Clock;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Index, Millis, Term};
@@ -27,7 +27,7 @@ use crate::sys::CpuClock;
 /// What the raft role's core publishes for the keepalive thread.
 #[derive(Default)]
 pub struct Keepalive {
-    pub lines: Lines,
+    pub lines: KeepaliveSockets,
     core: OnceLock<CpuClock>,
     /// When that core last started a pass, on the node's monotonic clock.
     passed_ms: AtomicU64,

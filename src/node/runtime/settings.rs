@@ -9,7 +9,7 @@ use crate::config::{self, RewriteError, SettingError, Settings, Tunables};
 use crate::engine::acl::Acl;
 use crate::engine::settings;
 use crate::level::Level;
-use crate::tls::Locks;
+use crate::tls::SharedKeys;
 
 pub struct SharedSettings {
     settings: Mutex<Settings>,
@@ -50,7 +50,7 @@ impl SharedSettings {
         self.lock().cluster_enabled()
     }
 
-    pub fn locks(&self) -> Locks {
+    pub fn locks(&self) -> SharedKeys {
         self.lock().locks.clone()
     }
 

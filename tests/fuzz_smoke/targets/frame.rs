@@ -7,7 +7,7 @@ use mayfly::level::Level;
 use mayfly::net::frame::{
     AttachmentMessage, Encoded, Frame, FrameReader, Hello, PREFIX_BYTES, Purpose, Refusal,
     RefusalKind, SnapshotBody, SnapshotMessage, decode, encode_attachment, encode_finding,
-    encode_hello, encode_message, encode_pulse, encode_refused, encode_snapshot,
+    encode_hello, encode_message, encode_ping, encode_refused, encode_snapshot,
 };
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{EntryBody, Index, MemberId, Payload, Round, Seq, Term};
@@ -106,8 +106,8 @@ pub fn peer_frame(data: &[u8]) {
             }
             // A link would refuse these kinds here.
             Frame::Hello(..) | Frame::Refused(_) => {}
-            Frame::Pulse(pulse) => {
-                assert_eq!(read_back(&encode_pulse(pulse.clone())), Frame::Pulse(pulse));
+            Frame::Pulse(ping) => {
+                assert_eq!(read_back(&encode_ping(ping.clone())), Frame::Pulse(ping));
             }
             Frame::Finding(finding) => {
                 assert_eq!(read_back(&encode_finding(finding)), Frame::Finding(finding));

@@ -1,6 +1,8 @@
 //! Fuzzes client requests: arrays and inline commands, whole and in pieces.
 
-use mayfly::net::resp::{Authentication, Limits, ParseState, Parsed, ProtocolError, Words, parse};
+use mayfly::net::resp::{
+    Arguments, Authentication, Limits, ParseState, Parsed, ProtocolError, parse,
+};
 
 use super::input::Input;
 
@@ -45,7 +47,7 @@ pub fn run(data: &[u8]) {
 /// Receives `first` bytes, then `step` bytes at a time.
 fn receive(bytes: &[u8], limits: &Limits, first: usize, step: usize) -> Seen {
     let mut seen = Seen::default();
-    let (mut state, mut words) = (ParseState::default(), Words::default());
+    let (mut state, mut words) = (ParseState::default(), Arguments::default());
     let mut received = first.min(bytes.len());
     loop {
         let input = &bytes[seen.consumed..received];
