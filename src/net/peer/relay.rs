@@ -6,11 +6,11 @@
 //!   after each side has received a frame larger than any packet: the dialer sends one, the
 //!   acceptor replies with one, and a final small ping confirms the reply. If the check fails, the
 //!   next attempt uses a small TCP segment size.
-//! - **Pings.** At least every [`PING_INTERVAL_MS`], each side lists the members it hears from. A link with
-//!   no input for two election timeouts is closed and redialed, but only if another member still
-//!   hears from the peer, which shows that the path is broken. A suspended process keeps its links,
-//!   since no other path would reach it either. Time during which this node was itself suspended
-//!   does not count. The kernel detects all other failures
+//! - **Pings.** At least every [`PING_INTERVAL_MS`], each side lists the members it hears from. A
+//!   link with no input for two election timeouts is closed and redialed, but only if another
+//!   member still hears from the peer, which shows that the path is broken. A suspended process
+//!   keeps its links, since no other path would reach it either. Time during which this node was
+//!   itself suspended does not count. The kernel detects all other failures
 //!   ([`PEER_USER_TIMEOUT`](crate::net::socket)).
 //! - **Relaying.** Messages for a member with no open link are sent to a member that claims to
 //!   reach it. The relay forwards them unchanged over its direct link to the recipient, or drops

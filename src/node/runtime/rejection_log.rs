@@ -9,8 +9,8 @@ use crate::net::ring::Failure;
 use crate::numbers::Millis;
 use crate::tls::Port;
 
-/// The host, reason and time of the lines logged in the last [`WARNING_INTERVAL_MS`]. Within that window,
-/// duplicates are suppressed and at most [`RECENT_WARNINGS_MAX`] lines are logged.
+/// The host, reason and time of the lines logged in the last [`WARNING_INTERVAL_MS`]. Within that
+/// window, duplicates are suppressed and at most [`RECENT_WARNINGS_MAX`] lines are logged.
 #[derive(Default)]
 pub struct Refusals(Mutex<Vec<(Option<IpAddr>, String, Millis)>>);
 
