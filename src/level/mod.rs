@@ -201,6 +201,10 @@ impl Level {
         Seq(self.0.into())
     }
 
+    pub fn number(self) -> u32 {
+        self.0
+    }
+
     #[inline]
     pub fn has(self, feature: Feature) -> bool {
         feature.level() <= self

@@ -11,7 +11,7 @@ use crate::numbers::Term;
 use crate::raft::types::Member;
 
 /// One look at the node.
-pub struct Seen {
+pub struct Observation {
     raft: RaftReport,
     state: NodeState,
     level: Level,
@@ -44,7 +44,7 @@ impl fmt::Display for Event {
     }
 }
 
-impl Seen {
+impl Observation {
     pub fn at_start() -> Self {
         Self {
             raft: RaftReport::default(),
@@ -76,13 +76,13 @@ impl Seen {
 }
 
 /// `name` is that of this node.
-pub fn between(before: &Seen, now: &Seen, name: &str) -> Vec<Event> {
+pub fn between(before: &Observation, now: &Observation, name: &str) -> Vec<Event> {
     let within = |scope| move |(tone, text)| Event { scope, tone, text };
     let own = of_node(before, now, name).into_iter().map(within("node"));
     own.chain(of_cluster(before, now).into_iter().map(within("cluster"))).collect()
 }
 
-fn of_cluster(before: &Seen, now: &Seen) -> Vec<(Tone, String)> {
+fn of_cluster(before: &Observation, now: &Observation) -> Vec<(Tone, String)> {
     let mut events = Vec::new();
     // A node that catches up meets the past of its cluster, which is no news.
     if !matches!(before.state, NodeState::Uninitialized | NodeState::Joining) {
@@ -102,10 +102,10 @@ fn of_cluster(before: &Seen, now: &Seen) -> Vec<(Tone, String)> {
     events
 }
 
-fn of_members(before: &Seen, now: &Seen) -> Vec<(Tone, String)> {
+fn of_members(before: &Observation, now: &Observation) -> Vec<(Tone, String)> {
     let mut events = Vec::new();
-    let has = |seen: &Seen, id| seen.members().iter().any(|member| member.id == id);
-    let misses = |seen: &Seen, id| seen.raft.voters_gone().any(|voter| voter.id == id);
+    let has = |seen: &Observation, id| seen.members().iter().any(|member| member.id == id);
+    let misses = |seen: &Observation, id| seen.raft.voters_gone().any(|voter| voter.id == id);
     for Member { id, slot, .. } in before.members().iter().filter(|it| !has(now, it.id)) {
         events.push((Tone::Note, format!("Member {id} ({slot}) left the cluster")));
     }
@@ -120,7 +120,7 @@ fn of_members(before: &Seen, now: &Seen) -> Vec<(Tone, String)> {
     events
 }
 
-fn of_node(before: &Seen, now: &Seen, name: &str) -> Vec<(Tone, String)> {
+fn of_node(before: &Observation, now: &Observation, name: &str) -> Vec<(Tone, String)> {
     let (had, has) = (before.raft.snapshots, now.raft.snapshots);
     let became = |state| now.state == state && before.state != state;
     let shortage = (before.is_short_of_memory, now.is_short_of_memory);
@@ -142,9 +142,11 @@ fn of_node(before: &Seen, now: &Seen, name: &str) -> Vec<(Tone, String)> {
 
 #[test]
 fn a_change_is_told_once() {
-    let mut now = Seen { clock_jumps: 1, is_short_of_memory: true, ..Seen::at_start() };
+    let mut now =
+        Observation { clock_jumps: 1, is_short_of_memory: true, ..Observation::at_start() };
     now.raft.snapshots.received = 1;
-    let told: Vec<_> = between(&Seen::at_start(), &now, "a").iter().map(Event::to_string).collect();
+    let told: Vec<_> =
+        between(&Observation::at_start(), &now, "a").iter().map(Event::to_string).collect();
     let expected = [
         "node note a loaded a snapshot",
         "node trouble a saw its machine's clock jump",

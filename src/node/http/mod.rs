@@ -1,15 +1,16 @@
 //! The HTTP port: probes, metrics, INFO as JSON and the live page. No request changes anything.
 //!
-//! One thread beside the cores runs hyper. It gets the figures of its own node through
+//! One thread beside the cores runs hyper. It gets the reports of its own node through
 //! [`crate::node::stats::sampling`], and asks other nodes at their client ports, only while a page is
 //! open. This file owns the sockets and their limits.
 
-mod door;
+mod access;
 mod events;
-mod figures;
+mod json;
 mod metrics;
 mod probes;
 mod routes;
+mod source;
 mod timeline;
 
 use std::collections::VecDeque;
@@ -26,8 +27,8 @@ use socket2::Socket;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-pub use self::figures::Source;
-use self::routes::Site;
+use self::routes::Routes;
+pub use self::source::Source;
 use crate::config::HttpConfig;
 
 /// Connections at each address. One more closes the oldest, so that idle ones cannot keep a probe
@@ -56,17 +57,17 @@ pub fn begin(sockets: Vec<Socket>, config: &HttpConfig, source: Source) -> io::R
         .max_blocking_threads(1)
         .enable_all()
         .build()?;
-    let site = Arc::new(Site::new(source.clone(), config.password.as_deref()));
+    let routes = Arc::new(Routes::new(source.clone(), config.password.as_deref()));
     for socket in sockets {
         let _within = runtime.enter();
         socket.set_nonblocking(true)?;
-        runtime.spawn(accept(TcpListener::from_std(socket.into())?, Arc::clone(&site)));
+        runtime.spawn(accept(TcpListener::from_std(socket.into())?, Arc::clone(&routes)));
     }
     let run = move || runtime.block_on(timeline::record(source));
     thread::Builder::new().name("http".to_owned()).spawn(run).map(drop)
 }
 
-async fn accept(listener: TcpListener, site: Arc<Site>) {
+async fn accept(listener: TcpListener, routes: Arc<Routes>) {
     let mut connections = VecDeque::<JoinHandle<()>>::new();
     loop {
         let Ok((stream, peer)) = listener.accept().await else {
@@ -79,16 +80,16 @@ async fn accept(listener: TcpListener, site: Arc<Site>) {
         {
             oldest.abort();
         }
-        connections.push_back(tokio::spawn(serve(stream, peer.ip(), Arc::clone(&site))));
+        connections.push_back(tokio::spawn(serve(stream, peer.ip(), Arc::clone(&routes))));
         // In a flood of connections, each gets its turn before it is the oldest.
         tokio::task::yield_now().await;
     }
 }
 
-async fn serve(stream: TcpStream, peer: IpAddr, site: Arc<Site>) {
-    let site = &site;
+async fn serve(stream: TcpStream, peer: IpAddr, routes: Arc<Routes>) {
+    let routes = &routes;
     let answer = service_fn(|request: hyper::Request<_>| async move {
-        Ok::<_, Infallible>(site.answer(&request.into_parts().0, peer).await)
+        Ok::<_, Infallible>(routes.answer(&request.into_parts().0, peer).await)
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX).max_buf_size(HEAD_BYTES_MAX);

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::figures::Source;
+use super::source::Source;
 use crate::limits::{BUSY_MS_MAX, TICK_MS};
 use crate::node::lifecycle::readiness::{self, Obstacle};
 use crate::node::runtime::payloads::membership::Ready;
 
 /// A kubelet waits one second by default.
-const PATIENCE: Duration = Duration::from_millis(800);
+const TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Fails only if a role has stood still for longer than the other members bear with it. A node
 /// that fails is killed with its data, so neither a long command nor a lost quorum may count.
@@ -29,7 +29,7 @@ pub fn lives(source: &Source) -> Result<(), String> {
 }
 
 pub async fn is_ready(source: &Source, goal: Ready) -> Result<(), String> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let raft = timeout_at(deadline, source.raft()).await.map_err(|_| "the node is busy")?;
     if let Some(obstacle) = readiness::obstacle_of_node(goal, source.shared.state(), &raft) {
         return Err(obstacle);

@@ -8,10 +8,10 @@ use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
 use tokio::sync::Mutex;
 
-use super::door::{Door, Refusal};
-use super::figures::{Figures, Source};
-use super::{metrics, probes};
-use crate::node::overview::{Overview, SECTIONS, Survey};
+use super::access::{AccessControl, Refusal};
+use super::source::{Reports, Source};
+use super::{json, metrics, probes};
+use crate::node::overview::{Info, Overview, SECTIONS, Survey};
 use crate::node::runtime::contact::{Credentials, contact};
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::settings::Live;
@@ -36,11 +36,11 @@ const PATHS: &str = "the paths are /, /status, /info, /metrics, /livez, /readyz 
 const STATUS_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// The page shows a member as silent if it takes longer to answer.
-const MEMBER_PATIENCE: Duration = Duration::from_secs(1);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub struct Site {
+pub struct Routes {
     source: Source,
-    door: Door,
+    access: AccessControl,
     status: Arc<Mutex<Status>>,
 }
 
@@ -56,15 +56,15 @@ enum Content {
     Metrics,
 }
 
-impl Site {
+impl Routes {
     pub fn new(source: Source, password: Option<&str>) -> Self {
         let settings = Arc::clone(&source.settings);
         let dial = move |address: &str| {
             let credentials = Credentials::of(&Live::new(Arc::clone(&settings)));
-            contact(address, &credentials, MEMBER_PATIENCE)
+            contact(address, &credentials, MEMBER_TIMEOUT)
         };
-        let status = Status { survey: Survey::new(Arc::new(dial), MEMBER_PATIENCE), last: None };
-        Self { source, door: Door::new(password), status: Arc::new(Mutex::new(status)) }
+        let status = Status { survey: Survey::new(Arc::new(dial), MEMBER_TIMEOUT), last: None };
+        Self { source, access: AccessControl::new(password), status: Arc::new(Mutex::new(status)) }
     }
 
     pub async fn answer(&self, request: &Parts, peer: IpAddr) -> Response<String> {
@@ -82,7 +82,7 @@ impl Site {
             _ => return line(StatusCode::NOT_FOUND, PATHS),
         };
         match self.admit(request, peer).await {
-            Ok(figures) => self.show(content, &figures).await,
+            Ok(reports) => self.show(content, &reports).await,
             Err(refusal @ (Refusal::Password | Refusal::UserPassword)) => {
                 line(StatusCode::UNAUTHORIZED, &refusal.to_string())
             }
@@ -90,32 +90,33 @@ impl Site {
         }
     }
 
-    async fn admit(&self, request: &Parts, peer: IpAddr) -> Result<Figures<'_>, Refusal> {
-        self.door.check(&request.headers, peer)?;
-        let figures = self.source.figures().await;
-        self.door.check_user(&request.headers, &figures.users)?;
-        Ok(figures)
+    async fn admit(&self, request: &Parts, peer: IpAddr) -> Result<Reports<'_>, Refusal> {
+        self.access.check(&request.headers, peer)?;
+        let reports = self.source.reports().await;
+        self.access.check_user(&request.headers, &reports.users)?;
+        Ok(reports)
     }
 
-    async fn show(&self, content: Content, figures: &Figures<'_>) -> Response<String> {
+    async fn show(&self, content: Content, reports: &Reports<'_>) -> Response<String> {
         let (kind, body) = match content {
             Content::Page => ("text/html; charset=utf-8", PAGE.to_owned()),
             Content::Metrics => {
-                ("text/plain; version=0.0.4; charset=utf-8", metrics::text(figures))
+                ("text/plain; version=0.0.4; charset=utf-8", metrics::text(reports))
             }
-            _ if !figures.is_fresh => return verdict(Err("the node is busy".to_owned())),
-            Content::Info => ("application/json", figures.info(&["all"]).to_json().line()),
-            Content::Status => ("application/json", self.status(figures).await),
+            _ if !reports.is_fresh => return verdict(Err("the node is busy".to_owned())),
+            Content::Info => ("application/json", json::sections(&reports.info(&["all"])).line()),
+            Content::Status => ("application/json", self.status(reports).await),
         };
         respond(StatusCode::OK, kind, body)
     }
 
-    async fn status(&self, figures: &Figures<'_>) -> String {
+    async fn status(&self, reports: &Reports<'_>) -> String {
         let mut status = Arc::clone(&self.status).lock_owned().await;
         if let Some((_, text)) = status.last.as_ref().filter(|it| it.0.elapsed() < STATUS_AGE_MAX) {
             return text.clone();
         }
-        let (address, own) = (self.source.shared.client_address.clone(), figures.info(SECTIONS));
+        let address = self.source.shared.client_address.clone();
+        let own = Info::from_sections(reports.info(SECTIONS).0);
         let ask = move || {
             let overview = Overview::gather(&address, own, &mut status.survey);
             status.last.insert((Instant::now(), overview.to_page_json().line())).1.clone()

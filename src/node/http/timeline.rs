@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use super::events::{self, Seen};
-use super::figures::Source;
+use super::events::{self, Observation};
+use super::source::Source;
 use crate::node::host::process;
 use crate::node::overview::COLUMNS;
 use crate::node::stats::durations::Distribution;
@@ -56,7 +56,7 @@ impl Totals {
 /// Never ends. Its questions also keep the reports young by which `/livez` judges.
 pub async fn record(source: Source) {
     let (mut points, mut events) = (VecDeque::new(), VecDeque::new());
-    let (mut totals, mut seen) = (Totals::of(&source), Seen::at_start());
+    let (mut totals, mut seen) = (Totals::of(&source), Observation::at_start());
     loop {
         tokio::time::sleep(PAUSE).await;
         source.refresh().await;
@@ -64,7 +64,7 @@ pub async fn record(source: Source) {
         points.push_back(totals.point_since(&earlier));
         points.drain(..points.len().saturating_sub(POINTS_MAX));
         let raft = source.sampling().raft.last().clone();
-        let before = std::mem::replace(&mut seen, Seen::of(raft, &source.shared));
+        let before = std::mem::replace(&mut seen, Observation::of(raft, &source.shared));
         let news = events::between(&before, &seen, &source.shared.slot);
         events.extend(news.iter().map(|event| format!("{} {event}", totals.at_ms)));
         events.drain(..events.len().saturating_sub(EVENTS_MAX));

@@ -4,15 +4,15 @@ use crate::node::stats::report::RaftReport;
 use crate::numbers::{Boot, MemberId};
 use crate::raft::PeerStatus;
 
-/// Splits an address into host and port, without the brackets of IPv6.
+/// Splits an address into host and port, removing the brackets around an IPv6 host.
 pub fn host_and_port(address: &str) -> (&str, u16) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     (host, port.parse().unwrap_or(0))
 }
 
-/// Identifies one process of a node, in the 40 hexadecimal digits that Redis's tools expect: the
-/// boot id, followed by its first eight digits again.
+/// The incarnation id as the 40 hexadecimal digits that Redis tools expect. It has only 32, so the
+/// first eight are repeated.
 pub fn run_id(boot: Boot) -> String {
     let digits = format!("{boot:032x}");
     format!("{digits}{}", &digits[..8])
@@ -26,7 +26,7 @@ pub struct Replica<'a> {
     pub match_index: u64,
 }
 
-/// The replicas of this node; none if it does not lead.
+/// The replicas of this node; empty unless it is the leader.
 pub fn replicas(raft: &RaftReport) -> Vec<Replica<'_>> {
     let Some(status) = &raft.status else { return Vec::new() };
     let replica = |peer: &PeerStatus| {
@@ -35,4 +35,9 @@ pub fn replicas(raft: &RaftReport) -> Vec<Replica<'_>> {
         Some(Replica { id: peer.id, host, port, match_index: peer.match_index.0 })
     };
     status.peers.iter().filter(|peer| peer.id != status.id).filter_map(replica).collect()
+}
+
+/// The replication state of a member. Only the leader has it.
+pub fn peer_of(raft: &RaftReport, id: MemberId) -> Option<&PeerStatus> {
+    raft.status.as_ref()?.peers.iter().find(|peer| peer.id == id)
 }

@@ -1,50 +1,52 @@
-//! Fields of INFO raft for an operator whose cluster does not come up or is lost: what the node
-//! waits for, and what a survivor of a lost majority knows.
+//! The INFO raft fields for troubleshooting a cluster that does not start or has lost its majority:
+//! what the node is waiting for, what a survivor knows, and which requests are quarantined.
 
 use std::sync::atomic::Ordering;
 
+use super::value::fields;
+use super::{Fields, Value};
 use crate::engine::quarantine::Quarantine;
 use crate::node::runtime::shared::Shared;
 use crate::node::stats::report::{LostSlot, RaftReport};
+use crate::numbers::Boot;
 
-/// Few fields, if the cluster serves.
-pub fn fields(raft: &RaftReport, shared: &Shared) -> Vec<(String, String)> {
-    let survived = shared.raft.survived_losses.load(Ordering::Relaxed).to_string();
-    let mut all = vec![("majority_losses_survived".to_owned(), survived)];
+/// A healthy node reports only the first of these fields.
+pub fn fields(raft: &RaftReport, shared: &Shared) -> Fields {
+    let survived = shared.raft.survived_losses.load(Ordering::Relaxed);
+    let mut all = fields![("majority_losses_survived", survived)];
     if let Some(waiting) = &raft.waiting {
-        all.push(("waiting_for".to_owned(), waiting.clone()));
+        all.extend(fields![("waiting_for", waiting.as_str())]);
     }
     if let Some(lost) = &raft.lost_quorum {
-        all.push(("last_log_id".to_owned(), lost.last.to_string()));
+        all.extend(fields![("last_log_id", lost.last.to_string())]);
         for (number, slot) in lost.slots.iter().enumerate() {
-            all.push((format!("slot{}", number + 1), line(slot)));
+            all.push((format!("slot{}", number + 1), voter_record(slot)));
         }
     }
     all
 }
 
-/// No fields, unless a request has crashed nodes.
-pub fn quarantine(quarantine: &Quarantine) -> impl Iterator<Item = (String, String)> {
-    let paused = quarantine.pauses_writes.then(|| ("writes_paused".to_owned(), "yes".to_owned()));
+/// Empty unless a request has crashed nodes.
+pub fn quarantine(quarantine: &Quarantine) -> impl Iterator<Item = (String, Value)> {
+    let paused = quarantine.pauses_writes.then(|| ("writes_paused".to_owned(), true.into()));
     let requests = (1..).zip(&quarantine.requests).map(|(number, request)| {
-        // Clients split such a value at these two characters.
+        // Clients split a record at these two characters.
         let summary = request.summary.replace(',', "\\x2c").replace('=', "\\x3d");
-        (format!("quarantined{number}"), format!("id={:016x},request={summary}", request.id))
+        let record = fields![("id", format!("{:016x}", request.id)), ("request", summary)];
+        (format!("quarantined{number}"), record.into())
     });
     paused.into_iter().chain(requests)
 }
 
-/// The voter of a slot, and the process that asks for its place; `-` if there is none.
-fn line(slot: &LostSlot) -> String {
-    let none = || "-".to_owned();
-    let (id, boot) = match slot.known {
-        Some((id, boot)) => (id.to_string(), format!("{boot:032x}")),
-        None => (none(), none()),
-    };
-    format!(
-        "slot={},id={id},boot={boot},heard={},asking_boot={}",
-        slot.slot,
-        if slot.is_heard { "yes" } else { "no" },
-        slot.asking.map_or_else(none, |boot| format!("{boot:032x}")),
-    )
+/// The voter with a given node name, and the restarted process that asks to replace it. `-` means
+/// that there is none.
+fn voter_record(slot: &LostSlot) -> Value {
+    let incarnation = |boot: Option<Boot>| boot.map_or("-".to_owned(), |it| format!("{it:032x}"));
+    Value::Record(fields![
+        ("slot", slot.slot.as_str()),
+        ("id", slot.known.map_or("-".into(), |(id, _)| Value::from(id.0))),
+        ("boot", incarnation(slot.known.map(|(_, boot)| boot))),
+        ("heard", slot.is_heard),
+        ("asking_boot", incarnation(slot.asking)),
+    ])
 }

@@ -1,57 +1,120 @@
-//! The fields of INFO replication about the source of an import, and about Redis replicas.
+//! INFO replication: the other members, Redis replicas of this node, and the source of an import.
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{Fields, NodeView};
+use super::members::peer_of;
+use super::value::fields;
+use super::{Fields, NodeView, Sources, Value, host_and_port, mode, replicas, run_id};
 use crate::engine::import::Phase;
+use crate::raft::types::Member;
 
-/// The fields of INFO about the source, with Redis's names where it has them. Tools wait for the
-/// end of an import by `master_link_status:up`, and compare `slave_repl_offset` with the offset of
-/// the source. The role remains that of a master on all nodes, for clients that look for one.
-pub fn fields(view: &NodeView<'_>) -> Fields {
+/// Tools look for a master to find a node that accepts writes, so every such node reports `master`,
+/// even a follower. Only the leader lists replicas. A node that is cut off from its leader cannot
+/// serve clients, so it reports `slave`, which load balancers skip.
+pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
+    let replicas = replicas(raft);
+    let status = raft.status.as_ref();
+    let commit_index = status.map_or(0, |status| status.commit_index.0);
+    let failover = match status.and_then(|status| status.transfer_target) {
+        Some(_) => "waiting-for-sync",
+        None => "no-failover",
+    };
+    let master = mode::master(raft, view);
+    let role = if raft.is_cut_off || master.is_some() { "slave" } else { "master" };
+    let mut all = fields![("role", role), ("connected_slaves", replicas.len())];
+    for (number, replica) in replicas.iter().enumerate() {
+        let link = raft.links.iter().find(|link| link.id == replica.id);
+        let online = link.is_some_and(|link| link.state == "connected");
+        let heard_ms = peer_of(raft, replica.id).and_then(|peer| peer.last_heard_ms);
+        let record = fields![
+            ("ip", replica.host),
+            ("port", replica.port),
+            ("state", if online { "online" } else { "wait_bgsave" }),
+            ("offset", replica.match_index),
+            ("lag", view.seconds_since(heard_ms)),
+        ];
+        all.push((format!("slave{number}"), record.into()));
+    }
+    // Redis replicas are not listed as `slave` fields, where a tool would mistake them for members
+    // that can become leader.
+    for (number, line) in engine.replicas.iter().enumerate() {
+        all.push((format!("export{number}"), line.as_str().into()));
+    }
+    let source = import_source(view);
+    match master {
+        Some(master) if source.is_empty() => all.extend(leader_as_master(master, commit_index)),
+        _ => all.extend(source),
+    }
+    all.extend(fields![
+        ("master_failover_state", failover),
+        ("master_replid", run_id(raft.cluster)),
+        ("master_repl_offset", commit_index),
+        ("master_replid2", "0".repeat(40)),
+        ("second_repl_offset", -1),
+        // The backlog is the Raft log. Sizes are in bytes.
+        ("repl_backlog_active", 1),
+        ("repl_backlog_size", view.number("raft.log-max-cache-size")),
+        ("repl_backlog_histlen", status.map_or(0, |status| status.log_bytes)),
+    ]);
+    all
+}
+
+/// The fields of a follower that presents itself as a replica of the leader.
+fn leader_as_master(master: &Member, commit_index: u64) -> Fields {
+    let (host, port) = host_and_port(&master.client_address);
+    fields![
+        ("master_host", host),
+        ("master_port", port),
+        ("master_link_status", Value::Link(true)),
+        ("master_last_io_seconds_ago", 0),
+        ("master_sync_in_progress", 0),
+        ("slave_read_repl_offset", commit_index),
+        ("slave_repl_offset", commit_index),
+        ("slave_read_only", 0),
+    ]
+}
+
+/// The fields about the source of an import, with Redis's names where they exist. Tools wait for
+/// `master_link_status:up` and then compare `slave_repl_offset` with the source's offset. The role
+/// stays `master` on all nodes, for clients that look for one.
+fn import_source(view: &NodeView<'_>) -> Fields {
     let import = view.shared.importing.state();
     let Some(source) = import.source() else { return Fields::new() };
     let (reached, progress) = (import.reached(), import.progress());
     let transfer = &view.shared.importing.transfer;
     let leads = view.shared.raft.leads.load(Relaxed);
-    // Only the leader has the connection.
+    // Only the leader is connected to the source.
     let idle = transfer.idle_seconds(view.shared.started).filter(|_| leads && progress.is_linked);
     let is_loading = progress.is_linked && reached.phase == Phase::Loading;
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).replace(['\r', '\n'], " ");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let is_up = progress.is_linked && reached.phase == Phase::Following;
-    let mut all = vec![
+    let mut all = fields![
         ("master_host", text(&source.host)),
-        ("master_port", source.port.to_string()),
-        ("master_link_status", if is_up { "up" } else { "down" }.to_owned()),
-        ("master_last_io_seconds_ago", idle.map_or("-1".to_owned(), |idle| idle.to_string())),
-        ("master_sync_in_progress", u8::from(is_loading).to_string()),
-        ("slave_read_repl_offset", reached.offset.to_string()),
-        ("slave_repl_offset", reached.offset.to_string()),
+        ("master_port", source.port),
+        ("master_link_status", Value::Link(is_up)),
+        ("master_last_io_seconds_ago", Value::optional(idle)),
+        ("master_sync_in_progress", u8::from(is_loading)),
+        ("slave_read_repl_offset", reached.offset),
+        ("slave_repl_offset", reached.offset),
     ];
     if is_loading && leads {
-        let (read, total) = (transfer.read_bytes.load(Relaxed), transfer.total_bytes.load(Relaxed));
-        all.push(("master_sync_total_bytes", total.to_string()));
-        all.push(("master_sync_read_bytes", read.to_string()));
+        all.extend(fields![
+            ("master_sync_total_bytes", transfer.total_bytes.load(Relaxed)),
+            ("master_sync_read_bytes", transfer.read_bytes.load(Relaxed)),
+        ]);
     }
     if !is_up {
         let since = view.unix_ms.saturating_sub(progress.link_changed_ms) / 1000;
-        all.push(("master_link_down_since_seconds", since.to_string()));
+        all.extend(fields![("master_link_down_since_seconds", since)]);
     }
-    all.extend([
-        ("slave_read_only", u8::from(view.shared.importing.refuses_writes()).to_string()),
-        ("import_state", import.state().to_owned()),
+    all.extend(fields![
+        ("slave_read_only", u8::from(view.shared.importing.refuses_writes())),
+        ("import_state", import.state()),
         ("import_replid", text(&reached.replid)),
-        ("import_commands", progress.commands.to_string()),
-        ("import_errors", progress.errors.to_string()),
+        ("import_commands", progress.commands),
+        ("import_errors", progress.errors),
         ("import_last_error", text(&progress.last_error)),
         ("import_failure", text(&progress.failure)),
     ]);
-    all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
-}
-
-/// The fields of INFO about these replicas. They are not among the `slave` fields, where a tool
-/// would take them for members that can lead.
-pub fn exports(replicas: &[String]) -> Fields {
-    let lines = replicas.iter().enumerate();
-    lines.map(|(number, line)| (format!("export{number}"), line.clone())).collect()
+    all
 }

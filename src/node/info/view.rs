@@ -1,17 +1,30 @@
 //! The read-only view of a node that INFO and the other commands work from.
 
+use super::Value;
 use crate::engine::acl::Acl;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
 
-/// What the commands can read besides their session.
+/// What a command can read besides its session.
 pub struct NodeView<'a> {
     pub shared: &'a Shared,
     pub settings: &'a SharedSettings,
-    /// The users by which commands are checked now.
+    /// The ACL users that commands are currently checked against.
     pub users: &'a Acl,
     /// Milliseconds on the monotonic clock.
     pub now_ms: Millis,
     pub unix_ms: Millis,
+}
+
+impl NodeView<'_> {
+    /// The value of a numeric setting.
+    pub(super) fn number(&self, setting: &str) -> u64 {
+        self.settings.get(setting).parse().unwrap_or(0)
+    }
+
+    /// Seconds since a time on the monotonic clock, or -1 if there is none.
+    pub(super) fn seconds_since(&self, then_ms: Option<Millis>) -> Value {
+        Value::optional(then_ms.map(|ms| self.now_ms.saturating_sub(ms) / 1000))
+    }
 }

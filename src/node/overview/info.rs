@@ -20,11 +20,19 @@ impl Info {
             } else if let Some((name, value)) = line.split_once(':')
                 && let Some((_, fields)) = sections.last_mut()
             {
-                // A value may be printed: nothing for terminals to obey.
-                fields.push((name.to_owned(), value.replace(char::is_control, " ")));
+                fields.push((name.to_owned(), printable(value)));
             }
         }
         Self { sections }
+    }
+
+    /// The INFO of this node, so that an overview can treat it like that of any other member.
+    pub(crate) fn from_sections(sections: Vec<(&str, Vec<(String, impl ToString)>)>) -> Self {
+        let sections = sections.into_iter().map(|(title, fields)| {
+            let fields = fields.into_iter().map(|(name, it)| (name, printable(&it.to_string())));
+            (title.to_lowercase(), fields.collect())
+        });
+        Self { sections: sections.collect() }
     }
 
     fn fields(&self) -> impl Iterator<Item = &(String, String)> {
@@ -59,6 +67,11 @@ impl Info {
             (title.as_str(), Json::object(fields))
         }))
     }
+}
+
+/// Values may be printed to a terminal, so they must not contain escape sequences.
+fn printable(value: &str) -> String {
+    value.replace(char::is_control, " ")
 }
 
 fn typed(name: &str, value: &str) -> Json {

@@ -17,6 +17,11 @@ impl Json {
         Self(format!("{{{}}}", pairs.into_iter().map(pair).collect::<Vec<_>>().join(",")))
     }
 
+    /// Precondition: `number` is displayed as a plain decimal number.
+    pub(crate) fn number(number: impl std::fmt::Display) -> Self {
+        Self(number.to_string())
+    }
+
     /// A number if the text is a plain decimal one, else a string.
     pub fn number_or_text(text: &str) -> Self {
         let unsigned = text.strip_prefix('-').unwrap_or(text);

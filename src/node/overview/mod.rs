@@ -20,6 +20,9 @@ pub use self::warnings::{Health, Warning};
 /// Members beyond this number are left out, since each takes a thread to ask.
 const MEMBERS_MAX: usize = 128;
 
+/// Why the node of a single-voter cluster must not be restarted.
+pub(crate) const ONLY_VOTER: &str = "the data ends with the only voter";
+
 pub struct Overview {
     /// The INFO of the leader if it answers, else that of the first node.
     pub view: Info,
@@ -129,7 +132,7 @@ impl Overview {
         let is_majority_left = voters.len() - away.len() > voters.len() / 2 + 1;
         match away.first() {
             _ if self.leader().is_none() => Some("there is no leader".to_owned()),
-            _ if voters.len() == 1 => Some("the data ends with the only voter".to_owned()),
+            _ if voters.len() == 1 => Some(ONLY_VOTER.to_owned()),
             Some(voter) if !is_majority_left => {
                 Some(format!("voter {} is {}", voter.id, voter.state()))
             }

@@ -3,26 +3,28 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::exposition::Exposition;
-use crate::node::http::figures::Figures;
-use crate::node::lifecycle::readiness::{self};
-use crate::node::overview::{Info, part};
+use super::field;
+use crate::node::http::source::Reports;
+use crate::node::info::{Sections, Value};
+use crate::node::lifecycle::readiness;
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::state::NodeState;
 use crate::node::stats::durations::{BOUNDS, Durations};
 use crate::node::stats::report::RaftReport;
 use crate::numbers::MemberId;
+use crate::raft::RoleKind;
 
-pub fn write(out: &mut Exposition, figures: &Figures<'_>, info: &Info) {
-    let Figures { source, raft, engine, .. } = figures;
+pub fn write(out: &mut Exposition, reports: &Reports<'_>, info: &Sections) {
+    let Reports { source, raft, engine, .. } = reports;
     let (shared, sampling) = (&source.shared, source.sampling());
     let identity = [
         ("version", crate::VERSION),
         ("name", &shared.slot),
-        ("member", info.text("raft_node_id")),
-        ("cluster_id", info.text("raft_dbid")),
+        ("member", &field(info, "raft_node_id").to_string()),
+        ("cluster_id", &field(info, "raft_dbid").to_string()),
     ];
     out.family("mayfly_node_info", "The program, and its place in a cluster.").sample(&identity, 1);
-    standing(out, raft, shared.state(), info);
+    state_flags(out, raft, shared.state(), info);
     out.family("mayfly_leader_changes_total", "Changes of the leader that this node has seen.")
         .value(sampling.leader_changes.load(Relaxed));
     out.family("mayfly_voters_gone", "Voters that this node reaches on no path.")
@@ -31,11 +33,12 @@ pub fn write(out: &mut Exposition, figures: &Figures<'_>, info: &Info) {
         .value(raft.committed().0.saturating_sub(engine.applied_index.0));
     out.family("mayfly_clock_offset_seconds", "Lead of the cluster's clock over this machine's.")
         .value(shared.raft.clock_offset_ms.load(Relaxed) as f64 / 1e3);
+    let needed = field(info, "health_memory_needed").part("total");
     out.family(
         "mayfly_memory_needed_bytes",
         "Memory for the present data, a full log and buffers.",
     )
-    .value(part(info.text("health_memory_needed"), "total"));
+    .value(needed.expect("invariant: the estimate has a total"));
     if let Some(end) = source.settings.locks().keys().expires_at {
         out.family("mayfly_certificate_expiry_timestamp_seconds", "End of the node's certificate.")
             .value(end);
@@ -50,19 +53,20 @@ pub fn write(out: &mut Exposition, figures: &Figures<'_>, info: &Info) {
     }
 }
 
-fn standing(out: &mut Exposition, raft: &RaftReport, state: NodeState, info: &Info) {
+fn state_flags(out: &mut Exposition, raft: &RaftReport, state: NodeState, info: &Sections) {
     let has_leader = raft.status.as_ref().is_some_and(|status| status.leader_id.is_some());
+    let is_leader = raft.status.as_ref().is_some_and(|status| status.role == RoleKind::Leader);
     let serves = readiness::obstacle_of_node(Ready::Serves, state, raft).is_none();
-    let may_restart = info.text("health_may_restart") == "yes";
-    for (name, help, is_so) in [
+    let may_restart = *field(info, "health_may_restart") == Value::Flag(true);
+    for (name, help, is_set) in [
         ("mayfly_has_leader", "1 if this node knows a leader.", has_leader),
-        ("mayfly_is_leader", "1 if this node leads.", info.text("raft_role") == "leader"),
+        ("mayfly_is_leader", "1 if this node leads.", is_leader),
         ("mayfly_serves", "1 if this node serves requests.", serves),
         ("mayfly_may_restart", "1 if the next node may be restarted.", may_restart),
         ("mayfly_quorum_lost", "1 if the majority is lost.", state == NodeState::QuorumLost),
         ("mayfly_data_differs", "1 if members hold other data.", !raft.wrong_members.is_empty()),
     ] {
-        out.family(name, help).value(u8::from(is_so));
+        out.family(name, help).value(u8::from(is_set));
     }
 }
 

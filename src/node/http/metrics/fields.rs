@@ -1,11 +1,11 @@
 //! The metrics that are one field of INFO each.
 
 use super::exposition::Exposition;
-use crate::node::overview::Info;
+use crate::node::info::{Sections, Value};
 
 /// Field, metric and help.
 #[rustfmt::skip]
-static FIELDS: &[(&str, &str, &str)] = &[
+pub static FIELDS: &[(&str, &str, &str)] = &[
     ("uptime_in_seconds", "redis_uptime_in_seconds", "Age of the process."),
     ("process_id", "redis_process_id", "Id of the process."),
     ("connected_clients", "redis_connected_clients", "Clients of this node."),
@@ -87,14 +87,11 @@ static FIELDS: &[(&str, &str, &str)] = &[
     ("raft_majority_losses_survived", "mayfly_majority_losses_survived_total", "Recoveries by on-majority-loss."),
 ];
 
-pub fn write(out: &mut Exposition, info: &Info) {
+pub fn write(out: &mut Exposition, info: &Sections) {
     for (field, name, help) in FIELDS {
-        let value = match info.text(field) {
-            "yes" | "up" => "1",
-            "no" | "down" => "0",
-            number if number.parse::<f64>().is_ok() => number,
-            _ => continue,
-        };
-        out.family(name, help).value(value);
+        // `master_link_status` is reported only by a node that has a master.
+        if let Some(number) = info.get(field).and_then(Value::as_number) {
+            out.family(name, help).value(number);
+        }
     }
 }

@@ -5,15 +5,23 @@ mod consensus;
 mod exposition;
 mod fields;
 mod redis;
+#[cfg(test)]
+mod tests;
 
 use self::exposition::Exposition;
-use super::figures::Figures;
+use super::source::Reports;
+use crate::node::info::{Sections, Value};
 
-pub fn text(figures: &Figures<'_>) -> String {
+pub fn text(reports: &Reports<'_>) -> String {
     let mut out = Exposition::default();
-    let info = figures.info(&["default"]);
-    redis::write(&mut out, figures, &info);
+    let info = reports.info(&["default"]);
+    redis::write(&mut out, reports, &info);
     fields::write(&mut out, &info);
-    consensus::write(&mut out, figures, &info);
+    consensus::write(&mut out, reports, &info);
     out.text
+}
+
+/// Precondition: every node reports the field, in any state.
+fn field<'a>(info: &'a Sections, name: &str) -> &'a Value {
+    info.get(name).expect("invariant: metrics name only fields that INFO has")
 }

@@ -1,12 +1,12 @@
 //! The metrics of redis_exporter that have labels, or need more than INFO.
 
 use super::exposition::Exposition;
+use super::field;
 use crate::engine::CommandStats;
 use crate::engine::command::stat_name;
 use crate::engine::keyspace::DATABASES_DEFAULT;
-use crate::node::http::figures::Figures;
-use crate::node::info;
-use crate::node::overview::Info;
+use crate::node::http::source::Reports;
+use crate::node::info::{self, Sections};
 use crate::node::stats::commandlog::LogKind;
 use crate::node::stats::counts::Counted;
 use crate::node::stats::report::DatabaseReport;
@@ -17,20 +17,21 @@ const BOUNDS: [u64; 21] = [
     270_532, 541_065, 1_082_130,
 ];
 
-pub fn write(out: &mut Exposition, figures: &Figures<'_>, info: &Info) {
-    let shared = &figures.source.shared;
-    out.family("redis_up", "1 if the cores answered this scrape; else figures may be old.")
-        .value(u8::from(figures.is_fresh));
+pub fn write(out: &mut Exposition, reports: &Reports<'_>, info: &Sections) {
+    let shared = &reports.source.shared;
+    out.family("redis_up", "1 if the cores answered this scrape; else reports may be old.")
+        .value(u8::from(reports.is_fresh));
     let names =
         ["role", "redis_version", "redis_mode", "os", "maxmemory_policy", "tcp_port", "run_id"];
-    out.family("redis_instance_info", "The node as clients of Redis see it.")
-        .sample(&names.map(|name| (name, info.text(name))), 1);
+    let values = names.map(|name| field(info, name).to_string());
+    let labels: Vec<_> = names.into_iter().zip(values.iter().map(String::as_str)).collect();
+    out.family("redis_instance_info", "The node as clients of Redis see it.").sample(&labels, 1);
     out.family("redis_start_time_seconds", "Start of the process, since the Unix epoch.")
         .value(shared.started_unix_ms / 1000);
     let slow = shared.observed.log(LogKind::Slow).len();
     out.family("redis_slowlog_length", "Entries of SLOWLOG.").value(slow);
-    databases(out, &figures.engine.databases);
-    let counted = info::counted(&figures.engine, &figures.view());
+    databases(out, &reports.engine.databases);
+    let counted = info::counted(&reports.engine, &reports.view());
     commands(out, &counted);
     latencies(out, &counted);
     out.family("redis_errors_total", "Error replies by their code.");

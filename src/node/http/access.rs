@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 use crate::engine::acl::Acl;
 use crate::engine::command::lookup;
 
-pub struct Door {
+pub struct AccessControl {
     /// Digests are compared, so that the time of a comparison tells nothing about the password.
     password: Option<[u8; 32]>,
 }
@@ -36,7 +36,7 @@ pub enum Refusal {
     UserRights,
 }
 
-impl Door {
+impl AccessControl {
     pub fn new(password: Option<&str>) -> Self {
         Self { password: password.map(|password| Sha256::digest(password).into()) }
     }
@@ -113,11 +113,11 @@ fn other_machines_need_the_password_of_the_port() {
     let (here, there) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([192, 0, 2, 1]));
     let mut headers = HeaderMap::new();
     headers.insert("host", "[::1]:8401".parse().unwrap());
-    assert_eq!(Door::new(None).check(&headers, here), Ok(()));
-    assert_eq!(Door::new(None).check(&headers, there), Err(Refusal::OtherMachine));
-    assert_eq!(Door::new(Some("a:b")).check(&headers, there), Err(Refusal::Password));
+    assert_eq!(AccessControl::new(None).check(&headers, here), Ok(()));
+    assert_eq!(AccessControl::new(None).check(&headers, there), Err(Refusal::OtherMachine));
+    assert_eq!(AccessControl::new(Some("a:b")).check(&headers, there), Err(Refusal::Password));
     let basic = format!("basic {}", STANDARD.encode("anybody:a:b"));
     headers.insert("authorization", basic.parse().unwrap());
-    assert_eq!(Door::new(Some("a:b")).check(&headers, there), Ok(()));
-    assert_eq!(Door::new(Some("b")).check(&headers, there), Err(Refusal::Password));
+    assert_eq!(AccessControl::new(Some("a:b")).check(&headers, there), Ok(()));
+    assert_eq!(AccessControl::new(Some("b")).check(&headers, there), Err(Refusal::Password));
 }

@@ -1,4 +1,4 @@
-//! The figures of this node, read inside the process: no client port, password or TLS is in the
+//! The reports of this node, read inside the process: no client port, password or TLS is in the
 //! way, and no counter of INFO notices.
 
 use std::sync::Arc;
@@ -10,8 +10,7 @@ use crate::engine::acl::Acl;
 use crate::net::ring::Doorbell;
 use crate::node::host::clock::Clock;
 use crate::node::host::process;
-use crate::node::info::{self, NodeView};
-use crate::node::overview::Info;
+use crate::node::info::{NodeView, Sections};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
 use crate::node::stats::report::{EngineReport, RaftReport};
@@ -19,7 +18,7 @@ use crate::node::stats::sampling::{EngineSample, Sampling};
 use crate::raft::Now;
 
 /// The longest wait for the cores. Prometheus gives a scrape 10 s by default.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub struct Source {
@@ -30,7 +29,7 @@ pub struct Source {
     pub doorbells: Vec<Doorbell>,
 }
 
-pub struct Figures<'a> {
+pub struct Reports<'a> {
     pub source: &'a Source,
     pub raft: RaftReport,
     pub engine: EngineReport,
@@ -57,17 +56,17 @@ impl Source {
     pub(super) async fn refresh(&self) -> bool {
         let (raft, engine) = (self.sampling().raft.ask(), self.sampling().engine.ask());
         self.doorbells.iter().for_each(Doorbell::ring);
-        timeout(PATIENCE, async { (raft.await, engine.await) }).await.is_ok()
+        timeout(TIMEOUT, async { (raft.await, engine.await) }).await.is_ok()
     }
 
-    pub(super) async fn figures(&self) -> Figures<'_> {
+    pub(super) async fn reports(&self) -> Reports<'_> {
         let is_fresh = self.refresh().await;
         let raft = self.sampling().raft.last().clone();
         let sample = self.sampling().engine.last().clone();
         let EngineSample { report: mut engine, users, thread_stat } = sample;
         engine.thread_cpu = thread_stat.map(|it| process::cpu_seconds_at(&it)).unwrap_or_default();
         let users = users.filter(|users| users.is_seeded()).unwrap_or_else(|| self.own_users());
-        Figures { source: self, raft, engine, users, is_fresh }
+        Reports { source: self, raft, engine, users, is_fresh }
     }
 
     /// The users of the configuration, which hold until the node has those of a cluster.
@@ -77,15 +76,14 @@ impl Source {
     }
 }
 
-impl Figures<'_> {
+impl Reports<'_> {
     pub fn view(&self) -> NodeView<'_> {
         let Source { shared, settings, clock, .. } = self.source;
         let Now { monotonic_ms: now_ms, unix_ms } = clock.now();
         NodeView { shared, settings, users: &self.users, now_ms, unix_ms }
     }
 
-    pub fn info(&self, sections: &[&str]) -> Info {
-        let sections: Vec<String> = sections.iter().map(ToString::to_string).collect();
-        Info::parse(&info::text(&sections, &self.raft, &self.engine, &self.view()))
+    pub fn info(&self, sections: &[&str]) -> Sections {
+        Sections::of(sections, &self.raft, &self.engine, &self.view())
     }
 }

@@ -1,0 +1,102 @@
+//! INFO memory.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::value::fields;
+use super::{Fields, Sources, Value};
+use crate::node::host::process;
+
+/// `used_memory` is the resident size of the whole process. It includes memory that the allocator
+/// holds in reserve, which matters when sizing a machine. `mem_logical` is what `maxmemory` limits:
+/// the size of keys and values, which is the same on all nodes.
+pub fn fields(sources: &Sources<'_>) -> Fields {
+    let settings = sources.view.settings;
+    let memory = process::memory();
+    let bytes_max = sources.view.number("maxmemory");
+    let scripts = &sources.engine.scripts;
+    let dataset = sources.engine.memory as u64;
+    let log_bytes = sources.raft.status.as_ref().map_or(0, |status| status.log_bytes);
+    let all_scripts = (scripts.bytes + scripts.library_bytes) as u64;
+    fields![
+        ("used_memory", memory.resident),
+        ("used_memory_human", human(memory.resident)),
+        ("used_memory_rss", memory.resident),
+        ("used_memory_rss_human", human(memory.resident)),
+        ("used_memory_peak", memory.resident_peak),
+        ("used_memory_peak_human", human(memory.resident_peak)),
+        ("used_memory_peak_perc", percent(memory.resident, memory.resident_peak)),
+        ("mem_clients_normal", sources.counted.buffers.total),
+        ("mem_clients_slaves", 0),
+        ("used_memory_overhead", memory.resident.saturating_sub(dataset)),
+        ("used_memory_dataset", dataset),
+        ("used_memory_dataset_perc", percent(dataset, memory.resident)),
+        ("mem_logical", sources.engine.memory),
+        ("total_system_memory", memory.system),
+        ("total_system_memory_human", human(memory.system)),
+        ("used_memory_lua", scripts.vm_bytes),
+        ("used_memory_lua_human", human(scripts.vm_bytes as u64)),
+        ("used_memory_vm_eval", scripts.vm_bytes),
+        ("used_memory_scripts_eval", scripts.bytes),
+        ("number_of_cached_scripts", scripts.cached),
+        // Functions run in the same Lua state as scripts.
+        ("used_memory_vm_functions", 0),
+        ("used_memory_vm_total", scripts.vm_bytes),
+        ("used_memory_vm_total_human", human(scripts.vm_bytes as u64)),
+        ("used_memory_functions", scripts.library_bytes),
+        ("number_of_libraries", scripts.libraries),
+        ("number_of_functions", scripts.functions),
+        ("used_memory_scripts", all_scripts),
+        ("used_memory_scripts_human", human(all_scripts)),
+        ("maxmemory", bytes_max),
+        ("maxmemory_human", human(bytes_max)),
+        ("maxmemory_policy", settings.get("maxmemory-policy")),
+        // `used_memory` is the resident memory, so the ratio is always 1.
+        ("mem_fragmentation_ratio", Value::float(1.0, 2)),
+        ("mem_fragmentation_bytes", 0),
+        // `maxmemory` counts only keys and values.
+        ("mem_not_counted_for_evict", 0),
+        // The Raft log is the equivalent of Redis's replication backlog.
+        ("mem_replication_backlog", log_bytes),
+        ("mem_total_replication_buffers", log_bytes),
+        ("mem_aof_buffer", 0),
+        ("mem_allocator", "mimalloc"),
+        ("active_defrag_running", 0),
+        ("lazyfree_pending_objects", sources.engine.condemned),
+    ]
+    .into_iter()
+    .chain(limits(sources))
+    .collect()
+}
+
+/// The memory limit, and the worst-case usage that the settings allow.
+fn limits(sources: &Sources<'_>) -> Fields {
+    let shared = sources.view.shared;
+    let limit = shared.memory.limit;
+    let reach = shared.memory.reach(|name| sources.view.number(name));
+    fields![
+        ("mem_limit", limit.bytes),
+        ("mem_limit_source", limit.source.name()),
+        ("mem_ceiling", sources.engine.memory_ceiling),
+        ("mem_is_short", shared.raft.is_short_of_memory.load(Relaxed)),
+        ("mem_reach", reach.sum()),
+        ("mem_reach_data", reach.data),
+        ("mem_reach_log", reach.log),
+        ("mem_reach_writes", reach.writes),
+        ("mem_reach_snapshot", reach.snapshot),
+        ("mem_reach_client", reach.client),
+        ("mem_reach_program", reach.program),
+    ]
+}
+
+fn percent(part: u64, whole: u64) -> String {
+    format!("{:.2}%", part as f64 * 100.0 / whole.max(1) as f64)
+}
+
+fn human(bytes: u64) -> String {
+    const UNITS: [(u64, &str); 4] =
+        [(1 << 40, "T"), (1 << 30, "G"), (1 << 20, "M"), (1 << 10, "K")];
+    match UNITS.iter().find(|(size, _)| bytes >= *size) {
+        Some((size, unit)) => format!("{:.2}{unit}", bytes as f64 / *size as f64),
+        None => format!("{bytes}B"),
+    }
+}

@@ -1,0 +1,232 @@
+//! INFO raft and RAFT.INFO: RedisRaft's fields, in its order, followed by our own.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::members::peer_of;
+use super::value::fields;
+use super::{Fields, NodeView, Sources, VERSION, Value, host_and_port, recovery};
+use crate::level::Level;
+use crate::node::lifecycle::readiness;
+use crate::node::runtime::payloads::membership::Ready;
+use crate::node::stats::report::{EngineReport, RaftReport};
+use crate::numbers::MemberId;
+use crate::raft::types::Member;
+use crate::raft::{ProgressState, RoleKind, Status};
+
+pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
+    let version = fields![("version", VERSION)];
+    let groups = [
+        version,
+        general(raft, engine, view),
+        log(raft, engine),
+        snapshot(raft),
+        links(raft, engine),
+    ];
+    groups.into_iter().flatten().map(|(name, value)| (format!("raft_{name}"), value)).collect()
+}
+
+/// The sections of RAFT.INFO: the fields of INFO raft as text, without the `raft_` prefix.
+pub struct RaftFields {
+    pub general: Vec<(String, String)>,
+    pub log: Vec<(String, String)>,
+    pub snapshot: Vec<(String, String)>,
+    pub links: Vec<(String, String)>,
+}
+
+impl RaftFields {
+    pub fn of(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> Self {
+        let text = |fields: Fields| fields.into_iter().map(|it| (it.0, it.1.to_string())).collect();
+        Self {
+            general: text(general(raft, engine, view)),
+            log: text(log(raft, engine)),
+            snapshot: text(snapshot(raft)),
+            links: text(links(raft, engine)),
+        }
+    }
+}
+
+fn optional_id(id: Option<MemberId>) -> Value {
+    Value::optional(id.map(|id| id.0))
+}
+
+fn general(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> Fields {
+    let status = raft.status.as_ref();
+    let configuration = status.map(|status| &status.configuration);
+    let leader_id = status.and_then(|status| status.leader_id);
+    let dbid = status.map_or(String::new(), |_| format!("{:032x}", raft.cluster));
+    // Operators restart the next node once this says yes. During a joint configuration the old
+    // voters are still needed, so a promotion counts only when it is complete.
+    let is_voting = |Status { configuration: it, id, .. }: &Status| {
+        Value::Flag(if it.is_joint() { it.voters_outgoing.contains(id) } else { it.is_voter(*id) })
+    };
+    let mut all = fields![
+        ("dbid", dbid),
+        ("node_id", raft.member.0),
+        ("state", view.shared.state().name()),
+        ("role", status.map_or("(none)", |status| status.role.name())),
+        ("is_voting", status.map_or("-".into(), is_voting)),
+        ("voted_for", optional_id(status.and_then(|status| status.voted_for))),
+        ("leader_id", optional_id(leader_id)),
+        ("current_term", status.map_or(0, |status| status.term.0)),
+        ("num_nodes", configuration.map_or(0, |it| it.members.len())),
+        ("num_voting_nodes", configuration.map_or(0, |it| it.voters.len())),
+    ];
+    if let Some(status) = status {
+        let others = status.configuration.members.iter().filter(|member| member.id != status.id);
+        for (number, member) in others.enumerate() {
+            all.push((format!("node{}", number + 1), member_record(member, status, raft, view)));
+        }
+    }
+    let leader = configuration.zip(leader_id).and_then(|(it, id)| it.member(id));
+    all.extend(fields![
+        ("leader_addr", leader.map_or("", |leader| &leader.client_address)),
+        ("quorum_ok", status.is_some_and(|status| has_quorum(status, view))),
+        ("is_joint", configuration.is_some_and(|it| it.is_joint())),
+        ("is_observer", view.shared.observer),
+        ("join_refusal", view.shared.join_refusal()),
+        ("level", view.shared.level().number()),
+        ("level_max", Level::HIGHEST.number()),
+        ("level_held_by", raft.level_held_by.as_deref().unwrap_or_default()),
+        ("wrong_members", raft.wrong_members.as_str()),
+        ("clock_offset_ms", view.shared.raft.clock_offset_ms.load(Relaxed)),
+        ("clock_jumps", view.shared.raft.clock_jumps.load(Relaxed)),
+    ]);
+    all.extend(readiness(raft, engine));
+    all.extend(recovery::fields(raft, view.shared));
+    all.extend(recovery::quarantine(&engine.quarantine));
+    all
+}
+
+/// Whether this node serves clients, and whether a rolling restart can continue with the next node.
+/// This is the node's own view; RAFT.WAIT_READY also checks with the leader.
+fn readiness(raft: &RaftReport, engine: &EngineReport) -> Fields {
+    let status = raft.status.as_ref();
+    let is_caught_up = status.is_some_and(|status| {
+        let committed = status.commit_index.max(raft.told_commit_index);
+        status.leader_id.is_some() && engine.applied_index >= committed
+    });
+    let reaches_all =
+        status.is_some_and(|status| readiness::disconnected_voter(status, &raft.links).is_none());
+    let is_ready = |goal| {
+        let obstacle = status.map(|status| readiness::obstacle(goal, status, &raft.links));
+        obstacle == Some(None) && is_caught_up
+    };
+    fields![
+        ("is_caught_up", is_caught_up),
+        ("voters_connected", reaches_all),
+        ("is_ready", is_ready(Ready::Roll)),
+        ("serves", is_ready(Ready::Serves)),
+    ]
+}
+
+/// Whether a majority of the voters is reachable. A leader must have heard from a majority within
+/// an election timeout. Any other member only has to know a leader, because a leader without a
+/// quorum steps down.
+pub fn has_quorum(status: &Status, view: &NodeView<'_>) -> bool {
+    if status.role != RoleKind::Leader {
+        return status.leader_id.is_some();
+    }
+    let timeout_ms = view.number("raft.election-timeout");
+    let is_heard = |id: &&MemberId| {
+        let peer = status.peers.iter().find(|peer| peer.id == **id);
+        let heard_ms = peer.and_then(|peer| peer.last_heard_ms);
+        **id == status.id || heard_ms.is_some_and(|ms| ms + timeout_ms >= view.now_ms)
+    };
+    let has_majority = |voters: &[MemberId]| {
+        voters.is_empty() || voters.iter().filter(is_heard).count() > voters.len() / 2
+    };
+    let configuration = &status.configuration;
+    has_majority(&configuration.voters) && has_majority(&configuration.voters_outgoing)
+}
+
+/// Describes another member in RedisRaft's format. The leader adds the replication progress.
+fn member_record(
+    member: &Member,
+    status: &Status,
+    raft: &RaftReport,
+    view: &NodeView<'_>,
+) -> Value {
+    let (host, port) = host_and_port(&member.client_address);
+    let link = raft.links.iter().find(|link| link.id == member.id);
+    let mut record = fields![
+        ("id", member.id.0),
+        ("state", link.map_or("disconnected", |link| link.state)),
+        ("voting", status.configuration.is_voter(member.id)),
+        ("addr", host),
+        ("port", port),
+        ("last_conn_secs", view.seconds_since(link.and_then(|link| link.connected_at_ms))),
+        ("conn_errors", link.map_or(0, |link| link.errors)),
+        ("conn_oks", link.map_or(0, |link| link.connections)),
+    ];
+    if let Some(level) = link.and_then(|link| link.level) {
+        record.extend(fields![("level", level.number())]);
+    }
+    if let Some(relay) = link.and_then(|link| link.via) {
+        record.extend(fields![("via", relay.0)]);
+    }
+    if let Some(peer) = peer_of(raft, member.id) {
+        let progress = match peer.state {
+            ProgressState::Probe { .. } => "probe",
+            ProgressState::Replicate => "replicate",
+            ProgressState::Snapshot => "snapshot",
+        };
+        record.extend(fields![
+            ("progress", progress),
+            ("match_index", peer.match_index.0),
+            ("lag", status.last_index.0.saturating_sub(peer.match_index.0)),
+        ]);
+        if status.configuration.is_learner(member.id) && !member.observer {
+            record.extend(fields![("slow_rounds", peer.slow_rounds)]);
+        }
+    }
+    if member.observer {
+        record.extend(fields![("observer", true)]);
+    }
+    record.into()
+}
+
+fn log(raft: &RaftReport, engine: &EngineReport) -> Fields {
+    let (mut entries, mut last, mut commit, mut bytes) = (0, 0, 0, 0);
+    if let Some(status) = &raft.status {
+        entries = (status.last_index.0 + 1).saturating_sub(status.first_index.0);
+        last = status.last_index.0;
+        commit = status.commit_index.0;
+        bytes = status.log_bytes as u64;
+    }
+    fields![
+        ("log_entries", entries),
+        ("current_index", last),
+        ("commit_index", commit),
+        ("last_applied_index", engine.applied_index.0),
+        ("cache_memory_size", bytes),
+        ("cache_entries", entries),
+    ]
+}
+
+fn snapshot(raft: &RaftReport) -> Fields {
+    let snapshots = &raft.snapshots;
+    fields![
+        ("snapshot_last_idx", snapshots.last_index.0),
+        ("snapshot_last_term", snapshots.last_term.0),
+        ("snapshot_size", snapshots.last_bytes),
+        ("snapshot_time_secs", Value::optional(snapshots.made_in_ms.map(|ms| ms / 1000))),
+        ("snapshots_created", snapshots.created),
+        ("snapshots_received", snapshots.received),
+        ("snapshot_in_progress", snapshots.is_in_progress),
+    ]
+}
+
+fn links(raft: &RaftReport, engine: &EngineReport) -> Fields {
+    let status = raft.status.as_ref();
+    let transfer = status.and_then(|status| status.transfer_target);
+    fields![
+        ("transfer_target", optional_id(transfer)),
+        ("pending_reads", status.map_or(0, |status| status.pending_reads)),
+        ("outstanding_batches", status.map_or(0, |it| it.outstanding_batches)),
+        ("bad_frames", raft.counters.bad_frames),
+        ("dropped_messages", raft.counters.dropped_messages),
+        ("relayed_messages", raft.counters.relayed_messages),
+        // Only sessions that use WATCH are replicated.
+        ("num_sessions", engine.watching_clients),
+    ]
+}

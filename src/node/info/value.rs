@@ -1,0 +1,125 @@
+//! The typed value of an INFO field. [`fmt::Display`] gives its INFO text.
+
+use std::fmt;
+
+/// The fields of a section, or the parts of a record, in output order.
+pub type Fields = Vec<(String, Value)>;
+
+/// Builds [`Fields`] from `(name, value)` pairs whose values have different types.
+macro_rules! fields {
+    ($(($name:expr, $value:expr)),* $(,)?) => {
+        vec![$((String::from($name), $crate::node::info::Value::from($value))),*]
+    };
+}
+pub(super) use fields;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Value {
+    /// Wide enough for both `u64` and `i64`.
+    Integer(i128),
+    Float {
+        value: f64,
+        decimals: usize,
+    },
+    /// `yes` or `no`. Flags that Redis reports as 1 or 0 are integers.
+    Flag(bool),
+    /// `up` or `down`.
+    Link(bool),
+    Text(String),
+    /// `name=value,name=value`.
+    Record(Fields),
+}
+
+impl Value {
+    pub(super) fn float(value: f64, decimals: usize) -> Self {
+        Self::Float { value, decimals }
+    }
+
+    /// An integer that may be absent, which Redis reports as -1.
+    pub(super) fn optional(number: Option<u64>) -> Self {
+        Self::Integer(number.map_or(-1, i128::from))
+    }
+
+    /// The value as an integer or float, with 1 or 0 for a flag. `None` for text and records.
+    pub fn as_number(&self) -> Option<Self> {
+        match self {
+            Self::Integer(_) | Self::Float { .. } => Some(self.clone()),
+            Self::Flag(is_set) | Self::Link(is_set) => Some(u8::from(*is_set).into()),
+            Self::Text(_) | Self::Record(_) => None,
+        }
+    }
+
+    /// The named part of a record.
+    pub fn part(&self, name: &str) -> Option<&Self> {
+        let Self::Record(parts) = self else { return None };
+        parts.iter().find(|(part, _)| part == name).map(|(_, value)| value)
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Integer(number) => write!(out, "{number}"),
+            Self::Float { value, decimals } => write!(out, "{value:.decimals$}"),
+            Self::Flag(is_set) => out.write_str(if *is_set { "yes" } else { "no" }),
+            Self::Link(is_up) => out.write_str(if *is_up { "up" } else { "down" }),
+            Self::Text(text) => out.write_str(text),
+            Self::Record(parts) => {
+                parts.iter().enumerate().try_for_each(|(position, (name, value))| {
+                    write!(out, "{}{name}={value}", if position == 0 { "" } else { "," })
+                })
+            }
+        }
+    }
+}
+
+macro_rules! from_integers {
+    ($($integer:ty),*) => {$(
+        impl From<$integer> for Value {
+            fn from(number: $integer) -> Self {
+                Self::Integer(number as i128)
+            }
+        }
+    )*};
+}
+from_integers!(u8, u16, u32, u64, usize, i32, i64);
+
+impl From<bool> for Value {
+    fn from(is_set: bool) -> Self {
+        Self::Flag(is_set)
+    }
+}
+
+impl From<&str> for Value {
+    fn from(text: &str) -> Self {
+        Self::Text(text.to_owned())
+    }
+}
+
+impl From<String> for Value {
+    fn from(text: String) -> Self {
+        Self::Text(text)
+    }
+}
+
+impl From<Fields> for Value {
+    fn from(parts: Fields) -> Self {
+        Self::Record(parts)
+    }
+}
+
+#[test]
+fn each_type_is_written_in_the_format_of_info() {
+    let record = Value::Record(fields![
+        ("a", u64::MAX),
+        ("b", Value::optional(None)),
+        ("c", Value::float(1.0, 2)),
+        ("d", true),
+        ("e", Value::Link(false)),
+        ("f", "007"),
+    ]);
+    assert_eq!(record.to_string(), "a=18446744073709551615,b=-1,c=1.00,d=yes,e=down,f=007");
+    let number = |name| record.part(name)?.as_number().map(|it| it.to_string());
+    assert_eq!(["c", "d", "e"].map(|name| number(name).unwrap()), ["1.00", "1", "0"]);
+    assert_eq!(number("f"), None);
+}
