@@ -152,14 +152,18 @@ pub mod search {
 
 pub mod session {
     pub use crate::node::commands::{
-        Buffers, Lookup, Outcome, Redirecting, ReportUse, SWITCH_CHANNEL, Served, Wait, check,
-        check_again, class_of, deny_login, deny_script, describe, end_monitor, finish_redirect,
-        finish_report, finish_survey, is_sentinel, is_subscription, needs_order, note_config,
-        refusal_of_cluster, refusal_of_debug, refusal_of_listener, reset, run, run_sentinel,
-        sentinel_users, switch_message, unknown_command,
+        Buffers, Outcome, PendingRedirect as Redirecting, ReportKind as ReportUse, SWITCH_CHANNEL,
+        SentinelOutcome as Served, SentinelQuery as Lookup, Wait, check, check_again, class_of,
+        cluster_refusal as refusal_of_cluster, debug_refusal as refusal_of_debug, deny_login,
+        deny_script, describe, end_monitor, finish_redirect, finish_report, finish_survey,
+        is_sentinel, is_subscription, needs_order, note_config, reset, run, run_sentinel,
+        sentinel_users, subscriber_refusal as refusal_of_listener, switch_message, unknown_command,
     };
     pub use crate::node::info::{
         NodeView, REDIS_VERSION, counted, host_and_port, run_id, text as info_text,
+    };
+    pub use crate::node::session::{
+        ListenerKind as Face, LocalCommand as Aside, LocalWork as AsideWork,
     };
     pub mod proc {
         pub use crate::node::host::process::{

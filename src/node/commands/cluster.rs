@@ -4,7 +4,7 @@
 //! its replicas. [`super::appearance`] decides which clients get an answer.
 
 use super::{
-    Arguments, NodeView, Outcome, ReportUse, Session, admin, failover, help, report, subcommand,
+    Arguments, NodeView, Outcome, ReportKind, Session, admin, failover, help, report, subcommand,
     unknown_subcommand,
 };
 use crate::engine::command::NodeCommand;
@@ -27,16 +27,16 @@ pub fn run(
 ) -> Result<Outcome, CommandError> {
     let (name, arguments) = subcommand(NodeCommand::Cluster, words, session)?;
     match (name, arguments) {
-        ("info", _) => return Ok(report(ReportUse::ClusterInfo)),
-        ("links", _) => return Ok(report(ReportUse::ClusterLinks)),
-        ("nodes", _) => return Ok(report(ReportUse::ClusterNodes)),
-        ("shards", _) => return Ok(report(ReportUse::ClusterShards)),
-        ("slots", _) => return Ok(report(ReportUse::ClusterSlots)),
+        ("info", _) => return Ok(report(ReportKind::ClusterInfo)),
+        ("links", _) => return Ok(report(ReportKind::ClusterLinks)),
+        ("nodes", _) => return Ok(report(ReportKind::ClusterNodes)),
+        ("shards", _) => return Ok(report(ReportKind::ClusterShards)),
+        ("slots", _) => return Ok(report(ReportKind::ClusterSlots)),
         ("replicas" | "slaves", [id]) => {
             let of = String::from_utf8_lossy(id).to_lowercase();
-            return Ok(report(ReportUse::ClusterReplicas { of }));
+            return Ok(report(ReportKind::ClusterReplicas { of }));
         }
-        ("myshardid", _) => return Ok(report(ReportUse::ClusterShardId)),
+        ("myshardid", _) => return Ok(report(ReportKind::ClusterShardId)),
         ("myid", _) => reply.bulk(run_id(view.shared.boot).as_bytes()),
         ("keyslot", [key]) => reply.integer(key_slot(key).into()),
         ("help", _) => help(reply, "CLUSTER", HELP),

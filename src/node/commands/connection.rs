@@ -14,7 +14,7 @@ use crate::engine::reply::{Protocol, Reply};
 use crate::node::info::{REDIS_VERSION, mode};
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
-use crate::node::session::{Face, ReplyMode};
+use crate::node::session::{ListenerKind, ReplyMode};
 
 const WRONG_PASSWORD: CommandError =
     CommandError::text("WRONGPASS invalid username-password pair or user is disabled.");
@@ -34,7 +34,7 @@ pub fn ping(
     match arguments {
         [_, _, ..] => return Err(CommandError::Arity(Cow::Borrowed("ping"))),
         // Clients of the discovery port only ask for the leader, so PING always succeeds.
-        _ if session.face == Face::Data
+        _ if session.face == ListenerKind::Data
             && let Some(refusal) = view.shared.ping_refusal() =>
         {
             return Err(CommandError::text(refusal));
@@ -145,7 +145,7 @@ fn protocol(version: &[u8]) -> Result<Protocol, CommandError> {
 }
 
 fn greet(session: &Session, view: &NodeView<'_>, reply: &mut Reply) {
-    let is_data = session.face == Face::Data;
+    let is_data = session.face == ListenerKind::Data;
     reply.map(6 + usize::from(is_data));
     reply.bulk(b"server");
     reply.bulk(b"redis");

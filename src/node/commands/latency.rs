@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::{
-    Arguments, NodeView, Outcome, ReportUse, Session, excerpt, failure, help, report, subcommand,
+    Arguments, NodeView, Outcome, ReportKind, Session, excerpt, failure, help, report, subcommand,
     unknown_subcommand,
 };
 use crate::engine::command::NodeCommand;
@@ -35,7 +35,7 @@ pub fn run(
         }
         ("histogram", names) => {
             let names = names.iter().map(|name| String::from_utf8_lossy(name).to_lowercase());
-            return Ok(report(ReportUse::LatencyHistogram { names: names.collect() }));
+            return Ok(report(ReportKind::LatencyHistogram { names: names.collect() }));
         }
         ("help", _) => help(reply, "LATENCY", HELP),
         _ => return Err(unknown_subcommand(words)),

@@ -1,7 +1,7 @@
 //! MEMORY, except USAGE: the memory of the process, as the kernel reports it.
 
 use super::{
-    Arguments, NodeView, Outcome, ReportUse, Session, help, report, subcommand, unknown_subcommand,
+    Arguments, NodeView, Outcome, ReportKind, Session, help, report, subcommand, unknown_subcommand,
 };
 use crate::engine::command::NodeCommand;
 use crate::engine::error::CommandError;
@@ -16,8 +16,8 @@ pub fn run(
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
     match subcommand(NodeCommand::Memory, words, session)?.0 {
-        "doctor" => return Ok(report(ReportUse::MemoryDoctor)),
-        "stats" => return Ok(report(ReportUse::MemoryStats)),
+        "doctor" => return Ok(report(ReportKind::MemoryDoctor)),
+        "stats" => return Ok(report(ReportKind::MemoryStats)),
         "help" => help(reply, "MEMORY", HELP),
         // Redis's reply for an allocator that has no statistics.
         "malloc-stats" => reply.bulk(b"Stats not supported for the current allocator"),

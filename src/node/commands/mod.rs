@@ -42,16 +42,16 @@ use crate::node::session::{Session, is_word};
 use crate::node::stats::report::{EngineReport, RaftReport};
 
 pub use acl::{check, check_again, deny_login, deny_script};
-pub use appearance::{note_config, refusal as refusal_of_cluster};
+pub use appearance::{note_config, refusal as cluster_refusal};
 pub use client::{Buffers, class_of, describe, finish_survey};
 pub use connection::{end_monitor, reset};
-pub use debug::refusal as refusal_of_debug;
-pub use pubsub::{is_subscription, refusal as refusal_of_listener};
+pub use debug::refusal as debug_refusal;
+pub use pubsub::{is_subscription, refusal as subscriber_refusal};
 pub use sentinel::{
-    Lookup, SWITCH_CHANNEL, Served, is_sentinel, run as run_sentinel, switch_message,
-    users as sentinel_users,
+    SWITCH_CHANNEL, SentinelOutcome, SentinelQuery, is_sentinel, run as run_sentinel,
+    switch_message, users as sentinel_users,
 };
-pub use tracking::{Redirecting, finish_redirect};
+pub use tracking::{PendingRedirect, finish_redirect};
 
 /// The longest part of a word that an error repeats.
 const SHOWN_BYTES_MAX: usize = 128;
@@ -77,11 +77,11 @@ pub enum Wait {
     /// The raft role carries the command out and replies.
     Admin(AdminCommand),
     /// The raft and apply roles report, and [`finish_report`] writes the reply.
-    Report(ReportUse),
+    Report(ReportKind),
     /// All net roles examine their clients, and [`finish_survey`] writes the reply.
     Survey(Survey),
     /// All net roles search for a client, and [`finish_redirect`] writes the reply.
-    Redirect(Redirecting),
+    Redirect(PendingRedirect),
     /// The keys are read, sent to another server, and removed.
     Migrate(Box<Migration>),
     /// The apply role replies, since it knows all subscribers of the node.
@@ -94,7 +94,7 @@ pub enum Wait {
 
 /// The command that asked for a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReportUse {
+pub enum ReportKind {
     /// The names of the sections, in lower case.
     Info {
         sections: Vec<String>,
@@ -118,7 +118,7 @@ pub enum ReportUse {
     MemoryDoctor,
     MemoryStats,
     /// SENTINEL, and INFO on the discovery port.
-    Sentinel(Lookup),
+    Sentinel(SentinelQuery),
 }
 
 type Arguments<'a, 'b> = &'a [&'b [u8]];
@@ -178,7 +178,7 @@ fn try_run(
         }
         NodeCommand::RaftConfig => raft::config(arguments, view, reply)?,
         NodeCommand::RaftDebug => return raft::debug(arguments, session, view),
-        NodeCommand::RaftInfo => return Ok(report(ReportUse::RaftInfo)),
+        NodeCommand::RaftInfo => return Ok(report(ReportKind::RaftInfo)),
         NodeCommand::RaftNode => return raft::of_nodes(raft::node(arguments)?, session, view),
         NodeCommand::RaftNodeshutdown => return raft::node_shutdown(arguments[0], view),
         NodeCommand::RaftTimeoutNow => return Ok(admin(AdminCommand::TimeoutNow)),
@@ -188,7 +188,7 @@ fn try_run(
         NodeCommand::Readonly | NodeCommand::Readwrite => reply.ok(),
         NodeCommand::Replconf => export::configure(arguments, session, reply)?,
         NodeCommand::Replicaof => return replication::replica_of(arguments, view),
-        NodeCommand::Role => return Ok(report(ReportUse::Role)),
+        NodeCommand::Role => return Ok(report(ReportKind::Role)),
         NodeCommand::Select => connection::select(arguments, session, view, reply)?,
         NodeCommand::Shutdown => return connection::shutdown(arguments, view),
         NodeCommand::Slowlog => return slowlog::slowlog(words, session, view, reply),
@@ -288,28 +288,28 @@ pub fn finish_report(
         unreachable!("invariant: only who asked for a report gets one")
     };
     match purpose {
-        ReportUse::Info { sections } => {
+        ReportKind::Info { sections } => {
             reply.verbatim(&info::text(sections, raft, engine, view));
         }
-        ReportUse::LatencyHistogram { names } => latency::histogram(names, engine, view, reply),
-        ReportUse::RaftInfo => reply.verbatim(&raft::info(raft, engine, view)),
-        ReportUse::Role => cluster::role(raft, view, reply),
-        ReportUse::ClusterInfo => cluster::info(raft, reply),
-        ReportUse::ClusterLinks => cluster::links(raft, view, reply),
-        ReportUse::ClusterNodes => cluster::nodes(raft, view, reply),
-        ReportUse::ClusterReplicas { of } => cluster::replicas_of(of, raft, view, reply),
-        ReportUse::ClusterShardId => cluster::shard_id(raft, reply),
-        ReportUse::ClusterShards => cluster::shards(raft, view, reply),
-        ReportUse::ClusterSlots => cluster::slots(raft, view, reply),
-        ReportUse::MemoryDoctor => memory::doctor(raft, view, reply),
-        ReportUse::MemoryStats => memory::stats(raft, engine, reply),
-        ReportUse::Sentinel(lookup) => sentinel::finish(lookup, raft, view, reply),
+        ReportKind::LatencyHistogram { names } => latency::histogram(names, engine, view, reply),
+        ReportKind::RaftInfo => reply.verbatim(&raft::info(raft, engine, view)),
+        ReportKind::Role => cluster::role(raft, view, reply),
+        ReportKind::ClusterInfo => cluster::info(raft, reply),
+        ReportKind::ClusterLinks => cluster::links(raft, view, reply),
+        ReportKind::ClusterNodes => cluster::nodes(raft, view, reply),
+        ReportKind::ClusterReplicas { of } => cluster::replicas_of(of, raft, view, reply),
+        ReportKind::ClusterShardId => cluster::shard_id(raft, reply),
+        ReportKind::ClusterShards => cluster::shards(raft, view, reply),
+        ReportKind::ClusterSlots => cluster::slots(raft, view, reply),
+        ReportKind::MemoryDoctor => memory::doctor(raft, view, reply),
+        ReportKind::MemoryStats => memory::stats(raft, engine, reply),
+        ReportKind::Sentinel(lookup) => sentinel::finish(lookup, raft, view, reply),
     }
 }
 
-fn info_sections(arguments: Arguments<'_, '_>) -> ReportUse {
+fn info_sections(arguments: Arguments<'_, '_>) -> ReportKind {
     let lower = |argument: &&[u8]| String::from_utf8_lossy(argument).to_lowercase();
-    ReportUse::Info { sections: arguments.iter().map(lower).collect() }
+    ReportKind::Info { sections: arguments.iter().map(lower).collect() }
 }
 
 fn quit(reply: &mut Reply) -> Outcome {
@@ -317,7 +317,7 @@ fn quit(reply: &mut Reply) -> Outcome {
     Outcome::ReplyAndClose
 }
 
-fn report(purpose: ReportUse) -> Outcome {
+fn report(purpose: ReportKind) -> Outcome {
     Outcome::Wait(Wait::Report(purpose))
 }
 

@@ -4,8 +4,8 @@ use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
 use super::{
-    Arguments, NodeView, Outcome, Session, Wait, admin, excerpt, failure, info, is_word,
-    refusal_of_debug,
+    Arguments, NodeView, Outcome, Session, Wait, admin, debug_refusal, excerpt, failure, info,
+    is_word,
 };
 use crate::config::{HostPort, SettingError, module_parameters};
 use crate::engine::command::table::resolve;
@@ -263,7 +263,7 @@ pub fn debug(
     match arguments {
         [name, words @ ..] if is_word(name, "EXEC") => execute(words, session, Alone::Reads),
         // For tests, and only where DEBUG is allowed.
-        [name, words @ ..] if is_word(name, "DIVERGE") => match refusal_of_debug(session, view) {
+        [name, words @ ..] if is_word(name, "DIVERGE") => match debug_refusal(session, view) {
             Some(refusal) => Err(refusal),
             None => execute(words, session, Alone::Writes),
         },

@@ -14,7 +14,7 @@
 
 use super::cluster::{Node, members};
 use super::{
-    Arguments, NodeView, Outcome, ReportUse, Session, acl, admin, excerpt, failure, help, info,
+    Arguments, NodeView, Outcome, ReportKind, Session, acl, admin, excerpt, failure, help, info,
     is_word, report,
 };
 use crate::config::raw;
@@ -28,7 +28,7 @@ use crate::node::stats::report::RaftReport;
 
 /// The report that a client of the discovery port asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Lookup {
+pub enum SentinelQuery {
     Masters,
     /// The single fields of the master.
     Master,
@@ -83,7 +83,7 @@ pub fn port(view: &NodeView<'_>, reply: &mut Reply) {
 }
 
 /// The result of a command on the discovery port.
-pub enum Served {
+pub enum SentinelOutcome {
     /// The command is the same on every port.
     Ordinary(NodeCommand),
     Here(Outcome),
@@ -95,7 +95,7 @@ pub fn run(
     session: &Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
-) -> Result<Served, CommandError> {
+) -> Result<SentinelOutcome, CommandError> {
     let is = |name: &str| is_word(words[0], name);
     let ordinary = ["auth", "hello", "ping", "psubscribe", "punsubscribe", "quit", "subscribe"];
     let is_client = is("client") && words.get(1).is_some_and(|name| is_allowed_of_client(name));
@@ -109,25 +109,25 @@ pub fn run(
         let Handler::Node(command) = spec.handler else {
             unreachable!("invariant: the node answers these")
         };
-        return Ok(Served::Ordinary(command));
+        return Ok(SentinelOutcome::Ordinary(command));
     }
     if !session.authenticated {
         return Err(NOT_AUTHENTICATED);
     }
     if is("info") {
-        return Ok(Served::Here(ask(Lookup::Info)));
+        return Ok(SentinelOutcome::Here(ask(SentinelQuery::Info)));
     }
     if is("role") && words.len() == 1 {
         reply.array(2);
         reply.bulk(b"sentinel");
         reply.array(1);
         reply.bulk(view.settings.get(NAME).as_bytes());
-        return Ok(Served::Here(Outcome::Replied));
+        return Ok(SentinelOutcome::Here(Outcome::Replied));
     }
     match words {
         [_, name, arguments @ ..] if is("sentinel") => {
             let name = String::from_utf8_lossy(name).to_lowercase();
-            look_up(&name, arguments, session, view, reply).map(Served::Here)
+            look_up(&name, arguments, session, view, reply).map(SentinelOutcome::Here)
         }
         [_] if is("sentinel") => Err(CommandError::Arity("sentinel".into())),
         _ => Err(failure(super::unknown_command(words))),
@@ -144,8 +144,8 @@ fn is_allowed_of_client(name: &[u8]) -> bool {
     ["getname", "id", "setinfo", "setname"].iter().any(|allowed| is_word(name, allowed))
 }
 
-fn ask(lookup: Lookup) -> Outcome {
-    report(ReportUse::Sentinel(lookup))
+fn ask(lookup: SentinelQuery) -> Outcome {
+    report(ReportKind::Sentinel(lookup))
 }
 
 #[rustfmt::skip]
@@ -171,10 +171,10 @@ fn look_up(
 ) -> Result<Outcome, CommandError> {
     let is_known = |wanted: &[u8]| view.settings.get(NAME).as_bytes() == wanted;
     Ok(match (name, arguments) {
-        ("masters" | "primaries", []) => ask(Lookup::Masters),
+        ("masters" | "primaries", []) => ask(SentinelQuery::Masters),
         ("get-master-addr-by-name" | "get-primary-addr-by-name", [wanted]) => {
             if is_known(wanted) {
-                return Ok(ask(Lookup::Address));
+                return Ok(ask(SentinelQuery::Address));
             }
             reply.null_array();
             Outcome::Replied
@@ -191,10 +191,10 @@ fn look_up(
             "master" | "primary" | "replicas" | "slaves" | "sentinels" | "ckquorum" | "failover",
             [wanted],
         ) if !is_known(wanted) => return Err(UNKNOWN_MASTER),
-        ("master" | "primary", [_]) => ask(Lookup::Master),
-        ("replicas" | "slaves", [_]) => ask(Lookup::Replicas),
-        ("sentinels", [_]) => ask(Lookup::Sentinels),
-        ("ckquorum", [_]) => ask(Lookup::Quorum),
+        ("master" | "primary", [_]) => ask(SentinelQuery::Master),
+        ("replicas" | "slaves", [_]) => ask(SentinelQuery::Replicas),
+        ("sentinels", [_]) => ask(SentinelQuery::Sentinels),
+        ("ckquorum", [_]) => ask(SentinelQuery::Quorum),
         ("failover", [_]) => {
             if session.is_restricted {
                 // SENTINEL FAILOVER does what FAILOVER does on the client port.
@@ -219,7 +219,7 @@ fn look_up(
 }
 
 /// Writes the reply to a command that waited for a report.
-pub fn finish(lookup: &Lookup, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub fn finish(lookup: &SentinelQuery, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     if view.shared.state().refusal().is_some() {
         finish_unknown(lookup, view, reply);
         return;
@@ -227,23 +227,23 @@ pub fn finish(lookup: &Lookup, raft: &RaftReport, view: &NodeView<'_>, reply: &m
     let nodes = members(raft, view);
     let (master, replicas) = nodes.split_first().expect("invariant: there is this node");
     match lookup {
-        Lookup::Address => {
+        SentinelQuery::Address => {
             reply.array(2);
             reply.bulk(master.host.as_bytes());
             reply.bulk(master.port.to_string().as_bytes());
         }
-        Lookup::Master => write_fields(&master_fields(master, replicas, raft, view), reply),
-        Lookup::Masters => {
+        SentinelQuery::Master => write_fields(&master_fields(master, replicas, raft, view), reply),
+        SentinelQuery::Masters => {
             reply.array(1);
             write_fields(&master_fields(master, replicas, raft, view), reply);
         }
-        Lookup::Replicas => {
+        SentinelQuery::Replicas => {
             reply.array(replicas.len());
             for replica in replicas {
                 write_fields(&replica_fields(replica, master, raft), reply);
             }
         }
-        Lookup::Sentinels => {
+        SentinelQuery::Sentinels => {
             let ports = view.shared.sentinels.ports();
             let fields = ports.into_iter().filter_map(|(boot, port)| {
                 let node = nodes.iter().find(|node| node.id == run_id(boot))?;
@@ -253,7 +253,7 @@ pub fn finish(lookup: &Lookup, raft: &RaftReport, view: &NodeView<'_>, reply: &m
             reply.array(others.len());
             others.iter().for_each(|fields| write_fields(fields, reply));
         }
-        Lookup::Quorum => match raft.status.as_ref() {
+        SentinelQuery::Quorum => match raft.status.as_ref() {
             Some(status) if info::has_quorum(status, view) => {
                 let voters = status.configuration.voters.len();
                 reply.simple(&format!(
@@ -262,17 +262,19 @@ pub fn finish(lookup: &Lookup, raft: &RaftReport, view: &NodeView<'_>, reply: &m
             }
             _ => reply.error_text("NOQUORUM a majority of the voters is not reached"),
         },
-        Lookup::Info => reply.verbatim(&info_text(Some((master, replicas)), view)),
+        SentinelQuery::Info => reply.verbatim(&info_text(Some((master, replicas)), view)),
     }
 }
 
 /// The replies of a node that knows no master.
-fn finish_unknown(lookup: &Lookup, view: &NodeView<'_>, reply: &mut Reply) {
+fn finish_unknown(lookup: &SentinelQuery, view: &NodeView<'_>, reply: &mut Reply) {
     match lookup {
-        Lookup::Address => reply.null_array(),
-        Lookup::Masters | Lookup::Sentinels => reply.array(0),
-        Lookup::Master | Lookup::Replicas | Lookup::Quorum => reply.error(&UNKNOWN_MASTER),
-        Lookup::Info => reply.verbatim(&info_text(None, view)),
+        SentinelQuery::Address => reply.null_array(),
+        SentinelQuery::Masters | SentinelQuery::Sentinels => reply.array(0),
+        SentinelQuery::Master | SentinelQuery::Replicas | SentinelQuery::Quorum => {
+            reply.error(&UNKNOWN_MASTER)
+        }
+        SentinelQuery::Info => reply.verbatim(&info_text(None, view)),
     }
 }
 

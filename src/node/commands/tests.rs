@@ -23,7 +23,7 @@ use crate::net::peer::PeerReport;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
-use crate::node::session::{Face, ReplyMode, Transaction};
+use crate::node::session::{ListenerKind, ReplyMode, Transaction};
 use crate::numbers::{Boot, Index, MemberId, Millis, Term};
 use crate::raft::types::{Configuration, Member};
 use crate::raft::{LogId, PeerStatus, ProgressState, RoleKind, Status};
@@ -31,7 +31,7 @@ use crate::raft::{LogId, PeerStatus, ProgressState, RoleKind, Status};
 const BOOT: Boot = 0x0123_4567_89ab_cdef_0123_4567_89ab_cdef;
 const RUN_ID: &str = "0123456789abcdef0123456789abcdef01234567";
 
-struct Bench {
+struct Fixture {
     shared: Shared,
     settings: SharedSettings,
     users: Acl,
@@ -39,7 +39,7 @@ struct Bench {
     now_ms: Millis,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         let shared = Shared::new(
             "one".to_owned(),
@@ -62,10 +62,10 @@ impl Bench {
     }
 
     fn with_password() -> Self {
-        let mut bench = Self::new();
-        bench.users.set_requirepass(b"pw");
-        bench.session.authenticated = false;
-        bench
+        let mut fixture = Self::new();
+        fixture.users.set_requirepass(b"pw");
+        fixture.session.authenticated = false;
+        fixture
     }
 
     /// Does what the front does with a line, as far as these commands are concerned.

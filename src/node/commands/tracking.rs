@@ -21,7 +21,7 @@ pub struct Request {
 
 /// CLIENT TRACKING with REDIRECT, which waits until its target is found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Redirecting {
+pub struct PendingRedirect {
     pub id: i64,
     /// The other options. Their errors come after those of REDIRECT.
     request: Result<Request, CommandError>,
@@ -38,7 +38,7 @@ pub fn run(
     match redirect {
         // Ids of clients start at 1.
         Some(..=0) => Err(NO_SUCH_CLIENT),
-        Some(id) => Ok(Outcome::Wait(Wait::Redirect(Redirecting { id, request }))),
+        Some(id) => Ok(Outcome::Wait(Wait::Redirect(PendingRedirect { id, request }))),
         None => {
             follow(request?, None, session)?;
             reply.ok();
@@ -49,12 +49,12 @@ pub fn run(
 
 /// Writes the reply to a command that waited for the target of its redirection.
 pub fn finish_redirect(
-    redirecting: &Redirecting,
+    redirecting: &PendingRedirect,
     target: Option<Subscriber>,
     session: &mut Session,
     reply: &mut Reply,
 ) {
-    let Redirecting { id, request } = redirecting;
+    let PendingRedirect { id, request } = redirecting;
     let redirect = target.map(|target| Redirect { id: *id, target }).ok_or(NO_SUCH_CLIENT);
     let done = redirect.and_then(|redirect| follow(request.clone()?, Some(redirect), session));
     match done {

@@ -1,82 +1,172 @@
-//! The memory that the buffers of all clients take together. Above its bound, clients are closed
-//! that hold most, as by Redis's `maxmemory-clients`.
+//! Limits on client buffers: output backpressure, `client-output-buffer-limit` and
+//! `maxmemory-clients`. The periodic sweep that enforces them also closes idle clients.
 //!
-//! The bound is that setting. Without it there is one only while the node is short of memory, when
-//! it would otherwise refuse the writes of everybody.
+//! When the buffers of all clients together exceed `maxmemory-clients`, the clients with the
+//! largest buffers are disconnected, as in Redis. If it is not set, a limit applies only while the
+//! node is low on memory and would otherwise have to reject every client's writes.
 
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::limits::CLIENTS_MEMORY_SHARE;
-use crate::net::resp::ParseState;
+use crate::config::OutputLimit;
+use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, CLIENTS_MEMORY_SHARE, SWEEP_MS};
 use crate::net::ring::Ring;
+use crate::node::stats::counts::{BufferSizes, NetCounts};
+use crate::numbers::Millis;
 
-use super::long_words::Arriving;
-use super::{Client, NetRole};
+use super::clients::{Client, Clients, Hold};
+use super::env::Env;
+use super::pubsub;
 
-impl NetRole {
-    /// Bytes that all clients of the node may hold together, if there is a bound now.
-    fn buffer_bytes_max(&self) -> Option<u64> {
-        let is_short = || self.shared.raft.is_short_of_memory.load(Relaxed);
-        let share = || is_short().then(|| self.shared.memory.limit.bytes / CLIENTS_MEMORY_SHARE);
-        self.settings.maxmemory_clients.or_else(share)
+pub(super) struct BufferLimits {
+    /// No limit applies to a client with at most this much queued output.
+    unchecked_output_bytes: usize,
+    /// The size of this role's client buffers at the last sweep.
+    swept_bytes: u64,
+    /// When the next sweep is due, on the monotonic clock.
+    next_sweep_ms: Millis,
+}
+
+impl BufferLimits {
+    pub fn new(env: &Env) -> Self {
+        let mut limits = Self { unchecked_output_bytes: 0, swept_bytes: 0, next_sweep_ms: 0 };
+        limits.on_settings_changed(env);
+        limits
     }
 
-    /// A client holds much: has the buffers summed up in the next turn if there is a bound.
-    pub(super) fn note_large_buffer(&mut self) {
-        if self.buffer_bytes_max().is_some() {
-            self.next_sweep_ms = 0;
+    pub fn on_settings_changed(&mut self, env: &Env) {
+        let hard = env.settings.client_output_buffer_limit.least_hard();
+        let hard = hard.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
+        self.unchecked_output_bytes = hard.min(CLIENT_OUTPUT_SOFT_BYTES);
+    }
+
+    /// Applies output backpressure to a client that does not read its replies, or closes it at the
+    /// hard limit.
+    #[inline]
+    pub fn check_output(&mut self, ring: &mut Ring, client: &mut Client, env: &Env) {
+        let queued = ring.queued_bytes(client.connection);
+        if queued > self.unchecked_output_bytes {
+            self.limit_output(ring, client, queued, env);
         }
     }
 
-    /// Closes clients of this role, which hold `own` bytes, if all clients hold too much.
-    pub(super) fn bound_buffers(&mut self, ring: &mut Ring, own: u64) {
-        let change = own.wrapping_sub(std::mem::replace(&mut self.buffer_bytes, own));
-        let all = self.shared.clients.buffer_bytes.fetch_add(change, Relaxed).wrapping_add(change);
-        let Some(max) = self.buffer_bytes_max() else { return };
-        // If all roles are within their parts, so is the sum.
-        let part = max / self.mailboxes.nets.len() as u64;
-        let excess = all.saturating_sub(max).min(own.saturating_sub(part));
-        if excess > 0 {
-            self.evict_clients(ring, excess);
+    pub fn close_at_hard_limit(&self, ring: &mut Ring, client: &Client, env: &Env) {
+        let id = client.session.id;
+        log::warn!("closing client {id}: hard client-output-buffer-limit exceeded");
+        env.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
+        ring.close(client.connection);
+    }
+
+    #[inline]
+    pub fn sweep_if_due(
+        &mut self,
+        ring: &mut Ring,
+        clients: &mut Clients,
+        counts: &NetCounts,
+        env: &Env,
+    ) {
+        if env.now.monotonic_ms >= self.next_sweep_ms {
+            self.next_sweep_ms = env.now.monotonic_ms + SWEEP_MS;
+            let sizes = sweep(ring, clients, env);
+            counts.set_buffers(sizes);
+            self.limit_total(ring, clients, sizes.total as u64, env);
         }
     }
 
-    #[cold]
-    fn evict_clients(&mut self, ring: &mut Ring, excess: u64) {
-        let is_spared = |client: &Client| client.session.no_evict || client.session.is_replica();
-        let clients = self.clients.iter_mut().flatten().filter(|it| !is_spared(it));
-        let held = |client: &Client| client.held_input() + ring.queued_bytes(client.connection);
-        let mut holders: Vec<_> = clients.map(|client| (held(client), client)).collect();
-        holders.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
-        let mut freed = 0;
-        for (bytes, client) in holders {
-            if freed >= excess || bytes == 0 {
-                break;
+    fn limit_output(&mut self, ring: &mut Ring, client: &mut Client, queued: usize, env: &Env) {
+        let hard = client.output_limit(&env.settings.client_output_buffer_limit).hard;
+        if hard > 0 && queued as u64 > hard {
+            self.close_at_hard_limit(ring, client, env);
+        } else if queued > CLIENT_OUTPUT_SOFT_BYTES {
+            if client.hold == Hold::None {
+                client.hold(ring, Hold::OutputBackpressure);
             }
-            log::warn!(
-                "closing client {}, which holds {bytes} bytes, since all clients hold too much",
-                client.session.id
-            );
-            self.shared.clients.evicted.fetch_add(1, Relaxed);
-            client.forget_input();
-            ring.close(client.connection);
-            freed += bytes as u64;
+            if total_bytes_max(env).is_some() {
+                // This buffer may have pushed the total over its limit, so sweep in the next turn.
+                self.next_sweep_ms = 0;
+            }
+        }
+    }
+
+    /// Evicts clients if the node's total is over its limit. This role's clients use `own` bytes.
+    fn limit_total(&mut self, ring: &mut Ring, clients: &mut Clients, own: u64, env: &Env) {
+        let change = own.wrapping_sub(std::mem::replace(&mut self.swept_bytes, own));
+        let all = env.shared.clients.buffer_bytes.fetch_add(change, Relaxed).wrapping_add(change);
+        let Some(max) = total_bytes_max(env) else { return };
+        // If every role stays within an equal share, the total stays within the limit.
+        let share = max / env.mailboxes.nets.len() as u64;
+        let excess = all.saturating_sub(max).min(own.saturating_sub(share));
+        if excess > 0 {
+            evict(ring, clients, excess, env);
         }
     }
 }
 
-impl Client {
-    /// Bytes of its requests that are not run yet.
-    pub(super) fn held_input(&self) -> usize {
-        let arriving = self.arriving.as_ref().map_or(0, Arriving::bytes);
-        self.input.len() + arriving + self.parse.long_bytes() + self.ahead.kept_bytes()
-    }
+/// The current limit on the buffers of all clients of the node, if there is one.
+fn total_bytes_max(env: &Env) -> Option<u64> {
+    let is_low = || env.shared.raft.is_short_of_memory.load(Relaxed);
+    let share = || is_low().then(|| env.shared.memory.limit.bytes / CLIENTS_MEMORY_SHARE);
+    env.settings.maxmemory_clients.or_else(share)
+}
 
-    fn forget_input(&mut self) {
-        self.input = Vec::new();
-        self.arriving = None;
-        self.parse = ParseState::default();
-        self.ahead.forget_undone();
+/// Closes clients that have been idle or over their soft output limit for too long. Returns the
+/// sizes of all buffers.
+fn sweep(ring: &mut Ring, clients: &mut Clients, env: &Env) -> BufferSizes {
+    let now_ms = env.now.monotonic_ms;
+    let idle_ms_max = env.settings.timeout.map(|timeout| timeout.as_millis() as u64);
+    let limits = env.settings.client_output_buffer_limit;
+    if !env.is_serving() {
+        pubsub::close_subscribers(ring, clients, "this node is not serving a cluster");
+    }
+    let mut sizes = BufferSizes::default();
+    for client in clients.iter_mut() {
+        let (id, queued) = (client.session.id, ring.queued_bytes(client.connection));
+        sizes.add(client.input_bytes(), queued);
+        let OutputLimit { soft, soft_seconds, .. } = client.output_limit(&limits);
+        let is_over = soft > 0 && queued as u64 > soft;
+        client.over_soft_since_ms = is_over.then(|| client.over_soft_since_ms.unwrap_or(now_ms));
+        let over_ms = client.over_soft_since_ms.map_or(0, |since_ms| now_ms - since_ms);
+        let idle_ms = now_ms.saturating_sub(client.session.active_at_ms);
+        let expects_output = client.outstanding > 0
+            || client.hold != Hold::None
+            || client.session.monitors
+            || client.session.is_replica()
+            || !client.session.subscriptions.is_empty();
+        if is_over && over_ms >= soft_seconds * 1000 {
+            log::warn!(
+                "closing client {id}: soft client-output-buffer-limit exceeded for too long"
+            );
+            env.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
+            ring.close(client.connection);
+        } else if idle_ms_max.is_some_and(|max| idle_ms > max) && !expects_output {
+            log::info!("closing idle client {id}");
+            ring.close(client.connection);
+        }
+    }
+    sizes
+}
+
+/// Closes the clients with the largest buffers until `excess` bytes are freed.
+#[cold]
+fn evict(ring: &mut Ring, clients: &mut Clients, excess: u64, env: &Env) {
+    let is_exempt = |client: &Client| client.session.no_evict || client.session.is_replica();
+    let size = |client: &Client| client.input_bytes() + ring.queued_bytes(client.connection);
+    let candidates = clients.iter_mut().filter(|client| !is_exempt(client));
+    let mut candidates: Vec<_> = candidates.map(|client| (size(client), client)).collect();
+    candidates.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
+    let mut freed = 0;
+    for (bytes, client) in candidates {
+        if freed >= excess || bytes == 0 {
+            break;
+        }
+        log::warn!(
+            "evicting client {} with {bytes} bytes of buffers: client buffers use too much memory \
+             in total (see maxmemory-clients)",
+            client.session.id
+        );
+        env.shared.clients.evicted.fetch_add(1, Relaxed);
+        client.discard_input();
+        ring.close(client.connection);
+        freed += bytes as u64;
     }
 }

@@ -1,136 +1,155 @@
-//! Gathers the commands of a pass for the engine, and sends the pass on.
+//! The pass: the commands that one net role batches and submits together.
+//!
+//! The writes of a pass become one log entry, and its reads bypass the log. A list of *steps*
+//! records the order of arrival: each step is a run of one client's writes, reads or canned
+//! replies. A canned reply is one that the net role has already produced, but that must not
+//! overtake the client's earlier replies.
 //!
 //! A pass is submitted even while an earlier one is in flight. Holding it back would save no
 //! wake-ups and would slow down reads.
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::batch::{Called, Caller};
+use crate::engine::batch::{Batch, Called};
 use crate::engine::command::{CommandId, CommandSpec, Flags};
+use crate::engine::pubsub::Change;
 use crate::engine::reply::Protocol;
-use crate::limits::{BATCH_BYTES_MAX, BATCH_WRITTEN_BYTES_MAX};
+use crate::limits::{BATCH_BYTES_MAX, BATCH_WRITTEN_BYTES_MAX, SPARE_PASSES_MAX};
 use crate::net::ring::Connection;
+use crate::node::host::clock::nanoseconds;
+use crate::node::runtime::mailbox::{Pending, Source, Step, ToApply, ToRaft, Wants};
+use crate::numbers::Ticket;
 use crate::raft::types::Payload;
 
-use super::{Block, Client, Gathering, NetRole};
-use crate::node::host::clock::nanoseconds;
-use crate::node::runtime::mailbox::{Source, Step, ToApply, ToRaft, Wants};
+use super::cleanup::SubmittedLock;
+use super::clients::{Client, Hold};
+use super::env::Env;
+use super::pipeline;
 
-impl NetRole {
-    /// Adds a command of the engine to the pass.
-    pub(super) fn gather(
+/// The pass that is being filled, and the accounting of those in flight.
+pub(super) struct Pass {
+    /// The commands for the log entry.
+    pub writes: Batch,
+    /// The part that goes to the apply role: steps, reads and canned replies.
+    pub pending: Pending,
+    ticket: Ticket,
+    /// Commands not yet added to `total_commands_processed`.
+    processed: u64,
+    /// Subscription changes that the apply role must see before this pass.
+    subscription_changes: Vec<Change>,
+    /// The size of the passes that are submitted but not answered.
+    in_flight_bytes: usize,
+    /// Answered passes, kept to reuse their buffers.
+    spare: Vec<Pending>,
+}
+
+impl Pass {
+    pub fn new() -> Self {
+        Self {
+            writes: Batch::default(),
+            pending: Pending::default(),
+            ticket: Ticket(1),
+            processed: 0,
+            subscription_changes: Vec::new(),
+            in_flight_bytes: 0,
+            spare: Vec::new(),
+        }
+    }
+
+    /// The number of the pass that is being filled.
+    #[inline]
+    pub fn ticket(&self) -> Ticket {
+        self.ticket
+    }
+
+    #[inline]
+    pub fn in_flight_bytes(&self) -> usize {
+        self.in_flight_bytes
+    }
+
+    #[inline]
+    pub fn count_processed(&mut self) {
+        self.processed += 1;
+    }
+
+    /// Adds a client's command for the engine.
+    #[inline]
+    pub fn add_command(
         &mut self,
         client: &mut Client,
         id: CommandId,
         spec: &'static CommandSpec,
-        words: &[&[u8]],
+        argv: &[&[u8]],
+        env: &Env,
     ) {
         let database = client.session.database;
-        let may_block = spec.flags.contains(Flags::BLOCKING) && spec.may_block(words);
-        let is_write = spec.changes(words);
+        let may_block = spec.flags.contains(Flags::BLOCKING) && spec.may_block(argv);
+        let is_write = spec.changes(argv);
         let source = if is_write || may_block { Source::Entry } else { Source::Reads };
         if may_block {
-            let caller = self.caller(client);
+            let caller = client.register_caller();
             client.session.locks |= spec.may_lock();
-            client.lock = spec.may_lock().then(|| self.submitted_lock());
-            let called = Called::by(words[0], id);
-            self.gathering.writes.push_for(caller, called, database, &words[1..]);
-            // The client is still received from, so that its end is noticed.
-            client.block = Block::Waiting;
+            client.lock = spec.may_lock().then(|| SubmittedLock::new(self.ticket, env));
+            let called = Called::by(argv[0], id);
+            self.writes.push_for(caller, called, database, &argv[1..]);
+            // Keep reading from the socket, to notice a disconnect.
+            client.hold = Hold::Blocking;
         } else {
-            let batch = match is_write {
-                true => &mut self.gathering.writes,
-                false => &mut self.gathering.pending.reads,
-            };
-            let called = Called::by(words[0], id);
-            batch.push_of(client.session.sender(spec), called, database, &words[1..]);
-            if self.holds_commands && spec.gives_data() {
-                client.ahead.add(is_write, self.next_ticket);
+            let batch = if is_write { &mut self.writes } else { &mut self.pending.reads };
+            let called = Called::by(argv[0], id);
+            batch.push_of(client.session.sender(spec), called, database, &argv[1..]);
+            if pipeline::is_limited(env) && spec.gives_data() {
+                client.window.add(is_write, self.ticket);
             }
         }
-        self.count_step(client, source);
+        self.assign(client, source, env);
     }
 
-    /// The client's session, which the engine knows from now on until it ends.
-    pub(super) fn caller(&self, client: &mut Client) -> Caller {
-        client.session.is_known = true;
-        Caller { session: client.session.id, protocol: client.session.protocol }
-    }
-
-    /// The last gathered command belongs to this client.
-    pub(super) fn count_step(&mut self, client: &mut Client, source: Source) {
+    /// Assigns the command that was just pushed to `client`, and submits the pass if it is full.
+    #[inline]
+    pub fn assign(&mut self, client: &mut Client, source: Source, env: &Env) {
         let (connection, protocol) = (client.connection, client.session.protocol);
         let tracks = client.session.tracks_next();
-        client.outstanding += self.gathering.step(connection, protocol, source, 1, tracks);
-        if source == Source::Reads && client.ahead.may_stay(self.next_ticket) {
-            self.gathering.let_stay();
+        client.outstanding += self.add_step(connection, protocol, source, 1, tracks);
+        if source == Source::Reads && client.window.may_defer(self.ticket) {
+            self.allow_deferral();
         }
-        if self.gathering.writes.bytes() >= BATCH_WRITTEN_BYTES_MAX
-            || self.gathering.bytes() >= BATCH_BYTES_MAX
-        {
-            self.close_pass();
+        if self.writes.bytes() >= BATCH_WRITTEN_BYTES_MAX || self.bytes() >= BATCH_BYTES_MAX {
+            self.submit(env);
         }
     }
 
-    /// The last gathered command belongs to no client, so its reply is dropped.
-    pub(super) fn count_quiet_step(&mut self) {
-        self.gathering.step(Connection::NONE, Protocol::Resp2, Source::Quiet, 1, false);
-        if self.gathering.bytes() >= BATCH_BYTES_MAX {
-            self.close_pass();
-        }
+    /// Assigns the command that was just pushed to `client`, on whose behalf the node runs it.
+    /// Client-side caching does not track its keys.
+    pub fn assign_untracked(&mut self, client: &mut Client, source: Source) {
+        let (connection, protocol) = (client.connection, client.session.protocol);
+        client.outstanding += self.add_step(connection, protocol, source, 1, false);
     }
 
-    /// Sends the pass on its way; returns whether there was one.
-    pub(super) fn close_pass(&mut self) -> bool {
-        self.tell_subscriptions();
-        let commands = std::mem::take(&mut self.gathering.commands);
-        if commands > 0 {
-            self.shared.clients.commands.fetch_add(commands, Relaxed);
-        }
-        if self.gathering.pending.steps.is_empty() {
-            return false;
-        }
-        let spare = self.spare.pop().unwrap_or_default();
-        let mut pending = std::mem::replace(&mut self.gathering.pending, spare);
-        let ticket = self.next_ticket;
-        self.next_ticket = ticket.next();
-        pending.stream = self.stream;
-        pending.ticket = ticket;
-        pending.bytes =
-            self.gathering.writes.bytes() + pending.reads.bytes() + pending.canned.len();
-        pending.reply_bytes_max = self.settings.client_output_buffer_limit.normal.hard as usize;
-        pending.wants = if !self.gathering.writes.is_empty() {
-            Wants::Commit
-        } else if pending.reads.is_empty() || !self.settings.quorum_reads {
-            Wants::Turn
-        } else {
-            Wants::ReadIndex
-        };
-        self.outstanding_bytes += pending.bytes;
-        let wants = pending.wants;
-        let is_timed = self.settings.latency_monitor_threshold_ms > 0 && wants == Wants::Commit
-            || self.shared.observed.sampling.is_on() && wants != Wants::Turn;
-        pending.submitted = if is_timed { nanoseconds() } else { 0 };
-        self.mailboxes.apply.send(ToApply::Pending(Box::new(pending)));
-        let stream = self.stream;
-        match wants {
-            Wants::Commit => {
-                let archive = self.gathering.writes.to_archive();
-                let attached = self.gathering.writes.take_attached();
-                let payload = Payload::new(archive).with_attached(attached);
-                self.gathering.writes.clear();
-                self.mailboxes.raft.send(ToRaft::Submit { stream, ticket, payload });
-            }
-            Wants::ReadIndex => self.mailboxes.raft.send(ToRaft::Read { stream, ticket }),
-            Wants::Turn => {}
-        }
-        true
+    /// Records that the last `count` writes belong to no client, so their replies are dropped.
+    pub fn assign_to_node(&mut self, count: u32) {
+        self.add_step(Connection::NONE, Protocol::Resp2, Source::Quiet, count, false);
     }
-}
 
-impl Gathering {
-    /// Adds to the last step, or begins a new one; returns how many steps it began.
-    pub(super) fn step(
+    /// Adds a write of the node itself, and submits the pass if it is full.
+    pub fn add_internal(&mut self, id: CommandId, arguments: &[&[u8]], env: &Env) {
+        self.writes.push(id, 0, arguments);
+        self.assign_to_node(1);
+        self.submit_if_full(env);
+    }
+
+    /// Queues a finished reply after the client's outstanding ones.
+    #[inline]
+    pub fn add_canned(&mut self, client: &mut Client, reply: &[u8]) {
+        self.pending.canned.extend_from_slice(reply);
+        let (connection, protocol) = (client.connection, client.session.protocol);
+        let count = reply.len() as u32;
+        client.outstanding += self.add_step(connection, protocol, Source::Canned, count, false);
+    }
+
+    /// Extends the last step or starts a new one. Returns the number of steps started: 0 or 1.
+    #[inline]
+    pub fn add_step(
         &mut self,
         connection: Connection,
         protocol: Protocol,
@@ -150,14 +169,97 @@ impl Gathering {
         1
     }
 
-    /// Apply may leave the reads of the last step undone.
-    pub(super) fn let_stay(&mut self) {
+    /// Lets the apply role defer the reads of the last step; see [`pipeline`].
+    #[inline]
+    pub fn allow_deferral(&mut self) {
         if let Some(last) = self.pending.steps.last_mut() {
             last.may_stay = true;
         }
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub fn add_subscription_changes(&mut self, changes: impl Iterator<Item = Change>) {
+        self.subscription_changes.extend(changes);
+    }
+
+    /// Sends the subscription changes to the apply role. It must get them before any later command
+    /// and before the client gets its confirmation, or the client could miss a message published
+    /// after that.
+    #[inline]
+    pub fn flush_subscription_changes(&mut self, env: &Env) {
+        if !self.subscription_changes.is_empty() {
+            let changes = std::mem::take(&mut self.subscription_changes);
+            env.mailboxes.apply.send(ToApply::Subscriptions(changes));
+        }
+    }
+
+    pub fn submit_if_full(&mut self, env: &Env) {
+        if self.bytes() >= BATCH_BYTES_MAX {
+            self.submit(env);
+        }
+    }
+
+    /// Sends the pass to the apply and raft roles and starts the next. Returns false if it was
+    /// empty.
+    pub fn submit(&mut self, env: &Env) -> bool {
+        self.flush_subscription_changes(env);
+        let processed = std::mem::take(&mut self.processed);
+        if processed > 0 {
+            env.shared.clients.commands.fetch_add(processed, Relaxed);
+        }
+        if self.pending.steps.is_empty() {
+            return false;
+        }
+        let spare = self.spare.pop().unwrap_or_default();
+        let mut pending = std::mem::replace(&mut self.pending, spare);
+        let (stream, ticket) = (env.stream, self.ticket);
+        self.ticket = ticket.next();
+        pending.stream = stream;
+        pending.ticket = ticket;
+        pending.bytes = self.writes.bytes() + pending.reads.bytes() + pending.canned.len();
+        pending.reply_bytes_max = env.settings.client_output_buffer_limit.normal.hard as usize;
+        pending.wants = if !self.writes.is_empty() {
+            Wants::Commit
+        } else if pending.reads.is_empty() || !env.settings.quorum_reads {
+            Wants::Turn
+        } else {
+            Wants::ReadIndex
+        };
+        self.in_flight_bytes += pending.bytes;
+        let wants = pending.wants;
+        let is_timed = env.settings.latency_monitor_threshold_ms > 0 && wants == Wants::Commit
+            || env.shared.observed.sampling.is_on() && wants != Wants::Turn;
+        pending.submitted = if is_timed { nanoseconds() } else { 0 };
+        env.mailboxes.apply.send(ToApply::Pending(Box::new(pending)));
+        match wants {
+            Wants::Commit => {
+                let archive = self.writes.to_archive();
+                let attached = self.writes.take_attached();
+                let payload = Payload::new(archive).with_attached(attached);
+                self.writes.clear();
+                env.mailboxes.raft.send(ToRaft::Submit { stream, ticket, payload });
+            }
+            Wants::ReadIndex => env.mailboxes.raft.send(ToRaft::Read { stream, ticket }),
+            Wants::Turn => {}
+        }
+        true
+    }
+
+    /// Records that a submitted pass is no longer in flight.
+    #[inline]
+    pub fn on_answered(&mut self, answered: &Pending) {
+        self.in_flight_bytes -= answered.bytes;
+    }
+
+    /// Keeps the buffers of an answered and cleared pass for a later one.
+    #[inline]
+    pub fn reuse(&mut self, cleared: Pending) {
+        if self.spare.len() < SPARE_PASSES_MAX {
+            self.spare.push(cleared);
+        }
+    }
+
+    #[inline]
+    fn bytes(&self) -> usize {
         self.writes.bytes() + self.pending.reads.bytes() + self.pending.canned.len()
     }
 }

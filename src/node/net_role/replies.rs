@@ -1,111 +1,90 @@
-//! Writes replies: each client gets its own, in order and within its limits.
+//! Writes each client's replies in request order, and resumes the clients that waited for them.
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::config::OutputLimit;
+use crate::engine::blocked::{Served, WaitEnd};
 use crate::engine::reply::Reply;
-use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, SPARE_PASSES_MAX, SWEEP_MS};
 use crate::net::ring::{Connection, Ring};
+use crate::node::commands::Wait;
+use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source};
 use crate::numbers::Ticket;
 
-use super::sending::{Letter, Letters, share};
-use super::{Block, Client, Ending, NetRole, client_mut};
-use crate::node::commands::Wait;
-use crate::node::info::NodeView;
-use crate::node::runtime::mailbox::{Ended, HeldLocks, Replies, Segment, Source};
-use crate::node::session::Session;
-use crate::node::stats::counts::BufferSizes;
+use super::cleanup::SubmittedLock;
+use super::clients::{Client, Closing, Hold};
+use super::reply_buffer::{self, ClientReplies, PassReplies};
+use super::{NetRole, blocked, command_stats, pipeline, replicas, tracking};
 
 impl NetRole {
+    /// Builds a reply and [writes](Self::write) it.
     pub(super) fn reply(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
-        write: impl FnOnce(&mut Reply),
+        build: impl FnOnce(&mut Reply),
     ) {
-        let mut reply = std::mem::take(&mut self.scratch);
+        let mut reply = std::mem::take(&mut self.scratch_reply);
         reply.buffer.clear();
         reply.protocol = client.session.protocol;
-        write(&mut reply);
+        build(&mut reply);
         self.write(ring, client, &reply.buffer);
-        self.scratch = reply;
+        self.scratch_reply = reply;
     }
 
-    /// Puts a reply in its place: into the output if nothing is outstanding, else into the pass.
+    /// Writes a reply, unless CLIENT REPLY suppresses it.
     pub(super) fn write(&mut self, ring: &mut Ring, client: &mut Client, reply: &[u8]) {
         if !reply.is_empty() && !client.session.replies.are_dropped() {
-            self.put(ring, client, reply);
+            self.write_always(ring, client, reply);
         }
     }
 
-    /// Like [`NetRole::write`], regardless of CLIENT REPLY.
-    pub(super) fn put(&mut self, ring: &mut Ring, client: &mut Client, reply: &[u8]) {
-        if client.outstanding == 0 {
-            if let Some(output) = ring.output(client.connection) {
-                output.extend_from_slice(reply);
-                ring.flush(client.connection);
-                self.choke_if_full(ring, client);
-            }
-        } else {
-            self.gathering.pending.canned.extend_from_slice(reply);
-            let (connection, protocol) = (client.connection, client.session.protocol);
-            let count = reply.len() as u32;
-            client.outstanding +=
-                self.gathering.step(connection, protocol, Source::Canned, count, false);
+    /// Writes to the socket if no earlier reply is outstanding, and otherwise through the pass.
+    pub(super) fn write_always(&mut self, ring: &mut Ring, client: &mut Client, reply: &[u8]) {
+        if client.outstanding > 0 {
+            self.pass.add_canned(client, reply);
+        } else if let Some(output) = ring.output(client.connection) {
+            output.extend_from_slice(reply);
+            ring.flush(client.connection);
+            self.buffers.check_output(ring, client, &self.env);
         }
     }
 
+    /// Handles the apply role's replies to a pass.
     pub(super) fn deliver(&mut self, ring: &mut Ring, replies: Replies) {
-        let Replies { given_up, mut bytes, lent, segments, undone, mut pending } = replies;
-        self.note_wait(&pending);
-        self.outstanding_bytes -= pending.bytes;
+        let Replies { given_up: is_aborted, mut bytes, lent, segments, undone, mut pending } =
+            replies;
+        command_stats::record_pass_latency(&pending, &self.env);
+        self.pass.on_answered(&pending);
         let lent_bytes: usize = lent.iter().map(|lent| lent.bytes.len()).sum();
-        let output_bytes = (bytes.len() + lent_bytes) as u64;
-        self.shared.clients.output_bytes.fetch_add(output_bytes, Relaxed);
-        let shared = share(&mut bytes);
-        let mut letters = Letters::new(&bytes, shared.as_ref(), &lent);
+        self.env.count_output(bytes.len() + lent_bytes);
+        let shared = reply_buffer::share_if_large(&mut bytes);
+        let mut all = PassReplies::new(&bytes, shared.as_ref(), &lent);
         for segment in &segments {
-            let reply = letters.next(segment.len);
-            if given_up {
-                self.give_up_waiting(segment.connection);
+            let replies = all.next(segment.len);
+            if is_aborted
+                && let Some(client) = self.clients.get(segment.connection)
+                && client.hold == Hold::Blocking
+            {
+                // The aborted command may still commit. It must not take an element then.
+                self.cleanup.cancel_blocking(client.session.id);
             }
-            self.deliver_to(ring, pending.ticket, segment, &reply);
+            self.deliver_to(ring, pending.ticket, segment, &replies);
         }
-        self.settle_orphans(pending.ticket);
-        for undone in undone {
-            self.keep_undone(ring, undone);
-        }
-        if given_up {
-            if pending.imports {
-                self.shared.importing.note_given_up();
+        self.cleanup.settle_orphans(pending.ticket);
+        for reads in undone {
+            if let Some(client) = self.clients.get_mut(reads.connection) {
+                pipeline::defer(ring, client, reads, &mut self.pass, &self.env);
             }
-            self.closing.has_failed |=
-                self.stopping && !(pending.ended.is_empty() && pending.returned.is_empty());
-            self.ended.extend(pending.ended.iter().filter(|ended| ended.insists));
-            // What has returned already does not return again.
-            self.undelivered.append(&mut pending.returned);
+        }
+        if is_aborted {
+            self.on_pass_aborted(&mut pending);
         }
         pending.recycle();
         pending.keep_room(bytes, segments);
-        if self.spare.len() < SPARE_PASSES_MAX {
-            self.spare.push(pending);
+        self.pass.reuse(pending);
+        let has_room = self.pass.in_flight_bytes() <= self.env.settings.uncommitted_bytes_max / 2;
+        if has_room && !self.backpressured.is_empty() {
+            self.resume_backpressured(ring);
         }
-        let has_room = self.outstanding_bytes <= self.settings.uncommitted_bytes_max / 2;
-        if has_room && !self.stalled.is_empty() {
-            self.resume_stalled(ring);
-        }
-    }
-
-    /// Parses the clients on that waited for commits, as far as there is room, in turn.
-    fn resume_stalled(&mut self, ring: &mut Ring) {
-        let mut waiting = std::mem::take(&mut self.stalled).into_iter();
-        while self.outstanding_bytes <= self.settings.uncommitted_bytes_max
-            && let Some(connection) = waiting.next()
-        {
-            self.unblock(ring, connection, &Block::Stalled);
-        }
-        let again = std::mem::take(&mut self.stalled);
-        self.stalled = waiting.chain(again).collect();
     }
 
     fn deliver_to(
@@ -113,199 +92,156 @@ impl NetRole {
         ring: &mut Ring,
         ticket: Ticket,
         segment: &Segment,
-        reply: &Letter<'_>,
+        replies: &ClientReplies<'_>,
     ) {
-        let Segment { connection, steps, cut, waits, .. } = *segment;
-        self.closing.blocked += usize::from(waits);
-        let Some(client) = client_mut(&mut self.clients, connection) else {
-            return self.note_orphaned(ticket, segment, reply);
+        let Segment { connection, steps, cut, waits: blocks, .. } = *segment;
+        if blocks {
+            self.blocked.add();
+        }
+        let Some(client) = self.clients.get_mut(connection) else {
+            return self.cleanup.on_orphaned_replies(ticket, segment, replies);
         };
+        let env = &self.env;
         client.outstanding -= steps;
-        client.ahead.note(reply.len());
-        if waits {
+        client.window.count_reply_bytes(replies.len());
+        if blocks {
             client.session.is_blocked = true;
-            self.shared.clients.blocked.fetch_add(1, Relaxed);
-            match client.ending {
-                Ending::No => {}
-                _ if self.stopping => {
-                    let session = client.session.id;
-                    self.ended.push(Ended { session, insists: true, locks: HeldLocks::Stay });
-                }
+            env.shared.clients.blocked.fetch_add(1, Relaxed);
+            match client.closing {
+                Closing::No => {}
+                _ if self.drain.is_stopping() => self.cleanup.cancel_blocking(client.session.id),
                 _ => ring.close(connection),
             }
         }
-        if client.owes_drop {
-            // The invalidations that it did not get belong before this reply.
-            let sent = client.pay_drop(ring);
-            self.shared.clients.output_bytes.fetch_add(sent as u64, Relaxed);
-        }
-        match &client.block {
-            Block::Executing if !cut => return self.executed(ring, connection, &reply.flat()),
-            Block::Suspended(Wait::Sync(_)) if !cut => {
-                return self.caught_up(ring, connection, &reply.flat());
+        // The invalidations that the client has missed must precede these replies.
+        tracking::send_owed_flush(ring, client, env);
+        match &mut client.hold {
+            Hold::Exec if !cut => return self.on_exec_reply(ring, connection, &replies.to_bytes()),
+            Hold::Suspended(Wait::Sync(request)) if !cut => {
+                let request = request.clone();
+                let reply = replicas::on_caught_up(client, request, &replies.to_bytes(), env);
+                return self.answer(ring, connection, &reply);
             }
-            Block::Suspended(Wait::Migrate(_)) if !cut => {
-                return self.migration_answered(ring, connection, &reply.flat());
+            Hold::Suspended(Wait::Migrate(migration)) if !cut => {
+                let (client, reply) = ((connection, client.session.protocol), replies.to_bytes());
+                if let Some(reply) = self.migrations.on_reply(client, migration, &reply, env) {
+                    self.answer(ring, connection, &reply);
+                }
+                return;
             }
             _ => {}
         }
         if !client.session.replies.are_dropped() {
-            reply.send(ring, connection);
+            replies.send(ring, connection);
         }
-        let queued = ring.queued_bytes(connection);
-        if (cut || queued > self.choked_bytes)
-            && let Some(mut client) = self.take(connection)
-        {
-            self.choke(ring, &mut client, queued, cut);
-            self.put_back(client);
+        match cut {
+            true => self.buffers.close_at_hard_limit(ring, client, env),
+            false => self.buffers.check_output(ring, client, env),
         }
-        let client = self.clients[connection.index()].as_mut().expect("invariant: just seen");
         if client.outstanding == 0 {
-            client.ahead.settle(client.session.commands);
-            match client.block {
-                Block::Barrier => self.unblock(ring, connection, &Block::Barrier),
-                Block::Waiting => self.unblock(ring, connection, &Block::Waiting),
-                _ => end_if_done(ring, client),
+            client.window.reset(client.session.commands);
+            match client.hold {
+                Hold::Barrier => self.release(ring, connection, &Hold::Barrier),
+                Hold::Blocking => self.release(ring, connection, &Hold::Blocking),
+                _ => client.close_if_done(ring),
             }
         }
     }
 
-    /// Ends the wait of a client whose waiting command was given up. Should the command run after
-    /// all, it must take nothing.
-    fn give_up_waiting(&mut self, connection: Connection) {
-        let slot = self.clients.get(connection.index()).and_then(Option::as_ref);
-        let client = slot.filter(|client| client.connection == connection);
-        if let Some(client) = client.filter(|client| client.block == Block::Waiting) {
-            self.end_wait(client.session.id);
+    /// Arranges to retry the node's own commands in a pass whose outcome is unknown.
+    fn on_pass_aborted(&mut self, pass: &mut Pending) {
+        if pass.imports {
+            self.env.shared.importing.note_given_up();
         }
+        self.drain.on_pass_aborted(pass);
+        self.cleanup.retry(&pass.ended);
+        // Returning an element is idempotent, so it is safe to retry.
+        self.blocked.add_undelivered(pass.returned.drain(..));
     }
 
-    /// Handles a client that does not read its replies: blocks it, and closes it at the hard limit
-    /// or if its replies were cut.
-    fn choke(&mut self, ring: &mut Ring, client: &mut Client, queued: usize, cut: bool) {
-        let hard = client.output_limit(&self.settings.client_output_buffer_limit).hard;
-        if cut || (hard > 0 && queued as u64 > hard) {
-            log::warn!("closing client {} that reached the output buffer limit", client.session.id);
-            self.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
-            ring.close(client.connection);
-        } else if queued > CLIENT_OUTPUT_SOFT_BYTES {
-            if client.block == Block::None {
-                self.block(ring, client, Block::Choked);
+    /// Handles the end of a blocking command.
+    pub(super) fn on_unblocked(&mut self, ring: &mut Ring, connection: Connection, served: Served) {
+        let is_open = self.blocked.remove(ring, connection, &served, &self.clients);
+        let Some(mut client) = self.clients.take(connection) else { return };
+        client.session.is_blocked = false;
+        client.outstanding -= 1;
+        self.env.shared.clients.blocked.fetch_sub(1, Relaxed);
+        match served.end {
+            // No element was taken for this client. An error would reach the application, whereas
+            // a closed connection makes the client library reconnect to another node and block
+            // again. Redis also just closes it at SHUTDOWN.
+            WaitEnd::Reply(reply) if self.drain.is_stopping() && blocked::is_cancelled(&reply) => {
+                client.hold = Hold::None;
+                client.close_after_replies(ring);
             }
-            self.note_large_buffer();
+            WaitEnd::Elements { .. } if !is_open => {
+                client.hold = Hold::None;
+                client.close_after_replies(ring);
+            }
+            WaitEnd::Reply(reply) | WaitEnd::Elements { reply, .. } => {
+                client.hold = Hold::None;
+                self.write(ring, &mut client, &reply);
+                self.resume(ring, &mut client);
+            }
+            // The end of this client's session has been proposed, or soon will be.
+            WaitEnd::Again(_) if !is_open => {}
+            WaitEnd::Again(command) => {
+                client.lock =
+                    client.lock.map(|_| SubmittedLock::new(self.pass.ticket(), &self.env));
+                self.pass.writes.append(&command);
+                self.pass.assign(&mut client, Source::Entry, &self.env);
+            }
+        }
+        self.clients.put_back(client);
+    }
+
+    /// The other members have received the attachments of this client's next command.
+    pub(super) fn on_pre_replicated(&mut self, ring: &mut Ring, connection: Connection) {
+        let Some(client) = self.clients.get_mut(connection) else { return };
+        client.is_pre_replicated = true;
+        self.release(ring, connection, &Hold::PreReplication);
+    }
+
+    /// Resumes the clients under proposal backpressure, round-robin, until the limit is reached.
+    fn resume_backpressured(&mut self, ring: &mut Ring) {
+        let mut queue = std::mem::take(&mut self.backpressured).into_iter();
+        while self.pass.in_flight_bytes() <= self.env.settings.uncommitted_bytes_max
+            && let Some(connection) = queue.next()
+        {
+            self.release(ring, connection, &Hold::ProposalBackpressure);
+        }
+        let held_again = std::mem::take(&mut self.backpressured);
+        self.backpressured = queue.chain(held_again).collect();
+    }
+
+    /// Resumes the clients that CLIENT PAUSE has held, if the pause is over.
+    pub(super) fn resume_paused(&mut self, ring: &mut Ring) {
+        let Some(connections) = self.pause.take_released() else { return };
+        for connection in connections {
+            if self.owns(connection) {
+                self.env.shared.clients.blocked.fetch_sub(1, Relaxed);
+            }
+            self.release(ring, connection, &Hold::Paused);
         }
     }
 
-    /// Chokes a client that has too many unread replies.
-    #[inline]
-    fn choke_if_full(&mut self, ring: &mut Ring, client: &mut Client) {
-        let queued = ring.queued_bytes(client.connection);
-        if queued > self.choked_bytes {
-            self.choke(ring, client, queued, false);
+    /// Resumes a client if it is on hold for this reason.
+    pub(super) fn release(&mut self, ring: &mut Ring, connection: Connection, reason: &Hold) {
+        let Some(mut client) = self.clients.take(connection) else { return };
+        if client.hold == *reason {
+            client.hold = Hold::None;
+            self.resume(ring, &mut client);
         }
+        self.clients.put_back(client);
     }
 
-    /// Lifts a block, and parses the input that has queued up.
-    pub(super) fn unblock(&mut self, ring: &mut Ring, connection: Connection, block: &Block) {
-        let Some(mut client) = self.take(connection) else { return };
-        if client.block == *block {
-            client.block = Block::None;
-            self.parse_on(ring, &mut client);
-        }
-        self.put_back(client);
-    }
-
-    /// Resumes a client that has just been unblocked.
-    pub(super) fn parse_on(&mut self, ring: &mut Ring, client: &mut Client) {
-        self.choke_if_full(ring, client);
+    /// Runs the buffered commands of a client whose hold has ended, and reads its socket again.
+    pub(super) fn resume(&mut self, ring: &mut Ring, client: &mut Client) {
+        self.buffers.check_output(ring, client, &self.env);
         self.parse_input(ring, client);
-        if client.block == Block::None && client.ending == Ending::No {
+        if client.hold == Hold::None && client.closing == Closing::No {
             ring.resume(client.connection);
         }
-        end_if_done(ring, client);
-    }
-
-    /// Closes clients that were idle, or above the soft limit of their output, for too long.
-    pub(super) fn sweep(&mut self, ring: &mut Ring) {
-        let now_ms = self.now.monotonic_ms;
-        if now_ms < self.next_sweep_ms {
-            return;
-        }
-        self.next_sweep_ms = now_ms + SWEEP_MS;
-        let idle_ms_max = self.settings.timeout.map(|timeout| timeout.as_millis() as u64);
-        let limits = self.settings.client_output_buffer_limit;
-        if self.shared.state().refusal().is_some() {
-            self.close_subscribers(ring, "the node is in no cluster");
-        }
-        let mut buffers = BufferSizes::default();
-        for client in self.clients.iter_mut().flatten() {
-            buffers.add(client.held_input(), ring.queued_bytes(client.connection));
-            let OutputLimit { soft, soft_seconds, .. } = client.output_limit(&limits);
-            let is_over = soft > 0 && ring.queued_bytes(client.connection) as u64 > soft;
-            client.over_soft_since_ms =
-                is_over.then(|| client.over_soft_since_ms.unwrap_or(now_ms));
-            let over_ms = client.over_soft_since_ms.map_or(0, |since_ms| now_ms - since_ms);
-            let idle_ms = now_ms.saturating_sub(client.session.active_at_ms);
-            let is_waiting = client.outstanding > 0
-                || client.block != Block::None
-                || client.session.monitors
-                || client.session.is_replica()
-                || !client.session.subscriptions.is_empty();
-            if is_over && over_ms >= soft_seconds * 1000 {
-                log::warn!("closing client {} over the soft output limit", client.session.id);
-                self.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
-                ring.close(client.connection);
-            } else if idle_ms_max.is_some_and(|max| idle_ms > max) && !is_waiting {
-                log::info!("closing idle client {}", client.session.id);
-                ring.close(client.connection);
-            }
-        }
-        self.counts().set_buffers(buffers);
-        self.bound_buffers(ring, buffers.total as u64);
-    }
-
-    /// Writes the reply to a command for which a client was suspended.
-    pub(super) fn answer(&mut self, ring: &mut Ring, connection: Connection, reply: &[u8]) {
-        let Some(mut client) = self.take(connection) else { return };
-        let was = std::mem::replace(&mut client.block, Block::None);
-        debug_assert!(matches!(was, Block::Suspended(_)));
-        match &mut client.executing {
-            Some(executing) => {
-                executing.append(reply);
-                self.go_on(ring, &mut client);
-            }
-            None => self.write(ring, &mut client, reply),
-        }
-        self.parse_on(ring, &mut client);
-        self.put_back(client);
-    }
-
-    pub(super) fn finish_wait(
-        &mut self,
-        ring: &mut Ring,
-        connection: Connection,
-        write: impl FnOnce(&Wait, &Session, &NodeView<'_>, &mut Reply),
-    ) {
-        let Some(client) = self.take(connection) else { return };
-        let mut reply = Reply::new(client.session.protocol);
-        if let Block::Suspended(wait) = &client.block {
-            let view = self.view();
-            write(wait, &client.session, &view, &mut reply);
-        }
-        self.put_back(client);
-        self.answer(ring, connection, &reply.buffer);
-    }
-}
-
-/// Closes a client that is to end, if everything owed to it is sent.
-pub(super) fn end_if_done(ring: &mut Ring, client: &Client) {
-    let is_answered = match client.ending {
-        Ending::No => false,
-        // The rest of its input is an incomplete command.
-        Ending::AfterInput => client.block == Block::None,
-        Ending::Now => !matches!(client.block, Block::Suspended(_)),
-    };
-    if is_answered && client.outstanding == 0 {
-        ring.close_after_flush(client.connection);
+        client.close_if_done(ring);
     }
 }

@@ -1,176 +1,155 @@
-//! Clients of this role that use CLIENT TRACKING, and their invalidations.
+//! Delivers the invalidation messages of CLIENT TRACKING.
 //!
-//! A client that does not read its invalidations cannot make the node hold them all. From
-//! [`CLIENT_OUTPUT_SOFT_BYTES`] of queued output on it is told to drop its whole cache. From twice
-//! that on it is told nothing until it has read, or gets a reply that would contradict its cache.
+//! A client that does not read must not make the node buffer unlimited invalidations. Above
+//! [`CLIENT_OUTPUT_SOFT_BYTES`] of queued output, each is replaced by a short message to flush the
+//! whole cache. Above twice that, nothing is sent, and the client is owed one flush. It gets that
+//! once it has read its output, or before its next reply, which could contradict its cache.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::bytes::SmallBytes;
-use crate::engine::pubsub::Subscriber;
 use crate::engine::reply::{Protocol, Reply};
 use crate::engine::tracking::{Change, Invalidation};
 use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
-
-use super::{Block, Client, NetRole, client_mut};
-use crate::node::commands::{self, Wait};
 use crate::node::runtime::mailbox::{Invalidations, ToApply, ToNet};
+use crate::node::session::Session;
 
-impl NetRole {
-    /// Reports a changed tracking mode to apply, before any later command.
-    #[inline]
-    pub(super) fn note_tracking(&mut self, client: &mut Client) {
-        if let Some(terms) = client.session.take_tracking_change() {
-            match (client.tracks, terms.is_some()) {
-                (false, true) => drop(self.shared.clients.tracking.fetch_add(1, Relaxed)),
-                (true, false) => drop(self.shared.clients.tracking.fetch_sub(1, Relaxed)),
-                _ => {}
-            }
-            client.tracks = terms.is_some();
-            let connection = client.connection.to_bits();
-            let client = Subscriber { stream: self.stream, connection };
-            self.mailboxes.apply.send(ToApply::Tracking(Change { client, terms }));
+use super::clients::{Client, Clients};
+use super::env::Env;
+
+/// The delivery state of one client. Its tracking mode is in its [`Session`].
+#[derive(Default)]
+pub(super) struct Tracker {
+    /// Whether the apply role tracks keys for this client.
+    is_registered: bool,
+    /// Invalidations were dropped, so the client must flush its whole cache.
+    is_owed_flush: bool,
+}
+
+/// Reports a changed tracking mode to the apply role. Must precede the client's next command.
+#[inline]
+pub(super) fn report_change(client: &mut Client, env: &Env) {
+    if let Some(terms) = client.session.take_tracking_change() {
+        match (client.tracker.is_registered, terms.is_some()) {
+            (false, true) => drop(env.shared.clients.tracking.fetch_add(1, Relaxed)),
+            (true, false) => drop(env.shared.clients.tracking.fetch_sub(1, Relaxed)),
+            _ => {}
         }
-    }
-
-    /// Tells apply the maximum number of tracked keys.
-    pub(super) fn tell_tracked_keys_max(&self) {
-        let max = self.settings.tracking_table_max_keys;
-        self.mailboxes.apply.send(ToApply::TrackedKeysMax(max));
-    }
-
-    pub(super) fn invalidate(&mut self, ring: &mut Ring, invalidations: &Invalidations) {
-        for (tracker, invalidation) in invalidations {
-            let told = invalidation.target.unwrap_or(*tracker);
-            let connection = Connection::from_bits(told.connection);
-            match client_mut(&mut self.clients, connection) {
-                Some(client) => {
-                    let sent = client.tell(ring, invalidation);
-                    self.shared.clients.output_bytes.fetch_add(sent as u64, Relaxed);
-                }
-                None if invalidation.target.is_some() => {
-                    let broken = ToNet::RedirectBroken(Connection::from_bits(tracker.connection));
-                    self.mailboxes.nets[usize::from(tracker.stream)].send(broken);
-                }
-                None => {}
-            }
-        }
-    }
-
-    /// Tells a client that the client to which it redirects its invalidations is gone.
-    pub(super) fn redirect_broken(&mut self, ring: &mut Ring, connection: Connection) {
-        let Some(client) = client_mut(&mut self.clients, connection) else { return };
-        let mut reply = Reply::new(client.session.protocol);
-        client.session.break_redirect(&mut reply);
-        client.push(ring, &reply.buffer);
-        self.shared.clients.output_bytes.fetch_add(reply.buffer.len() as u64, Relaxed);
-    }
-
-    /// Sends the invalidation that a client is owed, now that its queued output is sent.
-    pub(super) fn tell_owed(&mut self, ring: &mut Ring, connection: Connection) {
-        let Some(client) = client_mut(&mut self.clients, connection) else { return };
-        if client.owes_drop {
-            let sent = client.pay_drop(ring);
-            self.shared.clients.output_bytes.fetch_add(sent as u64, Relaxed);
-        }
-    }
-
-    /// Completes a redirection, after all net roles have searched for its target.
-    pub(super) fn finish_redirect(
-        &mut self,
-        ring: &mut Ring,
-        connection: Connection,
-        target: Option<Subscriber>,
-    ) {
-        let Some(mut client) = self.take(connection) else { return };
-        let mut reply = Reply::new(client.session.protocol);
-        if let Block::Suspended(Wait::Redirect(redirecting)) = &client.block {
-            commands::finish_redirect(redirecting, target, &mut client.session, &mut reply);
-        }
-        self.note_tracking(&mut client);
-        self.put_back(client);
-        self.answer(ring, connection, &reply.buffer);
+        client.tracker.is_registered = terms.is_some();
+        let client = env.subscriber(client.connection);
+        env.mailboxes.apply.send(ToApply::Tracking(Change { client, terms }));
     }
 }
 
-impl Client {
-    /// Sends an invalidation to the client, which tracks itself or is the target of a redirection;
-    /// returns its size in bytes.
-    fn tell(&mut self, ring: &mut Ring, invalidation: &Invalidation) -> usize {
-        let session = &self.session;
-        // Without RESP3 a client can receive only messages of Pub/Sub.
-        if session.protocol == Protocol::Resp2 && session.subscriptions.is_empty() {
-            return 0;
-        }
-        if self.owes_drop {
-            return 0;
-        }
-        let mut reply = Reply::new(session.protocol);
-        write(invalidation, &mut reply);
-        let queued = self.queued_bytes(ring);
-        if queued > 2 * CLIENT_OUTPUT_SOFT_BYTES {
-            // It is told nothing more until it has read its queued output.
-            self.owes_drop = true;
-            return 0;
-        }
-        if queued > 0 && queued + reply.buffer.len() > CLIENT_OUTPUT_SOFT_BYTES {
-            reply.buffer.clear();
-            write(&Invalidation { drops_all: true, ..Invalidation::default() }, &mut reply);
-        }
-        self.push(ring, &reply.buffer);
-        reply.buffer.len()
+/// Reports `tracking-table-max-keys` to the apply role, once per node.
+pub(super) fn report_table_limit(env: &Env) {
+    if env.is_first() {
+        env.mailboxes.apply.send(ToApply::TrackedKeysMax(env.settings.tracking_table_max_keys));
     }
+}
 
-    /// Tells the client to drop its whole cache, in place of the invalidations that it did not get;
-    /// returns the size in bytes. This is harmless if the client has ceased to track.
-    pub(super) fn pay_drop(&mut self, ring: &mut Ring) -> usize {
-        self.owes_drop = false;
-        if self.session.protocol == Protocol::Resp2 && self.session.subscriptions.is_empty() {
-            return 0;
-        }
-        let mut reply = Reply::new(self.session.protocol);
-        write(&Invalidation { drops_all: true, ..Invalidation::default() }, &mut reply);
-        self.push(ring, &reply.buffer);
-        reply.buffer.len()
-    }
-
-    fn queued_bytes(&self, ring: &Ring) -> usize {
-        let late = self.executing.as_ref().map_or(0, |executing| executing.late.len());
-        ring.queued_bytes(self.connection) + late
-    }
-
-    /// Sends bytes that are no reply, behind all replies so far.
-    fn push(&mut self, ring: &mut Ring, bytes: &[u8]) {
-        if let Some(executing) = &mut self.executing {
-            // An unanswered EXEC may have read the keys that are invalidated.
-            executing.late.extend_from_slice(bytes);
-        } else if let Some(output) = ring.output(self.connection) {
-            output.extend_from_slice(bytes);
-            ring.flush(self.connection);
+pub(super) fn deliver(
+    ring: &mut Ring,
+    invalidations: &Invalidations,
+    clients: &mut Clients,
+    env: &Env,
+) {
+    for (tracker, invalidation) in invalidations {
+        let recipient = invalidation.target.unwrap_or(*tracker);
+        match clients.get_mut(Connection::from_bits(recipient.connection)) {
+            Some(client) => env.count_output(send(ring, client, invalidation)),
+            None if invalidation.target.is_some() => {
+                let broken = ToNet::RedirectBroken(Connection::from_bits(tracker.connection));
+                env.net(tracker.stream).send(broken);
+            }
+            None => {}
         }
     }
+}
+
+/// Notifies a client that its redirect target has disconnected.
+pub(super) fn on_redirect_broken(
+    ring: &mut Ring,
+    connection: Connection,
+    clients: &mut Clients,
+    env: &Env,
+) {
+    let Some(client) = clients.get_mut(connection) else { return };
+    let mut reply = Reply::new(client.session.protocol);
+    client.session.break_redirect(&mut reply);
+    client.push(ring, &reply.buffer);
+    env.count_output(reply.buffer.len());
+}
+
+/// Sends the flush that the client is owed, if any. It is harmless if tracking is off by now.
+#[inline]
+pub(super) fn send_owed_flush(ring: &mut Ring, client: &mut Client, env: &Env) {
+    if client.tracker.is_owed_flush {
+        send_flush(ring, client, env);
+    }
+}
+
+#[cold]
+fn send_flush(ring: &mut Ring, client: &mut Client, env: &Env) {
+    client.tracker.is_owed_flush = false;
+    if accepts_pushes(&client.session) {
+        let mut reply = Reply::new(client.session.protocol);
+        write_flush(&mut reply);
+        client.push(ring, &reply.buffer);
+        env.count_output(reply.buffer.len());
+    }
+}
+
+/// Sends an invalidation to a tracking client or a redirect target. Returns the bytes sent.
+fn send(ring: &mut Ring, client: &mut Client, invalidation: &Invalidation) -> usize {
+    if !accepts_pushes(&client.session) || client.tracker.is_owed_flush {
+        return 0;
+    }
+    let mut reply = Reply::new(client.session.protocol);
+    write(invalidation, &mut reply);
+    let deferred = client.exec.as_ref().map_or(0, |exec| exec.deferred.len());
+    let queued = ring.queued_bytes(client.connection) + deferred;
+    if queued > 2 * CLIENT_OUTPUT_SOFT_BYTES {
+        client.tracker.is_owed_flush = true;
+        return 0;
+    }
+    if queued > 0 && queued + reply.buffer.len() > CLIENT_OUTPUT_SOFT_BYTES {
+        reply.buffer.clear();
+        write_flush(&mut reply);
+    }
+    client.push(ring, &reply.buffer);
+    reply.buffer.len()
+}
+
+/// A RESP2 client can receive invalidations only as Pub/Sub messages.
+fn accepts_pushes(session: &Session) -> bool {
+    session.protocol != Protocol::Resp2 || !session.subscriptions.is_empty()
 }
 
 fn write(invalidation: &Invalidation, reply: &mut Reply) {
     if invalidation.drops_all {
-        begin(reply);
-        return reply.null();
+        return write_flush(reply);
     }
-    let tell = |keys: &mut dyn ExactSizeIterator<Item = &SmallBytes>, reply: &mut Reply| {
-        begin(reply);
+    let write_keys = |keys: &mut dyn ExactSizeIterator<Item = &SmallBytes>, reply: &mut Reply| {
+        write_header(reply);
         reply.array(keys.len());
         keys.for_each(|key| reply.bulk(key));
     };
     for key in &invalidation.keys {
-        tell(&mut std::iter::once(key), reply);
+        write_keys(&mut std::iter::once(key), reply);
     }
     for keys in invalidation.by_prefix.values() {
-        tell(&mut keys.iter(), reply);
+        write_keys(&mut keys.iter(), reply);
     }
 }
 
-fn begin(reply: &mut Reply) {
+fn write_flush(reply: &mut Reply) {
+    write_header(reply);
+    reply.null();
+}
+
+fn write_header(reply: &mut Reply) {
     match reply.protocol {
         Protocol::Resp3 => {
             reply.push(2);

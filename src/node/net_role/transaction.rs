@@ -1,9 +1,8 @@
-//! MULTI, EXEC and WATCH of this role's clients.
+//! MULTI, EXEC, DISCARD, WATCH, UNWATCH and RESET.
 //!
-//! The queued commands become one unit of the pass, either in the log entry or as a read, and run
-//! there as a whole. Commands that the node answers itself (PING, SELECT, CLIENT) are not in it.
-//! They run here once the reply to the unit has come, unless EXEC was refused, and their replies
-//! are put in their places.
+//! The queued engine commands enter the pass as one unit, either a write or a read, and run
+//! atomically. Queued local commands (PING, SELECT, CLIENT) are not part of that unit. They run
+//! here after the engine has replied, unless EXEC failed, and [`PendingExec`] merges the replies.
 //!
 //! # Life of a transaction
 //! 1. After MULTI, each command is checked as far as possible without running it, and queued. If
@@ -20,86 +19,69 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::engine::batch::Called;
-use crate::engine::command::{
-    CommandId, CommandSpec, NodeCommand, SessionCommand, lookup, stat_slot,
-};
+use crate::engine::command::{CommandId, CommandSpec, NodeCommand, SessionCommand, stat_slot};
 use crate::engine::error::CommandError;
-use crate::engine::reply::{Reply, first_reply_len};
+use crate::engine::reply::Reply;
 use crate::limits::HANDED_OUT_BYTES_MIN;
 use crate::net::ring::{Connection, Ring};
-
-use super::checks::abort;
-use super::parsing::Dispatched;
-use super::{Block, Client, NetRole};
 use crate::node::commands::{self, Outcome};
 use crate::node::memory::with_bounded_reply;
 use crate::node::runtime::mailbox::{Ended, HeldLocks, Source};
-use crate::node::session::{self, Aside, AsideWork, Session, Transaction};
+use crate::node::session::{self, LocalWork, Session, Transaction};
 
-/// An unanswered EXEC of a transaction that has commands of the node itself.
-pub(super) struct Executing {
-    /// The node's commands that are yet to run, in order.
-    asides: std::vec::IntoIter<Aside>,
-    /// The number of commands in all, and of those answered.
-    total: u32,
-    done: u32,
-    /// The engine's replies. Those before `taken` are already copied into `reply`.
-    engine: Vec<u8>,
-    taken: usize,
-    reply: Vec<u8>,
-    /// Messages for a subscribed client, sent after the reply.
-    pub(super) late: Vec<u8>,
-}
+use super::clients::{Client, Hold};
+use super::dispatch::Dispatched;
+use super::pending_exec::PendingExec;
+use super::{NetRole, attachments, pipeline, proposals, pubsub, tracking};
 
 impl NetRole {
-    /// Queues a command if its client is in a transaction; returns whether the command is done
-    /// with.
-    pub(super) fn queue(
+    /// Queues a command if its client is in a transaction. Returns whether it has been answered.
+    pub(super) fn try_queue(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
         id: CommandId,
         spec: &'static CommandSpec,
-        words: &[&[u8]],
+        argv: &[&[u8]],
     ) -> bool {
         let Some(transaction) = &mut client.session.transaction else { return false };
         if session::is_never_queued(spec) {
             return false;
         }
-        // The queue takes memory, so Redis refuses any command here, even one that only reads.
-        let queued = if self.shared.apply.denies_growth.load(Ordering::Acquire) {
+        // The queue uses memory, so Redis rejects any command here, even a read.
+        let queued = if self.env.shared.apply.denies_growth.load(Ordering::Acquire) {
             Err(CommandError::OutOfMemory)
         } else {
-            transaction.queue(id, words)
+            transaction.queue(id, argv)
         };
         match queued {
             Ok(()) => self.reply(ring, client, |reply| reply.simple("QUEUED")),
             Err(error) => {
-                self.counts().reject(stat_slot(id, words.get(1)), &error.to_string());
-                abort(client);
+                self.stats.counts().reject(stat_slot(id, argv.get(1)), &error.to_string());
+                client.abort_transaction();
                 self.reply(ring, client, |reply| reply.error(&error));
             }
         }
         true
     }
 
-    pub(super) fn run_session(
+    pub(super) fn run_session_command(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
         (id, command): (CommandId, SessionCommand),
-        words: &[&[u8]],
+        argv: &[&[u8]],
     ) -> Dispatched {
-        let queues = client.session.transaction.is_some();
+        let is_in_multi = client.session.transaction.is_some();
         if matches!(command, SessionCommand::Multi | SessionCommand::Discard) {
             // The engine counts all other commands.
-            self.counts().call(stat_slot(id, None), true);
+            self.stats.count_call(id);
         }
-        match (command, queues) {
+        match (command, is_in_multi) {
             (SessionCommand::Multi, false) => {
                 let Session { database, user, .. } = &client.session;
                 let mut transaction = Transaction::new(*database, Arc::clone(user));
-                transaction.databases = self.settings.shared().databases();
+                transaction.databases = self.env.settings.shared().databases();
                 transaction.is_unnoticed = client.session.no_touch;
                 client.session.transaction = Some(Box::new(transaction));
                 self.reply(ring, client, Reply::ok);
@@ -108,244 +90,189 @@ impl NetRole {
                 self.fail(ring, client, id, "ERR MULTI calls can not be nested");
             }
             (SessionCommand::Exec, false) => {
-                self.counts().call(stat_slot(id, None), true);
+                self.stats.count_call(id);
                 self.fail(ring, client, id, "ERR EXEC without MULTI");
             }
-            (SessionCommand::Exec, true) => return self.execute(ring, client, id),
+            (SessionCommand::Exec, true) => return self.exec(ring, client, id),
             (SessionCommand::Discard, false) => {
                 self.fail(ring, client, id, "ERR DISCARD without MULTI");
             }
             (SessionCommand::Discard, true) | (SessionCommand::Unwatch, _) => {
                 client.session.transaction = None;
                 self.reply(ring, client, Reply::ok);
-                self.forget_watches(client);
+                proposals::unwatch(&mut client.session, &mut self.pass, &self.env);
             }
             (SessionCommand::Watch, true) => {
-                self.counts().call(stat_slot(id, None), true);
+                self.stats.count_call(id);
                 self.fail(ring, client, id, "ERR WATCH inside MULTI is not allowed");
             }
             (SessionCommand::Watch, false) => {
-                let caller = self.caller(client);
+                let caller = client.register_caller();
                 client.session.watches = true;
-                let called = Called::by(words[0], id);
-                let database = client.session.database;
-                self.gathering.writes.push_for(caller, called, database, &words[1..]);
-                self.count_step(client, Source::Entry);
+                let called = Called::by(argv[0], id);
+                self.pass.writes.push_for(caller, called, client.session.database, &argv[1..]);
+                self.pass.assign(client, Source::Entry, &self.env);
             }
-            (SessionCommand::Reset, _) => {
-                client.session.transaction = None;
-                let view = self.view();
-                let mut reply = Reply::default();
-                commands::reset(&mut client.session, &view, &mut reply);
-                self.note_subscriptions(client);
-                self.note_tracking(client);
-                self.write(ring, client, &reply.buffer);
-                // `session.locks` stays set: if this pass is given up, the end of the connection
-                // frees the locks.
-                if client.session.locks {
-                    client.session.watches = false;
-                    let session = client.session.id;
-                    self.push_reset(Ended { session, insists: false, locks: HeldLocks::End });
-                }
-                self.forget_watches(client);
-            }
+            (SessionCommand::Reset, _) => self.reset(ring, client),
         }
         Dispatched::Done
     }
 
-    /// Answers a command that is already counted with an error.
+    fn reset(&mut self, ring: &mut Ring, client: &mut Client) {
+        client.session.transaction = None;
+        let mut reply = Reply::default();
+        commands::reset(&mut client.session, &self.users.view(&self.env), &mut reply);
+        pubsub::collect_changes(client, &mut self.pass, &self.env);
+        tracking::report_change(client, &self.env);
+        self.write(ring, client, &reply.buffer);
+        // `session.locks` stays set, so that closing the connection releases the locks if this
+        // pass is aborted.
+        if client.session.locks {
+            client.session.watches = false;
+            let ended = Ended { session: client.session.id, insists: false, locks: HeldLocks::End };
+            proposals::reset_session(ended, &mut self.pass, &self.env);
+        }
+        proposals::unwatch(&mut client.session, &mut self.pass, &self.env);
+    }
+
+    /// Replies with an error. Precondition: the call is already counted.
     fn fail(&mut self, ring: &mut Ring, client: &mut Client, id: CommandId, text: &'static str) {
-        self.counts().fail(stat_slot(id, None), text);
+        self.stats.counts().fail(stat_slot(id, None), text);
         self.reply(ring, client, |reply| reply.error(&CommandError::text(text)));
     }
 
-    fn execute(&mut self, ring: &mut Ring, client: &mut Client, exec: CommandId) -> Dispatched {
+    fn exec(&mut self, ring: &mut Ring, client: &mut Client, exec: CommandId) -> Dispatched {
         let queued = client.session.transaction.as_deref();
         if queued.is_some_and(|queued| !queued.asides.is_empty()) && client.outstanding > 0 {
-            self.block(ring, client, Block::Barrier);
+            client.hold(ring, Hold::Barrier);
             return Dispatched::NotYet;
         }
         if let Some(queued) = queued
             && (queued.writes || client.session.watches)
             && queued.commands.attached_bytes() >= HANDED_OUT_BYTES_MIN
             && !queued.aborted
-            && !std::mem::take(&mut client.is_handed_out)
+            && !std::mem::take(&mut client.is_pre_replicated)
         {
             let attached = queued.commands.attached().to_vec();
-            self.hand_out(ring, client, attached);
+            attachments::pre_replicate(ring, client, attached, &self.env);
             return Dispatched::NotYet;
         }
         let queued = client.session.transaction.take();
-        let queued = *queued.expect("invariant: EXEC was told apart by it");
-        let transaction = self.recheck(client, queued);
-        if self.is_monitored && !transaction.aborted {
-            self.show_transaction(&client.session, &transaction);
+        let queued = *queued.expect("invariant: the caller found an open transaction");
+        let transaction = self.users.recheck(&client.session, queued, &self.env);
+        if self.monitor.is_active() && !transaction.aborted {
+            self.monitor.record_transaction(&client.session, &transaction);
         }
         if transaction.aborted {
             let text = "EXECABORT Transaction discarded because of previous errors.";
-            self.counts().call(stat_slot(exec, None), true);
+            self.stats.count_call(exec);
             self.fail(ring, client, exec, text);
-            self.forget_watches(client);
+            proposals::unwatch(&mut client.session, &mut self.pass, &self.env);
             return Dispatched::Done;
         }
         let watches = std::mem::take(&mut client.session.watches);
-        let caller = watches.then(|| self.caller(client));
-        let is_mixed = !transaction.asides.is_empty();
-        if is_mixed {
+        let caller = watches.then(|| client.register_caller());
+        let has_local = !transaction.asides.is_empty();
+        if has_local {
             client.session.note_queued_caching(&transaction.asides);
+            client.exec = Some(Box::new(PendingExec::new(&transaction)));
         }
-        let is_decided = caller.is_none() && transaction.count == 0;
-        if is_mixed {
-            client.executing = Some(Box::new(Executing::new(&transaction)));
-        }
-        if is_decided {
-            // The transaction has no command for the engine.
-            self.counts().call(stat_slot(exec, None), true);
-            match is_mixed {
-                true => self.go_on(ring, client),
+        if caller.is_none() && transaction.count == 0 {
+            // There is nothing for the engine to run or check.
+            self.stats.count_call(exec);
+            match has_local {
+                true => self.continue_exec(ring, client),
                 false => self.reply(ring, client, |reply| reply.array(0)),
             }
             return Dispatched::Done;
         }
         let Transaction { commands, count, writes, changes_users, .. } = transaction;
-        if self.holds_commands {
-            client.ahead.add(true, self.next_ticket);
+        if pipeline::is_limited(&self.env) {
+            client.window.add(true, self.pass.ticket());
         }
         if writes || watches {
-            self.gathering.writes.push_transaction(caller, exec, &commands, count);
-            self.count_step(client, Source::Entry);
+            self.pass.writes.push_transaction(caller, exec, &commands, count);
+            self.pass.assign(client, Source::Entry, &self.env);
         } else {
-            self.gathering.pending.reads.push_transaction(None, exec, &commands, count);
-            self.count_step(client, Source::Reads);
+            self.pass.pending.reads.push_transaction(None, exec, &commands, count);
+            self.pass.assign(client, Source::Reads, &self.env);
         }
-        if is_mixed {
-            self.block(ring, client, Block::Executing);
+        if has_local {
+            client.hold(ring, Hold::Exec);
         } else if changes_users {
-            self.wait_for_users(ring, client);
+            // Later commands must be checked against the changed users.
+            client.hold(ring, Hold::Barrier);
         }
         Dispatched::Done
     }
 
-    /// Handles the engine's reply to an EXEC that has commands of the node itself.
-    pub(super) fn executed(&mut self, ring: &mut Ring, connection: Connection, reply: &[u8]) {
-        let Some(mut client) = self.take(connection) else { return };
-        client.block = Block::None;
-        match (reply, &mut client.executing) {
-            // EXEC was refused, or has an unknown outcome, so its other commands do not run.
-            ([b'*', b'0'..=b'9', ..], Some(executing)) => {
-                executing.engine.extend_from_slice(reply);
-                executing.taken = header_len(reply);
-                self.go_on(ring, &mut client);
+    /// Handles the engine's reply to an EXEC that also has local commands.
+    pub(super) fn on_exec_reply(&mut self, ring: &mut Ring, connection: Connection, reply: &[u8]) {
+        let Some(mut client) = self.clients.take(connection) else { return };
+        client.hold = Hold::None;
+        match (reply, &mut client.exec) {
+            ([b'*', b'0'..=b'9', ..], Some(exec)) => {
+                exec.set_engine_replies(reply);
+                self.continue_exec(ring, &mut client);
             }
+            // EXEC failed or its outcome is unknown, so the local commands do not run.
             _ => {
-                let executing = client.executing.take();
+                let exec = client.exec.take();
                 self.write(ring, &mut client, reply);
-                if let Some(executing) = executing {
-                    self.write(ring, &mut client, &executing.late);
+                if let Some(exec) = exec {
+                    self.write(ring, &mut client, &exec.deferred);
                 }
             }
         }
-        self.parse_on(ring, &mut client);
-        self.put_back(client);
+        self.resume(ring, &mut client);
+        self.clients.put_back(client);
     }
 
-    /// Runs the node's commands of a transaction, up to one that waits for another role.
-    pub(super) fn go_on(&mut self, ring: &mut Ring, client: &mut Client) {
-        while let Some(executing) = &mut client.executing {
-            if executing.done == executing.total {
-                let (mut reply, late) =
-                    (std::mem::take(&mut executing.reply), std::mem::take(&mut executing.late));
-                reply.extend_from_slice(&late);
-                client.executing = None;
-                self.write(ring, client, &reply);
-                return;
+    /// Runs the remaining local commands of a pending EXEC, until one of them suspends the client.
+    pub(super) fn continue_exec(&mut self, ring: &mut Ring, client: &mut Client) {
+        while let Some(exec) = &mut client.exec {
+            if let Some(reply) = exec.take_complete_reply() {
+                client.exec = None;
+                return self.write(ring, client, &reply);
             }
-            let Some(aside) = executing.next() else { continue };
+            let Some(local) = exec.advance() else { continue };
             let mut reply = Reply::new(client.session.protocol);
-            let (command, words) = match &aside.work {
-                AsideWork::Run { command: NodeCommand::Monitor, .. } => {
-                    // The lines of MONITOR would end up inside the reply to EXEC.
+            let (command, argv) = match &local.work {
+                LocalWork::Run { command: NodeCommand::Monitor, .. } => {
+                    // MONITOR's output would end up inside the reply to EXEC.
                     reply.error_text("ERR MONITOR isn't allowed for DENY BLOCKING client");
-                    executing.append(&reply.buffer);
+                    exec.append(&reply.buffer);
                     continue;
                 }
-                AsideWork::Run { command, words } => (*command, words),
-                AsideWork::Refuse(text) => {
+                LocalWork::Run { command, words } => (*command, words),
+                LocalWork::Refuse(text) => {
                     reply.error_text(text);
-                    executing.append(&reply.buffer);
+                    exec.append(&reply.buffer);
                     continue;
                 }
             };
-            let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            let id = lookup(words[0]).expect("invariant: what is queued was looked up");
-            let call = self.begin_call(id, &words);
-            let view = self.view();
-            let outcome = with_bounded_reply(&mut reply, executing.reply.len(), |reply| {
-                commands::run(command, &words, &mut client.session, &view, reply)
+            let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
+            let call = self.stats.begin_call(proposals::command_id(argv[0]), &argv);
+            let view = self.users.view(&self.env);
+            let outcome = with_bounded_reply(&mut reply, exec.reply_bytes(), |reply| {
+                commands::run(command, &argv, &mut client.session, &view, reply)
             });
-            self.end_call(&call, id, &client.session, &words, &reply.buffer);
-            let reply = reply.buffer;
-            executing.reply.extend_from_slice(&reply);
-            self.note_subscriptions(client);
-            self.note_tracking(client);
+            self.stats.end_call(&call, &client.session, &argv, &reply.buffer, &self.env);
+            exec.append(&reply.buffer);
+            pubsub::collect_changes(client, &mut self.pass, &self.env);
+            tracking::report_change(client, &self.env);
             match outcome {
                 Outcome::Wait(wait) => return self.suspend(ring, client, wait),
-                Outcome::ThroughLog(words) => {
-                    self.submit_quietly(&words);
-                    if let Some(executing) = &mut client.executing {
-                        executing.append(b"+OK\r\n");
+                // EXEC does not wait for this command to commit.
+                Outcome::ThroughLog(argv) => {
+                    let arguments: Vec<&[u8]> = argv[1..].iter().map(Vec::as_slice).collect();
+                    self.pass.add_internal(proposals::command_id(&argv[0]), &arguments, &self.env);
+                    if let Some(exec) = &mut client.exec {
+                        exec.append(b"+OK\r\n");
                     }
                 }
                 Outcome::Replied | Outcome::ReplyAndClose | Outcome::Shutdown => {}
             }
         }
-    }
-
-    /// Ends the client's watches on all nodes.
-    pub(super) fn forget_watches(&mut self, client: &mut Client) {
-        if std::mem::take(&mut client.session.watches) {
-            let session = client.session.id;
-            self.push_reset(Ended { session, insists: false, locks: HeldLocks::Stay });
-        }
-    }
-}
-
-fn header_len(reply: &[u8]) -> usize {
-    reply.iter().position(|byte| *byte == b'\n').map_or(reply.len(), |at| at + 1)
-}
-
-impl Executing {
-    fn new(transaction: &Transaction) -> Self {
-        let total = transaction.queued_count() as u32;
-        let mut reply = Reply::default();
-        reply.array(total as usize);
-        Self {
-            asides: transaction.asides.clone().into_iter(),
-            total,
-            done: 0,
-            engine: Vec::new(),
-            taken: 0,
-            reply: reply.buffer,
-            late: Vec::new(),
-        }
-    }
-
-    /// Returns the next command if the node runs it; else copies the engine's next reply.
-    fn next(&mut self) -> Option<Aside> {
-        let is_next = self.asides.as_slice().first().is_some_and(|it| it.place == self.done);
-        self.done += 1;
-        if is_next {
-            return self.asides.next();
-        }
-        let rest = &self.engine[self.taken..];
-        let len = first_reply_len(rest);
-        self.reply.extend_from_slice(&rest[..len]);
-        self.taken += len;
-        None
-    }
-
-    /// Adds the reply to the command that waited.
-    pub(super) fn append(&mut self, reply: &[u8]) {
-        self.reply.extend_from_slice(reply);
     }
 }

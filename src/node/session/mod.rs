@@ -18,11 +18,11 @@ use crate::numbers::Millis;
 use replica::Replica;
 pub use subscriptions::Subscriptions;
 pub use tracking::Tracking;
-pub use transaction::{Aside, AsideWork, Transaction, is_never_queued, may_write};
+pub use transaction::{LocalCommand, LocalWork, Transaction, is_never_queued, may_write};
 
 /// The port that a client has connected to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Face {
+pub enum ListenerKind {
     /// The client port.
     Data,
     /// The discovery port, for clients of Redis Sentinel.
@@ -33,7 +33,7 @@ pub enum Face {
 #[derive(Clone, Debug)]
 pub struct Session {
     pub id: u64,
-    pub face: Face,
+    pub face: ListenerKind,
     pub peer: SocketAddr,
     pub local: SocketAddr,
     /// The Unix socket over which the client has come.
@@ -118,7 +118,7 @@ impl Session {
     ) -> Self {
         Self {
             id,
-            face: Face::Data,
+            face: ListenerKind::Data,
             peer,
             local,
             unix_path: None,

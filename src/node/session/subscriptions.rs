@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Face, Session};
+use super::{ListenerKind, Session};
 use crate::engine::pubsub::Topic;
 use crate::engine::reply::{Protocol, Reply};
 
@@ -97,7 +97,7 @@ impl Session {
     /// discovery port are open to all.
     pub fn is_allowed_to_listen(&self) -> bool {
         let Subscriptions { channels, patterns, shards, .. } = &self.subscriptions;
-        if self.face == Face::Discovery {
+        if self.face == ListenerKind::Discovery {
             return true;
         }
         let is_allowed = |name: &Vec<u8>| self.user.allows_channel(name, false);

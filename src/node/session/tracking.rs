@@ -103,15 +103,15 @@ impl Session {
 
     /// Applies a queued CLIENT CACHING YES to the whole transaction.
     #[cold]
-    pub fn note_queued_caching(&mut self, queued: &[super::Aside]) {
-        let opts_in = |work: &super::AsideWork| match work {
-            super::AsideWork::Run { words, .. } => match &words[..] {
+    pub fn note_queued_caching(&mut self, queued: &[super::LocalCommand]) {
+        let opts_in = |work: &super::LocalWork| match work {
+            super::LocalWork::Run { words, .. } => match &words[..] {
                 [name, subcommand, yes] => {
                     is_word(name, "client") && is_word(subcommand, "caching") && is_word(yes, "yes")
                 }
                 _ => false,
             },
-            super::AsideWork::Refuse(_) => false,
+            super::LocalWork::Refuse(_) => false,
         };
         if let Some(tracking) = &mut self.tracking
             && tracking.mode == Mode::OptIn

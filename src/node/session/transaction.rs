@@ -21,14 +21,14 @@ use crate::limits::TRANSACTION_BYTES_MAX;
 
 /// A queued command that the node runs itself, after those of the engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Aside {
+pub struct LocalCommand {
     /// The position among all queued commands.
     pub place: u32,
-    pub work: AsideWork,
+    pub work: LocalWork,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AsideWork {
+pub enum LocalWork {
     Run {
         command: NodeCommand,
         words: Vec<Vec<u8>>,
@@ -46,7 +46,7 @@ pub struct Transaction {
     /// Whether a command may change data. Scripts that declare themselves read-only do not,
     /// although they go through the log.
     pub may_change: bool,
-    pub asides: Vec<Aside>,
+    pub asides: Vec<LocalCommand>,
     aside_bytes: usize,
     bytes_max: usize,
     /// A command was refused, so EXEC refuses the whole transaction.
@@ -145,7 +145,7 @@ impl Transaction {
                 }
                 let place = self.queued_count() as u32;
                 let words = words.iter().map(|word| word.to_vec()).collect();
-                self.asides.push(Aside { place, work: AsideWork::Run { command, words } });
+                self.asides.push(LocalCommand { place, work: LocalWork::Run { command, words } });
                 self.aside_bytes += bytes;
             }
             _ => {
@@ -179,17 +179,17 @@ impl Transaction {
         let (mut kept, mut kept_count, mut kept_asides) = (Batch::default(), 0, Vec::new());
         kept.offer(self.commands.attached().to_vec());
         for place in 0..self.count + asides.len() as u32 {
-            if let Some(Aside { work, .. }) = asides.next_if(|aside| aside.place == place) {
+            if let Some(LocalCommand { work, .. }) = asides.next_if(|aside| aside.place == place) {
                 let refusal = match &work {
-                    AsideWork::Run { words, .. } => {
+                    LocalWork::Run { words, .. } => {
                         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
                         let id = lookup(words[0]).expect("invariant: it was queued by its name");
                         check(id, &words).err()
                     }
-                    AsideWork::Refuse(_) => None,
+                    LocalWork::Refuse(_) => None,
                 };
-                let work = refusal.map_or(work, AsideWork::Refuse);
-                kept_asides.push(Aside { place, work });
+                let work = refusal.map_or(work, LocalWork::Refuse);
+                kept_asides.push(LocalCommand { place, work });
                 continue;
             }
             let command = commands.next().expect("invariant: every place has a command");
@@ -203,7 +203,9 @@ impl Transaction {
                     kept.push_of(sender, command.called(), command.database, &words[1..]);
                     kept_count += 1;
                 }
-                Err(text) => kept_asides.push(Aside { place, work: AsideWork::Refuse(text) }),
+                Err(text) => {
+                    kept_asides.push(LocalCommand { place, work: LocalWork::Refuse(text) })
+                }
             }
         }
         kept.offer(Vec::new());
@@ -295,7 +297,7 @@ mod tests {
         let refused: Vec<_> = checked
             .asides
             .iter()
-            .map(|aside| (aside.place, aside.work == AsideWork::Refuse("NOPERM".to_owned())))
+            .map(|aside| (aside.place, aside.work == LocalWork::Refuse("NOPERM".to_owned())))
             .collect();
         assert_eq!(refused, [(1, false), (2, true), (3, true)]);
     }

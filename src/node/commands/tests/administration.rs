@@ -16,7 +16,7 @@ fn a_failover_is_carried_out_by_the_raft_role() {
     let timeout = "-ERR FAILOVER timeout must be greater than 0|";
     let not_integer = "-ERR value is not an integer or out of range|";
     let syntax = "-ERR syntax error|";
-    Bench::new().check(&[
+    Fixture::new().check(&[
         ("FAILOVER", &failover(None, None)),
         ("failover TO h 5", &failover(target(), None)),
         ("FAILOVER TIMEOUT 7 to h 5 FORCE", &failover(target(), Some(7))),
@@ -48,7 +48,7 @@ fn what_redis_does_by_hand_is_refused_with_what_takes_its_place() {
     let disk = "-ERR nothing can be saved: the data lives in the memory of the nodes|";
     let modules = "-ERR modules cannot be loaded here|";
     let hyperloglog = "-ERR the internals of a HyperLogLog cannot be reached|";
-    Bench::new().check(&[
+    Fixture::new().check(&[
         ("CLUSTER ADDSLOTS 1", slots),
         ("CLUSTER ADDSLOTSRANGE 1 2", slots),
         ("CLUSTER DELSLOTS 1 2", slots),
@@ -91,9 +91,9 @@ fn what_redis_does_by_hand_is_refused_with_what_takes_its_place() {
 
 #[test]
 fn what_is_true_of_them_is_told() {
-    let mut bench = Bench::new();
-    bench.shared.started_unix_ms = 1_700_000_000_999;
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.shared.started_unix_ms = 1_700_000_000_999;
+    fixture.check(&[
         ("ASKING", "+OK|"),
         ("ASKING x", "-ERR wrong number of arguments for 'asking' command|"),
         ("LASTSAVE", ":1700000000|"),
@@ -107,10 +107,10 @@ fn what_is_true_of_them_is_told() {
 
 #[test]
 fn only_the_node_that_is_named_is_stopped() {
-    let mut bench = Bench::new();
-    bench.check(&[("RAFT.NODESHUTDOWN 0", "-invalid node id|")]);
-    bench.shared.raft.member.store(7, std::sync::atomic::Ordering::Relaxed);
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[("RAFT.NODESHUTDOWN 0", "-invalid node id|")]);
+    fixture.shared.raft.member.store(7, std::sync::atomic::Ordering::Relaxed);
+    fixture.check(&[
         ("RAFT.NODESHUTDOWN 7", "Shutdown"),
         ("RAFT.NODESHUTDOWN 8", "-invalid node id|"),
         ("RAFT.NODESHUTDOWN x", "-invalid node id|"),
@@ -121,10 +121,10 @@ fn only_the_node_that_is_named_is_stopped() {
 fn a_command_is_run_on_this_node_alone_if_it_changes_nothing() {
     let bad = "-ERR Bad command or failed to execute|";
     let reads = "-ERR RAFT.DEBUG EXEC runs what changes nothing only|";
-    let mut bench = Bench::new();
-    bench.session.database = 3;
+    let mut fixture = Fixture::new();
+    fixture.session.database = 3;
     let words = ["get", "k"].map(|word| word.as_bytes().to_vec()).to_vec();
-    bench.check(&[
+    fixture.check(&[
         ("RAFT.DEBUG EXEC get k", &waits_for(AdminCommand::Execute { database: 3, words })),
         ("RAFT.DEBUG EXEC nosuch k", bad),
         ("RAFT.DEBUG EXEC get", bad),
@@ -139,20 +139,20 @@ fn a_command_is_run_on_this_node_alone_if_it_changes_nothing() {
 
 #[test]
 fn the_links_and_the_memory_of_a_node_are_told() {
-    let mut bench = Bench::new();
-    bench.now_ms = 10_000;
+    let mut fixture = Fixture::new();
+    fixture.now_ms = 10_000;
     let engine = EngineReport::default();
-    let links = bench.report("CLUSTER LINKS", &leader(), &engine);
+    let links = fixture.report("CLUSTER LINKS", &leader(), &engine);
     // Only members 2 and 4: the link to member 3 is down.
     assert!(links.starts_with("*4|*8|$9|direction|$2|to|$4|node|$40|b000"), "{links}");
     assert!(links.contains("|$11|create-time|:1699999994123|$6|events|$2|rw|"), "{links}");
     assert_eq!(links.matches("|$4|from|").count(), 2);
-    assert_eq!(bench.report("CLUSTER LINKS", &RaftReport::default(), &engine), "*0|");
-    let stats = bench.report("MEMORY STATS", &leader(), &engine);
+    assert_eq!(fixture.report("CLUSTER LINKS", &RaftReport::default(), &engine), "*0|");
+    let stats = fixture.report("MEMORY STATS", &leader(), &engine);
     assert!(stats.starts_with("*12|$14|peak.allocated|:"), "{stats}");
     assert!(stats.contains("|$19|replication.backlog|:4096|$10|keys.count|:0|"), "{stats}");
     assert!(stats.contains("|$18|keys.bytes-per-key|:0|$15|peak.percentage|$"), "{stats}");
-    let doctor = bench.report("MEMORY DOCTOR", &leader(), &engine);
+    let doctor = fixture.report("MEMORY DOCTOR", &leader(), &engine);
     assert!(doctor.contains("memory of this node"), "{doctor}");
 }
 
@@ -169,12 +169,12 @@ fn debug_is_for_those_who_are_allowed() {
         [("no", near, false), ("local", near, true), ("local", far, false), ("yes", far, true)]
     {
         settings.preset(directive, value).unwrap();
-        let mut bench = Bench::new();
-        bench.session.peer = peer;
+        let mut fixture = Fixture::new();
+        fixture.session.peer = peer;
         let settings = SharedSettings::new(settings.clone(), None);
-        let (shared, users) = (&bench.shared, &bench.users);
+        let (shared, users) = (&fixture.shared, &fixture.users);
         let view = NodeView { shared, settings: &settings, users, now_ms: 0, unix_ms: 0 };
-        let refusal = refusal_of_debug(&bench.session, &view);
+        let refusal = debug_refusal(&fixture.session, &view);
         assert_eq!(refusal.is_none(), is_allowed, "{value} {peer}");
     }
 }
@@ -188,8 +188,8 @@ fn debug_answers_what_needs_no_data() {
         )
     };
     let memory = "-ERR argument must be a memory value bigger than 1 and smaller than 4gb|";
-    let mut bench = Bench::new();
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[
         ("DEBUG", "-ERR wrong number of arguments for 'debug' command|"),
         ("DEBUG foo", &unknown("foo")),
         ("DEBUG PROTOCOL", &unknown("PROTOCOL")),
@@ -225,8 +225,8 @@ fn debug_answers_what_needs_no_data() {
              string|integer|double|bignum|null|array|set|map|attrib|push|verbatim|true|false|",
         ),
     ]);
-    bench.session.protocol = Protocol::Resp3;
-    bench.check(&[
+    fixture.session.protocol = Protocol::Resp3;
+    fixture.check(&[
         ("DEBUG PROTOCOL double", ",3.141|"),
         ("DEBUG PROTOCOL null", "_|"),
         ("DEBUG PROTOCOL set", "~3|:0|:1|:2|"),

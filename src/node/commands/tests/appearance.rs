@@ -4,27 +4,27 @@ use super::*;
 use crate::config::DIRECTIVES;
 
 /// A node with this value of `cluster-enabled`; empty if it is not given.
-fn node(enabled: &str) -> Bench {
+fn node(enabled: &str) -> Fixture {
     let mut settings = Settings::default();
     let index = DIRECTIVES.iter().position(|it| it.name == "cluster-enabled").unwrap();
     if !enabled.is_empty() {
         settings.preset(index, enabled).unwrap();
     }
-    Bench { settings: SharedSettings::new(settings, None), ..Bench::new() }
+    Fixture { settings: SharedSettings::new(settings, None), ..Fixture::new() }
 }
 
 /// Why the client is refused a command of Redis Cluster; empty if it is not.
-fn refusal(bench: &Bench, line: &str) -> String {
+fn refusal(fixture: &Fixture, line: &str) -> String {
     let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
     let Handler::Node(command) = spec(lookup(words[0]).unwrap()).handler else { panic!("{line}") };
     let view = NodeView {
-        shared: &bench.shared,
-        settings: &bench.settings,
-        users: &bench.users,
-        now_ms: bench.now_ms,
+        shared: &fixture.shared,
+        settings: &fixture.settings,
+        users: &fixture.users,
+        now_ms: fixture.now_ms,
         unix_ms: 1_700_000_000_123,
     };
-    let refusal = refusal_of_cluster(command, &words, &bench.session, &view);
+    let refusal = cluster_refusal(command, &words, &fixture.session, &view);
     refusal.map_or(String::new(), |refusal| refusal.to_string())
 }
 
@@ -71,33 +71,33 @@ fn clients_for_clusters_find_one_and_all_others_a_single_server() {
     {
         let question = format!("CLUSTER {asks}");
         for (enabled, expected) in [("", expected), ("yes", ""), ("no", DISABLED)] {
-            let mut bench = node(enabled);
+            let mut fixture = node(enabled);
             for line in lines {
-                assert!(!bench.say(line).starts_with('-'), "{client}: {line}");
+                assert!(!fixture.say(line).starts_with('-'), "{client}: {line}");
             }
-            assert_eq!(refusal(&bench, &question), expected, "{client}, told '{enabled}'");
+            assert_eq!(refusal(&fixture, &question), expected, "{client}, told '{enabled}'");
         }
     }
 }
 
 #[test]
 fn a_denied_question_for_databases_counts_too() {
-    let mut bench = node("");
-    note_config(&[b"config", b"get", b"timeout"], &mut bench.session);
-    assert_eq!(refusal(&bench, "CLUSTER NODES"), "");
-    note_config(&[b"config", b"get", b"Databases"], &mut bench.session);
-    assert_eq!(refusal(&bench, "CLUSTER NODES"), DISABLED);
+    let mut fixture = node("");
+    note_config(&[b"config", b"get", b"timeout"], &mut fixture.session);
+    assert_eq!(refusal(&fixture, "CLUSTER NODES"), "");
+    note_config(&[b"config", b"get", b"Databases"], &mut fixture.session);
+    assert_eq!(refusal(&fixture, "CLUSTER NODES"), DISABLED);
 }
 
 #[test]
 fn commands_of_clusters_are_refused_as_by_redis() {
-    let bench = node("no");
+    let fixture = node("no");
     for line in ["CLUSTER HELP", "CLUSTER COUNTKEYSINSLOT 1", "READONLY", "READWRITE", "ASKING"] {
-        assert_eq!(refusal(&bench, line), DISABLED, "{line}");
+        assert_eq!(refusal(&fixture, line), DISABLED, "{line}");
         assert_eq!(refusal(&node(""), line), "", "{line}");
     }
     for line in ["CLUSTER NOSUCH", "CLUSTER KEYSLOT"] {
-        assert_eq!(refusal(&bench, line), "", "{line} has an error of its own");
+        assert_eq!(refusal(&fixture, line), "", "{line} has an error of its own");
     }
 }
 
@@ -106,12 +106,12 @@ fn hello_info_and_role_agree_with_cluster() {
     for (enabled, mode, number) in
         [("", "standalone", 0), ("no", "standalone", 0), ("yes", "cluster", 1)]
     {
-        let mut bench = node(enabled);
+        let mut fixture = node(enabled);
         let (leads, follows) = (number == 0, if number == 0 { "master" } else { "slave" });
         let role = if leads { "$6|master" } else { "$7|replica" };
-        let hello = bench.say("HELLO");
+        let hello = fixture.say("HELLO");
         assert!(hello.contains(&format!("|{mode}|$4|role|{role}|")), "{hello}");
-        let info = bench.report("INFO", &follower(), &EngineReport::default());
+        let info = fixture.report("INFO", &follower(), &EngineReport::default());
         for field in [
             format!("|redis_mode:{mode}|"),
             format!("|cluster_enabled:{number}|"),
@@ -120,11 +120,11 @@ fn hello_info_and_role_agree_with_cluster() {
             assert!(info.contains(&field), "{field} {info}");
         }
         assert_eq!(info.contains("|master_host:10.0.0."), !leads, "{info}");
-        let told = bench.report("ROLE", &follower(), &EngineReport::default());
+        let told = fixture.report("ROLE", &follower(), &EngineReport::default());
         assert!(told.contains(&format!("|{follows}|")), "{told}");
-        let told = bench.report("ROLE", &leader(), &EngineReport::default());
+        let told = fixture.report("ROLE", &leader(), &EngineReport::default());
         assert!(told.starts_with("*3|$6|master|"), "{told}");
-        bench.shared.raft.leads.store(true, std::sync::atomic::Ordering::Relaxed);
-        assert!(bench.say("HELLO").contains("|role|$6|master|"));
+        fixture.shared.raft.leads.store(true, std::sync::atomic::Ordering::Relaxed);
+        assert!(fixture.say("HELLO").contains("|role|$6|master|"));
     }
 }

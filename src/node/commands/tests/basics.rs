@@ -16,8 +16,8 @@ fn greetings_follow_the_protocol_that_is_asked_for() {
              $10|standalone|$4|role|$6|master|$7|modules|*0|"
         )
     };
-    let mut bench = Bench::new();
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[
         ("HELLO", &format!("*14|{}", fields(2))),
         ("HELLO 3", &format!("%7|{}", fields(3))),
         ("hello", &format!("%7|{}", fields(3))),
@@ -29,8 +29,8 @@ fn greetings_follow_the_protocol_that_is_asked_for() {
 
 #[test]
 fn a_greeting_that_fails_changes_nothing() {
-    let mut bench = Bench::new();
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[
         ("HELLO 4", "-NOPROTO unsupported protocol version|"),
         ("HELLO x", "-ERR Protocol version is not an integer or out of range|"),
         ("HELLO 3 foo", "-ERR Syntax error in HELLO option 'foo'|"),
@@ -46,30 +46,30 @@ fn a_greeting_that_fails_changes_nothing() {
         ),
         ("CLIENT GETNAME", "$-1|"),
     ]);
-    assert_eq!(bench.session.protocol, Protocol::Resp2);
+    assert_eq!(fixture.session.protocol, Protocol::Resp2);
 }
 
 #[test]
 fn only_the_password_opens_a_node_that_has_one() {
     let wrong = "-WRONGPASS invalid username-password pair or user is disabled.|";
-    let mut bench = Bench::with_password();
-    assert!(bench.say("HELLO 3").starts_with("-NOAUTH HELLO must be called with the client"));
-    bench.check(&[("AUTH x", wrong), ("AUTH p", wrong), ("AUTH pwpw", wrong)]);
-    bench.check(&[("AUTH ", wrong), ("AUTH foo pw", wrong), ("HELLO 3 AUTH default x", wrong)]);
-    assert!(!bench.session.authenticated);
-    bench.check(&[("AUTH pw", "+OK|")]);
-    assert!(bench.session.authenticated);
-    bench.check(&[("AUTH x", wrong)]);
-    assert!(bench.session.authenticated, "a failed attempt does not take away what there was");
-    bench.check(&[("RESET", "+RESET|")]);
-    assert!(!bench.session.authenticated);
-    assert!(bench.say("HELLO 3 AUTH default pw").starts_with("%7|"));
-    bench.check(&[("AUTH a b c", "-ERR syntax error|"), ("AUTH default pw", "+OK|")]);
+    let mut fixture = Fixture::with_password();
+    assert!(fixture.say("HELLO 3").starts_with("-NOAUTH HELLO must be called with the client"));
+    fixture.check(&[("AUTH x", wrong), ("AUTH p", wrong), ("AUTH pwpw", wrong)]);
+    fixture.check(&[("AUTH ", wrong), ("AUTH foo pw", wrong), ("HELLO 3 AUTH default x", wrong)]);
+    assert!(!fixture.session.authenticated);
+    fixture.check(&[("AUTH pw", "+OK|")]);
+    assert!(fixture.session.authenticated);
+    fixture.check(&[("AUTH x", wrong)]);
+    assert!(fixture.session.authenticated, "a failed attempt does not take away what there was");
+    fixture.check(&[("RESET", "+RESET|")]);
+    assert!(!fixture.session.authenticated);
+    assert!(fixture.say("HELLO 3 AUTH default pw").starts_with("%7|"));
+    fixture.check(&[("AUTH a b c", "-ERR syntax error|"), ("AUTH default pw", "+OK|")]);
 }
 
 #[test]
 fn a_password_without_need_is_an_error_unless_the_user_is_named() {
-    Bench::new().check(&[
+    Fixture::new().check(&[
         (
             "AUTH pw",
             "-ERR AUTH <password> called without any password configured for the default user. \
@@ -82,7 +82,7 @@ fn a_password_without_need_is_an_error_unless_the_user_is_named() {
 
 #[test]
 fn small_commands_answer_as_redis_does() {
-    Bench::new().check(&[
+    Fixture::new().check(&[
         ("PING", "+PONG|"),
         ("ping hello", "$5|hello|"),
         ("PING a b", "-ERR wrong number of arguments for 'ping' command|"),
@@ -118,7 +118,7 @@ fn small_commands_answer_as_redis_does() {
 
 #[test]
 fn reset_takes_back_all_but_the_library() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     for line in [
         "HELLO 3 SETNAME me",
         "SELECT 3",
@@ -126,10 +126,10 @@ fn reset_takes_back_all_but_the_library() {
         "CLIENT NO-TOUCH ON",
         "CLIENT SETINFO LIB-NAME lib",
     ] {
-        assert!(!bench.say(line).starts_with('-'), "{line}");
+        assert!(!fixture.say(line).starts_with('-'), "{line}");
     }
-    bench.check(&[("RESET", "+RESET|"), ("CLIENT GETNAME", "$-1|")]);
-    let session = &bench.session;
+    fixture.check(&[("RESET", "+RESET|"), ("CLIENT GETNAME", "$-1|")]);
+    let session = &fixture.session;
     assert_eq!((session.database, session.protocol), (0, Protocol::Resp2));
     assert_eq!((session.no_evict, session.no_touch), (false, false));
     assert_eq!((session.library_name.as_slice(), session.id), (&b"lib"[..], 7));
@@ -167,14 +167,14 @@ fn unknown_commands_are_quoted_in_part() {
 
 #[test]
 fn settings_are_read_and_changed() {
-    let mut bench = Bench::new();
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[
         ("CONFIG GET maxcl* maxclients", "*2|$10|maxclients|$5|10000|"),
         ("CONFIG GET save", "*2|$4|save|$0||"),
         ("CONFIG GET nosuch", "*0|"),
         ("CONFIG SET maxclients 20 timeout 5", "+OK|"),
         ("CONFIG GET maxclients", "*2|$10|maxclients|$2|20|"),
-        ("HELLO 3 SETNAME x", &Bench::new().say("HELLO 3")),
+        ("HELLO 3 SETNAME x", &Fixture::new().say("HELLO 3")),
         ("CONFIG GET maxclients", "%1|$10|maxclients|$2|20|"),
         ("CONFIG GET nosuch", "%0|"),
     ]);
@@ -182,9 +182,9 @@ fn settings_are_read_and_changed() {
 
 #[test]
 fn a_wrong_setting_changes_none() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let failed = "-ERR CONFIG SET failed (possibly related to argument";
-    bench.check(&[
+    fixture.check(&[
         ("CONFIG GET", "-ERR wrong number of arguments for 'config|get' command|"),
         ("CONFIG SET maxclients", "-ERR wrong number of arguments for 'config|set' command|"),
         ("CONFIG SET maxclients 10 foo", "-ERR syntax error|"),
@@ -217,28 +217,28 @@ fn a_wrong_setting_changes_none() {
         ("CONFIG GET maxclients", "*2|$10|maxclients|$5|10000|"),
     ]);
     let mixed: [&[u8]; 6] = [b"config", b"Set", b"timeout", b"5", b"MAXMEMORY", b"1mb"];
-    let (outcome, _) = bench.outcome(&mixed);
+    let (outcome, _) = fixture.outcome(&mixed);
     let logged = ["raft.setting", "SET", "MAXMEMORY", "1mb"].map(|word| word.as_bytes().to_vec());
     assert_eq!(outcome, Outcome::ThroughLog(logged.to_vec()));
-    bench.check(&[("CONFIG GET timeout maxmemory", "*4|$7|timeout|$1|5|$9|maxmemory|$1|0|")]);
-    bench.shared.set_state(NodeState::Joining);
+    fixture.check(&[("CONFIG GET timeout maxmemory", "*4|$7|timeout|$1|5|$9|maxmemory|$1|0|")]);
+    fixture.shared.set_state(NodeState::Joining);
     let refused = "-LOADING No Raft Cluster (joining now)|";
-    bench.check(&[
+    fixture.check(&[
         ("CONFIG SET timeout 6 maxmemory 1mb", refused),
         ("CONFIG GET timeout", "*2|$7|timeout|$1|5|"),
     ]);
-    let (_, reply) = bench.outcome(&[b"CONFIG", b"SET", b"requirepass", b"\xff"]);
+    let (_, reply) = fixture.outcome(&[b"CONFIG", b"SET", b"requirepass", b"\xff"]);
     assert_eq!(shown(&reply), format!("{failed} 'requirepass') - argument must be UTF-8 text|"));
-    let (_, reply) = bench.outcome(&[b"CONFIG", b"SET", b"\xff", b"x"]);
+    let (_, reply) = fixture.outcome(&[b"CONFIG", b"SET", b"\xff", b"x"]);
     assert!(shown(&reply).starts_with("-ERR Unknown option or number of arguments for CONFIG SET"));
-    assert_eq!(bench.settings.get("requirepass"), "");
+    assert_eq!(fixture.settings.get("requirepass"), "");
 }
 
 #[test]
 fn clients_tell_of_themselves() {
     let badly_named = "-ERR Client names cannot contain spaces, newlines or special characters.|";
-    let mut bench = Bench::new();
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[
         ("CLIENT ID", ":7|"),
         ("CLIENT ID x", "-ERR wrong number of arguments for 'client|id' command|"),
         ("CLIENT GETNAME", "$-1|"),
@@ -265,8 +265,8 @@ fn clients_tell_of_themselves() {
         ("CLIENT", "-ERR wrong number of arguments for 'client' command|"),
         ("CLIENT foo", "-ERR unknown subcommand 'foo'. Try CLIENT HELP.|"),
     ]);
-    bench.session.protocol = Protocol::Resp3;
-    bench.check(&[
+    fixture.session.protocol = Protocol::Resp3;
+    fixture.check(&[
         ("CLIENT GETNAME", "_|"),
         ("CLIENT TRACKINGINFO", "%3|$5|flags|~1|$3|off|$8|redirect|:-1|$8|prefixes|*0|"),
     ]);
@@ -274,31 +274,38 @@ fn clients_tell_of_themselves() {
 
 #[test]
 fn a_line_of_client_list_has_the_fields_that_tools_read() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let quiet = "sub=0 psub=0 ssub=0 multi=-1";
     let address = "addr=10.0.0.9:4242 laddr=10.0.0.1:5001";
-    let line = |bench: &Bench| {
+    let line = |fixture: &Fixture| {
         let mut out = Vec::new();
-        describe(&bench.session, &Buffers { input: 5, input_free: 3, output: 12 }, 4500, &mut out);
+        describe(
+            &fixture.session,
+            &Buffers { input: 5, input_free: 3, output: 12 },
+            4500,
+            &mut out,
+        );
         String::from_utf8(out).unwrap()
     };
-    assert!(line(&bench).contains(" cmd=NULL "));
-    bench.say("CLIENT SETNAME me");
-    bench.say("CLIENT SETINFO LIB-NAME lib");
-    bench.say("SELECT 2");
-    bench.session.active_at_ms = 2400;
+    assert!(line(&fixture).contains(" cmd=NULL "));
+    fixture.say("CLIENT SETNAME me");
+    fixture.say("CLIENT SETINFO LIB-NAME lib");
+    fixture.say("SELECT 2");
+    fixture.session.active_at_ms = 2400;
     assert_eq!(
-        line(&bench),
+        line(&fixture),
         format!(
             "id=7 {address} name=me age=3 idle=2 flags=N db=2 {quiet} qbuf=5 qbuf-free=3 \
              argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=12 oll=0 omem=12 tot-mem=20 events=r \
              cmd=select user=default redir=-1 resp=2 lib-name=lib lib-ver=\n"
         )
     );
-    bench.say("CLIENT NO-EVICT ON");
-    assert!(line(&bench).contains(" flags=e ") && line(&bench).contains(" cmd=client|no-evict "));
-    bench.say("PING");
-    assert!(line(&bench).contains(" cmd=ping "), "an older subcommand does not count");
+    fixture.say("CLIENT NO-EVICT ON");
+    assert!(
+        line(&fixture).contains(" flags=e ") && line(&fixture).contains(" cmd=client|no-evict ")
+    );
+    fixture.say("PING");
+    assert!(line(&fixture).contains(" cmd=ping "), "an older subcommand does not count");
 }
 
 #[test]
@@ -307,7 +314,7 @@ fn who_is_asked_for_is_looked_for_on_all_net_roles() {
         format!("{:?}", Outcome::Wait(Wait::Survey(Survey::List { ids: ids.to_vec(), class })))
     };
     let list = |ids: &[u64]| list_of(None, ids);
-    Bench::new().check(&[
+    Fixture::new().check(&[
         ("CLIENT LIST", &list(&[])),
         ("CLIENT LIST TYPE normal", &list_of(Some(ClientClass::Normal), &[])),
         ("CLIENT LIST TYPE pubsub", &list_of(Some(ClientClass::Pubsub), &[])),
@@ -337,15 +344,15 @@ fn who_is_asked_for_is_looked_for_on_all_net_roles() {
 
 #[test]
 fn a_kill_meets_whom_it_describes() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let mut filter = |line: &str| {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        match bench.outcome(&words).0 {
+        match fixture.outcome(&words).0 {
             Outcome::Wait(Wait::Survey(Survey::Kill(filter))) => filter,
             outcome => panic!("{line}: {outcome:?}"),
         }
     };
-    let own = Bench::new().session;
+    let own = Fixture::new().session;
     let mut other = own.clone();
     other.id = 8;
     other.peer = "10.0.0.9:4243".parse().unwrap();
@@ -384,8 +391,8 @@ fn a_kill_counts_or_says_ok_by_its_form() {
     assert_eq!(finish(&list, b"a\n", 1, three), "=6|txt:a\n|");
     let counting = Survey::Kill(KillFilter::default());
     assert_eq!(finish(&counting, b"", 2, two), ":2|");
-    let mut bench = Bench::new();
-    let (outcome, _) = bench.outcome(&[b"CLIENT", b"KILL", b"1.2.3.4:5"]);
+    let mut fixture = Fixture::new();
+    let (outcome, _) = fixture.outcome(&[b"CLIENT", b"KILL", b"1.2.3.4:5"]);
     let Outcome::Wait(Wait::Survey(by_address)) = outcome else { panic!() };
     assert_eq!(finish(&by_address, b"", 1, two), "+OK|");
     assert_eq!(finish(&by_address, b"", 0, two), "-ERR No such client|");
@@ -393,8 +400,8 @@ fn a_kill_counts_or_says_ok_by_its_form() {
 
 #[test]
 fn shutdown_is_graceful_and_never_pretends_to_save() {
-    let mut bench = Bench::new();
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[
         ("SHUTDOWN", "Shutdown"),
         ("SHUTDOWN NOSAVE NOW FORCE", "Shutdown"),
         ("SHUTDOWN SAVE FORCE", "Shutdown"),
@@ -407,8 +414,8 @@ fn shutdown_is_graceful_and_never_pretends_to_save() {
         ("SHUTDOWN ABORT NOW", "-ERR syntax error|"),
     ]);
     for state in [NodeState::Stopping, NodeState::Stopped] {
-        bench.shared.set_state(state);
-        bench.check(&[("SHUTDOWN ABORT", "-ERR The shutdown cannot be aborted.|")]);
+        fixture.shared.set_state(state);
+        fixture.check(&[("SHUTDOWN ABORT", "-ERR The shutdown cannot be aborted.|")]);
     }
 }
 
@@ -422,7 +429,7 @@ fn a_recovery_by_force_names_the_cluster_the_end_of_its_log_and_the_loss() {
                         have committed is gone|";
     let no_log_id = "-ERR a last log id has the form term:index|";
     let arity = "-ERR wrong number of arguments for 'raft.cluster' command|";
-    Bench::new().check(&[
+    Fixture::new().check(&[
         (
             &format!("{recover} 3:17 accept-data-loss"),
             &admin(AdminCommand::ForceRecover { cluster, last }),
@@ -453,7 +460,7 @@ fn admin(command: AdminCommand) -> String {
 fn clusters_are_created_and_joined_by_the_raft_role() {
     const CLUSTER: u128 = 0x0011_2233_4455_6677_8899_aabb_ccdd_eeff;
     let id = "00112233445566778899aabbccddeeff";
-    Bench::new().check(&[
+    Fixture::new().check(&[
         ("RAFT.CLUSTER INIT", &admin(AdminCommand::Init { cluster: None, at_once: false })),
         (
             &format!("raft.cluster init {id}"),
@@ -492,7 +499,7 @@ fn nodes_are_added_and_removed_by_the_raft_role() {
     let add = "RAFT.NODE ADD 0 10.0.0.2:5001";
     let boot = "0000000000000000000000000000002a";
     let ends = |asks| AdminCommand::Ends { id: MemberId(3), boot: 42, asks };
-    Bench::new().check(&[
+    Fixture::new().check(&[
         (
             &format!("{add} SLOT two BOOT {boot} PEER 10.0.0.2:15001"),
             &admin(AdminCommand::Admit(applicant(false), Level::FIRST)),
@@ -531,7 +538,7 @@ fn nodes_are_added_and_removed_by_the_raft_role() {
 
 #[test]
 fn other_administration_goes_to_the_raft_role() {
-    Bench::new().check(&[
+    Fixture::new().check(&[
         ("RAFT.DEBUG COMPACT", &admin(AdminCommand::Compact)),
         ("RAFT.DEBUG compact 1", &admin(AdminCommand::Compact)),
         ("RAFT.DEBUG digest", &admin(AdminCommand::Digest)),
@@ -566,7 +573,7 @@ fn wait_ready(goal: Ready) -> String {
 
 #[test]
 fn only_a_node_with_data_or_without_any_need_of_it_says_pong() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let loading = "-LOADING No Raft Cluster (joining now)|";
     let removed = "-MASTERDOWN this node has been removed from its cluster|";
     for (state, expected) in [
@@ -577,30 +584,30 @@ fn only_a_node_with_data_or_without_any_need_of_it_says_pong() {
         (NodeState::Removed, removed),
         (NodeState::Stopping, "+PONG|"),
     ] {
-        bench.shared.set_state(state);
-        bench.check(&[("PING", expected)]);
+        fixture.shared.set_state(state);
+        fixture.check(&[("PING", expected)]);
     }
     // A probe may start further nodes only once this one answers PONG.
-    bench.shared.raft.waits_for_others.store(true, std::sync::atomic::Ordering::Relaxed);
+    fixture.shared.raft.waits_for_others.store(true, std::sync::atomic::Ordering::Relaxed);
     for state in [NodeState::Uninitialized, NodeState::Joining] {
-        bench.shared.set_state(state);
-        bench.check(&[("PING", "+PONG|")]);
+        fixture.shared.set_state(state);
+        fixture.check(&[("PING", "+PONG|")]);
     }
 }
 
 #[test]
 fn counts_begin_anew_on_request() {
     let reset = format!("{:?}", Outcome::Wait(Wait::Admin(AdminCommand::ResetStats)));
-    let mut bench = Bench::new();
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[
         ("CONFIG RESETSTAT", &reset),
         ("CONFIG RESETSTAT x", "-ERR wrong number of arguments for 'config|resetstat' command|"),
     ]);
-    let clients = &bench.shared.clients;
+    let clients = &fixture.shared.clients;
     clients.connected.store(3, std::sync::atomic::Ordering::Relaxed);
     clients.rejected.store(4, std::sync::atomic::Ordering::Relaxed);
     clients.reset();
-    let text = bench.report("INFO", &leader(), &EngineReport::default());
+    let text = fixture.report("INFO", &leader(), &EngineReport::default());
     assert_eq!(
         (field(&text, "connected_clients"), field(&text, "rejected_connections")),
         ("3".to_owned(), "0".to_owned(),)
@@ -609,12 +616,12 @@ fn counts_begin_anew_on_request() {
 
 #[test]
 fn no_more_clients_are_allowed_than_the_machine_has_files_for() {
-    let mut bench = Bench::new();
-    let refused = bench.say("CONFIG SET maxclients 4294967295");
+    let mut fixture = Fixture::new();
+    let refused = fixture.say("CONFIG SET maxclients 4294967295");
     let text = "-ERR CONFIG SET failed (possibly related to argument 'maxclients') - The operating \
                 system is not able to handle the specified number of clients, try with ";
     assert!(refused.starts_with(text), "{refused}");
-    bench.check(&[
+    fixture.check(&[
         ("CONFIG GET maxclients", "*2|$10|maxclients|$5|10000|"),
         ("CONFIG SET maxclients 17", "+OK|"),
         ("CONFIG GET maxclients", "*2|$10|maxclients|$2|17|"),
@@ -624,8 +631,8 @@ fn no_more_clients_are_allowed_than_the_machine_has_files_for() {
 #[test]
 fn old_names_of_settings_still_work() {
     let unknown = "-ERR Unknown RAFT.CONFIG subcommand or wrong number of arguments|";
-    let mut bench = Bench::new();
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[
         ("RAFT.CONFIG GET election-timeout", "*2|$16|election-timeout|$3|400|"),
         ("RAFT.CONFIG GET *-READS", "*2|$12|quorum-reads|$3|yes|"),
         ("RAFT.CONFIG GET addr", "*2|$4|addr|$13|10.0.0.1:5001|"),
@@ -646,7 +653,7 @@ fn old_names_of_settings_still_work() {
         ("RAFT.CONFIG GET", unknown),
         ("RAFT.CONFIG SET a b c", unknown),
     ]);
-    let all = bench.say("RAFT.CONFIG GET *");
+    let all = fixture.say("RAFT.CONFIG GET *");
     let count = all.split('|').next();
     assert_eq!(count, Some("*86"), "every old name has its setting: {all}");
 }
@@ -660,7 +667,7 @@ fn every_subcommand_of_the_table_is_answered() {
         for subcommand in container.subcommands.iter().filter(is_node) {
             let mut words = vec![container.name.as_bytes(), subcommand.name.as_bytes()];
             words.resize(usize::from(subcommand.arity.unsigned_abs()).max(2), b"1");
-            let (outcome, reply) = Bench::new().outcome(&words);
+            let (outcome, reply) = Fixture::new().outcome(&words);
             let text = shown(&reply);
             assert!(!text.contains("unknown subcommand"), "{} {text}", subcommand.name);
             assert!(text.is_empty() == matches!(outcome, Outcome::Wait(_)), "{}", subcommand.name);
@@ -676,7 +683,7 @@ fn help_tells_every_subcommand() {
         if container.subcommands.is_empty() {
             continue;
         }
-        let text = Bench::new().say(&format!("{} HELP", container.name));
+        let text = Fixture::new().say(&format!("{} HELP", container.name));
         let title = format!("+{} <subcommand> [<arg> ", container.name.to_uppercase());
         assert!(text.contains(&title), "{text}");
         let is_told = |it: &&CommandSpec| {

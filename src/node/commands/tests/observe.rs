@@ -7,14 +7,14 @@ use crate::node::runtime::pause::Paused;
 use crate::node::stats::commandlog::{LogEntry, LogKind};
 use crate::node::stats::latency::COMMAND;
 
-fn bench() -> Bench {
-    let bench = Bench::new();
-    bench.shared.observed.set(&bench.settings.tunables());
-    bench
+fn fixture() -> Fixture {
+    let fixture = Fixture::new();
+    fixture.shared.observed.set(&fixture.settings.tunables());
+    fixture
 }
 
-fn log(bench: &Bench, kind: LogKind, line: &str) {
-    bench.shared.observed.log(kind).push(LogEntry {
+fn log(fixture: &Fixture, kind: LogKind, line: &str) {
+    fixture.shared.observed.log(kind).push(LogEntry {
         id: 0,
         seconds: 1_700_000_000,
         value: 12,
@@ -26,9 +26,9 @@ fn log(bench: &Bench, kind: LogKind, line: &str) {
 
 #[test]
 fn slow_commands_are_told_newest_first() {
-    let mut bench = bench();
+    let mut fixture = fixture();
     for number in 0..12 {
-        log(&bench, LogKind::Slow, &format!("KEYS {number}"));
+        log(&fixture, LogKind::Slow, &format!("KEYS {number}"));
     }
     let entry = |id: u32| {
         format!(
@@ -36,9 +36,9 @@ fn slow_commands_are_told_newest_first() {
             id / 10 + 1
         )
     };
-    assert_eq!(bench.say("SLOWLOG GET 2"), format!("*2|{}{}", entry(11), entry(10)));
+    assert_eq!(fixture.say("SLOWLOG GET 2"), format!("*2|{}{}", entry(11), entry(10)));
     let count = "-ERR count should be greater than or equal to -1|";
-    bench.check(&[
+    fixture.check(&[
         ("SLOWLOG LEN", ":12|"),
         ("SLOWLOG GET -2", count),
         ("SLOWLOG GET x", count),
@@ -50,19 +50,19 @@ fn slow_commands_are_told_newest_first() {
         ("SLOWLOG nope", "-ERR unknown subcommand 'nope'. Try SLOWLOG HELP.|"),
         ("SLOWLOG LEN x", "-ERR wrong number of arguments for 'slowlog|len' command|"),
     ]);
-    assert!(bench.say("SLOWLOG GET").starts_with("*10|"));
-    assert!(bench.say("SLOWLOG GET -1").starts_with("*12|"));
-    assert!(bench.say("SLOWLOG HELP").starts_with("*10|+SLOWLOG <subcommand>"));
-    bench.check(&[("SLOWLOG RESET", "+OK|"), ("SLOWLOG LEN", ":0|")]);
+    assert!(fixture.say("SLOWLOG GET").starts_with("*10|"));
+    assert!(fixture.say("SLOWLOG GET -1").starts_with("*12|"));
+    assert!(fixture.say("SLOWLOG HELP").starts_with("*10|+SLOWLOG <subcommand>"));
+    fixture.check(&[("SLOWLOG RESET", "+OK|"), ("SLOWLOG LEN", ":0|")]);
 }
 
 #[test]
 fn each_kind_of_command_has_its_log() {
-    let mut bench = bench();
-    log(&bench, LogKind::LargeReply, "get k");
-    log(&bench, LogKind::Slow, "keys");
+    let mut fixture = fixture();
+    log(&fixture, LogKind::LargeReply, "get k");
+    log(&fixture, LogKind::Slow, "keys");
     let kind = "-ERR type should be one of the following: slow, large-request, large-reply|";
-    bench.check(&[
+    fixture.check(&[
         ("COMMANDLOG LEN large-reply", ":1|"),
         ("COMMANDLOG LEN large-request", ":0|"),
         ("COMMANDLOG LEN SLOW", ":1|"),
@@ -77,40 +77,40 @@ fn each_kind_of_command_has_its_log() {
         ("SLOWLOG LEN", ":0|"),
         ("COMMANDLOG GET 1", "-ERR wrong number of arguments for 'commandlog|get' command|"),
     ]);
-    assert!(bench.say("COMMANDLOG HELP").starts_with("*14|+COMMANDLOG <subcommand>"));
+    assert!(fixture.say("COMMANDLOG HELP").starts_with("*14|+COMMANDLOG <subcommand>"));
 }
 
 #[test]
 fn spikes_of_latency_are_told_by_event() {
-    let mut bench = bench();
-    assert!(bench.say("LATENCY DOCTOR").contains("CONFIG SET latency-monitor-threshold"));
-    bench.settings.set_all(&[("latency-monitor-threshold", "5")]).unwrap();
-    bench.shared.observed.set(&bench.settings.tunables());
-    assert!(bench.say("LATENCY DOCTOR").contains("Nothing took 5 ms"));
-    bench.check(&[
+    let mut fixture = fixture();
+    assert!(fixture.say("LATENCY DOCTOR").contains("CONFIG SET latency-monitor-threshold"));
+    fixture.settings.set_all(&[("latency-monitor-threshold", "5")]).unwrap();
+    fixture.shared.observed.set(&fixture.settings.tunables());
+    assert!(fixture.say("LATENCY DOCTOR").contains("Nothing took 5 ms"));
+    fixture.check(&[
         ("LATENCY LATEST", "*0|"),
         ("LATENCY GRAPH command", "-ERR No samples available for event 'command'|"),
         ("LATENCY HISTORY command", "*0|"),
         ("LATENCY RESET", ":0|"),
     ]);
     for (ms, seconds) in [(4, 70), (5, 80), (17, 90), (9, 91)] {
-        bench.shared.observed.note_latency(COMMAND, ms * 1_000_000, || seconds);
+        fixture.shared.observed.note_latency(COMMAND, ms * 1_000_000, || seconds);
     }
-    bench.check(&[
+    fixture.check(&[
         ("LATENCY LATEST", "*1|*4|$7|command|:91|:9|:17|"),
         ("LATENCY HISTORY COMMAND", "*3|*2|:80|:5|*2|:90|:17|*2|:91|:9|"),
         ("LATENCY HISTORY", "-ERR wrong number of arguments for 'latency|history' command|"),
         ("LATENCY RESET nope", ":0|"),
     ]);
-    assert!(bench.say("LATENCY GRAPH command").contains("high 17 ms, low 5 ms"));
-    assert!(bench.say("LATENCY DOCTOR").contains("SLOWLOG GET"));
-    assert!(bench.say("LATENCY HELP").starts_with("*15|+LATENCY <subcommand>"));
-    bench.check(&[("LATENCY RESET command", ":1|"), ("LATENCY LATEST", "*0|")]);
+    assert!(fixture.say("LATENCY GRAPH command").contains("high 17 ms, low 5 ms"));
+    assert!(fixture.say("LATENCY DOCTOR").contains("SLOWLOG GET"));
+    assert!(fixture.say("LATENCY HELP").starts_with("*15|+LATENCY <subcommand>"));
+    fixture.check(&[("LATENCY RESET command", ":1|"), ("LATENCY LATEST", "*0|")]);
 }
 
 #[test]
 fn distributions_are_those_of_the_engine_and_of_the_node_together() {
-    let mut bench = bench();
+    let mut fixture = fixture();
     let slot = |line: &str| {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         stat_slot(lookup(words[0]).unwrap(), words.get(1))
@@ -120,7 +120,7 @@ fn distributions_are_those_of_the_engine_and_of_the_node_together() {
     get.record(900, 4);
     get.record(3000, 1);
     let engine = EngineReport { histograms, ..EngineReport::default() };
-    let counts = bench.shared.observed.new_counts();
+    let counts = fixture.shared.observed.new_counts();
     counts.time(slot("config get"), 20_000, 2, true);
     let of_get = "$3|get|*4|$5|calls|:5|$14|histogram_usec|*4|:1|:4|:4|:5|";
     let of_config = "$10|config|get|*4|$5|calls|:2|$14|histogram_usec|*2|:33|:2|";
@@ -132,30 +132,30 @@ fn distributions_are_those_of_the_engine_and_of_the_node_together() {
         ("LATENCY HISTOGRAM set", "*0|".to_owned()),
     ];
     for (line, expected) in cases {
-        assert_eq!(bench.report(line, &raft, &engine), expected, "{line}");
+        assert_eq!(fixture.report(line, &raft, &engine), expected, "{line}");
     }
-    bench.session.protocol = Protocol::Resp3;
-    let text = bench.report("LATENCY HISTOGRAM get", &raft, &engine);
+    fixture.session.protocol = Protocol::Resp3;
+    let text = fixture.report("LATENCY HISTOGRAM get", &raft, &engine);
     assert_eq!(text, "%1|$3|get|%2|$5|calls|:5|$14|histogram_usec|%2|:1|:4|:4|:5|");
-    let text = bench.report("INFO latencystats", &raft, &engine);
+    let text = fixture.report("INFO latencystats", &raft, &engine);
     let of_config = "|latency_percentiles_usec_config|get:p50=20.479,p99=20.479,p99.9=20.479|";
     assert!(text.contains(of_config), "{text}");
 }
 
 #[test]
 fn a_session_monitors_until_it_is_reset() {
-    let mut bench = bench();
-    let monitoring = |bench: &Bench| bench.shared.observed.monitoring.has_monitors();
-    bench.check(&[("MONITOR", "+OK|"), ("MONITOR", "+OK|")]);
-    assert!(monitoring(&bench) && bench.session.monitors);
-    bench.check(&[("RESET", "+RESET|")]);
-    assert!(!monitoring(&bench) && !bench.session.monitors);
+    let mut fixture = fixture();
+    let monitoring = |fixture: &Fixture| fixture.shared.observed.monitoring.has_monitors();
+    fixture.check(&[("MONITOR", "+OK|"), ("MONITOR", "+OK|")]);
+    assert!(monitoring(&fixture) && fixture.session.monitors);
+    fixture.check(&[("RESET", "+RESET|")]);
+    assert!(!monitoring(&fixture) && !fixture.session.monitors);
 }
 
 #[test]
 fn pauses_and_replies_are_checked_in_the_words_of_redis() {
-    let mut bench = bench();
-    bench.check(&[
+    let mut fixture = fixture();
+    fixture.check(&[
         ("CLIENT PAUSE", "-ERR wrong number of arguments for 'client|pause' command|"),
         ("CLIENT PAUSE -1", "-ERR timeout is negative|"),
         ("CLIENT PAUSE x", "-ERR timeout is not an integer or out of range|"),
@@ -163,10 +163,10 @@ fn pauses_and_replies_are_checked_in_the_words_of_redis() {
         ("CLIENT PAUSE 1 ALL ALL", "-ERR syntax error|"),
         ("CLIENT PAUSE 9000 write", "+OK|"),
     ]);
-    let at = |bench: &Bench, ms: u64| bench.shared.pause.at(ms);
-    assert_eq!((at(&bench, 9999), at(&bench, 10_000)), (Some(Paused::Writes), None));
-    bench.check(&[("CLIENT UNPAUSE", "+OK|"), ("CLIENT REPLY maybe", "-ERR syntax error|")]);
-    assert_eq!(at(&bench, 1000), None);
+    let at = |fixture: &Fixture, ms: u64| fixture.shared.pause.at(ms);
+    assert_eq!((at(&fixture, 9999), at(&fixture, 10_000)), (Some(Paused::Writes), None));
+    fixture.check(&[("CLIENT UNPAUSE", "+OK|"), ("CLIENT REPLY maybe", "-ERR syntax error|")]);
+    assert_eq!(at(&fixture, 1000), None);
     let cases = [
         ("CLIENT REPLY SKIP", "", ReplyMode::SkipNext),
         ("CLIENT REPLY ON", "+OK|", ReplyMode::On),
@@ -177,10 +177,14 @@ fn pauses_and_replies_are_checked_in_the_words_of_redis() {
         ("RESET", "+RESET|", ReplyMode::On),
     ];
     for (line, reply, mode) in cases {
-        assert_eq!((bench.say(line), bench.session.replies), (reply.to_owned(), mode), "{line}");
+        assert_eq!(
+            (fixture.say(line), fixture.session.replies),
+            (reply.to_owned(), mode),
+            "{line}"
+        );
     }
-    bench.check(&[("CLIENT CAPA nothing", "+OK|")]);
-    assert!(!bench.session.redirects);
-    bench.check(&[("CLIENT CAPA x Redirect", "+OK|")]);
-    assert!(bench.session.redirects);
+    fixture.check(&[("CLIENT CAPA nothing", "+OK|")]);
+    assert!(!fixture.session.redirects);
+    fixture.check(&[("CLIENT CAPA x Redirect", "+OK|")]);
+    assert!(fixture.session.redirects);
 }

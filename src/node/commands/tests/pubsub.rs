@@ -7,8 +7,8 @@ use crate::node::session::subscriptions::SubscriptionChange;
 
 #[test]
 fn each_name_is_confirmed_with_the_count_of_its_kind() {
-    let mut bench = Bench::new();
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[
         ("UNSUBSCRIBE", "*3|$11|unsubscribe|$-1|:0|"),
         ("SUBSCRIBE a a", "*3|$9|subscribe|$1|a|:1|*3|$9|subscribe|$1|a|:1|"),
         ("PSUBSCRIBE p* a", "*3|$10|psubscribe|$2|p*|:2|*3|$10|psubscribe|$1|a|:3|"),
@@ -19,9 +19,9 @@ fn each_name_is_confirmed_with_the_count_of_its_kind() {
         ("PUNSUBSCRIBE", "*3|$12|punsubscribe|$1|a|:1|*3|$12|punsubscribe|$2|p*|:0|"),
         ("SUNSUBSCRIBE b a", "*3|$12|sunsubscribe|$1|b|:1|*3|$12|sunsubscribe|$1|a|:0|"),
     ]);
-    assert!(bench.session.subscriptions.is_empty());
-    bench.session.protocol = Protocol::Resp3;
-    bench.check(&[
+    assert!(fixture.session.subscriptions.is_empty());
+    fixture.session.protocol = Protocol::Resp3;
+    fixture.check(&[
         ("SUBSCRIBE a", ">3|$9|subscribe|$1|a|:1|"),
         ("PUNSUBSCRIBE", ">3|$12|punsubscribe|_|:1|"),
     ]);
@@ -29,46 +29,46 @@ fn each_name_is_confirmed_with_the_count_of_its_kind() {
 
 #[test]
 fn apply_is_told_what_changes_and_nothing_twice() {
-    let mut bench = Bench::new();
-    bench.check(&[("SUBSCRIBE a a", "*3|$9|subscribe|$1|a|:1|*3|$9|subscribe|$1|a|:1|")]);
-    bench.check(&[("UNSUBSCRIBE b", "*3|$11|unsubscribe|$1|b|:1|")]);
-    bench.check(&[("SSUBSCRIBE s", "*3|$10|ssubscribe|$1|s|:1|")]);
-    let changes = |bench: &mut Bench| {
-        let changes = bench.session.subscriptions.take_changes();
+    let mut fixture = Fixture::new();
+    fixture.check(&[("SUBSCRIBE a a", "*3|$9|subscribe|$1|a|:1|*3|$9|subscribe|$1|a|:1|")]);
+    fixture.check(&[("UNSUBSCRIBE b", "*3|$11|unsubscribe|$1|b|:1|")]);
+    fixture.check(&[("SSUBSCRIBE s", "*3|$10|ssubscribe|$1|s|:1|")]);
+    let changes = |fixture: &mut Fixture| {
+        let changes = fixture.session.subscriptions.take_changes();
         let line = |it: &SubscriptionChange| (it.topic, it.name.clone(), it.subscribes);
         changes.iter().map(line).collect::<Vec<_>>()
     };
     let (a, s) = ((Topic::Channel, b"a".to_vec()), (Topic::Shard, b"s".to_vec()));
     let (begun, ended) =
         (|(topic, name)| (topic, name, true), |(topic, name)| (topic, name, false));
-    assert_eq!(changes(&mut bench), [begun(a.clone()), begun(s.clone())]);
-    assert_eq!(changes(&mut bench), []);
+    assert_eq!(changes(&mut fixture), [begun(a.clone()), begun(s.clone())]);
+    assert_eq!(changes(&mut fixture), []);
     let mut reply = Reply::default();
     let view = NodeView {
-        shared: &bench.shared,
-        settings: &bench.settings,
-        users: &bench.users,
-        now_ms: bench.now_ms,
+        shared: &fixture.shared,
+        settings: &fixture.settings,
+        users: &fixture.users,
+        now_ms: fixture.now_ms,
         unix_ms: 0,
     };
-    reset(&mut bench.session, &view, &mut reply);
-    assert!(bench.session.subscriptions.is_empty());
-    assert_eq!(changes(&mut bench), [ended(a), ended(s)]);
+    reset(&mut fixture.session, &view, &mut reply);
+    assert!(fixture.session.subscriptions.is_empty());
+    assert_eq!(changes(&mut fixture), [ended(a), ended(s)]);
 }
 
 #[test]
 fn who_only_listens_may_send_little() {
-    let mut bench = Bench::new();
-    bench.check(&[("PING", "+PONG|"), ("SSUBSCRIBE a", "*3|$10|ssubscribe|$1|a|:1|")]);
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[("PING", "+PONG|"), ("SSUBSCRIBE a", "*3|$10|ssubscribe|$1|a|:1|")]);
+    fixture.check(&[
         ("PING", "*2|$4|pong|$0||"),
         ("PING hello", "*2|$4|pong|$5|hello|"),
         ("PING a b", "-ERR wrong number of arguments for 'ping' command|"),
     ]);
-    assert!(bench.session.only_listens());
+    assert!(fixture.session.only_listens());
     let refusal = |line: &str| {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let refusal = refusal_of_listener(spec(lookup(words[0]).unwrap()), &words);
+        let refusal = subscriber_refusal(spec(lookup(words[0]).unwrap()), &words);
         refusal.map(|error| error.to_string())
     };
     for line in ["PING", "QUIT", "RESET", "SUBSCRIBE a", "PUNSUBSCRIBE", "SSUBSCRIBE a"] {
@@ -90,15 +90,15 @@ fn who_only_listens_may_send_little() {
     }
     let unknown = "ERR unknown subcommand 'NOPE'. Try CONFIG HELP.";
     assert_eq!(refusal("CONFIG NOPE").as_deref(), Some(unknown));
-    bench.session.protocol = Protocol::Resp3;
-    assert!(!bench.session.only_listens());
-    bench.check(&[("PING", "+PONG|")]);
+    fixture.session.protocol = Protocol::Resp3;
+    assert!(!fixture.session.only_listens());
+    fixture.check(&[("PING", "+PONG|")]);
 }
 
 #[test]
 fn pubsub_asks_apply_and_its_errors_are_told_at_once() {
-    let mut bench = Bench::new();
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[
         ("PUBSUB", "-ERR wrong number of arguments for 'pubsub' command|"),
         ("PUBSUB NOPE", "-ERR unknown subcommand 'NOPE'. Try PUBSUB HELP.|"),
         (
@@ -125,26 +125,26 @@ fn pubsub_asks_apply_and_its_errors_are_told_at_once() {
         ("PUBSUB SHARDNUMSUB", Question::Counts { topic: Topic::Shard, channels: Vec::new() }),
     ] {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let (outcome, _) = bench.outcome(&words);
+        let (outcome, _) = fixture.outcome(&words);
         assert_eq!(outcome, Outcome::Wait(Wait::Pubsub(question)), "{line}");
     }
 }
 
 #[test]
 fn client_list_shows_subscriptions_and_tells_classes_apart() {
-    let mut bench = Bench::new();
-    let line = |bench: &Bench| {
+    let mut fixture = Fixture::new();
+    let line = |fixture: &Fixture| {
         let mut out = Vec::new();
-        describe(&bench.session, &Buffers { input: 0, input_free: 0, output: 0 }, 4500, &mut out);
+        describe(&fixture.session, &Buffers { input: 0, input_free: 0, output: 0 }, 4500, &mut out);
         String::from_utf8(out).unwrap()
     };
-    assert_eq!(class_of(&bench.session), ClientClass::Normal);
-    bench.check(&[("PSUBSCRIBE a", "*3|$10|psubscribe|$1|a|:1|")]);
-    bench.check(&[("SUBSCRIBE b", "*3|$9|subscribe|$1|b|:2|")]);
-    let shown = line(&bench);
+    assert_eq!(class_of(&fixture.session), ClientClass::Normal);
+    fixture.check(&[("PSUBSCRIBE a", "*3|$10|psubscribe|$1|a|:1|")]);
+    fixture.check(&[("SUBSCRIBE b", "*3|$9|subscribe|$1|b|:2|")]);
+    let shown = line(&fixture);
     assert!(shown.contains("flags=P ") && shown.contains("sub=1 psub=1 ssub=0 "), "{shown}");
-    assert_eq!(class_of(&bench.session), ClientClass::Pubsub);
-    let (outcome, _) = bench.outcome(&[b"CLIENT", b"LIST", b"TYPE", b"pubsub"]);
+    assert_eq!(class_of(&fixture.session), ClientClass::Pubsub);
+    let (outcome, _) = fixture.outcome(&[b"CLIENT", b"LIST", b"TYPE", b"pubsub"]);
     let class = Some(ClientClass::Pubsub);
     let list = Survey::List { ids: Vec::new(), class };
     assert_eq!(outcome, Outcome::Wait(Wait::Survey(list)));
@@ -152,12 +152,12 @@ fn client_list_shows_subscriptions_and_tells_classes_apart() {
 
 #[test]
 fn a_pattern_that_takes_quadratic_time_is_refused() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let long = "a".repeat(2000);
     for command in ["PSUBSCRIBE a*", "PUBSUB CHANNELS"] {
-        let reply = bench.say(&format!("{command} *?{long}*"));
+        let reply = fixture.say(&format!("{command} *?{long}*"));
         assert!(reply.starts_with("-ERR pattern is too complex"), "{reply}");
     }
-    assert!(bench.session.subscriptions.is_empty());
-    assert!(bench.say(&format!("PSUBSCRIBE ?{long}*{long}*?{long}")).ends_with(":1|"));
+    assert!(fixture.session.subscriptions.is_empty());
+    assert!(fixture.say(&format!("PSUBSCRIBE ?{long}*{long}*?{long}")).ends_with(":1|"));
 }

@@ -4,16 +4,16 @@ use super::*;
 
 #[test]
 fn another_server_is_followed_by_way_of_the_log() {
-    let mut bench = Bench::new();
-    bench.shared.importing.set_members(vec!["10.0.0.2:7001".to_owned()]);
-    bench.settings.set_all(&[("masteruser", "u"), ("masterauth", "p")]).unwrap();
+    let mut fixture = Fixture::new();
+    fixture.shared.importing.set_members(vec!["10.0.0.2:7001".to_owned()]);
+    fixture.settings.set_all(&[("masteruser", "u"), ("masterauth", "p")]).unwrap();
     let logged = |words: &[&str]| {
         let words: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
         format!("{:?}", Outcome::ThroughLog(words))
     };
     let member = "-ERR that is a node of this cluster: REPLICAOF names a server to import from, \
                   and members join by RAFT.CLUSTER JOIN|";
-    bench.check(&[
+    fixture.check(&[
         ("REPLICAOF h 6379", &logged(&["raft.import", "FOLLOW", "h", "6379", "u", "p"])),
         ("SLAVEOF ::1 06379", "-ERR Invalid master port|"),
         ("SLAVEOF ::1 6379", &logged(&["raft.import", "FOLLOW", "::1", "6379", "u", "p"])),
@@ -24,6 +24,6 @@ fn another_server_is_followed_by_way_of_the_log() {
         ("REPLICAOF 10.0.0.2 7001", member),
         ("REPLICAOF h", "-ERR wrong number of arguments for 'replicaof' command|"),
     ]);
-    bench.shared.set_state(NodeState::Uninitialized);
-    bench.check(&[("REPLICAOF h 1", "-NOCLUSTER No Raft Cluster|")]);
+    fixture.shared.set_state(NodeState::Uninitialized);
+    fixture.check(&[("REPLICAOF h 1", "-NOCLUSTER No Raft Cluster|")]);
 }

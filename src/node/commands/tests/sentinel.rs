@@ -3,7 +3,7 @@
 use super::*;
 use crate::engine::acl::Acl;
 
-impl Bench {
+impl Fixture {
     /// The reply to a client of the discovery port, or what it waits for.
     fn discover(&mut self, line: &str, raft: &RaftReport) -> String {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
@@ -17,8 +17,8 @@ impl Bench {
         };
         match run_sentinel(&words, &self.session, &view, &mut reply) {
             Err(error) => reply.error(&error),
-            Ok(Served::Here(Outcome::Replied)) => {}
-            Ok(Served::Here(Outcome::Wait(wait @ Wait::Report(_)))) => {
+            Ok(SentinelOutcome::Here(Outcome::Replied)) => {}
+            Ok(SentinelOutcome::Here(Outcome::Wait(wait @ Wait::Report(_)))) => {
                 finish_report(
                     &wait,
                     raft,
@@ -28,8 +28,8 @@ impl Bench {
                     &mut reply,
                 );
             }
-            Ok(Served::Here(outcome)) => return format!("{outcome:?}"),
-            Ok(Served::Ordinary(command)) => {
+            Ok(SentinelOutcome::Here(outcome)) => return format!("{outcome:?}"),
+            Ok(SentinelOutcome::Ordinary(command)) => {
                 run(command, &words, &mut self.session, &view, &mut reply);
             }
         }
@@ -39,7 +39,7 @@ impl Bench {
 
 #[test]
 fn the_leader_is_found_by_its_name() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let unknown = "-ERR No such master with that name|";
     let fixed = "-ERR consensus watches the members: there is nothing to be set or reported here|";
     let cases = [
@@ -67,19 +67,19 @@ fn the_leader_is_found_by_its_name() {
         ("SUBSCRIBE +switch-master", "*3|$9|subscribe|$14|+switch-master|:1|"),
     ];
     for (line, expected) in cases {
-        assert_eq!(bench.discover(line, &leader()), expected, "{line}");
+        assert_eq!(fixture.discover(line, &leader()), expected, "{line}");
     }
     let expected = waits_for_handover();
-    assert_eq!(bench.discover("SENTINEL FAILOVER mymaster", &leader()), expected);
+    assert_eq!(fixture.discover("SENTINEL FAILOVER mymaster", &leader()), expected);
 }
 
 #[test]
 fn a_failover_takes_permission_and_a_lookup_does_not() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let mut acl = Acl::default();
     acl.set_user(b"u", &[b"on", b"nopass", b"+get"]).unwrap();
-    bench.session.become_user(acl.get(b"u").unwrap());
-    bench.session.face = Face::Discovery;
+    fixture.session.become_user(acl.get(b"u").unwrap());
+    fixture.session.face = ListenerKind::Discovery;
     let denied = "-NOPERM User u has no permissions to run the 'failover' command|";
     let found = "*2|$8|10.0.0.1|$4|5001|";
     let cases = [
@@ -88,15 +88,15 @@ fn a_failover_takes_permission_and_a_lookup_does_not() {
         ("SUBSCRIBE +switch-master", "*3|$9|subscribe|$14|+switch-master|:1|"),
     ];
     for (line, expected) in cases {
-        assert_eq!(bench.discover(line, &leader()), expected, "{line}");
+        assert_eq!(fixture.discover(line, &leader()), expected, "{line}");
     }
-    assert!(bench.session.is_allowed_to_listen());
-    bench.session.face = Face::Data;
-    assert!(!bench.session.is_allowed_to_listen());
-    bench.session.face = Face::Discovery;
+    assert!(fixture.session.is_allowed_to_listen());
+    fixture.session.face = ListenerKind::Data;
+    assert!(!fixture.session.is_allowed_to_listen());
+    fixture.session.face = ListenerKind::Discovery;
     acl.set_user(b"u", &[b"+failover"]).unwrap();
-    bench.session.become_user(acl.get(b"u").unwrap());
-    assert_eq!(bench.discover("SENTINEL FAILOVER mymaster", &leader()), waits_for_handover());
+    fixture.session.become_user(acl.get(b"u").unwrap());
+    assert_eq!(fixture.discover("SENTINEL FAILOVER mymaster", &leader()), waits_for_handover());
 }
 
 fn waits_for_handover() -> String {
@@ -105,26 +105,26 @@ fn waits_for_handover() -> String {
 
 #[test]
 fn a_follower_tells_of_the_same_leader() {
-    let mut bench = Bench::new();
-    bench.now_ms = 10_000;
+    let mut fixture = Fixture::new();
+    fixture.now_ms = 10_000;
     for raft in [leader(), follower()] {
-        let master = bench.discover("SENTINEL MASTER mymaster", &raft);
+        let master = fixture.discover("SENTINEL MASTER mymaster", &raft);
         assert!(master.starts_with("*26|$4|name|$8|mymaster|$2|ip|$8|10.0.0.1|$4|port|$4|5001|"));
         assert!(master.contains("|$5|flags|$6|master|") && master.contains("|$6|quorum|$1|2|"));
-        let masters = bench.discover("SENTINEL MASTERS", &raft);
+        let masters = fixture.discover("SENTINEL MASTERS", &raft);
         assert_eq!(masters, format!("*1|{master}"));
-        let quorum = bench.discover("SENTINEL CKQUORUM mymaster", &raft);
+        let quorum = fixture.discover("SENTINEL CKQUORUM mymaster", &raft);
         assert!(quorum.starts_with("+OK 3 usable Sentinels."), "{quorum}");
-        let info = bench.discover("INFO", &raft);
+        let info = fixture.discover("INFO", &raft);
         assert!(info.contains("|redis_mode:sentinel|"), "{info}");
         assert!(info.contains("master0:name=mymaster,status=ok,address=10.0.0.1:5001,slaves=3"));
     }
-    let replicas = bench.discover("SENTINEL REPLICAS mymaster", &leader());
+    let replicas = fixture.discover("SENTINEL REPLICAS mymaster", &leader());
     assert!(replicas.starts_with("*3|*22|$4|name|$13|10.0.0.2:5001|$2|ip|$8|10.0.0.2|"));
     assert_eq!(replicas.matches("|$25|slave,s_down,disconnected|").count(), 1, "{replicas}");
-    assert_eq!(bench.discover("SENTINEL SLAVES mymaster", &leader()), replicas);
-    bench.session.protocol = Protocol::Resp3;
-    assert!(bench.discover("SENTINEL PRIMARY mymaster", &leader()).starts_with("%13|$4|name|"));
+    assert_eq!(fixture.discover("SENTINEL SLAVES mymaster", &leader()), replicas);
+    fixture.session.protocol = Protocol::Resp3;
+    assert!(fixture.discover("SENTINEL PRIMARY mymaster", &leader()).starts_with("%13|$4|name|"));
 }
 
 /// Without a leader, the node that is asked keeps the requests until there is one.
@@ -132,17 +132,17 @@ fn a_follower_tells_of_the_same_leader() {
 fn without_a_leader_a_node_names_itself() {
     let mut raft = follower();
     raft.status.as_mut().unwrap().leader_id = None;
-    let mut bench = Bench::new();
-    let address = bench.discover("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", &raft);
+    let mut fixture = Fixture::new();
+    let address = fixture.discover("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", &raft);
     assert_eq!(address, "*2|$8|10.0.0.2|$4|5001|");
-    let quorum = bench.discover("SENTINEL CKQUORUM mymaster", &raft);
+    let quorum = fixture.discover("SENTINEL CKQUORUM mymaster", &raft);
     assert_eq!(quorum, "-NOQUORUM a majority of the voters is not reached|");
 }
 
 /// This node refuses to run anything, so it must not name its own address.
 #[test]
 fn a_node_that_joins_knows_of_no_master() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let alone = RaftReport { status: None, ..leader() };
     let unknown = "-ERR No such master with that name|";
     let cases = [
@@ -154,26 +154,26 @@ fn a_node_that_joins_knows_of_no_master() {
         ("SENTINEL SENTINELS mymaster", "*0|"),
     ];
     for state in [NodeState::Joining, NodeState::Uninitialized, NodeState::Removed] {
-        bench.shared.set_state(state);
+        fixture.shared.set_state(state);
         for (line, expected) in cases {
-            assert_eq!(bench.discover(line, &alone), expected, "{line}, {state:?}");
+            assert_eq!(fixture.discover(line, &alone), expected, "{line}, {state:?}");
         }
-        let info = bench.discover("INFO", &alone);
+        let info = fixture.discover("INFO", &alone);
         assert!(info.contains("|sentinel_masters:0|") && !info.contains("master0"), "{info}");
     }
 }
 
 #[test]
 fn discovery_is_for_those_who_have_the_password() {
-    let mut bench = Bench::with_password();
+    let mut fixture = Fixture::with_password();
     let refused = "-NOAUTH Authentication required.|";
     for line in ["SENTINEL MASTERS", "INFO", "ROLE", "GET k", "PING", "SUBSCRIBE x"] {
-        assert_eq!(bench.discover(line, &leader()), refused, "{line}");
+        assert_eq!(fixture.discover(line, &leader()), refused, "{line}");
     }
-    assert_eq!(bench.discover("AUTH pw", &leader()), "+OK|");
-    assert!(bench.discover("SENTINEL MASTERS", &leader()).starts_with("*1|"));
-    bench.session.face = Face::Discovery;
-    let hello = bench.discover("HELLO 2", &leader());
+    assert_eq!(fixture.discover("AUTH pw", &leader()), "+OK|");
+    assert!(fixture.discover("SENTINEL MASTERS", &leader()).starts_with("*1|"));
+    fixture.session.face = ListenerKind::Discovery;
+    let hello = fixture.discover("HELLO 2", &leader());
     assert!(hello.starts_with("*12|") && hello.contains("|$4|mode|$8|sentinel|"), "{hello}");
     assert!(!hello.contains("|role|"), "{hello}");
 }

@@ -7,17 +7,17 @@ use crate::engine::tracking::Terms;
 const TARGET: Subscriber = Subscriber { stream: 1, connection: 42 };
 
 /// The reply to a command that waits for the target of its redirection.
-fn redirect(bench: &mut Bench, line: &str, target: Option<Subscriber>) -> String {
+fn redirect(fixture: &mut Fixture, line: &str, target: Option<Subscriber>) -> String {
     let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    let (outcome, mut reply) = bench.outcome(&words);
+    let (outcome, mut reply) = fixture.outcome(&words);
     let Outcome::Wait(Wait::Redirect(redirecting)) = outcome else { panic!("{line}: {outcome:?}") };
     assert_eq!(redirecting.id, 5);
-    finish_redirect(&redirecting, target, &mut bench.session, &mut reply);
+    finish_redirect(&redirecting, target, &mut fixture.session, &mut reply);
     shown(&reply)
 }
 
-fn flags(bench: &mut Bench) -> String {
-    let reply = bench.say("CLIENT TRACKINGINFO");
+fn flags(fixture: &mut Fixture) -> String {
+    let reply = fixture.say("CLIENT TRACKINGINFO");
     let words = reply.split('|').filter(|word| !word.starts_with(['*', '$']));
     words.skip(1).collect::<Vec<_>>().join(" ")
 }
@@ -64,29 +64,29 @@ fn what_cannot_be_asked_for_is_refused_in_redis_s_words() {
         ("CLIENT TRACKING OFF BCAST OPTIN", "+OK|"),
         ("CLIENT TRACKING OFF PREFIX a", "+OK|"),
     ];
-    let mut bench = Bench::new();
-    bench.check(&cases);
-    assert_eq!(bench.session.take_tracking_change(), None);
+    let mut fixture = Fixture::new();
+    fixture.check(&cases);
+    assert_eq!(fixture.session.take_tracking_change(), None);
 }
 
 #[test]
 fn modes_change_only_through_off() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let bcast = "-ERR You can't switch BCAST mode on/off before disabling tracking for this \
                  client, and then re-enabling it with a different mode.|";
     let option = "-ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this \
                   client, and then re-enabling it with a different mode.|";
-    bench.check(&[
+    fixture.check(&[
         ("CLIENT TRACKING ON", "+OK|"),
         ("CLIENT GETREDIR", ":0|"),
         ("CLIENT TRACKING ON BCAST", bcast),
         ("CLIENT TRACKING ON OPTIN", "+OK|"),
         ("CLIENT TRACKING ON OPTOUT", option),
     ]);
-    assert_eq!(flags(&mut bench), "on optin redirect :0 prefixes ");
-    bench.check(&[("CLIENT TRACKING ON NOLOOP", "+OK|")]);
-    assert_eq!(flags(&mut bench), "on noloop redirect :0 prefixes ");
-    bench.check(&[
+    assert_eq!(flags(&mut fixture), "on optin redirect :0 prefixes ");
+    fixture.check(&[("CLIENT TRACKING ON NOLOOP", "+OK|")]);
+    assert_eq!(flags(&mut fixture), "on noloop redirect :0 prefixes ");
+    fixture.check(&[
         ("CLIENT TRACKING OFF", "+OK|"),
         ("CLIENT TRACKING ON BCAST PREFIX b PREFIX a", "+OK|"),
         ("CLIENT TRACKING ON", bcast),
@@ -97,66 +97,66 @@ fn modes_change_only_through_off() {
              must not overlap.|",
         ),
     ]);
-    assert_eq!(flags(&mut bench), "on bcast redirect :0 prefixes a b c ");
+    assert_eq!(flags(&mut fixture), "on bcast redirect :0 prefixes a b c ");
 }
 
 #[test]
 fn caching_is_for_the_next_command() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let of_optin = "-ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.|";
     let of_optout =
         "-ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.|";
-    bench.check(&[
+    fixture.check(&[
         ("CLIENT TRACKING ON", "+OK|"),
         ("CLIENT CACHING YES", of_optin),
         ("CLIENT CACHING NO", of_optout),
     ]);
-    assert!(bench.session.tracks_next());
-    bench
+    assert!(fixture.session.tracks_next());
+    fixture
         .check(&[("CLIENT TRACKING ON OPTIN", "+OK|"), ("CLIENT CACHING x", "-ERR syntax error|")]);
-    assert!(!bench.session.tracks_next());
-    bench.check(&[("CLIENT CACHING NO", of_optout), ("CLIENT CACHING YES", "+OK|")]);
-    assert_eq!(flags(&mut bench), "on optin caching-yes redirect :0 prefixes ");
-    bench.session.end_caching(b"Client");
-    assert!(bench.session.tracks_next());
-    bench.session.end_caching(b"get");
-    assert!(!bench.session.tracks_next());
+    assert!(!fixture.session.tracks_next());
+    fixture.check(&[("CLIENT CACHING NO", of_optout), ("CLIENT CACHING YES", "+OK|")]);
+    assert_eq!(flags(&mut fixture), "on optin caching-yes redirect :0 prefixes ");
+    fixture.session.end_caching(b"Client");
+    assert!(fixture.session.tracks_next());
+    fixture.session.end_caching(b"get");
+    assert!(!fixture.session.tracks_next());
     // CACHING before MULTI applies to the whole transaction.
-    bench.check(&[("CLIENT CACHING YES", "+OK|")]);
-    let user = Arc::clone(&bench.session.user);
-    bench.session.transaction = Some(Box::new(Transaction::new(0, user)));
-    bench.session.end_caching(b"multi");
-    bench.session.end_caching(b"get");
-    assert!(bench.session.tracks_next());
-    bench.session.transaction = None;
-    bench.session.end_caching(b"exec");
-    assert!(!bench.session.tracks_next());
-    bench.check(&[
+    fixture.check(&[("CLIENT CACHING YES", "+OK|")]);
+    let user = Arc::clone(&fixture.session.user);
+    fixture.session.transaction = Some(Box::new(Transaction::new(0, user)));
+    fixture.session.end_caching(b"multi");
+    fixture.session.end_caching(b"get");
+    assert!(fixture.session.tracks_next());
+    fixture.session.transaction = None;
+    fixture.session.end_caching(b"exec");
+    assert!(!fixture.session.tracks_next());
+    fixture.check(&[
         ("CLIENT TRACKING OFF", "+OK|"),
         ("CLIENT TRACKING ON OPTOUT", "+OK|"),
         ("CLIENT CACHING YES", of_optin),
     ]);
-    assert!(bench.session.tracks_next());
-    bench.check(&[("CLIENT CACHING NO", "+OK|")]);
-    assert_eq!(flags(&mut bench), "on optout caching-no redirect :0 prefixes ");
-    assert!(!bench.session.tracks_next());
+    assert!(fixture.session.tracks_next());
+    fixture.check(&[("CLIENT CACHING NO", "+OK|")]);
+    assert_eq!(flags(&mut fixture), "on optout caching-no redirect :0 prefixes ");
+    assert!(!fixture.session.tracks_next());
 }
 
 #[test]
 fn a_redirect_needs_its_client_and_tells_of_its_end() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let none = "-ERR The client ID you want redirect to does not exist|";
-    assert_eq!(redirect(&mut bench, "CLIENT TRACKING ON REDIRECT 5", None), none);
+    assert_eq!(redirect(&mut fixture, "CLIENT TRACKING ON REDIRECT 5", None), none);
     // This option is checked before those that follow it.
-    assert_eq!(redirect(&mut bench, "CLIENT TRACKING ON REDIRECT 5 x", None), none);
+    assert_eq!(redirect(&mut fixture, "CLIENT TRACKING ON REDIRECT 5 x", None), none);
     let twice = "CLIENT TRACKING ON REDIRECT 5 REDIRECT 5";
     let single = "-ERR A client can only redirect to a single other client|";
-    assert_eq!(redirect(&mut bench, twice, Some(TARGET)), single);
+    assert_eq!(redirect(&mut fixture, twice, Some(TARGET)), single);
     let wrong = "CLIENT TRACKING x REDIRECT 5";
-    assert_eq!(redirect(&mut bench, wrong, Some(TARGET)), "-ERR syntax error|");
-    assert_eq!(bench.session.take_tracking_change(), None);
+    assert_eq!(redirect(&mut fixture, wrong, Some(TARGET)), "-ERR syntax error|");
+    assert_eq!(fixture.session.take_tracking_change(), None);
     let right = "CLIENT TRACKING ON REDIRECT 5 NOLOOP";
-    assert_eq!(redirect(&mut bench, right, Some(TARGET)), "+OK|");
+    assert_eq!(redirect(&mut fixture, right, Some(TARGET)), "+OK|");
     let terms = Terms {
         session: 7,
         is_noloop: true,
@@ -164,48 +164,48 @@ fn a_redirect_needs_its_client_and_tells_of_its_end() {
         adds_prefixes: false,
         target: Some(TARGET),
     };
-    assert_eq!(bench.session.take_tracking_change(), Some(Some(terms)));
-    assert_eq!(bench.say("CLIENT GETREDIR"), ":5|");
+    assert_eq!(fixture.session.take_tracking_change(), Some(Some(terms)));
+    assert_eq!(fixture.say("CLIENT GETREDIR"), ":5|");
     let mut told = Reply::new(Protocol::Resp2);
-    bench.session.break_redirect(&mut told);
+    fixture.session.break_redirect(&mut told);
     assert_eq!(shown(&told), "");
-    bench.session.protocol = Protocol::Resp3;
+    fixture.session.protocol = Protocol::Resp3;
     let mut told = Reply::new(Protocol::Resp3);
-    bench.session.break_redirect(&mut told);
+    fixture.session.break_redirect(&mut told);
     assert_eq!(shown(&told), ">2|$21|tracking-redir-broken|:5|");
-    bench.session.protocol = Protocol::Resp2;
-    assert_eq!(flags(&mut bench), "on noloop broken_redirect redirect :5 prefixes ");
-    assert_eq!(bench.say("RESET"), "+RESET|");
-    assert_eq!(bench.session.take_tracking_change(), Some(None));
-    assert_eq!(flags(&mut bench), "off redirect :-1 prefixes ");
+    fixture.session.protocol = Protocol::Resp2;
+    assert_eq!(flags(&mut fixture), "on noloop broken_redirect redirect :5 prefixes ");
+    assert_eq!(fixture.say("RESET"), "+RESET|");
+    assert_eq!(fixture.session.take_tracking_change(), Some(None));
+    assert_eq!(flags(&mut fixture), "off redirect :-1 prefixes ");
 }
 
 #[test]
 fn client_list_marks_who_tracks() {
-    let mut bench = Bench::new();
-    let line = |bench: &Bench| {
+    let mut fixture = Fixture::new();
+    let line = |fixture: &Fixture| {
         let mut out = Vec::new();
         let buffers = Buffers { input: 0, input_free: 0, output: 0 };
-        describe(&bench.session, &buffers, 1000, &mut out);
+        describe(&fixture.session, &buffers, 1000, &mut out);
         String::from_utf8(out).unwrap()
     };
-    assert!(line(&bench).contains(" flags=N ") && line(&bench).contains(" redir=-1 "));
-    bench.check(&[("CLIENT TRACKING ON BCAST", "+OK|")]);
-    assert!(line(&bench).contains(" flags=tB ") && line(&bench).contains(" redir=0 "));
-    bench.check(&[("CLIENT TRACKING OFF", "+OK|")]);
-    assert_eq!(redirect(&mut bench, "CLIENT TRACKING ON REDIRECT 5", Some(TARGET)), "+OK|");
-    bench.session.break_redirect(&mut Reply::default());
-    assert!(line(&bench).contains(" flags=tR ") && line(&bench).contains(" redir=5 "));
+    assert!(line(&fixture).contains(" flags=N ") && line(&fixture).contains(" redir=-1 "));
+    fixture.check(&[("CLIENT TRACKING ON BCAST", "+OK|")]);
+    assert!(line(&fixture).contains(" flags=tB ") && line(&fixture).contains(" redir=0 "));
+    fixture.check(&[("CLIENT TRACKING OFF", "+OK|")]);
+    assert_eq!(redirect(&mut fixture, "CLIENT TRACKING ON REDIRECT 5", Some(TARGET)), "+OK|");
+    fixture.session.break_redirect(&mut Reply::default());
+    assert!(line(&fixture).contains(" flags=tR ") && line(&fixture).contains(" redir=5 "));
 }
 
 #[test]
 fn only_new_prefixes_are_reported_to_apply() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let mut reported = |lines: &[&str]| {
         for line in lines {
-            assert_eq!(bench.say(&format!("CLIENT TRACKING {line}")), "+OK|");
+            assert_eq!(fixture.say(&format!("CLIENT TRACKING {line}")), "+OK|");
         }
-        let terms = bench.session.take_tracking_change().unwrap().unwrap();
+        let terms = fixture.session.take_tracking_change().unwrap().unwrap();
         (terms.prefixes.unwrap().into_iter().flatten().collect::<Vec<u8>>(), terms.adds_prefixes)
     };
     assert_eq!(reported(&["ON BCAST PREFIX a", "ON BCAST PREFIX b"]), (b"ab".to_vec(), false));

@@ -142,7 +142,7 @@ fn every_section_has_its_fields_in_order() {
         ),
     ];
     for (section, expected) in cases {
-        let text = Bench::new().report(&format!("INFO {section}"), &leader(), &engine());
+        let text = Fixture::new().report(&format!("INFO {section}"), &leader(), &engine());
         assert_eq!(names(&text), expected, "{section}");
         assert!(text.split('|').nth(1).unwrap().eq_ignore_ascii_case(&format!("# {section}")));
     }
@@ -152,14 +152,14 @@ fn every_section_has_its_fields_in_order() {
 fn what_others_have_chosen_adds_no_field() {
     let errors = vec![("X\r\nraft_state:up\r\n#".to_owned(), 1)];
     let text =
-        Bench::new().report("INFO errorstats", &leader(), &EngineReport { errors, ..engine() });
+        Fixture::new().report("INFO errorstats", &leader(), &EngineReport { errors, ..engine() });
     assert_eq!(names(&text), "errorstat_X  raft_state_up  _");
 }
 
 #[test]
 fn sections_come_in_order_whatever_the_order_they_are_asked_in() {
     let titles = |line: &str| {
-        let text = Bench::new().report(line, &leader(), &engine());
+        let text = Fixture::new().report(line, &leader(), &engine());
         let titles = text.split('|').filter_map(|line| line.strip_prefix("# "));
         titles.collect::<Vec<_>>().join(" ")
     };
@@ -181,22 +181,22 @@ fn sections_come_in_order_whatever_the_order_they_are_asked_in() {
 /// The separators are those of redis-server.
 #[test]
 fn sections_are_parted_by_an_empty_line() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let (raft, none) = (RaftReport::default(), EngineReport::default());
-    let two = bench.report("INFO keyspace cluster", &raft, &none);
+    let two = fixture.report("INFO keyspace cluster", &raft, &none);
     assert_eq!(two, "$44|# Cluster|cluster_enabled:0||# Keyspace||");
-    assert_eq!(bench.report("INFO foo", &raft, &none), "$0||");
-    bench.session.protocol = Protocol::Resp3;
-    let one = bench.report("INFO cluster", &raft, &none);
+    assert_eq!(fixture.report("INFO foo", &raft, &none), "$0||");
+    fixture.session.protocol = Protocol::Resp3;
+    let one = fixture.report("INFO cluster", &raft, &none);
     assert_eq!(one, "=34|txt:# Cluster|cluster_enabled:0||");
 }
 
 #[test]
 fn what_info_tells_is_what_the_roles_reported() {
-    let mut bench = Bench::new();
-    bench.now_ms = 10_000;
-    bench.shared.clients.connected.store(3, std::sync::atomic::Ordering::Relaxed);
-    let text = bench.report("INFO all", &leader(), &engine());
+    let mut fixture = Fixture::new();
+    fixture.now_ms = 10_000;
+    fixture.shared.clients.connected.store(3, std::sync::atomic::Ordering::Relaxed);
+    let text = fixture.report("INFO all", &leader(), &engine());
     let cases = [
         ("redis_version", "7.2.4"),
         ("run_id", RUN_ID),
@@ -254,8 +254,8 @@ fn what_info_tells_is_what_the_roles_reported() {
     for (name, expected) in cases {
         assert_eq!(field(&text, name), expected, "{name}");
     }
-    bench.shared.set_state(NodeState::Joining);
-    let text = bench.report("INFO persistence", &leader(), &engine());
+    fixture.shared.set_state(NodeState::Joining);
+    let text = fixture.report("INFO persistence", &leader(), &engine());
     assert_eq!(field(&text, "loading"), "1");
 }
 
@@ -265,7 +265,7 @@ fn a_node_is_ready_when_it_has_applied_what_the_leader_told_of() {
         let mut engine = engine();
         engine.applied_index = Index(90);
         let report = RaftReport { told_commit_index: Index(told), ..leader() };
-        let text = Bench::new().report("INFO raft", &report, &engine);
+        let text = Fixture::new().report("INFO raft", &report, &engine);
         field(&text, "raft_is_caught_up")
     };
     assert_eq!([ready(80), ready(90), ready(91)], ["yes", "yes", "no"]);
@@ -278,8 +278,8 @@ fn an_observer_is_shown_as_what_it_is() {
     let configuration = Arc::make_mut(&mut status.configuration);
     configuration.learners.push(MemberId(5));
     configuration.members.push(Member { observer: true, ..member(5, 5) });
-    let mut bench = Bench::new();
-    let text = bench.report("INFO raft", &report, &engine());
+    let mut fixture = Fixture::new();
+    let text = fixture.report("INFO raft", &report, &engine());
     let expected = "id=5,state=disconnected,voting=no,addr=10.0.0.5,port=5001,last_conn_secs=-1,\
                     conn_errors=0,conn_oks=0,observer=yes";
     assert_eq!(field(&text, "raft_node4"), expected);
@@ -293,7 +293,7 @@ fn a_link_tells_what_both_sides_can_do_or_who_is_between_them() {
     let mut shown = |level, via| {
         let link = report.links.iter_mut().find(|link| link.id == MemberId(2)).unwrap();
         (link.level, link.via) = (level, via);
-        field(&Bench::new().report("INFO raft", &report, &engine()), "raft_node1")
+        field(&Fixture::new().report("INFO raft", &report, &engine()), "raft_node1")
     };
     let linked = shown(Some(Level::HIGHEST), None);
     assert!(
@@ -306,11 +306,11 @@ fn a_link_tells_what_both_sides_can_do_or_who_is_between_them() {
 
 #[test]
 fn a_process_that_is_not_admitted_says_why() {
-    let mut bench = Bench::new();
-    bench.shared.set_state(NodeState::Joining);
-    bench.shared.set_join_refusal("SLOTALIVE member 3 of this slot is alive");
+    let mut fixture = Fixture::new();
+    fixture.shared.set_state(NodeState::Joining);
+    fixture.shared.set_join_refusal("SLOTALIVE member 3 of this slot is alive");
     let none = EngineReport::default();
-    let text = bench.report("INFO raft", &RaftReport::default(), &none);
+    let text = fixture.report("INFO raft", &RaftReport::default(), &none);
     assert_eq!(field(&text, "raft_state"), "joining");
     assert_eq!(field(&text, "raft_join_refusal"), "SLOTALIVE member 3 of this slot is alive");
 }
@@ -322,17 +322,17 @@ fn a_node_whose_promotion_is_joint_is_not_voting_yet() {
         let configuration =
             std::sync::Arc::make_mut(&mut raft.status.as_mut().unwrap().configuration);
         configuration.voters_outgoing = outgoing.map(MemberId).into();
-        let text = Bench::new().report("INFO raft", &raft, &engine());
+        let text = Fixture::new().report("INFO raft", &raft, &engine());
         assert_eq!(field(&text, "raft_is_voting"), expected);
     }
 }
 
 #[test]
 fn a_node_without_a_cluster_says_so() {
-    let mut bench = Bench::new();
-    bench.shared.set_state(NodeState::Uninitialized);
+    let mut fixture = Fixture::new();
+    fixture.shared.set_state(NodeState::Uninitialized);
     let raft = RaftReport::default();
-    let text = bench.report("INFO raft", &raft, &EngineReport::default());
+    let text = fixture.report("INFO raft", &raft, &EngineReport::default());
     let cases = [
         ("raft_dbid", ""),
         ("raft_node_id", "0"),
@@ -353,22 +353,22 @@ fn a_node_without_a_cluster_says_so() {
     for (name, expected) in cases {
         assert_eq!(field(&text, name), expected, "{name}");
     }
-    assert_eq!(bench.report("ROLE", &raft, &engine()), "*3|$6|master|:0|*0|");
-    assert_eq!(bench.report("CLUSTER SLOTS", &raft, &engine()), "*0|");
-    let nodes = bench.report("CLUSTER NODES", &raft, &engine());
+    assert_eq!(fixture.report("ROLE", &raft, &engine()), "*3|$6|master|:0|*0|");
+    assert_eq!(fixture.report("CLUSTER SLOTS", &raft, &engine()), "*0|");
+    let nodes = fixture.report("CLUSTER NODES", &raft, &engine());
     let line = format!("{RUN_ID} 10.0.0.1:5001@15001 myself,master - 0 0 0 connected\n");
     assert_eq!(nodes, format!("${}|{line}|", line.len()));
-    let info = bench.report("CLUSTER INFO", &raft, &engine());
+    let info = fixture.report("CLUSTER INFO", &raft, &engine());
     assert_eq!(field(&info, "cluster_state"), "fail");
     assert_eq!(field(&info, "cluster_slots_assigned"), "0");
-    let shards = bench.report("CLUSTER SHARDS", &raft, &engine());
+    let shards = fixture.report("CLUSTER SHARDS", &raft, &engine());
     assert!(shards.starts_with("*1|*4|$5|slots|*0|$5|nodes|*1|*14|$2|id|$40|"), "{shards}");
 }
 
 #[test]
 fn a_survivor_of_a_lost_majority_shows_what_it_knows() {
-    let mut bench = Bench::new();
-    bench.shared.set_state(NodeState::QuorumLost);
+    let mut fixture = Fixture::new();
+    fixture.shared.set_state(NodeState::QuorumLost);
     let slot = |slot: &str, known, asking, is_heard| LostSlot {
         slot: slot.to_owned(),
         known,
@@ -384,7 +384,7 @@ fn a_survivor_of_a_lost_majority_shows_what_it_knows() {
         ],
     };
     let raft = RaftReport { lost_quorum: Some(lost), ..follower() };
-    let text = bench.report("INFO raft", &raft, &engine());
+    let text = fixture.report("INFO raft", &raft, &engine());
     let zeros = "0".repeat(30);
     for (name, expected) in [
         ("raft_state", "quorum_lost".to_owned()),
@@ -399,20 +399,20 @@ fn a_survivor_of_a_lost_majority_shows_what_it_knows() {
 
 #[test]
 fn a_listed_node_shows_what_it_waits_for() {
-    let mut bench = Bench::new();
-    bench.shared.set_state(NodeState::Joining);
+    let mut fixture = Fixture::new();
+    fixture.shared.set_state(NodeState::Joining);
     let waiting = Some("no answer from 10.0.0.2:5001".to_owned());
     let text =
-        bench.report("INFO raft", &RaftReport { waiting, ..RaftReport::default() }, &engine());
+        fixture.report("INFO raft", &RaftReport { waiting, ..RaftReport::default() }, &engine());
     assert_eq!(field(&text, "raft_waiting_for"), "no answer from 10.0.0.2:5001");
 }
 
 #[test]
 fn a_quorum_is_a_majority_that_was_heard_of_lately() {
     let quorum = |raft: &RaftReport, now_ms| {
-        let mut bench = Bench::new();
-        bench.now_ms = now_ms;
-        field(&bench.report("INFO raft", raft, &engine()), "raft_quorum_ok")
+        let mut fixture = Fixture::new();
+        fixture.now_ms = now_ms;
+        field(&fixture.report("INFO raft", raft, &engine()), "raft_quorum_ok")
     };
     assert_eq!(quorum(&leader(), 10_300), "yes", "400 ms after the last word of member 2");
     assert_eq!(quorum(&leader(), 10_301), "no");
@@ -431,7 +431,7 @@ fn a_quorum_is_a_majority_that_was_heard_of_lately() {
 fn a_node_is_ready_when_another_one_may_be_restarted() {
     let ready = |raft: &RaftReport, applied: u64| {
         let engine = EngineReport { applied_index: Index(applied), ..engine() };
-        let text = Bench::new().report("INFO raft", raft, &engine);
+        let text = Fixture::new().report("INFO raft", raft, &engine);
         ["raft_is_caught_up", "raft_voters_connected", "raft_is_ready"].map(|it| field(&text, it))
     };
     assert_eq!(ready(&follower(), 90), ["yes", "yes", "yes"]);
@@ -445,9 +445,9 @@ fn a_node_is_ready_when_another_one_may_be_restarted() {
 
 #[test]
 fn the_old_raft_info_has_sections_and_no_prefix() {
-    let mut bench = Bench::new();
-    bench.now_ms = 10_000;
-    let text = bench.report("RAFT.INFO", &leader(), &engine());
+    let mut fixture = Fixture::new();
+    fixture.now_ms = 10_000;
+    let text = fixture.report("RAFT.INFO", &leader(), &engine());
     let titles: Vec<_> = text.split('|').filter(|line| line.starts_with("# ")).collect();
     assert_eq!(titles, ["# RedisRaft", "# Raft", "# Log", "# Snapshot", "# Links"]);
     assert_eq!(field(&text, "role"), "leader");
@@ -457,14 +457,14 @@ fn the_old_raft_info_has_sections_and_no_prefix() {
 
 #[test]
 fn replicas_are_those_that_this_node_leads() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let row = |host: &str, offset: &str| format!("*3|$8|{host}|$4|5001|$2|{offset}|");
     let rows = [row("10.0.0.2", "90"), row("10.0.0.3", "40"), row("10.0.0.4", "20")];
     let expected = format!("*3|$6|master|:90|*3|{}", rows.concat());
-    assert_eq!(bench.report("ROLE", &leader(), &engine()), expected);
-    bench.session.protocol = Protocol::Resp3;
-    assert_eq!(bench.report("ROLE", &leader(), &engine()), expected);
-    assert_eq!(bench.report("ROLE", &follower(), &engine()), "*3|$6|master|:90|*0|");
+    assert_eq!(fixture.report("ROLE", &leader(), &engine()), expected);
+    fixture.session.protocol = Protocol::Resp3;
+    assert_eq!(fixture.report("ROLE", &leader(), &engine()), expected);
+    assert_eq!(fixture.report("ROLE", &follower(), &engine()), "*3|$6|master|:90|*0|");
 }
 
 #[test]
@@ -473,8 +473,8 @@ fn wait_asks_for_the_members_that_have_every_write() {
         let command = AdminCommand::AwaitReplicas { wanted, timeout_ms };
         format!("{:?}", Outcome::Wait(Wait::Admin(command)))
     };
-    let mut bench = Bench::new();
-    bench.check(&[
+    let mut fixture = Fixture::new();
+    fixture.check(&[
         ("WAIT 2 100", &asked(2, 100)),
         ("WAIT -2 0", &asked(0, 0)),
         ("WAIT x 1", "-ERR value is not an integer or out of range|"),
@@ -486,7 +486,7 @@ fn wait_asks_for_the_members_that_have_every_write() {
 
 #[test]
 fn the_leader_is_master_of_all_slots() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let lines = [
         format!("{RUN_ID} 10.0.0.1:5001@15001 master - 0 0 5 connected 0-16383\n"),
         format!("{ID2} 10.0.0.2:5001@15001 myself,slave {RUN_ID} 0 0 5 connected\n"),
@@ -495,29 +495,29 @@ fn the_leader_is_master_of_all_slots() {
     ]
     .concat();
     let expected = format!("${}|{lines}|", lines.len());
-    assert_eq!(bench.report("CLUSTER NODES", &follower(), &engine()), expected);
-    let own = bench.report("CLUSTER NODES", &leader(), &engine());
+    assert_eq!(fixture.report("CLUSTER NODES", &follower(), &engine()), expected);
+    let own = fixture.report("CLUSTER NODES", &leader(), &engine());
     assert!(own.contains("10.0.0.1:5001@15001 myself,master - 0 0 5 connected 0-16383\n"));
     assert!(own.contains(&format!("slave,fail? {RUN_ID} 0 0 5 disconnected\n")));
 
     let row = |host: &str, id: &str| format!("*4|$8|{host}|:5001|$40|{id}|*0|");
     let rows =
         [row("10.0.0.1", RUN_ID), row("10.0.0.2", ID2), row("10.0.0.3", ID3), row("10.0.0.4", ID4)];
-    let slots = bench.report("CLUSTER SLOTS", &follower(), &engine());
+    let slots = fixture.report("CLUSTER SLOTS", &follower(), &engine());
     assert_eq!(slots, format!("*1|*6|:0|:16383|{}", rows.concat()));
 }
 
 #[test]
 fn without_a_leader_a_node_names_itself() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let mut raft = follower();
     raft.status.as_mut().unwrap().leader_id = None;
-    let slots = bench.report("CLUSTER SLOTS", &raft, &engine());
+    let slots = fixture.report("CLUSTER SLOTS", &raft, &engine());
     assert!(slots.starts_with("*1|*6|:0|:16383|*4|$8|10.0.0.2|"), "{slots}");
-    let info = bench.report("CLUSTER INFO", &raft, &engine());
+    let info = fixture.report("CLUSTER INFO", &raft, &engine());
     assert_eq!(field(&info, "cluster_state"), "fail");
     assert_eq!(field(&info, "cluster_slots_fail"), "16384");
-    let info = bench.report("CLUSTER INFO", &leader(), &engine());
+    let info = fixture.report("CLUSTER INFO", &leader(), &engine());
     assert_eq!(
         names(&info),
         "cluster_state cluster_slots_assigned cluster_slots_ok cluster_slots_pfail \
@@ -530,8 +530,8 @@ fn without_a_leader_a_node_names_itself() {
 
 #[test]
 fn shards_tell_role_and_health() {
-    let mut bench = Bench::new();
-    bench.session.protocol = Protocol::Resp3;
+    let mut fixture = Fixture::new();
+    fixture.session.protocol = Protocol::Resp3;
     let node = |id: &str, host: &str, role: &str, offset: u64, health: &str| {
         format!(
             "%7|$2|id|$40|{id}|$4|port|:5001|$2|ip|$8|{host}|$8|endpoint|$8|{host}|$4|role|\
@@ -547,26 +547,26 @@ fn shards_tell_role_and_health() {
         node(ID4, "10.0.0.4", "replica", 20, "loading"),
     ];
     let expected = format!("*1|%2|$5|slots|*2|:0|:16383|$5|nodes|*4|{}", nodes.concat());
-    assert_eq!(bench.report("CLUSTER SHARDS", &leader(), &engine()), expected);
+    assert_eq!(fixture.report("CLUSTER SHARDS", &leader(), &engine()), expected);
 }
 
 #[test]
 fn ids_and_replicas_can_be_asked_for() {
-    let mut bench = Bench::new();
-    let replicas = bench.report(&format!("CLUSTER REPLICAS {RUN_ID}"), &leader(), &engine());
+    let mut fixture = Fixture::new();
+    let replicas = fixture.report(&format!("CLUSTER REPLICAS {RUN_ID}"), &leader(), &engine());
     assert!(
         replicas.starts_with(&format!("*3|$123|{ID2} 10.0.0.2:5001@15001 slave ")),
         "{replicas}"
     );
-    let slaves = bench.report(&format!("CLUSTER SLAVES {RUN_ID}"), &leader(), &engine());
+    let slaves = fixture.report(&format!("CLUSTER SLAVES {RUN_ID}"), &leader(), &engine());
     assert_eq!(slaves, replicas);
-    let unknown = bench.report("CLUSTER REPLICAS x", &leader(), &engine());
+    let unknown = fixture.report("CLUSTER REPLICAS x", &leader(), &engine());
     assert_eq!(unknown, "-ERR Unknown node x|");
-    let replica = bench.report(&format!("CLUSTER REPLICAS {ID2}"), &leader(), &engine());
+    let replica = fixture.report(&format!("CLUSTER REPLICAS {ID2}"), &leader(), &engine());
     assert_eq!(replica, "-ERR The specified node is not a master|");
-    let shard = bench.report("CLUSTER MYSHARDID", &leader(), &engine());
+    let shard = fixture.report("CLUSTER MYSHARDID", &leader(), &engine());
     assert_eq!(shard, "$40|c1000000000000000000000000000000c1000000|");
-    bench.check(&[
+    fixture.check(&[
         ("CLUSTER MYID", &format!("$40|{RUN_ID}|")),
         ("CLUSTER INFO x", "-ERR wrong number of arguments for 'cluster|info' command|"),
         ("CLUSTER foo", "-ERR unknown subcommand 'foo'. Try CLUSTER HELP.|"),
@@ -577,7 +577,7 @@ fn ids_and_replicas_can_be_asked_for() {
 /// CRC-16/XMODEM.
 #[test]
 fn slots_are_those_of_redis() {
-    Bench::new().check(&[
+    Fixture::new().check(&[
         ("CLUSTER KEYSLOT 123456789", &format!(":{}|", 0x31c3)),
         ("CLUSTER KEYSLOT a", ":15495|"),
         ("CLUSTER KEYSLOT {a}b", ":15495|"),

@@ -3,17 +3,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::engine::blocked::{Served, WaitEnd};
 use crate::engine::keyspace::SessionId;
 use crate::level::Level;
-use crate::node::net_role::tests::Bench;
+use crate::node::net_role::tests::Fixture;
 use crate::node::runtime::mailbox::HeldLocks::{self, End, EndUnanswered, Stay};
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, ToApply};
 use crate::numbers::MemberId;
 
 const LOCK: &[u8] = b"LOCK l me 60000 WAIT 0\r\n";
 const TOKEN: &str = ":7\r\n";
-/// In place of a reply: the command blocks.
+/// Used instead of a reply when the command blocks.
 const BLOCKS: &str = "";
 
-impl Bench {
+impl Fixture {
     /// The pass that the role submits in its next turn.
     fn submitted(&mut self) -> Pending {
         self.role.turn(&mut self.ring);
@@ -45,12 +45,12 @@ impl Bench {
     fn grant(&mut self) {
         let session = SessionId { member: MemberId(1), number: 1 };
         let end = WaitEnd::Elements { reply: TOKEN.into(), index: 5 };
-        self.role.serve(&mut self.ring, self.connection, Served { session, end });
+        self.role.on_unblocked(&mut self.ring, self.connection, Served { session, end });
     }
 
     fn is_drained(&mut self) -> bool {
         self.role.turn(&mut self.ring);
-        self.role.shared.net.drained_nets.load(Relaxed) == 1
+        self.role.env.shared.net.drained_nets.load(Relaxed) == 1
     }
 }
 
@@ -60,23 +60,23 @@ fn locks(pass: &Pending) -> Vec<HeldLocks> {
 
 #[test]
 fn a_stopping_node_frees_no_lock_whose_token_it_sends() {
-    let mut bench = Bench::new();
-    bench.call(LOCK, BLOCKS);
-    bench.role.stop(&mut bench.ring);
-    assert_eq!(locks(&bench.submitted()), [Stay]);
-    bench.grant();
-    bench.role.on_closed(bench.connection);
-    assert_eq!(locks(&bench.submitted()), [End]);
+    let mut fixture = Fixture::new();
+    fixture.call(LOCK, BLOCKS);
+    fixture.role.stop(&mut fixture.ring);
+    assert_eq!(locks(&fixture.submitted()), [Stay]);
+    fixture.grant();
+    fixture.role.on_closed(fixture.connection);
+    assert_eq!(locks(&fixture.submitted()), [End]);
 }
 
 #[test]
 fn only_a_blocked_lock_command_counts_as_unanswered() {
     for (blocked, expected) in [(LOCK, EndUnanswered), (b"BLPOP queue 0\r\n", End)] {
-        let mut bench = Bench::new();
-        bench.call(LOCK, TOKEN);
-        bench.call(blocked, BLOCKS);
-        bench.role.on_closed(bench.connection);
-        assert_eq!(locks(&bench.submitted()), [expected]);
+        let mut fixture = Fixture::new();
+        fixture.call(LOCK, TOKEN);
+        fixture.call(blocked, BLOCKS);
+        fixture.role.on_closed(fixture.connection);
+        assert_eq!(locks(&fixture.submitted()), [expected]);
     }
 }
 
@@ -88,49 +88,49 @@ fn a_lock_command_in_flight_is_settled_by_its_outcome() {
         (Level::HIGHEST, "$-1\r\n", End),
         (Level::HIGHEST, "-OOM command not allowed\r\n", End),
         (Level::HIGHEST, ":1\r\n-TIMEOUT not committed yet\r\n", End),
-        // This token may be that of a renewal, which the engine would free.
+        // At this level the token may come from a renewal, and the engine would release that lock.
         (Level::THIRD_RELEASE, TOKEN, End),
         (Level::THIRD_RELEASE, BLOCKS, EndUnanswered),
     ] {
-        let mut bench = Bench::new();
-        bench.role.shared.apply.set_level(level);
-        bench.call(LOCK, TOKEN);
-        bench.receive(LOCK);
-        let in_flight = bench.submitted();
-        bench.role.on_closed(bench.connection);
-        assert_eq!(locks(&bench.submitted()), [Stay]);
-        bench.commit(in_flight, reply);
-        assert_eq!(locks(&bench.submitted()), [expected], "{reply:?} at level {level}");
+        let mut fixture = Fixture::new();
+        fixture.role.env.shared.apply.set_level(level);
+        fixture.call(LOCK, TOKEN);
+        fixture.receive(LOCK);
+        let in_flight = fixture.submitted();
+        fixture.role.on_closed(fixture.connection);
+        assert_eq!(locks(&fixture.submitted()), [Stay]);
+        fixture.commit(in_flight, reply);
+        assert_eq!(locks(&fixture.submitted()), [expected], "{reply:?} at level {level}");
     }
 }
 
 #[test]
 fn a_stopping_node_waits_until_its_locks_are_released() {
-    let mut bench = Bench::new();
-    bench.call(b"LOCK l me 60000 ONCLOSE\r\n", TOKEN);
-    bench.role.stop(&mut bench.ring);
-    assert!(!bench.is_drained());
-    bench.role.on_closed(bench.connection);
-    let release = bench.submitted();
+    let mut fixture = Fixture::new();
+    fixture.call(b"LOCK l me 60000 ONCLOSE\r\n", TOKEN);
+    fixture.role.stop(&mut fixture.ring);
+    assert!(!fixture.is_drained());
+    fixture.role.on_closed(fixture.connection);
+    let release = fixture.submitted();
     assert_eq!(locks(&release), [End]);
-    assert!(!bench.is_drained());
-    bench.commit(release, TOKEN);
-    assert!(bench.is_drained());
+    assert!(!fixture.is_drained());
+    fixture.commit(release, TOKEN);
+    assert!(fixture.is_drained());
 }
 
 #[test]
 fn a_stopping_node_waits_until_undelivered_elements_have_returned() {
-    let mut bench = Bench::new();
-    bench.call(b"BLPOP queue 0\r\n", BLOCKS);
-    bench.role.on_closed(bench.connection);
-    bench.role.stop(&mut bench.ring);
-    let reset = bench.submitted();
-    bench.commit(reset, TOKEN);
-    assert!(!bench.is_drained(), "apply may still hold an element for the client");
-    bench.grant();
-    let returning = bench.submitted();
+    let mut fixture = Fixture::new();
+    fixture.call(b"BLPOP queue 0\r\n", BLOCKS);
+    fixture.role.on_closed(fixture.connection);
+    fixture.role.stop(&mut fixture.ring);
+    let reset = fixture.submitted();
+    fixture.commit(reset, TOKEN);
+    assert!(!fixture.is_drained(), "apply may still hold an element for the client");
+    fixture.grant();
+    let returning = fixture.submitted();
     assert_eq!(returning.returned.len(), 1);
-    assert!(!bench.is_drained());
-    bench.commit(returning, TOKEN);
-    assert!(bench.is_drained());
+    assert!(!fixture.is_drained());
+    fixture.commit(returning, TOKEN);
+    assert!(fixture.is_drained());
 }

@@ -1,5 +1,7 @@
-//! Hands the replies of a client to the ring: short ones as a copy, long ones as they lie in the
-//! buffer of the pass or in the value that they show.
+//! Splits the reply buffer of a pass by client, and queues each part on its connection.
+//!
+//! Small replies are copied. Large ones are sent without a copy, either from the pass's buffer or
+//! from the stored value, which the engine has [lent](Lent).
 
 use std::borrow::Cow;
 
@@ -8,8 +10,8 @@ use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
 
-/// The replies of a pass, handed out client by client.
-pub(super) struct Letters<'a> {
+/// The replies of a pass, consumed one client at a time.
+pub(super) struct PassReplies<'a> {
     bytes: &'a [u8],
     lent: &'a [Lent],
     /// The same bytes, if they are worth sharing.
@@ -18,28 +20,28 @@ pub(super) struct Letters<'a> {
 }
 
 /// The replies of a pass to one client.
-pub(super) struct Letter<'a> {
+pub(super) struct ClientReplies<'a> {
     bytes: &'a [u8],
-    /// Positions count from the begin of the pass, as `start` does.
+    /// Their positions, like `start`, are offsets into the buffer of the whole pass.
     lent: &'a [Lent],
     start: usize,
     shared: Option<&'a SharedBytes>,
 }
 
-/// Takes the bytes of a pass to be shared, if they are many.
-pub(super) fn share(bytes: &mut Vec<u8>) -> Option<SharedBytes> {
-    let are_many = bytes.len() > CLIENT_OUTPUT_SOFT_BYTES;
-    are_many.then(|| SharedBytes::from(std::mem::take(bytes)))
+/// Moves a large reply buffer into shared ownership, so that it can be sent without a copy.
+pub(super) fn share_if_large(bytes: &mut Vec<u8>) -> Option<SharedBytes> {
+    let is_large = bytes.len() > CLIENT_OUTPUT_SOFT_BYTES;
+    is_large.then(|| SharedBytes::from(std::mem::take(bytes)))
 }
 
-impl<'a> Letters<'a> {
+impl<'a> PassReplies<'a> {
     pub fn new(bytes: &'a [u8], shared: Option<&'a SharedBytes>, lent: &'a [Lent]) -> Self {
         Self { bytes: shared.map_or(bytes, |shared| shared), lent, shared, at: 0 }
     }
 
     /// The replies in the next `len` bytes.
     #[inline]
-    pub fn next(&mut self, len: usize) -> Letter<'a> {
+    pub fn next(&mut self, len: usize) -> ClientReplies<'a> {
         let (start, end) = (self.at, self.at + len);
         self.at = end;
         let mut lent = &[][..];
@@ -47,21 +49,21 @@ impl<'a> Letters<'a> {
             let count = self.lent.partition_point(|lent| lent.at < end);
             (lent, self.lent) = self.lent.split_at(count);
         }
-        // Who holds a part holds the whole buffer.
+        // A slice keeps the whole buffer alive, so only a client that uses most of it gets one.
         let shared = self.shared.filter(|shared| len >= shared.len() / 2);
-        Letter { bytes: &self.bytes[start..end], lent, start, shared }
+        ClientReplies { bytes: &self.bytes[start..end], lent, start, shared }
     }
 }
 
-impl Letter<'_> {
-    /// Bytes in all.
+impl ClientReplies<'_> {
+    /// The total size, including lent values.
     #[inline]
     pub fn len(&self) -> usize {
         self.bytes.len() + self.lent.iter().map(|lent| lent.bytes.len()).sum::<usize>()
     }
 
-    /// The replies in one piece.
-    pub fn flat(&self) -> Cow<'_, [u8]> {
+    /// The replies as contiguous bytes.
+    pub fn to_bytes(&self) -> Cow<'_, [u8]> {
         if self.lent.is_empty() {
             return Cow::Borrowed(self.bytes);
         }
@@ -81,12 +83,12 @@ impl Letter<'_> {
         if self.lent.is_empty() && self.shared.is_none() {
             append(ring, connection, self.bytes);
         } else {
-            self.send_long(ring, connection);
+            self.send_large(ring, connection);
         }
     }
 
     #[cold]
-    fn send_long(&self, ring: &mut Ring, connection: Connection) {
+    fn send_large(&self, ring: &mut Ring, connection: Connection) {
         let mut from = self.start;
         for Lent { at, bytes } in self.lent {
             self.send_between(ring, connection, from, *at);
@@ -119,26 +121,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_client_gets_its_bytes_with_what_is_lent_between_them() {
+    fn each_client_gets_its_bytes_with_lent_values_inserted() {
         let bytes = b"$3\r\n\r\n+OK\r\n$1\r\n\r\n$2\r\n\r\n";
         let lend = |at, text: &[u8]| Lent { at, bytes: text.to_vec().into() };
         let lent = [lend(4, b"abc"), lend(15, b"d"), lend(21, b"ef")];
-        let mut letters = Letters::new(bytes, None, &lent);
+        let mut all = PassReplies::new(bytes, None, &lent);
         let cases: [(usize, &[u8]); 3] =
             [(6, b"$3\r\nabc\r\n"), (5, b"+OK\r\n"), (12, b"$1\r\nd\r\n$2\r\nef\r\n")];
         for (len, expected) in cases {
-            let letter = letters.next(len);
-            assert_eq!((&*letter.flat(), letter.len()), (expected, expected.len()));
+            let replies = all.next(len);
+            assert_eq!((&*replies.to_bytes(), replies.len()), (expected, expected.len()));
         }
     }
 
     #[test]
-    fn only_who_gets_most_of_a_pass_holds_its_buffer() {
+    fn only_a_client_with_most_of_the_replies_shares_the_buffer() {
         let mut short = vec![1; CLIENT_OUTPUT_SOFT_BYTES];
-        assert!(share(&mut short).is_none() && !short.is_empty());
-        let shared = share(&mut vec![1; 4 * CLIENT_OUTPUT_SOFT_BYTES]);
-        let mut letters = Letters::new(&[], shared.as_ref(), &[]);
-        assert!(letters.next(CLIENT_OUTPUT_SOFT_BYTES).shared.is_none());
-        assert!(letters.next(3 * CLIENT_OUTPUT_SOFT_BYTES).shared.is_some());
+        assert!(share_if_large(&mut short).is_none() && !short.is_empty());
+        let shared = share_if_large(&mut vec![1; 4 * CLIENT_OUTPUT_SOFT_BYTES]);
+        let mut all = PassReplies::new(&[], shared.as_ref(), &[]);
+        assert!(all.next(CLIENT_OUTPUT_SOFT_BYTES).shared.is_none());
+        assert!(all.next(3 * CLIENT_OUTPUT_SOFT_BYTES).shared.is_some());
     }
 }

@@ -1,0 +1,99 @@
+//! The checks that a command must pass before it is run or queued.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::engine::command::{CommandSpec, Flags, Handler, NodeCommand, SessionCommand};
+use crate::engine::error::CommandError;
+use crate::level::Level;
+use crate::node::commands;
+use crate::node::session::Session;
+
+use super::env::Env;
+use super::users::Users;
+
+/// Clients look for Redis's error code `OOM`.
+const OUT_OF_MEMORY: &str =
+    "OOM command not allowed when this node is out of memory (see 'mem_limit' in INFO memory).";
+
+/// The error with which the command is rejected, if any.
+#[inline]
+pub(super) fn refusal(
+    session: &Session,
+    spec: &'static CommandSpec,
+    argv: &[&[u8]],
+    users: &Users,
+    env: &Env,
+) -> Option<CommandError> {
+    let shared = &*env.shared;
+    if !spec.accepts(argv.len()) {
+        return Some(CommandError::Arity(spec.name.into()));
+    }
+    if spec.level > Level::FIRST
+        && let Some(refusal) = shared.level().refuse(spec.level, &format!("'{}'", spec.name))
+    {
+        return Some(CommandError::Text(refusal.into()));
+    }
+    if !session.authenticated && !spec.flags.contains(Flags::NO_AUTH) {
+        return Some(CommandError::text("NOAUTH Authentication required."));
+    }
+    if session.is_restricted
+        && let Some(denial) = users.denial(session, argv, env)
+    {
+        return Some(denial);
+    }
+    if session.only_listens()
+        && let Some(refusal) = commands::subscriber_refusal(spec, argv)
+    {
+        return Some(refusal);
+    }
+    let on_data = Flags::READONLY.union(Flags::WRITE).union(Flags::MAY_REPLICATE);
+    if session.monitors && spec.flags.intersects(on_data) {
+        return Some(CommandError::text("ERR Replica can't interact with the keyspace"));
+    }
+    if spec.is_write() && shared.importing.refuses_writes() {
+        return Some(CommandError::ReadOnly);
+    }
+    if spec.flags.contains(Flags::DENYOOM) && shared.raft.is_short_of_memory.load(Relaxed) {
+        return Some(CommandError::text(OUT_OF_MEMORY));
+    }
+    refusal_by_handler(session, spec, argv, users, env)
+}
+
+/// The checks that apply only to some commands.
+#[inline]
+fn refusal_by_handler(
+    session: &Session,
+    spec: &'static CommandSpec,
+    argv: &[&[u8]],
+    users: &Users,
+    env: &Env,
+) -> Option<CommandError> {
+    let not_serving = || env.shared.state().refusal().map(CommandError::text);
+    match spec.handler {
+        Handler::Engine(_)
+        | Handler::Node(NodeCommand::Migrate)
+        | Handler::Session(SessionCommand::Watch) => not_serving(),
+        // A node without a cluster receives no messages.
+        Handler::Node(command) if commands::is_subscription(command) => not_serving(),
+        Handler::Node(NodeCommand::Replicaof) if commands::is_sentinel(session) => {
+            Some(CommandError::text("ERR a Sentinel cannot make this cluster a replica"))
+        }
+        Handler::Node(NodeCommand::Debug)
+            if let Some(refusal) = commands::debug_refusal(session, &users.view(env)) =>
+        {
+            Some(refusal)
+        }
+        Handler::Node(
+            command @ (NodeCommand::Asking
+            | NodeCommand::Cluster
+            | NodeCommand::Readonly
+            | NodeCommand::Readwrite),
+        ) if let Some(refusal) =
+            commands::cluster_refusal(command, argv, session, &users.view(env)) =>
+        {
+            Some(refusal)
+        }
+        Handler::Node(_) if spec.is_of_engine(argv.get(1)) => not_serving(),
+        Handler::Node(_) | Handler::Session(_) => None,
+    }
+}

@@ -1,0 +1,153 @@
+//! Large arguments, which become [attachments](crate::attachment).
+//!
+//! A large argument is received into a buffer of its own. Before a write with megabytes of them
+//! enters a pass, the raft role pre-replicates them to the other members, so that only its own
+//! client waits for the transfer. For a transaction this happens at EXEC.
+
+use std::ops::Range;
+
+use rkyv::util::AlignedVec;
+
+use crate::attachment::{ATTACHED_LEN_MIN, Attachment, AttachmentId};
+use crate::engine::command::{lookup, spec};
+use crate::level::Feature;
+use crate::limits::{FRAME_BYTES_MAX, HANDED_OUT_BYTES_MIN};
+use crate::net::ring::Ring;
+use crate::node::runtime::mailbox::ToRaft;
+
+use super::clients::{Client, Hold};
+use super::dispatch::Dispatched;
+use super::env::Env;
+use super::pass::Pass;
+
+const CRLF_BYTES: usize = 2;
+
+/// A client must send this much of a request before memory is reserved for the rest.
+const RESERVE_AFTER_BYTES: usize = 8 << 10;
+
+/// Turns large arguments into attachments with unique ids.
+#[derive(Default)]
+pub(super) struct Attachments {
+    created: u64,
+}
+
+/// A large argument that is being received.
+pub(super) struct PartialArgument {
+    /// Its offset in the client's input.
+    start: usize,
+    buffer: AlignedVec,
+    /// Its full length, including the trailing CRLF.
+    expected: usize,
+}
+
+impl PartialArgument {
+    /// Bytes received so far.
+    pub fn bytes(&self) -> usize {
+        self.buffer.len()
+    }
+
+    /// Consumes bytes from the start of `input`. Returns whether the argument is complete.
+    fn fill(&mut self, input: &mut &[u8]) -> bool {
+        let count = (self.expected - self.buffer.len()).min(input.len());
+        let (taken, rest) = input.split_at(count);
+        self.buffer.extend_from_slice(taken);
+        *input = rest;
+        self.buffer.len() == self.expected
+    }
+}
+
+impl Attachments {
+    /// Adds `bytes` to the client's partial argument. Returns whether that is complete, in which
+    /// case the remaining bytes are in the client's input.
+    pub fn receive(&mut self, client: &mut Client, mut bytes: &[u8], env: &Env) -> bool {
+        let complete = client.partial_argument.take_if(|partial| partial.fill(&mut bytes));
+        let Some(PartialArgument { start, mut buffer, expected }) = complete else { return false };
+        buffer.resize(expected - CRLF_BYTES, 0);
+        self.created += 1;
+        let process = u128::from(env.shared.boot as u64) << 64;
+        let number = u64::from(env.stream) << 48 | self.created;
+        let id = AttachmentId(process | u128::from(number));
+        client.parse.put_long(start, Attachment { id, buffer: buffer.into() });
+        client.input.extend_from_slice(bytes);
+        true
+    }
+}
+
+/// If the client's input ends inside an argument, reserves memory for the rest: a separate buffer
+/// for a large argument, and otherwise room in the input buffer.
+#[inline]
+pub(super) fn reserve_for_partial_argument(client: &mut Client, env: &Env) {
+    let Some(range) = client.parse.cut() else { return };
+    if range.len() >= ATTACHED_LEN_MIN {
+        move_to_own_buffer(client, env);
+    } else if (RESERVE_AFTER_BYTES..range.end).contains(&client.input.len()) {
+        client.input.reserve(range.end + CRLF_BYTES - client.input.len());
+    }
+}
+
+#[cold]
+fn move_to_own_buffer(client: &mut Client, env: &Env) {
+    let Some(&Range { start, end }) = client.parse.cut() else { return };
+    if client.input.len() >= end + CRLF_BYTES {
+        // The rest arrived while the client was on hold.
+        return;
+    }
+    let len = end - start;
+    let bytes = client.input.len() + client.parse.long_bytes() + len;
+    if len > FRAME_BYTES_MAX
+        || bytes > env.settings.client_query_buffer_limit
+        || !env.shared.level().has(Feature::Attachments)
+    {
+        return;
+    }
+    client.parse.take_cut();
+    let expected = len + CRLF_BYTES;
+    // The kernel commits the buffer's pages only as they are filled.
+    let mut buffer = AlignedVec::with_capacity(expected);
+    buffer.extend_from_slice(&client.input[start..]);
+    client.input.truncate(start);
+    client.partial_argument = Some(PartialArgument { start, buffer, expected });
+}
+
+/// Offers the command's attachments to the batch that it will enter, so that the batch refers to
+/// them instead of copying them. Holds the client instead if they must be pre-replicated first.
+pub(super) fn offer(
+    ring: &mut Ring,
+    client: &mut Client,
+    argv: &[&[u8]],
+    pass: &mut Pass,
+    env: &Env,
+) -> Dispatched {
+    let attachments = client.parse.long();
+    if let Some(transaction) = &mut client.session.transaction {
+        transaction.commands.offer(attachments);
+        return Dispatched::Done;
+    }
+    let is_huge = client.parse.long_bytes() >= HANDED_OUT_BYTES_MIN;
+    let writes = || lookup(argv[0]).is_some_and(|id| spec(id).writes(argv.get(1)));
+    if is_huge && !std::mem::take(&mut client.is_pre_replicated) && writes() {
+        pre_replicate(ring, client, attachments, env);
+        return Dispatched::NotYet;
+    }
+    pass.writes.offer(attachments);
+    Dispatched::Done
+}
+
+/// Ends the [`offer`] after the command has been dispatched.
+pub(super) fn withdraw(client: &mut Client, pass: &mut Pass) {
+    pass.writes.offer(Vec::new());
+    if let Some(transaction) = &mut client.session.transaction {
+        transaction.commands.offer(Vec::new());
+    }
+}
+
+/// Holds the client while the raft role sends the attachments to the other members.
+pub(super) fn pre_replicate(
+    ring: &mut Ring,
+    client: &mut Client,
+    attachments: Vec<Attachment>,
+    env: &Env,
+) {
+    client.hold(ring, Hold::PreReplication);
+    env.mailboxes.raft.send(ToRaft::HandOut { client: env.handle(client.connection), attachments });
+}

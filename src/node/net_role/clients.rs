@@ -1,0 +1,242 @@
+//! The client table, and the state of each connection in it.
+
+use crate::config::{OutputLimit, OutputLimits};
+use crate::engine::batch::Caller;
+use crate::net::resp::{Authentication, ParseState};
+use crate::net::ring::{Connection, Ring};
+use crate::node::commands::Wait;
+use crate::node::session::Session;
+use crate::numbers::Millis;
+
+use super::attachments::PartialArgument;
+use super::cleanup::SubmittedLock;
+use super::pending_exec::PendingExec;
+use super::pipeline::PipelineWindow;
+use super::tracking::Tracker;
+
+/// The clients of one net role, indexed by [`Connection::index`].
+///
+/// To run a client's commands, the role takes the client out of the table and puts it back after.
+/// Lookups do not find it in between.
+#[derive(Default)]
+pub(super) struct Clients(Vec<Option<Client>>);
+
+pub(super) struct Client {
+    pub connection: Connection,
+    pub session: Session,
+    /// Whether any bytes have arrived yet.
+    pub has_sent: bool,
+    pub parse: ParseState,
+    /// Received bytes that are not parsed yet.
+    pub input: Vec<u8>,
+    /// The large argument that is being received, which continues `input`.
+    pub partial_argument: Option<PartialArgument>,
+    /// The other members already have the attachments of the next command.
+    pub is_pre_replicated: bool,
+    /// The number of its steps in passes that are not answered yet.
+    pub outstanding: u32,
+    pub window: PipelineWindow,
+    pub hold: Hold,
+    /// Its most recent blocking command, if that was a LOCK.
+    pub lock: Option<SubmittedLock>,
+    /// Whether it is included in INFO's `pubsub_clients`.
+    pub counts_as_subscriber: bool,
+    pub exec: Option<Box<PendingExec>>,
+    /// When its queued output went above the soft limit, on the monotonic clock.
+    pub over_soft_since_ms: Option<Millis>,
+    pub tracker: Tracker,
+    pub closing: Closing,
+}
+
+/// Why a client's input is not being parsed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Hold {
+    None,
+    /// The next command must not start until all earlier ones are answered.
+    Barrier,
+    /// A local command waits for another role.
+    Suspended(Wait),
+    /// A transaction with local commands waits for the engine to run its other commands.
+    Exec,
+    /// The last command may block, like BLPOP. Once it does, `session.is_blocked` is set.
+    Blocking,
+    /// The client has too many unread replies.
+    OutputBackpressure,
+    /// This role has too many uncommitted bytes.
+    ProposalBackpressure,
+    /// CLIENT PAUSE applies to the next command.
+    Paused,
+    /// The attachments of the next command are being sent to the other members.
+    PreReplication,
+}
+
+/// When to close a connection. Pending replies are always sent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Closing {
+    No,
+    /// After running the commands that were already received.
+    AfterInput,
+    /// Without running any further command.
+    AfterReplies,
+}
+
+impl Clients {
+    pub fn insert(&mut self, client: Client) {
+        let index = client.connection.index();
+        if self.0.len() <= index {
+            self.0.resize_with(index + 1, || None);
+        }
+        self.put_back(client);
+    }
+
+    #[inline]
+    pub fn get(&self, connection: Connection) -> Option<&Client> {
+        self.0.get(connection.index())?.as_ref().filter(|client| client.connection == connection)
+    }
+
+    #[inline]
+    pub fn get_mut(&mut self, connection: Connection) -> Option<&mut Client> {
+        let client = self.0.get_mut(connection.index())?.as_mut()?;
+        (client.connection == connection).then_some(client)
+    }
+
+    #[inline]
+    pub fn take(&mut self, connection: Connection) -> Option<Client> {
+        let entry = self.0.get_mut(connection.index())?;
+        if entry.as_ref()?.connection == connection { entry.take() } else { None }
+    }
+
+    #[inline]
+    pub fn put_back(&mut self, client: Client) {
+        let index = client.connection.index();
+        self.0[index] = Some(client);
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Client> {
+        self.0.iter().flatten()
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Client> {
+        self.0.iter_mut().flatten()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.iter().next().is_none()
+    }
+}
+
+impl Client {
+    pub fn new(connection: Connection, session: Session) -> Self {
+        Self {
+            connection,
+            session,
+            has_sent: false,
+            parse: ParseState::default(),
+            input: Vec::new(),
+            partial_argument: None,
+            is_pre_replicated: false,
+            outstanding: 0,
+            window: PipelineWindow::default(),
+            hold: Hold::None,
+            lock: None,
+            counts_as_subscriber: false,
+            exec: None,
+            over_soft_since_ms: None,
+            tracker: Tracker::default(),
+            closing: Closing::No,
+        }
+    }
+
+    /// Whether the next command in its input may be parsed.
+    #[inline]
+    pub fn may_parse(&self) -> bool {
+        self.hold == Hold::None && self.closing != Closing::AfterReplies
+    }
+
+    #[inline]
+    pub fn authentication(&self) -> Authentication {
+        match self.session.authenticated {
+            true => Authentication::Done,
+            false => Authentication::Required,
+        }
+    }
+
+    /// Identifies the session in a log entry. The cluster must then be notified when it ends.
+    #[inline]
+    pub fn register_caller(&mut self) -> Caller {
+        self.session.is_known = true;
+        Caller { session: self.session.id, protocol: self.session.protocol }
+    }
+
+    /// Stops parsing its input and reading from its socket.
+    pub fn hold(&mut self, ring: &mut Ring, reason: Hold) {
+        self.hold = reason;
+        ring.pause(self.connection);
+    }
+
+    /// Makes EXEC fail, because a command of the open transaction was rejected.
+    pub fn abort_transaction(&mut self) {
+        if let Some(transaction) = &mut self.session.transaction {
+            transaction.aborted = true;
+        }
+    }
+
+    /// Sends a push message after the replies written so far. Returns the size of the queued
+    /// output, or `None` if the connection is closed.
+    ///
+    /// During a pending EXEC the message is deferred until after its reply, which may confirm the
+    /// subscription or contain the value that the message invalidates.
+    #[inline]
+    pub fn push(&mut self, ring: &mut Ring, message: &[u8]) -> Option<usize> {
+        if let Some(exec) = &mut self.exec {
+            exec.deferred.extend_from_slice(message);
+            return Some(exec.deferred.len());
+        }
+        ring.output(self.connection)?.extend_from_slice(message);
+        ring.flush(self.connection);
+        Some(ring.queued_bytes(self.connection))
+    }
+
+    /// The `client-output-buffer-limit` of its class.
+    pub fn output_limit(&self, limits: &OutputLimits) -> OutputLimit {
+        match self.session.subscriptions.is_empty() && !self.session.monitors {
+            _ if self.session.is_replica() => limits.replica,
+            true => limits.normal,
+            false => limits.pubsub,
+        }
+    }
+
+    /// Bytes of requests that have not run yet.
+    pub fn input_bytes(&self) -> usize {
+        let partial = self.partial_argument.as_ref().map_or(0, PartialArgument::bytes);
+        self.input.len() + partial + self.parse.long_bytes() + self.window.deferred_bytes()
+    }
+
+    /// Frees those requests. Precondition: the connection is being closed.
+    pub fn discard_input(&mut self) {
+        self.input = Vec::new();
+        self.partial_argument = None;
+        self.parse = ParseState::default();
+        self.window.discard_deferred();
+    }
+
+    /// Runs no further command, and closes the connection once the pending replies are sent.
+    pub fn close_after_replies(&mut self, ring: &mut Ring) {
+        self.closing = Closing::AfterReplies;
+        self.close_if_done(ring);
+    }
+
+    /// Closes a closing connection if all its replies have been written.
+    #[inline]
+    pub fn close_if_done(&self, ring: &mut Ring) {
+        let is_answered = match self.closing {
+            Closing::No => false,
+            // Any input that is left is an incomplete command.
+            Closing::AfterInput => self.hold == Hold::None,
+            Closing::AfterReplies => !matches!(self.hold, Hold::Suspended(_)),
+        };
+        if is_answered && self.outstanding == 0 {
+            ring.close_after_flush(self.connection);
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! The events in the life of a client connection: accept, receive, drain and close.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::net::ring::{Connection, Ring};
+use crate::net::socket;
+use crate::node::commands::{self, Wait};
+use crate::node::runtime::mailbox::ToNet;
+use crate::node::session::{ListenerKind, Session};
+
+use super::clients::{Client, Closing, Hold};
+use super::{NetRole, access, attachments, pipeline, pubsub, replicas, tracking};
+
+/// Shown for a socket whose address the kernel no longer reports.
+const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+impl NetRole {
+    /// Assigns a new connection to one of the net roles, round-robin.
+    pub fn on_accepted(&mut self, ring: &mut Ring, socket: socket2::Socket) {
+        let target = self.next_net;
+        self.next_net = (target + 1) % self.env.mailboxes.nets.len();
+        if target == usize::from(self.env.stream) {
+            self.adopt(ring, socket, ListenerKind::Data);
+        } else {
+            self.env.mailboxes.nets[target].send(ToNet::Accepted(socket));
+        }
+    }
+
+    /// Accepts a connection to the discovery port. This role serves all clients of that port.
+    pub fn on_sentinel_accepted(&mut self, ring: &mut Ring, socket: socket2::Socket) {
+        self.adopt(ring, socket, ListenerKind::Discovery);
+    }
+
+    pub(super) fn adopt(&mut self, ring: &mut Ring, socket: socket2::Socket, kind: ListenerKind) {
+        if self.drain.is_stopping() {
+            return;
+        }
+        let env = &self.env;
+        let address = |address: std::io::Result<socket2::SockAddr>| {
+            address.ok().and_then(|address| socket::address_of(&address)).unwrap_or(UNKNOWN_ADDRESS)
+        };
+        let (peer, local) = (address(socket.peer_addr()), address(socket.local_addr()));
+        env.shared.clients.accepted.fetch_add(1, Relaxed);
+        let connected = env.shared.clients.connected.fetch_add(1, Relaxed) + 1;
+        if let Err(error) = socket::set_keepalive(&socket, env.settings.tcp_keepalive) {
+            log::debug!("cannot set TCP keepalive; the client may have disconnected: {error}");
+        }
+        let gate = access::tls_gate(kind, local, env);
+        let is_plain = gate.takes_plain;
+        let connection = ring.adopt_through(socket, gate);
+        let mut session = Session::new(
+            env.shared.net.next_client_id.fetch_add(1, Relaxed),
+            peer,
+            local,
+            self.users.for_listener(kind).default_user(),
+            env.now.monotonic_ms,
+        );
+        session.face = kind;
+        session.unix_path =
+            (local == socket::UNIX_ADDRESS).then(|| env.settings.shared().get("unixsocket").into());
+        let error = if connected > env.settings.maxclients {
+            "ERR max number of clients reached"
+        } else if is_plain && access::protected_mode_denies(&session, &self.users, env) {
+            // A TLS client gets this error after its handshake instead.
+            access::PROTECTED_MODE
+        } else {
+            return self.clients.insert(Client::new(connection, session));
+        };
+        env.shared.clients.connected.fetch_sub(1, Relaxed);
+        access::reject(ring, connection, error, env);
+    }
+
+    /// Whether the connection is a client of this role.
+    pub fn owns(&self, connection: Connection) -> bool {
+        self.clients.get(connection).is_some()
+    }
+
+    pub fn on_received(&mut self, ring: &mut Ring, connection: Connection, bytes: &[u8]) {
+        let Some(mut client) = self.clients.take(connection) else { return };
+        client.session.active_at_ms = self.env.now.monotonic_ms;
+        self.env.shared.clients.input_bytes.fetch_add(bytes.len() as u64, Relaxed);
+        if !client.has_sent {
+            client.has_sent = true;
+            access::check_tls_client(ring, &mut client, &self.users, &self.env);
+        }
+        if client.closing != Closing::No {
+            // Bytes that follow the last accepted command are dropped.
+        } else if client.partial_argument.is_some() {
+            if self.attachments.receive(&mut client, bytes, &self.env) {
+                self.parse_input(ring, &mut client);
+            }
+        } else if client.hold == Hold::None && client.input.is_empty() {
+            let consumed = self.parse(ring, &mut client, bytes);
+            client.input.extend_from_slice(&bytes[consumed..]);
+        } else {
+            client.input.extend_from_slice(bytes);
+            self.parse_input(ring, &mut client);
+        }
+        attachments::reserve_for_partial_argument(&mut client, &self.env);
+        let input_bytes = client.input.len() + client.parse.long_bytes();
+        if input_bytes > self.env.settings.client_query_buffer_limit {
+            log::warn!("closing client {}: client-query-buffer-limit exceeded", client.session.id);
+            self.env.shared.clients.query_limit_closed.fetch_add(1, Relaxed);
+            client.input = Vec::new();
+            ring.close(connection);
+        }
+        self.clients.put_back(client);
+    }
+
+    /// The client has closed its side. It still gets the replies to everything it has sent.
+    pub fn on_ended(&mut self, ring: &mut Ring, connection: Connection) {
+        let Some(mut client) = self.clients.take(connection) else { return };
+        if client.session.is_blocked {
+            // A blocked client that has disconnected must not be given an element, so the end of
+            // its session enters the log before any later command.
+            ring.close(connection);
+            self.cleanup.end_session(&client);
+            self.cleanup.propose(&mut self.pass, &self.env);
+        }
+        self.close_after_input(ring, &mut client);
+        self.clients.put_back(client);
+    }
+
+    /// All queued output of the connection has been sent.
+    pub fn on_drained(&mut self, ring: &mut Ring, connection: Connection) {
+        let Some(client) = self.clients.get_mut(connection) else { return };
+        replicas::on_drained(client, &self.env);
+        tracking::send_owed_flush(ring, client, &self.env);
+        pipeline::resubmit_deferred(client, &mut self.pass, &self.env);
+        self.release(ring, connection, &Hold::OutputBackpressure);
+    }
+
+    pub fn on_closed(&mut self, connection: Connection) {
+        let Some(mut client) = self.clients.take(connection) else { return };
+        let env = &self.env;
+        client.session.subscriptions.clear();
+        replicas::on_closed(&client, env);
+        commands::end_monitor(&mut client.session, &env.shared);
+        client.session.stop_tracking();
+        pubsub::collect_changes(&mut client, &mut self.pass, env);
+        tracking::report_change(&mut client, env);
+        if client.session.is_known {
+            self.cleanup.end_session(&client);
+            if client.session.is_blocked {
+                self.cleanup.propose(&mut self.pass, env);
+            }
+        }
+        if client.session.is_blocked || client.hold == Hold::Paused {
+            env.shared.clients.blocked.fetch_sub(1, Relaxed);
+        }
+        env.shared.clients.connected.fetch_sub(1, Relaxed);
+        self.backpressured.retain(|other| *other != connection);
+    }
+
+    /// Starts a graceful shutdown: every command received so far is answered, and each connection
+    /// is closed after its last reply.
+    pub(super) fn stop(&mut self, ring: &mut Ring) {
+        self.drain.begin();
+        self.pause.lift();
+        self.resume_paused(ring);
+        let connections: Vec<_> = self.clients.iter().map(|client| client.connection).collect();
+        for connection in connections {
+            let Some(mut client) = self.clients.take(connection) else { continue };
+            ring.pause(connection);
+            if client.hold == Hold::Suspended(Wait::Stop) {
+                client.hold = Hold::None;
+                client.closing = Closing::AfterReplies;
+            }
+            if client.session.is_blocked {
+                // A lock token may still reach the client, so it keeps its locks until it is closed.
+                self.cleanup.cancel_blocking(client.session.id);
+            }
+            self.close_after_input(ring, &mut client);
+            self.clients.put_back(client);
+        }
+    }
+
+    fn close_after_input(&mut self, ring: &mut Ring, client: &mut Client) {
+        if client.closing == Closing::No {
+            client.closing = Closing::AfterInput;
+        }
+        self.parse_input(ring, client);
+        client.close_if_done(ring);
+    }
+}

@@ -1,0 +1,315 @@
+//! Parses requests and routes each command.
+//!
+//! `argv` is a whole command, starting with its name, and `bytes` is its size on the wire.
+
+use smallvec::SmallVec;
+
+use crate::engine::command::{
+    CommandId, CommandSpec, Handler, NodeCommand, SessionCommand, lookup, spec, stat_slot,
+};
+use crate::engine::error::CommandError;
+use crate::limits::CLIENT_INPUT_KEPT_BYTES;
+use crate::net::resp::{Limits, Parsed, parse};
+use crate::net::ring::Ring;
+use crate::node::commands;
+use crate::node::session::{ListenerKind, ReplyMode, Transaction};
+
+use super::clients::{Client, Hold};
+use super::{NetRole, access, admission, attachments, pipeline, proposals};
+
+/// The outcome of [`NetRole::dispatch`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dispatched {
+    Done,
+    /// The client is now on hold. The command is parsed again when it resumes.
+    NotYet,
+}
+
+impl NetRole {
+    /// Runs the commands in the client's input buffer.
+    pub(super) fn parse_input(&mut self, ring: &mut Ring, client: &mut Client) {
+        if client.input.is_empty() || !client.may_parse() {
+            return;
+        }
+        let input = std::mem::take(&mut client.input);
+        let consumed = self.parse(ring, client, &input);
+        client.input = input;
+        client.input.drain(..consumed);
+        if client.input.is_empty() && client.input.capacity() > CLIENT_INPUT_KEPT_BYTES {
+            client.input = Vec::new();
+        }
+    }
+
+    /// Runs the commands at the start of `input`. Returns the number of bytes consumed.
+    pub(super) fn parse(&mut self, ring: &mut Ring, client: &mut Client, input: &[u8]) -> usize {
+        let mut found = std::mem::take(&mut self.scratch_argv);
+        let mut consumed = 0;
+        while client.may_parse() && consumed < input.len() {
+            if client.window.is_closed(self.pass.ticket(), client.session.commands)
+                && pipeline::await_replies(ring, client)
+            {
+                break;
+            }
+            if self.pass.in_flight_bytes() > self.env.settings.uncommitted_bytes_max {
+                client.hold(ring, Hold::ProposalBackpressure);
+                self.backpressured.push(client.connection);
+                break;
+            }
+            let limits = Limits::new(self.env.settings.proto_max_bulk_len, client.authentication());
+            let rest = &input[consumed..];
+            match parse(rest, &limits, &mut client.parse, &mut found) {
+                Ok(Parsed::Request { consumed: taken }) => {
+                    let replies = client.session.replies;
+                    if replies != ReplyMode::On && advance_reply_mode(ring, client) {
+                        break;
+                    }
+                    let mut argv = SmallVec::new();
+                    found.fill(rest, &mut argv);
+                    let has_attachments = client.parse.has_long();
+                    let dispatched = match has_attachments {
+                        true => self.dispatch_with_attachments(ring, client, &argv, taken),
+                        false => self.dispatch(ring, client, &argv, taken),
+                    };
+                    if dispatched == Dispatched::NotYet {
+                        if replies == ReplyMode::SkipNext {
+                            // The command is parsed again, and its reply must still be skipped.
+                            client.session.replies = replies;
+                        }
+                        break;
+                    }
+                    if client.session.tracking.is_some() {
+                        client.session.end_caching(argv[0]);
+                    }
+                    consumed += taken;
+                    if has_attachments {
+                        client.parse.drop_long();
+                    }
+                }
+                Ok(Parsed::Empty { consumed: taken }) => consumed += taken,
+                Ok(Parsed::Incomplete) => break,
+                Err(error) => {
+                    self.reply(ring, client, |reply| reply.error_text(&format!("ERR {error}")));
+                    client.close_after_replies(ring);
+                    consumed = input.len();
+                }
+            }
+        }
+        found.drop_long();
+        self.scratch_argv = found;
+        consumed
+    }
+
+    /// Precondition: `argv` is not empty.
+    fn dispatch(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        argv: &[&[u8]],
+        bytes: usize,
+    ) -> Dispatched {
+        if client.session.face == ListenerKind::Discovery {
+            self.run_discovery(ring, client, argv);
+            return Dispatched::Done;
+        }
+        if !self.env.settings.renames.is_empty() {
+            return self.dispatch_renamed(ring, client, argv, bytes);
+        }
+        self.dispatch_by_name(ring, client, argv, bytes)
+    }
+
+    /// Dispatches a command by its name in the command table.
+    #[inline(always)]
+    fn dispatch_by_name(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        argv: &[&[u8]],
+        bytes: usize,
+    ) -> Dispatched {
+        let Some(id) = lookup(argv[0]) else {
+            return self.dispatch_unknown(ring, client, argv, bytes);
+        };
+        let spec = spec(id);
+        if self.pause.is_active()
+            && !self.drain.is_stopping()
+            && self.pause.try_hold(ring, client, spec, argv, &self.env)
+        {
+            return Dispatched::NotYet;
+        }
+        if client.window.is_full()
+            && pipeline::try_hold(ring, client, spec, argv, self.pass.ticket())
+        {
+            return Dispatched::NotYet;
+        }
+        if !self.admit(ring, client, (id, spec), argv) {
+            return Dispatched::Done;
+        }
+        let is_queued = self.try_queue(ring, client, id, spec, argv);
+        match spec.handler {
+            _ if is_queued => {}
+            Handler::Engine(_) => self.pass.add_command(client, id, spec, argv, &self.env),
+            Handler::Node(command) if spec.is_of_engine(argv.get(1)) => {
+                self.pass.add_command(client, id, spec, argv, &self.env);
+                if command == NodeCommand::Acl && spec.writes(argv.get(1)) {
+                    // Later commands must be checked against the changed users.
+                    client.hold(ring, Hold::Barrier);
+                }
+            }
+            Handler::Session(command) => {
+                let dispatched = self.run_session_command(ring, client, (id, command), argv);
+                if dispatched == Dispatched::NotYet {
+                    return dispatched;
+                }
+            }
+            Handler::Node(command) => {
+                if commands::needs_order(command, argv) && client.outstanding > 0 {
+                    client.hold(ring, Hold::Barrier);
+                    return Dispatched::NotYet;
+                }
+                self.run_local(ring, client, (id, command), argv);
+            }
+        }
+        if self.monitor.is_active() && !is_queued {
+            self.monitor.record(&client.session, spec, argv);
+        }
+        self.stats.log_if_large(bytes, &client.session, argv, &self.env);
+        client.session.last_command = Some(id);
+        client.session.commands += 1;
+        self.pass.count_processed();
+        Dispatched::Done
+    }
+
+    /// Returns whether a command may be run or queued. If not, it has been answered.
+    fn admit(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        (id, spec): (CommandId, &'static CommandSpec),
+        argv: &[&[u8]],
+    ) -> bool {
+        let session = &client.session;
+        let refusal =
+            admission::refusal(session, spec, argv, &self.users, &self.env).or_else(|| {
+                let is_queuing = session.transaction.is_some();
+                is_queuing.then(|| Transaction::check(spec, &argv[1..]).err()).flatten()
+            });
+        let refusal = match refusal {
+            Some(refusal) => refusal,
+            None if !self.env.shared.long_script.is_busy() => return true,
+            None => match self.env.shared.long_script.answer(spec, argv) {
+                None => return true,
+                Some(Err(refusal)) => refusal,
+                Some(Ok(())) => {
+                    self.reply(ring, client, |reply| reply.ok());
+                    return false;
+                }
+            },
+        };
+        if matches!(spec.handler, Handler::Node(NodeCommand::Config)) {
+            commands::note_config(argv, &mut client.session);
+        }
+        self.stats.counts().reject(stat_slot(id, argv.get(1)), &refusal.to_string());
+        if matches!(spec.handler, Handler::Session(SessionCommand::Exec)) {
+            client.session.transaction = None;
+            let reason = refusal.to_string();
+            let reason = reason.strip_prefix("ERR ").unwrap_or(&reason);
+            let text = format!("EXECABORT Transaction discarded because of: {reason}");
+            self.reply(ring, client, |reply| reply.error_text(&text));
+            proposals::unwatch(&mut client.session, &mut self.pass, &self.env);
+        } else {
+            client.abort_transaction();
+            self.reply(ring, client, |reply| reply.error(&refusal));
+        }
+        false
+    }
+
+    /// Dispatches a command with large arguments, which `bytes` does not include.
+    #[cold]
+    fn dispatch_with_attachments(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        argv: &[&[u8]],
+        bytes: usize,
+    ) -> Dispatched {
+        if attachments::offer(ring, client, argv, &mut self.pass, &self.env) == Dispatched::NotYet {
+            return Dispatched::NotYet;
+        }
+        let dispatched = self.dispatch(ring, client, argv, bytes + client.parse.long_bytes());
+        attachments::withdraw(client, &mut self.pass);
+        dispatched
+    }
+
+    /// Dispatches a command on a node that is configured with `rename-command`.
+    #[inline(never)]
+    fn dispatch_renamed(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        argv: &[&[u8]],
+        bytes: usize,
+    ) -> Dispatched {
+        let Some(spec) = self.env.settings.renames.find(argv[0]) else {
+            return match lookup(argv[0]) {
+                Some(_) => self.reject_unknown(ring, client, &commands::unknown_command(argv)),
+                None => self.dispatch_unknown(ring, client, argv, bytes),
+            };
+        };
+        let session = &mut client.session;
+        session.script_user =
+            spec.runs_script().then(|| access::script_user(session, &self.env)).flatten();
+        if let Some(transaction) = &mut session.transaction {
+            transaction.script_user.clone_from(&session.script_user);
+        }
+        let name = spec.name.as_bytes();
+        let renamed = (!name.eq_ignore_ascii_case(argv[0])).then(|| [&[name], &argv[1..]].concat());
+        self.dispatch_by_name(ring, client, renamed.as_deref().unwrap_or(argv), bytes)
+    }
+
+    /// Handles a name that is not in the command table. `RAFT command` asks for a guarantee that
+    /// every command already has, so it simply runs `command`. Any other name is an error.
+    #[cold]
+    fn dispatch_unknown(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        argv: &[&[u8]],
+        bytes: usize,
+    ) -> Dispatched {
+        if self.http_guard.close_if_http(ring, client, argv[0], &self.env) {
+            return Dispatched::Done;
+        }
+        let is_raft = |name: &[u8]| name.eq_ignore_ascii_case(b"raft");
+        let text = match argv {
+            [name, command, ..] if is_raft(name) && !is_raft(command) => {
+                return self.dispatch(ring, client, &argv[1..], bytes);
+            }
+            [name] if is_raft(name) => CommandError::Arity("raft".into()).to_string(),
+            _ => commands::unknown_command(argv),
+        };
+        self.reject_unknown(ring, client, &text)
+    }
+
+    fn reject_unknown(&mut self, ring: &mut Ring, client: &mut Client, text: &str) -> Dispatched {
+        self.stats.counts().error(text);
+        client.abort_transaction();
+        self.reply(ring, client, |reply| reply.error_text(text));
+        Dispatched::Done
+    }
+}
+
+/// Advances the CLIENT REPLY mode for the next command. Returns whether that command must first
+/// wait for a reply that is to be skipped.
+#[cold]
+fn advance_reply_mode(ring: &mut Ring, client: &mut Client) -> bool {
+    match client.session.replies {
+        ReplyMode::On | ReplyMode::Off => {}
+        ReplyMode::SkipNext => client.session.replies = ReplyMode::Skipping,
+        ReplyMode::Skipping if client.outstanding > 0 => {
+            client.hold(ring, Hold::Barrier);
+            return true;
+        }
+        ReplyMode::Skipping => client.session.replies = ReplyMode::On,
+    }
+    false
+}

@@ -1,0 +1,77 @@
+//! What the components of a net role may read but not change.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::engine::acl::Acl;
+use crate::engine::pubsub::Subscriber;
+use crate::net::ring::Connection;
+use crate::node::info::NodeView;
+use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToApply, ToNet, ToRaft};
+use crate::node::runtime::settings::Live;
+use crate::node::runtime::shared::Shared;
+use crate::numbers::Stream;
+use crate::raft::Now;
+
+/// The mailboxes to which a net role sends.
+pub struct Mailboxes {
+    pub raft: Mailbox<ToRaft>,
+    pub apply: Mailbox<ToApply>,
+    /// The mailboxes of all net roles, including this one, indexed by [`Stream`].
+    pub nets: Vec<Mailbox<ToNet>>,
+}
+
+/// The environment of a net role: its identity, the rest of the node, the settings and the time.
+pub(super) struct Env {
+    /// The index of this net role, which also identifies its proposal queue.
+    pub stream: Stream,
+    pub mailboxes: Mailboxes,
+    pub shared: Arc<Shared>,
+    pub settings: Live,
+    pub now: Now,
+}
+
+impl Env {
+    /// Whether this is the first net role, which does the work that is needed once per node.
+    #[inline]
+    pub fn is_first(&self) -> bool {
+        self.stream == 0
+    }
+
+    /// Whether the node is in a state in which it serves data commands.
+    #[inline]
+    pub fn is_serving(&self) -> bool {
+        self.shared.state().refusal().is_none()
+    }
+
+    pub fn net(&self, stream: Stream) -> &Mailbox<ToNet> {
+        &self.mailboxes.nets[usize::from(stream)]
+    }
+
+    /// How other roles address a client of this role.
+    pub fn handle(&self, connection: Connection) -> ClientHandle {
+        ClientHandle { stream: self.stream, connection }
+    }
+
+    /// How the engine addresses a client of this role.
+    pub fn subscriber(&self, connection: Connection) -> Subscriber {
+        Subscriber { stream: self.stream, connection: connection.to_bits() }
+    }
+
+    /// Adds to `total_net_output_bytes`.
+    #[inline]
+    pub fn count_output(&self, bytes: usize) {
+        self.shared.clients.output_bytes.fetch_add(bytes as u64, Relaxed);
+    }
+
+    #[inline]
+    pub fn view<'a>(&'a self, users: &'a Acl) -> NodeView<'a> {
+        NodeView {
+            shared: &self.shared,
+            settings: self.settings.shared(),
+            users,
+            now_ms: self.now.monotonic_ms,
+            unix_ms: self.now.unix_ms,
+        }
+    }
+}

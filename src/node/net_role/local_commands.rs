@@ -1,0 +1,164 @@
+//! Runs the [commands that the node answers itself](crate::node::commands).
+//!
+//! Such a command replies at once, or suspends its client until another role has responded.
+
+use crate::engine::command::{CommandId, NodeCommand, spec};
+use crate::engine::reply::Reply;
+use crate::net::ring::{Connection, Ring};
+use crate::node::commands::{self, Outcome, Wait};
+use crate::node::info::NodeView;
+use crate::node::memory::with_bounded_reply;
+use crate::node::runtime::mailbox::{ReportRequest, Survey, ToRaft};
+use crate::node::session::Session;
+
+use super::clients::{Client, Hold};
+use super::surveys::PendingSurvey;
+use super::{NetRole, migrations, proposals, pubsub, replicas, sentinel, tracking};
+
+impl NetRole {
+    pub(super) fn run_local(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        (id, command): (CommandId, NodeCommand),
+        argv: &[&[u8]],
+    ) {
+        let call = self.stats.begin_call(id, argv);
+        let mut reply = std::mem::take(&mut self.scratch_reply);
+        reply.buffer.clear();
+        reply.protocol = client.session.protocol;
+        let view = self.users.view(&self.env);
+        let outcome = with_bounded_reply(&mut reply, 0, |reply| {
+            commands::run(command, argv, &mut client.session, &view, reply)
+        });
+        if command == NodeCommand::Config {
+            // New slow log settings already apply to the command that changes them.
+            self.refresh_settings();
+        }
+        self.stats.end_call(&call, &client.session, argv, &reply.buffer, &self.env);
+        if matches!(command, NodeCommand::Client | NodeCommand::Monitor) {
+            self.refresh_monitor_and_pause();
+        }
+        pubsub::collect_changes(client, &mut self.pass, &self.env);
+        tracking::report_change(client, &self.env);
+        replicas::report_ack(client, &self.env);
+        match outcome {
+            // Subscription confirmations are push messages, so CLIENT REPLY does not apply.
+            Outcome::Replied if commands::is_subscription(command) => {
+                self.write_always(ring, client, &reply.buffer);
+            }
+            Outcome::Replied => self.write(ring, client, &reply.buffer),
+            Outcome::ReplyAndClose => {
+                self.write(ring, client, &reply.buffer);
+                client.close_after_replies(ring);
+            }
+            Outcome::Wait(wait) => self.suspend(ring, client, wait),
+            Outcome::ThroughLog(argv) => self.propose_instead(ring, client, &argv),
+            // SHUTDOWN raises the stop signal, so that there is only one shutdown path.
+            Outcome::Shutdown => match crate::signals::request_stop() {
+                Ok(()) => client.hold(ring, Hold::Suspended(Wait::Stop)),
+                Err(error) => {
+                    log::error!("SHUTDOWN failed: cannot raise the stop signal: {error}");
+                    reply.error_text("ERR Errors trying to SHUTDOWN. Check logs.");
+                    self.write(ring, client, &reply.buffer);
+                }
+            },
+        }
+        self.scratch_reply = reply;
+    }
+
+    /// Runs a command that arrived on the discovery port.
+    pub(super) fn run_discovery(&mut self, ring: &mut Ring, client: &mut Client, argv: &[&[u8]]) {
+        if self.http_guard.close_if_http(ring, client, argv[0], &self.env) {
+            return;
+        }
+        let mut reply = Reply::new(client.session.protocol);
+        let view = self.env.view(self.users.for_listener(client.session.face));
+        let outcome = sentinel::run(argv, &mut client.session, &view, &mut reply);
+        self.write(ring, client, &reply.buffer);
+        match outcome {
+            // No command on this port goes through the log.
+            Outcome::Replied | Outcome::ThroughLog(_) => {}
+            Outcome::ReplyAndClose | Outcome::Shutdown => client.close_after_replies(ring),
+            Outcome::Wait(wait) => self.suspend(ring, client, wait),
+        }
+    }
+
+    /// Proposes an engine command in place of the client's own. The client gets its reply.
+    fn propose_instead(&mut self, ring: &mut Ring, client: &mut Client, argv: &[Vec<u8>]) {
+        let id = proposals::command_id(&argv[0]);
+        let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
+        self.pass.add_command(client, id, spec(id), &argv, &self.env);
+        // It may change the users against which later commands are checked.
+        client.hold(ring, Hold::Barrier);
+    }
+
+    /// Sends the request that `wait` describes, and holds the client until it is answered.
+    pub(super) fn suspend(&mut self, ring: &mut Ring, client: &mut Client, wait: Wait) {
+        let Self { env, pass, surveys, .. } = self;
+        let handle = env.handle(client.connection);
+        match &wait {
+            Wait::Admin(command) => env.mailboxes.raft.send(ToRaft::Admin {
+                client: handle,
+                protocol: client.session.protocol,
+                command: command.clone(),
+            }),
+            Wait::Report(_) => {
+                env.mailboxes.raft.send(ToRaft::Report(ReportRequest { client: handle }));
+            }
+            Wait::Survey(survey) => surveys.start(client.connection, survey, env),
+            Wait::Redirect(redirect) => {
+                let id = redirect.id.unsigned_abs();
+                surveys.start(client.connection, &Survey::Find { id }, env);
+            }
+            Wait::Migrate(migration) => migrations::read_keys(client, migration, pass),
+            Wait::Pubsub(question) => pubsub::query(client, question, pass, env),
+            Wait::Sync(request) => replicas::catch_up(client, request, pass),
+            Wait::Stop => unreachable!("invariant: only SHUTDOWN waits for the node to stop"),
+        }
+        client.hold(ring, Hold::Suspended(wait));
+    }
+
+    /// Writes the reply that a suspended client waits for, and resumes the client.
+    pub(super) fn answer(&mut self, ring: &mut Ring, connection: Connection, reply: &[u8]) {
+        let Some(mut client) = self.clients.take(connection) else { return };
+        let hold = std::mem::replace(&mut client.hold, Hold::None);
+        debug_assert!(matches!(hold, Hold::Suspended(_)));
+        match &mut client.exec {
+            Some(exec) => {
+                exec.append(reply);
+                self.continue_exec(ring, &mut client);
+            }
+            None => self.write(ring, &mut client, reply),
+        }
+        self.resume(ring, &mut client);
+        self.clients.put_back(client);
+    }
+
+    /// Builds the reply for a suspended client, and [answers](Self::answer) it.
+    pub(super) fn finish_wait(
+        &mut self,
+        ring: &mut Ring,
+        connection: Connection,
+        build: impl FnOnce(&Wait, &mut Session, &NodeView<'_>, &mut Reply),
+    ) {
+        let Some(client) = self.clients.get_mut(connection) else { return };
+        let mut reply = Reply::new(client.session.protocol);
+        if let Hold::Suspended(wait) = &client.hold {
+            build(wait, &mut client.session, &self.users.view(&self.env), &mut reply);
+        }
+        // CLIENT TRACKING with REDIRECT takes effect only now.
+        tracking::report_change(client, &self.env);
+        self.answer(ring, connection, &reply.buffer);
+    }
+
+    /// Answers the command that started a survey, now that all net roles have responded.
+    pub(super) fn finish_survey(&mut self, ring: &mut Ring, done: &PendingSurvey) {
+        self.finish_wait(ring, done.connection, |wait, session, _, reply| match wait {
+            Wait::Redirect(redirect) => {
+                commands::finish_redirect(redirect, done.found, session, reply);
+            }
+            _ => commands::finish_survey(&done.survey, &done.lines, done.matched, reply),
+        });
+    }
+}

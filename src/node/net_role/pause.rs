@@ -1,0 +1,77 @@
+//! CLIENT PAUSE: holds the clients whose next command is paused.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::engine::command::{CommandSpec, Flags, Handler, SessionCommand, resolve};
+use crate::net::ring::{Connection, Ring};
+use crate::node::runtime::pause::Paused;
+use crate::node::session::may_write;
+
+use super::clients::{Client, Hold};
+use super::env::Env;
+use super::proposals::RAFT_PREFIX;
+
+#[derive(Default)]
+pub(super) struct ClientPause {
+    /// This role's copy of the node-wide pause.
+    paused: Option<Paused>,
+    held: Vec<Connection>,
+}
+
+impl ClientPause {
+    #[inline]
+    pub fn refresh(&mut self, env: &Env) {
+        self.paused = env.shared.pause.at(env.now.monotonic_ms);
+    }
+
+    /// Ignores the pause until the next refresh.
+    pub fn lift(&mut self) {
+        self.paused = None;
+    }
+
+    #[inline]
+    pub fn is_active(&self) -> bool {
+        self.paused.is_some()
+    }
+
+    /// Holds the client if the pause applies to this command. Returns whether it does.
+    #[cold]
+    pub fn try_hold(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        spec: &'static CommandSpec,
+        argv: &[&[u8]],
+        env: &Env,
+    ) -> bool {
+        let Some(paused) = self.paused else { return false };
+        let resolved = resolve(spec, &argv[1..]).map_or(spec, |(resolved, _)| resolved);
+        let writes = || {
+            if resolved.runs_script() {
+                return may_write(resolved, argv);
+            }
+            let queued = client.session.transaction.as_ref();
+            let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
+            resolved.flags.intersects(Flags::WRITE.union(Flags::MAY_REPLICATE))
+                || is_exec && queued.is_some_and(|transaction| transaction.may_change)
+        };
+        let applies = match paused {
+            // CLIENT UNPAUSE must get through, and so must requests from other nodes.
+            Paused::All => resolved.name != "unpause" && !spec.name.starts_with(RAFT_PREFIX),
+            Paused::Writes => writes(),
+        };
+        if !applies || client.session.monitors {
+            return false;
+        }
+        client.hold(ring, Hold::Paused);
+        env.shared.clients.blocked.fetch_add(1, Relaxed);
+        self.held.push(client.connection);
+        true
+    }
+
+    /// The held clients, once the pause is over. Some may have disconnected.
+    #[inline]
+    pub fn take_released(&mut self) -> Option<Vec<Connection>> {
+        (!self.held.is_empty() && self.paused.is_none()).then(|| std::mem::take(&mut self.held))
+    }
+}

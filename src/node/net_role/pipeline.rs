@@ -1,0 +1,208 @@
+//! Flow control for pipelined commands.
+//!
+//! A client may send a thousand commands without reading, and the replies to just a few of them can
+//! exhaust memory. So each client has a window: the number of commands with unbounded replies that
+//! may be in flight. It is sized so that their replies fit in [`CLIENT_OUTPUT_SOFT_BYTES`] if they
+//! resemble the previous ones. When the window is full:
+//!
+//! - A read still enters the pass, marked as deferrable. The apply role runs such reads only while
+//!   their replies fit, and returns the rest ([`Undone`]), which are resubmitted once the client
+//!   has read its output. Until then the client may only add more reads to the same pass.
+//! - Any other command with an unbounded reply waits until all earlier commands are answered.
+//!
+//! Regardless of reply sizes, a client has at most [`COMMANDS_UNANSWERED_MAX`] commands in flight,
+//! so that long pipelines take turns.
+
+use crate::engine::command::{CommandSpec, Handler, SessionCommand};
+use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, COMMANDS_AHEAD_MAX, COMMANDS_UNANSWERED_MAX};
+use crate::net::ring::Ring;
+use crate::node::runtime::mailbox::{Source, Step, Undone};
+use crate::numbers::Ticket;
+
+use super::clients::{Client, Hold};
+use super::env::Env;
+use super::pass::Pass;
+
+/// One client's window. It is reset whenever all of the client's commands are answered.
+#[derive(Default)]
+pub(super) struct PipelineWindow {
+    /// Commands with unbounded replies since the last reset.
+    commands: u32,
+    /// Bytes of replies since the last reset.
+    reply_bytes: usize,
+    /// The size of the window. It is 0 for a new client, whose reply sizes are unknown.
+    commands_max: u32,
+    /// The last pass with deferrable reads; 0 if there is none.
+    deferrable_pass: Ticket,
+    /// The total number of commands that the client had sent at the last reset.
+    answered: u64,
+    /// Reads that wait until the client has read its output.
+    deferred: Option<Box<Undone>>,
+}
+
+impl PipelineWindow {
+    /// Counts a command with an unbounded reply that enters the pass `ticket`.
+    #[inline]
+    pub fn add(&mut self, is_write: bool, ticket: Ticket) {
+        self.commands += 1;
+        if self.commands > self.commands_max && !is_write {
+            self.deferrable_pass = ticket;
+        }
+    }
+
+    #[inline]
+    pub fn count_reply_bytes(&mut self, bytes: usize) {
+        self.reply_bytes += bytes;
+    }
+
+    /// Resizes the window by the mean size of the recent replies. Precondition: all `sent` commands
+    /// of the client are answered.
+    #[inline]
+    pub fn reset(&mut self, sent: u64) {
+        const SMALL_BYTES: usize = CLIENT_OUTPUT_SOFT_BYTES / COMMANDS_AHEAD_MAX as usize;
+        if self.commands > 0 {
+            self.commands_max = match self.reply_bytes {
+                bytes if bytes <= self.commands as usize * SMALL_BYTES => COMMANDS_AHEAD_MAX,
+                bytes => (CLIENT_OUTPUT_SOFT_BYTES / (bytes / self.commands as usize)) as u32,
+            };
+        }
+        self.commands = 0;
+        self.reply_bytes = 0;
+        self.deferrable_pass = Ticket::default();
+        self.answered = sent;
+    }
+
+    #[inline]
+    pub fn is_full(&self) -> bool {
+        self.commands >= self.commands_max && self.commands > 0
+    }
+
+    /// Whether reads that now enter the pass `ticket` are deferrable.
+    #[inline]
+    pub fn may_defer(&self, ticket: Ticket) -> bool {
+        self.deferrable_pass == ticket
+    }
+
+    /// Whether no command at all may enter the pass `ticket`: an earlier pass has deferrable reads,
+    /// or too many of the `sent` commands are in flight.
+    #[inline]
+    pub fn is_closed(&self, ticket: Ticket, sent: u64) -> bool {
+        self.deferrable_pass != Ticket::default() && self.deferrable_pass != ticket
+            || sent - self.answered >= COMMANDS_UNANSWERED_MAX
+    }
+
+    /// Precondition: the connection is being closed.
+    pub fn discard_deferred(&mut self) {
+        self.deferred = None;
+    }
+
+    pub fn deferred_bytes(&self) -> usize {
+        self.deferred.as_ref().map_or(0, |deferred| deferred.bytes())
+    }
+}
+
+/// Whether windows apply. A hard `client-output-buffer-limit` for normal clients replaces them:
+/// their commands are not held, and they are disconnected at the limit.
+#[inline]
+pub(super) fn is_limited(env: &Env) -> bool {
+    env.settings.client_output_buffer_limit.normal.hard == 0
+}
+
+/// Holds a client until all its commands are answered. Returns false if they already are.
+#[cold]
+pub(super) fn await_replies(ring: &mut Ring, client: &mut Client) -> bool {
+    let has_to_wait = client.outstanding > 0;
+    match has_to_wait {
+        true => client.hold(ring, Hold::Barrier),
+        false => client.window.reset(client.session.commands),
+    }
+    has_to_wait
+}
+
+/// Holds a client whose window is full, unless this command may still enter the pass `ticket`.
+/// Returns whether the client is held.
+#[cold]
+pub(super) fn try_hold(
+    ring: &mut Ring,
+    client: &mut Client,
+    spec: &'static CommandSpec,
+    argv: &[&[u8]],
+    ticket: Ticket,
+) -> bool {
+    let is_queued = client.session.transaction.is_some();
+    let is_read = matches!(spec.handler, Handler::Engine(_))
+        && !spec.changes(argv)
+        && !spec.may_block(argv)
+        && !is_queued;
+    let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
+    let is_unbounded = is_exec || spec.gives_data() && !is_queued;
+    let may_enter = match client.window.may_defer(ticket) {
+        true => is_read,
+        false => is_read || !is_unbounded,
+    };
+    !may_enter && await_replies(ring, client)
+}
+
+/// Keeps the reads that the apply role has deferred, until the client has read its output.
+pub(super) fn defer(ring: &Ring, client: &mut Client, reads: Undone, pass: &mut Pass, env: &Env) {
+    client.window.deferred = Some(Box::new(reads));
+    // If CLIENT REPLY has dropped the replies, there is no output to wait for.
+    if ring.queued_bytes(client.connection) == 0 {
+        resubmit_deferred(client, pass, env);
+    }
+}
+
+/// Adds the client's deferred reads to the pass.
+#[inline]
+pub(super) fn resubmit_deferred(client: &mut Client, pass: &mut Pass, env: &Env) {
+    let Some(deferred) = client.window.deferred.take() else { return };
+    let Undone { steps, reads, canned, .. } = *deferred;
+    client.outstanding -= steps.len() as u32;
+    client.window.deferrable_pass = pass.ticket();
+    pass.pending.reads.append(&reads);
+    pass.pending.canned.extend_from_slice(&canned);
+    for Step { protocol, source, count, tracks, .. } in steps {
+        client.outstanding += pass.add_step(client.connection, protocol, source, count, tracks);
+        if source == Source::Reads {
+            pass.allow_deferral();
+        }
+    }
+    pass.submit_if_full(env);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The size of the window after `count` replies of this size.
+    fn size_after(count: u32, bytes: usize) -> u32 {
+        let mut window = PipelineWindow::default();
+        (0..count).for_each(|_| window.add(true, Ticket(1)));
+        window.count_reply_bytes(count as usize * bytes);
+        window.reset(count.into());
+        assert!(!window.is_full());
+        window.commands_max
+    }
+
+    #[test]
+    fn recent_reply_sizes_determine_the_window() {
+        let found = [10, 4 << 10, 64 << 10, 1 << 20, 2 << 20].map(|bytes| size_after(3, bytes));
+        assert_eq!(found, [COMMANDS_AHEAD_MAX, COMMANDS_AHEAD_MAX, 16, 1, 0]);
+    }
+
+    #[test]
+    fn reads_beyond_the_window_are_deferrable_until_all_commands_are_answered() {
+        let mut window = PipelineWindow { commands_max: 2, ..PipelineWindow::default() };
+        window.add(false, Ticket(7));
+        window.add(true, Ticket(7));
+        assert!(
+            window.is_full() && !window.may_defer(Ticket(7)) && !window.is_closed(Ticket(8), 2)
+        );
+        window.add(false, Ticket(7));
+        assert!(window.may_defer(Ticket(7)));
+        assert!(!window.is_closed(Ticket(7), 3) && window.is_closed(Ticket(8), 3));
+        window.reset(3);
+        assert!(!window.is_full() && !window.is_closed(Ticket(8), 3));
+        assert!(window.is_closed(Ticket(8), 3 + COMMANDS_UNANSWERED_MAX));
+    }
+}

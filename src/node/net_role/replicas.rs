@@ -1,0 +1,97 @@
+//! Clients that are [Redis replicas](crate::node::export) of this node. The apply role decides what
+//! to send them; this module writes it and reports their progress back.
+
+use crate::net::ring::{Connection, Ring};
+use crate::node::export::refusal;
+use crate::node::runtime::mailbox::{Source, ToApply};
+use crate::node::runtime::payloads::transfer::{FromReplica, Request, ToReplica};
+use crate::node::session::ReplyMode;
+use crate::shared_bytes::SHARED_LEN_MIN;
+
+use super::clients::{Client, Clients};
+use super::env::Env;
+use super::pass::Pass;
+use super::proposals::command_id;
+
+/// Runs a dummy read, so that this node has applied all acknowledged writes before the snapshot
+/// starts.
+///
+/// An RDB download follows `quorum-reads`, so it can be taken from a node that has no quorum. A
+/// replica discards its own data to load the snapshot, so its read always goes through the log.
+pub(super) fn catch_up(client: &mut Client, request: &Request, pass: &mut Pass) {
+    let (batch, source) = match request.only_snapshot {
+        true => (&mut pass.pending.reads, Source::Reads),
+        false => (&mut pass.writes, Source::Entry),
+    };
+    batch.push(command_id(b"dbsize"), 0, &[]);
+    pass.assign_untracked(client, source);
+}
+
+/// Starts replication, unless `reply` shows that the read failed. Returns the reply to SYNC or
+/// PSYNC: an error, or nothing.
+pub(super) fn on_caught_up(
+    client: &mut Client,
+    request: Box<Request>,
+    reply: &[u8],
+    env: &Env,
+) -> Vec<u8> {
+    if let Some(error) = reply.strip_prefix(b"-") {
+        return format!("-{}", refusal(&String::from_utf8_lossy(error))).into_bytes();
+    }
+    // A reply would corrupt the replication stream.
+    client.session.replies = ReplyMode::Off;
+    client.session.replica.get_or_insert_default().is_fed = true;
+    report(client, FromReplica::Asks(request), env);
+    Vec::new()
+}
+
+pub(super) fn feed(
+    ring: &mut Ring,
+    connection: Connection,
+    message: ToReplica,
+    clients: &mut Clients,
+    env: &Env,
+) {
+    let client = clients.get_mut(connection);
+    let Some(replica) = client.and_then(|it| it.session.replica.as_mut()) else { return };
+    match message {
+        ToReplica::Send(bytes) => {
+            replica.queued_bytes += bytes.len();
+            env.count_output(bytes.len());
+            if bytes.len() >= SHARED_LEN_MIN {
+                ring.send_shared(connection, bytes);
+            } else if let Some(output) = ring.output(connection) {
+                output.extend_from_slice(&bytes);
+                ring.flush(connection);
+            }
+        }
+        ToReplica::Finish => ring.close_after_flush(connection),
+        ToReplica::Close => ring.close(connection),
+    }
+}
+
+#[inline]
+pub(super) fn on_drained(client: &mut Client, env: &Env) {
+    if let Some(replica) = &mut client.session.replica {
+        let bytes = std::mem::take(&mut replica.queued_bytes);
+        report(client, FromReplica::Drained(bytes), env);
+    }
+}
+
+/// Forwards the offset if the client's last command was REPLCONF ACK.
+#[inline]
+pub(super) fn report_ack(client: &mut Client, env: &Env) {
+    if let Some(offset) = client.session.replica.as_mut().and_then(|it| it.reached.take()) {
+        report(client, FromReplica::Reached(offset), env);
+    }
+}
+
+pub(super) fn on_closed(client: &Client, env: &Env) {
+    if client.session.is_replica() {
+        report(client, FromReplica::Closed, env);
+    }
+}
+
+fn report(client: &Client, message: FromReplica, env: &Env) {
+    env.mailboxes.apply.send(ToApply::Replica(env.handle(client.connection), message));
+}
