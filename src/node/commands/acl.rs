@@ -1,10 +1,10 @@
-//! The ACL subcommands that the node answers, and the checks of a client's permissions.
+//! The ACL subcommands that the node answers itself, and permission checks.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::client::describe_at;
 use super::{
-    Arguments, Buffers, NodeView, Outcome, Session, failure, help, is_word, subcommand,
+    Arguments, Buffers, NodeView, Outcome, Session, failure, help, is_keyword, subcommand,
     unknown_subcommand,
 };
 use crate::config::acl_file::read_file;
@@ -16,7 +16,7 @@ use crate::engine::reply::Reply;
 use crate::engine::script_log::ScriptDenial;
 use crate::node::runtime::shared::fill_randomly;
 
-/// The default and the maximum number of bits of a password from ACL GENPASS.
+/// The default and maximum length in bits of a password from ACL GENPASS.
 const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4096;
 
@@ -29,36 +29,35 @@ const NO_FILE: CommandError = CommandError::text(
      configuration file set) in order to store users in the Redis configuration.",
 );
 
-/// Checks whether the client's user may run the command `id` with these words. A denial is counted
-/// and logged.
+/// Checks whether the client's user may run this command. A denial is counted and logged.
 #[cold]
 pub fn check(
     id: CommandId,
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &Session,
     view: &NodeView<'_>,
 ) -> Result<(), CommandError> {
     // A missing or unknown subcommand is reported as such, whatever the user's permissions.
     if !spec(id).shown_subcommands().is_empty() {
-        resolve(spec(id), &words[1..])?;
+        resolve(spec(id), &argv[1..])?;
     }
-    if let Err(denial) = session.user.check(id, words) {
+    if let Err(denial) = session.user.check(id, argv) {
         let denied = Denied::new(&denial, context(session), &session.user.name);
-        deny((denied, 1), full_name(id, words), Some(session), view);
+        deny((denied, 1), full_name(id, argv), Some(session), view);
         return Err(failure(format!("NOPERM {}", denial.text(&session.user.name))));
     }
-    session.user.check_sort(id, words)
+    session.user.check_sort(id, argv)
 }
 
 /// Checks a queued command again after the client's permissions have changed. The error is part of
 /// the reply to EXEC.
 pub fn check_again(
     id: CommandId,
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &Session,
     view: &NodeView<'_>,
 ) -> Result<(), String> {
-    let Err(denial) = session.user.check(id, words) else { return Ok(()) };
+    let Err(denial) = session.user.check(id, argv) else { return Ok(()) };
     let denied = Denied::new(&denial, "multi", &session.user.name);
     deny((denied, 1), "exec", Some(session), view);
     let reason = match denial {
@@ -77,8 +76,8 @@ fn context(session: &Session) -> &'static str {
     if session.transaction.is_some() { "multi" } else { "toplevel" }
 }
 
-/// Counts and logs that a client was denied something `count` times when it called `command`. The
-/// entry of a client that has left does not describe the client.
+/// Counts and logs `count` denials during `command`. If the client has disconnected, `session` is
+/// `None` and the log entry has no client details.
 fn deny(
     (denied, count): (Denied, u64),
     command: &str,
@@ -111,19 +110,19 @@ pub fn deny_login(command: &[u8], user: &[u8], session: &Session, view: &NodeVie
     deny((denied, 1), &name, Some(session), view);
 }
 
-/// Logs a denial to a script of a client; `None` if that has left.
+/// Logs a denial inside a script. `session` is `None` if the client has disconnected.
 pub fn deny_script(denial: ScriptDenial, session: Option<&Session>, view: &NodeView<'_>) {
     let ScriptDenial { denied, command, count } = denial;
     deny((denied, count), spec(command).name, session, view);
 }
 
 pub fn run(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
-    let (name, arguments) = subcommand(NodeCommand::Acl, words, session)?;
+    let (name, arguments) = subcommand(NodeCommand::Acl, argv, session)?;
     match (name, arguments) {
         ("whoami", _) => reply.bulk(&session.user.name),
         ("genpass", [] | [_]) => generate_password(arguments, reply)?,
@@ -136,7 +135,7 @@ pub fn run(
             ));
         }
         ("help", _) => help(reply, "ACL", HELP),
-        _ => return Err(unknown_subcommand(words)),
+        _ => return Err(unknown_subcommand(argv)),
     }
     Ok(Outcome::Replied)
 }
@@ -166,7 +165,7 @@ fn log(
 ) -> Result<(), CommandError> {
     let log = &view.shared.users.log;
     let count = match arguments {
-        [word] if is_word(word, "RESET") => {
+        [argument] if is_keyword(argument, "RESET") => {
             log.clear();
             reply.ok();
             return Ok(());
@@ -179,7 +178,7 @@ fn log(
     Ok(())
 }
 
-/// ACL LOAD: reads the file here, and sends its users to all nodes.
+/// ACL LOAD: reads this node's ACL file and replicates its users to all nodes.
 fn load(view: &NodeView<'_>) -> Result<Outcome, CommandError> {
     let path = &view.shared.users.file;
     if path.as_os_str().is_empty() {
@@ -194,30 +193,30 @@ fn load(view: &NodeView<'_>) -> Result<Outcome, CommandError> {
              rules was performed"
         ))
     })?;
-    let mut words = vec![b"raft.acl".to_vec(), b"load".to_vec()];
-    words.extend(Acl::lines(&users));
-    Ok(Outcome::ThroughLog(words))
+    let mut argv = vec![b"raft.acl".to_vec(), b"load".to_vec()];
+    argv.extend(Acl::lines(&users));
+    Ok(Outcome::ThroughLog(argv))
 }
 
 const HELP: &[&str] = &[
     "CAT [<category>]",
-    "    Lists the categories, or the commands of one.",
+    "    Lists the ACL categories, or the commands in <category>.",
     "DELUSER <username> [<username> ...]",
-    "    Removes users and closes the connections of their clients, on all nodes.",
+    "    Deletes users and disconnects their clients, on all nodes.",
     "DRYRUN <username> <command> [<arg> ...]",
     "    Checks whether a user may run a command, without running it.",
     "GETUSER <username>",
     "    Returns the permissions of a user.",
     "GENPASS [<bits>]",
-    "    Generates a random password of 256 bits, or of the given number.",
+    "    Generates a random password of <bits> bits (default: 256).",
     "LIST",
-    "    Lists all users in the form of an ACL file.",
+    "    Lists all users in ACL file format.",
     "LOAD",
-    "    Replaces the users on all nodes by those in the ACL file of this node.",
+    "    Replaces the users on all nodes with those in this node's ACL file.",
     "LOG [<count> | RESET]",
-    "    Lists what this node has denied to its clients, or clears that list.",
+    "    Lists recent ACL denials on this node, or clears the list.",
     "SAVE",
-    "    Always an error: this server writes no files.",
+    "    Always fails: this server writes no files.",
     "SETUSER <username> <attribute> [<attribute> ...]",
     "    Creates or changes a user, on all nodes.",
     "USERS",

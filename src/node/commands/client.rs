@@ -1,9 +1,9 @@
-//! CLIENT: clients describe themselves, and ask about, close or pause others.
+//! CLIENT: sets connection options, and lists, kills or pauses clients.
 
 use std::io::Write;
 
 use super::{
-    Arguments, NodeView, Outcome, Session, Wait, excerpt, failure, help, is_word, subcommand,
+    Arguments, NodeView, Outcome, Session, Wait, excerpt, failure, help, is_keyword, subcommand,
     tracking, unknown_subcommand,
 };
 use crate::engine::command::{Handler, NodeCommand, spec};
@@ -26,12 +26,12 @@ pub struct Buffers {
 }
 
 pub fn run(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
-    let (name, arguments) = subcommand(NodeCommand::Client, words, session)?;
+    let (name, arguments) = subcommand(NodeCommand::Client, argv, session)?;
     match (name, arguments) {
         ("id", _) => reply.integer(session.id as i64),
         ("getname", _) if session.name.is_empty() => reply.null(),
@@ -55,7 +55,7 @@ pub fn run(
             session.no_touch = parse_switch(switch)?;
             reply.ok();
         }
-        ("caching", [word]) => tracking::caching(word, session, reply)?,
+        ("caching", [argument]) => tracking::caching(argument, session, reply)?,
         ("getredir", _) => reply.integer(session.redirects_to()),
         ("tracking", _) => return tracking::run(arguments, session, reply),
         ("trackinginfo", _) => tracking::info(session, reply),
@@ -69,11 +69,12 @@ pub fn run(
         }
         ("reply", [mode]) => change_replies(mode, session, reply)?,
         ("capa", capabilities) => {
-            session.redirects |= capabilities.iter().any(|word| is_word(word, "redirect"));
+            session.redirects |=
+                capabilities.iter().any(|argument| is_keyword(argument, "redirect"));
             reply.ok();
         }
         ("help", _) => help(reply, "CLIENT", HELP),
-        _ => return Err(unknown_subcommand(words)),
+        _ => return Err(unknown_subcommand(argv)),
     }
     Ok(Outcome::Replied)
 }
@@ -97,9 +98,9 @@ pub fn checked_name(name: &[u8]) -> Result<Vec<u8>, CommandError> {
 }
 
 fn set_info(attribute: &[u8], value: &[u8], session: &mut Session) -> Result<(), CommandError> {
-    let (name, field) = if is_word(attribute, "lib-name") {
+    let (name, field) = if is_keyword(attribute, "lib-name") {
         ("lib-name", &mut session.library_name)
-    } else if is_word(attribute, "lib-ver") {
+    } else if is_keyword(attribute, "lib-ver") {
         ("lib-ver", &mut session.library_version)
     } else {
         let attribute = excerpt(attribute, attribute.len());
@@ -114,20 +115,20 @@ fn set_info(attribute: &[u8], value: &[u8], session: &mut Session) -> Result<(),
     Ok(())
 }
 
-fn parse_switch(word: &[u8]) -> Result<bool, CommandError> {
-    match word {
-        _ if is_word(word, "ON") => Ok(true),
-        _ if is_word(word, "OFF") => Ok(false),
+fn parse_switch(argument: &[u8]) -> Result<bool, CommandError> {
+    match argument {
+        _ if is_keyword(argument, "ON") => Ok(true),
+        _ if is_keyword(argument, "OFF") => Ok(false),
         _ => Err(CommandError::Syntax),
     }
 }
 
-/// CLIENT PAUSE holds back the clients of this node only.
+/// CLIENT PAUSE affects only this node's clients.
 fn pause(timeout: &[u8], mode: &[&[u8]], view: &NodeView<'_>) -> Result<(), CommandError> {
     let paused = match mode {
         [] => Paused::All,
-        [mode] if is_word(mode, "ALL") => Paused::All,
-        [mode] if is_word(mode, "WRITE") => Paused::Writes,
+        [mode] if is_keyword(mode, "ALL") => Paused::All,
+        [mode] if is_keyword(mode, "WRITE") => Paused::Writes,
         [_] => return Err(CommandError::text("ERR CLIENT PAUSE mode must be WRITE or ALL")),
         _ => return Err(CommandError::Syntax),
     };
@@ -141,20 +142,20 @@ fn pause(timeout: &[u8], mode: &[&[u8]], view: &NodeView<'_>) -> Result<(), Comm
     Ok(())
 }
 
-/// CLIENT REPLY. All earlier commands are answered by now.
+/// CLIENT REPLY. Precondition: all earlier commands are answered.
 fn change_replies(
     mode: &[u8],
     session: &mut Session,
     reply: &mut Reply,
 ) -> Result<(), CommandError> {
     match mode {
-        _ if is_word(mode, "ON") => {
+        _ if is_keyword(mode, "ON") => {
             // This reply is sent too, even after SKIP.
             session.replies = ReplyMode::On;
             reply.ok();
         }
-        _ if is_word(mode, "OFF") => session.replies = ReplyMode::Off,
-        _ if is_word(mode, "SKIP") => {
+        _ if is_keyword(mode, "OFF") => session.replies = ReplyMode::Off,
+        _ if is_keyword(mode, "SKIP") => {
             if session.replies != ReplyMode::Off {
                 session.replies = ReplyMode::SkipNext;
             }
@@ -164,29 +165,32 @@ fn change_replies(
     Ok(())
 }
 
-/// The TYPE that CLIENT LIST and KILL accept. The source of an import is no client here.
+/// The TYPE argument of CLIENT LIST and CLIENT KILL. `master` matches nothing, because the link to
+/// an import source is not a client connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ClientType {
     Class(ClientClass),
     Other,
 }
 
-fn parse_type(word: &[u8]) -> Result<ClientType, CommandError> {
-    match word {
-        _ if is_word(word, "normal") => Ok(ClientType::Class(ClientClass::Normal)),
-        _ if is_word(word, "pubsub") => Ok(ClientType::Class(ClientClass::Pubsub)),
-        _ if is_word(word, "replica") || is_word(word, "slave") => {
+fn parse_type(argument: &[u8]) -> Result<ClientType, CommandError> {
+    match argument {
+        _ if is_keyword(argument, "normal") => Ok(ClientType::Class(ClientClass::Normal)),
+        _ if is_keyword(argument, "pubsub") => Ok(ClientType::Class(ClientClass::Pubsub)),
+        _ if is_keyword(argument, "replica") || is_keyword(argument, "slave") => {
             Ok(ClientType::Class(ClientClass::Replica))
         }
-        _ if is_word(word, "master") => Ok(ClientType::Other),
-        _ => Err(failure(format!("ERR Unknown client type '{}'", excerpt(word, word.len())))),
+        _ if is_keyword(argument, "master") => Ok(ClientType::Other),
+        _ => {
+            Err(failure(format!("ERR Unknown client type '{}'", excerpt(argument, argument.len()))))
+        }
     }
 }
 
 fn list(arguments: Arguments<'_, '_>, reply: &mut Reply) -> Result<Outcome, CommandError> {
     match arguments {
         [] => Ok(survey(Survey::List { ids: Vec::new(), class: None })),
-        [option, name] if is_word(option, "TYPE") => match parse_type(name)? {
+        [option, name] if is_keyword(option, "TYPE") => match parse_type(name)? {
             ClientType::Class(class) => {
                 Ok(survey(Survey::List { ids: Vec::new(), class: Some(class) }))
             }
@@ -195,7 +199,7 @@ fn list(arguments: Arguments<'_, '_>, reply: &mut Reply) -> Result<Outcome, Comm
                 Ok(Outcome::Replied)
             }
         },
-        [option, ids @ ..] if is_word(option, "ID") && !ids.is_empty() => {
+        [option, ids @ ..] if is_keyword(option, "ID") && !ids.is_empty() => {
             let parse = |id: &&[u8]| {
                 let id = parse_integer(id).ok_or(CommandError::text("ERR Invalid client ID"))?;
                 // Ids start at 1. Any number below that becomes 0, which matches no client.
@@ -227,16 +231,16 @@ fn kill(
     for [option, value] in options {
         let text = || Some(String::from_utf8_lossy(value).into_owned());
         match option {
-            _ if is_word(option, "ID") => filter.id = Some(parse_id(value)?),
-            _ if is_word(option, "TYPE") => wanted = Some(parse_type(value)?),
-            _ if is_word(option, "ADDR") => filter.address = text(),
-            _ if is_word(option, "LADDR") => filter.local_address = text(),
-            _ if is_word(option, "MAXAGE") => filter.age_seconds_min = Some(parse_age(value)?),
-            _ if is_word(option, "USER") => filter.user = Some(checked_user(value, view)?),
-            _ if is_word(option, "SKIPME") => {
+            _ if is_keyword(option, "ID") => filter.id = Some(parse_id(value)?),
+            _ if is_keyword(option, "TYPE") => wanted = Some(parse_type(value)?),
+            _ if is_keyword(option, "ADDR") => filter.address = text(),
+            _ if is_keyword(option, "LADDR") => filter.local_address = text(),
+            _ if is_keyword(option, "MAXAGE") => filter.age_seconds_min = Some(parse_age(value)?),
+            _ if is_keyword(option, "USER") => filter.user = Some(checked_user(value, view)?),
+            _ if is_keyword(option, "SKIPME") => {
                 filter.except = match value {
-                    _ if is_word(value, "yes") => Some(session.id),
-                    _ if is_word(value, "no") => None,
+                    _ if is_keyword(value, "yes") => Some(session.id),
+                    _ if is_keyword(value, "no") => None,
                     _ => return Err(CommandError::Syntax),
                 };
             }
@@ -254,15 +258,15 @@ fn kill(
     Ok(survey(Survey::Kill(filter)))
 }
 
-fn parse_id(word: &[u8]) -> Result<u64, CommandError> {
-    match parse_integer(word) {
+fn parse_id(argument: &[u8]) -> Result<u64, CommandError> {
+    match parse_integer(argument) {
         Some(id @ 1..) => Ok(id as u64),
         _ => Err(CommandError::text("ERR client-id should be greater than 0")),
     }
 }
 
-fn parse_age(word: &[u8]) -> Result<u64, CommandError> {
-    match parse_integer(word) {
+fn parse_age(argument: &[u8]) -> Result<u64, CommandError> {
+    match parse_integer(argument) {
         Some(age @ 1..) => Ok(age as u64),
         Some(_) => Err(CommandError::text("ERR maxage should be greater than 0")),
         None => Err(CommandError::text("ERR maxage is not an integer or out of range")),
@@ -276,7 +280,7 @@ fn checked_user(name: &[u8], view: &NodeView<'_>) -> Result<Vec<u8>, CommandErro
     }
 }
 
-/// The class of a client: whether it is a replica, or subscribes to anything.
+/// The client's TYPE in CLIENT LIST and CLIENT KILL.
 pub fn class_of(session: &Session) -> ClientClass {
     match session.subscriptions.is_empty() {
         _ if session.is_replica() => ClientClass::Replica,
@@ -314,9 +318,9 @@ pub fn finish_survey(survey: &Survey, lines: &[u8], matched: usize, reply: &mut 
     }
 }
 
-/// Writes a client's line of CLIENT LIST, with Redis's fields except the file descriptor. Words are
-/// parsed in the input buffer, and replies are in one growing buffer. So Redis's fields for other
-/// memory are 0.
+/// Writes a client's line of CLIENT LIST, with all of Redis's fields except the file descriptor.
+/// Arguments are parsed in place and replies share one buffer, so Redis's other memory fields are
+/// 0.
 pub fn describe(session: &Session, buffers: &Buffers, now_ms: Millis, out: &mut Vec<u8>) {
     describe_at(session, &last_command(session), buffers, now_ms, out);
 }
@@ -394,51 +398,51 @@ fn last_command(session: &Session) -> String {
 
 const HELP: &[&str] = &[
     "CACHING (YES|NO)",
-    "    Tracks the keys of the next command or not, after TRACKING with OPTIN or OPTOUT.",
+    "    Turns tracking on or off for the next command, in OPTIN or OPTOUT mode.",
     "CAPA <capability> [<capability> ...]",
-    "    Declares what the client supports: redirect. No node redirects.",
+    "    Declares client capabilities. REDIRECT is accepted, but nodes never redirect.",
     "GETNAME",
     "    Returns the name of this connection.",
     "GETREDIR",
-    "    Returns the client that gets the invalidations: 0 is this one, -1 is none.",
+    "    Returns the id of the redirect target: 0 if there is none, -1 if tracking is off.",
     "ID",
     "    Returns the id of this connection.",
     "INFO",
-    "    Returns the line of this connection in CLIENT LIST.",
+    "    Describes this connection, in the format of CLIENT LIST.",
     "KILL <ip:port>",
     "    Closes the connection from this address.",
     "KILL <option> <value> [<option> <value> ...]",
-    "    Closes the connections that match all of these:",
+    "    Closes the connections that match all the given filters:",
     "    * ID <client-id>",
     "    * ADDR <ip:port> and LADDR <ip:port>: the client's and the node's address",
     "    * TYPE (NORMAL|MASTER|REPLICA|PUBSUB)",
     "    * USER <username>",
     "    * MAXAGE <seconds>: open for at least this long",
-    "    * SKIPME (YES|NO): whether this connection is spared (default: yes)",
+    "    * SKIPME (YES|NO): whether to skip this connection (default: yes)",
     "LIST [TYPE <type> | ID <client-id> [<client-id> ...]]",
     "    Lists the clients of this node, one per line.",
     "NO-EVICT (ON|OFF)",
-    "    Accepted and shown; no client is evicted.",
+    "    Exempts this connection from client eviction (maxmemory-clients).",
     "NO-TOUCH (ON|OFF)",
-    "    Reads by this connection do not count as uses of the keys (OBJECT IDLETIME, eviction).",
+    "    Stops this connection's reads from updating the LRU and LFU data of keys.",
     "PAUSE <timeout> [WRITE|ALL]",
-    "    Holds back all commands of this node's clients, or only writes, for this many",
+    "    Suspends all commands from this node's clients, or only writes, for <timeout>",
     "    milliseconds.",
     "REPLY (ON|OFF|SKIP)",
     "    Turns replies on or off, or skips the next one.",
     "SETINFO (LIB-NAME|LIB-VER) <value>",
     "    Sets the name or the version of the client library.",
     "SETNAME <name>",
-    "    Sets the name of this connection; an empty one removes it.",
+    "    Sets the name of this connection. An empty name clears it.",
     "TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> [PREFIX ...]] [OPTIN] [OPTOUT]",
     "         [NOLOOP]",
-    "    Sends this connection an invalidation when a key that it has read changes.",
+    "    Turns invalidation messages for client-side caching on or off.",
     "TRACKINGINFO",
     "    Returns the tracking mode of this connection.",
     "UNBLOCK <client-id> [TIMEOUT|ERROR]",
-    "    Ends the wait of a client of this node, as if it had timed out, or with an error.",
+    "    Unblocks a blocked client of this node, with a timeout reply (default) or an error.",
     "UNPAUSE",
-    "    Ends the pause of this node's clients.",
+    "    Resumes the clients that CLIENT PAUSE has suspended on this node.",
     "HELP",
     "    Prints this help.",
 ];

@@ -1,7 +1,7 @@
 //! The cluster as operators and cluster-aware tools see it: CLUSTER, ROLE and WAIT.
 //!
-//! All keys belong to one consensus group, so the leader owns every slot and the other members are
-//! its replicas. [`super::appearance`] decides which clients get an answer.
+//! All keys belong to one Raft group, so the leader owns every hash slot and the other members are
+//! its replicas. [`super::cluster_mode`] decides which clients may use CLUSTER.
 
 use super::{
     Arguments, NodeView, Outcome, ReportKind, Session, admin, failover, help, report, subcommand,
@@ -20,12 +20,12 @@ use crate::raft::Status;
 use crate::raft::types::Member;
 
 pub fn run(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
-    let (name, arguments) = subcommand(NodeCommand::Cluster, words, session)?;
+    let (name, arguments) = subcommand(NodeCommand::Cluster, argv, session)?;
     match (name, arguments) {
         ("info", _) => return Ok(report(ReportKind::ClusterInfo)),
         ("links", _) => return Ok(report(ReportKind::ClusterLinks)),
@@ -40,40 +40,40 @@ pub fn run(
         ("myid", _) => reply.bulk(run_id(view.shared.boot).as_bytes()),
         ("keyslot", [key]) => reply.integer(key_slot(key).into()),
         ("help", _) => help(reply, "CLUSTER", HELP),
-        ("failover", _) => return failover::take_over(arguments),
+        ("failover", _) => return failover::cluster_failover(arguments),
         ("forget", [id]) => {
             let node = String::from_utf8_lossy(id).to_lowercase();
             return Ok(admin(AdminCommand::Forget { node }));
         }
         _ if let Some(refusal) = refusal_of(name) => return Err(CommandError::text(refusal)),
-        _ => return Err(unknown_subcommand(words)),
+        _ => return Err(unknown_subcommand(argv)),
     }
     Ok(Outcome::Replied)
 }
 
-/// Why a subcommand of Redis's cluster is refused: consensus does its work here.
+/// The error for a Redis Cluster subcommand that Raft makes unnecessary.
 fn refusal_of(name: &str) -> Option<&'static str> {
     Some(match name {
         "addslots" | "addslotsrange" | "delslots" | "delslotsrange" | "flushslots" | "setslot" => {
-            "ERR slots cannot be assigned: all members have all of them"
+            "ERR hash slots cannot be assigned: every member holds all slots"
         }
         "bumpepoch" | "set-config-epoch" => {
-            "ERR there are no configuration epochs: the term of consensus takes their place"
+            "ERR configuration epochs are not supported: the Raft term replaces them"
         }
         "count-failure-reports" => {
-            "ERR members do not report failures: who leads is elected, see INFO raft"
+            "ERR failure reports are not supported: Raft elects the leader; see INFO raft"
         }
         "meet" => "ERR a node is added by RAFT.CLUSTER JOIN on the node itself",
-        "replicate" => "ERR all members follow the one that is elected: see RAFT.TRANSFER_LEADER",
-        "reset" => {
-            "ERR a node leaves its cluster by RAFT.NODE REMOVE, and begins anew as a new process"
+        "replicate" => {
+            "ERR all members follow the elected leader: use RAFT.TRANSFER_LEADER to change it"
         }
-        "saveconfig" => "ERR nothing is saved: there is no disk",
+        "reset" => "ERR to reset a node, remove it with RAFT.NODE REMOVE and restart it",
+        "saveconfig" => "ERR the cluster configuration cannot be saved: it is kept in memory only",
         _ => return None,
     })
 }
 
-/// A member as the replies show it.
+/// A member as CLUSTER and SENTINEL show it.
 pub struct Node<'a> {
     pub id: String,
     pub host: &'a str,
@@ -126,8 +126,8 @@ impl<'a> Node<'a> {
     }
 }
 
-/// All members. The first one is where to send writes: the leader or, without one, this node, which
-/// keeps the writes until there is a leader.
+/// All members, starting with the one to send writes to. That is the leader or, if there is none,
+/// this node, which queues writes until one is elected.
 pub fn members<'a>(raft: &'a RaftReport, view: &'a NodeView<'_>) -> Vec<Node<'a>> {
     let Some(status) = &raft.status else { return vec![Node::alone(view)] };
     let configuration = &status.configuration;
@@ -220,7 +220,7 @@ fn node_lines(raft: &RaftReport, nodes: &[Node<'_>]) -> Vec<String> {
         let Node { id, host, port, peer_port, .. } = node;
         let myself = if node.is_self { "myself," } else { "" };
         let role = if position == 0 { "master" } else { "slave" };
-        // Redis's mark for a node that does not answer. Clients do not treat such a node as gone.
+        // Redis's flag for an unresponsive node. Clients do not treat such a node as failed.
         let suspected = if node.is_connected { "" } else { ",fail?" };
         let master = if position == 0 { "-" } else { first };
         let link = if node.is_connected { "connected" } else { "disconnected" };
@@ -233,7 +233,7 @@ fn node_lines(raft: &RaftReport, nodes: &[Node<'_>]) -> Vec<String> {
     nodes.iter().enumerate().map(line).collect()
 }
 
-/// One range of slots, with the leader first.
+/// CLUSTER SLOTS: a single range of hash slots, with the leader first.
 pub fn slots(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     if raft.status.is_none() {
         reply.array(0);
@@ -287,8 +287,8 @@ pub fn shards(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     }
 }
 
-/// The position up to which another member has the log, as its leader knows it. `None` if this node
-/// does not lead: then it knows only the commit index.
+/// The match index of another member. `None` unless this node is the leader; a follower knows only
+/// the commit index.
 pub fn offset_of(node: &Node<'_>, raft: &RaftReport) -> Option<u64> {
     let status = raft.status.as_ref()?;
     let member = status.configuration.members.iter().find(|m| run_id(m.boot) == node.id)?;
@@ -296,9 +296,9 @@ pub fn offset_of(node: &Node<'_>, raft: &RaftReport) -> Option<u64> {
     Some(peer.match_index.0)
 }
 
-/// Every node that takes writes is a master, and its list of replicas shows which one leads. A node
-/// that is cut off from its leader is a replica that looks for its master. One that appears as a
-/// node of Redis Cluster is a replica while it follows.
+/// ROLE. Every node that accepts writes is a master, and only the leader lists replicas. A node
+/// that is cut off from its leader is a replica that is trying to connect. In cluster mode,
+/// followers are replicas.
 pub fn role(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     let replicas = replicas(raft);
     let commit_index = raft.status.as_ref().map_or(0, |status| status.commit_index.0);
@@ -333,7 +333,8 @@ pub fn role(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     }
 }
 
-/// WAIT numreplicas timeout. This client's writes are answered by now, so they are committed.
+/// WAIT numreplicas timeout. The client's earlier writes are already answered, and therefore
+/// committed.
 pub fn wait(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let (replicas, timeout) = (arguments[0], arguments[1]);
     let wanted = parse_integer(replicas).ok_or(CommandError::NotInteger)?;
@@ -349,7 +350,7 @@ pub fn wait(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
 }
 
 /// WAITAOF: no node has an append-only file.
-pub fn wait_for_files(arguments: Arguments<'_, '_>, reply: &mut Reply) -> Result<(), CommandError> {
+pub fn wait_aof(arguments: Arguments<'_, '_>, reply: &mut Reply) -> Result<(), CommandError> {
     let local = match parse_integer(arguments[0]) {
         Some(local @ 0..=1) => local,
         Some(_) => {
@@ -382,17 +383,17 @@ pub fn wait_for_files(arguments: Arguments<'_, '_>, reply: &mut Reply) -> Result
 
 const HELP: &[&str] = &[
     "COUNTKEYSINSLOT <slot>",
-    "    Counts the keys of the database in a slot, by looking at all keys.",
+    "    Counts the current database's keys in a hash slot. Scans all keys.",
     "FAILOVER [FORCE|TAKEOVER]",
-    "    Makes this node the leader: by a handover, or with an option by an election at once.",
+    "    Transfers leadership to this node. FORCE and TAKEOVER start an election immediately.",
     "FORGET <node-id>",
-    "    Removes a member: RAFT.NODE REMOVE by the id of CLUSTER NODES. Runs on the leader.",
+    "    Removes the member with this CLUSTER NODES id, like RAFT.NODE REMOVE. Run on the leader.",
     "GETKEYSINSLOT <slot> <count>",
-    "    Returns keys of the database in a slot, by looking at all keys.",
+    "    Returns up to <count> of the current database's keys in a hash slot. Scans all keys.",
     "INFO",
     "    Shows whether the cluster has a leader, and its size.",
     "KEYSLOT <key>",
-    "    Returns the slot of a key.",
+    "    Returns the hash slot of a key.",
     "LINKS",
     "    Lists the connections to the other members.",
     "MYID",
@@ -403,13 +404,13 @@ const HELP: &[&str] = &[
     "    Lists the members, with the leader as master of all slots:",
     "    <id> <ip:port@peer-port> <flags> <master> <ping> <pong> <term> <link> <slots>",
     "REPLICAS <node-id>",
-    "    Lists the members that follow the leader, as NODES does.",
+    "    Lists the leader's followers, in the format of NODES.",
     "SHARDS",
     "    Lists the members of the only shard, with the leader as its master.",
     "SLOT-STATS (SLOTSRANGE <first> <last>|ORDERBY key-count [LIMIT <count>] [ASC|DESC])",
-    "    Counts the keys of the database by slot.",
+    "    Counts the current database's keys per hash slot.",
     "SLOTS",
-    "    Lists the nodes that serve the slots, the leader first.",
+    "    Lists the nodes that serve the hash slots, starting with the leader.",
     "HELP",
     "    Prints this help.",
 ];

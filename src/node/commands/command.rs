@@ -1,4 +1,4 @@
-//! COMMAND, for clients. They are told of all commands that this program has.
+//! COMMAND. It describes every command in this binary, whatever the cluster's level.
 
 use super::{Arguments, Session, docs, help, subcommand, unknown_subcommand};
 use crate::engine::command::{NodeCommand, describe};
@@ -7,16 +7,16 @@ use crate::engine::reply::Reply;
 use crate::level::Level;
 
 pub fn run(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     reply: &mut Reply,
 ) -> Result<(), CommandError> {
-    let (name, arguments) = subcommand(NodeCommand::Command, words, session)?;
+    let (name, arguments) = subcommand(NodeCommand::Command, argv, session)?;
     match name {
         "docs" => docs::docs(arguments, reply),
         "help" => help(reply, "COMMAND", HELP),
         _ => describe::answer(name, arguments, Level::HIGHEST, reply)
-            .ok_or_else(|| unknown_subcommand(words))??,
+            .ok_or_else(|| unknown_subcommand(argv))??,
     }
     Ok(())
 }
@@ -27,13 +27,13 @@ const HELP: &[&str] = &[
     "COUNT",
     "    Returns the number of commands.",
     "DOCS [<command> ...]",
-    "    Returns the documentation of all commands, or of those that are named.",
+    "    Returns the documentation of the given commands (default: all).",
     "GETKEYS <command> [<arg> ...]",
-    "    Returns the keys of a command line.",
+    "    Returns the keys in a command.",
     "GETKEYSANDFLAGS <command> [<arg> ...]",
-    "    Returns the keys of a command line, and how each is used.",
+    "    Returns the keys in a command, with their access flags.",
     "INFO [<command> ...]",
-    "    Returns arity, flags and key positions of all commands, or of those that are named.",
+    "    Returns the arity, flags and key positions of the given commands (default: all).",
     "LIST [FILTERBY (MODULE <name>|ACLCAT <category>|PATTERN <pattern>)]",
     "    Lists the names of commands.",
     "HELP",

@@ -1,11 +1,11 @@
-//! CONFIG: reads and changes settings. Those of the node change at once. Those of the cluster
-//! change through the log, and reads show the value that this node has applied.
+//! CONFIG: reads and changes settings. Node-local settings change immediately. Cluster-wide
+//! settings change through the log, and CONFIG GET shows the value that this node has applied.
 
 use std::path::PathBuf;
 
 use super::{
-    Arguments, NodeView, Outcome, Session, admin, excerpt, failure, help, is_word, note_config,
-    replication, subcommand, unknown_subcommand,
+    Arguments, NodeView, Outcome, Session, admin, excerpt, failure, help, is_keyword, note_config,
+    replicaof, subcommand, unknown_subcommand,
 };
 use crate::config::{SettingError, ValueError, is_of_cluster, raw};
 use crate::engine::command::NodeCommand;
@@ -15,20 +15,20 @@ use crate::node::lifecycle::preflight;
 use crate::node::runtime::mailbox::AdminCommand;
 
 pub fn run(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
-    let (name, arguments) = subcommand(NodeCommand::Config, words, session)?;
+    let (name, arguments) = subcommand(NodeCommand::Config, argv, session)?;
     match name {
         "get" => {
-            note_config(words, session);
+            note_config(argv, session);
             let mut found = view.settings.matching(arguments);
             for (name, value) in &mut found {
                 match name.to_ascii_lowercase().as_str() {
-                    "replicaof" | "slaveof" => *value = replication::followed(view),
-                    "dir" => *value = whole_path(value),
+                    "replicaof" | "slaveof" => *value = replicaof::source_address(view),
+                    "dir" => *value = absolute_path(value),
                     _ => {}
                 }
             }
@@ -39,14 +39,14 @@ pub fn run(
             }
         }
         "set" => {
-            let of_users = of_users(arguments, view);
-            let of_cluster = set(arguments, !of_users.is_empty(), view)?;
-            let words = if of_users.is_empty() { of_cluster } else { of_users };
-            if !words.is_empty() {
-                return Ok(Outcome::ThroughLog(words));
+            let acl_change = acl_change(arguments, view);
+            let cluster_change = set(arguments, !acl_change.is_empty(), view)?;
+            let argv = if acl_change.is_empty() { cluster_change } else { acl_change };
+            if !argv.is_empty() {
+                return Ok(Outcome::ThroughLog(argv));
             }
-            if let Some(words) = for_source(arguments, view) {
-                return Ok(Outcome::ThroughLog(words));
+            if let Some(argv) = credentials_change(arguments, view) {
+                return Ok(Outcome::ThroughLog(argv));
             }
             reply.ok();
         }
@@ -54,44 +54,44 @@ pub fn run(
             let has_file = !view.shared.users.file.as_os_str().is_empty();
             let users = (!has_file).then_some(view.users);
             view.settings.rewrite(users).map_err(|error| failure(format!("ERR {error}")))?;
-            log::info!("the configuration file was rewritten");
+            log::info!("CONFIG REWRITE updated the configuration file");
             reply.ok();
         }
         "resetstat" => return Ok(admin(AdminCommand::ResetStats)),
         "help" => help(reply, "CONFIG", HELP),
-        _ => return Err(unknown_subcommand(words)),
+        _ => return Err(unknown_subcommand(argv)),
     }
     Ok(Outcome::Replied)
 }
 
-/// Redis shows the whole path of its folder.
-fn whole_path(folder: &str) -> String {
-    let path = std::env::current_dir().map(|path| path.join(folder).components().collect());
-    path.map_or_else(|_| folder.to_owned(), |path: PathBuf| path.display().to_string())
+/// Redis shows `dir` as an absolute path.
+fn absolute_path(dir: &str) -> String {
+    let path = std::env::current_dir().map(|path| path.join(dir).components().collect());
+    path.map_or_else(|_| dir.to_owned(), |path: PathBuf| path.display().to_string())
 }
 
-/// The command that reports changed settings about users to all nodes, if `arguments` have such
-/// settings and the node is in a cluster.
-fn of_users(arguments: Arguments<'_, '_>, view: &NodeView<'_>) -> Vec<Vec<u8>> {
+/// The command that replicates the ACL settings among `arguments`. Empty if there are none, or if
+/// the node is not in a cluster.
+fn acl_change(arguments: Arguments<'_, '_>, view: &NodeView<'_>) -> Vec<Vec<u8>> {
     if view.shared.state().refusal().is_some() {
         return Vec::new();
     }
-    let is_of_users =
-        |name: &[u8]| is_word(name, "requirepass") || is_word(name, "acl-pubsub-default");
-    let mut words = vec![b"raft.acl".to_vec(), b"set".to_vec()];
-    for pair in arguments.chunks_exact(2).filter(|pair| is_of_users(pair[0])) {
-        words.extend(pair.iter().map(|word| word.to_vec()));
+    let is_acl_setting =
+        |name: &[u8]| is_keyword(name, "requirepass") || is_keyword(name, "acl-pubsub-default");
+    let mut argv = vec![b"raft.acl".to_vec(), b"set".to_vec()];
+    for pair in arguments.chunks_exact(2).filter(|pair| is_acl_setting(pair[0])) {
+        argv.extend(pair.iter().map(|argument| argument.to_vec()));
     }
-    if words.len() > 2 { words } else { Vec::new() }
+    if argv.len() > 2 { argv } else { Vec::new() }
 }
 
-/// The command that reports to all nodes a change of the credentials for the source that the
-/// cluster follows. `None` if `arguments` change none of them, or also change settings of the
-/// cluster: then the change is this node's alone.
-fn for_source(arguments: Arguments<'_, '_>, view: &NodeView<'_>) -> Option<Vec<Vec<u8>>> {
+/// The command that replicates new credentials for the source of an active import. `None` if
+/// `arguments` do not change them. It is not proposed if cluster-wide settings change too; the
+/// credentials then change only on this node.
+fn credentials_change(arguments: Arguments<'_, '_>, view: &NodeView<'_>) -> Option<Vec<Vec<u8>>> {
     let names = ["masteruser", "masterauth"];
     let mut pairs = arguments.chunks_exact(2);
-    let is_changed = pairs.any(|pair| names.iter().any(|name| is_word(pair[0], name)));
+    let is_changed = pairs.any(|pair| names.iter().any(|name| is_keyword(pair[0], name)));
     if !is_changed || !view.shared.importing.state().is_active() {
         return None;
     }
@@ -99,7 +99,7 @@ fn for_source(arguments: Arguments<'_, '_>, view: &NodeView<'_>) -> Option<Vec<V
     Some(vec![b"raft.import".to_vec(), b"CREDENTIALS".to_vec(), user, password])
 }
 
-/// Changes the settings of this node. Returns the command that changes those of the cluster.
+/// Changes the node-local settings. Returns the command that changes the cluster-wide ones.
 fn set(
     arguments: Arguments<'_, '_>,
     changes_users: bool,
@@ -109,8 +109,7 @@ fn set(
     let mut changes = Vec::with_capacity(pairs.len());
     for [name, value] in pairs {
         let name = std::str::from_utf8(name).map_err(|_| unknown_option(name))?;
-        // No setting has bytes that are not text, and a password that was changed to fit would not
-        // be the given one.
+        // All settings are text, and a lossy conversion would silently change a password.
         let value = std::str::from_utf8(value).map_err(|_| {
             failure(format!(
                 "ERR CONFIG SET failed (possibly related to argument '{name}') - argument must be \
@@ -127,23 +126,23 @@ fn set(
     if needs_cluster && changes_users {
         return Err(CommandError::text(
             "ERR CONFIG SET failed - requirepass and acl-pubsub-default cannot be changed together \
-             with other settings of the cluster",
+             with other cluster-wide settings",
         ));
     }
-    let of_cluster =
+    let cluster_change =
         view.settings.set_all(&changes).map_err(|error| failure(format!("ERR {error}")))?;
-    if of_cluster.is_empty() {
+    if cluster_change.is_empty() {
         return Ok(Vec::new());
     }
-    let words = of_cluster.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]);
+    let argv = cluster_change.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]);
     let head: [&[u8]; 2] = [b"raft.setting", b"SET"];
-    Ok(head.into_iter().chain(words).map(<[u8]>::to_vec).collect())
+    Ok(head.into_iter().chain(argv).map(<[u8]>::to_vec).collect())
 }
 
-/// Refuses a value of `maxclients` for which the machine does not allow enough open files.
+/// Rejects a value of `maxclients` that exceeds the limit on open files.
 fn check_clients(changes: &[(&str, &str)]) -> Result<(), CommandError> {
     let change = changes.iter().find(|(name, _)| name.eq_ignore_ascii_case("maxclients"));
-    // A value that is no number is refused with the others.
+    // A non-numeric value is rejected later, by the normal validation.
     let wanted = change.and_then(|(name, value)| Some((*name, value.parse().ok()?)));
     let Some((name, wanted)) = wanted else { return Ok(()) };
     let allowed = match preflight::allow_clients(wanted) {
@@ -167,11 +166,11 @@ const HELP: &[&str] = &[
     "GET <pattern> [<pattern> ...]",
     "    Returns the settings whose names match a pattern.",
     "SET <setting> <value> [<setting> <value> ...]",
-    "    Changes settings of this node or of the whole cluster: all that are given, or none.",
+    "    Changes node-local or cluster-wide settings. If one is invalid, none is changed.",
     "REWRITE",
-    "    Writes the present settings into the configuration file.",
+    "    Writes the current settings to the configuration file.",
     "RESETSTAT",
-    "    Resets the statistics of INFO.",
+    "    Resets the statistics that INFO reports.",
     "HELP",
     "    Prints this help.",
 ];

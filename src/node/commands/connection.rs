@@ -1,11 +1,11 @@
-//! Commands that concern only one connection, and a few that fit nowhere else.
+//! Connection commands (PING, AUTH, HELLO, SELECT, RESET), and MONITOR, TIME and SHUTDOWN.
 
 use std::borrow::Cow;
 use std::sync::atomic::Ordering;
 
 use super::acl::deny_login;
 use super::client::checked_name;
-use super::{Arguments, NodeView, Outcome, Session, excerpt, failure, is_word};
+use super::{Arguments, NodeView, Outcome, Session, excerpt, failure, is_keyword};
 use crate::engine::acl::DEFAULT_USER;
 use crate::engine::error::CommandError;
 use crate::engine::keyspace::database_among;
@@ -22,9 +22,9 @@ const WRONG_PASSWORD: CommandError =
 /// User and password.
 type Credentials<'a> = (&'a [u8], &'a [u8]);
 
-/// PING. Probes take PONG as the sign that a node may get clients, and that a rolling restart may
-/// go on to the next node. So only a node that has the data answers PONG, or one that waits for
-/// others while no node has data.
+/// PING. Health checks take PONG to mean that the node may receive clients and that a rolling
+/// restart may continue. So a node replies PONG only if it has the data, or if it is waiting for
+/// its peers to bootstrap a cluster.
 pub fn ping(
     arguments: Arguments<'_, '_>,
     session: &Session,
@@ -52,20 +52,20 @@ pub fn ping(
 }
 
 pub fn auth(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<(), CommandError> {
-    match &words[1..] {
+    match &argv[1..] {
         [_] if view.users.default_user().needs_no_password() => {
             return Err(CommandError::text(
                 "ERR AUTH <password> called without any password configured for the default user. \
                  Are you sure your configuration is correct?",
             ));
         }
-        [password] => authenticate(words[0], (DEFAULT_USER, password), session, view)?,
-        [user, password] => authenticate(words[0], (user, password), session, view)?,
+        [password] => authenticate(argv[0], (DEFAULT_USER, password), session, view)?,
+        [user, password] => authenticate(argv[0], (user, password), session, view)?,
         _ => return Err(CommandError::Syntax),
     }
     reply.ok();
@@ -89,23 +89,23 @@ fn authenticate(
 }
 
 pub fn hello(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<(), CommandError> {
-    let (protocol, mut options) = match &words[1..] {
-        [] => (session.protocol, &words[1..]),
+    let (protocol, mut options) = match &argv[1..] {
+        [] => (session.protocol, &argv[1..]),
         [version, options @ ..] => (protocol(version)?, options),
     };
     let (mut credentials, mut name) = (None, None);
     while let [option, rest @ ..] = options {
         options = match rest {
-            [user, password, rest @ ..] if is_word(option, "AUTH") => {
+            [user, password, rest @ ..] if is_keyword(option, "AUTH") => {
                 credentials = Some((*user, *password));
                 rest
             }
-            [wanted, rest @ ..] if is_word(option, "SETNAME") => {
+            [wanted, rest @ ..] if is_keyword(option, "SETNAME") => {
                 name = Some(checked_name(wanted)?);
                 rest
             }
@@ -116,7 +116,7 @@ pub fn hello(
         };
     }
     if let Some((user, password)) = credentials {
-        authenticate(words[0], (user, password), session, view)?;
+        authenticate(argv[0], (user, password), session, view)?;
     }
     if !session.authenticated {
         return Err(CommandError::text(
@@ -131,7 +131,7 @@ pub fn hello(
     session.protocol = protocol;
     // The reply already uses the requested protocol.
     reply.protocol = protocol;
-    greet(session, view, reply);
+    write_hello(session, view, reply);
     Ok(())
 }
 
@@ -144,7 +144,7 @@ fn protocol(version: &[u8]) -> Result<Protocol, CommandError> {
     }
 }
 
-fn greet(session: &Session, view: &NodeView<'_>, reply: &mut Reply) {
+fn write_hello(session: &Session, view: &NodeView<'_>, reply: &mut Reply) {
     let is_data = session.face == ListenerKind::Data;
     reply.map(6 + usize::from(is_data));
     reply.bulk(b"server");
@@ -183,8 +183,7 @@ pub fn select(
     Ok(())
 }
 
-/// Returns the session to the state of a new connection, except for what the client library has
-/// told of itself.
+/// Restores the state of a new connection, except for the library name and version.
 pub fn reset(session: &mut Session, view: &NodeView<'_>, reply: &mut Reply) {
     session.database = 0;
     session.protocol = Protocol::Resp2;
@@ -202,7 +201,7 @@ pub fn reset(session: &mut Session, view: &NodeView<'_>, reply: &mut Reply) {
     reply.simple("RESET");
 }
 
-/// The client gets all commands of the node's clients from now on.
+/// MONITOR: from now on, the client is sent the commands of all clients of this node.
 pub fn monitor(session: &mut Session, view: &NodeView<'_>, reply: &mut Reply) {
     if !std::mem::replace(&mut session.monitors, true) {
         view.shared.observed.monitoring.begin();
@@ -220,19 +219,21 @@ pub fn end_monitor(session: &mut Session, shared: &Shared) {
 pub fn time(view: &NodeView<'_>, reply: &mut Reply) {
     reply.array(2);
     reply.bulk((view.unix_ms / 1000).to_string().as_bytes());
-    // The clock of a pass has a resolution of milliseconds.
+    // The net role's clock has millisecond resolution.
     reply.bulk((view.unix_ms % 1000 * 1000).to_string().as_bytes());
 }
 
-/// SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [LEAVE] [ABORT]. There is no disk, so SAVE fails, and the
-/// node stops only if FORCE is given too. NOW: do not wait for other nodes. LEAVE, which Redis does
-/// not have: leave the cluster.
+/// SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [LEAVE] [ABORT]
+///
+/// There is no disk, so SAVE fails unless FORCE is also given. NOW does not wait for other nodes.
+/// LEAVE, a Mayfly extension, removes this node from the cluster.
 pub fn shutdown(
     arguments: Arguments<'_, '_>,
     view: &NodeView<'_>,
 ) -> Result<Outcome, CommandError> {
-    let has = |word: &str| arguments.iter().any(|argument| is_word(argument, word));
-    let is_known = |argument: &&[u8]| SHUTDOWN_WORDS.iter().any(|word| is_word(argument, word));
+    let has = |keyword: &str| arguments.iter().any(|argument| is_keyword(argument, keyword));
+    let is_known =
+        |argument: &&[u8]| SHUTDOWN_OPTIONS.iter().any(|keyword| is_keyword(argument, keyword));
     let abort = has("ABORT");
     let contradictory = abort && arguments.len() > 1 || has("SAVE") && has("NOSAVE");
     if contradictory || !arguments.iter().all(is_known) {
@@ -255,4 +256,4 @@ pub fn shutdown(
     Ok(Outcome::Shutdown)
 }
 
-const SHUTDOWN_WORDS: [&str; 6] = ["NOSAVE", "SAVE", "NOW", "FORCE", "LEAVE", "ABORT"];
+const SHUTDOWN_OPTIONS: [&str; 6] = ["NOSAVE", "SAVE", "NOW", "FORCE", "LEAVE", "ABORT"];

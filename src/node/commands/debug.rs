@@ -4,20 +4,20 @@ use std::thread;
 use std::time::Duration;
 
 use super::{
-    Arguments, NodeView, Outcome, Session, excerpt, failure, help, is_word, subcommand,
+    Arguments, NodeView, Outcome, Session, excerpt, failure, help, is_keyword, subcommand,
     unknown_subcommand,
 };
 use crate::engine::command::NodeCommand;
 use crate::engine::error::CommandError;
 use crate::engine::reply::{Protocol, Reply};
 
-/// The longest DEBUG SLEEP. A node that is to stand still for longer should be stopped.
+/// The longest DEBUG SLEEP. To freeze a node for longer, stop its process.
 const SLEEP_MAX: Duration = Duration::from_secs(3600);
 
-/// From this size on, Redis refuses to keep an element packed.
+/// Redis's exclusive upper bound for QUICKLIST-PACKED-THRESHOLD.
 const PACKED_BYTES_MAX: u64 = 4 << 30;
 
-/// Why a client may not use DEBUG, if so.
+/// The error for a client that may not use DEBUG.
 pub fn refusal(session: &Session, view: &NodeView<'_>) -> Option<CommandError> {
     let is_allowed = match view.settings.get("enable-debug-command").as_str() {
         "yes" => true,
@@ -35,11 +35,11 @@ pub fn refusal(session: &Session, view: &NodeView<'_>) -> Option<CommandError> {
 
 /// Runs a subcommand that does not belong to the engine.
 pub fn run(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
-    let (name, arguments) = subcommand(NodeCommand::Debug, words, session)?;
+    let (name, arguments) = subcommand(NodeCommand::Debug, argv, session)?;
     match (name, arguments) {
         ("error", [text]) => reply.error_text(&String::from_utf8_lossy(text)),
         ("help", _) => help(reply, "DEBUG", HELP),
@@ -47,7 +47,7 @@ pub fn run(
             log::warn!("DEBUG LOG: {}", excerpt(text, text.len()).escape_debug());
             reply.ok();
         }
-        // There are no files, no timer and no packed lists here, so these change nothing.
+        // Mayfly has no files and no cron, so these have no effect.
         ("loadaof" | "pause-cron" | "reload", _) => reply.ok(),
         ("protocol", [kind]) => protocol(kind, reply)?,
         ("quicklist-packed-threshold", [size]) => {
@@ -58,12 +58,12 @@ pub fn run(
             thread::sleep(sleep_time(seconds));
             reply.ok();
         }
-        _ => return Err(unknown_subcommand(words)),
+        _ => return Err(unknown_subcommand(argv)),
     }
     Ok(Outcome::Replied)
 }
 
-/// A time that is no number counts as 0, as in Redis.
+/// A non-numeric time counts as 0, as in Redis.
 fn sleep_time(seconds: &[u8]) -> Duration {
     let seconds = std::str::from_utf8(seconds).ok().and_then(|text| text.parse::<f64>().ok());
     let time = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
@@ -85,7 +85,7 @@ fn check_size(size: &[u8]) -> Result<(), CommandError> {
 
 /// DEBUG PROTOCOL type: returns the values that the test suites of clients expect.
 fn protocol(kind: &[u8], reply: &mut Reply) -> Result<(), CommandError> {
-    let is = |word: &str| is_word(kind, word);
+    let is = |argument: &str| is_keyword(kind, argument);
     let is_resp3 = reply.protocol == Protocol::Resp3;
     match () {
         () if is("string") => reply.bulk(b"Hello World"),
@@ -160,29 +160,29 @@ const HELP: &[&str] = &[
     "ERROR <text>",
     "    Replies with an error.",
     "HTSTATS <database>",
-    "    Shows how the keys of a database are stored.",
+    "    Shows the hash table statistics of a database.",
     "HTSTATS-KEY <key>",
-    "    Shows how a hash or a set is stored, if it is a table.",
+    "    Shows the hash table statistics of a hash or set.",
     "LOADAOF",
-    "    Changes nothing: there is no file to load.",
+    "    Has no effect: there is no file to load.",
     "LOG <text>",
-    "    Writes a line to the log of the node.",
+    "    Writes <text> to the server log.",
     "OBJECT <key>",
     "    Shows the encoding and other details of a value, in one line.",
     "PAUSE-CRON (0|1)",
-    "    Changes nothing: a node has no such timer.",
+    "    Has no effect: there is no cron.",
     "POPULATE <count> [<prefix>] [<size>]",
     "    Creates keys <prefix>:<number>, on all nodes.",
     "PROTOCOL <type>",
-    "    Replies with a value of a type of the protocol.",
+    "    Replies with a sample value of the given RESP type.",
     "QUICKLIST-PACKED-THRESHOLD <size>",
-    "    Changes nothing: lists have another encoding.",
+    "    Has no effect: lists are not stored as quicklists.",
     "RELOAD [<option> ...]",
-    "    Changes nothing: there is no file to load.",
+    "    Has no effect: there is no file to load.",
     "SET-ACTIVE-EXPIRE (0|1)",
-    "    0 keeps expired keys until a write meets them, on all nodes; 1 removes them.",
+    "    Turns active expiry off or on, on all nodes. When off, only writes delete expired keys.",
     "SLEEP <seconds>",
-    "    Stops the core of this client, with all its roles, for this time.",
+    "    Blocks the thread that serves this client, including any other roles on it.",
     "HELP",
     "    Prints this help.",
 ];

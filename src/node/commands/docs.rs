@@ -1,5 +1,5 @@
-//! COMMAND DOCS: the purpose of each command, and its arguments. The texts are our own. The history
-//! of a command, which Redis quotes from its documentation, is left out.
+//! COMMAND DOCS: the summary and arguments of each command. The texts are Mayfly's own, and Redis's
+//! `history` field is omitted.
 
 use super::Arguments;
 use crate::engine::command::describe::{Found, named};
@@ -37,7 +37,7 @@ fn docs_of(found: &Found, reply: &mut Reply) {
     };
     let arguments = arguments_of(&name);
     let more = [flag.is_some(), !arguments.is_empty(), !spec.shown_subcommands().is_empty()];
-    let count = known().count() + more.iter().filter(|is_told| **is_told).count();
+    let count = known().count() + more.iter().filter(|is_present| **is_present).count();
     reply.map(count + 2 * usize::from(spec.superseded.is_some()));
     known().for_each(|field| write(field, reply));
     if let Some(flag) = flag {
@@ -70,7 +70,7 @@ fn write_arguments(arguments: &[Argument], reply: &mut Reply) {
 }
 
 fn write_argument(argument: &Argument, reply: &mut Reply) {
-    // An argument that has parts is described by those.
+    // An argument with nested arguments has no display text of its own.
     let display_text = argument.parts.is_empty().then_some(argument.name);
     let texts = [
         ("name", Some(argument.name)),

@@ -1,7 +1,8 @@
-//! Changes the leader by Redis's commands: FAILOVER on the leader, CLUSTER FAILOVER on the member
-//! that is to lead. Both are answered when the change is complete; Redis answers when it begins.
+//! Leadership transfer through Redis's commands: FAILOVER on the leader, or CLUSTER FAILOVER on the
+//! member that should take over. Both reply when the transfer is complete, whereas Redis replies
+//! when it starts.
 
-use super::{Arguments, Outcome, admin, is_word};
+use super::{Arguments, Outcome, admin, is_keyword};
 use crate::engine::error::CommandError;
 use crate::engine::number::integer;
 use crate::node::runtime::mailbox::{AdminCommand, FailoverTarget};
@@ -9,28 +10,30 @@ use crate::numbers::Millis;
 
 /// FAILOVER `[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]`
 ///
-/// In Redis, FORCE gives up the writes that the target lacks at the end of the time. Here it
-/// changes nothing, because a member that lacks committed entries cannot lead.
-pub fn fail_over(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+/// In Redis, FORCE discards the writes that the target still lacks at the timeout. Here it has no
+/// effect, because a member that lacks committed entries cannot be elected.
+pub fn failover(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let (mut target, mut timeout_ms) = (None, None);
     let (mut force, mut abort) = (false, false);
-    let mut words = arguments;
-    while let [word, rest @ ..] = words {
-        words = match rest {
-            [milliseconds, rest @ ..] if is_word(word, "TIMEOUT") && timeout_ms.is_none() => {
+    let mut remaining = arguments;
+    while let [argument, rest @ ..] = remaining {
+        remaining = match rest {
+            [milliseconds, rest @ ..]
+                if is_keyword(argument, "TIMEOUT") && timeout_ms.is_none() =>
+            {
                 timeout_ms = Some(timeout(milliseconds)?);
                 rest
             }
-            [host, port, rest @ ..] if is_word(word, "TO") && target.is_none() => {
+            [host, port, rest @ ..] if is_keyword(argument, "TO") && target.is_none() => {
                 let host = String::from_utf8_lossy(host).into_owned();
                 target = Some(FailoverTarget { host, port: integer(port)? });
                 rest
             }
-            _ if is_word(word, "FORCE") && !force => {
+            _ if is_keyword(argument, "FORCE") && !force => {
                 force = true;
                 rest
             }
-            _ if is_word(word, "ABORT") && !abort && arguments.len() == 1 => {
+            _ if is_keyword(argument, "ABORT") && !abort && arguments.len() == 1 => {
                 abort = true;
                 rest
             }
@@ -48,19 +51,20 @@ pub fn fail_over(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> 
     Ok(admin(AdminCommand::Failover { target, timeout_ms }))
 }
 
-fn timeout(word: &[u8]) -> Result<Millis, CommandError> {
+fn timeout(argument: &[u8]) -> Result<Millis, CommandError> {
     let refusal = CommandError::text("ERR FAILOVER timeout must be greater than 0");
-    u64::try_from(integer(word)?).ok().filter(|timeout| *timeout > 0).ok_or(refusal)
+    u64::try_from(integer(argument)?).ok().filter(|timeout| *timeout > 0).ok_or(refusal)
 }
 
 /// CLUSTER FAILOVER `[FORCE | TAKEOVER]`
 ///
-/// Without an option, the leader hands over once this node has the whole log. With one, this node
-/// stands for election at once, without first asking whether it could win: the leader may be gone.
-pub fn take_over(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+/// Without an option, the leader transfers leadership once this node has caught up. With either
+/// option, this node starts an election immediately and skips pre-vote, since the leader may be
+/// down.
+pub fn cluster_failover(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let force = match arguments {
         [] => false,
-        [word] if is_word(word, "FORCE") || is_word(word, "TAKEOVER") => true,
+        [argument] if is_keyword(argument, "FORCE") || is_keyword(argument, "TAKEOVER") => true,
         _ => return Err(CommandError::Syntax),
     };
     Ok(admin(AdminCommand::TakeOver { force }))

@@ -1,4 +1,4 @@
-//! LATENCY: spikes of latency on this node, by event, and histograms of how long commands run.
+//! LATENCY: this node's latency spikes by event, and histograms of command execution times.
 
 use std::fmt::Write;
 
@@ -17,12 +17,12 @@ use crate::node::stats::latency::{
 use crate::node::stats::report::EngineReport;
 
 pub fn run(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
-    let (name, arguments) = subcommand(NodeCommand::Latency, words, session)?;
+    let (name, arguments) = subcommand(NodeCommand::Latency, argv, session)?;
     match (name, arguments) {
         ("latest", _) => latest(view, reply),
         ("history", [event]) => history(event, view, reply),
@@ -38,7 +38,7 @@ pub fn run(
             return Ok(report(ReportKind::LatencyHistogram { names: names.collect() }));
         }
         ("help", _) => help(reply, "LATENCY", HELP),
-        _ => return Err(unknown_subcommand(words)),
+        _ => return Err(unknown_subcommand(argv)),
     }
     Ok(Outcome::Replied)
 }
@@ -81,15 +81,15 @@ fn graph(name: &[u8], view: &NodeView<'_>, reply: &mut Reply) -> Result<(), Comm
 fn doctor(view: &NodeView<'_>) -> String {
     let threshold = view.settings.get("latency-monitor-threshold");
     if threshold == "0" {
-        return "Latency is not watched on this node: CONFIG SET latency-monitor-threshold <ms> \
-                makes it remember what takes longer.\n"
+        return "Latency monitoring is disabled on this node. Enable it with CONFIG SET \
+                latency-monitor-threshold <ms>.\n"
             .to_owned();
     }
     let latency = view.shared.observed.latency();
     if latency.events().next().is_none() {
-        return format!("Nothing took {threshold} ms or longer since latency is watched.\n");
+        return format!("No latency spikes of {threshold} ms or more were recorded.\n");
     }
-    let mut text = format!("What took {threshold} ms or longer on this node:\n");
+    let mut text = format!("Latency spikes of {threshold} ms or more on this node:\n");
     for (name, event) in latency.events() {
         text.push_str(&diagnosis(name, event));
     }
@@ -107,28 +107,26 @@ fn diagnosis(name: &str, event: &Event) -> String {
         last.ms,
         unix_seconds().saturating_sub(last.seconds),
     )
-    .expect("invariant: a String takes what is written");
+    .expect("invariant: writing to memory does not fail");
     let advice = match name {
         COMMAND => {
-            "SLOWLOG GET names slow commands of this node's clients. Commands over many elements, \
-             such as KEYS, SORT or large ranges, hold up all others on all nodes."
+            "SLOWLOG GET lists the slow commands of this node's clients. Commands that touch many \
+             elements, such as KEYS, SORT or large ranges, delay all other commands on all nodes."
         }
         FAST_COMMAND => {
-            "Commands that do little took long: the process lacked its CPU or its memory. See \
-             src/manual/tuning.md, and whether the machine swaps or is shared."
+            "Fast commands were slow, so the process was short of CPU time or memory. See \
+             src/manual/tuning.md, and check whether the machine is swapping or shared."
         }
-        EXPIRE_CYCLE => {
-            "Many keys were due at once. Spread their times of expiry with a random part."
-        }
+        EXPIRE_CYCLE => "Many keys expired at the same time. Add random jitter to their TTLs.",
         EVICTION_CYCLE => {
-            "Choosing keys to evict took long: lower maxmemory-samples, or look at the load of the \
+            "Choosing keys to evict was slow. Lower maxmemory-samples, or check the load on the \
              machine."
         }
         RAFT_COMMIT => {
-            "A majority of the voters took long to take writes: look at the network between the \
-             nodes, at their load, and at INFO raft for changes of the leader."
+            "Writes were slow to reach a majority of the voters. Check the network between the \
+             nodes, their load, and INFO raft for leader changes."
         }
-        SNAPSHOT_INSTALL => "This node was so far behind that it was sent the whole state.",
+        SNAPSHOT_INSTALL => "This node fell so far behind that it had to install a snapshot.",
         _ => return text,
     };
     text.push_str(advice);
@@ -136,7 +134,8 @@ fn diagnosis(name: &str, event: &Event) -> String {
     text
 }
 
-/// LATENCY HISTOGRAM of all commands, or of those named. A container stands for its subcommands.
+/// LATENCY HISTOGRAM of the named commands, or of all. Naming a container such as CONFIG selects
+/// all its subcommands.
 pub fn histogram(names: &[String], engine: &EngineReport, view: &NodeView<'_>, reply: &mut Reply) {
     let counted = statistics::counted(engine, view);
     let is_asked = |name: &str| {
@@ -162,17 +161,17 @@ pub fn histogram(names: &[String], engine: &EngineReport, view: &NodeView<'_>, r
 
 const HELP: &[&str] = &[
     "DOCTOR",
-    "    Explains the recorded spikes.",
+    "    Analyzes the recorded latency spikes and suggests causes.",
     "GRAPH <event>",
-    "    Draws the spikes of an event over time.",
+    "    Draws an ASCII graph of an event's latency spikes.",
     "HISTOGRAM [<command> ...]",
-    "    Returns how many calls of each command took up to how many microseconds.",
+    "    Returns a cumulative histogram of each command's latency, in microseconds.",
     "HISTORY <event>",
-    "    Lists the spikes of an event: Unix time and milliseconds, the longest of each second.",
+    "    Lists an event's worst spike in each second, as Unix time and milliseconds.",
     "LATEST",
-    "    Lists the events: time and length of the last spike, and the longest one.",
+    "    Lists each event with the time and duration of its latest spike, and its maximum.",
     "RESET [<event> ...]",
-    "    Forgets these events, or all.",
+    "    Clears the samples of the given events (default: all).",
     "HELP",
     "    Prints this help.",
 ];

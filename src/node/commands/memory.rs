@@ -11,11 +11,11 @@ use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::sys;
 
 pub fn run(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
-    match subcommand(NodeCommand::Memory, words, session)?.0 {
+    match subcommand(NodeCommand::Memory, argv, session)?.0 {
         "doctor" => return Ok(report(ReportKind::MemoryDoctor)),
         "stats" => return Ok(report(ReportKind::MemoryStats)),
         "help" => help(reply, "MEMORY", HELP),
@@ -25,7 +25,7 @@ pub fn run(
             sys::give_memory_back();
             reply.ok();
         }
-        _ => return Err(unknown_subcommand(words)),
+        _ => return Err(unknown_subcommand(argv)),
     }
     Ok(Outcome::Replied)
 }
@@ -39,7 +39,7 @@ pub fn stats(raft: &RaftReport, engine: &EngineReport, reply: &mut Reply) {
     let integers = [
         ("peak.allocated", memory.resident_peak),
         ("total.allocated", memory.resident),
-        // Followers that were away are fed from the log of consensus.
+        // The Raft log serves as the backlog from which followers catch up.
         ("replication.backlog", log_bytes as u64),
         ("keys.count", keys as u64),
         ("keys.bytes-per-key", data.checked_div(keys as u64).unwrap_or(0)),
@@ -70,40 +70,40 @@ fn diagnosis(memory: process::Memory, log_bytes: u64, findings: &[&'static str])
     if memory.resident > SMALL_BYTES {
         if memory.resident_peak > memory.resident / 2 * 3 {
             add(format!(
-                "The process once took {} bytes, {} now: a peak is behind it.",
+                "Memory use peaked at {} bytes and is now {} bytes.",
                 memory.resident_peak, memory.resident
             ));
         }
         if log_bytes > memory.resident / 2 {
             add(format!(
-                "The log takes {log_bytes} bytes, more than the data: lower \
-                 raft.log-max-cache-size if that is too much."
+                "The Raft log uses {log_bytes} bytes, more than the data. Lower \
+                 raft.log-max-cache-size to reduce it."
             ));
         }
         if memory.system > 0 && memory.resident > memory.system / 10 * 9 {
-            add("Nearly all memory of the machine is taken.".to_owned());
+            add("Nearly all of the machine's memory is in use.".to_owned());
         }
     }
     for finding in findings {
-        add(format!("A setting of the machine is not as it should be: {finding}."));
+        add(format!("A system check failed: {finding}."));
     }
     match text.is_empty() {
-        true => "No trouble was found with the memory of this node.\n".to_owned(),
-        false => format!("Found with the memory of this node:\n{text}"),
+        true => "No memory problems were found on this node.\n".to_owned(),
+        false => format!("Memory problems on this node:\n{text}"),
     }
 }
 
 const HELP: &[&str] = &[
     "DOCTOR",
-    "    Reports problems with the memory of the node.",
+    "    Reports memory problems on this node.",
     "MALLOC-STATS",
-    "    Always the same reply: the allocator has no statistics.",
+    "    Returns a fixed message: allocator statistics are not available.",
     "PURGE",
     "    Returns freed memory to the system.",
     "STATS",
-    "    Shows how the memory of the node is used.",
+    "    Shows this node's memory usage.",
     "USAGE <key> [SAMPLES <count>]",
-    "    Returns the approximate number of bytes that <key> and its value take.",
+    "    Returns the approximate size of <key> and its value, in bytes.",
     "HELP",
     "    Prints this help.",
 ];
@@ -113,15 +113,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_doctor_names_what_is_wrong_and_nothing_else() {
+    fn the_doctor_reports_only_real_problems() {
         let memory =
             |resident, resident_peak| process::Memory { resident, resident_peak, system: 1 << 40 };
         let healthy = diagnosis(memory(1 << 30, 1 << 30), 1 << 20, &[]);
-        assert_eq!(healthy, "No trouble was found with the memory of this node.\n");
+        assert_eq!(healthy, "No memory problems were found on this node.\n");
         assert_eq!(diagnosis(memory(1 << 20, 1 << 30), 1 << 20, &[]), healthy, "too small to tell");
         let text = diagnosis(memory(1 << 30, 1 << 32), 1 << 29 | 1, &["swap"]);
         assert_eq!(text.lines().count(), 4, "{text}");
         let full = process::Memory { resident: 1 << 30, resident_peak: 1 << 30, system: 1 << 30 };
-        assert!(diagnosis(full, 0, &[]).contains("Nearly all memory"));
+        assert!(diagnosis(full, 0, &[]).contains("Nearly all of the machine's memory"));
     }
 }

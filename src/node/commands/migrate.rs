@@ -4,20 +4,20 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use super::{Arguments, Outcome, Wait, is_word};
+use super::{Arguments, Outcome, Wait, is_keyword};
 use crate::engine::error::CommandError;
 use crate::engine::number::integer;
 use crate::node::export::migrate::{Migration, Stage, Target};
 use crate::node::runtime::contact::Credentials;
 
-/// The time-out that Redis uses in place of 0 or less.
+/// The timeout that Redis uses if the given one is 0 or negative.
 const TIMEOUT_MS: i64 = 1000;
 
 const KEY_AND_KEYS: CommandError = CommandError::text(
     "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",
 );
 
-/// Precondition: the number of arguments is one that the table allows.
+/// Precondition: the arity has been checked.
 pub fn migrate(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let [host, port, key, database, timeout, options @ ..] = arguments else {
         return Err(CommandError::Syntax);
@@ -25,31 +25,31 @@ pub fn migrate(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let (mut copies, mut replaces) = (false, false);
     let mut credentials = Credentials::default();
     let mut keys = vec![key.to_vec()];
-    let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
-    let mut words = options;
-    while let [word, rest @ ..] = words {
-        words = match rest {
-            _ if is_word(word, "COPY") => {
+    let text = |argument: &[u8]| String::from_utf8_lossy(argument).into_owned();
+    let mut remaining = options;
+    while let [argument, rest @ ..] = remaining {
+        remaining = match rest {
+            _ if is_keyword(argument, "COPY") => {
                 copies = true;
                 rest
             }
-            _ if is_word(word, "REPLACE") => {
+            _ if is_keyword(argument, "REPLACE") => {
                 replaces = true;
                 rest
             }
-            [password, rest @ ..] if is_word(word, "AUTH") => {
+            [password, rest @ ..] if is_keyword(argument, "AUTH") => {
                 (credentials.user, credentials.password) = (String::new(), text(password));
                 rest
             }
-            [user, password, rest @ ..] if is_word(word, "AUTH2") => {
+            [user, password, rest @ ..] if is_keyword(argument, "AUTH2") => {
                 (credentials.user, credentials.password) = (text(user), text(password));
                 rest
             }
-            _ if is_word(word, "KEYS") => {
+            _ if is_keyword(argument, "KEYS") => {
                 if !key.is_empty() {
                     return Err(KEY_AND_KEYS);
                 }
-                keys = without_repetition(rest);
+                keys = deduplicated(rest);
                 &[]
             }
             _ => return Err(CommandError::Syntax),
@@ -69,7 +69,7 @@ pub fn migrate(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     Ok(Outcome::Wait(Wait::Migrate(Box::new(migration))))
 }
 
-fn without_repetition(keys: &[&[u8]]) -> Vec<Vec<u8>> {
+fn deduplicated(keys: &[&[u8]]) -> Vec<Vec<u8>> {
     let mut seen = HashSet::new();
     keys.iter().filter(|key| seen.insert(**key)).map(|key| key.to_vec()).collect()
 }
@@ -78,11 +78,13 @@ fn without_repetition(keys: &[&[u8]]) -> Vec<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// Parses the words after MIGRATE; `-` stands for an empty word.
+    /// Parses the arguments of MIGRATE; `-` stands for an empty argument.
     fn parse(line: &str) -> Result<Migration, String> {
-        let words: Vec<&[u8]> =
-            line.split(' ').map(|word| if word == "-" { "" } else { word }.as_bytes()).collect();
-        match migrate(&words) {
+        let argv: Vec<&[u8]> = line
+            .split(' ')
+            .map(|argument| if argument == "-" { "" } else { argument }.as_bytes())
+            .collect();
+        match migrate(&argv) {
             Ok(Outcome::Wait(Wait::Migrate(migration))) => Ok(*migration),
             Ok(other) => panic!("{other:?}"),
             Err(error) => Err(error.to_string()),
@@ -112,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told_in_the_words_of_redis() {
+    fn errors_match_redis() {
         let syntax = "ERR syntax error";
         let integer = "ERR value is not an integer or out of range";
         let both = "ERR When using MIGRATE KEYS option, the key argument must be set to the empty \

@@ -1,28 +1,30 @@
 //! The commands that a node answers itself, without the engine.
 //!
-//! Nothing here touches a socket, the log or the keyspace. A command is answered at once from the
-//! session and the [`NodeView`], or it becomes a [`Wait`] and is answered when another role has
-//! reported. Invariant: a handler that fails has written nothing.
+//! Nothing here touches a socket, the log or the keyspace. A command is either answered immediately
+//! from the session and the [`NodeView`], or returns a [`Wait`] and is answered when another role
+//! has responded. In a handler, `argv` is the whole command and `arguments` follow its name.
+//!
+//! Invariant: a handler that fails has written no reply.
 
 mod acl;
-mod appearance;
 mod client;
 mod cluster;
+mod cluster_mode;
 mod command;
 mod config;
 mod connection;
 mod debug;
 mod docs;
-mod export;
 mod failover;
 mod latency;
 mod memory;
 mod migrate;
 mod pubsub;
 mod raft;
-mod replication;
+mod replicaof;
 mod sentinel;
 mod slowlog;
+mod sync;
 #[cfg(test)]
 mod tests;
 mod tracking;
@@ -38,12 +40,12 @@ use crate::node::export::migrate::Migration;
 use crate::node::info::{self, NodeView};
 use crate::node::runtime::mailbox::{AdminCommand, Survey};
 use crate::node::runtime::payloads::transfer::Request;
-use crate::node::session::{Session, is_word};
+use crate::node::session::{Session, is_keyword};
 use crate::node::stats::report::{EngineReport, RaftReport};
 
 pub use acl::{check, check_again, deny_login, deny_script};
-pub use appearance::{note_config, refusal as cluster_refusal};
 pub use client::{Buffers, class_of, describe, finish_survey};
+pub use cluster_mode::{note_config, refusal as cluster_refusal};
 pub use connection::{end_monitor, reset};
 pub use debug::refusal as debug_refusal;
 pub use pubsub::{is_subscription, refusal as subscriber_refusal};
@@ -53,8 +55,8 @@ pub use sentinel::{
 };
 pub use tracking::{PendingRedirect, finish_redirect};
 
-/// The longest part of a word that an error repeats.
-const SHOWN_BYTES_MAX: usize = 128;
+/// The maximum length of an argument that is quoted in an error.
+const QUOTED_BYTES_MAX: usize = 128;
 
 /// The result of [`run`].
 #[derive(Debug, PartialEq, Eq)]
@@ -65,16 +67,17 @@ pub enum Outcome {
     ReplyAndClose,
     /// Another role must act first.
     Wait(Wait),
-    /// The engine runs this command in place of the client's, through the log, and replies.
+    /// This command is proposed instead of the client's, and the client gets the engine's reply to
+    /// it.
     ThroughLog(Vec<Vec<u8>>),
-    /// The node stops in good order, which closes the connection.
+    /// The node shuts down gracefully, which closes the connection.
     Shutdown,
 }
 
 /// What a suspended client waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// The raft role carries the command out and replies.
+    /// The raft role runs the command and replies.
     Admin(AdminCommand),
     /// The raft and apply roles report, and [`finish_report`] writes the reply.
     Report(ReportKind),
@@ -86,9 +89,9 @@ pub enum Wait {
     Migrate(Box<Migration>),
     /// The apply role replies, since it knows all subscribers of the node.
     Pubsub(Question),
-    /// The node catches up, and then the apply role feeds the client as a replica.
+    /// The node catches up with the log, and then the apply role starts replicating to the client.
     Sync(Box<Request>),
-    /// The node stops, and the closed connection is the reply.
+    /// The node is shutting down. There is no reply; the connection is closed.
     Stop,
 }
 
@@ -125,15 +128,15 @@ type Arguments<'a, 'b> = &'a [&'b [u8]];
 
 /// Runs a command that the node answers itself.
 ///
-/// Precondition: `words[0]` is the name of `command`, and the table allows their number.
+/// Precondition: `argv[0]` is the name of `command`, and the arity has been checked.
 pub fn run(
     command: NodeCommand,
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Outcome {
-    let outcome = try_run(command, words, session, view, reply);
+    let outcome = try_run(command, argv, session, view, reply);
     outcome.unwrap_or_else(|error| {
         reply.error(&error);
         Outcome::Replied
@@ -142,76 +145,80 @@ pub fn run(
 
 fn try_run(
     command: NodeCommand,
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
-    let arguments = &words[1..];
+    let arguments = &argv[1..];
     match command {
-        NodeCommand::Acl => return acl::run(words, session, view, reply),
-        // Slots never move, so there is nothing to ask for.
+        NodeCommand::Acl => return acl::run(argv, session, view, reply),
+        // Hash slots never migrate, so ASKING has no effect.
         NodeCommand::Asking => reply.ok(),
-        NodeCommand::Auth => connection::auth(words, session, view, reply)?,
-        NodeCommand::Client => return client::run(words, session, view, reply),
-        NodeCommand::Cluster => return cluster::run(words, session, view, reply),
-        NodeCommand::Command => command::run(words, session, reply)?,
-        NodeCommand::Commandlog => return slowlog::commandlog(words, session, view, reply),
-        NodeCommand::Config => return config::run(words, session, view, reply),
-        NodeCommand::Debug => return debug::run(words, session, reply),
+        NodeCommand::Auth => connection::auth(argv, session, view, reply)?,
+        NodeCommand::Client => return client::run(argv, session, view, reply),
+        NodeCommand::Cluster => return cluster::run(argv, session, view, reply),
+        NodeCommand::Command => command::run(argv, session, reply)?,
+        NodeCommand::Commandlog => return slowlog::commandlog(argv, session, view, reply),
+        NodeCommand::Config => return config::run(argv, session, view, reply),
+        NodeCommand::Debug => return debug::run(argv, session, reply),
         NodeCommand::Echo => reply.bulk(arguments[0]),
-        NodeCommand::Failover => return failover::fail_over(arguments),
-        NodeCommand::Hello => connection::hello(words, session, view, reply)?,
+        NodeCommand::Failover => return failover::failover(arguments),
+        NodeCommand::Hello => connection::hello(argv, session, view, reply)?,
         NodeCommand::Info => return Ok(report(info_sections(arguments))),
-        NodeCommand::Latency => return latency::run(words, session, view, reply),
+        NodeCommand::Latency => return latency::run(argv, session, view, reply),
         NodeCommand::Lastsave => unsupported::last_save(view, reply),
-        NodeCommand::Memory => return memory::run(words, session, reply),
+        NodeCommand::Memory => return memory::run(argv, session, reply),
         NodeCommand::Migrate => return migrate::migrate(arguments),
         NodeCommand::Monitor => connection::monitor(session, view, reply),
-        NodeCommand::Module => unsupported::module(words, session, reply)?,
+        NodeCommand::Module => unsupported::module(argv, session, reply)?,
         NodeCommand::Ping => connection::ping(arguments, session, view, reply)?,
-        NodeCommand::Pubsub => return pubsub::run(words, session, reply),
+        NodeCommand::Pubsub => return pubsub::run(argv, session, reply),
         NodeCommand::Quit => return Ok(quit(reply)),
-        NodeCommand::RaftCluster if sentinel::asks_port(arguments) => sentinel::port(view, reply),
+        NodeCommand::RaftCluster if sentinel::is_port_request(arguments) => {
+            sentinel::port(view, reply)
+        }
         NodeCommand::RaftCluster => {
-            return raft::of_nodes(raft::cluster(arguments)?, session, view);
+            return raft::require_peer_auth(raft::cluster(arguments)?, session, view);
         }
         NodeCommand::RaftConfig => raft::config(arguments, view, reply)?,
         NodeCommand::RaftDebug => return raft::debug(arguments, session, view),
         NodeCommand::RaftInfo => return Ok(report(ReportKind::RaftInfo)),
-        NodeCommand::RaftNode => return raft::of_nodes(raft::node(arguments)?, session, view),
+        NodeCommand::RaftNode => {
+            return raft::require_peer_auth(raft::node(arguments)?, session, view);
+        }
         NodeCommand::RaftNodeshutdown => return raft::node_shutdown(arguments[0], view),
         NodeCommand::RaftTimeoutNow => return Ok(admin(AdminCommand::TimeoutNow)),
         NodeCommand::RaftTransferLeader => return raft::transfer_leader(arguments),
         NodeCommand::RaftWaitReady => return raft::wait_ready(arguments),
         // Every node serves reads and writes, so there is no mode to switch.
         NodeCommand::Readonly | NodeCommand::Readwrite => reply.ok(),
-        NodeCommand::Replconf => export::configure(arguments, session, reply)?,
-        NodeCommand::Replicaof => return replication::replica_of(arguments, view),
+        NodeCommand::Replconf => sync::configure(arguments, session, reply)?,
+        NodeCommand::Replicaof => return replicaof::replica_of(arguments, view),
         NodeCommand::Role => return Ok(report(ReportKind::Role)),
         NodeCommand::Select => connection::select(arguments, session, view, reply)?,
         NodeCommand::Shutdown => return connection::shutdown(arguments, view),
-        NodeCommand::Slowlog => return slowlog::slowlog(words, session, view, reply),
+        NodeCommand::Slowlog => return slowlog::slowlog(argv, session, view, reply),
         NodeCommand::Psubscribe
         | NodeCommand::Punsubscribe
         | NodeCommand::Ssubscribe
         | NodeCommand::Subscribe
         | NodeCommand::Sunsubscribe
         | NodeCommand::Unsubscribe => pubsub::change(command, arguments, session, reply)?,
-        NodeCommand::Unsupported => return Err(unsupported::refusal(words)),
-        NodeCommand::Sync => return export::sync(arguments, session, view),
+        NodeCommand::Unsupported => return Err(unsupported::refusal(argv)),
+        NodeCommand::Sync => return sync::sync(arguments, session, view),
         NodeCommand::Time => connection::time(view, reply),
         NodeCommand::Wait => return cluster::wait(arguments),
-        NodeCommand::Waitaof => cluster::wait_for_files(arguments, reply)?,
+        NodeCommand::Waitaof => cluster::wait_aof(arguments, reply)?,
     }
     Ok(Outcome::Replied)
 }
 
-/// Whether a command may start only when all earlier ones of its client are answered. Such a
-/// command waits for another role, and its reply could otherwise overtake theirs.
-pub fn needs_order(command: NodeCommand, words: Arguments<'_, '_>) -> bool {
+/// Whether a command must wait until all earlier commands of its client are answered. Most such
+/// commands are answered by another role, so their reply could otherwise overtake earlier ones.
+pub fn needs_order(command: NodeCommand, argv: Arguments<'_, '_>) -> bool {
     let is_one_of = |names: &[&str]| {
-        let name = words.get(1).copied().unwrap_or_default();
+        let name = argv.get(1).copied().unwrap_or_default();
         names.iter().any(|candidate| name.eq_ignore_ascii_case(candidate.as_bytes()))
     };
     match command {
@@ -230,11 +237,11 @@ pub fn needs_order(command: NodeCommand, words: Arguments<'_, '_>) -> bool {
         | NodeCommand::Shutdown
         | NodeCommand::Sync
         | NodeCommand::Wait => true,
-        // No message may come before the confirmation either.
+        // A message must not arrive before the confirmation of its subscription.
         NodeCommand::Pubsub => true,
         _ if is_subscription(command) => true,
         NodeCommand::Client => is_one_of(&["info", "kill", "list", "reply", "tracking"]),
-        // An earlier change may still be on its way through the log.
+        // An earlier CONFIG SET may still be in flight.
         NodeCommand::Config => is_one_of(&["get", "resetstat", "rewrite", "set"]),
         NodeCommand::Cluster => is_one_of(&[
             "failover",
@@ -250,7 +257,7 @@ pub fn needs_order(command: NodeCommand, words: Arguments<'_, '_>) -> bool {
         ]),
         NodeCommand::Memory => is_one_of(&["doctor", "stats"]),
         NodeCommand::Latency => is_one_of(&["histogram"]),
-        // The log must have all earlier commands.
+        // The slow log must include the client's earlier commands.
         NodeCommand::Commandlog | NodeCommand::Slowlog => true,
         // MONITOR must not show earlier commands after its confirmation.
         NodeCommand::Monitor => true,
@@ -258,19 +265,19 @@ pub fn needs_order(command: NodeCommand, words: Arguments<'_, '_>) -> bool {
     }
 }
 
-/// Redis's error for an unknown command. It repeats as much of the arguments as fits.
-pub fn unknown_command(words: Arguments<'_, '_>) -> String {
+/// Redis's error for an unknown command. It quotes as many arguments as fit.
+pub fn unknown_command(argv: Arguments<'_, '_>) -> String {
     let mut shown = String::new();
-    for word in &words[1..] {
-        if shown.len() >= SHOWN_BYTES_MAX {
+    for argument in &argv[1..] {
+        if shown.len() >= QUOTED_BYTES_MAX {
             break;
         }
-        let room = SHOWN_BYTES_MAX - shown.len();
+        let room = QUOTED_BYTES_MAX - shown.len();
         shown.push('\'');
-        shown.push_str(&excerpt(word, room));
+        shown.push_str(&excerpt(argument, room));
         shown.push_str("' ");
     }
-    let name = excerpt(words[0], SHOWN_BYTES_MAX);
+    let name = excerpt(argv[0], QUOTED_BYTES_MAX);
     format!("ERR unknown command '{name}', with args beginning with: {shown}")
 }
 
@@ -285,7 +292,7 @@ pub fn finish_report(
 ) {
     reply.protocol = session.protocol;
     let Wait::Report(purpose) = wait else {
-        unreachable!("invariant: only who asked for a report gets one")
+        unreachable!("invariant: only a client that waits for a report gets one")
     };
     match purpose {
         ReportKind::Info { sections } => {
@@ -325,22 +332,22 @@ fn admin(command: AdminCommand) -> Outcome {
     Outcome::Wait(Wait::Admin(command))
 }
 
-/// The subcommand that `words` name, and its arguments, whose number the table allows.
+/// Resolves the subcommand and checks its arity. Returns its name and arguments.
 fn subcommand<'a, 'b>(
     container: NodeCommand,
-    words: Arguments<'a, 'b>,
+    argv: Arguments<'a, 'b>,
     session: &mut Session,
 ) -> Result<(&'static str, Arguments<'a, 'b>), CommandError> {
-    let id = lookup(words[0]).expect("invariant: the command was found by this name");
-    let (spec, arguments) = resolve(spec(id), &words[1..])?;
+    let id = lookup(argv[0]).expect("invariant: the command was found by this name");
+    let (spec, arguments) = resolve(spec(id), &argv[1..])?;
     session.last_subcommand = Some((container, spec.name));
     Ok((spec.name, arguments))
 }
 
 /// The error for a subcommand that has more arguments than its container accepts.
-fn unknown_subcommand(words: Arguments<'_, '_>) -> CommandError {
-    let name = excerpt(words.get(1).copied().unwrap_or_default(), SHOWN_BYTES_MAX);
-    let container = String::from_utf8_lossy(words[0]).to_uppercase();
+fn unknown_subcommand(argv: Arguments<'_, '_>) -> CommandError {
+    let name = excerpt(argv.get(1).copied().unwrap_or_default(), QUOTED_BYTES_MAX);
+    let container = String::from_utf8_lossy(argv[0]).to_uppercase();
     unknown_options(&container, &name)
 }
 
@@ -348,8 +355,8 @@ fn failure(text: String) -> CommandError {
     CommandError::Text(Cow::Owned(text))
 }
 
-/// The part of a word that an error repeats: at most `len_max` bytes, up to the first NUL.
-fn excerpt(word: &[u8], len_max: usize) -> Cow<'_, str> {
-    let end = word.iter().position(|byte| *byte == 0).unwrap_or(word.len());
-    String::from_utf8_lossy(&word[..end.min(len_max)])
+/// The part of an argument that an error quotes: at most `len_max` bytes, up to the first NUL.
+fn excerpt(argument: &[u8], len_max: usize) -> Cow<'_, str> {
+    let end = argument.iter().position(|byte| *byte == 0).unwrap_or(argument.len());
+    String::from_utf8_lossy(&argument[..end.min(len_max)])
 }

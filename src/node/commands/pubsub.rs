@@ -9,8 +9,8 @@ use crate::engine::pubsub::{Question, Topic};
 use crate::glob;
 use crate::limits::CHANNEL_PATTERN_PASSES_MAX;
 
-/// Why such a client may not send this command, if so.
-pub fn refusal(spec: &'static CommandSpec, words: Arguments<'_, '_>) -> Option<CommandError> {
+/// The error for a command that a subscribed RESP2 client may not send.
+pub fn refusal(spec: &'static CommandSpec, argv: Arguments<'_, '_>) -> Option<CommandError> {
     let is_allowed = match spec.handler {
         Handler::Node(command) => {
             matches!(command, NodeCommand::Ping | NodeCommand::Quit) || is_subscription(command)
@@ -21,7 +21,7 @@ pub fn refusal(spec: &'static CommandSpec, words: Arguments<'_, '_>) -> Option<C
     if is_allowed {
         return None;
     }
-    let name = match resolve(spec, &words[1..]) {
+    let name = match resolve(spec, &argv[1..]) {
         Ok((resolved, _)) if resolved.name != spec.name => {
             format!("{}|{}", spec.name, resolved.name)
         }
@@ -103,7 +103,8 @@ fn subscribe(
     }
 }
 
-/// Without names, ends all subscriptions. Writes one confirmation for each, and at least one.
+/// Unsubscribes from `names`, or from everything if there are none. Writes one confirmation per
+/// name, and always at least one.
 fn unsubscribe(
     kind: &str,
     topic: Topic,
@@ -128,13 +129,13 @@ fn unsubscribe(
     }
 }
 
-/// PUBSUB: asks apply.
+/// PUBSUB. The apply role answers it.
 pub fn run(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
-    let (name, arguments) = subcommand(NodeCommand::Pubsub, words, session)?;
+    let (name, arguments) = subcommand(NodeCommand::Pubsub, argv, session)?;
     let owned = || arguments.iter().map(|argument| argument.to_vec());
     let topic = if name.starts_with("shard") { Topic::Shard } else { Topic::Channel };
     let question = match name {
@@ -148,20 +149,20 @@ pub fn run(
             help(reply, "PUBSUB", HELP);
             return Ok(Outcome::Replied);
         }
-        _ => return Err(unknown_subcommand(words)),
+        _ => return Err(unknown_subcommand(argv)),
     };
     Ok(Outcome::Wait(Wait::Pubsub(question)))
 }
 
 const HELP: &[&str] = &[
     "CHANNELS [<pattern>]",
-    "    Lists the channels with subscribers at this node.",
+    "    Lists the channels with subscribers on this node.",
     "NUMPAT",
-    "    Counts the patterns with subscribers at this node.",
+    "    Counts the patterns with subscribers on this node.",
     "NUMSUB [<channel> ...]",
-    "    Returns the number of subscribers at this node for each channel.",
+    "    Returns the number of subscribers on this node for each channel.",
     "SHARDCHANNELS [<pattern>]",
-    "    Lists the shard channels with subscribers at this node.",
+    "    Lists the shard channels with subscribers on this node.",
     "SHARDNUMSUB [<channel> ...]",
     "    Like NUMSUB, for shard channels.",
     "HELP",

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::{
     Arguments, NodeView, Outcome, Session, Wait, admin, debug_refusal, excerpt, failure, info,
-    is_word,
+    is_keyword,
 };
 use crate::config::{HostPort, SettingError, module_parameters};
 use crate::engine::command::table::resolve;
@@ -25,34 +25,34 @@ use crate::raft::LogId;
 use crate::raft::types::Applicant;
 
 /// RAFT.CLUSTER INIT `[id]` `[NOW]` | JOIN address... | FORCE-RECOVER cluster last-log-id
-/// ACCEPT-DATA-LOSS. Also the questions of other nodes: STATE, and MAKE-WAY cluster id last-log-id.
+/// ACCEPT-DATA-LOSS. Other nodes also send STATE, and MAKE-WAY cluster id last-log-id.
 pub fn cluster(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     match arguments {
-        [name, words @ .., now] if is_word(name, "INIT") && is_word(now, "NOW") => {
-            init(words, true)
+        [name, options @ .., now] if is_keyword(name, "INIT") && is_keyword(now, "NOW") => {
+            init(options, true)
         }
-        [name, words @ ..] if is_word(name, "INIT") => init(words, false),
-        [name, addresses @ ..] if is_word(name, "JOIN") && !addresses.is_empty() => {
+        [name, options @ ..] if is_keyword(name, "INIT") => init(options, false),
+        [name, addresses @ ..] if is_keyword(name, "JOIN") && !addresses.is_empty() => {
             let addresses = addresses.iter().map(|address| parse_address(address));
             Ok(admin(AdminCommand::Join { addresses: addresses.collect::<Result<_, _>>()? }))
         }
-        [name] if is_word(name, "STATE") => Ok(admin(AdminCommand::State)),
-        [name, cluster, last, rest @ ..] if is_word(name, "FORCE-RECOVER") && rest.len() < 2 => {
+        [name] if is_keyword(name, "STATE") => Ok(admin(AdminCommand::State)),
+        [name, cluster, last, rest @ ..] if is_keyword(name, "FORCE-RECOVER") && rest.len() < 2 => {
             let cluster = parse_cluster_id(cluster)?;
             let last = parse_log_id(last)?;
-            if !rest.iter().any(|word| is_word(word, "ACCEPT-DATA-LOSS")) {
+            if !rest.iter().any(|argument| is_keyword(argument, "ACCEPT-DATA-LOSS")) {
                 return Err(LOSS_NOT_ACCEPTED);
             }
             Ok(admin(AdminCommand::ForceRecover { cluster, last }))
         }
-        [name, cluster, id, last] if is_word(name, "MAKE-WAY") => {
+        [name, cluster, id, last] if is_keyword(name, "MAKE-WAY") => {
             let (cluster, id) = (parse_cluster_id(cluster)?, parse_member_id(id)?);
             Ok(admin(AdminCommand::MakeWay { cluster, id, last: parse_log_id(last)? }))
         }
         [name, ..]
             if ["JOIN", "STATE", "MAKE-WAY", "FORCE-RECOVER"]
                 .iter()
-                .any(|it| is_word(name, it)) =>
+                .any(|it| is_keyword(name, it)) =>
         {
             Err(arity("raft.cluster"))
         }
@@ -60,9 +60,8 @@ pub fn cluster(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     }
 }
 
-/// Refuses the commands that only nodes send, if this node demands a proof and the client gave
-/// none.
-pub fn of_nodes(
+/// Rejects node-to-node commands from an unauthenticated peer, if peer authentication is required.
+pub fn require_peer_auth(
     outcome: Outcome,
     session: &Session,
     view: &NodeView<'_>,
@@ -82,8 +81,8 @@ pub fn of_nodes(
     }
 }
 
-fn init(words: Arguments<'_, '_>, at_once: bool) -> Result<Outcome, CommandError> {
-    let cluster = match words {
+fn init(options: Arguments<'_, '_>, at_once: bool) -> Result<Outcome, CommandError> {
+    let cluster = match options {
         [] => None,
         [id] => Some(parse_cluster_id(id)?),
         _ => return Err(arity("raft.cluster")),
@@ -92,72 +91,73 @@ fn init(words: Arguments<'_, '_>, at_once: bool) -> Result<Outcome, CommandError
 }
 
 const LOSS_NOT_ACCEPTED: CommandError = CommandError::text(
-    "ERR FORCE-RECOVER ends with ACCEPT-DATA-LOSS: what only the lost nodes have committed is gone",
+    "ERR FORCE-RECOVER requires ACCEPT-DATA-LOSS: writes that only the lost nodes had will be lost",
 );
 
 /// `term:index`, as INFO raft shows it.
-fn parse_log_id(word: &[u8]) -> Result<LogId, CommandError> {
-    let parts = std::str::from_utf8(word).ok().and_then(|text| text.split_once(':'));
+fn parse_log_id(argument: &[u8]) -> Result<LogId, CommandError> {
+    let parts = std::str::from_utf8(argument).ok().and_then(|text| text.split_once(':'));
     let number = |text: &str| parse_integer(text.as_bytes()).and_then(|n| u64::try_from(n).ok());
     let id = parts.and_then(|(term, index)| {
         Some(LogId { term: Term(number(term)?), index: Index(number(index)?) })
     });
-    id.ok_or(CommandError::text("ERR a last log id has the form term:index"))
+    id.ok_or(CommandError::text("ERR invalid last log id: expected term:index"))
 }
 
 fn arity(name: &'static str) -> CommandError {
     CommandError::Arity(name.into())
 }
 
-fn parse_hexadecimal(word: &[u8]) -> Option<u128> {
-    let is_digits = word.len() == 32 && word.iter().all(u8::is_ascii_hexdigit);
-    let text = std::str::from_utf8(word).ok().filter(|_| is_digits)?;
+fn parse_hexadecimal(argument: &[u8]) -> Option<u128> {
+    let is_digits = argument.len() == 32 && argument.iter().all(u8::is_ascii_hexdigit);
+    let text = std::str::from_utf8(argument).ok().filter(|_| is_digits)?;
     u128::from_str_radix(text, 16).ok()
 }
 
-fn parse_cluster_id(word: &[u8]) -> Result<ClusterId, CommandError> {
-    match parse_hexadecimal(word) {
+fn parse_cluster_id(argument: &[u8]) -> Result<ClusterId, CommandError> {
+    match parse_hexadecimal(argument) {
         Some(id) => Ok(id),
-        None if word.len() == 32 => {
+        None if argument.len() == 32 => {
             Err(CommandError::text("ERR cluster id must be 32 hexadecimal characters"))
         }
         None => Err(CommandError::text("ERR cluster id must be 32 characters")),
     }
 }
 
-fn parse_address(word: &[u8]) -> Result<String, CommandError> {
-    let address = std::str::from_utf8(word).ok().and_then(|text| HostPort::parse(text).ok());
+fn parse_address(argument: &[u8]) -> Result<String, CommandError> {
+    let address = std::str::from_utf8(argument).ok().and_then(|text| HostPort::parse(text).ok());
     match address {
         Some(address) => Ok(address.to_string()),
         None => Err(CommandError::text("ERR invalid node address")),
     }
 }
 
-/// RAFT.NODE ADD | REMOVE | ENDS. A node sends ADD and ENDS for itself. Both name the slot and the
-/// boot id of its process, and ADD also its peer address, since no other node can know these.
+/// RAFT.NODE ADD | REMOVE | ENDS. A node sends ADD and ENDS about itself. They identify its process
+/// by incarnation id (BOOT); ADD also carries its node name (SLOT) and peer address, which no other
+/// node knows.
 pub fn node(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     match arguments {
-        [name, id] if is_word(name, "REMOVE") => match parse_member_id(id)? {
+        [name, id] if is_keyword(name, "REMOVE") => match parse_member_id(id)? {
             MemberId::NONE => Err(INVALID_NODE_ID),
             id => Ok(admin(AdminCommand::Remove { id })),
         },
-        [name, id, client_address, rest @ ..] if is_word(name, "ADD") => {
-            // The id of a member is the index of its log entry, so it cannot be chosen.
+        [name, id, client_address, rest @ ..] if is_keyword(name, "ADD") => {
+            // A member's id is the index of the log entry that adds it, so it cannot be chosen.
             if parse_member_id(id)? != MemberId::NONE {
                 return Err(INVALID_NODE_ID);
             }
             admit(client_address, rest)
         }
-        [name, id, boot, rest @ ..] if is_word(name, "ENDS") => {
+        [name, id, boot, rest @ ..] if is_keyword(name, "ENDS") => {
             let asks = match rest {
                 [] => false,
-                [word] if is_word(word, "ASK") => true,
+                [argument] if is_keyword(argument, "ASK") => true,
                 _ => return Err(CommandError::Syntax),
             };
             let boot = parse_hexadecimal(boot).ok_or(CommandError::text("ERR invalid boot id"))?;
             Ok(admin(AdminCommand::Ends { id: parse_member_id(id)?, boot, asks }))
         }
-        [name, ..] if ["ADD", "REMOVE", "ENDS"].iter().any(|it| is_word(name, it)) => {
+        [name, ..] if ["ADD", "REMOVE", "ENDS"].iter().any(|it| is_keyword(name, it)) => {
             Err(arity("raft.node"))
         }
         _ => Err(CommandError::text(UNKNOWN_SUBCOMMAND_TEXT)),
@@ -166,26 +166,26 @@ pub fn node(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
 
 const INVALID_NODE_ID: CommandError = CommandError::text("ERR invalid node id");
 
-fn parse_member_id(word: &[u8]) -> Result<MemberId, CommandError> {
-    let id = parse_integer(word).and_then(|id| u64::try_from(id).ok());
+fn parse_member_id(argument: &[u8]) -> Result<MemberId, CommandError> {
+    let id = parse_integer(argument).and_then(|id| u64::try_from(id).ok());
     id.map(MemberId).ok_or(INVALID_NODE_ID)
 }
 
 /// `address SLOT name BOOT id PEER address [LEVEL number] [OBSERVER]`
-fn admit(client_address: &[u8], words: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
-    let (words, observer) = match words {
-        [words @ .., last] if is_word(last, "OBSERVER") => (words, true),
-        words => (words, false),
+fn admit(client_address: &[u8], options: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+    let (options, observer) = match options {
+        [options @ .., last] if is_keyword(last, "OBSERVER") => (options, true),
+        options => (options, false),
     };
-    let (words, level) = match words {
-        [words @ .., name, level] if is_word(name, "LEVEL") => (words, parse_level(level)?),
-        words => (words, Level::FIRST),
+    let (options, level) = match options {
+        [options @ .., name, level] if is_keyword(name, "LEVEL") => (options, parse_level(level)?),
+        options => (options, Level::FIRST),
     };
-    let [slot_word, slot, boot_word, boot, peer_word, peer_address] = words else {
+    let [slot_keyword, slot, boot_keyword, boot, peer_keyword, peer_address] = options else {
         return Err(ADDED_BY_JOIN);
     };
-    let named = [(slot_word, "SLOT"), (boot_word, "BOOT"), (peer_word, "PEER")];
-    if !named.iter().all(|(word, name)| is_word(word, name)) {
+    let named = [(slot_keyword, "SLOT"), (boot_keyword, "BOOT"), (peer_keyword, "PEER")];
+    if !named.iter().all(|(argument, name)| is_keyword(argument, name)) {
         return Err(ADDED_BY_JOIN);
     }
     let slot = std::str::from_utf8(slot).ok().filter(|slot| !slot.is_empty());
@@ -201,8 +201,8 @@ fn admit(client_address: &[u8], words: Arguments<'_, '_>) -> Result<Outcome, Com
     Ok(admin(AdminCommand::Admit(applicant, level)))
 }
 
-fn parse_level(word: &[u8]) -> Result<Level, CommandError> {
-    let number = parse_integer(word).and_then(|number| u32::try_from(number).ok());
+fn parse_level(argument: &[u8]) -> Result<Level, CommandError> {
+    let number = parse_integer(argument).and_then(|number| u32::try_from(number).ok());
     number.map(Level::from_hello).ok_or(CommandError::text("ERR invalid level"))
 }
 
@@ -215,7 +215,7 @@ pub fn transfer_leader(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandE
         [id] => match parse_member_id(id) {
             Ok(MemberId::NONE) => return Err(INVALID_NODE_ID),
             Ok(id) => Some(id),
-            // RedisRaft has one error for a word and another for the id 0.
+            // RedisRaft has different errors for a non-numeric id and for 0.
             Err(_) => return Err(CommandError::text("ERR invalid target node id")),
         },
         _ => return Err(arity("raft.transfer_leader")),
@@ -223,7 +223,7 @@ pub fn transfer_leader(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandE
     Ok(admin(AdminCommand::Transfer { target }))
 }
 
-/// RAFT.NODESHUTDOWN id: hands leadership over and stops this node, if the id is its own.
+/// RAFT.NODESHUTDOWN id: if `id` is this node's, transfers leadership and shuts down.
 pub fn node_shutdown(id: &[u8], view: &NodeView<'_>) -> Result<Outcome, CommandError> {
     let own = view.shared.raft.member.load(Ordering::Relaxed);
     match parse_integer(id).and_then(|id| u64::try_from(id).ok()) {
@@ -232,13 +232,13 @@ pub fn node_shutdown(id: &[u8], view: &NodeView<'_>) -> Result<Outcome, CommandE
     }
 }
 
-/// RAFT.WAIT_READY timeout `[SERVES|ROLL]`, in milliseconds. Unlike WAIT, it has no unlimited wait,
-/// since the client may have left long before.
+/// RAFT.WAIT_READY timeout `[SERVES|ROLL]`, with the timeout in milliseconds. Unlike WAIT, it
+/// cannot wait forever, since the request could then long outlive its client.
 pub fn wait_ready(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let (timeout, goal) = match arguments {
         [timeout] => (timeout, Ready::Roll),
-        [timeout, goal] if is_word(goal, "ROLL") => (timeout, Ready::Roll),
-        [timeout, goal] if is_word(goal, "SERVES") => (timeout, Ready::Serves),
+        [timeout, goal] if is_keyword(goal, "ROLL") => (timeout, Ready::Roll),
+        [timeout, goal] if is_keyword(goal, "SERVES") => (timeout, Ready::Serves),
         _ => return Err(CommandError::Syntax),
     };
     match parse_integer(timeout) {
@@ -261,54 +261,56 @@ pub fn debug(
     view: &NodeView<'_>,
 ) -> Result<Outcome, CommandError> {
     match arguments {
-        [name, words @ ..] if is_word(name, "EXEC") => execute(words, session, Alone::Reads),
+        [name, argv @ ..] if is_keyword(name, "EXEC") => execute(argv, session, LocalAccess::Reads),
         // For tests, and only where DEBUG is allowed.
-        [name, words @ ..] if is_word(name, "DIVERGE") => match debug_refusal(session, view) {
+        [name, argv @ ..] if is_keyword(name, "DIVERGE") => match debug_refusal(session, view) {
             Some(refusal) => Err(refusal),
-            None => execute(words, session, Alone::Writes),
+            None => execute(argv, session, LocalAccess::Writes),
         },
-        [name] if is_word(name, "COMPACT") => Ok(admin(AdminCommand::Compact)),
-        [name, value] if is_word(name, "COMPACT") => match parse_integer(value) {
+        [name] if is_keyword(name, "COMPACT") => Ok(admin(AdminCommand::Compact)),
+        [name, value] if is_keyword(name, "COMPACT") => match parse_integer(value) {
             Some(_) => Ok(admin(AdminCommand::Compact)),
             None => Err(CommandError::text("ERR invalid compact async value")),
         },
-        [name] if is_word(name, "DIGEST") => Ok(admin(AdminCommand::Digest)),
-        [name, ..] if is_word(name, "COMPACT") || is_word(name, "DIGEST") => {
+        [name] if is_keyword(name, "DIGEST") => Ok(admin(AdminCommand::Digest)),
+        [name, ..] if is_keyword(name, "COMPACT") || is_keyword(name, "DIGEST") => {
             Err(arity("raft.debug"))
         }
         _ => Err(CommandError::text("ERR invalid debug subcommand")),
     }
 }
 
-/// What a command may do that runs on one node alone.
+/// What a command that bypasses the log may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Alone {
+enum LocalAccess {
     Reads,
     Writes,
 }
 
-/// RAFT.DEBUG EXEC command: runs the command against the present state of this node, with or
-/// without a leader. Only commands that change nothing are allowed, since this node would otherwise
-/// differ from the others. That is the purpose of RAFT.DEBUG DIVERGE.
+/// RAFT.DEBUG EXEC command: runs the command on this node's current state, with or without a
+/// leader. It must be read-only, or this node would diverge from the others. RAFT.DEBUG DIVERGE
+/// allows writes in order to cause exactly that.
 fn execute(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &Session,
-    alone: Alone,
+    access: LocalAccess,
 ) -> Result<Outcome, CommandError> {
-    let Some(name) = words.first() else { return Err(arity("raft.debug")) };
+    let Some(name) = argv.first() else { return Err(arity("raft.debug")) };
     let command = lookup(name).map(spec);
     let runs_here = |command: &&'static CommandSpec| {
-        resolve(command, &words[1..]).is_ok() && command.is_of_engine(words.get(1))
+        resolve(command, &argv[1..]).is_ok() && command.is_of_engine(argv.get(1))
     };
     let Some(command) = command.filter(runs_here) else {
         return Err(CommandError::text("ERR Bad command or failed to execute"));
     };
-    let writes = command.writes(words.get(1)) && alone == Alone::Reads;
-    if writes || command.may_block(words) {
-        return Err(CommandError::text("ERR RAFT.DEBUG EXEC runs what changes nothing only"));
+    let writes = command.writes(argv.get(1)) && access == LocalAccess::Reads;
+    if writes || command.may_block(argv) {
+        return Err(CommandError::text(
+            "ERR RAFT.DEBUG EXEC runs only read-only, non-blocking commands",
+        ));
     }
-    let words = words.iter().map(|word| word.to_vec()).collect();
-    Ok(admin(AdminCommand::Execute { database: session.database, words }))
+    let argv = argv.iter().map(|argument| argument.to_vec()).collect();
+    Ok(admin(AdminCommand::Execute { database: session.database, words: argv }))
 }
 
 /// RAFT.CONFIG GET pattern | SET parameter value
@@ -318,7 +320,7 @@ pub fn config(
     reply: &mut Reply,
 ) -> Result<(), CommandError> {
     match arguments {
-        [name, pattern] if is_word(name, "GET") => {
+        [name, pattern] if is_keyword(name, "GET") => {
             let fits = |name: &str| glob_match_nocase(pattern, name.as_bytes());
             let found: Vec<_> = module_parameters().filter(|(name, _)| fits(name)).collect();
             reply.array(found.len() * 2);
@@ -333,11 +335,11 @@ pub fn config(
             }
             Ok(())
         }
-        [name, parameter] if is_word(name, "SET") => {
+        [name, parameter] if is_keyword(name, "SET") => {
             let parameter = excerpt(parameter, parameter.len());
             Err(failure(format!("ERR '{parameter}' requires a value")))
         }
-        [name, parameter, value] if is_word(name, "SET") => {
+        [name, parameter, value] if is_keyword(name, "SET") => {
             set(parameter, value, view)?;
             reply.ok();
             Ok(())
@@ -349,13 +351,13 @@ pub fn config(
 }
 
 fn set(parameter: &[u8], value: &[u8], view: &NodeView<'_>) -> Result<(), CommandError> {
-    let found = module_parameters().find(|(name, _)| is_word(parameter, name));
+    let found = module_parameters().find(|(name, _)| is_keyword(parameter, name));
     let Some((name, setting)) = found else {
         let parameter = excerpt(parameter, parameter.len());
         return Err(failure(format!("ERR invalid parameter '{parameter}'")));
     };
     let value = std::str::from_utf8(value)
-        .map_err(|_| failure(format!("ERR invalid '{name}' value: it is no text")))?;
+        .map_err(|_| failure(format!("ERR invalid '{name}' value: not valid UTF-8")))?;
     view.settings.set_all(&[(setting, value)]).map(drop).map_err(|error| match error {
         SettingError::Immutable { .. } => {
             failure(format!("ERR '{name}' only supported at load time"))

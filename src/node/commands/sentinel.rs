@@ -1,21 +1,23 @@
-//! Discovery of the leader in the way of Redis Sentinel, on a port of its own. Clients that know
-//! Sentinel ask for the leader, connect to it, and are told when it changes. There is nothing else
-//! of Sentinel: consensus watches the members and elects.
+//! Leader discovery through the Redis Sentinel protocol, on a separate port. Sentinel clients ask
+//! for the leader, connect to it, and are notified when it changes. The rest of Sentinel is not
+//! emulated, since Raft handles failure detection and failover.
 //!
-//! There is one master, the leader, with the name of `sentinel-master-name`. Without a leader it is
-//! the node that is asked, which keeps requests until there is one. A node that is no member, or is
-//! still joining, knows no master, like a Sentinel that watches none: then clients ask the next
-//! node. They would pass an error on to the user, and the node's own address would lead them to a
-//! node that runs nothing yet. The other members with such a port appear as the other Sentinels.
+//! There is one master, named by `sentinel-master-name`: the leader. While there is no leader, a
+//! node names itself, and queues requests until one is elected. The other members that have a
+//! discovery port appear as the other Sentinels.
 //!
-//! Every authenticated client may ask, whatever its permissions: the leader is no secret. Only
-//! SENTINEL FAILOVER changes anything, and needs the permission to run FAILOVER. The port has the
-//! users of the cluster, unless `sentinel-requirepass` gives it a password of its own.
+//! A node that is not a member, or is still joining, reports no master, so that clients try the
+//! next node. An error would reach the application, and its own address would send clients to a
+//! node that cannot run commands yet.
+//!
+//! Any authenticated client may query, regardless of its permissions. Only SENTINEL FAILOVER
+//! changes anything; it requires permission to run FAILOVER. The port uses the cluster's ACL users,
+//! unless `sentinel-requirepass` gives it its own password.
 
 use super::cluster::{Node, members};
 use super::{
     Arguments, NodeView, Outcome, ReportKind, Session, acl, admin, excerpt, failure, help, info,
-    is_word, report,
+    is_keyword, report,
 };
 use crate::config::raw;
 use crate::engine::acl::{Acl, DEFAULT_USER};
@@ -30,7 +32,7 @@ use crate::node::stats::report::RaftReport;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SentinelQuery {
     Masters,
-    /// The single fields of the master.
+    /// The master's fields, not wrapped in a list.
     Master,
     Address,
     Replicas,
@@ -41,20 +43,20 @@ pub enum SentinelQuery {
     Info,
 }
 
-/// The channel on which a change of the leader is published.
+/// The channel on which leader changes are published.
 pub const SWITCH_CHANNEL: &str = "+switch-master";
 
-/// The message on that channel.
-pub fn switch_message(name: &str, former: &str, leader: &str) -> String {
+/// The payload of a message on [`SWITCH_CHANNEL`].
+pub fn switch_message(name: &str, previous: &str, leader: &str) -> String {
     let place = |address| {
         let (host, port) = info::host_and_port(address);
         format!("{host} {port}")
     };
-    format!("{name} {} {}", place(former), place(leader))
+    format!("{name} {} {}", place(previous), place(leader))
 }
 
-/// The users of a discovery port with a password of its own. With an empty one everybody may ask,
-/// and nobody may move the leader.
+/// The users of a discovery port that has its own password. With an empty password, anyone may
+/// query but nobody may trigger a failover.
 pub fn users(password: &str) -> Acl {
     let rule = match password {
         "" => b"-failover".to_vec(),
@@ -65,47 +67,48 @@ pub fn users(password: &str) -> Acl {
     users
 }
 
-/// Whether a client is a real Sentinel, by the name that those give their connections. One that
-/// takes this node for a replica of its master would replace all data by REPLICAOF.
+/// Whether a client is a real Redis Sentinel, judging by its connection name. A Sentinel that
+/// mistakes this node for a replica of its master would send REPLICAOF and so replace all data.
 pub fn is_sentinel(session: &Session) -> bool {
     session.name.starts_with(b"sentinel-") && session.name.ends_with(b"-cmd")
 }
 
-/// Whether these are the arguments of RAFT.CLUSTER SENTINEL, by which another member asks for the
-/// discovery port.
-pub fn asks_port(arguments: Arguments<'_, '_>) -> bool {
-    matches!(arguments, [name] if is_word(name, "SENTINEL"))
+/// Whether this is RAFT.CLUSTER SENTINEL, with which another member asks for this node's discovery
+/// port.
+pub fn is_port_request(arguments: Arguments<'_, '_>) -> bool {
+    matches!(arguments, [name] if is_keyword(name, "SENTINEL"))
 }
 
-/// The reply to that question; 0 without such a port.
+/// Replies with the discovery port, or 0 if there is none.
 pub fn port(view: &NodeView<'_>, reply: &mut Reply) {
     reply.integer(view.settings.get("sentinel-port").parse().unwrap_or(0));
 }
 
 /// The result of a command on the discovery port.
 pub enum SentinelOutcome {
-    /// The command is the same on every port.
+    /// The command behaves as it does on the client port, and has not run yet.
     Ordinary(NodeCommand),
     Here(Outcome),
 }
 
-/// Runs a command from the discovery port, or returns that it is an ordinary one.
+/// Runs a command from the discovery port, unless it is an ordinary command.
 pub fn run(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<SentinelOutcome, CommandError> {
-    let is = |name: &str| is_word(words[0], name);
+    let is = |name: &str| is_keyword(argv[0], name);
     let ordinary = ["auth", "hello", "ping", "psubscribe", "punsubscribe", "quit", "subscribe"];
-    let is_client = is("client") && words.get(1).is_some_and(|name| is_allowed_of_client(name));
+    let is_client =
+        is("client") && argv.get(1).is_some_and(|name| is_allowed_client_subcommand(name));
     if is_client || is("unsubscribe") || ordinary.iter().any(|name| is(name)) {
-        let id = lookup(words[0]).expect("invariant: these are in the table");
+        let id = lookup(argv[0]).expect("invariant: these are in the table");
         let spec = spec(id);
         if !session.authenticated && !spec.flags.contains(Flags::NO_AUTH) {
             return Err(NOT_AUTHENTICATED);
         }
-        resolve(spec, &words[1..])?;
+        resolve(spec, &argv[1..])?;
         let Handler::Node(command) = spec.handler else {
             unreachable!("invariant: the node answers these")
         };
@@ -117,20 +120,20 @@ pub fn run(
     if is("info") {
         return Ok(SentinelOutcome::Here(ask(SentinelQuery::Info)));
     }
-    if is("role") && words.len() == 1 {
+    if is("role") && argv.len() == 1 {
         reply.array(2);
         reply.bulk(b"sentinel");
         reply.array(1);
         reply.bulk(view.settings.get(NAME).as_bytes());
         return Ok(SentinelOutcome::Here(Outcome::Replied));
     }
-    match words {
+    match argv {
         [_, name, arguments @ ..] if is("sentinel") => {
             let name = String::from_utf8_lossy(name).to_lowercase();
-            look_up(&name, arguments, session, view, reply).map(SentinelOutcome::Here)
+            run_subcommand(&name, arguments, session, view, reply).map(SentinelOutcome::Here)
         }
         [_] if is("sentinel") => Err(CommandError::Arity("sentinel".into())),
-        _ => Err(failure(super::unknown_command(words))),
+        _ => Err(failure(super::unknown_command(argv))),
     }
 }
 
@@ -140,8 +143,8 @@ const UNKNOWN_MASTER: CommandError = CommandError::text("ERR No such master with
 
 const NAME: &str = "sentinel-master-name";
 
-fn is_allowed_of_client(name: &[u8]) -> bool {
-    ["getname", "id", "setinfo", "setname"].iter().any(|allowed| is_word(name, allowed))
+fn is_allowed_client_subcommand(name: &[u8]) -> bool {
+    ["getname", "id", "setinfo", "setname"].iter().any(|allowed| is_keyword(name, allowed))
 }
 
 fn ask(lookup: SentinelQuery) -> Outcome {
@@ -149,20 +152,20 @@ fn ask(lookup: SentinelQuery) -> Outcome {
 }
 
 #[rustfmt::skip]
-const LOOKUPS: &[&str] = &[
+const SUBCOMMANDS: &[&str] = &[
     "masters", "primaries", "get-master-addr-by-name", "get-primary-addr-by-name", "myid", "help",
     "master", "primary", "replicas", "slaves", "sentinels", "ckquorum", "failover",
 ];
 
-/// Subcommands that only concern a process of Redis Sentinel.
+/// Subcommands that make sense only for a real Redis Sentinel.
 #[rustfmt::skip]
-const OF_REAL_SENTINELS: &[&str] = &[
+const UNSUPPORTED_SUBCOMMANDS: &[&str] = &[
     "config", "debug", "flushconfig", "info-cache", "is-master-down-by-addr",
     "is-primary-down-by-addr", "monitor", "pending-scripts", "remove", "reset", "set",
     "simulate-failure",
 ];
 
-fn look_up(
+fn run_subcommand(
     name: &str,
     arguments: Arguments<'_, '_>,
     session: &Session,
@@ -203,16 +206,16 @@ fn look_up(
             }
             admin(AdminCommand::HandOver)
         }
-        _ if LOOKUPS.contains(&name) => {
+        _ if SUBCOMMANDS.contains(&name) => {
             return Err(CommandError::Arity(format!("sentinel|{name}").into()));
         }
-        _ if OF_REAL_SENTINELS.contains(&name) => {
+        _ if UNSUPPORTED_SUBCOMMANDS.contains(&name) => {
             return Err(CommandError::text(
-                "ERR consensus watches the members: there is nothing to be set or reported here",
+                "ERR this SENTINEL subcommand is not supported: Raft handles failover",
             ));
         }
         _ => {
-            let name = excerpt(name.as_bytes(), super::SHOWN_BYTES_MAX).into_owned();
+            let name = excerpt(name.as_bytes(), super::QUOTED_BYTES_MAX).into_owned();
             return Err(failure(format!("ERR unknown subcommand '{name}'. Try SENTINEL HELP.")));
         }
     })
@@ -225,7 +228,7 @@ pub fn finish(lookup: &SentinelQuery, raft: &RaftReport, view: &NodeView<'_>, re
         return;
     }
     let nodes = members(raft, view);
-    let (master, replicas) = nodes.split_first().expect("invariant: there is this node");
+    let (master, replicas) = nodes.split_first().expect("invariant: the list includes this node");
     match lookup {
         SentinelQuery::Address => {
             reply.array(2);
@@ -260,7 +263,7 @@ pub fn finish(lookup: &SentinelQuery, raft: &RaftReport, view: &NodeView<'_>, re
                     "OK {voters} usable Sentinels. Quorum and failover authorization can be reached"
                 ));
             }
-            _ => reply.error_text("NOQUORUM a majority of the voters is not reached"),
+            _ => reply.error_text("NOQUORUM a majority of the voters is unreachable"),
         },
         SentinelQuery::Info => reply.verbatim(&info_text(Some((master, replicas)), view)),
     }
@@ -371,15 +374,15 @@ fn sentinel_fields(node: &Node<'_>, port: u16, view: &NodeView<'_>) -> Fields {
 
 const HELP: &[&str] = &[
     "CKQUORUM <name>",
-    "    Checks whether a majority of the voters is reached.",
+    "    Checks whether a majority of the voters is reachable.",
     "FAILOVER <name>",
-    "    Makes another member the leader, or this one if it does not lead.",
+    "    Transfers leadership: to another member if this node leads, otherwise to this node.",
     "GET-MASTER-ADDR-BY-NAME <name>, GET-PRIMARY-ADDR-BY-NAME <name>",
     "    Returns the client address of the leader.",
     "MASTER <name>, PRIMARY <name>",
     "    Describes the leader.",
     "MASTERS, PRIMARIES",
-    "    Describes the leader, in a list.",
+    "    Describes the leader, as a one-element list.",
     "MYID",
     "    Returns the id of this node.",
     "REPLICAS <name>, SLAVES <name>",

@@ -13,12 +13,12 @@ use crate::node::stats::commandlog::{LogEntry, LogKind};
 const GET_DEFAULT: usize = 10;
 
 pub fn slowlog(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
-    let (name, arguments) = subcommand(NodeCommand::Slowlog, words, session)?;
+    let (name, arguments) = subcommand(NodeCommand::Slowlog, argv, session)?;
     match (name, arguments) {
         ("get", []) => get(LogKind::Slow, GET_DEFAULT, view, reply),
         ("get", [count]) => get(LogKind::Slow, parse_count(count)?, view, reply),
@@ -33,12 +33,12 @@ pub fn slowlog(
 }
 
 pub fn commandlog(
-    words: Arguments<'_, '_>,
+    argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
-    let (name, arguments) = subcommand(NodeCommand::Commandlog, words, session)?;
+    let (name, arguments) = subcommand(NodeCommand::Commandlog, argv, session)?;
     match (name, arguments) {
         ("get", [count, kind]) => {
             let count = parse_count(count)?;
@@ -47,23 +47,23 @@ pub fn commandlog(
         ("len", [kind]) => reply.count(view.shared.observed.log(parse_kind(kind)?).len()),
         ("reset", [kind]) => reset(parse_kind(kind)?, view, reply),
         ("help", _) => help(reply, "COMMANDLOG", COMMANDLOG_HELP),
-        _ => return Err(unknown_subcommand(words)),
+        _ => return Err(unknown_subcommand(argv)),
     }
     Ok(Outcome::Replied)
 }
 
 /// Parses the number of entries; -1 asks for all.
-fn parse_count(word: &[u8]) -> Result<usize, CommandError> {
-    match parse_integer(word) {
+fn parse_count(argument: &[u8]) -> Result<usize, CommandError> {
+    match parse_integer(argument) {
         Some(-1) => Ok(usize::MAX),
         Some(count @ 0..) => Ok(count as usize),
         _ => Err(CommandError::text("ERR count should be greater than or equal to -1")),
     }
 }
 
-fn parse_kind(word: &[u8]) -> Result<LogKind, CommandError> {
+fn parse_kind(argument: &[u8]) -> Result<LogKind, CommandError> {
     let found =
-        LogKind::ALL.into_iter().find(|kind| word.eq_ignore_ascii_case(kind.name().as_bytes()));
+        LogKind::ALL.into_iter().find(|kind| argument.eq_ignore_ascii_case(kind.name().as_bytes()));
     found.ok_or(CommandError::text(
         "ERR type should be one of the following: slow, large-request, large-reply",
     ))
@@ -83,8 +83,8 @@ fn write(entry: &LogEntry, reply: &mut Reply) {
     reply.integer(entry.seconds as i64);
     reply.integer(entry.value as i64);
     reply.array(entry.words.len());
-    for word in &entry.words {
-        reply.bulk(word);
+    for argument in &entry.words {
+        reply.bulk(argument);
     }
     reply.bulk(entry.client.as_bytes());
     reply.bulk(&entry.client_name);
@@ -97,8 +97,8 @@ fn reset(kind: LogKind, view: &NodeView<'_>, reply: &mut Reply) {
 
 const SLOWLOG_HELP: &[&str] = &[
     "GET [<count>]",
-    "    Lists the newest entries (default: 10; -1 is all). Each has:",
-    "    id, Unix time, microseconds of execution, words, address and name of the client.",
+    "    Returns the newest <count> entries (default: 10; -1 for all). Each contains:",
+    "    id, Unix time, duration in microseconds, arguments, client address and client name.",
     "LEN",
     "    Counts the entries.",
     "RESET",
@@ -109,10 +109,10 @@ const SLOWLOG_HELP: &[&str] = &[
 
 const COMMANDLOG_HELP: &[&str] = &[
     "GET <count> <type>",
-    "    Lists the newest entries of a log (-1 is all). Each has:",
-    "    id, Unix time, microseconds or bytes, words, address and name of the client.",
+    "    Returns the newest <count> entries of a log (-1 for all). Each contains:",
+    "    id, Unix time, microseconds or bytes, arguments, client address and client name.",
     "    The types are:",
-    "    * slow: commands that ran for long, in microseconds",
+    "    * slow: slow commands, in microseconds",
     "    * large-request: large requests, in bytes",
     "    * large-reply: large replies, in bytes",
     "LEN <type>",

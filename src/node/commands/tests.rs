@@ -2,12 +2,12 @@
 //! protocols. Replies are written with `|` for each line end.
 
 mod administration;
-mod appearance;
 mod basics;
+mod cluster_mode;
 mod commands;
 mod observe;
 mod pubsub;
-mod replication;
+mod replicaof;
 mod sentinel;
 mod tracking;
 mod views;
@@ -68,15 +68,15 @@ impl Fixture {
         fixture
     }
 
-    /// Does what the front does with a line, as far as these commands are concerned.
-    fn outcome(&mut self, words: &[&[u8]]) -> (Outcome, Reply) {
+    /// Dispatches a command as the net role does.
+    fn outcome(&mut self, argv: &[&[u8]]) -> (Outcome, Reply) {
         let mut reply = Reply::new(self.session.protocol);
-        let Some(id) = lookup(words[0]) else {
-            reply.error_text(&unknown_command(words));
+        let Some(id) = lookup(argv[0]) else {
+            reply.error_text(&unknown_command(argv));
             return (Outcome::Replied, reply);
         };
         let spec = spec(id);
-        if !spec.accepts(words.len()) {
+        if !spec.accepts(argv.len()) {
             reply.error(&CommandError::Arity(spec.name.into()));
             return (Outcome::Replied, reply);
         }
@@ -89,7 +89,7 @@ impl Fixture {
         };
         let session = &mut self.session;
         let outcome = match spec.handler {
-            Handler::Node(command) => run(command, words, session, &view, &mut reply),
+            Handler::Node(command) => run(command, argv, session, &view, &mut reply),
             Handler::Session(SessionCommand::Reset) => {
                 reset(session, &view, &mut reply);
                 Outcome::Replied
@@ -101,9 +101,9 @@ impl Fixture {
     }
 
     /// The reply, or the outcome if there is none.
-    fn say(&mut self, line: &str) -> String {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let (outcome, reply) = self.outcome(&words);
+    fn send(&mut self, line: &str) -> String {
+        let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let (outcome, reply) = self.outcome(&argv);
         let text = shown(&reply);
         match outcome {
             Outcome::Replied => text,
@@ -117,17 +117,17 @@ impl Fixture {
 
     fn check(&mut self, cases: &[(&str, &str)]) {
         for (line, expected) in cases {
-            assert_eq!(self.say(line), *expected, "{line}");
+            assert_eq!(self.send(line), *expected, "{line}");
         }
     }
 
     /// The reply to a command that waits for a report.
     fn report(&mut self, line: &str, raft: &RaftReport, engine: &EngineReport) -> String {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let (outcome, mut reply) = self.outcome(&words);
+        let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let (outcome, mut reply) = self.outcome(&argv);
         let Outcome::Wait(wait) = outcome else { panic!("{line} does not wait") };
-        let Handler::Node(command) = spec(lookup(words[0]).unwrap()).handler else { panic!() };
-        assert!(needs_order(command, &words), "{line} waits, and so must not overtake");
+        let Handler::Node(command) = spec(lookup(argv[0]).unwrap()).handler else { panic!() };
+        assert!(needs_order(command, &argv), "{line} waits, and so must not overtake");
         let view = NodeView {
             shared: &self.shared,
             settings: &self.settings,
@@ -181,7 +181,8 @@ fn peer(id: u64, match_index: u64, last_heard_ms: Option<Millis>) -> PeerStatus 
     }
 }
 
-/// Member 1, which leads members 2 (up to date) and 3 (behind, its link down) and learner 4.
+/// Member 1 is the leader. Member 2 is up to date, member 3 lags and is disconnected, and member 4
+/// is a learner.
 fn leader() -> RaftReport {
     let configuration = Configuration {
         voters: vec![MemberId(1), MemberId(2), MemberId(3)],

@@ -1,9 +1,9 @@
-//! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: the mode in which a client tracks keys. The
-//! apply role remembers the keys that it reads ([`crate::engine::tracking`]).
+//! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. They set and show the session's
+//! [`Tracking`] mode.
 
 use std::collections::BTreeSet;
 
-use super::{Arguments, CommandError, Outcome, Reply, Session, Wait, excerpt, failure, is_word};
+use super::{Arguments, CommandError, Outcome, Reply, Session, Wait, excerpt, failure, is_keyword};
 use crate::engine::number::integer;
 use crate::engine::pubsub::Subscriber;
 use crate::node::session::tracking::{Mode, Redirect, Tracking};
@@ -23,7 +23,7 @@ pub struct Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingRedirect {
     pub id: i64,
-    /// The other options. Their errors come after those of REDIRECT.
+    /// The other options. An error in them is reported only if the redirect target exists.
     request: Result<Request, CommandError>,
 }
 
@@ -66,13 +66,16 @@ pub fn finish_redirect(
 const NO_SUCH_CLIENT: CommandError =
     CommandError::text("ERR The client ID you want redirect to does not exist");
 
-fn parse(words: Arguments<'_, '_>, redirect: &mut Option<i64>) -> Result<Request, CommandError> {
+fn parse(
+    arguments: Arguments<'_, '_>,
+    redirect: &mut Option<i64>,
+) -> Result<Request, CommandError> {
     let mut request = Request::default();
-    let (switch, mut rest) = words.split_first().ok_or(CommandError::Syntax)?;
-    while let Some((word, tail)) = rest.split_first() {
+    let (switch, mut rest) = arguments.split_first().ok_or(CommandError::Syntax)?;
+    while let Some((argument, tail)) = rest.split_first() {
         rest = tail;
         match tail {
-            [id, tail @ ..] if is_word(word, "REDIRECT") => {
+            [id, tail @ ..] if is_keyword(argument, "REDIRECT") => {
                 if redirect.is_some() {
                     return Err(CommandError::text(
                         "ERR A client can only redirect to a single other client",
@@ -81,20 +84,20 @@ fn parse(words: Arguments<'_, '_>, redirect: &mut Option<i64>) -> Result<Request
                 *redirect = Some(integer(id)?);
                 rest = tail;
             }
-            [prefix, tail @ ..] if is_word(word, "PREFIX") => {
+            [prefix, tail @ ..] if is_keyword(argument, "PREFIX") => {
                 request.prefixes.push(prefix.to_vec());
                 rest = tail;
             }
-            _ if is_word(word, "BCAST") => request.broadcasts = true,
-            _ if is_word(word, "OPTIN") => request.opts_in = true,
-            _ if is_word(word, "OPTOUT") => request.opts_out = true,
-            _ if is_word(word, "NOLOOP") => request.is_noloop = true,
+            _ if is_keyword(argument, "BCAST") => request.broadcasts = true,
+            _ if is_keyword(argument, "OPTIN") => request.opts_in = true,
+            _ if is_keyword(argument, "OPTOUT") => request.opts_out = true,
+            _ if is_keyword(argument, "NOLOOP") => request.is_noloop = true,
             _ => return Err(CommandError::Syntax),
         }
     }
     request.is_on = match switch {
-        _ if is_word(switch, "ON") => true,
-        _ if is_word(switch, "OFF") => false,
+        _ if is_keyword(switch, "ON") => true,
+        _ if is_keyword(switch, "OFF") => false,
         _ => return Err(CommandError::Syntax),
     };
     Ok(request)
@@ -109,15 +112,15 @@ fn follow(
         session.stop_tracking();
         return Ok(());
     }
-    let former = session.tracking.as_deref();
-    let mode = request.mode(former)?;
-    check_prefixes(&request.prefixes, former.map_or(&BTreeSet::new(), |it| &it.prefixes))?;
+    let previous = session.tracking.as_deref();
+    let mode = request.mode(previous)?;
+    check_prefixes(&request.prefixes, previous.map_or(&BTreeSet::new(), |it| &it.prefixes))?;
     let Request { is_noloop, prefixes: mut added, .. } = request;
     if mode == Mode::Broadcast && added.is_empty() {
         added.push(Vec::new());
     }
-    let former = session.tracking.take().map(|it| (it.prefixes, it.unreported, it.is_reported));
-    let (mut prefixes, mut unreported, is_reported) = former.unwrap_or_default();
+    let previous = session.tracking.take().map(|it| (it.prefixes, it.unreported, it.is_reported));
+    let (mut prefixes, mut unreported, is_reported) = previous.unwrap_or_default();
     prefixes.extend(added.iter().cloned());
     unreported.extend(added);
     let (is_broken, caching) = (false, None);
@@ -137,13 +140,13 @@ fn follow(
 }
 
 impl Request {
-    /// The requested mode, if the present one allows a change to it.
-    fn mode(&self, former: Option<&Tracking>) -> Result<Mode, CommandError> {
+    /// The requested mode, if the client may switch to it from its current one.
+    fn mode(&self, previous: Option<&Tracking>) -> Result<Mode, CommandError> {
         if !self.broadcasts && !self.prefixes.is_empty() {
             return Err(CommandError::text("ERR PREFIX option requires BCAST mode to be enabled"));
         }
-        let former = former.map(|former| former.mode);
-        if former.is_some_and(|former| (former == Mode::Broadcast) != self.broadcasts) {
+        let previous = previous.map(|previous| previous.mode);
+        if previous.is_some_and(|previous| (previous == Mode::Broadcast) != self.broadcasts) {
             return Err(CommandError::text(
                 "ERR You can't switch BCAST mode on/off before disabling tracking for this client, \
                  and then re-enabling it with a different mode.",
@@ -157,8 +160,8 @@ impl Request {
             (false, true, true) => {
                 Err(CommandError::text("ERR You can't specify both OPTIN mode and OPTOUT mode"))
             }
-            (false, true, false) if former == Some(Mode::OptOut) => Err(OTHER_OPTION),
-            (false, false, true) if former == Some(Mode::OptIn) => Err(OTHER_OPTION),
+            (false, true, false) if previous == Some(Mode::OptOut) => Err(OTHER_OPTION),
+            (false, false, true) if previous == Some(Mode::OptIn) => Err(OTHER_OPTION),
             (false, true, false) => Ok(Mode::OptIn),
             (false, false, true) => Ok(Mode::OptOut),
             (false, false, false) => Ok(Mode::Reads),
@@ -171,8 +174,8 @@ const OTHER_OPTION: CommandError = CommandError::text(
      re-enabling it with a different mode.",
 );
 
-/// No key may match two prefixes of one client, which would get two invalidations.
-fn check_prefixes(new: &[Vec<u8>], former: &BTreeSet<Vec<u8>>) -> Result<(), CommandError> {
+/// A client's prefixes must not overlap, or one key would cause two invalidations.
+fn check_prefixes(new: &[Vec<u8>], previous: &BTreeSet<Vec<u8>>) -> Result<(), CommandError> {
     let overlap = |one: &[u8], other: &[u8]| one.starts_with(other) || other.starts_with(one);
     let refuse = |one: &[u8], what: &str, other: &[u8]| {
         let (one, other) = (excerpt(one, one.len()), excerpt(other, other.len()));
@@ -184,10 +187,10 @@ fn check_prefixes(new: &[Vec<u8>], former: &BTreeSet<Vec<u8>>) -> Result<(), Com
     let overlapping = overlapping(new.iter());
     for (place, prefix) in new.iter().enumerate() {
         // Among the existing prefixes only the empty one, which sorts first, can overlap another.
-        let before = former.range::<Vec<u8>, _>(..prefix).next_back();
-        let after = former.range::<Vec<u8>, _>(prefix..).next();
-        let mut candidates = [former.first(), before, after].into_iter().flatten();
-        if let Some(other) = candidates.find(|former| overlap(prefix, former)) {
+        let before = previous.range::<Vec<u8>, _>(..prefix).next_back();
+        let after = previous.range::<Vec<u8>, _>(prefix..).next();
+        let mut candidates = [previous.first(), before, after].into_iter().flatten();
+        if let Some(other) = candidates.find(|previous| overlap(prefix, previous)) {
             return refuse(prefix, "an existing", other);
         }
         if !overlapping.contains(prefix) {
@@ -200,7 +203,7 @@ fn check_prefixes(new: &[Vec<u8>], former: &BTreeSet<Vec<u8>>) -> Result<(), Com
     Ok(())
 }
 
-/// The prefixes that begin with another one, and those. Looks only at neighbours in sorted order.
+/// The prefixes that overlap another one. Sorts them to avoid comparing all pairs.
 fn overlapping<'a>(prefixes: impl Iterator<Item = &'a Vec<u8>>) -> BTreeSet<&'a Vec<u8>> {
     let mut sorted: Vec<&Vec<u8>> = prefixes.collect();
     sorted.sort_unstable();
@@ -216,16 +219,20 @@ fn overlapping<'a>(prefixes: impl Iterator<Item = &'a Vec<u8>>) -> BTreeSet<&'a 
 }
 
 /// CLIENT CACHING (YES|NO)
-pub fn caching(word: &[u8], session: &mut Session, reply: &mut Reply) -> Result<(), CommandError> {
+pub fn caching(
+    argument: &[u8],
+    session: &mut Session,
+    reply: &mut Reply,
+) -> Result<(), CommandError> {
     let Some(tracking) = session.tracking.as_deref_mut() else {
         return Err(CommandError::text(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN \
              or OPTOUT mode enabled",
         ));
     };
-    let is_yes = match word {
-        _ if is_word(word, "YES") => true,
-        _ if is_word(word, "NO") => false,
+    let is_yes = match argument {
+        _ if is_keyword(argument, "YES") => true,
+        _ if is_keyword(argument, "NO") => false,
         _ => return Err(CommandError::Syntax),
     };
     match (is_yes, tracking.mode) {

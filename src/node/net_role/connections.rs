@@ -168,7 +168,7 @@ impl NetRole {
                 client.closing = Closing::AfterReplies;
             }
             if client.session.is_blocked {
-                // A lock token may still reach the client, so it keeps its locks until it is closed.
+                // A lock token may still reach the client, so its locks last until it is closed.
                 self.cleanup.cancel_blocking(client.session.id);
             }
             self.close_after_input(ring, &mut client);

@@ -1,4 +1,7 @@
-//! The state of one client connection, as its commands have set it.
+//! Per-connection state: the selected database, protocol and user, the open transaction,
+//! subscriptions and tracking mode.
+//!
+//! This module does no I/O. The net role owns each [`Session`], and `commands` changes it.
 
 pub(crate) mod replica;
 pub(crate) mod subscriptions;
@@ -36,25 +39,25 @@ pub struct Session {
     pub face: ListenerKind,
     pub peer: SocketAddr,
     pub local: SocketAddr,
-    /// The Unix socket over which the client has come.
+    /// The path of the Unix socket, if the client connected through it.
     pub unix_path: Option<Box<str>>,
     pub database: u8,
     pub protocol: Protocol,
     pub authenticated: bool,
-    /// The client has proven that it is a node of this cluster.
+    /// The client has authenticated as a node of this cluster.
     pub is_node: bool,
     /// The user of this client. It is the default user until the client has authenticated.
     pub user: Arc<User>,
-    /// The user may not do everything, so each command must be checked.
+    /// The user has ACL restrictions, so each command must be checked.
     pub is_restricted: bool,
-    /// The user of its next script, with the commands that `rename-command` hides from it.
+    /// The user for the next script, followed by the commands that `rename-command` hides from it.
     pub script_user: Option<Arc<[u8]>>,
     pub name: Vec<u8>,
     pub library_name: Vec<u8>,
     pub library_version: Vec<u8>,
-    /// CLIENT NO-EVICT. It is only shown, since no client is evicted.
+    /// CLIENT NO-EVICT: the client is exempt from eviction under `maxmemory-clients`.
     pub no_evict: bool,
-    /// CLIENT NO-TOUCH: reads by this client do not count as uses of the keys.
+    /// CLIENT NO-TOUCH: reads by this client do not update the LRU and LFU data of keys.
     pub no_touch: bool,
     pub connected_at_ms: Millis,
     pub active_at_ms: Millis,
@@ -65,28 +68,28 @@ pub struct Session {
     pub commands: u64,
     /// The commands queued since MULTI.
     pub transaction: Option<Box<Transaction>>,
-    /// It has watched keys since the last command that ends watches, such as EXEC.
+    /// The client has watched keys since the last EXEC, DISCARD, UNWATCH or RESET.
     pub watches: bool,
-    /// Locks may end with it.
+    /// The client has used LOCK, so closing the connection may have to release locks.
     pub locks: bool,
-    /// The cluster may know this session, and must be told when it ends.
+    /// The session may have replicated state, which must be removed when it ends.
     pub is_known: bool,
-    /// It is a waiting client: its last command has no reply yet.
+    /// The client is blocked in a command such as BLPOP.
     pub is_blocked: bool,
     pub subscriptions: Subscriptions,
-    /// It has used MONITOR.
+    /// The client is in MONITOR mode.
     pub monitors: bool,
     /// Set by REPLCONF, SYNC and PSYNC.
     pub replica: Option<Box<Replica>>,
     pub replies: ReplyMode,
-    /// CLIENT CAPA redirect: the client could be sent to another node. That never happens, since
-    /// each node serves everything.
+    /// CLIENT CAPA redirect: the client accepts redirects. None is ever sent, since every node
+    /// serves every key.
     pub redirects: bool,
-    /// It has asked how many databases there are.
+    /// The client has sent `CONFIG GET databases`, so it does not expect a Redis Cluster.
     pub(crate) asks_for_databases: bool,
     /// The mode that CLIENT TRACKING has set.
     pub tracking: Option<Box<Tracking>>,
-    /// The apply role must be told that `tracking` has changed.
+    /// `tracking` has changed, and the apply role has not been notified yet.
     pub(crate) tracking_changed: bool,
 }
 
@@ -98,7 +101,7 @@ pub enum ReplyMode {
     Off,
     /// CLIENT REPLY SKIP was the last command: the next one gets no reply.
     SkipNext,
-    /// The last command was the one that gets no reply.
+    /// The reply to the last command is being skipped.
     Skipping,
 }
 
@@ -155,7 +158,7 @@ impl Session {
         }
     }
 
-    /// One end of the connection as Redis shows it.
+    /// Formats the peer or local address as Redis does.
     pub fn shown(&self, end: SocketAddr) -> String {
         self.unix_path.as_ref().map_or_else(|| end.to_string(), |path| format!("{path}:0"))
     }
@@ -174,6 +177,6 @@ impl Session {
     }
 }
 
-pub(crate) fn is_word(argument: &[u8], word: &str) -> bool {
-    argument.eq_ignore_ascii_case(word.as_bytes())
+pub(crate) fn is_keyword(argument: &[u8], keyword: &str) -> bool {
+    argument.eq_ignore_ascii_case(keyword.as_bytes())
 }

@@ -3,15 +3,15 @@
 use super::Session;
 use crate::node::runtime::payloads::transfer::Request;
 
-/// The state of a client that has sent one of these commands.
+/// The state of a client that has sent REPLCONF, SYNC or PSYNC.
 #[derive(Clone, Debug, Default)]
 pub struct Replica {
     pub(crate) request: Request,
-    /// Apply has its request.
+    /// Replication has started: the apply role has the request.
     pub is_fed: bool,
-    /// Bytes from apply since the output was last empty.
+    /// Bytes of replication data queued since the output buffer was last empty.
     pub queued_bytes: usize,
-    /// An acknowledged offset that apply does not know of yet.
+    /// An acknowledged offset that has not been reported to the apply role yet.
     pub reached: Option<u64>,
 }
 

@@ -6,13 +6,13 @@ use super::{ListenerKind, Session};
 use crate::engine::pubsub::Topic;
 use crate::engine::reply::{Protocol, Reply};
 
-/// The names that a client has subscribed to.
+/// The channels, patterns and shard channels that a client is subscribed to.
 #[derive(Clone, Debug, Default)]
 pub struct Subscriptions {
     channels: BTreeSet<Vec<u8>>,
     patterns: BTreeSet<Vec<u8>>,
     shards: BTreeSet<Vec<u8>>,
-    /// Changes that the apply role does not know yet, oldest first.
+    /// Changes that have not been reported to the apply role yet, oldest first.
     changes: Vec<SubscriptionChange>,
 }
 
@@ -93,8 +93,8 @@ impl Subscriptions {
 }
 
 impl Session {
-    /// Whether its user may receive everything that it has subscribed to. The messages of the
-    /// discovery port are open to all.
+    /// Whether the user has access to all subscribed channels. Messages on the discovery port are
+    /// open to everyone.
     pub fn is_allowed_to_listen(&self) -> bool {
         let Subscriptions { channels, patterns, shards, .. } = &self.subscriptions;
         if self.face == ListenerKind::Discovery {
@@ -105,7 +105,7 @@ impl Session {
             && patterns.iter().all(|pattern| self.user.allows_channel(pattern, true))
     }
 
-    /// Whether the client has subscriptions in RESP2. It takes everything it gets for a message, so
+    /// Whether this is a subscribed RESP2 client. It cannot distinguish replies from messages, so
     /// it may send only a few commands.
     pub fn only_listens(&self) -> bool {
         self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty()

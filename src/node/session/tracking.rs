@@ -1,9 +1,9 @@
-//! The mode in which a client tracks keys for client-side caching. The apply role remembers the
-//! keys that it reads ([`crate::engine::tracking`]).
+//! A client's tracking mode for client-side caching. The table of tracked keys belongs to the apply
+//! role ([`crate::engine::tracking`]).
 
 use std::collections::BTreeSet;
 
-use super::{Session, is_word};
+use super::{Session, is_keyword};
 use crate::engine::pubsub::Subscriber;
 use crate::engine::reply::{Protocol, Reply};
 use crate::engine::tracking::Terms;
@@ -15,12 +15,12 @@ pub struct Tracking {
     pub(crate) is_noloop: bool,
     /// For [`Mode::Broadcast`]. The empty prefix matches all keys.
     pub(crate) prefixes: BTreeSet<Vec<u8>>,
-    /// The prefixes that the apply role does not have yet.
+    /// The prefixes that have not been reported to the apply role yet.
     pub(crate) unreported: BTreeSet<Vec<u8>>,
-    /// The apply role has the other prefixes.
+    /// Whether the apply role already has the remaining prefixes.
     pub(crate) is_reported: bool,
     pub(crate) redirect: Option<Redirect>,
-    /// The client to which it redirects is gone.
+    /// The redirect target has disconnected.
     pub(crate) is_broken: bool,
     /// The last CLIENT CACHING, which applies to the next command or transaction.
     pub(crate) caching: Option<bool>,
@@ -29,17 +29,17 @@ pub struct Tracking {
 /// The keys whose changes are reported to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// All keys that it reads.
+    /// All keys that the client reads.
     Reads,
-    /// Keys that it reads by a command that follows CLIENT CACHING YES.
+    /// Keys read by a command that follows CLIENT CACHING YES.
     OptIn,
-    /// Keys that it reads by any command that does not follow CLIENT CACHING NO.
+    /// Keys read by any command that does not follow CLIENT CACHING NO.
     OptOut,
-    /// All keys that have one of its prefixes.
+    /// All keys that start with one of the client's prefixes.
     Broadcast,
 }
 
-/// The client that gets the invalidations in place of the one that tracks.
+/// The client that receives the invalidations instead of the tracking client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Redirect {
     pub(crate) id: i64,
@@ -47,7 +47,7 @@ pub(crate) struct Redirect {
 }
 
 impl Tracking {
-    /// Whether the keys that the next command reads must be remembered for this client.
+    /// Whether the keys that the next command reads are tracked.
     pub fn remembers(&self) -> bool {
         match self.mode {
             Mode::Reads => true,
@@ -72,14 +72,14 @@ impl Tracking {
         }
     }
 
-    /// The letters that CLIENT LIST shows for it.
+    /// The tracking flags of CLIENT LIST, and whether each is set.
     pub fn marks(&self) -> [(&'static str, bool); 3] {
         [("t", true), ("R", self.is_broken), ("B", self.mode == Mode::Broadcast)]
     }
 }
 
 impl Session {
-    /// Whether the keys that its next command reads must be remembered for this client.
+    /// Whether the keys that the next command reads are tracked.
     #[inline]
     pub fn tracks_next(&self) -> bool {
         self.tracking.as_ref().is_some_and(|tracking| tracking.remembers())
@@ -95,7 +95,7 @@ impl Session {
     /// Ends the effect of CLIENT CACHING after a command, or after the whole transaction.
     #[cold]
     pub fn end_caching(&mut self, command: &[u8]) {
-        let is_over = self.transaction.is_none() && !is_word(command, "client");
+        let is_over = self.transaction.is_none() && !is_keyword(command, "client");
         if let Some(tracking) = self.tracking.as_mut().filter(|_| is_over) {
             tracking.caching = None;
         }
@@ -105,9 +105,11 @@ impl Session {
     #[cold]
     pub fn note_queued_caching(&mut self, queued: &[super::LocalCommand]) {
         let opts_in = |work: &super::LocalWork| match work {
-            super::LocalWork::Run { words, .. } => match &words[..] {
+            super::LocalWork::Run { words: argv, .. } => match &argv[..] {
                 [name, subcommand, yes] => {
-                    is_word(name, "client") && is_word(subcommand, "caching") && is_word(yes, "yes")
+                    is_keyword(name, "client")
+                        && is_keyword(subcommand, "caching")
+                        && is_keyword(yes, "yes")
                 }
                 _ => false,
             },
@@ -115,7 +117,7 @@ impl Session {
         };
         if let Some(tracking) = &mut self.tracking
             && tracking.mode == Mode::OptIn
-            && queued.iter().any(|aside| opts_in(&aside.work))
+            && queued.iter().any(|local| opts_in(&local.work))
         {
             tracking.caching = Some(true);
         }
@@ -125,8 +127,8 @@ impl Session {
         self.tracking_changed |= self.tracking.take().is_some();
     }
 
-    /// Handles the loss of the client to which it redirects. Writes a message about that, if the
-    /// protocol allows it.
+    /// Records that the redirect target has disconnected, and writes a push message about it in
+    /// RESP3.
     pub fn break_redirect(&mut self, reply: &mut Reply) {
         let Some(tracking) = &mut self.tracking else { return };
         let Some(redirect) = tracking.redirect else { return };

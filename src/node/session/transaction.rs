@@ -1,10 +1,11 @@
 //! The commands that a client has queued since MULTI.
 //!
-//! The node's own commands run after those of the engine. So HELLO takes effect late: the engine's
-//! replies use the protocol that the client has at EXEC. A CONFIG SET may name settings of the node
-//! or of the cluster, but not both. Settings of the cluster change among the commands on data, and
-//! those of the node after them, so half of a mixed command could be done while the other half is
-//! refused. A mixed one is refused, and so is EXEC then.
+//! Local commands run after the engine's commands. So a queued HELLO takes effect late: the
+//! engine's replies use the protocol that the client has at EXEC.
+//!
+//! A queued CONFIG SET may change node-local or cluster-wide settings, but not both. Cluster-wide
+//! settings change in order with the data commands and node-local ones afterwards, so a mixed
+//! command could succeed only in part. It is rejected, which also makes EXEC fail.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use crate::engine::number::parse_integer;
 use crate::engine::script::says_it_only_reads;
 use crate::limits::TRANSACTION_BYTES_MAX;
 
-/// A queued command that the node runs itself, after those of the engine.
+/// A queued command that the node runs itself, after the engine's commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalCommand {
     /// The position among all queued commands.
@@ -47,17 +48,17 @@ pub struct Transaction {
     /// although they go through the log.
     pub may_change: bool,
     pub asides: Vec<LocalCommand>,
-    aside_bytes: usize,
+    local_bytes: usize,
     bytes_max: usize,
-    /// A command was refused, so EXEC refuses the whole transaction.
+    /// A command was rejected while queuing, so EXEC fails.
     pub aborted: bool,
-    /// Its reads do not count as uses of the keys.
+    /// CLIENT NO-TOUCH applies to the transaction's reads.
     pub is_unnoticed: bool,
     /// The database that is selected at this point of the queue.
     database: u8,
     /// How many databases can be selected.
     pub databases: usize,
-    /// A command changes users.
+    /// A queued command changes ACL users.
     pub changes_users: bool,
     /// The user of the client at MULTI.
     pub user: Arc<User>,
@@ -82,7 +83,7 @@ impl Transaction {
             writes: false,
             may_change: false,
             asides: Vec::new(),
-            aside_bytes: 0,
+            local_bytes: 0,
             bytes_max: TRANSACTION_BYTES_MAX,
             aborted: false,
             is_unnoticed: false,
@@ -96,7 +97,7 @@ impl Transaction {
 
     /// The size of the queued commands.
     pub fn bytes(&self) -> usize {
-        self.commands.bytes() + self.aside_bytes
+        self.commands.bytes() + self.local_bytes
     }
 
     /// The number of queued commands.
@@ -104,7 +105,7 @@ impl Transaction {
         self.count as usize + self.asides.len()
     }
 
-    /// Whether a transaction may have this command, besides the checks for every command.
+    /// Checks whether a command is allowed inside a transaction.
     pub fn check(spec: &'static CommandSpec, arguments: &[&[u8]]) -> Result<(), CommandError> {
         let (resolved, _) = resolve(spec, arguments)?;
         if !is_never_queued(spec) && resolved.flags.contains(Flags::NO_MULTI) {
@@ -118,57 +119,58 @@ impl Transaction {
     }
 
     /// Queues a command. Precondition: it has passed [`Self::check`].
-    pub fn queue(&mut self, id: CommandId, words: &[&[u8]]) -> Result<(), CommandError> {
-        // Each word also counts its length field.
-        let bytes = words.iter().map(|word| word.len() + size_of::<u64>()).sum::<usize>();
+    pub fn queue(&mut self, id: CommandId, argv: &[&[u8]]) -> Result<(), CommandError> {
+        // Each argument also needs a length field.
+        let bytes = argv.iter().map(|argument| argument.len() + size_of::<u64>()).sum::<usize>();
         if self.bytes() + bytes > self.bytes_max {
             return Err(CommandError::text("ERR transaction is too large"));
         }
         let spec = spec(id);
         match spec.handler {
-            Handler::Node(NodeCommand::Config) if changes_cluster(words) => {
-                // These settings must change in order with the commands on data, so they go through
-                // the log.
-                let names = words[2..].chunks(2).map(|pair| pair[0]);
+            Handler::Node(NodeCommand::Config) if changes_cluster(argv) => {
+                // Cluster-wide settings must change in order with the data commands, so they go
+                // through the log.
+                let names = argv[2..].chunks(2).map(|pair| pair[0]);
                 if !names.into_iter().all(is_of_cluster) {
                     return Err(MIXED);
                 }
                 let id = lookup(b"raft.setting").expect("invariant: it is in the table");
-                self.commands.push(id, self.database, &words[1..]);
+                self.commands.push(id, self.database, &argv[1..]);
                 self.count += 1;
                 self.writes = true;
                 self.may_change = true;
             }
-            Handler::Node(command) if !spec.is_of_engine(words.get(1)) => {
+            Handler::Node(command) if !spec.is_of_engine(argv.get(1)) => {
                 if command == NodeCommand::Select {
-                    self.select(words[1]);
+                    self.select(argv[1]);
                 }
                 let place = self.queued_count() as u32;
-                let words = words.iter().map(|word| word.to_vec()).collect();
-                self.asides.push(LocalCommand { place, work: LocalWork::Run { command, words } });
-                self.aside_bytes += bytes;
+                let argv = argv.iter().map(|argument| argument.to_vec()).collect();
+                self.asides
+                    .push(LocalCommand { place, work: LocalWork::Run { command, words: argv } });
+                self.local_bytes += bytes;
             }
             _ => {
                 let is_checked = spec.runs_script() && !self.user.is_unrestricted();
                 let user = self.script_user.as_deref().or(is_checked.then_some(&self.user.name));
                 let sender = Sender { hides_usage: self.is_unnoticed, user };
-                let called = Called::by(words[0], id);
-                self.commands.push_of(sender, called, self.database, &words[1..]);
+                let called = Called::by(argv[0], id);
+                self.commands.push_of(sender, called, self.database, &argv[1..]);
                 self.count += 1;
-                self.writes |= spec.changes(words);
+                self.writes |= spec.changes(argv);
                 self.may_change |= match spec.runs_script() {
-                    true => may_write(spec, words),
-                    false => spec.writes(words.get(1)),
+                    true => may_write(spec, argv),
+                    false => spec.writes(argv.get(1)),
                 };
                 let is_acl = matches!(spec.handler, Handler::Node(NodeCommand::Acl));
-                self.changes_users |= is_acl && spec.writes(words.get(1));
+                self.changes_users |= is_acl && spec.writes(argv.get(1));
             }
         }
         Ok(())
     }
 
-    /// The same transaction for a client that is now the restricted `user`. Each command that
-    /// `check` refuses is replaced by its error.
+    /// Checks the commands again for a client whose permissions have changed to those of `user`.
+    /// Each command that `check` denies is replaced by its error.
     pub fn rechecked(
         self,
         user: &User,
@@ -176,40 +178,40 @@ impl Transaction {
     ) -> Self {
         let mut asides = self.asides.into_iter().peekable();
         let mut commands = self.commands.commands();
-        let (mut kept, mut kept_count, mut kept_asides) = (Batch::default(), 0, Vec::new());
+        let (mut kept, mut kept_count, mut kept_locals) = (Batch::default(), 0, Vec::new());
         kept.offer(self.commands.attached().to_vec());
         for place in 0..self.count + asides.len() as u32 {
-            if let Some(LocalCommand { work, .. }) = asides.next_if(|aside| aside.place == place) {
+            if let Some(LocalCommand { work, .. }) = asides.next_if(|local| local.place == place) {
                 let refusal = match &work {
-                    LocalWork::Run { words, .. } => {
-                        let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-                        let id = lookup(words[0]).expect("invariant: it was queued by its name");
-                        check(id, &words).err()
+                    LocalWork::Run { words: argv, .. } => {
+                        let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
+                        let id = lookup(argv[0]).expect("invariant: it was queued by its name");
+                        check(id, &argv).err()
                     }
                     LocalWork::Refuse(_) => None,
                 };
                 let work = refusal.map_or(work, LocalWork::Refuse);
-                kept_asides.push(LocalCommand { place, work });
+                kept_locals.push(LocalCommand { place, work });
                 continue;
             }
-            let command = commands.next().expect("invariant: every place has a command");
+            let command = commands.next().expect("invariant: every position has a command");
             let name = spec(command.id).name.as_bytes();
-            let words: Vec<&[u8]> =
+            let argv: Vec<&[u8]> =
                 std::iter::once(name).chain(command.arguments.iter().copied()).collect();
-            match check(command.id, &words) {
+            match check(command.id, &argv) {
                 Ok(()) => {
                     let user = spec(command.id).runs_script().then_some(&*user.name);
                     let sender = Sender { user: command.sender.user.or(user), ..command.sender };
-                    kept.push_of(sender, command.called(), command.database, &words[1..]);
+                    kept.push_of(sender, command.called(), command.database, &argv[1..]);
                     kept_count += 1;
                 }
                 Err(text) => {
-                    kept_asides.push(LocalCommand { place, work: LocalWork::Refuse(text) })
+                    kept_locals.push(LocalCommand { place, work: LocalWork::Refuse(text) })
                 }
             }
         }
         kept.offer(Vec::new());
-        Self { commands: kept, count: kept_count, asides: kept_asides, ..self }
+        Self { commands: kept, count: kept_count, asides: kept_locals, ..self }
     }
 
     /// Selects the database of the commands that follow, unless SELECT is going to fail.
@@ -221,19 +223,20 @@ impl Transaction {
 }
 
 const MIXED: CommandError = CommandError::text(
-    "ERR a transaction cannot change settings of the node and of the cluster with one command",
+    "ERR CONFIG SET inside a transaction cannot mix node-local and cluster-wide settings",
 );
 
-/// Whether the command is a CONFIG SET with settings of the cluster.
-fn changes_cluster(words: &[&[u8]]) -> bool {
-    let sets = words.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"SET"));
-    sets && words[2..].chunks(2).any(|pair| is_of_cluster(pair[0]))
+/// Whether the command is a CONFIG SET of any cluster-wide setting.
+fn changes_cluster(argv: &[&[u8]]) -> bool {
+    let sets = argv.get(1).is_some_and(|argument| argument.eq_ignore_ascii_case(b"SET"));
+    sets && argv[2..].chunks(2).any(|pair| is_of_cluster(pair[0]))
 }
 
-/// Whether a script or function may write. If it is called by name, only the engine knows that.
-pub fn may_write(spec: &CommandSpec, words: &[&[u8]]) -> bool {
+/// Whether a script or function may write. One that is called by hash or name is assumed to, since
+/// only the engine knows its flags.
+pub fn may_write(spec: &CommandSpec, argv: &[&[u8]]) -> bool {
     let only_reads = spec.flags.contains(Flags::READONLY)
-        || spec.name == "eval" && words.get(1).is_some_and(|source| says_it_only_reads(source));
+        || spec.name == "eval" && argv.get(1).is_some_and(|source| says_it_only_reads(source));
     !only_reads
 }
 
@@ -247,14 +250,14 @@ mod tests {
     }
 
     fn queue(transaction: &mut Transaction, line: &str) {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let id = lookup(words[0]).unwrap();
-        Transaction::check(spec(id), &words[1..]).unwrap();
-        transaction.queue(id, &words).unwrap();
+        let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let id = lookup(argv[0]).unwrap();
+        Transaction::check(spec(id), &argv[1..]).unwrap();
+        transaction.queue(id, &argv).unwrap();
     }
 
     #[test]
-    fn databases_follow_select_and_what_the_node_runs_keeps_its_place() {
+    fn databases_follow_select_and_local_commands_keep_their_position() {
         let mut transaction = Transaction::new(2, user());
         for line in ["GET a", "SELECT 5", "GET b", "SELECT 99", "SELECT x", "UNWATCH", "PING"] {
             queue(&mut transaction, line);
@@ -262,7 +265,7 @@ mod tests {
         let databases: Vec<u8> =
             transaction.commands.commands().map(|command| command.database).collect();
         assert_eq!(databases, [2, 5, 5]);
-        let places: Vec<u32> = transaction.asides.iter().map(|aside| aside.place).collect();
+        let places: Vec<u32> = transaction.asides.iter().map(|local| local.place).collect();
         assert_eq!(places, [1, 3, 4, 6]);
         assert!(!transaction.writes);
         queue(&mut transaction, "XGROUP CREATE s g 0");
@@ -271,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_that_says_it_only_reads_changes_nothing() {
+    fn a_no_writes_script_does_not_count_as_a_change() {
         let mut transaction = Transaction::new(0, user());
         let source: &[u8] = b"#!lua flags=no-writes\nreturn 1";
         transaction.queue(lookup(b"eval").unwrap(), &[b"EVAL", source, b"0"]).unwrap();
@@ -281,15 +284,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_later_keeps_its_place() {
+    fn commands_denied_at_exec_keep_their_position() {
         let mut transaction = Transaction::new(0, user());
         for line in ["SET a 1", "PING", "GET b", "ECHO x", "SET c 3"] {
             queue(&mut transaction, line);
         }
-        let is_denied =
-            |words: &[&[u8]]| ["get", "ECHO"].iter().any(|it| it.as_bytes() == words[0]);
-        let checked = transaction.rechecked(&user(), |_, words| {
-            if is_denied(words) { Err("NOPERM".to_owned()) } else { Ok(()) }
+        let is_denied = |argv: &[&[u8]]| ["get", "ECHO"].iter().any(|it| it.as_bytes() == argv[0]);
+        let checked = transaction.rechecked(&user(), |_, argv| {
+            if is_denied(argv) { Err("NOPERM".to_owned()) } else { Ok(()) }
         });
         assert_eq!((checked.count, checked.queued_count()), (2, 5));
         let firsts: Vec<_> = checked.commands.commands().map(|it| it.arguments[0]).collect();
@@ -297,17 +299,17 @@ mod tests {
         let refused: Vec<_> = checked
             .asides
             .iter()
-            .map(|aside| (aside.place, aside.work == LocalWork::Refuse("NOPERM".to_owned())))
+            .map(|local| (local.place, local.work == LocalWork::Refuse("NOPERM".to_owned())))
             .collect();
         assert_eq!(refused, [(1, false), (2, true), (3, true)]);
     }
 
     #[test]
-    fn what_may_not_be_queued_is_refused() {
+    fn commands_that_cannot_be_queued_are_rejected() {
         let text = |line: &str| {
-            let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            let id = lookup(words[0]).unwrap();
-            Transaction::check(spec(id), &words[1..]).map_err(|error| error.to_string())
+            let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            let id = lookup(argv[0]).unwrap();
+            Transaction::check(spec(id), &argv[1..]).map_err(|error| error.to_string())
         };
         let refused = Err("ERR Command not allowed inside a transaction".to_owned());
         assert_eq!(text("SHUTDOWN"), refused);
@@ -320,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_the_cluster_are_changed_among_the_commands_of_the_engine() {
+    fn cluster_wide_settings_change_among_the_engine_commands() {
         let mut transaction = Transaction::new(0, user());
         queue(&mut transaction, "CONFIG SET timeout 5");
         queue(&mut transaction, "config set maxmemory 5 MAXMEMORY-policy noeviction");

@@ -1,5 +1,4 @@
-//! Redis's commands to change the leader, its commands whose work consensus does here, and those
-//! that have no meaning here.
+//! Redis's failover commands, and the commands that are unnecessary or unsupported in Mayfly.
 
 use super::*;
 use crate::node::runtime::mailbox::FailoverTarget;
@@ -9,7 +8,7 @@ fn waits_for(command: AdminCommand) -> String {
 }
 
 #[test]
-fn a_failover_is_carried_out_by_the_raft_role() {
+fn failover_is_run_by_the_raft_role() {
     let failover = |target, timeout_ms| waits_for(AdminCommand::Failover { target, timeout_ms });
     let target = || Some(FailoverTarget { host: "h".to_owned(), port: 5 });
     let force = "-ERR FAILOVER with force option requires both a timeout and target HOST and IP.|";
@@ -42,12 +41,12 @@ fn a_failover_is_carried_out_by_the_raft_role() {
 }
 
 #[test]
-fn what_redis_does_by_hand_is_refused_with_what_takes_its_place() {
-    let slots = "-ERR slots cannot be assigned: all members have all of them|";
-    let epochs = "-ERR there are no configuration epochs: the term of consensus takes their place|";
-    let disk = "-ERR nothing can be saved: the data lives in the memory of the nodes|";
-    let modules = "-ERR modules cannot be loaded here|";
-    let hyperloglog = "-ERR the internals of a HyperLogLog cannot be reached|";
+fn unsupported_commands_name_their_replacement() {
+    let slots = "-ERR hash slots cannot be assigned: every member holds all slots|";
+    let epochs = "-ERR configuration epochs are not supported: the Raft term replaces them|";
+    let disk = "-ERR data is kept in memory only: use redis-cli --rdb to take a backup|";
+    let modules = "-ERR modules are not supported|";
+    let hyperloglog = "-ERR HyperLogLog debugging commands are not supported|";
     Fixture::new().check(&[
         ("CLUSTER ADDSLOTS 1", slots),
         ("CLUSTER ADDSLOTSRANGE 1 2", slots),
@@ -59,7 +58,7 @@ fn what_redis_does_by_hand_is_refused_with_what_takes_its_place() {
         ("CLUSTER SET-CONFIG-EPOCH 1", epochs),
         (
             "CLUSTER COUNT-FAILURE-REPORTS x",
-            "-ERR members do not report failures: who leads is elected, see INFO raft|",
+            "-ERR failure reports are not supported: Raft elects the leader; see INFO raft|",
         ),
         (
             "CLUSTER MEET 127.0.0.1 1",
@@ -67,18 +66,21 @@ fn what_redis_does_by_hand_is_refused_with_what_takes_its_place() {
         ),
         (
             "CLUSTER REPLICATE x",
-            "-ERR all members follow the one that is elected: see RAFT.TRANSFER_LEADER|",
+            "-ERR all members follow the elected leader: use RAFT.TRANSFER_LEADER to change it|",
         ),
         (
             "CLUSTER RESET HARD",
-            "-ERR a node leaves its cluster by RAFT.NODE REMOVE, and begins anew as a new process|",
+            "-ERR to reset a node, remove it with RAFT.NODE REMOVE and restart it|",
         ),
-        ("CLUSTER SAVECONFIG", "-ERR nothing is saved: there is no disk|"),
+        (
+            "CLUSTER SAVECONFIG",
+            "-ERR the cluster configuration cannot be saved: it is kept in memory only|",
+        ),
         ("CLUSTER ADDSLOTS", "-ERR wrong number of arguments for 'cluster|addslots' command|"),
         ("SAVE", disk),
         ("BGSAVE SCHEDULE", disk),
-        ("BGREWRITEAOF", "-ERR there is no append only file: nothing is written to disk|"),
-        ("RESTORE-ASKING k 0 v", "-ERR slots do not move between nodes: use RESTORE|"),
+        ("BGREWRITEAOF", "-ERR there is no append-only file: data is kept in memory only|"),
+        ("RESTORE-ASKING k 0 v", "-ERR hash slots never migrate between nodes: use RESTORE|"),
         ("PFDEBUG GETREG k", hyperloglog),
         ("PFSELFTEST", hyperloglog),
         ("PFSELFTEST x", "-ERR wrong number of arguments for 'pfselftest' command|"),
@@ -90,7 +92,7 @@ fn what_redis_does_by_hand_is_refused_with_what_takes_its_place() {
 }
 
 #[test]
-fn what_is_true_of_them_is_told() {
+fn inapplicable_commands_reply_truthfully_where_possible() {
     let mut fixture = Fixture::new();
     fixture.shared.started_unix_ms = 1_700_000_000_999;
     fixture.check(&[
@@ -118,14 +120,14 @@ fn only_the_node_that_is_named_is_stopped() {
 }
 
 #[test]
-fn a_command_is_run_on_this_node_alone_if_it_changes_nothing() {
+fn only_read_only_commands_may_bypass_the_log() {
     let bad = "-ERR Bad command or failed to execute|";
-    let reads = "-ERR RAFT.DEBUG EXEC runs what changes nothing only|";
+    let reads = "-ERR RAFT.DEBUG EXEC runs only read-only, non-blocking commands|";
     let mut fixture = Fixture::new();
     fixture.session.database = 3;
-    let words = ["get", "k"].map(|word| word.as_bytes().to_vec()).to_vec();
+    let argv = ["get", "k"].map(|argument| argument.as_bytes().to_vec()).to_vec();
     fixture.check(&[
-        ("RAFT.DEBUG EXEC get k", &waits_for(AdminCommand::Execute { database: 3, words })),
+        ("RAFT.DEBUG EXEC get k", &waits_for(AdminCommand::Execute { database: 3, words: argv })),
         ("RAFT.DEBUG EXEC nosuch k", bad),
         ("RAFT.DEBUG EXEC get", bad),
         ("RAFT.DEBUG EXEC ping", bad),
@@ -138,7 +140,7 @@ fn a_command_is_run_on_this_node_alone_if_it_changes_nothing() {
 }
 
 #[test]
-fn the_links_and_the_memory_of_a_node_are_told() {
+fn links_and_memory_are_reported() {
     let mut fixture = Fixture::new();
     fixture.now_ms = 10_000;
     let engine = EngineReport::default();
@@ -153,11 +155,11 @@ fn the_links_and_the_memory_of_a_node_are_told() {
     assert!(stats.contains("|$19|replication.backlog|:4096|$10|keys.count|:0|"), "{stats}");
     assert!(stats.contains("|$18|keys.bytes-per-key|:0|$15|peak.percentage|$"), "{stats}");
     let doctor = fixture.report("MEMORY DOCTOR", &leader(), &engine);
-    assert!(doctor.contains("memory of this node"), "{doctor}");
+    assert!(doctor.contains("problems") && doctor.contains("on this node"), "{doctor}");
 }
 
 #[test]
-fn debug_is_for_those_who_are_allowed() {
+fn debug_requires_enable_debug_command() {
     let mut settings = Settings::default();
     let directive = crate::config::DIRECTIVES
         .iter()
@@ -181,7 +183,7 @@ fn debug_is_for_those_who_are_allowed() {
 
 /// The replies of redis-server.
 #[test]
-fn debug_answers_what_needs_no_data() {
+fn debug_subcommands_without_data_run_locally() {
     let unknown = |name: &str| {
         format!(
             "-ERR unknown subcommand or wrong number of arguments for '{name}'. Try DEBUG HELP.|"

@@ -9,7 +9,7 @@ use crate::node::runtime::payloads::membership::Ready;
 use crate::raft::types::Applicant;
 
 #[test]
-fn greetings_follow_the_protocol_that_is_asked_for() {
+fn hello_replies_in_the_requested_protocol() {
     let fields = |proto: u8| {
         format!(
             "$6|server|$5|redis|$7|version|$5|7.2.4|$5|proto|:{proto}|$2|id|:7|$4|mode|\
@@ -28,7 +28,7 @@ fn greetings_follow_the_protocol_that_is_asked_for() {
 }
 
 #[test]
-fn a_greeting_that_fails_changes_nothing() {
+fn a_failed_hello_changes_nothing() {
     let mut fixture = Fixture::new();
     fixture.check(&[
         ("HELLO 4", "-NOPROTO unsupported protocol version|"),
@@ -50,10 +50,10 @@ fn a_greeting_that_fails_changes_nothing() {
 }
 
 #[test]
-fn only_the_password_opens_a_node_that_has_one() {
+fn auth_requires_the_right_password() {
     let wrong = "-WRONGPASS invalid username-password pair or user is disabled.|";
     let mut fixture = Fixture::with_password();
-    assert!(fixture.say("HELLO 3").starts_with("-NOAUTH HELLO must be called with the client"));
+    assert!(fixture.send("HELLO 3").starts_with("-NOAUTH HELLO must be called with the client"));
     fixture.check(&[("AUTH x", wrong), ("AUTH p", wrong), ("AUTH pwpw", wrong)]);
     fixture.check(&[("AUTH ", wrong), ("AUTH foo pw", wrong), ("HELLO 3 AUTH default x", wrong)]);
     assert!(!fixture.session.authenticated);
@@ -63,12 +63,12 @@ fn only_the_password_opens_a_node_that_has_one() {
     assert!(fixture.session.authenticated, "a failed attempt does not take away what there was");
     fixture.check(&[("RESET", "+RESET|")]);
     assert!(!fixture.session.authenticated);
-    assert!(fixture.say("HELLO 3 AUTH default pw").starts_with("%7|"));
+    assert!(fixture.send("HELLO 3 AUTH default pw").starts_with("%7|"));
     fixture.check(&[("AUTH a b c", "-ERR syntax error|"), ("AUTH default pw", "+OK|")]);
 }
 
 #[test]
-fn a_password_without_need_is_an_error_unless_the_user_is_named() {
+fn an_unneeded_password_is_an_error_unless_the_user_is_named() {
     Fixture::new().check(&[
         (
             "AUTH pw",
@@ -117,7 +117,7 @@ fn small_commands_answer_as_redis_does() {
 }
 
 #[test]
-fn reset_takes_back_all_but_the_library() {
+fn reset_keeps_only_the_library_info() {
     let mut fixture = Fixture::new();
     for line in [
         "HELLO 3 SETNAME me",
@@ -126,7 +126,7 @@ fn reset_takes_back_all_but_the_library() {
         "CLIENT NO-TOUCH ON",
         "CLIENT SETINFO LIB-NAME lib",
     ] {
-        assert!(!fixture.say(line).starts_with('-'), "{line}");
+        assert!(!fixture.send(line).starts_with('-'), "{line}");
     }
     fixture.check(&[("RESET", "+RESET|"), ("CLIENT GETNAME", "$-1|")]);
     let session = &fixture.session;
@@ -160,8 +160,8 @@ fn unknown_commands_are_quoted_in_part() {
             "ERR unknown command 'fo', with args beginning with: 'a' ".to_owned(),
         ),
     ];
-    for (words, expected) in cases {
-        assert_eq!(unknown_command(&words), expected);
+    for (argv, expected) in cases {
+        assert_eq!(unknown_command(&argv), expected);
     }
 }
 
@@ -174,14 +174,14 @@ fn settings_are_read_and_changed() {
         ("CONFIG GET nosuch", "*0|"),
         ("CONFIG SET maxclients 20 timeout 5", "+OK|"),
         ("CONFIG GET maxclients", "*2|$10|maxclients|$2|20|"),
-        ("HELLO 3 SETNAME x", &Fixture::new().say("HELLO 3")),
+        ("HELLO 3 SETNAME x", &Fixture::new().send("HELLO 3")),
         ("CONFIG GET maxclients", "%1|$10|maxclients|$2|20|"),
         ("CONFIG GET nosuch", "%0|"),
     ]);
 }
 
 #[test]
-fn a_wrong_setting_changes_none() {
+fn one_invalid_setting_leaves_all_unchanged() {
     let mut fixture = Fixture::new();
     let failed = "-ERR CONFIG SET failed (possibly related to argument";
     fixture.check(&[
@@ -218,7 +218,8 @@ fn a_wrong_setting_changes_none() {
     ]);
     let mixed: [&[u8]; 6] = [b"config", b"Set", b"timeout", b"5", b"MAXMEMORY", b"1mb"];
     let (outcome, _) = fixture.outcome(&mixed);
-    let logged = ["raft.setting", "SET", "MAXMEMORY", "1mb"].map(|word| word.as_bytes().to_vec());
+    let logged =
+        ["raft.setting", "SET", "MAXMEMORY", "1mb"].map(|argument| argument.as_bytes().to_vec());
     assert_eq!(outcome, Outcome::ThroughLog(logged.to_vec()));
     fixture.check(&[("CONFIG GET timeout maxmemory", "*4|$7|timeout|$1|5|$9|maxmemory|$1|0|")]);
     fixture.shared.set_state(NodeState::Joining);
@@ -235,7 +236,7 @@ fn a_wrong_setting_changes_none() {
 }
 
 #[test]
-fn clients_tell_of_themselves() {
+fn clients_set_their_own_attributes() {
     let badly_named = "-ERR Client names cannot contain spaces, newlines or special characters.|";
     let mut fixture = Fixture::new();
     fixture.check(&[
@@ -288,9 +289,9 @@ fn a_line_of_client_list_has_the_fields_that_tools_read() {
         String::from_utf8(out).unwrap()
     };
     assert!(line(&fixture).contains(" cmd=NULL "));
-    fixture.say("CLIENT SETNAME me");
-    fixture.say("CLIENT SETINFO LIB-NAME lib");
-    fixture.say("SELECT 2");
+    fixture.send("CLIENT SETNAME me");
+    fixture.send("CLIENT SETINFO LIB-NAME lib");
+    fixture.send("SELECT 2");
     fixture.session.active_at_ms = 2400;
     assert_eq!(
         line(&fixture),
@@ -300,16 +301,16 @@ fn a_line_of_client_list_has_the_fields_that_tools_read() {
              cmd=select user=default redir=-1 resp=2 lib-name=lib lib-ver=\n"
         )
     );
-    fixture.say("CLIENT NO-EVICT ON");
+    fixture.send("CLIENT NO-EVICT ON");
     assert!(
         line(&fixture).contains(" flags=e ") && line(&fixture).contains(" cmd=client|no-evict ")
     );
-    fixture.say("PING");
+    fixture.send("PING");
     assert!(line(&fixture).contains(" cmd=ping "), "an older subcommand does not count");
 }
 
 #[test]
-fn who_is_asked_for_is_looked_for_on_all_net_roles() {
+fn client_queries_survey_all_net_roles() {
     let list_of = |class, ids: &[u64]| {
         format!("{:?}", Outcome::Wait(Wait::Survey(Survey::List { ids: ids.to_vec(), class })))
     };
@@ -343,11 +344,11 @@ fn who_is_asked_for_is_looked_for_on_all_net_roles() {
 }
 
 #[test]
-fn a_kill_meets_whom_it_describes() {
+fn kill_filters_match_the_right_clients() {
     let mut fixture = Fixture::new();
     let mut filter = |line: &str| {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        match fixture.outcome(&words).0 {
+        let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        match fixture.outcome(&argv).0 {
             Outcome::Wait(Wait::Survey(Survey::Kill(filter))) => filter,
             outcome => panic!("{line}: {outcome:?}"),
         }
@@ -379,7 +380,7 @@ fn a_kill_meets_whom_it_describes() {
 }
 
 #[test]
-fn a_kill_counts_or_says_ok_by_its_form() {
+fn kill_replies_with_a_count_or_ok_depending_on_its_syntax() {
     let finish = |survey: &Survey, lines: &[u8], matched, protocol| {
         let mut reply = Reply::new(protocol);
         finish_survey(survey, lines, matched, &mut reply);
@@ -420,14 +421,14 @@ fn shutdown_is_graceful_and_never_pretends_to_save() {
 }
 
 #[test]
-fn a_recovery_by_force_names_the_cluster_the_end_of_its_log_and_the_loss() {
+fn force_recover_requires_cluster_id_last_log_id_and_consent() {
     let id = "00112233445566778899aabbccddeeff";
     let cluster = 0x0011_2233_4455_6677_8899_aabb_ccdd_eeff;
     let last = LogId { term: Term(3), index: Index(17) };
     let recover = format!("RAFT.CLUSTER FORCE-RECOVER {id}");
-    let not_accepted = "-ERR FORCE-RECOVER ends with ACCEPT-DATA-LOSS: what only the lost nodes \
-                        have committed is gone|";
-    let no_log_id = "-ERR a last log id has the form term:index|";
+    let not_accepted = "-ERR FORCE-RECOVER requires ACCEPT-DATA-LOSS: writes that only the lost \
+                        nodes had will be lost|";
+    let no_log_id = "-ERR invalid last log id: expected term:index|";
     let arity = "-ERR wrong number of arguments for 'raft.cluster' command|";
     Fixture::new().check(&[
         (
@@ -451,7 +452,7 @@ fn a_recovery_by_force_names_the_cluster_the_end_of_its_log_and_the_loss() {
     ]);
 }
 
-/// The outcome of a command that the raft role carries out.
+/// The outcome of a command that the raft role runs.
 fn admin(command: AdminCommand) -> String {
     format!("{:?}", Outcome::Wait(Wait::Admin(command)))
 }
@@ -572,7 +573,7 @@ fn wait_ready(goal: Ready) -> String {
 }
 
 #[test]
-fn only_a_node_with_data_or_without_any_need_of_it_says_pong() {
+fn only_a_node_that_has_data_or_is_bootstrapping_replies_pong() {
     let mut fixture = Fixture::new();
     let loading = "-LOADING No Raft Cluster (joining now)|";
     let removed = "-MASTERDOWN this node has been removed from its cluster|";
@@ -587,7 +588,7 @@ fn only_a_node_with_data_or_without_any_need_of_it_says_pong() {
         fixture.shared.set_state(state);
         fixture.check(&[("PING", expected)]);
     }
-    // A probe may start further nodes only once this one answers PONG.
+    // An orchestrator may not start the other nodes until this one replies PONG.
     fixture.shared.raft.waits_for_others.store(true, std::sync::atomic::Ordering::Relaxed);
     for state in [NodeState::Uninitialized, NodeState::Joining] {
         fixture.shared.set_state(state);
@@ -596,7 +597,7 @@ fn only_a_node_with_data_or_without_any_need_of_it_says_pong() {
 }
 
 #[test]
-fn counts_begin_anew_on_request() {
+fn resetstat_resets_the_statistics() {
     let reset = format!("{:?}", Outcome::Wait(Wait::Admin(AdminCommand::ResetStats)));
     let mut fixture = Fixture::new();
     fixture.check(&[
@@ -615,9 +616,9 @@ fn counts_begin_anew_on_request() {
 }
 
 #[test]
-fn no_more_clients_are_allowed_than_the_machine_has_files_for() {
+fn maxclients_cannot_exceed_the_open_file_limit() {
     let mut fixture = Fixture::new();
-    let refused = fixture.say("CONFIG SET maxclients 4294967295");
+    let refused = fixture.send("CONFIG SET maxclients 4294967295");
     let text = "-ERR CONFIG SET failed (possibly related to argument 'maxclients') - The operating \
                 system is not able to handle the specified number of clients, try with ";
     assert!(refused.starts_with(text), "{refused}");
@@ -653,7 +654,7 @@ fn old_names_of_settings_still_work() {
         ("RAFT.CONFIG GET", unknown),
         ("RAFT.CONFIG SET a b c", unknown),
     ]);
-    let all = fixture.say("RAFT.CONFIG GET *");
+    let all = fixture.send("RAFT.CONFIG GET *");
     let count = all.split('|').next();
     assert_eq!(count, Some("*86"), "every old name has its setting: {all}");
 }
@@ -665,9 +666,9 @@ fn every_subcommand_of_the_table_is_answered() {
     for container in table::all().filter(|spec| matches!(spec.handler, Handler::Node(_))) {
         let is_node = |spec: &&CommandSpec| matches!(spec.handler, Handler::Node(_));
         for subcommand in container.subcommands.iter().filter(is_node) {
-            let mut words = vec![container.name.as_bytes(), subcommand.name.as_bytes()];
-            words.resize(usize::from(subcommand.arity.unsigned_abs()).max(2), b"1");
-            let (outcome, reply) = Fixture::new().outcome(&words);
+            let mut argv = vec![container.name.as_bytes(), subcommand.name.as_bytes()];
+            argv.resize(usize::from(subcommand.arity.unsigned_abs()).max(2), b"1");
+            let (outcome, reply) = Fixture::new().outcome(&argv);
             let text = shown(&reply);
             assert!(!text.contains("unknown subcommand"), "{} {text}", subcommand.name);
             assert!(text.is_empty() == matches!(outcome, Outcome::Wait(_)), "{}", subcommand.name);
@@ -678,18 +679,18 @@ fn every_subcommand_of_the_table_is_answered() {
 }
 
 #[test]
-fn help_tells_every_subcommand() {
+fn help_lists_every_subcommand() {
     for container in table::all().filter(|spec| matches!(spec.handler, Handler::Node(_))) {
         if container.subcommands.is_empty() {
             continue;
         }
-        let text = Fixture::new().say(&format!("{} HELP", container.name));
+        let text = Fixture::new().send(&format!("{} HELP", container.name));
         let title = format!("+{} <subcommand> [<arg> ", container.name.to_uppercase());
         assert!(text.contains(&title), "{text}");
-        let is_told = |it: &&CommandSpec| {
+        let is_present = |it: &&CommandSpec| {
             it.name != "slaves" && !it.docs.summary.starts_with("Not supported")
         };
-        for subcommand in container.subcommands.iter().filter(is_told) {
+        for subcommand in container.subcommands.iter().filter(is_present) {
             let line = format!("|+{}", subcommand.name.to_uppercase());
             assert!(text.contains(&line), "{} {}", container.name, subcommand.name);
         }
@@ -697,11 +698,11 @@ fn help_tells_every_subcommand() {
 }
 
 #[test]
-fn only_what_waits_for_another_role_keeps_the_order() {
+fn only_commands_that_wait_for_another_role_are_barriers() {
     let ordered = |line: &str| {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let Handler::Node(command) = spec(lookup(words[0]).unwrap()).handler else { panic!() };
-        needs_order(command, &words)
+        let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let Handler::Node(command) = spec(lookup(argv[0]).unwrap()).handler else { panic!() };
+        needs_order(command, &argv)
     };
     for line in [
         "PING",

@@ -24,7 +24,7 @@ fn an_entry_has_its_ten_elements() {
 
 /// The values that redis-server 7.0 sends.
 #[test]
-fn subcommands_and_tips_are_told() {
+fn subcommands_and_tips_are_reported() {
     let mut fixture = Fixture::new();
     fixture.session.protocol = Protocol::Resp3;
     fixture.check(&[
@@ -41,7 +41,7 @@ fn subcommands_and_tips_are_told() {
         ),
     ]);
     fixture.session.protocol = Protocol::Resp2;
-    let config = fixture.say("COMMAND INFO config");
+    let config = fixture.send("COMMAND INFO config");
     assert!(config.starts_with("*1|*10|$6|config|:-2|*0|:0|:0|:0|*1|+@slow|*0|*0|*5|*10|"));
     fixture.check(&[("COMMAND INFO nosuch", "*1|$-1|")]);
 }
@@ -49,29 +49,29 @@ fn subcommands_and_tips_are_told() {
 #[test]
 fn ranges_of_keys_count_from_the_first_one() {
     let mut fixture = Fixture::new();
-    let mset = fixture.say("COMMAND INFO mset");
+    let mset = fixture.send("COMMAND INFO mset");
     assert!(mset.contains(":1|:-1|:2|") && mset.contains("$7|lastkey|:-1|$7|keystep|:2|"));
     assert!(mset.contains("+OW|+update|"));
-    let rename = fixture.say("COMMAND INFO rename");
+    let rename = fixture.send("COMMAND INFO rename");
     assert!(rename.contains(":1|:2|:1|"));
     // Two specifications, since one key is read and the other is written.
     assert!(rename.contains("|+RW|+access|+delete|") && rename.contains("|+OW|+update|"));
     assert!(rename.contains("|$5|index|:2|") && !rename.contains("|$7|lastkey|:1|"));
-    let read = fixture.say("COMMAND INFO xread");
+    let read = fixture.send("COMMAND INFO xread");
     assert!(read.contains("|$7|keyword|$4|spec|*4|$7|keyword|$7|STREAMS|$9|startfrom|:1|"));
     assert!(read.contains("|$7|lastkey|:-1|$7|keystep|:1|$5|limit|:2|"));
-    let union = fixture.say("COMMAND INFO zunionstore");
+    let union = fixture.send("COMMAND INFO zunionstore");
     assert!(union.contains("|$6|keynum|$4|spec|*6|$9|keynumidx|:0|$8|firstkey|:1|"), "{union}");
-    let sort = fixture.say("COMMAND INFO sort");
+    let sort = fixture.send("COMMAND INFO sort");
     assert_eq!(sort.matches("|$7|unknown|$4|spec|*0|").count(), 4, "{sort}");
-    let set = fixture.say("COMMAND INFO set");
+    let set = fixture.send("COMMAND INFO set");
     assert!(set.contains("|*4|+RW|+access|+update|+variable_flags|"), "{set}");
-    assert!(fixture.say("COMMAND INFO spublish").contains("|+not_key|"));
+    assert!(fixture.send("COMMAND INFO spublish").contains("|+not_key|"));
 }
 
 /// The replies of redis-server.
 #[test]
-fn what_is_done_with_keys_is_told() {
+fn key_specs_have_access_flags() {
     let wrong_number = "-ERR Invalid number of arguments specified for command|";
     let mut fixture = Fixture::new();
     fixture.check(&[
@@ -90,11 +90,11 @@ fn what_is_done_with_keys_is_told() {
 }
 
 #[test]
-fn all_commands_come_without_a_name() {
+fn without_a_name_all_commands_are_listed() {
     let mut fixture = Fixture::new();
     let start = format!("*{}|*10|", command_count());
     for line in ["COMMAND", "COMMAND INFO"] {
-        let text = fixture.say(line);
+        let text = fixture.send(line);
         assert!(text.starts_with(&start), "{line}");
         assert!(text.contains("|$3|get|:2|") && text.contains("|$6|client|:-2|"));
     }
@@ -106,35 +106,35 @@ fn all_commands_come_without_a_name() {
 }
 
 #[test]
-fn documentation_skips_what_nobody_knows() {
+fn documentation_skips_unknown_commands() {
     let mut fixture = Fixture::new();
     fixture.check(&[("COMMAND DOCS nosuch", "*0|")]);
-    let get = fixture.say("COMMAND DOCS nosuch GET");
+    let get = fixture.send("COMMAND DOCS nosuch GET");
     assert!(get.starts_with("*2|$3|get|*10|$7|summary|$"), "{get}");
     let key = "|$9|arguments|*1|*8|$4|name|$3|key|$4|type|$3|key|$12|display_text|$3|key|\
                $14|key_spec_index|:0|";
     assert!(get.ends_with(key), "{get}");
     assert!(get.contains("|$5|since|$5|1.0.0|$5|group|$6|string|$10|complexity|$4|O(1)|"), "{get}");
     fixture.session.protocol = Protocol::Resp3;
-    let client = fixture.say("COMMAND DOCS client");
+    let client = fixture.send("COMMAND DOCS client");
     assert!(client.starts_with("%1|$6|client|%5|$7|summary|"), "{client}");
     assert!(client.contains("|$11|subcommands|%"), "{client}");
     assert!(client.contains("|$9|client|id|%4|"), "{client}");
-    assert!(fixture.say("COMMAND DOCS client|id").starts_with("%1|$9|client|id|%4|"));
-    let substr = fixture.say("COMMAND DOCS substr");
+    assert!(fixture.send("COMMAND DOCS client|id").starts_with("%1|$9|client|id|%4|"));
+    let substr = fixture.send("COMMAND DOCS substr");
     assert!(substr.starts_with("%1|$6|substr|%8|"), "{substr}");
     let advice = "|$9|doc_flags|~1|+deprecated|$16|deprecated_since|$5|2.0.0|$11|replaced_by|$10|\
                   `GETRANGE`|$9|arguments|";
     assert!(substr.contains(advice), "{substr}");
-    assert!(fixture.say("COMMAND DOCS replconf").contains("|$9|doc_flags|~1|+syscmd|"));
+    assert!(fixture.send("COMMAND DOCS replconf").contains("|$9|doc_flags|~1|+syscmd|"));
     assert!(
-        fixture.say("COMMAND DOCS cluster").contains("|$11|replaced_by|$18|`CLUSTER REPLICAS`|")
+        fixture.send("COMMAND DOCS cluster").contains("|$11|replaced_by|$18|`CLUSTER REPLICAS`|")
     );
-    assert!(fixture.say("COMMAND DOCS").starts_with(&format!("%{}|", command_count())));
+    assert!(fixture.send("COMMAND DOCS").starts_with(&format!("%{}|", command_count())));
 }
 
 #[test]
-fn keys_of_a_command_line_are_told() {
+fn getkeys_extracts_the_keys_of_a_command() {
     let wrong_number = "-ERR Invalid number of arguments specified for command|";
     let no_keys = "-ERR The command has no key arguments|";
     Fixture::new().check(&[
@@ -154,7 +154,7 @@ fn keys_of_a_command_line_are_told() {
 }
 
 #[test]
-fn names_are_listed_by_what_is_asked_for() {
+fn command_list_applies_its_filter() {
     let mut fixture = Fixture::new();
     fixture.check(&[
         ("COMMAND LIST FILTERBY PATTERN getr*", "*1|$8|getrange|"),
@@ -165,8 +165,8 @@ fn names_are_listed_by_what_is_asked_for() {
         ("COMMAND LIST FILTERBY", "-ERR syntax error|"),
         ("COMMAND LIST foo", "-ERR syntax error|"),
     ]);
-    let strings = fixture.say("COMMAND LIST FILTERBY ACLCAT STRING");
+    let strings = fixture.send("COMMAND LIST FILTERBY ACLCAT STRING");
     assert!(strings.contains("|$3|get|") && !strings.contains("|$4|ping|"));
-    let all = fixture.say("COMMAND LIST");
+    let all = fixture.send("COMMAND LIST");
     assert!(all.contains("|$4|ping|") && all.contains("|$9|client|id|"));
 }

@@ -18,14 +18,14 @@ fn log(fixture: &Fixture, kind: LogKind, line: &str) {
         id: 0,
         seconds: 1_700_000_000,
         value: 12,
-        words: line.split(' ').map(|word| word.as_bytes().to_vec()).collect(),
+        words: line.split(' ').map(|argument| argument.as_bytes().to_vec()).collect(),
         client: "10.0.0.9:4242".to_owned(),
         client_name: b"me".to_vec(),
     });
 }
 
 #[test]
-fn slow_commands_are_told_newest_first() {
+fn slow_commands_are_listed_newest_first() {
     let mut fixture = fixture();
     for number in 0..12 {
         log(&fixture, LogKind::Slow, &format!("KEYS {number}"));
@@ -36,7 +36,7 @@ fn slow_commands_are_told_newest_first() {
             id / 10 + 1
         )
     };
-    assert_eq!(fixture.say("SLOWLOG GET 2"), format!("*2|{}{}", entry(11), entry(10)));
+    assert_eq!(fixture.send("SLOWLOG GET 2"), format!("*2|{}{}", entry(11), entry(10)));
     let count = "-ERR count should be greater than or equal to -1|";
     fixture.check(&[
         ("SLOWLOG LEN", ":12|"),
@@ -50,9 +50,9 @@ fn slow_commands_are_told_newest_first() {
         ("SLOWLOG nope", "-ERR unknown subcommand 'nope'. Try SLOWLOG HELP.|"),
         ("SLOWLOG LEN x", "-ERR wrong number of arguments for 'slowlog|len' command|"),
     ]);
-    assert!(fixture.say("SLOWLOG GET").starts_with("*10|"));
-    assert!(fixture.say("SLOWLOG GET -1").starts_with("*12|"));
-    assert!(fixture.say("SLOWLOG HELP").starts_with("*10|+SLOWLOG <subcommand>"));
+    assert!(fixture.send("SLOWLOG GET").starts_with("*10|"));
+    assert!(fixture.send("SLOWLOG GET -1").starts_with("*12|"));
+    assert!(fixture.send("SLOWLOG HELP").starts_with("*10|+SLOWLOG <subcommand>"));
     fixture.check(&[("SLOWLOG RESET", "+OK|"), ("SLOWLOG LEN", ":0|")]);
 }
 
@@ -77,16 +77,16 @@ fn each_kind_of_command_has_its_log() {
         ("SLOWLOG LEN", ":0|"),
         ("COMMANDLOG GET 1", "-ERR wrong number of arguments for 'commandlog|get' command|"),
     ]);
-    assert!(fixture.say("COMMANDLOG HELP").starts_with("*14|+COMMANDLOG <subcommand>"));
+    assert!(fixture.send("COMMANDLOG HELP").starts_with("*14|+COMMANDLOG <subcommand>"));
 }
 
 #[test]
-fn spikes_of_latency_are_told_by_event() {
+fn latency_spikes_are_reported_by_event() {
     let mut fixture = fixture();
-    assert!(fixture.say("LATENCY DOCTOR").contains("CONFIG SET latency-monitor-threshold"));
+    assert!(fixture.send("LATENCY DOCTOR").contains("CONFIG SET latency-monitor-threshold"));
     fixture.settings.set_all(&[("latency-monitor-threshold", "5")]).unwrap();
     fixture.shared.observed.set(&fixture.settings.tunables());
-    assert!(fixture.say("LATENCY DOCTOR").contains("Nothing took 5 ms"));
+    assert!(fixture.send("LATENCY DOCTOR").contains("No latency spikes of 5 ms"));
     fixture.check(&[
         ("LATENCY LATEST", "*0|"),
         ("LATENCY GRAPH command", "-ERR No samples available for event 'command'|"),
@@ -102,18 +102,18 @@ fn spikes_of_latency_are_told_by_event() {
         ("LATENCY HISTORY", "-ERR wrong number of arguments for 'latency|history' command|"),
         ("LATENCY RESET nope", ":0|"),
     ]);
-    assert!(fixture.say("LATENCY GRAPH command").contains("high 17 ms, low 5 ms"));
-    assert!(fixture.say("LATENCY DOCTOR").contains("SLOWLOG GET"));
-    assert!(fixture.say("LATENCY HELP").starts_with("*15|+LATENCY <subcommand>"));
+    assert!(fixture.send("LATENCY GRAPH command").contains("high 17 ms, low 5 ms"));
+    assert!(fixture.send("LATENCY DOCTOR").contains("SLOWLOG GET"));
+    assert!(fixture.send("LATENCY HELP").starts_with("*15|+LATENCY <subcommand>"));
     fixture.check(&[("LATENCY RESET command", ":1|"), ("LATENCY LATEST", "*0|")]);
 }
 
 #[test]
-fn distributions_are_those_of_the_engine_and_of_the_node_together() {
+fn histograms_combine_engine_and_local_commands() {
     let mut fixture = fixture();
     let slot = |line: &str| {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        stat_slot(lookup(words[0]).unwrap(), words.get(1))
+        let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        stat_slot(lookup(argv[0]).unwrap(), argv.get(1))
     };
     let mut histograms = vec![None; usize::from(slot("get")) + 1];
     let get: &mut Box<Histogram> = histograms[usize::from(slot("get"))].get_or_insert_default();
@@ -153,7 +153,7 @@ fn a_session_monitors_until_it_is_reset() {
 }
 
 #[test]
-fn pauses_and_replies_are_checked_in_the_words_of_redis() {
+fn client_pause_and_reply_errors_match_redis() {
     let mut fixture = fixture();
     fixture.check(&[
         ("CLIENT PAUSE", "-ERR wrong number of arguments for 'client|pause' command|"),
@@ -178,7 +178,7 @@ fn pauses_and_replies_are_checked_in_the_words_of_redis() {
     ];
     for (line, reply, mode) in cases {
         assert_eq!(
-            (fixture.say(line), fixture.session.replies),
+            (fixture.send(line), fixture.session.replies),
             (reply.to_owned(), mode),
             "{line}"
         );

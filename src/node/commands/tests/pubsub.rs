@@ -1,4 +1,4 @@
-//! The subscriptions of one client, and the commands that it may send meanwhile.
+//! A client's subscriptions, and the commands that it may send while subscribed.
 
 use super::*;
 use crate::engine::pubsub::Topic;
@@ -28,7 +28,7 @@ fn each_name_is_confirmed_with_the_count_of_its_kind() {
 }
 
 #[test]
-fn apply_is_told_what_changes_and_nothing_twice() {
+fn each_subscription_change_is_reported_once() {
     let mut fixture = Fixture::new();
     fixture.check(&[("SUBSCRIBE a a", "*3|$9|subscribe|$1|a|:1|*3|$9|subscribe|$1|a|:1|")]);
     fixture.check(&[("UNSUBSCRIBE b", "*3|$11|unsubscribe|$1|b|:1|")]);
@@ -57,7 +57,7 @@ fn apply_is_told_what_changes_and_nothing_twice() {
 }
 
 #[test]
-fn who_only_listens_may_send_little() {
+fn a_resp2_subscriber_may_send_only_a_few_commands() {
     let mut fixture = Fixture::new();
     fixture.check(&[("PING", "+PONG|"), ("SSUBSCRIBE a", "*3|$10|ssubscribe|$1|a|:1|")]);
     fixture.check(&[
@@ -67,8 +67,8 @@ fn who_only_listens_may_send_little() {
     ]);
     assert!(fixture.session.only_listens());
     let refusal = |line: &str| {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let refusal = subscriber_refusal(spec(lookup(words[0]).unwrap()), &words);
+        let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let refusal = subscriber_refusal(spec(lookup(argv[0]).unwrap()), &argv);
         refusal.map(|error| error.to_string())
     };
     for line in ["PING", "QUIT", "RESET", "SUBSCRIBE a", "PUNSUBSCRIBE", "SSUBSCRIBE a"] {
@@ -96,7 +96,7 @@ fn who_only_listens_may_send_little() {
 }
 
 #[test]
-fn pubsub_asks_apply_and_its_errors_are_told_at_once() {
+fn pubsub_queries_the_apply_role_but_fails_immediately() {
     let mut fixture = Fixture::new();
     fixture.check(&[
         ("PUBSUB", "-ERR wrong number of arguments for 'pubsub' command|"),
@@ -124,8 +124,8 @@ fn pubsub_asks_apply_and_its_errors_are_told_at_once() {
         ),
         ("PUBSUB SHARDNUMSUB", Question::Counts { topic: Topic::Shard, channels: Vec::new() }),
     ] {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let (outcome, _) = fixture.outcome(&words);
+        let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let (outcome, _) = fixture.outcome(&argv);
         assert_eq!(outcome, Outcome::Wait(Wait::Pubsub(question)), "{line}");
     }
 }
@@ -155,9 +155,9 @@ fn a_pattern_that_takes_quadratic_time_is_refused() {
     let mut fixture = Fixture::new();
     let long = "a".repeat(2000);
     for command in ["PSUBSCRIBE a*", "PUBSUB CHANNELS"] {
-        let reply = fixture.say(&format!("{command} *?{long}*"));
+        let reply = fixture.send(&format!("{command} *?{long}*"));
         assert!(reply.starts_with("-ERR pattern is too complex"), "{reply}");
     }
     assert!(fixture.session.subscriptions.is_empty());
-    assert!(fixture.say(&format!("PSUBSCRIBE ?{long}*{long}*?{long}")).ends_with(":1|"));
+    assert!(fixture.send(&format!("PSUBSCRIBE ?{long}*{long}*?{long}")).ends_with(":1|"));
 }

@@ -1,4 +1,4 @@
-//! Lookups of the discovery port.
+//! Queries on the discovery port.
 
 use super::*;
 use crate::engine::acl::Acl;
@@ -6,7 +6,7 @@ use crate::engine::acl::Acl;
 impl Fixture {
     /// The reply to a client of the discovery port, or what it waits for.
     fn discover(&mut self, line: &str, raft: &RaftReport) -> String {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let mut reply = Reply::new(self.session.protocol);
         let view = NodeView {
             shared: &self.shared,
@@ -15,7 +15,7 @@ impl Fixture {
             now_ms: self.now_ms,
             unix_ms: 1_700_000_000_123,
         };
-        match run_sentinel(&words, &self.session, &view, &mut reply) {
+        match run_sentinel(&argv, &self.session, &view, &mut reply) {
             Err(error) => reply.error(&error),
             Ok(SentinelOutcome::Here(Outcome::Replied)) => {}
             Ok(SentinelOutcome::Here(Outcome::Wait(wait @ Wait::Report(_)))) => {
@@ -30,7 +30,7 @@ impl Fixture {
             }
             Ok(SentinelOutcome::Here(outcome)) => return format!("{outcome:?}"),
             Ok(SentinelOutcome::Ordinary(command)) => {
-                run(command, &words, &mut self.session, &view, &mut reply);
+                run(command, &argv, &mut self.session, &view, &mut reply);
             }
         }
         shown(&reply)
@@ -41,7 +41,7 @@ impl Fixture {
 fn the_leader_is_found_by_its_name() {
     let mut fixture = Fixture::new();
     let unknown = "-ERR No such master with that name|";
-    let fixed = "-ERR consensus watches the members: there is nothing to be set or reported here|";
+    let fixed = "-ERR this SENTINEL subcommand is not supported: Raft handles failover|";
     let cases = [
         ("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "*2|$8|10.0.0.1|$4|5001|"),
         ("sentinel get-primary-addr-by-name mymaster", "*2|$8|10.0.0.1|$4|5001|"),
@@ -74,7 +74,7 @@ fn the_leader_is_found_by_its_name() {
 }
 
 #[test]
-fn a_failover_takes_permission_and_a_lookup_does_not() {
+fn failover_needs_permission_and_queries_do_not() {
     let mut fixture = Fixture::new();
     let mut acl = Acl::default();
     acl.set_user(b"u", &[b"on", b"nopass", b"+get"]).unwrap();
@@ -104,7 +104,7 @@ fn waits_for_handover() -> String {
 }
 
 #[test]
-fn a_follower_tells_of_the_same_leader() {
+fn a_follower_reports_the_same_leader() {
     let mut fixture = Fixture::new();
     fixture.now_ms = 10_000;
     for raft in [leader(), follower()] {
@@ -127,7 +127,7 @@ fn a_follower_tells_of_the_same_leader() {
     assert!(fixture.discover("SENTINEL PRIMARY mymaster", &leader()).starts_with("%13|$4|name|"));
 }
 
-/// Without a leader, the node that is asked keeps the requests until there is one.
+/// Without a leader, a node queues requests until one is elected.
 #[test]
 fn without_a_leader_a_node_names_itself() {
     let mut raft = follower();
@@ -136,12 +136,12 @@ fn without_a_leader_a_node_names_itself() {
     let address = fixture.discover("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", &raft);
     assert_eq!(address, "*2|$8|10.0.0.2|$4|5001|");
     let quorum = fixture.discover("SENTINEL CKQUORUM mymaster", &raft);
-    assert_eq!(quorum, "-NOQUORUM a majority of the voters is not reached|");
+    assert_eq!(quorum, "-NOQUORUM a majority of the voters is unreachable|");
 }
 
-/// This node refuses to run anything, so it must not name its own address.
+/// This node rejects all data commands, so it must not return its own address.
 #[test]
-fn a_node_that_joins_knows_of_no_master() {
+fn a_joining_node_reports_no_master() {
     let mut fixture = Fixture::new();
     let alone = RaftReport { status: None, ..leader() };
     let unknown = "-ERR No such master with that name|";
@@ -164,7 +164,7 @@ fn a_node_that_joins_knows_of_no_master() {
 }
 
 #[test]
-fn discovery_is_for_those_who_have_the_password() {
+fn discovery_requires_the_password() {
     let mut fixture = Fixture::with_password();
     let refused = "-NOAUTH Authentication required.|";
     for line in ["SENTINEL MASTERS", "INFO", "ROLE", "GET k", "PING", "SUBSCRIBE x"] {
@@ -179,7 +179,7 @@ fn discovery_is_for_those_who_have_the_password() {
 }
 
 #[test]
-fn a_switch_tells_both_places() {
+fn switch_master_has_both_addresses() {
     let message = switch_message("mymaster", "10.0.0.1:5001", "[::1]:5002");
     assert_eq!(message, "mymaster 10.0.0.1 5001 ::1 5002");
 }

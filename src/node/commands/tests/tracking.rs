@@ -8,8 +8,8 @@ const TARGET: Subscriber = Subscriber { stream: 1, connection: 42 };
 
 /// The reply to a command that waits for the target of its redirection.
 fn redirect(fixture: &mut Fixture, line: &str, target: Option<Subscriber>) -> String {
-    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    let (outcome, mut reply) = fixture.outcome(&words);
+    let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    let (outcome, mut reply) = fixture.outcome(&argv);
     let Outcome::Wait(Wait::Redirect(redirecting)) = outcome else { panic!("{line}: {outcome:?}") };
     assert_eq!(redirecting.id, 5);
     finish_redirect(&redirecting, target, &mut fixture.session, &mut reply);
@@ -17,13 +17,13 @@ fn redirect(fixture: &mut Fixture, line: &str, target: Option<Subscriber>) -> St
 }
 
 fn flags(fixture: &mut Fixture) -> String {
-    let reply = fixture.say("CLIENT TRACKINGINFO");
-    let words = reply.split('|').filter(|word| !word.starts_with(['*', '$']));
-    words.skip(1).collect::<Vec<_>>().join(" ")
+    let reply = fixture.send("CLIENT TRACKINGINFO");
+    let argv = reply.split('|').filter(|argument| !argument.starts_with(['*', '$']));
+    argv.skip(1).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
-fn what_cannot_be_asked_for_is_refused_in_redis_s_words() {
+fn invalid_tracking_options_get_redis_errors() {
     let cases = [
         ("CLIENT TRACKING", "-ERR wrong number of arguments for 'client|tracking' command|"),
         ("CLIENT TRACKING x", "-ERR syntax error|"),
@@ -143,7 +143,7 @@ fn caching_is_for_the_next_command() {
 }
 
 #[test]
-fn a_redirect_needs_its_client_and_tells_of_its_end() {
+fn a_redirect_needs_its_target_and_reports_its_loss() {
     let mut fixture = Fixture::new();
     let none = "-ERR The client ID you want redirect to does not exist|";
     assert_eq!(redirect(&mut fixture, "CLIENT TRACKING ON REDIRECT 5", None), none);
@@ -165,7 +165,7 @@ fn a_redirect_needs_its_client_and_tells_of_its_end() {
         target: Some(TARGET),
     };
     assert_eq!(fixture.session.take_tracking_change(), Some(Some(terms)));
-    assert_eq!(fixture.say("CLIENT GETREDIR"), ":5|");
+    assert_eq!(fixture.send("CLIENT GETREDIR"), ":5|");
     let mut told = Reply::new(Protocol::Resp2);
     fixture.session.break_redirect(&mut told);
     assert_eq!(shown(&told), "");
@@ -175,13 +175,13 @@ fn a_redirect_needs_its_client_and_tells_of_its_end() {
     assert_eq!(shown(&told), ">2|$21|tracking-redir-broken|:5|");
     fixture.session.protocol = Protocol::Resp2;
     assert_eq!(flags(&mut fixture), "on noloop broken_redirect redirect :5 prefixes ");
-    assert_eq!(fixture.say("RESET"), "+RESET|");
+    assert_eq!(fixture.send("RESET"), "+RESET|");
     assert_eq!(fixture.session.take_tracking_change(), Some(None));
     assert_eq!(flags(&mut fixture), "off redirect :-1 prefixes ");
 }
 
 #[test]
-fn client_list_marks_who_tracks() {
+fn client_list_flags_tracking_clients() {
     let mut fixture = Fixture::new();
     let line = |fixture: &Fixture| {
         let mut out = Vec::new();
@@ -203,7 +203,7 @@ fn only_new_prefixes_are_reported_to_apply() {
     let mut fixture = Fixture::new();
     let mut reported = |lines: &[&str]| {
         for line in lines {
-            assert_eq!(fixture.say(&format!("CLIENT TRACKING {line}")), "+OK|");
+            assert_eq!(fixture.send(&format!("CLIENT TRACKING {line}")), "+OK|");
         }
         let terms = fixture.session.take_tracking_change().unwrap().unwrap();
         (terms.prefixes.unwrap().into_iter().flatten().collect::<Vec<u8>>(), terms.adds_prefixes)

@@ -149,7 +149,7 @@ fn every_section_has_its_fields_in_order() {
 }
 
 #[test]
-fn what_others_have_chosen_adds_no_field() {
+fn untrusted_values_cannot_inject_fields() {
     let errors = vec![("X\r\nraft_state:up\r\n#".to_owned(), 1)];
     let text =
         Fixture::new().report("INFO errorstats", &leader(), &EngineReport { errors, ..engine() });
@@ -180,7 +180,7 @@ fn sections_come_in_order_whatever_the_order_they_are_asked_in() {
 
 /// The separators are those of redis-server.
 #[test]
-fn sections_are_parted_by_an_empty_line() {
+fn sections_are_separated_by_an_empty_line() {
     let mut fixture = Fixture::new();
     let (raft, none) = (RaftReport::default(), EngineReport::default());
     let two = fixture.report("INFO keyspace cluster", &raft, &none);
@@ -192,7 +192,7 @@ fn sections_are_parted_by_an_empty_line() {
 }
 
 #[test]
-fn what_info_tells_is_what_the_roles_reported() {
+fn info_shows_what_the_roles_reported() {
     let mut fixture = Fixture::new();
     fixture.now_ms = 10_000;
     fixture.shared.clients.connected.store(3, std::sync::atomic::Ordering::Relaxed);
@@ -260,7 +260,7 @@ fn what_info_tells_is_what_the_roles_reported() {
 }
 
 #[test]
-fn a_node_is_ready_when_it_has_applied_what_the_leader_told_of() {
+fn a_node_is_ready_once_it_has_applied_the_leaders_commit_index() {
     let ready = |told| {
         let mut engine = engine();
         engine.applied_index = Index(90);
@@ -272,7 +272,7 @@ fn a_node_is_ready_when_it_has_applied_what_the_leader_told_of() {
 }
 
 #[test]
-fn an_observer_is_shown_as_what_it_is() {
+fn an_observer_is_marked_as_such() {
     let mut report = leader();
     let status = report.status.as_mut().unwrap();
     let configuration = Arc::make_mut(&mut status.configuration);
@@ -288,7 +288,7 @@ fn an_observer_is_shown_as_what_it_is() {
 }
 
 #[test]
-fn a_link_tells_what_both_sides_can_do_or_who_is_between_them() {
+fn a_link_shows_its_level_or_its_relay() {
     let mut report = leader();
     let mut shown = |level, via| {
         let link = report.links.iter_mut().find(|link| link.id == MemberId(2)).unwrap();
@@ -408,7 +408,7 @@ fn a_listed_node_shows_what_it_waits_for() {
 }
 
 #[test]
-fn a_quorum_is_a_majority_that_was_heard_of_lately() {
+fn a_quorum_is_a_majority_that_responded_recently() {
     let quorum = |raft: &RaftReport, now_ms| {
         let mut fixture = Fixture::new();
         fixture.now_ms = now_ms;
@@ -529,7 +529,7 @@ fn without_a_leader_a_node_names_itself() {
 }
 
 #[test]
-fn shards_tell_role_and_health() {
+fn shards_show_role_and_health() {
     let mut fixture = Fixture::new();
     fixture.session.protocol = Protocol::Resp3;
     let node = |id: &str, host: &str, role: &str, offset: u64, health: &str| {

@@ -1,7 +1,7 @@
 //! REPLCONF, SYNC and PSYNC: a client becomes a [replica](crate::node::export) of this node.
 
 use super::{
-    Arguments, NodeView, Outcome, SHOWN_BYTES_MAX, Session, Wait, excerpt, failure, is_word,
+    Arguments, NodeView, Outcome, QUOTED_BYTES_MAX, Session, Wait, excerpt, failure, is_keyword,
 };
 use crate::engine::error::CommandError;
 use crate::engine::number::{integer, parse_integer};
@@ -10,10 +10,10 @@ use crate::engine::reply::Reply;
 use crate::node::export::refusal;
 use crate::node::runtime::payloads::transfer::Request;
 
-/// The longest name of a host.
+/// The maximum length of a host name.
 const HOST_BYTES_MAX: usize = 255;
 
-/// The first major version of Valkey in which fields of hashes expire.
+/// The first major version of Valkey that supports hash field expiry.
 const VALKEY_WITH_FIELD_DEADLINES: i64 = 9;
 
 /// REPLCONF
@@ -26,11 +26,11 @@ pub fn configure(
     let replica = session.replica.get_or_insert_default();
     for [option, value] in options {
         // As in Redis, these two have no reply.
-        if is_word(option, "ack") {
+        if is_keyword(option, "ack") {
             replica.reached = parse_integer(value).and_then(|offset| u64::try_from(offset).ok());
             return Ok(());
         }
-        if is_word(option, "getack") {
+        if is_keyword(option, "getack") {
             return Ok(());
         }
         set(&mut replica.request, option, value)?;
@@ -40,7 +40,8 @@ pub fn configure(
 }
 
 fn set(request: &mut Request, option: &[u8], value: &[u8]) -> Result<(), CommandError> {
-    let refused = |what, word| failure(format!("ERR {what}: {}", excerpt(word, SHOWN_BYTES_MAX)));
+    let refused =
+        |what, argument| failure(format!("ERR {what}: {}", excerpt(argument, QUOTED_BYTES_MAX)));
     match option.to_ascii_lowercase().as_slice() {
         b"listening-port" => {
             request.port = u16::try_from(integer(value)?).map_err(|_| CommandError::NotInteger)?;
@@ -52,9 +53,9 @@ fn set(request: &mut Request, option: &[u8], value: &[u8]) -> Result<(), Command
             }
             request.host = String::from_utf8_lossy(value).into_owned();
         }
-        b"capa" if is_word(value, "eof") => request.takes_mark = true,
-        // Redis names no version, but has this ability since 8.0.
-        b"capa" if is_word(value, "rdb-channel-repl") => {
+        b"capa" if is_keyword(value, "eof") => request.takes_mark = true,
+        // Redis does not send its version, but announces this capability since 8.0.
+        b"capa" if is_keyword(value, "rdb-channel-repl") => {
             request.field_deadlines = FieldDeadlines::Redis;
         }
         // Nothing is compressed, and a checksum does no harm.
@@ -67,14 +68,14 @@ fn set(request: &mut Request, option: &[u8], value: &[u8]) -> Result<(), Command
             }
         }
         b"rdb-only" => match integer(value)? {
-            wish @ 0..=1 => request.only_snapshot = wish == 1,
+            flag @ 0..=1 => request.only_snapshot = flag == 1,
             _ => {
                 let text = "ERR value is out of range, value must between 0 and 1";
                 return Err(CommandError::text(text));
             }
         },
-        b"rdb-filter-only" if is_word(value, "functions") => request.only_functions = true,
-        // `redis-cli --replica` wants only the stream.
+        b"rdb-filter-only" if is_keyword(value, "functions") => request.only_functions = true,
+        // `redis-cli --replica` wants only the replication stream.
         b"rdb-filter-only" if value.is_empty() => request.only_functions = true,
         b"rdb-filter-only" => return Err(refused("Unsupported rdb-filter-only option", value)),
         _ => return Err(refused("Unrecognized REPLCONF option", option)),
@@ -93,7 +94,7 @@ pub fn sync(
     }
     let mut request = session.replica.as_ref().map(|it| it.request.clone()).unwrap_or_default();
     request.position = match arguments {
-        [_, _, word, ..] if is_word(word, "FAILOVER") => {
+        [_, _, argument, ..] if is_keyword(argument, "FAILOVER") => {
             return Err(CommandError::text("ERR PSYNC FAILOVER can't be sent to a master."));
         }
         [id, next, ..] => Some((id.to_vec(), integer(next)?)),
@@ -105,7 +106,8 @@ pub fn sync(
     if request.host.is_empty() {
         request.host = session.peer.ip().to_string();
     }
-    // No stream follows a file to remove its fields in time.
+    // No replication stream follows an RDB download to delete expired hash fields, so the file must
+    // contain their TTLs.
     if request.only_snapshot && request.field_deadlines == FieldDeadlines::LeftOut {
         request.field_deadlines = FieldDeadlines::Redis;
     }

@@ -1,4 +1,4 @@
-//! Which clients are told of a Redis Cluster: they ask as the libraries do.
+//! Which clients see a Redis Cluster. The tests send what the real libraries send.
 
 use super::*;
 use crate::config::DIRECTIVES;
@@ -13,10 +13,10 @@ fn node(enabled: &str) -> Fixture {
     Fixture { settings: SharedSettings::new(settings, None), ..Fixture::new() }
 }
 
-/// Why the client is refused a command of Redis Cluster; empty if it is not.
+/// The error for a Redis Cluster command; empty if it is accepted.
 fn refusal(fixture: &Fixture, line: &str) -> String {
-    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    let Handler::Node(command) = spec(lookup(words[0]).unwrap()).handler else { panic!("{line}") };
+    let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    let Handler::Node(command) = spec(lookup(argv[0]).unwrap()).handler else { panic!("{line}") };
     let view = NodeView {
         shared: &fixture.shared,
         settings: &fixture.settings,
@@ -24,7 +24,7 @@ fn refusal(fixture: &Fixture, line: &str) -> String {
         now_ms: fixture.now_ms,
         unix_ms: 1_700_000_000_123,
     };
-    let refusal = cluster_refusal(command, &words, &fixture.session, &view);
+    let refusal = cluster_refusal(command, &argv, &fixture.session, &view);
     refusal.map_or(String::new(), |refusal| refusal.to_string())
 }
 
@@ -65,7 +65,7 @@ const SINGLE_CLIENTS: [(&str, &[&str], &str); 8] = [
 ];
 
 #[test]
-fn clients_for_clusters_find_one_and_all_others_a_single_server() {
+fn cluster_clients_see_a_cluster_and_others_a_standalone_server() {
     let clients = CLUSTER_CLIENTS.map(|it| (it, "")).into_iter();
     for ((client, lines, asks), expected) in clients.chain(SINGLE_CLIENTS.map(|it| (it, DISABLED)))
     {
@@ -73,7 +73,7 @@ fn clients_for_clusters_find_one_and_all_others_a_single_server() {
         for (enabled, expected) in [("", expected), ("yes", ""), ("no", DISABLED)] {
             let mut fixture = node(enabled);
             for line in lines {
-                assert!(!fixture.say(line).starts_with('-'), "{client}: {line}");
+                assert!(!fixture.send(line).starts_with('-'), "{client}: {line}");
             }
             assert_eq!(refusal(&fixture, &question), expected, "{client}, told '{enabled}'");
         }
@@ -81,7 +81,7 @@ fn clients_for_clusters_find_one_and_all_others_a_single_server() {
 }
 
 #[test]
-fn a_denied_question_for_databases_counts_too() {
+fn a_denied_config_get_databases_also_counts() {
     let mut fixture = node("");
     note_config(&[b"config", b"get", b"timeout"], &mut fixture.session);
     assert_eq!(refusal(&fixture, "CLUSTER NODES"), "");
@@ -90,7 +90,7 @@ fn a_denied_question_for_databases_counts_too() {
 }
 
 #[test]
-fn commands_of_clusters_are_refused_as_by_redis() {
+fn cluster_commands_are_rejected_as_in_redis() {
     let fixture = node("no");
     for line in ["CLUSTER HELP", "CLUSTER COUNTKEYSINSLOT 1", "READONLY", "READWRITE", "ASKING"] {
         assert_eq!(refusal(&fixture, line), DISABLED, "{line}");
@@ -109,7 +109,7 @@ fn hello_info_and_role_agree_with_cluster() {
         let mut fixture = node(enabled);
         let (leads, follows) = (number == 0, if number == 0 { "master" } else { "slave" });
         let role = if leads { "$6|master" } else { "$7|replica" };
-        let hello = fixture.say("HELLO");
+        let hello = fixture.send("HELLO");
         assert!(hello.contains(&format!("|{mode}|$4|role|{role}|")), "{hello}");
         let info = fixture.report("INFO", &follower(), &EngineReport::default());
         for field in [
@@ -125,6 +125,6 @@ fn hello_info_and_role_agree_with_cluster() {
         let told = fixture.report("ROLE", &leader(), &EngineReport::default());
         assert!(told.starts_with("*3|$6|master|"), "{told}");
         fixture.shared.raft.leads.store(true, std::sync::atomic::Ordering::Relaxed);
-        assert!(fixture.say("HELLO").contains("|role|$6|master|"));
+        assert!(fixture.send("HELLO").contains("|role|$6|master|"));
     }
 }

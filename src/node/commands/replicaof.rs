@@ -1,6 +1,6 @@
-//! REPLICAOF and SLAVEOF: the whole cluster follows another server, or ceases to.
+//! REPLICAOF and SLAVEOF: start or stop importing into the whole cluster from a Redis server.
 
-use super::{Arguments, NodeView, Outcome, is_word};
+use super::{Arguments, NodeView, Outcome, is_keyword};
 use crate::config::raw;
 use crate::engine::error::CommandError;
 use crate::engine::import::Source;
@@ -15,12 +15,12 @@ pub fn replica_of(
     if let Some(refusal) = view.shared.state().refusal() {
         return Err(CommandError::text(refusal));
     }
-    let words = |words: &[&[u8]]| {
-        let command = std::iter::once(&b"raft.import"[..]).chain(words.iter().copied());
+    let argv = |argv: &[&[u8]]| {
+        let command = std::iter::once(&b"raft.import"[..]).chain(argv.iter().copied());
         Ok(Outcome::ThroughLog(command.map(<[u8]>::to_vec).collect()))
     };
-    if is_word(host, "NO") && is_word(port, "ONE") {
-        return words(&[b"STOP"]);
+    if is_keyword(host, "NO") && is_keyword(port, "ONE") {
+        return argv(&[b"STOP"]);
     }
     let number = parse_integer(port).filter(|port| (0..=65535).contains(port));
     let number = number.ok_or(CommandError::text("ERR Invalid master port"))?;
@@ -30,17 +30,17 @@ pub fn replica_of(
     };
     if address == view.shared.client_address || view.shared.importing.is_member(&address) {
         return Err(CommandError::text(
-            "ERR that is a node of this cluster: REPLICAOF names a server to import from, and \
-             members join by RAFT.CLUSTER JOIN",
+            "ERR that address is a node of this cluster: REPLICAOF imports from an external \
+             server; use RAFT.CLUSTER JOIN to add a member",
         ));
     }
     let [user, password] = ["masteruser", "masterauth"].map(|name| view.settings.get(name));
     let number = number.to_string();
-    words(&[b"FOLLOW", host, number.as_bytes(), user.as_bytes(), &raw::bytes(&password)])
+    argv(&[b"FOLLOW", host, number.as_bytes(), user.as_bytes(), &raw::bytes(&password)])
 }
 
 /// The value of `replicaof` in CONFIG GET.
-pub fn followed(view: &NodeView<'_>) -> String {
+pub fn source_address(view: &NodeView<'_>) -> String {
     let import = view.shared.importing.state();
     import.source().map_or(String::new(), |Source { host, port, .. }| {
         format!("{} {port}", String::from_utf8_lossy(host))

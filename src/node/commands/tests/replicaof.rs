@@ -3,16 +3,16 @@
 use super::*;
 
 #[test]
-fn another_server_is_followed_by_way_of_the_log() {
+fn replicaof_goes_through_the_log() {
     let mut fixture = Fixture::new();
     fixture.shared.importing.set_members(vec!["10.0.0.2:7001".to_owned()]);
     fixture.settings.set_all(&[("masteruser", "u"), ("masterauth", "p")]).unwrap();
-    let logged = |words: &[&str]| {
-        let words: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
-        format!("{:?}", Outcome::ThroughLog(words))
+    let logged = |argv: &[&str]| {
+        let argv: Vec<Vec<u8>> = argv.iter().map(|argument| argument.as_bytes().to_vec()).collect();
+        format!("{:?}", Outcome::ThroughLog(argv))
     };
-    let member = "-ERR that is a node of this cluster: REPLICAOF names a server to import from, \
-                  and members join by RAFT.CLUSTER JOIN|";
+    let member = "-ERR that address is a node of this cluster: REPLICAOF imports from an external \
+                  server; use RAFT.CLUSTER JOIN to add a member|";
     fixture.check(&[
         ("REPLICAOF h 6379", &logged(&["raft.import", "FOLLOW", "h", "6379", "u", "p"])),
         ("SLAVEOF ::1 06379", "-ERR Invalid master port|"),
