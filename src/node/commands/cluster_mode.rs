@@ -44,7 +44,7 @@ pub fn note_config(argv: Arguments<'_, '_>, session: &mut Session) {
 }
 
 /// The error for a Redis Cluster command, if this client is to see a standalone server.
-pub fn refusal(
+pub fn cluster_refusal(
     command: NodeCommand,
     argv: Arguments<'_, '_>,
     session: &Session,

@@ -18,7 +18,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(3600);
 const PACKED_BYTES_MAX: u64 = 4 << 30;
 
 /// The error for a client that may not use DEBUG.
-pub fn refusal(session: &Session, view: &NodeView<'_>) -> Option<CommandError> {
+pub fn debug_refusal(session: &Session, view: &NodeView<'_>) -> Option<CommandError> {
     let is_allowed = match view.settings.get("enable-debug-command").as_str() {
         "yes" => true,
         "local" => session.peer.ip().is_loopback(),
@@ -85,7 +85,7 @@ fn check_size(size: &[u8]) -> Result<(), CommandError> {
 
 /// DEBUG PROTOCOL type: returns the values that the test suites of clients expect.
 fn protocol(kind: &[u8], reply: &mut Reply) -> Result<(), CommandError> {
-    let is = |argument: &str| is_keyword(kind, argument);
+    let is = |name: &str| is_keyword(kind, name);
     let is_resp3 = reply.protocol == Protocol::Resp3;
     match () {
         () if is("string") => reply.bulk(b"Hello World"),

@@ -45,10 +45,10 @@ use crate::node::stats::report::{EngineReport, RaftReport};
 
 pub use acl::{check, check_again, deny_login, deny_script};
 pub use client::{Buffers, class_of, describe, finish_survey};
-pub use cluster_mode::{note_config, refusal as cluster_refusal};
+pub use cluster_mode::{cluster_refusal, note_config};
 pub use connection::{end_monitor, reset};
-pub use debug::refusal as debug_refusal;
-pub use pubsub::{is_subscription, refusal as subscriber_refusal};
+pub use debug::debug_refusal;
+pub use pubsub::{is_subscription, subscriber_refusal};
 pub use sentinel::{
     SWITCH_CHANNEL, SentinelOutcome, SentinelQuery, is_sentinel, run as run_sentinel,
     switch_message, users as sentinel_users,

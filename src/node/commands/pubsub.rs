@@ -10,7 +10,10 @@ use crate::glob;
 use crate::limits::CHANNEL_PATTERN_PASSES_MAX;
 
 /// The error for a command that a subscribed RESP2 client may not send.
-pub fn refusal(spec: &'static CommandSpec, argv: Arguments<'_, '_>) -> Option<CommandError> {
+pub fn subscriber_refusal(
+    spec: &'static CommandSpec,
+    argv: Arguments<'_, '_>,
+) -> Option<CommandError> {
     let is_allowed = match spec.handler {
         Handler::Node(command) => {
             matches!(command, NodeCommand::Ping | NodeCommand::Quit) || is_subscription(command)

@@ -60,7 +60,7 @@ fn auth_requires_the_right_password() {
     fixture.check(&[("AUTH pw", "+OK|")]);
     assert!(fixture.session.authenticated);
     fixture.check(&[("AUTH x", wrong)]);
-    assert!(fixture.session.authenticated, "a failed attempt does not take away what there was");
+    assert!(fixture.session.authenticated, "a failed attempt keeps the earlier login");
     fixture.check(&[("RESET", "+RESET|")]);
     assert!(!fixture.session.authenticated);
     assert!(fixture.send("HELLO 3 AUTH default pw").starts_with("%7|"));

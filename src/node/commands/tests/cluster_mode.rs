@@ -75,7 +75,11 @@ fn cluster_clients_see_a_cluster_and_others_a_standalone_server() {
             for line in lines {
                 assert!(!fixture.send(line).starts_with('-'), "{client}: {line}");
             }
-            assert_eq!(refusal(&fixture, &question), expected, "{client}, told '{enabled}'");
+            assert_eq!(
+                refusal(&fixture, &question),
+                expected,
+                "{client}, cluster-enabled '{enabled}'"
+            );
         }
     }
 }

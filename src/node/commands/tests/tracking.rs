@@ -18,8 +18,8 @@ fn redirect(fixture: &mut Fixture, line: &str, target: Option<Subscriber>) -> St
 
 fn flags(fixture: &mut Fixture) -> String {
     let reply = fixture.send("CLIENT TRACKINGINFO");
-    let argv = reply.split('|').filter(|argument| !argument.starts_with(['*', '$']));
-    argv.skip(1).collect::<Vec<_>>().join(" ")
+    let values = reply.split('|').filter(|line| !line.starts_with(['*', '$']));
+    values.skip(1).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
