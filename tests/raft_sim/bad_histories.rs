@@ -13,7 +13,7 @@ use mayfly::raft::{Config, Now, SnapshotState};
 
 use crate::checker::{Checker, Peers, Watched};
 use crate::cluster::{Cluster, Size};
-use crate::consensus::{Birth, Consensus, Effects, Supports, View};
+use crate::consensus::{Consensus, Effects, Joining, Supports, View};
 use crate::core::Core;
 use crate::faults::Faults;
 use crate::invariants::Invariant;
@@ -24,7 +24,7 @@ use crate::pace::Pace;
 const TIMEOUT_MS: Millis = 100;
 const THREE: Size = Size { voters: 3, observers: 0 };
 
-/// A member in any state that a history needs.
+/// A fake member whose state the test sets directly.
 #[derive(Clone, Debug, Default)]
 struct Puppet {
     view: View,
@@ -43,7 +43,7 @@ impl Consensus for Puppet {
         recovery: false,
     };
 
-    fn start(_config: Config, _birth: Birth<'_>, _now: Now) -> Self {
+    fn start(_config: Config, _birth: Joining<'_>, _now: Now) -> Self {
         Self::default()
     }
 
@@ -110,7 +110,7 @@ fn configuration(voters: &[u64], outgoing: &[u64], learners: &[u64]) -> Arc<Conf
 }
 
 impl Puppet {
-    /// Voter `id` of three with a log of these terms, whose first entry is the configuration.
+    /// Voter `id` of three, with one log entry for each of `terms`. The first is the configuration.
     fn new(id: u64, terms: &[u64]) -> Self {
         let configuration = configuration(&[1, 2, 3], &[], &[]);
         let entry = |(at, term): (usize, &u64)| {
@@ -159,7 +159,7 @@ impl Puppet {
     }
 }
 
-/// Some members and the checker that watches them.
+/// A set of members and their checker.
 struct World {
     checker: Checker,
     members: BTreeMap<MemberId, Puppet>,
@@ -260,7 +260,7 @@ fn a_leader_that_lacks_committed_entries_is_noticed() {
     breaks(Invariant::LeaderCompleteness, || {
         World::begun().see(Puppet::new(3, &[1, 1, 2]).leads(3));
     });
-    // A leader of an earlier term commits an entry that the present leader lacks.
+    // A leader of an earlier term commits an entry that the current leader lacks.
     breaks(Invariant::LeaderCompleteness, || {
         let mut world = World::begun();
         world.see(Puppet::new(2, &[1, 1, 1, 1]));
@@ -269,7 +269,7 @@ fn a_leader_that_lacks_committed_entries_is_noticed() {
     });
 }
 
-/// The leader's last vote came late, and the entries committed since have later terms.
+/// The leader's last vote arrived late, and the entries committed in the meantime have later terms.
 #[test]
 fn a_late_leader_of_an_earlier_term_may_lack_what_later_terms_have_committed() {
     let log = [1, 1, 1, 3];
@@ -292,7 +292,7 @@ fn states_that_differ_are_noticed() {
     breaks(Invariant::StateMachineSafety, || {
         World::begun().see(Puppet::new(3, &[1, 1, 2]).committed(3));
     });
-    // An entry is handed out that was never committed, or out of order.
+    // An entry is applied without being committed, or out of order.
     breaks(Invariant::StateMachineSafety, || {
         let mut world = World::begun();
         let entry = Puppet::new(1, &[2]).entries[0].clone();
@@ -358,7 +358,7 @@ fn what_goes_back_is_noticed() {
     breaks(Invariant::Monotonic, || {
         World::begun().see(Puppet::new(1, &[1, 1, 1]).leads(1).committed(2));
     });
-    // The clock of the log.
+    // The log's clock goes backwards.
     breaks(Invariant::Monotonic, || {
         let mut world = World::new();
         let mut puppet = Puppet::new(1, &[1, 1]);
@@ -401,7 +401,7 @@ fn a_log_out_of_order_is_noticed() {
         puppet.view.handed_out_index = Index(1);
         World::new().see(puppet);
     });
-    // A log that begins after the entries that were handed out.
+    // A log that starts after the applied index.
     breaks(Invariant::LogOrder, || {
         let mut puppet = Puppet::new(1, &[1, 1]);
         puppet.view.first_index = Index(2);
@@ -413,13 +413,13 @@ fn a_log_out_of_order_is_noticed() {
 fn identities_that_recur_are_noticed() {
     breaks(Invariant::Identity, || {
         let mut checker = Checker::new(true, TIMEOUT_MS);
-        checker.on_born(MemberId(1), 1);
-        checker.on_born(MemberId(1), 2);
+        checker.on_admitted(MemberId(1), 1);
+        checker.on_admitted(MemberId(1), 2);
     });
     breaks(Invariant::Identity, || {
         let mut checker = Checker::new(true, TIMEOUT_MS);
-        checker.on_born(MemberId(1), 1);
-        checker.on_born(MemberId(2), 1);
+        checker.on_admitted(MemberId(1), 1);
+        checker.on_admitted(MemberId(2), 1);
     });
     // A member whose id is not the index of its admission.
     breaks(Invariant::Identity, || {
@@ -517,8 +517,8 @@ fn told(count: u64) -> (Oracle, Batches) {
 fn two_clusters_that_both_could_commit_are_noticed() {
     breaks(Invariant::LineageSeparation, || {
         let mut cluster = Cluster::<Core, LightMachine>::empty(1, THREE, Faults::none());
-        cluster.start_founded();
-        cluster.start_founded();
+        cluster.start_bootstrapped();
+        cluster.start_bootstrapped();
         (0..2_000).for_each(|_| cluster.step());
     });
 }
@@ -579,7 +579,7 @@ fn commands_that_end_wrongly_are_noticed() {
         oracle.on_answered(&mut batches, 0, Index(1), Index(0));
         Oracle::default().conclude(&batches, false);
     });
-    // A batch that was changed on its way.
+    // A batch that was modified in transit.
     breaks(Invariant::StateMachineSafety, || {
         let (mut oracle, mut batches) = told(0);
         batches.submit(vec![Op::Mark(0)], 7);

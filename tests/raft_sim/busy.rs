@@ -1,5 +1,5 @@
-//! Members that are busy for longer than an election takes. As long as the others are told so,
-//! nobody is deposed, and all waiting requests are answered afterwards.
+//! Members that are busy for longer than the election timeout. As long as their keepalives arrive,
+//! no leader is deposed, and all pending requests are answered afterwards.
 
 use mayfly::raft::types::Millis;
 
@@ -12,15 +12,14 @@ use crate::scenario::{BUSY, Length, run, settle};
 use crate::stats::Stats;
 use crate::{SimMachine, check, number};
 
-/// How long a command takes. Requests wait longer.
+/// How long the slow command runs. The request timeout is longer.
 const WORK_MS: Millis = 5 * ELECTION_TIMEOUT_MS;
 
-/// Runs a cluster in which the leader executes a command, and then all others the same one. Returns
-/// what has happened in it.
-fn work_through(seed: u64, voters: usize, is_spoken_for: bool) -> Stats {
+/// Runs a cluster in which first the leader and then all followers execute one slow command.
+fn work_through(seed: u64, voters: usize, has_keepalive: bool) -> Stats {
     let size = Size { voters, observers: 0 };
     let mut cluster = Cluster::<Core, SimMachine>::empty(seed, size, Faults::none());
-    cluster.start_founded();
+    cluster.start_bootstrapped();
     settle(&mut cluster);
     let leads = |pid: &Pid| cluster.processes[*pid].raft.view().is_leader;
     let (leaders, followers): (Vec<_>, Vec<_>) = cluster.alive.iter().copied().partition(leads);
@@ -28,7 +27,7 @@ fn work_through(seed: u64, voters: usize, is_spoken_for: bool) -> Stats {
     for busy in [leaders, followers] {
         for pid in busy {
             cluster.occupy(pid, WORK_MS);
-            cluster.processes[pid].is_busy = is_spoken_for;
+            cluster.processes[pid].is_busy = has_keepalive;
         }
         for _ in 0..WORK_MS + ELECTION_TIMEOUT_MS {
             cluster.submit();

@@ -1,4 +1,4 @@
-//! Many runs of all scenarios on several threads, up to a number of steps or of seeds.
+//! Runs all scenarios on several threads, until a given number of steps or seeds is reached.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,8 +13,8 @@ use crate::{SimMachine, number};
 /// Number of runs of a plain `cargo test`: one of each scenario.
 const DEFAULT_RUNS: u64 = ALL.len() as u64;
 
-/// A full run has more steps than this. If runs have fewer, the goal is missed, and the test fails
-/// instead of running for ever.
+/// A full run has more steps than this. If runs are shorter, the test fails rather than running
+/// forever.
 const STEPS_PER_RUN_MIN: u64 = 5_000;
 
 /// More than any campaign uses.
@@ -71,8 +71,7 @@ impl Campaign {
                 break;
             }
             let at = (number % ALL.len() as u64) as usize;
-            // No two runs share a seed, neither with each other nor with the tests of single
-            // scenarios.
+            // Seeds are unique across all runs, including those of the single-scenario tests.
             let seed = SEEDS_PER_SCENARIO * (at as u64 + 1) + number / ALL.len() as u64;
             let stats = run::<Core, SimMachine>(&ALL[at], seed, self.length);
             self.made.fetch_add(stats.steps, Ordering::Relaxed);

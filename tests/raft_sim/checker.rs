@@ -1,8 +1,8 @@
-//! The invariants of consensus, checked after every step. The cost depends only on the changes.
+//! Checks Raft's invariants after every step, at a cost proportional to what has changed.
 //!
-//! A checker watches one cluster and sees everything at once, as no member can: every log,
-//! including those of dead members, every vote, and every entry that is handed out. It panics at
-//! the first violation of [`crate::invariants`]. It uses only the interface [`Consensus`].
+//! A checker has a global view of one cluster: every log, including those of dead members, every
+//! vote, and every applied entry. It panics at the first violation of [`crate::invariants`]. It
+//! uses only the [`Consensus`] trait.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -23,7 +23,7 @@ pub trait Peers<C> {
     fn peer(&self, id: MemberId) -> Option<&C>;
 }
 
-/// An entry that was seen in a log: the only one that may have its index and term.
+/// An entry seen in some log. No other entry may have the same index and term.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     term: Term,
@@ -45,7 +45,7 @@ struct Placed {
     batch: Option<(MemberId, Stream, Seq)>,
 }
 
-/// The new events that a check has found.
+/// The events that a check has observed for the first time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct News {
     pub elected: bool,
@@ -56,12 +56,12 @@ pub struct News {
 
 pub struct Checker {
     exactly_once: bool,
-    /// A learner must have had all committed entries this long before its promotion.
+    /// A learner may be promoted only if it has the entries that were committed this long ago.
     election_timeout_ms: Millis,
     leaders: BTreeMap<Term, Elected>,
-    /// By index, from 1 on.
+    /// Indexed by log index, starting at 1.
     seen: Vec<SmallVec<[Seen; 1]>>,
-    /// By index from 1 on: the term of the entry that a member considers committed.
+    /// The term of each entry that some member considers committed, starting at index 1.
     committed: Vec<Term>,
     placed: Vec<Placed>,
     digests: BTreeMap<Index, u128>,
@@ -75,17 +75,17 @@ pub struct Checker {
     news: News,
 }
 
-/// The earlier state of one member.
+/// What the checker remembers about one member.
 #[derive(Default)]
 pub struct Watched {
     view: View,
-    /// The terms of the log at the last check, from entry 1 on. Those behind a snapshot are
+    /// The terms in the log at the last check, starting at index 1. Those covered by a snapshot are
     /// unknown.
     terms: Vec<Term>,
     configurations: Vec<(Index, Arc<Configuration>)>,
-    /// The commit index at times of the member's own clock.
+    /// Samples of the commit index, timed by the member's own clock.
     commits: VecDeque<(Millis, Index)>,
-    /// The last entry handed out or loaded with a snapshot.
+    /// The last entry that was applied or restored from a snapshot.
     pub applied: Index,
 }
 
@@ -125,7 +125,7 @@ impl Checker {
         }
     }
 
-    /// The number of entries that were committed and handed out to any member.
+    /// The highest index that any member has applied.
     pub fn handed_out(&self) -> Index {
         Index(self.placed.len() as u64)
     }
@@ -139,7 +139,7 @@ impl Checker {
     }
 
     /// Records that a process enters the cluster under an id, which it may do only once.
-    pub fn on_born(&mut self, id: MemberId, boot: Boot) {
+    pub fn on_admitted(&mut self, id: MemberId, boot: Boot) {
         self.bind(id, boot);
         let known = *self.members.entry(boot).or_insert(id);
         ensure!(known == id, Identity, "process {boot} has the ids {known} and {id}");
@@ -151,8 +151,8 @@ impl Checker {
         ensure!(!self.removed.contains(&id), Identity, "id {id} of a removed member is used again");
     }
 
-    /// Records the entries with which a founder begins. They count as committed.
-    pub fn on_founded<C: Consensus>(&mut self, raft: &C) {
+    /// Records the initial entries of a bootstrapping member. They count as committed.
+    pub fn on_bootstrapped<C: Consensus>(&mut self, raft: &C) {
         let view = raft.view();
         for index in self.committed.len() as u64 + 1..=view.commit_index.0 {
             let entry = raft.entry(Index(index)).expect("founders have the whole log");
@@ -160,7 +160,7 @@ impl Checker {
         }
     }
 
-    /// Checks a member after a step of it; `local_ms` is its monotonic clock.
+    /// Checks a member after it has taken a step. `local_ms` is its monotonic clock.
     pub fn check<C: Consensus>(
         &mut self,
         raft: &C,
@@ -200,8 +200,8 @@ impl Checker {
 
     fn check_leader<C: Consensus>(&mut self, raft: &C, view: View) {
         let View { id, term, .. } = view;
-        // Its last vote may have come late. Then it need not have the entries that were committed
-        // in later terms, which began with the first leader of one of them.
+        // Its last vote may have arrived late. It need not have the entries that were committed
+        // after the first leader of a later term was elected.
         let later = self.leaders.range(term.next()..).map(|(_, elected)| elected.committed);
         let last = later.min().unwrap_or(Index(self.committed.len() as u64));
         let elected = Elected { id, committed: Index(self.committed.len() as u64) };
@@ -332,8 +332,7 @@ impl Checker {
         }
     }
 
-    /// Checks a commit that no member knew of before. The configuration of the first one that does
-    /// counts.
+    /// Checks a newly committed index against the configuration of the first member to commit it.
     fn check_quorum<C: Consensus>(&self, raft: &C, index: Index, peers: &impl Peers<C>) {
         let term = self.committed[index.0 as usize - 1];
         let own_id = raft.view().id;
@@ -412,7 +411,8 @@ impl Checker {
         }
     }
 
-    /// Checks an entry that is handed out to be applied. Returns whether it is the first time.
+    /// Checks an entry that is about to be applied. Returns whether no member has applied it
+    /// before.
     pub fn on_handed_out(&mut self, watched: &mut Watched, entry: &Entry) -> bool {
         let Entry { index, term, .. } = *entry;
         let id = watched.view.id;
@@ -487,7 +487,7 @@ impl Checker {
         );
     }
 
-    /// Checks a member that goes on from a snapshot.
+    /// Checks a member that has installed a snapshot.
     pub fn on_installed(&mut self, watched: &mut Watched, state: &SnapshotState) {
         let SnapshotState { last_index, last_term, .. } = *state;
         let id = watched.view.id;
@@ -512,8 +512,8 @@ impl Checker {
         watched.configurations.insert(0, (last_index, Arc::clone(&state.configuration)));
     }
 
-    /// The checker of the cluster that a survivor continues alone. The whole log stays, and counts
-    /// as committed up to `recovered`, the index of the new configuration.
+    /// The checker for the cluster that a survivor forms by forced recovery. The whole log is kept,
+    /// and counts as committed up to `recovered`, the index of the new configuration.
     pub fn fork<C: Consensus>(&self, raft: &C, watched: &mut Watched, recovered: Index) -> Self {
         let View { id, first_index, handed_out_index, .. } = raft.view();
         let mut fork = Self::new(self.exactly_once, self.election_timeout_ms);
@@ -556,7 +556,7 @@ fn holds<C: Consensus>(raft: &C, index: Index, term: Term) -> bool {
     }
 }
 
-/// Keeps the values that are needed to find the commit index of `timeout` ago.
+/// Keeps enough samples to look up the commit index as of `timeout` ago.
 fn note_time(
     commits: &mut VecDeque<(Millis, Index)>,
     local_ms: Millis,

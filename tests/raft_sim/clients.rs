@@ -10,14 +10,14 @@ use crate::consensus::Consensus;
 use crate::machine::Machine;
 use crate::oracle::Op;
 
-/// Limit on the batches, and on the reads, that the clients of one member wait for.
+/// The most batches, and the most reads, that one member's clients have outstanding.
 const OUTSTANDING_MAX: usize = 24;
-/// Number of streams of each member.
+/// Proposal queues per member.
 const STREAMS: u64 = 2;
 
 struct PendingBatch {
     number: u64,
-    /// The highest index that was acknowledged to any client before it was submitted.
+    /// The highest index that was acknowledged to any client before this request was submitted.
     floor: Index,
 }
 
@@ -40,7 +40,7 @@ impl Clients {
         !self.batches.is_empty() || !self.reads.is_empty() || !self.ready.is_empty()
     }
 
-    /// Describes the outstanding requests, for people.
+    /// Describes the outstanding requests for a failure message.
     pub fn describe(&self) -> String {
         let batches: Vec<u64> = self.batches.values().map(|batch| batch.number).collect();
         let ready: Vec<u64> = self.ready.iter().map(|(ready, _)| ready.index.0).collect();
@@ -52,7 +52,7 @@ impl Clients {
         Ticket(self.last_ticket)
     }
 
-    /// Removes a batch that has ended. Returns its number and floor.
+    /// Removes a completed batch. Returns its number and floor.
     pub fn end_batch(&mut self, stream: Stream, ticket: Ticket) -> (u64, Index) {
         let ended = self.batches.remove(&(stream, ticket));
         let PendingBatch { number, floor } = ended.expect("EveryCommandEnds: a batch ends once");
@@ -70,9 +70,8 @@ impl Clients {
         Some(self.ready.remove(at))
     }
 
-    /// Removes a request that was given up. Returns the number of the batch; `None` if it was a
-    /// read.
-    pub fn give_up(&mut self, stream: Stream, ticket: Ticket) -> Option<u64> {
+    /// Removes an aborted request. Returns the batch's number, or `None` for a read.
+    pub fn abort(&mut self, stream: Stream, ticket: Ticket) -> Option<u64> {
         let key = (stream, ticket);
         if let Some(batch) = self.batches.remove(&key) {
             return Some(batch.number);
@@ -81,9 +80,9 @@ impl Clients {
         None
     }
 
-    /// Their member goes on alone, and the effects of entries after `through` are lost: no request
-    /// must see them. Reads that wait for a later index run at `recovered`, the start of the new
-    /// cluster.
+    /// After a forced recovery, the effects of entries after `through` are lost, so no request is
+    /// required to see them. Reads that wait for a later index run at `recovered`, the start of the
+    /// new cluster.
     pub fn accept_loss(&mut self, through: Index, recovered: Index) {
         for (ready, read) in &mut self.ready {
             ready.index = ready.index.min(recovered);
@@ -94,7 +93,7 @@ impl Clients {
         batches.chain(reads).for_each(|floor| *floor = (*floor).min(through));
     }
 
-    /// Their member has ended. Returns the batches of unknown outcome.
+    /// Called when the member dies. Returns the batches whose outcome is unknown.
     pub fn end_all(&mut self) -> Vec<u64> {
         self.reads.clear();
         self.ready.clear();
@@ -103,8 +102,7 @@ impl Clients {
 }
 
 impl<C: Consensus, M: Machine> Cluster<C, M> {
-    /// Submits batches and reads by clients of every member. If a member is paused, its clients
-    /// wait.
+    /// Submits batches and reads from the clients of every member that is not paused.
     pub fn submit(&mut self) {
         for at in 0..self.alive.len() {
             let pid = self.alive[at];
@@ -142,7 +140,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// Submits a batch on every stream of every member.
+    /// Submits a batch on every proposal queue of every member.
     pub fn submit_everywhere(&mut self) {
         for pid in self.alive.clone() {
             (0..STREAMS).for_each(|stream| self.submit_batch_to(pid, stream as Stream));

@@ -1,5 +1,5 @@
-//! Whole clusters in one thread on virtual time: processes with consensus, state machine and
-//! clients, and the order of their events.
+//! The simulated cluster: processes with Raft, a state machine and clients, and the scheduling of
+//! their events on virtual time.
 //!
 //! A step is one delivered event or one completed pass of a process. The checker runs after each.
 
@@ -21,8 +21,8 @@ use crate::network::{Event, Network, Pid, delay};
 use crate::oracle::{Batches, Oracle};
 use crate::pace::Pace;
 use crate::rng::Rng;
+use crate::snapshot_transfer::{Incoming, Outgoing};
 use crate::stats::Stats;
-use crate::streaming::{Incoming, Outgoing};
 
 pub const ELECTION_TIMEOUT_MS: Millis = 100;
 const HEARTBEAT_MS: Millis = 20;
@@ -31,23 +31,23 @@ const NO_LEADER_TIMEOUT_MS: Millis = 700;
 /// Whole states are compared at every index that is a multiple of this.
 const DIGEST_EVERY: u64 = 8;
 
-/// The number of slots of a cluster.
+/// The number of nodes in a cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
     pub voters: usize,
-    /// Their slots come after those of the voters.
+    /// Numbered after the voters.
     pub observers: usize,
 }
 
 impl Size {
-    pub fn slots(self) -> usize {
+    pub fn node_count(self) -> usize {
         self.voters + self.observers
     }
 }
 
 /// A process as a member of a cluster.
 pub struct Process<C: Consensus, M: Machine> {
-    pub slot: usize,
+    pub node_index: usize,
     pub id: MemberId,
     /// The cluster that it belongs to.
     pub lineage: usize,
@@ -61,7 +61,7 @@ pub struct Process<C: Consensus, M: Machine> {
     pub died_ms: Millis,
     /// The process does not run before this time, and its events wait.
     pub paused_until_ms: Millis,
-    /// It works meanwhile, and somebody says so.
+    /// The pause is a long command, during which keepalives are sent.
     pub is_busy: bool,
     /// When it last ran, by its monotonic clock.
     ran_ms: Millis,
@@ -72,10 +72,10 @@ pub struct Process<C: Consensus, M: Machine> {
     last_at_ms: Millis,
 }
 
-/// Start of a run since the Unix epoch: in 2027, a realistic time for a clock that was set.
+/// The Unix time at which a run starts: a realistic date in 2027.
 const EPOCH_MS: i64 = 1_800_000_000_000;
 
-/// The clocks of a process: the monotonic one runs too fast or too slow, and the wall clock is off.
+/// A process's clocks. The monotonic clock drifts, and the wall clock has an offset.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     pub drift_permille: i64,
@@ -91,17 +91,17 @@ impl Clock {
     }
 }
 
-/// One cluster. The clusters of a run share the slots of processes and nothing else.
+/// One cluster. The clusters of a run share only their node names.
 pub struct Lineage {
     pub cluster: ClusterId,
-    /// The cluster from which it was recovered by force.
+    /// The cluster from which it was force-recovered.
     pub parent: Option<usize>,
     pub checker: Checker,
     pub oracle: Oracle,
     pub pace: Pace,
-    /// The process of every id that ever entered.
+    /// The process behind every id that was ever admitted.
     pub pids: BTreeMap<MemberId, Pid>,
-    /// The processes that have founded it.
+    /// The processes that bootstrapped it.
     pub founders: Vec<Boot>,
 }
 
@@ -118,9 +118,9 @@ pub struct Cluster<C: Consensus, M: Machine> {
     pub clients_pause_ms: Millis,
     pub batches: Batches,
     pub newcomers: Vec<Newcomer>,
-    /// Whether the voters' slots know each other, and found a cluster by themselves.
+    /// Whether the voters have a peer list, and bootstrap a cluster automatically.
     pub is_listed: bool,
-    /// There are no more faults, and an operator repairs the damage.
+    /// Fault injection has stopped, and a simulated operator repairs the damage.
     pub is_calm: bool,
     pub network: Network<C::Message, M::Chunk>,
     pub last_boot: Boot,
@@ -197,13 +197,20 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
     }
 
     /// Adds a process to a cluster.
-    pub fn enter(&mut self, slot: usize, boot: Boot, lineage: usize, raft: C, clock: Clock) -> Pid {
+    pub fn enter(
+        &mut self,
+        node_index: usize,
+        boot: Boot,
+        lineage: usize,
+        raft: C,
+        clock: Clock,
+    ) -> Pid {
         let (pid, id) = (self.processes.len(), raft.view().id);
         let known = &mut self.lineages[lineage];
-        known.checker.on_born(id, boot);
+        known.checker.on_admitted(id, boot);
         known.pids.insert(id, pid);
         self.processes.push(Process {
-            slot,
+            node_index,
             id,
             lineage,
             raft,
@@ -236,8 +243,8 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         pid.filter(|pid| self.processes[*pid].alive)
     }
 
-    pub fn occupant(&self, slot: usize) -> Option<Pid> {
-        self.alive.iter().copied().find(|pid| self.processes[*pid].slot == slot)
+    pub fn occupant(&self, node_index: usize) -> Option<Pid> {
+        self.alive.iter().copied().find(|pid| self.processes[*pid].node_index == node_index)
     }
 
     /// The main cluster: the newest one with a leader, else the newest one with a process.
@@ -247,8 +254,8 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         newest.or_else(|| self.living().map(|process| process.lineage).max()).unwrap_or(0)
     }
 
-    /// Simulates one millisecond: messages arrive, random faults strike, and every member has a
-    /// pass.
+    /// Simulates one millisecond: delivers messages, injects faults, and runs a pass of every
+    /// member.
     pub fn step(&mut self) {
         self.now += 1;
         self.strike();
@@ -256,7 +263,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         for at in 0..self.alive.len() {
             self.wake(self.alive[at]);
         }
-        self.speak_for_the_busy();
+        self.send_keepalives();
         while let Some(events) = self.network.take_due(self.now) {
             for event in events {
                 self.deliver(event);
@@ -272,8 +279,8 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// Members whose cores work say nothing themselves.
-    fn speak_for_the_busy(&mut self) {
+    /// Sends keepalives for the members that are busy.
+    fn send_keepalives(&mut self) {
         if !self.now.is_multiple_of(HEARTBEAT_MS) {
             return;
         }
@@ -293,7 +300,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         self.processes[pid].paused_until_ms > self.now
     }
 
-    /// Gives a process the time and, after a pause, all events that came meanwhile.
+    /// Updates a process's clock and, after a pause, delivers the events that have queued up.
     fn wake(&mut self, pid: Pid) {
         if self.is_paused(pid) {
             return;
@@ -320,7 +327,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
                 let sender = relay.unwrap_or(*from);
                 match pid {
                     Some(pid) if self.network.is_cut(sender, pid) => {
-                        return self.pass_on(event, pid);
+                        return self.forward(event, pid);
                     }
                     pid => pid,
                 }
@@ -341,31 +348,32 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// Sends a frame that does not reach `to` on a detour, unless it is on one already.
-    fn pass_on(&mut self, event: Event<C::Message, M::Chunk>, to: Pid) {
+    /// Relays a frame that cannot reach `to` directly, unless it was relayed already.
+    fn forward(&mut self, event: Event<C::Message, M::Chunk>, to: Pid) {
         let Event::Frame { from, relay: None, lineage, message } = event else { return };
-        if !self.faults.detours {
+        if !self.faults.relays {
             return;
         }
         if let Some(relay) = self.relay(from, to) {
-            self.stats.passed_on += 1;
+            self.stats.relayed += 1;
             let at_ms = self.now + delay(&mut self.rng, self.faults.delay_ms);
             let relay = Some(relay);
             self.network.schedule(at_ms, Event::Frame { from, relay, lineage, message });
         }
     }
 
-    /// The process that gets a frame for member `to`: that member, or, if it is dead, the process
-    /// that has taken its slot, which must not answer for it. There are no links between clusters.
+    /// The process that receives a frame for member `to`: that member or, if it is dead, the
+    /// process that has taken its node name and must not answer in its place. There are no links
+    /// between clusters.
     fn addressee(&mut self, from: Pid, lineage: usize, to: MemberId) -> Option<Pid> {
         let pid = *self.lineages[lineage].pids.get(&to)?;
         let sender = &self.processes[from];
         // The last messages of a dead process may still arrive.
-        if !sender.alive && sender.died_ms + crate::lifecycle::LAST_WORDS_MS < self.now {
+        if !sender.alive && sender.died_ms + crate::lifecycle::STRAGGLER_MS < self.now {
             return None;
         }
         let process = &self.processes[pid];
-        let pid = if process.alive { pid } else { self.occupant(process.slot)? };
+        let pid = if process.alive { pid } else { self.occupant(process.node_index)? };
         if self.processes[pid].lineage != lineage {
             self.stats.foreign += 1;
             return None;
@@ -374,7 +382,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         Some(pid)
     }
 
-    /// Delivers an event to a process that runs.
+    /// Delivers an event to a running process.
     fn arrive(&mut self, pid: Pid, event: Event<C::Message, M::Chunk>) {
         self.stats.trace.add(self.now ^ (pid as u64) << 48);
         match event {
@@ -402,7 +410,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             Event::Ask { .. } | Event::Told { .. } => unreachable!("no member searches"),
         }
         self.check(pid);
-        // Sometimes each event has a pass of its own; otherwise the events of a moment share one.
+        // Sometimes each event gets its own pass. Otherwise simultaneous events share one.
         if self.rng.once_in(2) {
             self.pass(pid);
         }
@@ -444,7 +452,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// Checks that no two independently founded clusters can both commit.
+    /// Checks that no two independently bootstrapped clusters can both commit.
     fn check_separation(&self, elected: usize) {
         for (other, lineage) in self.lineages.iter().enumerate() {
             let by_force =
@@ -485,7 +493,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         self.run_reads(pid);
         for given_up in &effects.given_up {
             let clients = &mut self.processes[pid].clients;
-            let Some(number) = clients.give_up(given_up.stream, given_up.ticket) else {
+            let Some(number) = clients.abort(given_up.stream, given_up.ticket) else {
                 assert_eq!(given_up.reason, GiveUpReason::NeverSent, "reads change nothing");
                 continue;
             };
@@ -550,7 +558,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         let slow_ms = to.map_or(0, |to| self.network.slowness(from, to));
         for copy in 0..copies {
             let delay_ms = delay(&mut self.rng, self.faults.delay_ms) + slow_ms;
-            // A second copy may come very late.
+            // A duplicate may arrive very late.
             let again_ms = if copy > 0 { self.rng.below(self.faults.replay_ms) } else { 0 };
             let message = message.clone();
             let event = Event::Frame { from, relay: None, lineage, message };
@@ -558,7 +566,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// Checks that every command has ended, and that the counters fit the results.
+    /// Checks that every command has completed, and that the counters match the results.
     pub fn conclude(&mut self) {
         let main = self.main_lineage();
         let lost = self.lineages.len() > 1;
@@ -571,7 +579,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// The last index that the main cluster has handed out.
+    /// The highest index that the main cluster has applied.
     pub fn committed(&self) -> Index {
         self.lineages[self.main_lineage()].checker.handed_out()
     }

@@ -1,10 +1,9 @@
-//! The interface that an implementation of consensus needs for the simulator.
+//! The interface through which the simulator drives a Raft implementation.
 //!
-//! It has few types of its own: those of Mayfly's core for terms, indexes, members, entries and
-//! configurations, which every Raft has. Messages are opaque: the simulator carries them without
-//! reading them. [`Consensus::SUPPORTS`] says what an implementation can do, and the scenarios keep
-//! to that. The invariants use only [`View`], [`Consensus::entry`], [`Consensus::configuration`]
-//! and [`Effects`].
+//! It borrows Mayfly's types for terms, indexes, members, entries and configurations, which every
+//! Raft has. Messages are opaque to the simulator. [`Consensus::SUPPORTS`] lists an
+//! implementation's features, and scenarios use only those. The invariants use only [`View`],
+//! [`Consensus::entry`], [`Consensus::configuration`] and [`Effects`].
 
 use std::borrow::Cow;
 use std::fmt::Debug;
@@ -16,7 +15,7 @@ use mayfly::raft::types::{
 };
 use mayfly::raft::{Committed, Config, FreshNode, GivenUp, LogId, Now, ReadReady, SnapshotState};
 
-/// The abilities of an implementation beyond elections, replication and reads.
+/// Optional features beyond elections, replication and reads.
 #[derive(Clone, Copy, Debug)]
 pub struct Supports {
     /// Processes can be admitted, replaced and removed. Only then may a process die.
@@ -24,20 +23,19 @@ pub struct Supports {
     /// The log can be compacted, and snapshots installed.
     pub snapshots: bool,
     pub transfer: bool,
-    /// Each submitted batch is committed at most once, in the order of its stream, whatever the
-    /// network does. A batch that is given up as never sent is never committed.
+    /// Each batch is committed at most once and in the order of its proposal queue, whatever the
+    /// network does. A batch that is aborted as never sent is never committed.
     pub exactly_once: bool,
-    /// A survivor of a lost quorum can be told to go on alone.
+    /// A survivor of a lost quorum can be force-recovered.
     pub recovery: bool,
 }
 
-/// The origin of a member.
+/// How a member enters its cluster.
 #[derive(Clone, Debug)]
-pub enum Birth<'a> {
-    /// One of several founders, with the ids 1 to n in the order of `founders`. All of them are
-    /// voters.
+pub enum Joining<'a> {
+    /// One of several initial voters, which get the ids 1 to n in the order of `founders`.
     Founder { cluster: ClusterId, id: MemberId, founders: &'a [FreshNode] },
-    /// The only founder, which others join. Needs [`Supports::membership`].
+    /// The only initial voter, which others join. Needs [`Supports::membership`].
     Alone(Member),
     /// Admitted by the entry whose index is the id. Needs [`Supports::membership`].
     Learner(MemberId),
@@ -51,7 +49,7 @@ pub struct View {
     pub voted_for: Option<MemberId>,
     pub is_leader: bool,
     pub commit_index: Index,
-    /// The last entry that was handed out as committed, or that a snapshot covers.
+    /// The last entry that was output as committed, or that a snapshot covers.
     pub handed_out_index: Index,
     /// The first entry of the log; for an empty log, the next index.
     pub first_index: Index,
@@ -66,7 +64,7 @@ pub struct Effects<M> {
     pub committed: Vec<Committed>,
     pub reads: Vec<ReadReady>,
     pub given_up: Vec<GivenUp>,
-    /// Peers that need a snapshot to go on.
+    /// Peers that need a snapshot to catch up.
     pub snapshots_wanted: Vec<MemberId>,
 }
 
@@ -88,24 +86,24 @@ pub trait Consensus: Debug + Sized {
 
     const SUPPORTS: Supports;
 
-    fn start(config: Config, birth: Birth<'_>, now: Now) -> Self;
+    fn start(config: Config, joining: Joining<'_>, now: Now) -> Self;
 
-    /// Sets the time. The monotonic clock may run unevenly. Entries get the wall clock.
+    /// Sets the time. The monotonic clock may drift. Entries are stamped from the wall clock.
     fn set_now(&mut self, now: Now);
-    /// Reports that this member did nothing for the last `ms`. Called before it gets what came in
-    /// that time.
+    /// Reports that this member was paused for the last `ms`. Called before the queued events are
+    /// delivered.
     fn resume(&mut self, _ms: Millis) {}
-    /// The message that is sent to `to` for a member that is busy, if there is one.
+    /// The keepalive to send to `to` while this member is busy, if the implementation has one.
     fn busy(&self, _to: MemberId) -> Option<Self::Message> {
         None
     }
     /// Does all due work. Called once per pass.
     fn tick(&mut self);
     fn step(&mut self, message: Self::Message);
-    /// Submits a batch of this member's clients. It ends as a committed entry with its ticket, or
-    /// is given up.
+    /// Submits a batch from this member's clients. It is either committed with its ticket or
+    /// aborted.
     fn submit(&mut self, stream: Stream, ticket: Ticket, payload: Payload);
-    /// Submits a read of this member's clients. It ends with its index, or is given up.
+    /// Submits a read from this member's clients. It either gets a read index or is aborted.
     fn submit_read(&mut self, stream: Stream, ticket: Ticket);
     /// Ends the pass and overwrites `effects`. False if there was nothing to do.
     fn take_effects(&mut self, effects: &mut Effects<Self::Message>) -> bool;
@@ -120,7 +118,7 @@ pub trait Consensus: Debug + Sized {
     fn entry(&self, index: Index) -> Option<Cow<'_, Entry>>;
     /// The time of the last entry.
     fn last_at_ms(&self) -> Millis;
-    /// The configuration in force.
+    /// The current configuration.
     fn configuration(&self) -> &Arc<Configuration>;
 
     fn receiver(message: &Self::Message) -> MemberId;
@@ -129,14 +127,13 @@ pub trait Consensus: Debug + Sized {
 
     // Needs `Supports::snapshots`.
 
-    /// Drops the log up to an entry that was handed out.
+    /// Compacts the log up to an applied entry.
     fn compact(&mut self, _through: Index) {}
-    /// The part of consensus in a snapshot of the state after `last_index`; `None` if that is
-    /// unknown.
+    /// Raft's metadata for a snapshot at `last_index`, if it is still known.
     fn snapshot(&self, _last_index: Index) -> Option<SnapshotState> {
         None
     }
-    /// Goes on from a completely received snapshot. False if it must not be loaded.
+    /// Installs a completely received snapshot. Returns false if it must not be loaded.
     fn install(&mut self, _state: SnapshotState) -> bool {
         false
     }
@@ -159,18 +156,18 @@ pub trait Consensus: Debug + Sized {
     fn remove(&mut self, _id: MemberId) -> bool {
         false
     }
-    /// Reports that a process is about to end, truly or not.
+    /// Reports that a process is about to exit. The report may be false.
     fn note_ending(&mut self, _id: MemberId) {}
     /// Appends an entry that only moves the clock.
     fn tick_entry(&mut self) {}
-    /// Whether a change of the configuration is under way or due, as far as this member knows.
+    /// Whether a configuration change is in flight or due, as far as this member knows.
     fn is_changing(&self) -> bool {
         false
     }
 
     // Needs `Supports::recovery`.
 
-    /// The founders of the cluster, as long as no other process has joined.
+    /// The initial voters, as long as no other process has joined.
     fn founders(&self) -> Vec<FreshNode> {
         Vec::new()
     }
@@ -181,7 +178,8 @@ pub trait Consensus: Debug + Sized {
     fn last_log_id(&self) -> LogId {
         LogId::default()
     }
-    /// Goes on alone, in a cluster of its own. Returns the index of the new configuration.
+    /// Forms a new cluster with this member as its only voter. Returns the index of the new
+    /// configuration.
     fn force_recover(&mut self, _last: LogId) -> Option<Index> {
         None
     }

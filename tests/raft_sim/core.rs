@@ -1,4 +1,4 @@
-//! Mayfly's own core behind the simulator's interface.
+//! Adapts Mayfly's Raft to the simulator's interface.
 
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -10,11 +10,11 @@ use mayfly::raft::types::{
 };
 use mayfly::raft::{Config, FreshNode, LogId, Now, Output, Raft, SnapshotState};
 
-use crate::consensus::{Birth, Consensus, Effects, Supports, View};
+use crate::consensus::{Consensus, Effects, Joining, Supports, View};
 use crate::rng::Fold;
 
-/// Times of silence after which members consider a voter dead. Members may differ in this, and the
-/// short times are often wrong.
+/// Timeouts after which a silent voter is considered dead. They differ between members, and the
+/// short ones often give false positives.
 const SILENCES_MS: [Option<Millis>; 4] = [None, Some(150), Some(600), Some(5_000)];
 
 /// The core, and the output that it fills.
@@ -34,15 +34,15 @@ impl Consensus for Core {
         recovery: true,
     };
 
-    fn start(config: Config, birth: Birth<'_>, now: Now) -> Self {
+    fn start(config: Config, joining: Joining<'_>, now: Now) -> Self {
         let silence_ms = SILENCES_MS[(config.seed % SILENCES_MS.len() as u64) as usize];
         let counts_readers = !config.seed.is_multiple_of(7);
-        let mut raft = match birth {
-            Birth::Founder { cluster, id, founders } => {
+        let mut raft = match joining {
+            Joining::Founder { cluster, id, founders } => {
                 Raft::found(config, cluster, id, founders, now)
             }
-            Birth::Alone(member) => Raft::bootstrap(config, member, now),
-            Birth::Learner(id) => Raft::join(config, id, now),
+            Joining::Alone(member) => Raft::bootstrap(config, member, now),
+            Joining::Learner(id) => Raft::join(config, id, now),
         };
         raft.drop_silent_after(silence_ms);
         raft.count_readers(counts_readers);

@@ -1,8 +1,8 @@
-//! Fatal entries: a batch that crashes every process that applies it, some time after it began to.
+//! Fatal entries: batches that crash every process shortly after it starts to apply them.
 //!
-//! Apply runs beside consensus, as on a core of its own, so a doomed member goes on voting and
-//! leading while leadership moves, members stall and fresh processes ask to join. A voter must
-//! survive, and recovery must keep every acknowledged batch.
+//! Entries are applied concurrently with Raft, as on a separate core. So a doomed member keeps
+//! voting and leading while leadership moves, members stall and new processes ask to join. A voter
+//! must survive, and recovery must keep every acknowledged batch.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,17 +11,17 @@ use mayfly::raft::types::{Applicant, Entry, EntryBody, Index, MemberId, Payload,
 use mayfly::raft::{Committed, Config, FreshNode, Now, Raft};
 use rkyv::util::AlignedVec;
 
-use crate::founding::fresh_node;
+use crate::bootstrap::fresh_node;
 use crate::invariants::ensure;
 use crate::rng::Rng;
 
 const ELECTION_TIMEOUT_MS: u64 = 100;
 const HEARTBEAT_MS: u64 = 20;
 
-/// The number of each fatal batch. Others count up from 1.
+/// The batch number that marks a fatal batch. Other batches count up from 1.
 const FATAL: u64 = 0;
 
-/// The first fatal batch is sent at this time. The cluster must have halted at the second.
+/// When the first fatal batch is sent, and by when the cluster must have halted.
 const FATAL_FROM_MS: u64 = 1_500;
 const END_MS: u64 = 15_000;
 
@@ -30,7 +30,7 @@ struct Member {
     unapplied: VecDeque<Committed>,
     /// The numbers of the batches that it has applied.
     state: BTreeSet<u64>,
-    /// When the fatal entry that it is applying ends it.
+    /// When the fatal entry that it is applying will crash it.
     crashes_ms: Option<u64>,
     stalls_until_ms: u64,
 }
@@ -38,15 +38,15 @@ struct Member {
 struct World {
     rng: Rng,
     now: u64,
-    /// The living members.
+    /// The live members.
     members: Vec<Member>,
-    /// By time of arrival and number.
+    /// Keyed by arrival time and sequence number.
     messages: BTreeMap<(u64, u64), Message>,
     counter: u64,
     acknowledged: BTreeSet<u64>,
-    /// How long a fatal entry takes to end a process, at most.
-    agony_ms: u64,
-    /// The slots of crashed members, which fresh processes ask for.
+    /// The longest time that a fatal entry takes to crash a process.
+    crash_delay_ms: u64,
+    /// The node names of crashed members, under which new processes ask to join.
     vacant: Vec<String>,
     /// The term in which a fatal entry was first committed.
     fatal_term: Option<u64>,
@@ -85,7 +85,7 @@ impl World {
         };
         let mut rng = Rng::new(seed);
         Self {
-            agony_ms: *rng.pick(&[1, 50, 1_500]).unwrap(),
+            crash_delay_ms: *rng.pick(&[1, 50, 1_500]).unwrap(),
             rng,
             now: 0,
             members: (1..=voters as u64).map(member).collect(),
@@ -120,7 +120,7 @@ impl World {
             let Some(Committed { entry, ticket }) = member.unapplied.pop_front() else { return };
             let number = number_of(&entry);
             if number == Some(FATAL) {
-                member.crashes_ms = Some(self.now + self.rng.below(self.agony_ms));
+                member.crashes_ms = Some(self.now + self.rng.below(self.crash_delay_ms));
                 return;
             }
             member.state.extend(number);
@@ -129,7 +129,7 @@ impl World {
         }
     }
 
-    /// Clients write, and operators move the leadership.
+    /// Submits client writes and leadership transfers.
     fn use_member(&mut self, at: usize) {
         let raft = &mut self.members[at].raft;
         if self.rng.once_in(10) {
@@ -202,7 +202,8 @@ impl World {
         self.recover()
     }
 
-    /// The survivor with the longest log goes on. Returns the number of acknowledged batches.
+    /// Force-recovers the survivor with the longest log. Returns the number of acknowledged
+    /// batches.
     fn recover(mut self) -> usize {
         self.members
             .retain(|it| !it.unapplied.iter().any(|it| number_of(&it.entry) == Some(FATAL)));
@@ -211,11 +212,11 @@ impl World {
         ensure!(survivor.is_some(), RearGuard, "all voters were handed a fatal entry");
         let Member { mut raft, unapplied, mut state, .. } = survivor.unwrap();
         let last = raft.last_log_id();
-        // This stands for the dry run.
+        // Models the dry run.
         let mut tail = (raft.commit_index().0 + 1..=last.index.0).map(Index);
         match tail.find(|index| number_of(raft.entry(*index).unwrap()) == Some(FATAL)) {
             Some(fatal) => raft.force_recover_skipping(last, fatal, (0, Payload::empty())).unwrap(),
-            // Stalls alone have cost the quorum.
+            // The quorum was lost through stalls alone.
             None if self.fatal_term.is_none() => return 0,
             None => panic!("RearGuard: no survivor has the fatal entry"),
         };

@@ -1,4 +1,4 @@
-//! The faults of a simulation: their kinds, their frequency, and their effect.
+//! Fault injection: the kinds of faults, their rates and their effects.
 
 use mayfly::raft::types::{Index, MemberId, Millis};
 
@@ -7,46 +7,46 @@ use crate::consensus::{Consensus, Supports};
 use crate::machine::Machine;
 use crate::network::{Event, Pid};
 
-/// Numbers other than times mean "once in so many": per message for faults of the network, else per
-/// millisecond. 0 is never.
+/// Except for durations, a value n means a chance of 1 in n: per message for network faults, and
+/// per millisecond otherwise. 0 disables the fault.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
     pub loss: u64,
     pub duplicate: u64,
-    /// Longest travel time of a message; a straggler takes up to ten times that.
+    /// The maximum message latency. A straggler takes up to ten times as long.
     pub delay_ms: Millis,
-    /// Longest delay of a second copy.
+    /// The maximum delay of a duplicate.
     pub replay_ms: Millis,
     pub partition: u64,
-    /// Messages to a member that is out of reach go through one that reaches it.
-    pub detours: bool,
+    /// Messages to an unreachable member are relayed through another member.
+    pub relays: bool,
     /// One link becomes slower by up to a fifth of a second.
     pub slow_link: u64,
     pub crash: u64,
-    /// During a change of the members, the leader, a new member or another one dies, or a process
-    /// that waits for admission.
+    /// Kills the leader, a new member, another member or a joining process during a membership
+    /// change.
     pub crash_in_change: u64,
-    /// A second process of a slot asks for admission.
+    /// A second process asks to join under the same node name.
     pub rival: u64,
     pub transfer: u64,
     pub compact: u64,
     pub campaign: u64,
-    /// A voter or learner is removed for good, and its slot becomes free.
+    /// A voter or learner is removed permanently, which frees its node name.
     pub remove: u64,
     /// A process is paused for up to a second.
     pub pause: u64,
-    /// A process is busy for longer than an election takes, and others are told so.
+    /// A process is busy for longer than the election timeout, and sends keepalives.
     pub busy: u64,
     /// The wall clock of one process jumps by up to ten seconds, forwards or back.
     pub clock_jump: u64,
-    /// Largest error in the speed of a monotonic clock.
+    /// The maximum drift of a monotonic clock.
     pub drift_permille: u64,
-    /// Time to make a chunk of a snapshot.
+    /// The time to write one snapshot chunk.
     pub chunk_ms: Millis,
 }
 
 impl Faults {
-    /// No faults, only travel times of messages.
+    /// No faults, only message latency.
     pub fn none() -> Self {
         Self { delay_ms: 3, ..Self::default() }
     }
@@ -69,7 +69,7 @@ impl Faults {
 impl<C: Consensus, M: Machine> Cluster<C, M> {
     pub fn strike(&mut self) {
         if self.is_calm {
-            return self.look_after();
+            return self.repair();
         }
         let faults = self.faults;
         self.strike_network(&faults);
@@ -85,15 +85,15 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         {
             self.crash_in_change();
         }
-        // Announces the end of a process that goes on all the same.
+        // Falsely announces that a process is about to exit.
         if self.rng.once_in(4 * faults.crash)
             && let Some(pid) = self.rng.pick(&self.alive).copied()
         {
             self.announce_end(pid);
         }
         if self.rng.once_in(faults.rival) {
-            let slot = self.rng.below(self.size.slots() as u64) as usize;
-            self.start_process(slot);
+            let node_index = self.rng.below(self.size.node_count() as u64) as usize;
+            self.start_process(node_index);
         }
         if self.rng.once_in(faults.remove) {
             self.remove_one();
@@ -119,7 +119,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             self.stats.partitions += 1;
             match self.rng.below(4) {
                 0 => self.bridge(),
-                1 if faults.detours => self.separate(),
+                1 if faults.relays => self.separate(),
                 _ => self.partition(),
             }
         }
@@ -165,7 +165,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// A process has no time for anybody.
+    /// Keeps a process busy with a long command.
     pub fn occupy(&mut self, pid: Pid, for_ms: Millis) {
         self.stats.occupied += 1;
         self.processes[pid].paused_until_ms = self.now + for_ms;
@@ -219,7 +219,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         self.cut_where(true, |a, b| is_one(alive[a]) && is_one(alive[b]));
     }
 
-    /// The first half of a detour: a process through which a frame can reach `to`, if there is one.
+    /// A process that can relay a frame to `to`, if there is one.
     pub fn relay(&mut self, from: Pid, to: Pid) -> Option<Pid> {
         let reaches = |a, b| !self.network.is_cut(a, b) && !self.network.is_cut(b, a);
         let is_relay = |pid: &Pid| {
@@ -251,7 +251,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// Cuts these off from all others in both directions, without notice to any member.
+    /// Cuts these processes off from all others in both directions, without notifying anyone.
     pub fn isolate(&mut self, minority: &[Pid]) {
         for a in self.alive.clone() {
             for b in self.alive.clone() {
@@ -286,7 +286,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         !self.newcomers.is_empty() || leaders.any(|process| process.raft.is_changing())
     }
 
-    /// Kills a process whose death is worst for a change.
+    /// Kills one of the processes that matter most to a membership change.
     fn crash_in_change(&mut self) {
         let newest = |process: &&Process<C, M>| process.id;
         let victim: Option<MemberId> = match self.rng.below(4) {
@@ -300,9 +300,9 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
                 // It may have been admitted without knowing it yet.
                 let at = self.rng.below(self.newcomers.len() as u64) as usize;
                 if let Some(newcomer) = self.newcomers.get(at) {
-                    let slot = newcomer.slot;
+                    let node_index = newcomer.node_index;
                     self.newcomers.remove(at);
-                    self.start_process(slot);
+                    self.start_process(node_index);
                 }
                 None
             }
@@ -313,8 +313,8 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// Ends all faults: connects everything again, resumes paused processes, and ends processes
-    /// that ask for an occupied slot.
+    /// Stops all faults: heals the network, resumes paused processes, and stops those that ask for
+    /// a node name that is in use.
     pub fn calm(&mut self) {
         self.faults = Faults { delay_ms: 2, chunk_ms: 2, ..Faults::default() };
         self.is_calm = true;
@@ -333,8 +333,8 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// The work of an operator after the faults have ended.
-    fn look_after(&mut self) {
+    /// What an operator does after the faults have stopped.
+    fn repair(&mut self) {
         if !self.now.is_multiple_of(10) {
             return;
         }
@@ -342,7 +342,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         if self.lineages.len() > 1 || self.is_listed {
             if C::SUPPORTS.recovery && !self.living().any(|it| it.raft.view().is_leader) {
                 self.recover();
-                self.restart_hopeless();
+                self.restart_unrecoverable();
             }
             if self.living().any(|it| it.raft.view().is_leader) {
                 self.restart_the_others();

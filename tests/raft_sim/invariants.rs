@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// First those of the paper under their names (Raft, figure 3), then those of volatile members and
-/// of clients.
+/// First the invariants of the Raft paper (figure 3), then those for volatile members and for
+/// clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invariant {
     /// At most one leader per term.
@@ -24,28 +24,31 @@ pub enum Invariant {
     RealRate,
     /// A process votes once per term.
     OneVotePerTerm,
-    /// The start of the log <= handed out <= committed <= the end of the log.
+    /// First index <= applied index <= commit index <= last index.
     LogOrder,
-    /// A process has one id and an id one process; ids are indexes of admissions and never recur.
+    /// Processes and ids map one to one. An id is the index of its admission entry, and is never
+    /// reused.
     Identity,
-    /// Every batch is committed once at most, in the order of its stream, and never if it was given
-    /// up as never sent.
+    /// Every batch is committed at most once, in the order of its proposal queue, and never if it
+    /// was aborted as never sent.
     ExactlyOnce,
-    /// Only learners become voters, and only if they have the entries that were committed an
-    /// election time-out ago.
+    /// Only learners become voters, and only if they have the entries that were committed one
+    /// election timeout ago.
     PromotionAfterCatchUp,
     /// A change begins only after the previous one is committed, and voters change only through
     /// joint configurations.
     OneChangeInFlight,
     /// Two clusters never accept each other's messages, and never both have a majority.
     LineageSeparation,
-    /// A reply equals that of an independent model at the place where consensus put the command.
+    /// A reply equals that of an independent model at the command's position in the log.
     RepliesOfModel,
-    /// That place is after everything that was acknowledged before the call, and before the return.
+    /// That position is after everything that was acknowledged before the call, and before the
+    /// return.
     Linearizability,
-    /// Every command ends with a reply or is given up; in a calm cluster it gets a reply.
+    /// Every command gets a reply or is aborted. Without faults, it gets a reply.
     EveryCommandEnds,
-    /// An entry that crashes whoever applies it leaves a voter that has every acknowledged batch.
+    /// After an entry that crashes every node that applies it, some voter survives with all
+    /// acknowledged batches.
     RearGuard,
 }
 

@@ -1,5 +1,5 @@
-//! Late answers to an earlier read must not confirm a later read on a leader that was deposed
-//! meanwhile (dissertation 6.4). This is one schedule for both the core and the reference.
+//! Late responses for an earlier read must not confirm a later read on a leader that has since been
+//! deposed (dissertation 6.4). The same schedule runs against Mayfly's Raft and the reference.
 //!
 //! The reference confirms a read by a context that its caller chooses. If a context is used twice,
 //! answers to its first use confirm the second one. The core numbers its rounds itself and never
@@ -9,9 +9,9 @@ use mayfly::raft::types::{Index, MemberId, Payload, Ticket};
 use mayfly::raft::{Config, FreshNode, Now, ReadReady};
 use rkyv::util::AlignedVec;
 
-use crate::consensus::{Birth, Consensus, Effects};
+use crate::bootstrap::fresh_node;
+use crate::consensus::{Consensus, Effects, Joining};
 use crate::core::Core;
-use crate::founding::fresh_node;
 use crate::reference::Reference;
 
 const ELECTION_TIMEOUT_MS: u64 = 100;
@@ -23,8 +23,8 @@ const LATE: usize = 2;
 struct Trio<C: Consensus> {
     members: Vec<C>,
     clocks_ms: [u64; 3],
-    /// Messages that have not arrived, each with its sender.
-    said: Vec<(usize, C::Message)>,
+    /// Messages in flight, with their senders.
+    in_flight: Vec<(usize, C::Message)>,
     reads: Vec<ReadReady>,
 }
 
@@ -41,11 +41,11 @@ impl<C: Consensus> Trio<C> {
                 no_leader_timeout_ms: 1 << 30,
                 seed: 20 * id,
             };
-            let birth = Birth::Founder { cluster: 1, id: MemberId(id), founders: &founders };
-            C::start(config, birth, Now::default())
+            let joining = Joining::Founder { cluster: 1, id: MemberId(id), founders: &founders };
+            C::start(config, joining, Now::default())
         };
         let members = (1..=3).map(start).collect();
-        Self { members, clocks_ms: [0; 3], said: Vec::new(), reads: Vec::new() }
+        Self { members, clocks_ms: [0; 3], in_flight: Vec::new(), reads: Vec::new() }
     }
 
     fn pass_time(&mut self, at: usize, ms: u64) {
@@ -59,7 +59,7 @@ impl<C: Consensus> Trio<C> {
         let mut effects = Effects::default();
         for (at, member) in self.members.iter_mut().enumerate() {
             while member.take_effects(&mut effects) {
-                self.said.extend(effects.messages.drain(..).map(|message| (at, message)));
+                self.in_flight.extend(effects.messages.drain(..).map(|message| (at, message)));
                 self.reads.append(&mut effects.reads);
             }
         }
@@ -71,8 +71,8 @@ impl<C: Consensus> Trio<C> {
             self.listen();
             let receiver = |message: &C::Message| C::receiver(message).0 as usize - 1;
             let is_due = |(from, message): &(usize, C::Message)| may(*from, receiver(message));
-            let (due, held) = std::mem::take(&mut self.said).into_iter().partition(is_due);
-            self.said = held;
+            let (due, held) = std::mem::take(&mut self.in_flight).into_iter().partition(is_due);
+            self.in_flight = held;
             let due: Vec<(usize, C::Message)> = due;
             if due.is_empty() {
                 return;
@@ -94,8 +94,8 @@ fn payload() -> Payload {
     Payload::new(bytes)
 }
 
-/// The indexes at which a second read on the first leader may run once the late answers to its
-/// first read have arrived, and the index that was committed by then.
+/// Returns the read indexes that the first leader grants to a second read once the late responses
+/// for its first read arrive, and the commit index at that time.
 fn second_read<C: Consensus>(is_deposed: bool, prepare: impl Fn(&mut C)) -> (Vec<Index>, Index) {
     let mut trio = Trio::<C>::new();
     trio.members.iter_mut().for_each(prepare);
@@ -111,7 +111,7 @@ fn second_read<C: Consensus>(is_deposed: bool, prepare: impl Fn(&mut C)) -> (Vec
     trio.pass_time(DEPOSED, HEARTBEAT_MS);
     trio.exchange(|from, _| from != LATE);
     assert_eq!(trio.reads.len(), 1, "confirmed by the other one");
-    let late = std::mem::take(&mut trio.said);
+    let late = std::mem::take(&mut trio.in_flight);
     assert!(!late.is_empty(), "it has answered, too");
 
     if is_deposed {
@@ -119,20 +119,20 @@ fn second_read<C: Consensus>(is_deposed: bool, prepare: impl Fn(&mut C)) -> (Vec
             trio.pass_time(1, 1);
             trio.pass_time(LATE, 1);
             trio.exchange(|from, to| from != DEPOSED && to != DEPOSED);
-            trio.said.clear();
+            trio.in_flight.clear();
         }
         let next = if trio.leads(1) { 1 } else { LATE };
         assert!(trio.leads(next) && trio.leads(DEPOSED), "the old leader knows nothing");
         trio.members[next].submit(0, Ticket(7), payload());
         trio.exchange(|from, to| from != DEPOSED && to != DEPOSED);
-        trio.said.clear();
+        trio.in_flight.clear();
     }
     let committed = trio.members.iter().map(|member| member.view().commit_index).max();
 
     trio.reads.clear();
     trio.members[DEPOSED].submit_read(0, Ticket(2));
     trio.listen();
-    // With the heartbeat it asks all members, including the one whose answers are late.
+    // The heartbeat asks all members, including the one whose responses are late.
     trio.pass_time(DEPOSED, HEARTBEAT_MS);
     trio.listen();
     if !is_deposed {
@@ -163,7 +163,7 @@ fn late_answers_confirm_no_later_read_of_the_reference_with_another_context() {
     late_answers_confirm_nothing::<Reference>();
 }
 
-/// This test documents the defect, which is the crate's, and does not demand it.
+/// This test documents a defect of the reference crate, but does not fail without it.
 #[test]
 fn context_used_again_is_shown_to_mislead_the_reference() {
     let (indexes, committed) = second_read::<Reference>(true, Reference::repeat_contexts);

@@ -1,58 +1,58 @@
-//! The life of processes: a new one asks for admission, one that dies is replaced by another boot,
-//! and one that was removed is shut down.
+//! The process lifecycle: a new process asks to join, a dead one is replaced by a new incarnation,
+//! and a removed one is shut down.
 
 use std::collections::BTreeSet;
 
 use mayfly::raft::types::{Applicant, Boot, Configuration, MemberId, Millis};
 
+use crate::bootstrap::Search;
 use crate::cluster::{Cluster, Process, Size};
-use crate::consensus::{Birth, Consensus};
-use crate::founding::Search;
+use crate::consensus::{Consensus, Joining};
 use crate::machine::Machine;
 use crate::network::{Event, Pid};
 
-/// Longest time after a process's death at which its messages can arrive: that of the slowest
-/// straggler, delivered twice.
-pub const LAST_WORDS_MS: Millis = 1_000;
+/// How long after a process's death its messages can still arrive: the slowest straggler,
+/// duplicated.
+pub const STRAGGLER_MS: Millis = 1_000;
 
 /// Pause between two requests of a newcomer.
 const ASK_EVERY_MS: Millis = 10;
 
 /// A process without a cluster.
 pub struct Newcomer {
-    pub slot: usize,
+    pub node_index: usize,
     pub boot: Boot,
-    /// Its search for the other listed processes, if it has one.
+    /// Its discovery state, if it has a peer list.
     pub search: Option<Search>,
     /// Whether it asks for admission.
     pub asks: bool,
 }
 
-pub fn slot_name(slot: usize) -> String {
-    format!("slot-{slot}")
+pub fn node_name(node_index: usize) -> String {
+    format!("slot-{node_index}")
 }
 
 impl<C: Consensus, M: Machine> Cluster<C, M> {
-    pub fn start_process(&mut self, slot: usize) {
+    pub fn start_process(&mut self, node_index: usize) {
         self.last_boot += 1;
         let boot = self.last_boot;
-        let is_listed = self.is_listed && slot < self.size.voters;
+        let is_listed = self.is_listed && node_index < self.size.voters;
         let search = is_listed.then(|| Search::new(self.now));
         let asks = search.is_none();
-        self.newcomers.push(Newcomer { slot, boot, search, asks });
+        self.newcomers.push(Newcomer { node_index, boot, search, asks });
     }
 
-    fn applicant(&self, slot: usize, boot: Boot) -> Applicant {
+    fn applicant(&self, node_index: usize, boot: Boot) -> Applicant {
         Applicant {
-            slot: slot_name(slot),
+            slot: node_name(node_index),
             boot,
             client_address: String::new(),
             peer_address: String::new(),
-            observer: slot >= self.size.voters,
+            observer: node_index >= self.size.voters,
         }
     }
 
-    /// Starts a cluster of one, which the other slots join.
+    /// Starts a single-node cluster, which the other nodes join.
     pub fn start_alone(&mut self) {
         self.last_boot += 1;
         let boot = self.last_boot;
@@ -60,14 +60,14 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         let cluster = u128::from(self.rng.next());
         let lineage = self.add_lineage(cluster);
         let (config, clock) = (self.config(), self.new_clock());
-        let raft = C::start(config, Birth::Alone(member), clock.read(self.now));
+        let raft = C::start(config, Joining::Alone(member), clock.read(self.now));
         self.enter(0, boot, lineage, raft, clock);
-        (1..self.size.slots()).for_each(|slot| self.start_process(slot));
+        (1..self.size.node_count()).for_each(|node_index| self.start_process(node_index));
     }
 
     /// Starts the members that were admitted, and shuts down those that were removed.
     pub fn bring_up(&mut self) {
-        self.bury_the_removed();
+        self.stop_removed();
         if self.newcomers.is_empty() {
             return;
         }
@@ -100,11 +100,11 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             return;
         }
         for at in 0..self.newcomers.len() {
-            let Newcomer { slot, boot, asks, .. } = &self.newcomers[at];
+            let Newcomer { node_index, boot, asks, .. } = &self.newcomers[at];
             if !asks {
                 continue;
             }
-            let applicant = self.applicant(*slot, *boot);
+            let applicant = self.applicant(*node_index, *boot);
             for pid in &self.alive {
                 let process = &mut self.processes[*pid];
                 // A refusal is normal; the process asks again.
@@ -125,8 +125,8 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         configuration: &Configuration,
     ) {
         let (config, clock) = (self.config(), self.new_clock());
-        let raft = C::start(config, Birth::Learner(id), clock.read(self.now));
-        self.enter(newcomer.slot, newcomer.boot, lineage, raft, clock);
+        let raft = C::start(config, Joining::Learner(id), clock.read(self.now));
+        self.enter(newcomer.node_index, newcomer.boot, lineage, raft, clock);
         for peer in configuration.members.iter().filter(|peer| peer.id != id) {
             if let Some(at) = self.living_pid(lineage, peer.id) {
                 let at_ms = self.now + self.rng.below(20);
@@ -135,9 +135,8 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// Whether every configuration that may count keeps a majority without `victim`. That includes
-    /// one that a leader is about to start because of learners whose death it has not noticed,
-    /// since their last messages may still be under way.
+    /// Whether every relevant configuration keeps a majority without `victim`. This includes one
+    /// that a leader is about to propose for dead learners whose last messages are still in flight.
     pub fn can_lose(&self, victim: Pid) -> bool {
         let lineage = self.processes[victim].lineage;
         let victim = self.processes[victim].id;
@@ -151,7 +150,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             let is_last_heard = |id: &&MemberId| {
                 let pid = self.lineages[lineage].pids.get(id);
                 let dead = pid.map(|pid| &self.processes[*pid]).filter(|it| !it.alive);
-                **id == victim || dead.is_some_and(|it| self.now < it.died_ms + LAST_WORDS_MS)
+                **id == victim || dead.is_some_and(|it| self.now < it.died_ms + STRAGGLER_MS)
             };
             let learners = c.learners.iter().filter(|id| !c.is_observer(**id));
             let learners = learners.filter(is_last_heard);
@@ -160,7 +159,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         })
     }
 
-    /// Ends a process for good.
+    /// Stops a process permanently.
     fn end(&mut self, pid: Pid) {
         let process = &mut self.processes[pid];
         process.alive = false;
@@ -174,24 +173,24 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         self.alive.retain(|alive| *alive != pid);
     }
 
-    /// Kills a member, at any cost. Later, a new process takes its slot.
+    /// Kills a member even if that loses the quorum. A new process later takes its node name.
     pub fn kill(&mut self, victim: Pid) {
         self.stats.crashes += 1;
         if self.rng.once_in(2) {
             self.announce_end(victim);
         }
         self.end(victim);
-        let (slot, peer) = (self.processes[victim].slot, self.processes[victim].id);
+        let (node_index, peer) = (self.processes[victim].node_index, self.processes[victim].id);
         for at in self.alive.clone() {
             if self.processes[at].lineage == self.processes[victim].lineage {
                 let at_ms = self.now + 1 + self.rng.below(10);
                 self.network.schedule(at_ms, Event::Unreachable { at, peer });
             }
         }
-        self.start_process(slot);
+        self.start_process(node_index);
     }
 
-    /// Tells some of the others that a process is about to end.
+    /// Tells some of the others that a process is about to exit.
     pub fn announce_end(&mut self, pid: Pid) {
         let Process { lineage, id, .. } = self.processes[pid];
         for other in self.alive.clone() {
@@ -207,8 +206,8 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// Shuts down members that were removed, by a command or for their successors.
-    fn bury_the_removed(&mut self) {
+    /// Shuts down members that were removed by a command or replaced by a successor.
+    fn stop_removed(&mut self) {
         for at in (0..self.alive.len()).rev() {
             let pid = self.alive[at];
             let process = &self.processes[pid];
@@ -216,16 +215,16 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             if configuration.members.is_empty() || configuration.member(process.id).is_some() {
                 continue;
             }
-            let slot = process.slot;
+            let node_index = process.node_index;
             self.end(pid);
-            let is_new = self.newcomers.iter().any(|newcomer| newcomer.slot == slot);
-            if !is_new && self.occupant(slot).is_none() {
-                self.start_process(slot);
+            let is_new = self.newcomers.iter().any(|newcomer| newcomer.node_index == node_index);
+            if !is_new && self.occupant(node_index).is_none() {
+                self.start_process(node_index);
             }
         }
     }
 
-    /// Removes a member for good. A process of another boot asks for its slot.
+    /// Removes a member permanently. A new incarnation asks to join under its node name.
     pub fn remove_one(&mut self) {
         let lineage = self.main_lineage();
         let configuration = self.lineages[lineage].checker.configuration().clone();
@@ -249,28 +248,29 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    /// A learner may die after the voter that it was to replace turned out to be alive. Then it is
-    /// nobody's predecessor, and only an operator can remove it.
+    /// A learner may die after the voter that it was meant to replace turned out to be alive. No
+    /// successor replaces such a learner, so an operator has to remove it.
     pub fn remove_dead_rivals(&mut self) {
         let lineage = self.main_lineage();
         let configuration = self.lineages[lineage].checker.configuration().clone();
         for id in &configuration.learners {
             let member = configuration.member(*id).expect("every learner is a member");
-            let is_filled = self.living().any(|process| slot_name(process.slot) == member.slot);
+            let is_filled =
+                self.living().any(|process| node_name(process.node_index) == member.slot);
             if is_filled && self.living_pid(lineage, *id).is_none() {
                 self.ask_to_remove(lineage, *id);
             }
         }
     }
 
-    /// Ends processes that ask for an occupied slot. Each slot keeps one.
+    /// Stops processes that ask for a node name that is in use, leaving one process per name.
     pub fn dismiss_rivals(&mut self) {
-        let mut taken: BTreeSet<usize> = self.living().map(|process| process.slot).collect();
-        self.newcomers.retain(|newcomer| taken.insert(newcomer.slot));
+        let mut taken: BTreeSet<usize> = self.living().map(|process| process.node_index).collect();
+        self.newcomers.retain(|newcomer| taken.insert(newcomer.node_index));
     }
 
-    /// Whether nothing is left to do: every slot has its process in the right role, all requests
-    /// are answered, and all members have all entries.
+    /// Whether the cluster has converged: every node runs in its intended role, all requests are
+    /// answered, and all members have all entries.
     pub fn is_settled(&self) -> bool {
         if !self.newcomers.is_empty() {
             return false;
@@ -279,19 +279,19 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         let configuration = self.lineages[main].checker.configuration();
         let committed = self.committed();
         let Size { voters, .. } = self.size;
-        let slots = self.size.slots();
+        let node_count = self.size.node_count();
         let names = |ids: &[MemberId]| {
-            let slot = |id: &MemberId| configuration.member(*id).expect("a member").slot.clone();
-            ids.iter().map(slot).collect::<BTreeSet<_>>()
+            let name = |id: &MemberId| configuration.member(*id).expect("a member").slot.clone();
+            ids.iter().map(name).collect::<BTreeSet<_>>()
         };
-        self.alive.len() == slots
+        self.alive.len() == node_count
             && self.living().all(|it| {
                 it.lineage == main && !it.clients.wait() && it.watched.applied == committed
             })
             && self.living().filter(|process| process.raft.view().is_leader).count() == 1
             && !configuration.is_joint()
-            && configuration.members.len() == slots
-            && names(&configuration.voters) == (0..voters).map(slot_name).collect()
-            && names(&configuration.learners) == (voters..slots).map(slot_name).collect()
+            && configuration.members.len() == node_count
+            && names(&configuration.voters) == (0..voters).map(node_name).collect()
+            && names(&configuration.learners) == (voters..node_count).map(node_name).collect()
     }
 }

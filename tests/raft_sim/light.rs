@@ -1,4 +1,4 @@
-//! A minimal machine for simulations of consensus alone: it runs the model itself.
+//! A minimal state machine that runs the oracle's model, for simulating Raft without the engine.
 
 use std::hash::{Hash, Hasher};
 
@@ -24,7 +24,7 @@ pub enum Chunk {
 }
 
 /// A copy of the state that is written key by key.
-pub struct Making {
+pub struct Writing {
     left: Vec<Chunk>,
 }
 
@@ -72,7 +72,7 @@ const OP_BYTES: usize = 10;
 
 impl Machine for LightMachine {
     type Chunk = Chunk;
-    type Making = Making;
+    type Writing = Writing;
     type Loading = Loading;
 
     fn new() -> Self {
@@ -122,19 +122,19 @@ impl Machine for LightMachine {
         }
     }
 
-    fn begin_making(&mut self, last_index: Index) -> Making {
+    fn begin_writing(&mut self, last_index: Index) -> Writing {
         let keys = self.model.0.iter().map(|(key, value)| Chunk::Key(key.clone(), value.clone()));
         let mut left: Vec<Chunk> = keys.chain([Chunk::End(last_index)]).collect();
         left.reverse();
-        Making { left }
+        Writing { left }
     }
 
-    fn make_some(&mut self, making: &mut Making, chunks: &mut Vec<Chunk>) -> bool {
-        chunks.extend(making.left.pop());
-        making.left.is_empty()
+    fn write_some(&mut self, writing: &mut Writing, chunks: &mut Vec<Chunk>) -> bool {
+        chunks.extend(writing.left.pop());
+        writing.left.is_empty()
     }
 
-    fn end_making(&mut self) {}
+    fn abort_writing(&mut self) {}
 
     fn begin_loading() -> Loading {
         Loading::default()

@@ -1,8 +1,8 @@
-//! The state machine of the members: Mayfly's own engine with its snapshots, behind a trait that a
-//! lighter machine implements, too.
+//! The members' state machine: the apply role's own core with real snapshots, behind a trait that a
+//! lighter machine also implements.
 //!
-//! This is the only file of the simulator that knows the engine. With `--cfg core_only` it is left
-//! out, so that the core can be built and simulated without the rest of the product.
+//! With `--cfg core_only` the real machine is left out, so that Raft can be built and simulated
+//! without the rest of the crate.
 
 use mayfly::raft::SnapshotState;
 use mayfly::raft::types::{Entry, Index, Millis, Payload};
@@ -11,10 +11,10 @@ use crate::oracle::Op;
 
 /// A replicated state.
 pub trait Machine: Sized {
-    /// A part of a snapshot, as it travels.
+    /// One chunk of a snapshot.
     type Chunk: Clone;
-    /// A snapshot that is being written while the machine goes on.
-    type Making;
+    /// A snapshot that is being written while entries are applied.
+    type Writing;
     /// A snapshot that is being read while the old state still serves.
     type Loading;
 
@@ -32,18 +32,17 @@ pub trait Machine: Sized {
 
     fn write_state(state: &SnapshotState) -> Self::Chunk;
     fn read_state(chunk: &Self::Chunk) -> Option<SnapshotState>;
-    /// Begins a snapshot of the present state, which is the one after `last_index`. An earlier one
-    /// ends.
-    fn begin_making(&mut self, last_index: Index) -> Self::Making;
+    /// Starts a snapshot of the current state, which is at `last_index`. Aborts any earlier one.
+    fn begin_writing(&mut self, last_index: Index) -> Self::Writing;
     /// Writes another piece, and appends the finished chunks. Returns whether the snapshot is
     /// complete.
-    fn make_some(&mut self, making: &mut Self::Making, chunks: &mut Vec<Self::Chunk>) -> bool;
-    /// Gives up the unfinished snapshot.
-    fn end_making(&mut self);
+    fn write_some(&mut self, writing: &mut Self::Writing, chunks: &mut Vec<Self::Chunk>) -> bool;
+    /// Aborts the unfinished snapshot.
+    fn abort_writing(&mut self);
     fn begin_loading() -> Self::Loading;
     /// Reads the next chunk. Returns whether it was the last one; `None` if it is damaged.
     fn load(loading: &mut Self::Loading, chunk: &Self::Chunk) -> Option<bool>;
-    /// Goes on from the snapshot. Returns its last entry; `None` if the snapshot is incomplete.
+    /// Installs the snapshot. Returns its last index, or `None` if it is incomplete.
     fn install(&mut self, loading: Self::Loading) -> Option<Index>;
 }
 
@@ -106,7 +105,7 @@ mod engine {
 
     impl Machine for EngineMachine {
         type Chunk = Payload;
-        type Making = Writer;
+        type Writing = Writer;
         type Loading = Reader;
 
         fn new() -> Self {
@@ -153,18 +152,18 @@ mod engine {
             read_consensus(chunk.as_slice()).ok()
         }
 
-        fn begin_making(&mut self, last_index: Index) -> Writer {
+        fn begin_writing(&mut self, last_index: Index) -> Writer {
             self.machine.engine.keyspace.end_walk();
             Writer::begin(&mut self.machine.engine, last_index)
         }
 
-        fn make_some(&mut self, writer: &mut Writer, chunks: &mut Vec<Payload>) -> bool {
+        fn write_some(&mut self, writer: &mut Writer, chunks: &mut Vec<Payload>) -> bool {
             let progress = writer.write_some(&mut self.machine.engine, PIECE_BYTES);
             chunks.extend(writer.take_chunks());
             progress == WriteProgress::Complete
         }
 
-        fn end_making(&mut self) {
+        fn abort_writing(&mut self) {
             self.machine.engine.keyspace.end_walk();
         }
 

@@ -1,10 +1,10 @@
-//! Whole clusters in one thread on virtual time: consensus, engine, clients and volatile members,
-//! under loss, delay, reordering, duplication, partitions, pauses, clocks that jump, deaths,
-//! snapshots and changes of membership, all drawn from a seed.
+//! A deterministic simulator of whole clusters (Raft, engine and clients) in one thread on virtual
+//! time. A seed determines all faults: message loss, delay, reordering and duplication, partitions,
+//! pauses, clock jumps, crashes, snapshots and membership changes.
 //!
-//! After every step the checker looks at everything ([`invariants`]), and each reply is compared
-//! with that of a model ([`oracle`]). At the end all faults stop, and all outstanding requests must
-//! be answered. A seed gives the same run, bit for bit. A failed run prints how to repeat it alone.
+//! The [`invariants`] are checked after every step, and each reply is compared with a model
+//! ([`oracle`]). At the end all faults stop, and all outstanding requests must be answered. A seed
+//! always gives the same run, and a failed run prints the command that reproduces it.
 //!
 //! - `MAYFLY_SIM_SEED=n` runs one seed of each scenario, with `MAYFLY_SIM_SHORT=1` a short one.
 //! - `MAYFLY_SIM_STEPS=n` lets `all_scenarios` go on until so many steps are made.
@@ -15,6 +15,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod bad_histories;
+mod bootstrap;
 mod busy;
 mod campaign;
 mod checker;
@@ -22,10 +23,8 @@ mod clients;
 mod cluster;
 mod consensus;
 mod core;
-mod detours;
 mod fatal;
 mod faults;
-mod founding;
 mod invariants;
 mod late_answers;
 mod lifecycle;
@@ -37,9 +36,10 @@ mod pace;
 #[cfg(not(core_only))]
 mod queue;
 mod reference;
+mod relay;
 mod scenario;
+mod snapshot_transfer;
 mod stats;
-mod streaming;
 
 use std::env;
 
@@ -111,9 +111,9 @@ fn links_that_fail_in_part_keep_every_promise() {
 }
 
 #[test]
-fn detours_keep_every_promise() {
-    let total = check(&scenario::DETOURS, 6);
-    assert!(number("MAYFLY_SIM_SEED").is_some() || total.passed_on > 0);
+fn relaying_keeps_every_promise() {
+    let total = check(&scenario::RELAY, 6);
+    assert!(number("MAYFLY_SIM_SEED").is_some() || total.relayed > 0);
 }
 
 #[test]
@@ -137,18 +137,18 @@ fn everything_at_once_keeps_every_promise() {
 #[test]
 fn quorum_lost_and_recovered_by_force_keeps_lineages_apart() {
     let total = check(&scenario::QUORUM_LOST, 6);
-    // None is recovered where survivors that are only cut off have lost their places.
+    // Some runs have no recovery, because the partitioned survivors were replaced in the meantime.
     assert!(number("MAYFLY_SIM_SEED").is_some() || total.recovered >= 3 && total.foreign > 0);
 }
 
 #[test]
-fn total_loss_founds_one_new_cluster() {
+fn total_loss_bootstraps_one_new_cluster() {
     let total = check(&scenario::TOTAL_LOSS, 4);
     assert!(number("MAYFLY_SIM_SEED").is_some() || total.founded >= 8);
 }
 
 #[test]
-fn survivor_of_a_lost_quorum_is_not_passed_over() {
+fn survivor_of_a_lost_quorum_prevents_a_bootstrap() {
     let total = check(&scenario::SURVIVOR, 4);
     assert!(number("MAYFLY_SIM_SEED").is_some() || total.recovered >= 4);
 }

@@ -1,4 +1,4 @@
-//! The events under way between processes, and the links that are cut or slow.
+//! The simulated network: events in flight, and links that are cut or slow.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,16 +7,16 @@ use mayfly::raft::types::{Boot, Index, MemberId, Millis};
 
 use crate::rng::Rng;
 
-/// The position of a process among all that ever ran.
+/// A process's index among all processes that have ever run.
 pub type Pid = usize;
 
-/// An event at a process.
+/// An event to be delivered to a process.
 #[derive(Clone)]
 pub enum Event<M, K> {
-    /// A message of consensus, on a link that belongs to a cluster.
+    /// A Raft message on a link of one cluster.
     Frame {
         from: Pid,
-        /// On the second half of a detour, the process that forwards it.
+        /// The process that has relayed it, if any.
         relay: Option<Pid>,
         lineage: usize,
         message: M,
@@ -51,16 +51,16 @@ pub enum Event<M, K> {
         to: Pid,
         last_index: Index,
     },
-    /// A listed process without a cluster asks a slot for its state; the next event is the answer.
+    /// A discovery request from a process without a cluster. The next variant is the response.
     Ask {
         boot: Boot,
         round: u64,
-        slot: usize,
+        node_index: usize,
     },
     Told {
         boot: Boot,
         round: u64,
-        slot: usize,
+        node_index: usize,
         answer: Answer,
     },
 }
@@ -96,7 +96,7 @@ impl<M, K> Network<M, K> {
         self.cut.insert((from, to));
     }
 
-    /// Connects everything again. Returns the directions that were cut.
+    /// Heals all links. Returns the directions that were cut.
     pub fn heal(&mut self) -> BTreeSet<(Pid, Pid)> {
         std::mem::take(&mut self.cut)
     }
@@ -114,7 +114,7 @@ impl<M, K> Network<M, K> {
     }
 }
 
-/// The travel time of a message.
+/// Draws the latency of a message.
 pub fn delay(rng: &mut Rng, delay_ms: Millis) -> Millis {
     let mut delay = 1 + rng.below(delay_ms);
     // A straggler arrives long after messages that were sent later.

@@ -1,9 +1,9 @@
-//! The promises to clients: an independent model runs the commands in the committed order, and the
-//! oracle tracks the result of each batch and read.
+//! Checks the guarantees to clients. An independent model runs the commands in commit order, and
+//! the oracle tracks the result of each batch and read.
 //!
-//! The log proves linearizability: a batch takes effect at its index, and a read at the last index
-//! that its member had applied. Each of these places must be at or after everything that was
-//! acknowledged to any client before the call, and the replies must equal those of the model.
+//! The log proves linearizability: a batch takes effect at its index, and a read at its member's
+//! applied index. That position must not precede anything that was acknowledged to any client
+//! before the call, and the replies must equal the model's.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +12,7 @@ use mayfly::raft::types::Index;
 use crate::invariants::ensure;
 use crate::rng::Rng;
 
-/// Number of keys of each type: few, so that clients meet.
+/// Keys per type. There are few, so that clients contend.
 const KEYS: u64 = 3;
 
 /// A command on one of a few keys. The letter of a key is its type.
@@ -192,17 +192,17 @@ impl Batches {
         self.0.push(Batch { ops, fate: Fate::Waiting, checksum });
     }
 
-    /// The batch's member has ended, or has given it up after it was sent.
+    /// The batch's member has died, or has aborted the batch after sending it.
     pub fn unknown(&mut self, number: u64) {
         self.0[number as usize].fate = Fate::Unknown;
     }
 }
 
-/// One lineage of the state: the committed entries, and what clients know of them.
+/// The history of one cluster: the committed entries, and what clients know of them.
 #[derive(Default)]
 pub struct Oracle {
     model: Model,
-    /// By index from 1 on: the number of the batch at that place, and its replies.
+    /// The batch number and replies at each log index, starting at 1.
     order: Vec<Option<(u64, Vec<u8>)>>,
     /// The index of each batch, by number.
     committed_at: BTreeMap<u64, Index>,
@@ -217,7 +217,7 @@ impl Oracle {
         self.acknowledged
     }
 
-    /// The state up to `through` only, as a survivor has it.
+    /// A copy truncated after `through`, for a recovered survivor.
     pub fn fork(&self, through: Index, batches: &Batches) -> Self {
         let mut fork = Self::default();
         for (at, place) in self.order.iter().take(through.0 as usize).enumerate() {
@@ -345,8 +345,8 @@ impl Oracle {
         self.acknowledged = self.acknowledged.max(at);
     }
 
-    /// The final check: every batch has ended, and the counters fit the results of the batches.
-    /// `lost`: effects that were acknowledged in another lineage may be missing.
+    /// The final check: every batch has completed, and the counters match the results. If `lost`,
+    /// effects that were acknowledged by another cluster may be missing.
     pub fn conclude(&self, batches: &Batches, lost: bool) {
         let mut counters = BTreeMap::<String, (usize, usize)>::new();
         for (number, batch) in batches.0.iter().enumerate() {

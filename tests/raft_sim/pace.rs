@@ -1,5 +1,5 @@
-//! Checks that the time of entries advances at about the real rate, whichever member leads and
-//! whatever the clocks of the machines show.
+//! Checks that entry timestamps advance at about the real rate, whichever member leads and whatever
+//! the wall clocks show.
 
 use std::collections::VecDeque;
 
@@ -10,14 +10,14 @@ use crate::invariants::ensure;
 /// The period over which the rate is measured.
 const WINDOW_MS: Millis = 3_000;
 
-/// Allowed error of the rate in percent: a tenth for the approach to the wall clock, and as much
-/// for a wrong monotonic clock.
+/// The allowed error in percent: about 10 for slewing towards the wall clock, and as much for
+/// monotonic clock drift.
 const DRIFT_PERCENT: Millis = 22;
 
-/// A new leader may learn this late of the last entry: the longest travel time of a message.
+/// How late a new leader may receive the last entry: the maximum message latency.
 const SLACK_MS: Millis = 700;
 
-/// The real time and the entry's time of each entry, in the order of appending by any leader.
+/// The real time and the timestamp of each entry, in the order in which any leader appended them.
 #[derive(Default)]
 pub struct Pace(VecDeque<(Millis, Millis)>);
 

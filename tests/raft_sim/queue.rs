@@ -1,8 +1,8 @@
-//! Clients that wait for elements of a queue, at members that die, stop and are cut off.
+//! Clients that block on a queue, on members that crash, stall or are partitioned.
 //!
-//! Every pushed element must be in the queue, or delivered to one client, or in delivery when its
-//! member died. The last is checked apart from the rules of the core: a member that has died must
-//! have been told of the commit, or it may have been by a leader that is gone.
+//! Every pushed element must be in the queue, delivered to exactly one client, or in delivery when
+//! its member died. The last case is checked independently of Raft's own bookkeeping: the dead
+//! member must have been sent the commit index, or an earlier leader may have sent it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{Entry, EntryBody, Index, MemberId, Payload, Ticket};
 use mayfly::raft::{Config, FreshNode, Now, Output, Raft};
 
-use crate::founding::fresh_node;
+use crate::bootstrap::fresh_node;
 use crate::rng::Rng;
 
 const ELECTION_TIMEOUT_MS: u64 = 100;
@@ -28,7 +28,7 @@ const CLIENTS: usize = 4;
 struct Member {
     raft: Raft,
     machine: StateMachine,
-    /// The sessions of its clients, and whether each waits.
+    /// Its clients' sessions, and whether each is blocked.
     clients: Vec<(u64, bool)>,
     /// Replies that are not settled: session, index and element.
     held: Vec<(u64, u64, String)>,
@@ -41,7 +41,7 @@ struct Member {
 struct Outcome {
     pushed: BTreeSet<String>,
     delivered: BTreeSet<String>,
-    /// Elements that were lost in delivery, as is allowed.
+    /// Elements lost in delivery, which is allowed.
     lost: usize,
     returned: usize,
 }
@@ -50,17 +50,17 @@ struct World {
     rng: Rng,
     now: u64,
     members: Vec<Member>,
-    /// When each arrives, and its number, which keeps the order of those of the same time.
+    /// Keyed by arrival time, and by a sequence number that breaks ties.
     messages: BTreeMap<(u64, u64), Message>,
     sent: u64,
     /// The member that is cut off, and until when.
     cut_off: Option<(usize, u64)>,
     next_session: u64,
     next_element: u64,
-    /// The highest commit index that each member may have been told.
+    /// The highest commit index that each member may have received.
     told: Vec<u64>,
     leader: Option<(usize, u64)>,
-    /// The last place at which each element was taken: the member and the index.
+    /// The member and index at which each element was last popped.
     taken: BTreeMap<String, (usize, u64, bool)>,
     outcome: Outcome,
 }
@@ -95,7 +95,7 @@ impl World {
             });
             let mut raft = Raft::found(config, 1, MemberId(id), &founders, Now::default());
             raft.withhold_commits(true);
-            // No choice of members may lose or double an element.
+            // No choice of awaited members may lose or duplicate an element.
             let awaited = (1..=count as u64).filter(|other| seed >> other & 1 == 1);
             raft.await_receipts(awaited.map(MemberId).collect());
             Member {
@@ -131,14 +131,14 @@ impl World {
         member.raft.submit(0, Ticket(member.ticket), payload(batch));
     }
 
-    /// Clients come, wait, leave and push.
+    /// Clients connect, block, disconnect and push.
     fn use_queue(&mut self, at: usize) {
         for client in 0..CLIENTS {
             let (session, waits) = self.members[at].clients[client];
             let caller = Caller { session, protocol: Protocol::Resp2 };
             let mut batch = Batch::default();
             if waits && self.rng.once_in(400) {
-                // It leaves, which others learn later.
+                // The client disconnects, which the other members learn later.
                 self.next_session += 1;
                 self.members[at].clients[client] = (self.next_session, false);
                 batch.push_for(caller, lookup(b"reset").unwrap(), 0, &[]);
@@ -169,7 +169,7 @@ impl World {
             }
             let mut due = self.now + self.rng.below(3);
             if let Some((_, until)) = self.cut_off.filter(|(at, _)| *at == from || *at == to) {
-                // The message is lost, or waits in a buffer until the path is whole.
+                // The message is lost, or stays buffered until the link heals.
                 if self.rng.once_in(2) {
                     continue;
                 }
@@ -235,7 +235,7 @@ impl World {
                     held.retain(|(id, ..)| *id != session);
                     clients.iter_mut().filter(|(id, _)| *id == session).for_each(|it| it.1 = false);
                 }
-                // Of another member, or the end of a client that has left.
+                // The client belongs to another member, or has disconnected.
                 WaitEnd::Again(_) | WaitEnd::Reply(_) => {}
             }
         }
@@ -246,8 +246,8 @@ impl World {
         }
     }
 
-    /// The leader looks for silent members with clients that wait, or were served.
-    fn pass_over(&mut self, at: usize) {
+    /// The leader looks for silent members whose clients are blocked or were just unblocked.
+    fn skip_silent_members(&mut self, at: usize) {
         let Member { raft, machine, .. } = &mut self.members[at];
         if !raft.is_leader() || !self.now.is_multiple_of(50) {
             return;
@@ -275,7 +275,7 @@ impl World {
         let leads = (at, raft.term().0);
         if raft.is_leader() && self.leader.is_none_or(|(_, term)| term < leads.1) {
             self.leader = Some(leads);
-            // Nobody knows what the former leader has told the others of the entries before.
+            // The previous leader may have announced any of the earlier entries as committed.
             let end = raft.last_log_id().index.0;
             self.told.iter_mut().for_each(|told| *told = end.max(*told));
         }
@@ -302,7 +302,7 @@ impl World {
         if clients_act {
             self.use_queue(at);
         }
-        self.pass_over(at);
+        self.skip_silent_members(at);
         while self.members[at].raft.has_output() {
             let Output { messages, committed, .. } = self.members[at].raft.take_output();
             self.note_leader(at);
@@ -375,9 +375,13 @@ impl World {
                 continue;
             }
             let (at, index, is_direct) = self.taken[element];
-            // A client that did not have to wait is served like one of LPOP.
-            let was_told = self.members[at].is_dead && index <= self.told[at];
-            assert!(is_direct || was_told, "{element} was taken by member {} at {index}", at + 1);
+            // A BLPOP that did not block has the same guarantee as LPOP.
+            let knew_commit = self.members[at].is_dead && index <= self.told[at];
+            assert!(
+                is_direct || knew_commit,
+                "{element} was taken by member {} at {index}",
+                at + 1
+            );
             self.outcome.lost += 1;
         }
         self.outcome

@@ -1,11 +1,12 @@
 //! The `raft` crate (raft-rs) behind the simulator's interface, as a reference.
 //!
-//! The crate is proven by years of use. Its runs show that the simulator and its checker accept a
-//! correct Raft, and not only the core for which they were written. It has no volatile identity, so
-//! its members stay. A repeated proposal may be committed twice, so each is proposed once, by a
-//! leader, and given up if its entry is not committed in time. Reads use the safe option, and never
-//! the same context twice: the crate would confirm a later read of the same context with late
-//! answers to an earlier one (see [`crate::late_answers`]).
+//! The crate has years of production use. Running it shows that the simulator and checker accept
+//! any correct Raft, not only Mayfly's.
+//!
+//! It assumes durable members, so its membership is fixed. A retried proposal could be committed
+//! twice, so each is proposed once, by a leader, and aborted if it is not committed in time. Reads
+//! use the safe option and never reuse a context, because the crate would confirm the later read
+//! with late responses for the earlier one (see [`crate::late_answers`]).
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -24,11 +25,11 @@ use raft::{GetEntriesContext, RawNode, StateRole};
 use rkyv::util::AlignedVec;
 use slog::{Discard, Logger, o};
 
-use crate::consensus::{Birth, Consensus, Effects, Supports, View};
+use crate::consensus::{Consensus, Effects, Joining, Supports, View};
 use crate::rng::Fold;
 
-/// The term of the founders' first entries.
-const FOUNDING_TERM: u64 = 1;
+/// The term of the initial entries.
+const BOOTSTRAP_TERM: u64 = 1;
 
 pub struct Reference {
     node: RawNode<MemStorage>,
@@ -38,7 +39,7 @@ pub struct Reference {
     ticked_ms: Millis,
     heartbeat_interval_ms: Millis,
     patience_ms: Millis,
-    founding: Arc<Configuration>,
+    bootstrap: Arc<Configuration>,
     handed_out_index: Index,
     batches: BTreeMap<Ticket, Waiting>,
     reads: BTreeMap<Ticket, Waiting>,
@@ -87,8 +88,8 @@ impl Context {
 
 fn settings(config: &Config, id: MemberId) -> raft::Config {
     let election_tick = config.election_timeout_ms as usize;
-    // The crate draws time-outs from a random source of its own. A range of one leaves nothing to
-    // draw, so a run can be repeated.
+    // The crate draws timeouts from its own random source. A range of one value keeps runs
+    // reproducible.
     let election_timeout = election_tick + (config.seed % config.election_timeout_ms) as usize;
     raft::Config {
         id: id.0,
@@ -104,20 +105,20 @@ fn settings(config: &Config, id: MemberId) -> raft::Config {
     }
 }
 
-/// A log that begins like that of the core's founders: with an entry for each of them.
+/// A log that starts like Mayfly's, with one entry for each initial voter.
 fn storage(founders: &[FreshNode]) -> MemStorage {
     let count = founders.len() as u64;
     let voters: Vec<u64> = (1..=count).collect();
     let storage = MemStorage::new_with_conf_state((voters, Vec::new()));
     let entry = |index| {
         let mut entry = WireEntry::default();
-        (entry.index, entry.term) = (index, FOUNDING_TERM);
+        (entry.index, entry.term) = (index, BOOTSTRAP_TERM);
         entry
     };
     let entries: Vec<WireEntry> = (1..=count).map(entry).collect();
     storage.wl().append(&entries).expect("an empty log");
     let mut state = HardState::default();
-    (state.term, state.commit) = (FOUNDING_TERM, count);
+    (state.term, state.commit) = (BOOTSTRAP_TERM, count);
     storage.wl().set_hardstate(state);
     storage
 }
@@ -161,7 +162,7 @@ impl Reference {
 
     fn translate(&self, entry: &WireEntry) -> Entry {
         let index = Index(entry.index);
-        let founders = self.founding.members.len() as u64;
+        let founders = self.bootstrap.members.len() as u64;
         let body = match Context::of(entry) {
             Some(Context { origin, stream, ticket, .. }) => {
                 let mut bytes = AlignedVec::new();
@@ -169,7 +170,7 @@ impl Reference {
                 let payload = Payload::new(bytes);
                 EntryBody::Batch { origin, stream, seq: Seq(ticket.0), payload }
             }
-            None if index.0 == founders => EntryBody::Configuration(Arc::clone(&self.founding)),
+            None if index.0 == founders => EntryBody::Configuration(Arc::clone(&self.bootstrap)),
             None => EntryBody::Noop,
         };
         Entry { index, term: Term(entry.term), at_ms: self.clock_at(index), seed: 0, body }
@@ -214,9 +215,9 @@ impl Reference {
         }
     }
 
-    /// Gives up overdue requests. A batch may have left with an entry that is never committed; a
-    /// read leaves no trace.
-    fn give_up_overdue(&mut self) {
+    /// Aborts overdue requests. A batch may be in an entry that is never committed, whereas a read
+    /// leaves no trace.
+    fn abort_overdue(&mut self) {
         let now_ms = self.now.monotonic_ms;
         let patience_ms = self.patience_ms;
         let given_up = &mut self.given_up;
@@ -257,9 +258,9 @@ impl Consensus for Reference {
         recovery: false,
     };
 
-    fn start(config: Config, birth: Birth<'_>, now: Now) -> Self {
-        let Birth::Founder { id, founders, .. } = birth else {
-            panic!("its members are there from the start: {birth:?}");
+    fn start(config: Config, joining: Joining<'_>, now: Now) -> Self {
+        let Joining::Founder { id, founders, .. } = joining else {
+            panic!("its members are there from the start: {joining:?}");
         };
         let logger = Logger::root(Discard, o!());
         let node = RawNode::new(&settings(&config, id), storage(founders), &logger);
@@ -270,7 +271,7 @@ impl Consensus for Reference {
             ticked_ms: now.monotonic_ms,
             heartbeat_interval_ms: config.heartbeat_interval_ms,
             patience_ms: config.no_leader_timeout_ms,
-            founding: Arc::new(configuration(founders)),
+            bootstrap: Arc::new(configuration(founders)),
             handed_out_index: Index::ZERO,
             batches: BTreeMap::new(),
             reads: BTreeMap::new(),
@@ -294,13 +295,12 @@ impl Consensus for Reference {
             // The next pass finds the due work.
             let _is_due = self.node.tick();
         }
-        self.give_up_overdue();
+        self.abort_overdue();
         self.is_dirty = true;
     }
 
     fn step(&mut self, message: Message) {
-        // The node refuses messages that do not concern it, which has the same effect as their
-        // loss.
+        // The node rejects messages that do not concern it, which is equivalent to losing them.
         let _refused = self.node.step(message);
         self.is_dirty = true;
     }
@@ -392,7 +392,7 @@ impl Consensus for Reference {
     }
 
     fn configuration(&self) -> &Arc<Configuration> {
-        &self.founding
+        &self.bootstrap
     }
 
     fn receiver(message: &Message) -> MemberId {
@@ -406,7 +406,7 @@ impl Consensus for Reference {
     }
 
     fn transfer(&mut self, target: Option<MemberId>) -> bool {
-        let others = self.founding.voters.iter().find(|id| **id != self.id);
+        let others = self.bootstrap.voters.iter().find(|id| **id != self.id);
         let Some(target) = target.or(others.copied()) else { return false };
         if self.node.raft.state != StateRole::Leader || target == self.id {
             return false;

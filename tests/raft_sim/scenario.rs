@@ -1,4 +1,4 @@
-//! The scenarios: the size of a cluster, its start, its faults, and its required end.
+//! The scenarios: a cluster's size, how it starts, its faults, and the required outcome.
 
 use mayfly::raft::types::Millis;
 
@@ -14,14 +14,14 @@ use crate::stats::Stats;
 /// Time for the cluster to settle: enough for ten elections and the catch-up of new members.
 const SETTLE_MS: Millis = 80 * ELECTION_TIMEOUT_MS;
 
-/// The origin of a cluster.
+/// How a cluster starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// One member founds the cluster, and the others join it.
+    /// One member bootstraps the cluster, and the others join it.
     Grown,
-    /// Voters that know each other and are all fresh found it together.
+    /// Fresh voters with a peer list bootstrap it together.
     Listed,
-    /// Its voters exist from the start and stay. Every implementation supports this.
+    /// Its voters exist from the start and never change. Every implementation supports this.
     Fixed,
 }
 
@@ -44,7 +44,7 @@ pub struct Scenario {
     pub faults: fn(seed: u64) -> Faults,
 }
 
-/// The length of the time with faults.
+/// How long faults are injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Length {
     Full,
@@ -70,7 +70,7 @@ impl Length {
     }
 }
 
-/// The faults of a seed: each has a mixture of its own.
+/// Each seed gets its own mix of faults.
 fn mixture(seed: u64) -> Faults {
     let mut rng = Rng::new(!seed);
     let mut one_of = |choices: &[u64]| *rng.pick(choices).expect("there are choices");
@@ -80,7 +80,7 @@ fn mixture(seed: u64) -> Faults {
         delay_ms: one_of(&[0, 3, 20, 60]),
         replay_ms: one_of(&[0, 0, 900]),
         partition: one_of(&[0, 300, 150]),
-        detours: false,
+        relays: false,
         slow_link: one_of(&[0, 0, 200]),
         crash: one_of(&[0, 1500, 500]),
         transfer: one_of(&[0, 400]),
@@ -154,11 +154,11 @@ pub const LINKS: Scenario = Scenario {
     ..GROWN
 };
 
-/// Partitions in which some members reach others through a third one.
-pub const DETOURS: Scenario = Scenario {
-    name: "detours",
+/// Partial partitions, in which messages are relayed through a third member.
+pub const RELAY: Scenario = Scenario {
+    name: "relay",
     size: three_or_five,
-    faults: |seed| Faults { partition: 60, detours: true, replay_ms: 900, ..mixture(seed) },
+    faults: |seed| Faults { partition: 60, relays: true, replay_ms: 900, ..mixture(seed) },
     ..GROWN
 };
 
@@ -176,7 +176,7 @@ pub const CLOCKS: Scenario = Scenario {
     ..GROWN
 };
 
-/// Members that are busy for longer than an election takes, while others are told so.
+/// Members that are busy for longer than the election timeout, and send keepalives.
 pub const BUSY: Scenario = Scenario {
     name: "busy",
     size: three_or_five,
@@ -209,7 +209,7 @@ pub const EVERYTHING: Scenario = Scenario {
         delay_ms: 8,
         replay_ms: 900,
         partition: 250,
-        detours: false,
+        relays: false,
         slow_link: 200,
         crash: 700,
         crash_in_change: 150,
@@ -227,7 +227,7 @@ pub const EVERYTHING: Scenario = Scenario {
     ..GROWN
 };
 
-/// A majority is lost, and an operator lets the survivor with the longest log go on alone.
+/// A majority is lost, and an operator force-recovers the survivor with the longest log.
 pub const QUORUM_LOST: Scenario = Scenario {
     name: "quorum lost",
     disaster: Disaster::QuorumLost,
@@ -236,7 +236,7 @@ pub const QUORUM_LOST: Scenario = Scenario {
     ..GROWN
 };
 
-/// All processes die, and fresh ones found a cluster by themselves, as at the beginning.
+/// All processes die, and fresh ones bootstrap a new cluster automatically.
 pub const TOTAL_LOSS: Scenario = Scenario {
     name: "total loss",
     start: Start::Listed,
@@ -245,7 +245,8 @@ pub const TOTAL_LOSS: Scenario = Scenario {
     faults: |seed| Faults { rival: 0, remove: 0, ..mixture(seed) },
 };
 
-/// A majority of listed processes dies: the fresh ones must not found a cluster beside a survivor.
+/// A majority of the listed peers dies. Their replacements must not bootstrap while a survivor
+/// exists.
 pub const SURVIVOR: Scenario =
     Scenario { name: "survivor", disaster: Disaster::QuorumLost, ..TOTAL_LOSS };
 
@@ -259,7 +260,7 @@ pub const FIXED: Scenario = Scenario {
 };
 
 /// The scenarios that campaigns run in turn. The time until mutants of the core fail depends on
-/// this list. So [`DETOURS`] and [`BUSY`] have tests of their own.
+/// this list. So [`RELAY`] and [`BUSY`] have tests of their own.
 pub const ALL: [Scenario; 12] = [
     THREE,
     FIVE,
@@ -296,7 +297,7 @@ impl Drop for Announce {
     }
 }
 
-/// Faults first, then calm: safety must hold throughout, and liveness at the end.
+/// Runs with faults, then without. Safety must hold throughout, and liveness at the end.
 pub fn run<C: Consensus, M: Machine>(scenario: &Scenario, seed: u64, length: Length) -> Stats {
     let _announce = Announce { scenario: scenario.name, seed, length };
     let mut cluster = Cluster::<C, M>::empty(seed, (scenario.size)(seed), Faults::none());
@@ -305,9 +306,10 @@ pub fn run<C: Consensus, M: Machine>(scenario: &Scenario, seed: u64, length: Len
     cluster.faults.drift_permille = chaos.drift_permille;
     match scenario.start {
         Start::Grown => cluster.start_alone(),
-        Start::Fixed => cluster.start_founded(),
+        Start::Fixed => cluster.start_bootstrapped(),
         Start::Listed => {
-            // The processes meet under the same faults, but none dies before it has a cluster.
+            // Discovery runs under the same faults, except that no process dies before it has a
+            // cluster.
             cluster.faults = Faults { crash: 0, crash_in_change: 0, ..chaos };
             cluster.start_listed();
             (0..200).for_each(|_| cluster.step());
@@ -343,8 +345,8 @@ fn go_on<C: Consensus, M: Machine>(cluster: &mut Cluster<C, M>, for_ms: Millis) 
     }
 }
 
-/// A majority dies, or is only cut off from a minority whose operator considers it dead. In that
-/// case both clusters go on side by side for a while.
+/// A majority dies, or is only partitioned from a minority whose operator believes it dead. In that
+/// case both clusters run side by side for a while.
 fn lose_quorum<C: Consensus, M: Machine>(cluster: &mut Cluster<C, M>, length: Length) {
     cluster.faults = Faults { delay_ms: 5, duplicate: 20, replay_ms: 900, ..Faults::default() };
     cluster.heal();
@@ -367,7 +369,7 @@ fn lose_quorum<C: Consensus, M: Machine>(cluster: &mut Cluster<C, M>, length: Le
     cluster.isolate(&survivors);
     cluster.try_to_recover_wrongly();
     let deadline = cluster.now + SETTLE_MS;
-    // Members that are only cut off may have lost their slots to newcomers meanwhile.
+    // Partitioned members may have been replaced by newcomers in the meantime.
     let are_there =
         |cluster: &Cluster<C, M>| survivors.iter().any(|pid| cluster.alive.contains(pid));
     while are_there(cluster) && !(cluster.stats.recovered > 0 || cluster.recover()) {
@@ -392,8 +394,8 @@ pub fn settle<C: Consensus, M: Machine>(cluster: &mut Cluster<C, M>) {
     }
 }
 
-/// Checks that a calm cluster executes and answers every batch. It is not enough that requests end:
-/// on a stream that is stuck for ever, all of them are given up in time.
+/// Checks that a fault-free cluster executes and answers every batch. Completion alone is not
+/// enough: a proposal queue that is stuck forever still aborts all its requests in time.
 ///
 /// Followers forward batches only if the implementation commits each of them at most once.
 fn answer_everybody<C: Consensus, M: Machine>(cluster: &mut Cluster<C, M>) {
@@ -414,7 +416,10 @@ fn describe<C: Consensus, M: Machine>(cluster: &Cluster<C, M>) -> String {
     let mut text = format!("cluster {main}, {:?}", checker.configuration());
     for newcomer in &cluster.newcomers {
         let searches = newcomer.search.is_some();
-        text += &format!("\n{} asks for slot {}, {searches}", newcomer.boot, newcomer.slot);
+        text += &format!(
+            "\n{} asks to join as node {}, {searches}",
+            newcomer.boot, newcomer.node_index
+        );
     }
     for process in cluster.living() {
         let (view, waits) = (process.raft.view(), process.clients.describe());

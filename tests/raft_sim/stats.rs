@@ -1,4 +1,4 @@
-//! The sums of the runs of a scenario.
+//! Event counts, summed over the runs of a scenario.
 
 use std::hash::Hasher;
 
@@ -45,13 +45,13 @@ stats! {
     never_sent,
     crashes,
     pauses,
-    /// How often a process had no time.
+    /// How often a process was made busy.
     occupied,
     clock_jumps,
     partitions,
-    /// Frames that took a detour.
-    passed_on,
-    /// Frames for an earlier process of a slot that the present one got.
+    /// Relayed frames.
+    relayed,
+    /// Frames that reached a later incarnation of their addressee.
     misdirected,
     /// Frames of one cluster that reached a process of another.
     foreign,

@@ -1,9 +1,9 @@
-//! Snapshots on their way: a leader makes them piece by piece while it goes on, and sends them
-//! chunk by chunk over virtual time. A follower reads them beside its old state and goes on, too.
+//! Snapshot transfer. A leader writes a snapshot piece by piece and sends it chunk by chunk over
+//! virtual time, and a follower loads it next to its old state. Both keep running meanwhile.
 //!
-//! As in a node, one snapshot is made at a time, for all members that waited when it began. The
-//! sender stays a few chunks ahead of the reader. A member that reads nothing for too long, or
-//! whose link breaks, gets a new snapshot when consensus wants it again.
+//! As in a node, one snapshot is written at a time, for all members that needed one when it
+//! started. The sender stays a few chunks ahead of the reader. A member that stalls or loses its
+//! link gets a new snapshot when Raft asks again.
 
 use mayfly::raft::SnapshotState;
 use mayfly::raft::types::{Index, MemberId, Millis};
@@ -16,7 +16,7 @@ use crate::network::{Event, Pid, delay};
 /// Number of chunks that are sent ahead of the reader.
 const WINDOW: usize = 2;
 
-/// A receiver that reads nothing for this time is given up.
+/// A transfer is aborted if its receiver reads nothing for this long.
 const STALL_MS: Millis = 400;
 
 pub struct Outgoing<M: Machine> {
@@ -35,7 +35,7 @@ impl<M: Machine> Default for Outgoing<M> {
 struct Round<M: Machine> {
     last_index: Index,
     /// `None` once it is complete.
-    making: Option<M::Making>,
+    writing: Option<M::Writing>,
     chunks: Vec<M::Chunk>,
     receivers: Vec<Receiver>,
     next_ms: Millis,
@@ -52,7 +52,7 @@ struct Receiver {
 }
 
 impl<M: Machine> Outgoing<M> {
-    /// Notes that `id` needs a snapshot, and forgets one that is on its way to it.
+    /// Records that `id` needs a snapshot, and forgets any that is in flight to it.
     pub fn want(&mut self, id: MemberId) {
         self.forget(id);
         self.wanted.push(id);
@@ -118,7 +118,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             |id| Receiver { id, sent: 0, read: 0, progress_ms: self.now, arrives_ms: self.now };
         outgoing.round = Some(Round {
             last_index,
-            making: Some(machine.begin_making(last_index)),
+            writing: Some(machine.begin_writing(last_index)),
             chunks: vec![M::write_state(&state)],
             receivers: ready.into_iter().map(receiver).collect(),
             next_ms: self.now,
@@ -129,12 +129,12 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
 
     fn end_round(&mut self, pid: Pid) {
         let Process { outgoing, machine, .. } = &mut self.processes[pid];
-        if outgoing.round.take().is_some_and(|round| round.making.is_some()) {
-            machine.end_making();
+        if outgoing.round.take().is_some_and(|round| round.writing.is_some()) {
+            machine.abort_writing();
         }
     }
 
-    /// Gives up receivers that read nothing, or are gone.
+    /// Aborts transfers to receivers that have stalled or are gone.
     fn drop_stalled(&mut self, pid: Pid) {
         let now = self.now;
         let lineage = self.processes[pid].lineage;
@@ -163,10 +163,10 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             return;
         }
         round.next_ms = self.now + 1 + self.rng.below(self.faults.chunk_ms);
-        if let Some(making) = &mut round.making
-            && machine.make_some(making, &mut round.chunks)
+        if let Some(writing) = &mut round.writing
+            && machine.write_some(writing, &mut round.chunks)
         {
-            round.making = None;
+            round.writing = None;
         }
         let pids = &self.lineages[*lineage].pids;
         for receiver in &mut round.receivers {
@@ -232,8 +232,8 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         let is_next = |it: &&mut Incoming<M>| {
             (it.from, it.state.last_index, it.next_sequence) == (from, last_index, sequence)
         };
-        // A chunk of a snapshot that was given up, or one out of order: the sender stalls and
-        // starts again.
+        // The chunk is out of order or belongs to an aborted snapshot. The sender will time out and
+        // retry.
         let Some(it) = incoming.as_mut().filter(is_next) else { return };
         it.next_sequence += 1;
         let is_whole =
@@ -262,7 +262,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         self.stats.trace.add(last_index.0);
     }
 
-    /// Refuses a snapshot whose last entry this member meanwhile knows to be committed.
+    /// Rejects a snapshot whose last entry this member has since seen committed.
     fn drop_overtaken(&mut self, pid: Pid) {
         let Process { incoming, raft, .. } = &mut self.processes[pid];
         if incoming.is_none() {
@@ -287,7 +287,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             receiver.read = count;
             receiver.progress_ms = self.now;
         }
-        if round.making.is_none() && receiver.read == round.chunks.len() {
+        if round.writing.is_none() && receiver.read == round.chunks.len() {
             round.receivers.remove(at);
             delivered.push((id, self.now));
         }

@@ -1,5 +1,5 @@
-//! One path is broken for long. With detours no client notices; without them, the clients of one
-//! member get only errors.
+//! One link stays broken for a long time. With relaying no client notices. Without it, one member's
+//! clients get only errors.
 
 use mayfly::raft::types::Millis;
 
@@ -14,13 +14,13 @@ use crate::stats::Stats;
 /// More than twice the time that requests wait for a leader.
 const BROKEN_MS: Millis = 1_800;
 
-/// The result of a cluster in which the leader and one follower do not reach each other.
-fn separated(seed: u64, voters: usize, detours: bool) -> Stats {
+/// Runs a cluster in which the leader and one follower cannot reach each other.
+fn separated(seed: u64, voters: usize, relays: bool) -> Stats {
     let size = Size { voters, observers: 0 };
     let mut cluster = Cluster::<Core, SimMachine>::empty(seed, size, Faults::none());
-    cluster.start_founded();
+    cluster.start_bootstrapped();
     settle(&mut cluster);
-    cluster.faults = Faults { detours, ..Faults::none() };
+    cluster.faults = Faults { relays, ..Faults::none() };
     let leads = |pid: &usize| cluster.processes[*pid].raft.view().is_leader;
     let (leaders, followers): (Vec<_>, Vec<_>) = cluster.alive.iter().copied().partition(leads);
     cluster.separate_these(leaders[0], followers[seed as usize % followers.len()]);
@@ -44,7 +44,7 @@ fn clients_of_a_follower_that_is_cut_off_from_its_leader_are_answered() {
         let stats = separated(seed, voters, true);
         assert_eq!((stats.outcomes_unknown, stats.never_sent), (0, 0), "{}", stats.line());
         assert_eq!(stats.elections, 0, "the leader goes on: {}", stats.line());
-        assert!(stats.passed_on > 0 && stats.answered_reads > 0, "{}", stats.line());
+        assert!(stats.relayed > 0 && stats.answered_reads > 0, "{}", stats.line());
         let alone = separated(seed, voters, false);
         assert!(alone.outcomes_unknown + alone.never_sent > 0, "{}", alone.line());
     }
