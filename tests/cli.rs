@@ -167,8 +167,10 @@ impl Drop for Killed {
 #[test]
 fn a_node_logs_its_configuration_and_stops_on_sigterm() {
     let port = free_ports(1);
+    // With epoll, the log does not depend on whether this machine allows io_uring.
     let line = format!(
-        "ulimit -n 600; exec $MAYFLY node --port {port} --cores 1 --name left --system-check off"
+        "ulimit -n 600; exec $MAYFLY node --port {port} --cores 1 --name left --system-check off \
+         --io epoll"
     );
     let mut node = Killed(unprivileged(&line).stderr(Stdio::piped()).spawn().unwrap());
     let node = &mut node.0;

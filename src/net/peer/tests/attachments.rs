@@ -137,7 +137,8 @@ fn a_member_that_is_down_does_not_hurry_the_others() {
     pair.dialler.set_members(&configuration(&members));
     pair.hand_out(&attachment(5, LEN));
     while !pair.is_handed_out() {
-        pair.skip(20);
+        // Draining the socket buffers can take many steps, and must not outlast the timeout.
+        pair.skip(5);
         pair.step();
     }
     assert!(pair.acceptor.store.find(AttachmentId(5)).is_some());
