@@ -1,4 +1,4 @@
-//! A headless Chromium, driven through a pipe by its DevTools protocol.
+//! Controls a headless Chromium through the DevTools protocol, over a pipe.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
@@ -10,10 +10,10 @@ use rustix::process::{Pid, Signal, geteuid, kill_process_group};
 use serde_json::{Value, json};
 use support::wait::LONG;
 
-use crate::stage::Folder;
+use crate::fixtures::Folder;
 
-/// The browser reads its orders from file 3 and answers on file 4. It reaches nothing but loopback.
-const LINE: &str = "exec chromium --headless --disable-gpu --disable-quic --no-first-run \
+/// Chromium reads commands from file descriptor 3 and replies on 4. It can reach only loopback.
+const COMMAND_LINE: &str = "exec chromium --headless --disable-gpu --disable-quic --no-first-run \
     --disable-background-networking --disable-component-update --disable-sync --no-proxy-server \
     --disable-dev-shm-usage --host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' \
     --remote-debugging-pipe \"$@\" about:blank 3<&0 4>&1 >/dev/null";
@@ -22,7 +22,7 @@ pub struct Browser {
     process: Child,
     messages: Receiver<Value>,
     session: Option<Value>,
-    /// The exceptions that scripts have not caught.
+    /// Uncaught JavaScript exceptions.
     pub exceptions: Vec<Value>,
     /// The URLs of all requests.
     pub requested: Vec<String>,
@@ -33,7 +33,7 @@ impl Browser {
     pub fn start() -> Self {
         let profile = Folder::new("chromium");
         let mut process = Command::new("sh")
-            .args(["-c", LINE, "sh", &format!("--user-data-dir={}", profile.0)])
+            .args(["-c", COMMAND_LINE, "sh", &format!("--user-data-dir={}", profile.0)])
             .args(geteuid().is_root().then_some("--no-sandbox"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -57,11 +57,11 @@ impl Browser {
     }
 
     pub fn call(&mut self, method: &str, parameters: Value) -> Value {
-        let mut order = json!({"id": 1, "method": method, "params": parameters});
+        let mut command = json!({"id": 1, "method": method, "params": parameters});
         if let Some(session) = &self.session {
-            order["sessionId"] = session.clone();
+            command["sessionId"] = session.clone();
         }
-        self.process.stdin.as_mut().unwrap().write_all(format!("{order}\0").as_bytes()).unwrap();
+        self.process.stdin.as_mut().unwrap().write_all(format!("{command}\0").as_bytes()).unwrap();
         loop {
             let mut message = self.messages.recv_timeout(4 * LONG).expect("chromium answers");
             match message["method"].as_str() {
@@ -83,7 +83,7 @@ impl Browser {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // Both fail only if the browser has ended.
+        // Both calls fail only if the browser has already exited.
         let _ = kill_process_group(Pid::from_child(&self.process), Signal::KILL);
         let _ = self.process.wait();
     }

@@ -1,4 +1,5 @@
-//! A client of HTTP/1.0 for servers on loopback, which sends what it is given.
+//! A minimal HTTP/1.0 client for servers on loopback. It sends requests verbatim, even invalid
+//! ones.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -12,7 +13,7 @@ pub struct Response {
     pub body: String,
 }
 
-/// `None` without a response.
+/// Returns `None` if there is no response.
 pub fn send(port: u16, request: &str) -> Option<Response> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
     stream.set_read_timeout(Some(LONG)).unwrap();
@@ -31,13 +32,13 @@ pub fn get(port: u16, path: &str, headers: &[&str]) -> Option<Response> {
 
 /// Returns the body of the first response with this status.
 pub fn await_status(port: u16, path: &str, status: u16) -> String {
-    patiently(&format!("{status} for {path}"), || {
+    poll_until(&format!("{status} for {path}"), || {
         get(port, path, &[]).filter(|response| response.status == status).map(|it| it.body)
     })
 }
 
-/// Waits for a condition that takes other programs some work to answer.
-pub fn patiently<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
+/// Waits for a condition that is expensive to check, so it polls only every 100 ms.
+pub fn poll_until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     wait::until(what, 3 * LONG, || {
         condition().or_else(|| {
             wait::rest(Duration::from_millis(100));

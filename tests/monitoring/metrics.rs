@@ -1,16 +1,16 @@
-//! `/metrics` and `/info` tell what the node has done.
+//! `/metrics` and `/info` reflect the commands that a node has run.
 
 use std::fs::File;
 use std::process::Command;
 
 use serde_json::Value;
 
-use crate::http::{await_status, patiently};
-use crate::stage::{Folder, program, start};
+use crate::fixtures::{Folder, program, start};
+use crate::http::{await_status, poll_until};
 
 fn scrape(port: u16) -> String {
     let is_fresh = |text: &String| value(text, "redis_up") == 1.0;
-    patiently("fresh metrics", || Some(await_status(port, "/metrics", 200)).filter(is_fresh))
+    poll_until("fresh metrics", || Some(await_status(port, "/metrics", 200)).filter(is_fresh))
 }
 
 fn value(text: &str, series: &str) -> f64 {
@@ -57,6 +57,6 @@ fn metrics_count_what_clients_did_and_pass_promtool() {
     assert_eq!(info["raft"]["raft_level_max"].as_f64(), Some(value(&text, "mayfly_level_max")));
     assert_eq!(client.call("CONFIG RESETSTAT").text(), "OK");
     let after = scrape(ports[1]);
-    assert!(!after.contains(r#"cmd="set""#), "nothing stays in a reused report");
-    assert!(!scrape(ports[1]).contains(r#"cmd="info""#), "a scrape is no command");
+    assert!(!after.contains(r#"cmd="set""#), "a reused report keeps no stale counts");
+    assert!(!scrape(ports[1]).contains(r#"cmd="info""#), "a scrape does not count as a command");
 }

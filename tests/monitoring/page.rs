@@ -1,19 +1,19 @@
-//! The live page, read in a browser while the leader is killed.
+//! Watches the live page in a browser while the leader is killed.
 
 use serde_json::json;
 
 use crate::browser::Browser;
-use crate::http::patiently;
-use crate::stage::start;
+use crate::fixtures::start;
+use crate::http::poll_until;
 
 fn await_true(browser: &mut Browser, expression: &str) {
-    patiently(expression, || (browser.evaluate(expression) == true).then_some(()));
+    poll_until(expression, || (browser.evaluate(expression) == true).then_some(()));
 }
 
-fn await_text(browser: &mut Browser, selector: &str, words: &str) {
+fn await_text(browser: &mut Browser, selector: &str, phrase: &str) {
     await_true(
         browser,
-        &format!("document.querySelector({selector:?}).innerText.includes({words:?})"),
+        &format!("document.querySelector({selector:?}).innerText.includes({phrase:?})"),
     );
 }
 
@@ -31,7 +31,7 @@ fn the_page_shows_a_failover_as_it_happens() {
     await_text(browser, "h1", "healthy");
     await_text(browser, "#totals", "3 of 3");
     for name in &names {
-        await_text(browser, "#events", &format!("{name} began to serve"));
+        await_text(browser, "#events", &format!("{name} started serving requests"));
     }
     await_true(browser, "document.querySelectorAll('#memory_bytes .curve').length == 3");
     cluster.client(other).call("SET key value");
@@ -42,12 +42,12 @@ fn the_page_shows_a_failover_as_it_happens() {
     await_text(browser, ".member.gone", &names[leader]);
     await_text(browser, "#warnings", &format!("RAFT.NODE REMOVE {id}"));
     await_text(browser, "#answers", &format!("voter {id} is not connected"));
-    patiently("the new leader, on its card and among the events", || {
+    poll_until("the new leader, on its card and among the events", || {
         let now = cluster.leader();
         let (name, term) = (&names[now], cluster.nodes[now].term());
         let card = browser.evaluate("document.querySelector('.member.leader h3').innerText");
         let events = browser.evaluate("document.querySelector('#events').innerText");
-        let election = format!("{name} leads in term {term}");
+        let election = format!("{name} was elected leader for term {term}");
         (card == *name && events.as_str()?.contains(&election)).then_some(())
     });
     await_true(browser, "document.documentElement.scrollWidth <= 360");
@@ -55,7 +55,7 @@ fn the_page_shows_a_failover_as_it_happens() {
     cluster.restart(leader, "--name <i>new</i>");
     await_text(browser, "#members", "<i>new</i>");
     cluster.nodes[shown].kill();
-    await_text(browser, "#offline", "does not answer");
+    await_text(browser, "#offline", "is not responding");
     assert!(browser.exceptions.is_empty(), "{:?}", browser.exceptions);
     let is_own = |url: &String| url.contains(&origin) || url.starts_with("data:");
     assert!(browser.requested.iter().all(is_own), "{:?}", browser.requested);

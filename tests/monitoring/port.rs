@@ -1,4 +1,4 @@
-//! The HTTP port: its probes, who gets in, and what it does with bad input.
+//! The HTTP port: probes, access control and invalid requests.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -9,13 +9,13 @@ use support::permit;
 use support::process::{Process, binary, free_ports, run_tool};
 use support::wait::{self, LONG};
 
-use crate::http::{await_status, get, patiently, send};
-use crate::stage::{Folder, start};
+use crate::fixtures::{Folder, start};
+use crate::http::{await_status, get, poll_until, send};
 
 const GUARDED: [&str; 4] = ["/", "/metrics", "/info", "/status"];
 
 fn await_line(port: u16, path: &str, line: &str) {
-    patiently(line, || (await_status(port, path, 503) == format!("{line}\n")).then_some(()));
+    poll_until(line, || (await_status(port, path, 503) == format!("{line}\n")).then_some(()));
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn probes_follow_the_loss_of_one_node_and_of_the_majority() {
 }
 
 #[test]
-fn a_voter_that_stands_still_forbids_the_next_restart() {
+fn a_suspended_voter_makes_a_restart_unsafe() {
     let (cluster, ports) = start(3, "");
     let frozen = &cluster.nodes[2];
     let (id, port) = (frozen.id(), frozen.port);
@@ -44,26 +44,26 @@ fn a_voter_that_stands_still_forbids_the_next_restart() {
         await_line(*http, "/rollz", &format!("voter {id} is not connected"));
         assert_ne!(node.client().call("RAFT.WAIT_READY 200"), Value::ok());
         let gone = Some(format!("{id}=127.0.0.1:{port}"));
-        patiently("the voter in INFO", || (node.info("health_voters_gone") == gone).then_some(()));
+        poll_until("the voter in INFO", || (node.info("health_voters_gone") == gone).then_some(()));
     }
     frozen.resume();
     await_status(ports[0], "/rollz", 200);
 }
 
 #[test]
-fn a_node_without_a_cluster_lives_and_is_not_ready() {
+fn a_node_without_a_cluster_is_alive_but_not_ready() {
     let _permit = permit::exclusive();
     let (port, http) = (free_ports(1), free_ports(1));
     let _node = start_node(port, &format!("--http-port {http}"));
     await_status(http, "/livez", 200);
     await_line(http, "/readyz", "the node belongs to no cluster");
     assert!(await_status(http, "/metrics", 200).contains("\nmayfly_serves 0\n"));
-    assert!(await_status(http, "/status", 200).contains("This node is in no cluster"));
+    assert!(await_status(http, "/status", 200).contains("does not belong to a cluster"));
 }
 
-/// `MAYFLY_SLOW=1` also waits for the minute after which the node counts as dead.
+/// With `MAYFLY_SLOW=1`, also waits the minute that it takes for the liveness probe to fail.
 #[test]
-fn the_port_answers_while_the_core_stands_still() {
+fn the_port_responds_while_the_core_is_blocked() {
     let (cluster, ports) = start(1, "--layout folded --enable-debug-command yes");
     let mut sleeper = cluster.client(0);
     sleeper.send_command("DEBUG SLEEP 200");
@@ -72,14 +72,14 @@ fn the_port_answers_while_the_core_stands_still() {
     assert_eq!(get(ports[0], "/livez", &[]).unwrap().status, 200);
     if std::env::var_os("MAYFLY_SLOW").is_some() {
         wait::rest(LONG);
-        assert!(await_status(ports[0], "/livez", 503).contains("has stood still"));
+        assert!(await_status(ports[0], "/livez", 503).contains("has been unresponsive"));
     }
 }
 
 fn check_guarded(port: u16, headers: &[&str], status: u16) {
     for path in GUARDED {
-        // 503 is the answer of a node that has had no CPU for seconds.
-        let response = patiently(path, || get(port, path, headers).filter(|it| it.status != 503));
+        // Retry on 503, which a node returns if it has been starved of CPU for seconds.
+        let response = poll_until(path, || get(port, path, headers).filter(|it| it.status != 503));
         assert_eq!(response.status, status, "{path} {headers:?}");
         assert_eq!(response.head.contains("www-authenticate: Basic"), status == 401);
     }
@@ -126,7 +126,7 @@ fn without_a_password_the_port_shows_no_more_than_the_client_port() {
 }
 
 #[test]
-fn bad_requests_and_idle_connections_keep_no_probe_out() {
+fn bad_requests_and_idle_connections_do_not_block_probes() {
     let (_cluster, ports) = start(1, "");
     let port = ports[0];
     for (request, status) in [
@@ -138,7 +138,7 @@ fn bad_requests_and_idle_connections_keep_no_probe_out() {
         assert_eq!(send(port, request).unwrap().status, status, "{request}");
     }
     assert_eq!(send(port, "HEAD /metrics HTTP/1.0\r\n\r\n").unwrap().body, "");
-    // The reset that unread input causes may overtake the response.
+    // Closing with unread input resets the connection, which can discard the response.
     let long = get(port, "/livez", &[&format!("Cookie: {}", "x".repeat(200_000))]);
     assert!(long.is_none_or(|response| response.status == 431));
     let connect = |_| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
@@ -146,37 +146,37 @@ fn bad_requests_and_idle_connections_keep_no_probe_out() {
     idle[99].write_all(b"GET /met").unwrap();
     assert_eq!(get(port, "/livez", &[]).unwrap().status, 200);
     idle[0].set_read_timeout(Some(LONG)).unwrap();
-    assert_eq!(idle[0].read(&mut [0]).unwrap(), 0, "the oldest has made room");
+    assert_eq!(idle[0].read(&mut [0]).unwrap(), 0, "the oldest connection was closed");
 }
 
 #[test]
-fn wrong_options_are_refused_with_their_names() {
+fn errors_for_invalid_options_name_the_option() {
     let port = free_ports(1);
-    for (options, words) in [
+    for (options, phrase) in [
         (format!("--http-port {port}").as_str(), "is also used by another listener"),
         ("--http-password a --http-password-file b", "exclude each other"),
         ("--http-password-file /dev/null", "must contain the password on one line"),
         ("--http-password-file /no/such/file", "--http-password-file /no/such/file: "),
     ] {
-        let (success, told) = run_tool(&binary(), &format!("node --port {port} {options}"));
-        assert!(!success && told.contains(words), "{options}: {told}");
+        let (success, output) = run_tool(&binary(), &format!("node --port {port} {options}"));
+        assert!(!success && output.contains(phrase), "{options}: {output}");
     }
 }
 
 #[test]
-fn a_local_cluster_names_its_pages_also_if_a_port_is_taken() {
+fn a_local_cluster_prints_its_page_urls_even_if_a_port_is_taken() {
     let _permit = permit::exclusive();
     let port = free_ports(2);
-    // If this fails, another process has the port, which does as well.
+    // If the bind fails, another process has the port, which serves the test equally well.
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port + 20_000));
     let arguments = format!("local --nodes 2 --port {port}");
     let (local, lines) = Process::start_with_lines(&binary(), &arguments);
     let lines: Vec<_> = (0..3).map(|_| lines.recv_timeout(LONG).unwrap()).collect();
     assert_eq!(lines[2], "ready");
-    let told = local.complaints();
-    let pages = told.split("http://127.0.0.1:").skip(1).map(|it| it.split_once('/').unwrap().0);
+    let output = local.complaints();
+    let pages = output.split("http://127.0.0.1:").skip(1).map(|it| it.split_once('/').unwrap().0);
     let pages: Vec<u16> = pages.map(|port| port.parse().unwrap()).collect();
-    assert_eq!(pages.len(), 2, "{told}");
+    assert_eq!(pages.len(), 2, "{output}");
     assert!(taken.is_err() || pages[1] != port + 20_000);
     for page in pages {
         assert!(await_status(page, "/", 200).contains("<title>Mayfly</title>"));

@@ -1,4 +1,4 @@
-//! A Prometheus scrapes three nodes while `mayfly-loadgen failover` runs.
+//! Prometheus scrapes three nodes while `mayfly-loadgen failover` runs.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -10,9 +10,9 @@ use support::cluster::start_node;
 use support::permit;
 use support::process::{Process, binary, free_ports};
 
-use crate::http::{await_status, get, patiently};
+use crate::fixtures::{Folder, program};
+use crate::http::{await_status, get, poll_until};
 use crate::rules::RULES;
-use crate::stage::{Folder, program};
 
 const DASHBOARD: &str = include_str!("../../tuning/monitoring/dashboard.json");
 
@@ -22,7 +22,7 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    /// The rules that wait for a minute wait for a second, unless `MAYFLY_SLOW` is set.
+    /// Shortens `for: 1m` in the rules to one second, unless `MAYFLY_SLOW` is set.
     fn start(folder: &Folder, targets: [u16; 3]) -> Self {
         let wait = if std::env::var_os("MAYFLY_SLOW").is_some() { "for: 1m" } else { "for: 1s" };
         let config = json!({
@@ -48,7 +48,7 @@ impl Prometheus {
     /// Waits until a query has a result; returns the labels of its first series.
     fn await_series(&self, query: &str) -> Value {
         let encoded: Vec<String> = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
-        patiently(query, || {
+        poll_until(query, || {
             let path = format!("/api/v1/query?query={}", encoded.concat());
             let answer: Value = serde_json::from_str(&get(self.port, &path, &[])?.body).unwrap();
             assert_eq!(answer["status"], "success", "{query}: {answer}");
@@ -69,10 +69,10 @@ impl Prometheus {
         }
     }
 
-    fn check_names_of_rules(&self) {
+    fn check_metric_names_in_rules(&self) {
         let words = RULES.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
         let names = words.filter(|word| word.starts_with("mayfly_") || word.starts_with("redis_"));
-        // Only nodes with TLS have a certificate; `status` has the test with them.
+        // Only nodes with TLS have a certificate. `status.rs` tests that metric.
         for name in names.filter(|name| *name != "mayfly_certificate_expiry_timestamp_seconds") {
             self.await_series(name);
         }
@@ -94,9 +94,9 @@ fn start_failover(folder: &Folder, http: u16) -> (Process, Vec<String>) {
         folder.0
     );
     let load = Process::start(&format!("{server}-loadgen"), &arguments);
-    let addresses = patiently("the nodes of the load generator", || {
-        let told = load.complaints();
-        let nodes = told.lines().filter_map(|it| it.strip_prefix("node ")?.split_once(" at "));
+    let addresses = poll_until("the nodes of the load generator", || {
+        let stderr = load.complaints();
+        let nodes = stderr.lines().filter_map(|it| it.strip_prefix("node ")?.split_once(" at "));
         let nodes = nodes.filter_map(|(_, rest)| Some(rest.split_once(": ")?.0.to_owned()));
         Some(nodes.take(3).collect::<Vec<_>>()).filter(|nodes| nodes.len() == 3)
     });
@@ -111,7 +111,7 @@ fn alerts_fire_at_a_failover_and_clear_and_every_panel_has_data() {
     let prometheus = Prometheus::start(&folder, ports);
     let (mut load, addresses) = start_failover(&folder, first);
     let is_dead = |port: &u16| get(*port, "/livez", &[]).is_none();
-    let dead = patiently("the end of the leader", || ports.iter().position(is_dead));
+    let dead = poll_until("the end of the leader", || ports.iter().position(is_dead));
     let (http, survivor) = (ports[dead], &addresses[(dead + 1) % 3]);
     Client::try_connect_to(survivor).unwrap().call("NO-SUCH-COMMAND");
     let firing = "ALERTS{alertstate='firing',alertname=";
@@ -122,11 +122,11 @@ fn alerts_fire_at_a_failover_and_clear_and_every_panel_has_data() {
     let port = addresses[dead].rsplit_once(':').unwrap().1.parse().unwrap();
     let _successor = start_node(port, &format!("--join {survivor} --http-port {http}"));
     prometheus.await_series("sum(mayfly_may_restart) == 3");
-    // On an overloaded machine, leaders do flap.
+    // On an overloaded machine the leader really can flap, so that alert is ignored.
     prometheus
         .await_series("absent(ALERTS{alertstate='firing',alertname!='MayflyLeaderFlapping'})");
     prometheus.check_dashboard();
-    prometheus.check_names_of_rules();
+    prometheus.check_metric_names_in_rules();
     load.signal(Signal::INT);
     load.wait("the end of the load");
 }

@@ -1,13 +1,14 @@
-//! Each alert rule, with its real times, on series that promtool plays to it.
+//! Tests each alert rule, with its real durations, against synthetic series in promtool.
 
 use serde_json::{Value, json};
 use support::process::run_tool;
 
-use crate::stage::{Folder, program};
+use crate::fixtures::{Folder, program};
 
 pub const RULES: &str = include_str!("../../tuning/monitoring/rules.yml");
 
-/// Alert, the series that goes wrong, its good value and its bad one. `a+b` grows by b a minute.
+/// The alert, the series that triggers it, and that series' healthy and faulty values. `a+b` starts
+/// at a and grows by b each minute.
 const FAULTS: [(&str, &str, &str, &str); 18] = [
     ("NodeDown", "up", "1", "0"),
     ("ClusterDown", "up", "1", "0"),
@@ -43,7 +44,7 @@ const STEADY: [(&str, &str); 10] = [
     ("mayfly_commit_duration_seconds_bucket,le='+Inf'", "0+100"),
 ];
 
-/// Good up to minute 19, bad up to minute 84, and good again up to minute 104.
+/// Healthy until minute 19, faulty until minute 84, and healthy again until minute 104.
 fn series(series: &str, good: &str, bad: &str) -> Value {
     let (name, labels) = series.split_once(',').unwrap_or((series, ""));
     let values = format!("{good}x19 {bad}x64 {good}x19");
@@ -51,7 +52,7 @@ fn series(series: &str, good: &str, bad: &str) -> Value {
 }
 
 #[test]
-fn each_rule_fires_at_its_fault_and_clears_behind_it() {
+fn each_rule_fires_at_its_fault_and_clears_afterwards() {
     assert_eq!(RULES.matches("- alert: ").count(), FAULTS.len());
     let tests = FAULTS.map(|(alert, name, good, bad)| {
         let steady = STEADY.iter().filter(|it| it.0 != name).map(|it| series(it.0, it.1, it.1));
@@ -68,6 +69,6 @@ fn each_rule_fires_at_its_fault_and_clears_behind_it() {
     let rules = folder.write("rules.yml", RULES);
     let plan = json!({"rule_files": [rules], "evaluation_interval": "4m", "tests": tests});
     let plan = folder.write("plan.yml", &plan.to_string());
-    let (success, told) = run_tool(&program("promtool"), &format!("test rules {plan}"));
-    assert!(success, "{told}");
+    let (success, output) = run_tool(&program("promtool"), &format!("test rules {plan}"));
+    assert!(success, "{output}");
 }

@@ -1,4 +1,4 @@
-//! `mayfly status`, and the lines of INFO that answer the same questions.
+//! `mayfly status`, and the INFO health fields that report the same facts.
 
 use std::process::Command;
 
@@ -8,18 +8,18 @@ use support::permit;
 use support::process::{Process, binary, free_ports, run_tool};
 use support::wait::LONG;
 
-use crate::http::{get, patiently};
-use crate::stage::Folder;
+use crate::fixtures::Folder;
+use crate::http::{get, poll_until};
 
-/// Waits until the command ends with this code and prints all these words; returns its output.
-fn await_status(arguments: &str, code: i32, words: &[&str]) -> String {
-    patiently(&format!("status {arguments} with {code} and {words:?}"), || {
+/// Runs the command until it exits with this code and prints all of `phrases`. Returns its output.
+fn await_status(arguments: &str, code: i32, phrases: &[&str]) -> String {
+    poll_until(&format!("status {arguments} with {code} and {phrases:?}"), || {
         let mut command = Command::new(binary());
         command.arg("status").args(arguments.split(' ')).env_remove("REDISCLI_AUTH");
         let output = command.output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
-        let has_words = words.iter().all(|words| text.contains(words));
-        (output.status.code() == Some(code) && has_words).then_some(text)
+        let has_phrases = phrases.iter().all(|phrase| text.contains(phrase));
+        (output.status.code() == Some(code) && has_phrases).then_some(text)
     })
 }
 
@@ -32,7 +32,7 @@ fn the_exit_code_and_the_advice_follow_the_cluster() {
     let (_watch, lines) =
         Process::start_with_lines(&binary(), &format!("status {first} --watch --json"));
     let await_watched = |name: &str, expected: Value| {
-        patiently(name, || {
+        poll_until(name, || {
             let state: Value = serde_json::from_str(&lines.try_iter().last()?).unwrap();
             (state[name] == expected).then_some(())
         });
@@ -45,12 +45,12 @@ fn the_exit_code_and_the_advice_follow_the_cluster() {
     await_status(&format!("{first},{third}"), 1, &[&no, &format!("RAFT.NODE REMOVE {id}")]);
     await_status(&first, 3, &["UNKNOWN: ", "connection refused"]);
     await_watched("voters_gone", json!([id]));
-    patiently("the same in INFO", || {
+    poll_until("the same in INFO", || {
         let info = |name| cluster.nodes[cluster.leader()].info(name);
-        let is_told = info("health_voters_gone")? == format!("{id}={first}")
+        let is_reported = info("health_voters_gone")? == format!("{id}={first}")
             && info("health_may_restart")? == no
             && info("health_entries_behind")?.split(',').count() == 3;
-        is_told.then_some(())
+        is_reported.then_some(())
     });
 
     cluster.nodes[1].kill();
@@ -58,7 +58,7 @@ fn the_exit_code_and_the_advice_follow_the_cluster() {
 }
 
 #[test]
-fn the_answers_on_memory_and_backup_hold() {
+fn the_memory_estimate_grows_and_the_backup_command_works() {
     let cluster = Cluster::start_many(1, Layout::Folded, "");
     let arguments = format!("127.0.0.1:{} --json", cluster.nodes[0].port);
     let ask = || serde_json::from_str::<Value>(&await_status(&arguments, 0, &[])).unwrap();
@@ -67,7 +67,7 @@ fn the_answers_on_memory_and_backup_hold() {
     cluster.client(0).call("SETRANGE large 3000000 x");
     let state = ask();
     assert!(needed(&state) > needed(&empty) + 3_000_000);
-    assert_eq!(state["restart_obstacle"], "the data ends with the only voter");
+    assert_eq!(state["restart_obstacle"], "stopping the only voter would lose all data");
     let folder = Folder::new("backup");
     let backup = format!("{} && redis-check-rdb dump.rdb", state["backup"].as_str().unwrap());
     let done = Command::new("sh").args(["-c", &backup]).current_dir(&folder.0).output().unwrap();
@@ -75,7 +75,7 @@ fn the_answers_on_memory_and_backup_hold() {
 }
 
 #[test]
-fn a_cluster_behind_tls_and_a_password_is_seen_whole() {
+fn all_members_are_visible_with_tls_and_a_password() {
     let _permit = permit::exclusive();
     let folder = Folder::new("status-tls");
     let (keys, port, http) = (&folder.0, free_ports(2), free_ports(2));
@@ -95,6 +95,6 @@ fn a_cluster_behind_tls_and_a_password_is_seen_whole() {
     await_status(&format!("{tls} -a wrong"), 3, &["password"]);
     await_status(&plain, 3, &["UNKNOWN"]);
     let body = |path| get(http + 1, path, &["Authorization: Bearer other"]).unwrap().body;
-    patiently("both members", || body("/status").contains(r#""health":"ok""#).then_some(()));
+    poll_until("both members", || body("/status").contains(r#""health":"ok""#).then_some(()));
     assert!(body("/metrics").contains("\nmayfly_certificate_expiry_timestamp_seconds "));
 }

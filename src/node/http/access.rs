@@ -1,8 +1,8 @@
-//! Decides who may read more than the probes.
+//! Access control for every path except the probes.
 //!
-//! With `http-password`, whoever sends it. Without, only this machine, under a loopback name, and
-//! only where the default user could run INFO with the same password. Pages of other hosts are
-//! refused either way.
+//! If `http-password` is set, a request must send it. Otherwise the request must come from this
+//! machine, use a loopback host name, and carry credentials with which the default user could run
+//! INFO. Cross-origin requests are always rejected.
 
 use std::net::IpAddr;
 
@@ -16,24 +16,34 @@ use crate::engine::acl::Acl;
 use crate::engine::command::lookup;
 
 pub struct AccessControl {
-    /// Digests are compared, so that the time of a comparison tells nothing about the password.
+    /// Stored as a digest, so that the timing of a comparison leaks nothing about the password.
     password: Option<[u8; 32]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    #[error("pages of other hosts may not ask this port")]
-    ForeignPage,
-    #[error("without http-password, other machines get only /livez, /readyz and /rollz")]
+    #[error("cross-origin requests are not allowed")]
+    CrossOrigin,
+    #[error(
+        "other machines can access only /livez, /readyz and /rollz unless http-password is set"
+    )]
     OtherMachine,
-    #[error("without http-password, the host of the URL must be localhost or a loopback address")]
-    ForeignName,
-    #[error("send http-password, as Basic with any user or as Bearer")]
+    #[error(
+        "the host in the URL must be localhost or a loopback address unless http-password is set"
+    )]
+    NonLoopbackHost,
+    #[error(
+        "authentication required: send http-password with Basic auth (any user name) or as a \
+         Bearer token"
+    )]
     Password,
-    #[error("send the password of the default user, as Basic or as Bearer, or set http-password")]
+    #[error(
+        "authentication required: send the default user's password with Basic auth or as a Bearer \
+         token, or set http-password"
+    )]
     UserPassword,
-    #[error("the default user may not run INFO: set http-password")]
-    UserRights,
+    #[error("the default user is not allowed to run INFO; set http-password to use this port")]
+    UserPermissions,
 }
 
 impl AccessControl {
@@ -41,23 +51,27 @@ impl AccessControl {
         Self { password: password.map(|password| Sha256::digest(password).into()) }
     }
 
-    /// The checks that need nothing from a core.
+    /// The checks that can be made without waiting for a core.
     pub fn check(&self, headers: &HeaderMap, peer: IpAddr) -> Result<(), Refusal> {
-        if is_from_foreign_page(headers) {
-            return Err(Refusal::ForeignPage);
+        if is_cross_origin(headers) {
+            return Err(Refusal::CrossOrigin);
         }
         let digest = |sent| Sha256::digest(sent).into();
         match self.password {
             Some(wanted) if password(headers).map(digest) == Some(wanted) => Ok(()),
             Some(_) => Err(Refusal::Password),
             None if !peer.is_loopback() => Err(Refusal::OtherMachine),
-            // A foreign page can point its own name at 127.0.0.1, and is then no longer foreign.
-            None if !header(headers, "host").is_none_or(is_loopback) => Err(Refusal::ForeignName),
+            // DNS rebinding: another site can resolve its own name to 127.0.0.1 and so pass the
+            // origin check.
+            None if !header(headers, "host").is_none_or(is_loopback) => {
+                Err(Refusal::NonLoopbackHost)
+            }
             None => Ok(()),
         }
     }
 
-    /// Keeps a port without a password of its own from showing what the client port hides.
+    /// Without `http-password`, applies the default user's ACL, so that this port reveals no more
+    /// than the client port.
     pub fn check_user(&self, headers: &HeaderMap, users: &Acl) -> Result<(), Refusal> {
         let user = users.default_user();
         let info = lookup(b"info").expect("invariant: the node knows INFO");
@@ -65,26 +79,26 @@ impl AccessControl {
             || user.admits_anyone() || password(headers).is_some_and(|it| user.admits(&it));
         match self.password {
             None if !is_user() => Err(Refusal::UserPassword),
-            None if user.check(info, &[b"info"]).is_err() => Err(Refusal::UserRights),
+            None if user.check(info, &[b"info"]).is_err() => Err(Refusal::UserPermissions),
             _ => Ok(()),
         }
     }
 }
 
-/// The value is empty if it is no text.
+/// A value that is not valid text is returned as an empty string.
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
-/// A link that the user follows is no request of the page that has it.
-fn is_from_foreign_page(headers: &HeaderMap) -> bool {
+/// Following a link from another site is allowed, because that site cannot read the response.
+fn is_cross_origin(headers: &HeaderMap) -> bool {
     let is_other_site =
         matches!(header(headers, "sec-fetch-site"), Some("cross-site" | "same-site"));
     let is_link = header(headers, "sec-fetch-dest") == Some("document");
-    let is_own = |origin: &str| {
+    let is_same_origin = |origin: &str| {
         origin.split_once("://").is_some_and(|(_, host)| Some(host) == header(headers, "host"))
     };
-    is_other_site && !is_link || !header(headers, "origin").is_none_or(is_own)
+    is_other_site && !is_link || !header(headers, "origin").is_none_or(is_same_origin)
 }
 
 fn is_loopback(host: &str) -> bool {
@@ -109,15 +123,15 @@ fn password(headers: &HeaderMap) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn other_machines_need_the_password_of_the_port() {
-    let (here, there) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([192, 0, 2, 1]));
+fn other_machines_need_the_http_password() {
+    let (local, remote) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([192, 0, 2, 1]));
     let mut headers = HeaderMap::new();
     headers.insert("host", "[::1]:8401".parse().unwrap());
-    assert_eq!(AccessControl::new(None).check(&headers, here), Ok(()));
-    assert_eq!(AccessControl::new(None).check(&headers, there), Err(Refusal::OtherMachine));
-    assert_eq!(AccessControl::new(Some("a:b")).check(&headers, there), Err(Refusal::Password));
+    assert_eq!(AccessControl::new(None).check(&headers, local), Ok(()));
+    assert_eq!(AccessControl::new(None).check(&headers, remote), Err(Refusal::OtherMachine));
+    assert_eq!(AccessControl::new(Some("a:b")).check(&headers, remote), Err(Refusal::Password));
     let basic = format!("basic {}", STANDARD.encode("anybody:a:b"));
     headers.insert("authorization", basic.parse().unwrap());
-    assert_eq!(AccessControl::new(Some("a:b")).check(&headers, there), Ok(()));
-    assert_eq!(AccessControl::new(Some("b")).check(&headers, there), Err(Refusal::Password));
+    assert_eq!(AccessControl::new(Some("a:b")).check(&headers, remote), Ok(()));
+    assert_eq!(AccessControl::new(Some("b")).check(&headers, remote), Err(Refusal::Password));
 }

@@ -1,4 +1,4 @@
-//! Tells in sentences what has happened between two looks at this node.
+//! Derives the timeline's events by comparing two observations of this node.
 
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,7 +10,7 @@ use crate::node::stats::report::RaftReport;
 use crate::numbers::Term;
 use crate::raft::types::Member;
 
-/// One look at the node.
+/// The node's state at one moment.
 pub struct Observation {
     raft: RaftReport,
     state: NodeState,
@@ -75,28 +75,28 @@ impl Observation {
     }
 }
 
-/// `name` is that of this node.
+/// `name` is this node's name.
 pub fn between(before: &Observation, now: &Observation, name: &str) -> Vec<Event> {
-    let within = |scope| move |(tone, text)| Event { scope, tone, text };
-    let own = of_node(before, now, name).into_iter().map(within("node"));
-    own.chain(of_cluster(before, now).into_iter().map(within("cluster"))).collect()
+    let with_scope = |scope| move |(tone, text)| Event { scope, tone, text };
+    let own = of_node(before, now, name).into_iter().map(with_scope("node"));
+    own.chain(of_cluster(before, now).into_iter().map(with_scope("cluster"))).collect()
 }
 
 fn of_cluster(before: &Observation, now: &Observation) -> Vec<(Tone, String)> {
     let mut events = Vec::new();
-    // A node that catches up meets the past of its cluster, which is no news.
+    // A joining node replays the cluster's history, which must not be reported as new events.
     if !matches!(before.state, NodeState::Uninitialized | NodeState::Joining) {
         events = of_members(before, now);
         if now.level != before.level {
-            events.push((Tone::Note, format!("The cluster rose to level {}", now.level)));
+            events.push((Tone::Note, format!("The cluster was upgraded to level {}", now.level)));
         }
     }
     if now.leader() != before.leader() {
         events.push(match now.leader() {
             Some((leader, term)) => {
-                (Tone::Election, format!("{} leads in term {term}", leader.slot))
+                (Tone::Election, format!("{} was elected leader for term {term}", leader.slot))
             }
-            None => (Tone::Trouble, "The leader is lost".to_owned()),
+            None => (Tone::Trouble, "The cluster has no leader".to_owned()),
         });
     }
     events
@@ -105,15 +105,15 @@ fn of_cluster(before: &Observation, now: &Observation) -> Vec<(Tone, String)> {
 fn of_members(before: &Observation, now: &Observation) -> Vec<(Tone, String)> {
     let mut events = Vec::new();
     let has = |seen: &Observation, id| seen.members().iter().any(|member| member.id == id);
-    let misses = |seen: &Observation, id| seen.raft.voters_gone().any(|voter| voter.id == id);
+    let cannot_reach = |seen: &Observation, id| seen.raft.voters_gone().any(|voter| voter.id == id);
     for Member { id, slot, .. } in before.members().iter().filter(|it| !has(now, it.id)) {
         events.push((Tone::Note, format!("Member {id} ({slot}) left the cluster")));
     }
     for Member { id, slot, .. } in now.members() {
-        events.push(match (has(before, *id), misses(before, *id), misses(now, *id)) {
+        events.push(match (has(before, *id), cannot_reach(before, *id), cannot_reach(now, *id)) {
             (false, ..) => (Tone::Note, format!("{slot} joined as member {id}")),
-            (true, false, true) => (Tone::Trouble, format!("The link to {slot} broke")),
-            (true, true, false) => (Tone::Note, format!("{slot} is linked again")),
+            (true, false, true) => (Tone::Trouble, format!("Lost the connection to {slot}")),
+            (true, true, false) => (Tone::Note, format!("Reconnected to {slot}")),
             _ => continue,
         });
     }
@@ -125,33 +125,33 @@ fn of_node(before: &Observation, now: &Observation, name: &str) -> Vec<(Tone, St
     let became = |state| now.state == state && before.state != state;
     let shortage = (before.is_short_of_memory, now.is_short_of_memory);
     let cases = [
-        (has.created > had.created, Tone::Note, "made a snapshot for another member"),
+        (has.created > had.created, Tone::Note, "created a snapshot for another member"),
         (has.received > had.received, Tone::Note, "loaded a snapshot"),
-        (became(NodeState::Up), Tone::Note, "began to serve"),
-        (became(NodeState::Stopping), Tone::Note, "is stopping"),
-        (became(NodeState::QuorumLost), Tone::Trouble, "lost the majority"),
-        (became(NodeState::Removed), Tone::Trouble, "was removed"),
-        (became(NodeState::Wrong), Tone::Trouble, "holds other data than the majority"),
-        (now.clock_jumps > before.clock_jumps, Tone::Trouble, "saw its machine's clock jump"),
-        (shortage == (false, true), Tone::Trouble, "ran short of memory"),
-        (shortage == (true, false), Tone::Note, "has enough memory again"),
+        (became(NodeState::Up), Tone::Note, "started serving requests"),
+        (became(NodeState::Stopping), Tone::Note, "is shutting down"),
+        (became(NodeState::QuorumLost), Tone::Trouble, "lost quorum"),
+        (became(NodeState::Removed), Tone::Trouble, "was removed from the cluster"),
+        (became(NodeState::Wrong), Tone::Trouble, "has data that differs from the majority's"),
+        (now.clock_jumps > before.clock_jumps, Tone::Trouble, "detected a system clock jump"),
+        (shortage == (false, true), Tone::Trouble, "is low on memory"),
+        (shortage == (true, false), Tone::Note, "is no longer low on memory"),
     ];
     let happened = cases.into_iter().filter(|(has_happened, ..)| *has_happened);
     happened.map(|(_, tone, text)| (tone, format!("{name} {text}"))).collect()
 }
 
 #[test]
-fn a_change_is_told_once() {
+fn a_change_is_reported_once() {
     let mut now =
         Observation { clock_jumps: 1, is_short_of_memory: true, ..Observation::at_start() };
     now.raft.snapshots.received = 1;
-    let told: Vec<_> =
+    let reported: Vec<_> =
         between(&Observation::at_start(), &now, "a").iter().map(Event::to_string).collect();
     let expected = [
         "node note a loaded a snapshot",
-        "node trouble a saw its machine's clock jump",
-        "node trouble a ran short of memory",
+        "node trouble a detected a system clock jump",
+        "node trouble a is low on memory",
     ];
-    assert_eq!(told, expected);
+    assert_eq!(reported, expected);
     assert!(between(&now, &now, "a").is_empty());
 }

@@ -1,8 +1,8 @@
-//! The HTTP port: probes, metrics, INFO as JSON and the live page. No request changes anything.
+//! The HTTP port: probes, metrics, INFO as JSON and the live page. All requests are read-only.
 //!
-//! One thread beside the cores runs hyper. It gets the reports of its own node through
-//! [`crate::node::stats::sampling`], and asks other nodes at their client ports, only while a page is
-//! open. This file owns the sockets and their limits.
+//! hyper runs on a thread of its own, separate from the cores. It gets this node's reports through
+//! [`crate::node::stats::sampling`]. While a page is open, it also queries the other nodes on their
+//! client ports. This file owns the sockets and their limits.
 
 mod access;
 mod events;
@@ -31,23 +31,23 @@ use self::routes::Routes;
 pub use self::source::Source;
 use crate::config::HttpConfig;
 
-/// Connections at each address. One more closes the oldest, so that idle ones cannot keep a probe
-/// out, for which a supervisor would kill the node.
+/// Maximum connections per listening address. At the limit the oldest is closed, so that idle
+/// connections cannot block a probe and get the node killed by its supervisor.
 const CONNECTIONS_MAX: usize = 64;
 
-/// A request with a longer head gets status 431.
+/// Maximum size of the request line and headers. A larger request gets status 431.
 const HEAD_BYTES_MAX: usize = 32 << 10;
 
-/// A connection is closed if no request comes for this long. Prometheus scrapes once a minute by
-/// default.
-const IDLE_MAX: Duration = Duration::from_secs(75);
+/// Idle timeout. It is longer than Prometheus's default scrape interval of one minute.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// The pause after a failed accept, which mostly means that the process has no file left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Delay after a failed accept, which usually means that the process is out of file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Starts the thread, which ends with the process.
+/// Starts the HTTP thread, which runs until the process exits.
 ///
-/// Precondition: the calling thread may run on all CPUs of the node, not on that of a core alone.
+/// Precondition: the calling thread is not pinned to one core's CPU, because the new thread
+/// inherits its affinity.
 pub fn begin(sockets: Vec<Socket>, config: &HttpConfig, source: Source) -> io::Result<()> {
     if sockets.is_empty() {
         return Ok(());
@@ -59,7 +59,7 @@ pub fn begin(sockets: Vec<Socket>, config: &HttpConfig, source: Source) -> io::R
         .build()?;
     let routes = Arc::new(Routes::new(source.clone(), config.password.as_deref()));
     for socket in sockets {
-        let _within = runtime.enter();
+        let _context = runtime.enter();
         socket.set_nonblocking(true)?;
         runtime.spawn(accept(TcpListener::from_std(socket.into())?, Arc::clone(&routes)));
     }
@@ -71,7 +71,7 @@ async fn accept(listener: TcpListener, routes: Arc<Routes>) {
     let mut connections = VecDeque::<JoinHandle<()>>::new();
     loop {
         let Ok((stream, peer)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_PAUSE).await;
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
         connections.retain(|connection| !connection.is_finished());
@@ -81,7 +81,7 @@ async fn accept(listener: TcpListener, routes: Arc<Routes>) {
             oldest.abort();
         }
         connections.push_back(tokio::spawn(serve(stream, peer.ip(), Arc::clone(&routes))));
-        // In a flood of connections, each gets its turn before it is the oldest.
+        // Let the new connection run, so that a flood cannot evict it before it has been served.
         tokio::task::yield_now().await;
     }
 }
@@ -92,10 +92,10 @@ async fn serve(stream: TcpStream, peer: IpAddr, routes: Arc<Routes>) {
         Ok::<_, Infallible>(routes.answer(&request.into_parts().0, peer).await)
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX).max_buf_size(HEAD_BYTES_MAX);
-    // Probes made of `nc` close their side before they read.
+    http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
+    // Probes that use `nc` shut down their sending side before they read the response.
     http.half_close(true);
     if let Err(error) = http.serve_connection(TokioIo::new(stream), answer).await {
-        log::debug!("HTTP connection of {peer}: {error}");
+        log::debug!("HTTP connection from {peer} failed: {error}");
     }
 }

@@ -1,4 +1,5 @@
-//! `/livez`, `/readyz` and `/rollz`. Anybody may ask, so a reason names no address.
+//! `/livez`, `/readyz` and `/rollz`. They need no authentication, so failure reasons must not
+//! contain addresses.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,19 +11,20 @@ use crate::limits::{BUSY_MS_MAX, TICK_MS};
 use crate::node::lifecycle::readiness::{self, Obstacle};
 use crate::node::runtime::payloads::membership::Ready;
 
-/// A kubelet waits one second by default.
+/// Just under the kubelet's default probe timeout of one second.
 const TIMEOUT: Duration = Duration::from_millis(800);
 
-/// Fails only if a role has stood still for longer than the other members bear with it. A node
-/// that fails is killed with its data, so neither a long command nor a lost quorum may count.
-pub fn lives(source: &Source) -> Result<(), String> {
+/// Fails only if a role has been stuck for longer than the other members tolerate a busy node. A
+/// failed liveness probe kills the node and its data, so neither a long command nor a lost quorum
+/// may fail it.
+pub fn is_alive(source: &Source) -> Result<(), String> {
     let sampling = source.sampling();
     let net = source.shared.observed.net_silence();
     for (role, age) in
         [("raft", sampling.raft.age()), ("apply", sampling.engine.age()), ("net", net)]
     {
         if age > Duration::from_millis(BUSY_MS_MAX) {
-            return Err(format!("the {role} role has stood still for {} s", age.as_secs()));
+            return Err(format!("the {role} role has been unresponsive for {} s", age.as_secs()));
         }
     }
     Ok(())
@@ -34,7 +36,8 @@ pub async fn is_ready(source: &Source, goal: Ready) -> Result<(), String> {
     if let Some(obstacle) = readiness::obstacle_of_node(goal, source.shared.state(), &raft) {
         return Err(obstacle);
     }
-    // Under load, apply is always a little behind. So the aim stays where it was at the question.
+    // Under load the apply role always lags a little, so wait only for the commit index as of the
+    // request.
     while source.shared.apply.applied_index.load(Ordering::Acquire) < raft.committed().0 {
         if Instant::now() >= deadline {
             return Err(Obstacle::Behind.to_string());

@@ -1,4 +1,4 @@
-//! The paths of the HTTP port, and the form of its responses.
+//! Routes HTTP requests and builds the responses.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -26,16 +26,17 @@ const PAGE: &str = concat!(
     "</script>\n",
 );
 
-/// The browser loads nothing from other hosts, and shows the page in no frame.
-const POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; style-src \
-                      'unsafe-inline'; script-src 'unsafe-inline'; frame-ancestors 'none'";
+/// The content security policy: no resources from other hosts, and no framing.
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; \
+    style-src 'unsafe-inline'; script-src 'unsafe-inline'; frame-ancestors 'none'";
 
-const PATHS: &str = "the paths are /, /status, /info, /metrics, /livez, /readyz and /rollz";
+const PATHS: &str =
+    "not found; available paths: /, /status, /info, /metrics, /livez, /readyz and /rollz";
 
-/// However many pages are open, the other nodes are asked at most once in this time.
+/// How long `/status` is cached, so that more open pages do not mean more queries to other nodes.
 const STATUS_AGE_MAX: Duration = Duration::from_millis(500);
 
-/// The page shows a member as silent if it takes longer to answer.
+/// A member that takes longer than this to reply is shown as silent.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct Routes {
@@ -69,10 +70,10 @@ impl Routes {
 
     pub async fn answer(&self, request: &Parts, peer: IpAddr) -> Response<String> {
         if ![Method::GET, Method::HEAD].contains(&request.method) {
-            return line(StatusCode::METHOD_NOT_ALLOWED, "this port only shows: use GET");
+            return line(StatusCode::METHOD_NOT_ALLOWED, "this port is read-only; use GET or HEAD");
         }
         let content = match request.uri.path() {
-            "/livez" => return verdict(probes::lives(&self.source)),
+            "/livez" => return verdict(probes::is_alive(&self.source)),
             "/readyz" => return verdict(probes::is_ready(&self.source, Ready::Serves).await),
             "/rollz" => return verdict(probes::is_ready(&self.source, Ready::Roll).await),
             "/" => Content::Page,
@@ -81,8 +82,8 @@ impl Routes {
             "/metrics" => Content::Metrics,
             _ => return line(StatusCode::NOT_FOUND, PATHS),
         };
-        match self.admit(request, peer).await {
-            Ok(reports) => self.show(content, &reports).await,
+        match self.authorize(request, peer).await {
+            Ok(reports) => self.render(content, &reports).await,
             Err(refusal @ (Refusal::Password | Refusal::UserPassword)) => {
                 line(StatusCode::UNAUTHORIZED, &refusal.to_string())
             }
@@ -90,14 +91,14 @@ impl Routes {
         }
     }
 
-    async fn admit(&self, request: &Parts, peer: IpAddr) -> Result<Reports<'_>, Refusal> {
+    async fn authorize(&self, request: &Parts, peer: IpAddr) -> Result<Reports<'_>, Refusal> {
         self.access.check(&request.headers, peer)?;
         let reports = self.source.reports().await;
         self.access.check_user(&request.headers, &reports.users)?;
         Ok(reports)
     }
 
-    async fn show(&self, content: Content, reports: &Reports<'_>) -> Response<String> {
+    async fn render(&self, content: Content, reports: &Reports<'_>) -> Response<String> {
         let (kind, body) = match content {
             Content::Page => ("text/html; charset=utf-8", PAGE.to_owned()),
             Content::Metrics => {
@@ -142,7 +143,7 @@ fn respond(status: StatusCode, kind: &'static str, body: String) -> Response<Str
         .header("content-type", kind)
         .header("cache-control", "no-store")
         .header("x-content-type-options", "nosniff")
-        .header("content-security-policy", POLICY);
+        .header("content-security-policy", CONTENT_SECURITY_POLICY);
     let head = match status {
         StatusCode::UNAUTHORIZED => {
             head.header("www-authenticate", "Basic realm=\"Mayfly\", charset=\"UTF-8\"")

@@ -1,5 +1,5 @@
-//! The reports of this node, read inside the process: no client port, password or TLS is in the
-//! way, and no counter of INFO notices.
+//! Collects this node's reports from inside the process. This needs no client port, password or
+//! TLS, and does not affect INFO's counters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::node::stats::sampling::{EngineSample, Sampling};
 use crate::raft::Now;
 
-/// The longest wait for the cores. Prometheus gives a scrape 10 s by default.
+/// How long to wait for the cores. Prometheus's default scrape timeout is 10 s.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
@@ -25,7 +25,7 @@ pub struct Source {
     pub shared: Arc<Shared>,
     pub settings: Arc<SharedSettings>,
     pub clock: Clock,
-    /// Wake the cores of the raft and apply roles.
+    /// Used to wake the cores that run the raft and apply roles.
     pub doorbells: Vec<Doorbell>,
 }
 
@@ -33,9 +33,9 @@ pub struct Reports<'a> {
     pub source: &'a Source,
     pub raft: RaftReport,
     pub engine: EngineReport,
-    /// The users that decide who may use the client port.
+    /// The ACL users of the client port.
     pub users: Arc<Acl>,
-    /// Both roles have answered in time. Otherwise a report is the last one that its role gave.
+    /// Whether both roles replied in time. If one did not, its previous report is used.
     pub is_fresh: bool,
 }
 
@@ -44,7 +44,7 @@ impl Source {
         &self.shared.observed.sampling
     }
 
-    /// A new report of the raft role, however long that takes.
+    /// Requests a new report from the raft role, and waits for it without a timeout.
     pub(super) async fn raft(&self) -> RaftReport {
         let filled = self.sampling().raft.ask();
         self.doorbells.iter().for_each(Doorbell::ring);
@@ -52,7 +52,7 @@ impl Source {
         self.sampling().raft.last().clone()
     }
 
-    /// Asks both roles for new reports; returns whether they came in time.
+    /// Requests new reports from both roles. Returns whether they arrived in time.
     pub(super) async fn refresh(&self) -> bool {
         let (raft, engine) = (self.sampling().raft.ask(), self.sampling().engine.ask());
         self.doorbells.iter().for_each(Doorbell::ring);
@@ -65,12 +65,13 @@ impl Source {
         let sample = self.sampling().engine.last().clone();
         let EngineSample { report: mut engine, users, thread_stat } = sample;
         engine.thread_cpu = thread_stat.map(|it| process::cpu_seconds_at(&it)).unwrap_or_default();
-        let users = users.filter(|users| users.is_seeded()).unwrap_or_else(|| self.own_users());
+        let users =
+            users.filter(|users| users.is_seeded()).unwrap_or_else(|| self.configured_users());
         Reports { source: self, raft, engine, users, is_fresh }
     }
 
-    /// The users of the configuration, which hold until the node has those of a cluster.
-    fn own_users(&self) -> Arc<Acl> {
+    /// The users from this node's configuration, which apply until it has the cluster's users.
+    fn configured_users(&self) -> Arc<Acl> {
         let seed = self.shared.users.seed(&self.settings.get("requirepass"), false);
         Arc::new(Acl::seed(&seed).expect("invariant: the users of a configuration are checked"))
     }

@@ -1,8 +1,8 @@
-//! Records the last minutes of this node, once a second, and publishes them as INFO timeline.
+//! Samples this node once a second, and publishes the last five minutes as INFO timeline.
 //!
-//! `timeline_points` has one point per second, separated by `;`. A point is the node's clock in
-//! milliseconds and then the [`COLUMNS`], with `-` for a latency without requests.
-//! `timeline_eventN` is the clock, the scope, the tone and the text of an event.
+//! `timeline_points` has one point per second, separated by `;`. A point is the node's monotonic
+//! time in milliseconds followed by the [`COLUMNS`]. A latency is `-` if there were no requests.
+//! `timeline_eventN` holds the time, scope, tone and text of an event.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,13 +15,13 @@ use crate::node::overview::COLUMNS;
 use crate::node::stats::durations::Distribution;
 use crate::numbers::Millis;
 
-const PAUSE: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Beyond these numbers, the oldest are dropped.
+/// The oldest points and events are dropped at these limits.
 const POINTS_MAX: usize = 300;
 const EVENTS_MAX: usize = 50;
 
-/// The counters whose growth makes a point.
+/// Cumulative counters. A point is the difference between two readings.
 struct Totals {
     at_ms: Millis,
     commands: u64,
@@ -40,7 +40,7 @@ impl Totals {
     }
 
     fn point_since(&self, earlier: &Self) -> String {
-        // CONFIG RESETSTAT sets the commands back.
+        // CONFIG RESETSTAT can reset the command count.
         let commands = self.commands.saturating_sub(earlier.commands);
         let values: [_; COLUMNS.len()] = [
             Some(commands * 1000 / (self.at_ms - earlier.at_ms).max(1)),
@@ -53,20 +53,21 @@ impl Totals {
     }
 }
 
-/// Never ends. Its questions also keep the reports young by which `/livez` judges.
+/// Runs forever. It also keeps the reports fresh, which `/livez` relies on because it checks their
+/// age.
 pub async fn record(source: Source) {
     let (mut points, mut events) = (VecDeque::new(), VecDeque::new());
-    let (mut totals, mut seen) = (Totals::of(&source), Observation::at_start());
+    let (mut totals, mut latest) = (Totals::of(&source), Observation::at_start());
     loop {
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(INTERVAL).await;
         source.refresh().await;
         let earlier = std::mem::replace(&mut totals, Totals::of(&source));
         points.push_back(totals.point_since(&earlier));
         points.drain(..points.len().saturating_sub(POINTS_MAX));
         let raft = source.sampling().raft.last().clone();
-        let before = std::mem::replace(&mut seen, Observation::of(raft, &source.shared));
-        let news = events::between(&before, &seen, &source.shared.slot);
-        events.extend(news.iter().map(|event| format!("{} {event}", totals.at_ms)));
+        let before = std::mem::replace(&mut latest, Observation::of(raft, &source.shared));
+        let new_events = events::between(&before, &latest, &source.shared.slot);
+        events.extend(new_events.iter().map(|event| format!("{} {event}", totals.at_ms)));
         events.drain(..events.len().saturating_sub(EVENTS_MAX));
         let mut fields = vec![("timeline_points".to_owned(), points.make_contiguous().join(";"))];
         let names = (1..).map(|number| format!("timeline_event{number}"));

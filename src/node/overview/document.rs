@@ -3,11 +3,11 @@
 use super::json::Json;
 use super::{Info, Member, Overview, Warning};
 
-/// The values of a point of INFO timeline, behind its time.
+/// The values that follow the timestamp in each point of INFO timeline.
 pub const COLUMNS: [&str; 4] =
     ["requests_per_second", "write_p99_micros", "read_p99_micros", "memory_bytes"];
 
-/// The newest events of all members that are shown.
+/// Maximum events shown, across all members.
 const EVENTS_MAX: usize = 50;
 
 impl Overview {
@@ -15,7 +15,7 @@ impl Overview {
         Json::object(self.pairs())
     }
 
-    /// Also has the last minutes of each member.
+    /// Like [`Self::to_json`], plus the recent history of each member.
     pub fn to_page_json(&self) -> Json {
         let histories = Json::array(self.members.iter().filter_map(history));
         Json::object(self.pairs().into_iter().chain([("history", histories)]))
@@ -45,12 +45,13 @@ impl Overview {
         ]
     }
 
-    /// The newest first. Events that every member sees are taken from the one that has run longest.
+    /// Newest first. Every member records cluster-wide events, so those are taken only from the
+    /// oldest member.
     fn events(&self) -> Json {
         let infos = self.members.iter().filter_map(Member::info);
         let mut infos: Vec<&Info> =
             infos.filter(|it| it.get("timeline_points").is_some()).collect();
-        // Ids grow with each admission.
+        // Member ids are assigned in increasing order, so the oldest member comes first.
         infos.sort_by_key(|info| info.number("raft_node_id"));
         let mut events = Vec::new();
         for (position, info) in infos.into_iter().enumerate() {
@@ -70,7 +71,7 @@ impl Overview {
     }
 }
 
-/// Ages need no agreement between the clocks of machines.
+/// Times are converted to ages, so that the machines' clocks do not have to agree.
 fn age_ms(info: &Info, at: &str) -> Option<u64> {
     Some(info.number("timeline_now_ms")?.saturating_sub(at.parse().ok()?))
 }

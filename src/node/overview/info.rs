@@ -1,9 +1,10 @@
-//! The text of INFO, taken apart. It may come from any release, so every field may be missing.
+//! Parses the INFO text of another node. That node may run any release, so any field may be
+//! missing.
 
 use super::json::Json;
 
-/// Texts that users choose, which stay strings whatever they look like.
-const TEXTS: [&str; 3] = ["slot_name", "config_file", "raft_wrong_members"];
+/// Fields that stay strings in JSON even if they look like a number or a record.
+const TEXT_FIELDS: [&str; 3] = ["slot_name", "config_file", "raft_wrong_members"];
 
 #[derive(Clone, Debug, Default)]
 pub struct Info {
@@ -53,17 +54,19 @@ impl Info {
         self.get(name)?.parse().ok()
     }
 
-    /// The values of the fields whose names are `prefix` and a number.
+    /// The values of the fields named `prefix` followed by a number.
     pub fn numbered(&self, prefix: &'static str) -> impl Iterator<Item = &str> {
         self.fields().filter_map(move |(name, value)| {
             name.strip_prefix(prefix)?.parse::<u32>().ok().map(|_| value.as_str())
         })
     }
 
-    /// An object of sections. Values of the form `a=1,b=2` become objects, too.
+    /// One object for each section, with types inferred from the text. Values of the form `a=1,b=2`
+    /// become nested objects.
     pub fn to_json(&self) -> Json {
         Json::object(self.sections.iter().map(|(title, fields)| {
-            let fields = fields.iter().map(|(name, value)| (name.as_str(), typed(name, value)));
+            let fields =
+                fields.iter().map(|(name, value)| (name.as_str(), infer_type(name, value)));
             (title.as_str(), Json::object(fields))
         }))
     }
@@ -74,10 +77,10 @@ fn printable(value: &str) -> String {
     value.replace(char::is_control, " ")
 }
 
-fn typed(name: &str, value: &str) -> Json {
+fn infer_type(name: &str, value: &str) -> Json {
     let pairs: Option<Vec<_>> = value.split(',').map(|pair| pair.split_once('=')).collect();
     match pairs {
-        _ if TEXTS.contains(&name) => value.into(),
+        _ if TEXT_FIELDS.contains(&name) => value.into(),
         Some(pairs) => Json::object(pairs.iter().map(|it| (it.0, Json::number_or_text(it.1)))),
         None => Json::number_or_text(value),
     }

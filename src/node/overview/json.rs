@@ -1,7 +1,7 @@
 //! Writes JSON.
 //!
-//! serde_json is not used: it makes integers comparable with its values, so programs that link this
-//! library would no longer compile where they leave the type of a comparison to inference.
+//! serde_json is avoided because it implements `PartialEq<Value>` for integers. That would break
+//! type inference in programs that link this library.
 
 /// One encoded value.
 pub struct Json(String);
@@ -69,7 +69,7 @@ impl<T: Into<Json>> From<Option<T>> for Json {
 }
 
 #[test]
-fn only_what_json_takes_as_a_number_is_written_as_one() {
+fn only_valid_json_numbers_are_written_unquoted() {
     let texts = ["0", "-1", "0.50", "007", "+1", "1.", "7.2.4", "1e5", "", "\"\\\n"];
     let object = Json::object([("a", Json::array(texts.map(Json::number_or_text)))]);
     assert_eq!(object.0, r#"{"a":[0,-1,0.50,"007","+1","1.","7.2.4","1e5","","\"\\\u000a"]}"#);

@@ -1,5 +1,5 @@
-//! The state of a whole cluster, put together from the INFO of its members, for the live page and
-//! for `mayfly status`. The first node that is asked names the members.
+//! The state of a whole cluster, assembled from the INFO of its members, for the live page and
+//! `mayfly status`. The member list comes from the first node that is queried.
 
 mod document;
 mod info;
@@ -17,18 +17,18 @@ pub use self::json::Json;
 pub use self::survey::{Answer, Dial, SECTIONS, Survey};
 pub use self::warnings::{Health, Warning};
 
-/// Members beyond this number are left out, since each takes a thread to ask.
+/// Maximum members to query, because each one needs a thread.
 const MEMBERS_MAX: usize = 128;
 
 /// Why the node of a single-voter cluster must not be restarted.
-pub(crate) const ONLY_VOTER: &str = "the data ends with the only voter";
+pub(crate) const ONLY_VOTER: &str = "stopping the only voter would lose all data";
 
 pub struct Overview {
-    /// The INFO of the leader if it answers, else that of the first node.
+    /// The leader's INFO if the leader replied, otherwise the first node's.
     pub view: Info,
-    /// The id of the first node.
+    /// The member id of the first node queried.
     pub asked: u64,
-    /// In the order of their addresses, which a restart keeps.
+    /// Sorted by address, so that a restarted node keeps its position.
     pub members: Vec<Member>,
 }
 
@@ -36,9 +36,10 @@ pub struct Member {
     pub id: u64,
     pub address: String,
     pub role: Role,
-    /// The node of [`Overview::view`] reaches this member, or is this member.
+    /// Whether the node that [`Overview::view`] comes from is connected to this member, or is this
+    /// member.
     pub is_linked: bool,
-    /// Entries of the leader's log that this member lacks.
+    /// How many entries this member is behind the leader's log.
     pub lag: Option<u64>,
     pub answer: Answer,
 }
@@ -49,7 +50,7 @@ pub enum Role {
     Follower,
     Learner,
     Observer,
-    /// The node is in no cluster.
+    /// The node does not belong to a cluster.
     Outside,
 }
 
@@ -75,17 +76,17 @@ impl Role {
 }
 
 impl Overview {
-    /// Asks the members that `first`, the INFO of the node at `address`, names.
+    /// Queries the members listed in `first`, which is the INFO of the node at `address`.
     pub fn gather(address: &str, first: Info, survey: &mut Survey) -> Self {
         let others: Vec<String> = member_lines(&first).map(address_of).collect();
         Self::of(address, first, &survey.ask(&others))
     }
 
-    /// Precondition: `answers` has the address of each member that `first` names.
+    /// Precondition: `answers` has an entry for every member listed in `first`.
     fn of(address: &str, first: Info, answers: &BTreeMap<String, Answer>) -> Self {
         let asked = first.number("raft_node_id").unwrap_or(0);
         let mut members: Vec<Member> =
-            member_lines(&first).map(|line| Member::named_by(line, &first, answers)).collect();
+            member_lines(&first).map(|line| Member::from_line(line, &first, answers)).collect();
         members.push(Member {
             id: asked,
             address: first.get("health_address").unwrap_or(address).to_owned(),
@@ -99,7 +100,7 @@ impl Overview {
         let leaders = infos.filter(|info| info.text("raft_role") == "leader");
         let view =
             leaders.max_by_key(|it| it.number("raft_current_term")).cloned().unwrap_or(first);
-        members.iter_mut().for_each(|member| member.place(&view));
+        members.iter_mut().for_each(|member| member.update_from(&view));
         Self { view, asked, members }
     }
 
@@ -121,16 +122,17 @@ impl Overview {
         part(self.view.text("health_memory_needed"), name).parse().ok()
     }
 
-    /// Why no node may be restarted now. A voter counts only if it says itself that it serves.
+    /// Why it is not safe to restart a node now, if it is not. A voter counts as available only if
+    /// it reports that itself.
     pub fn restart_obstacle(&self) -> Option<String> {
-        let told = self.view.text("health_may_restart").strip_prefix("no (");
-        if let Some(why) = told.and_then(|rest| rest.strip_suffix(')')) {
+        let reported = self.view.text("health_may_restart").strip_prefix("no (");
+        if let Some(why) = reported.and_then(|rest| rest.strip_suffix(')')) {
             return Some(why.to_owned());
         }
         let voters: Vec<&Member> = self.members.iter().filter(|it| it.votes()).collect();
-        let away: Vec<_> = voters.iter().filter(|it| it.state() != "up").collect();
-        let is_majority_left = voters.len() - away.len() > voters.len() / 2 + 1;
-        match away.first() {
+        let unavailable: Vec<_> = voters.iter().filter(|it| it.state() != "up").collect();
+        let is_majority_left = voters.len() - unavailable.len() > voters.len() / 2 + 1;
+        match unavailable.first() {
             _ if self.leader().is_none() => Some("there is no leader".to_owned()),
             _ if voters.len() == 1 => Some(ONLY_VOTER.to_owned()),
             Some(voter) if !is_majority_left => {
@@ -142,30 +144,32 @@ impl Overview {
 }
 
 impl Member {
-    fn named_by(line: &str, first: &Info, answers: &BTreeMap<String, Answer>) -> Self {
+    fn from_line(line: &str, first: &Info, answers: &BTreeMap<String, Answer>) -> Self {
         let (id, address) = (part(line, "id").parse().unwrap_or(0), address_of(line));
-        let is_it = |info: &Info| {
+        let is_same_node = |info: &Info| {
             info.number("raft_node_id") == Some(id)
                 && info.get("raft_dbid") == first.get("raft_dbid")
         };
         let answer = match &answers[&address] {
-            Ok(info) if !is_it(info) => Err("another process answers there".to_owned()),
+            Ok(info) if !is_same_node(info) => {
+                Err("a different node is running at this address".to_owned())
+            }
             answer => answer.clone(),
         };
         let role = Role::of(part(line, "voting"), part(line, "observer"));
         Self { id, address, role, is_linked: false, lag: None, answer }
     }
 
-    /// Takes over what `view` knows of this member.
-    fn place(&mut self, view: &Info) {
+    /// Fills in the connection state, lag and leadership that `view` reports for this member.
+    fn update_from(&mut self, view: &Info) {
         let line = member_lines(view).find(|line| part(line, "id").parse() == Ok(self.id));
         let line = line.unwrap_or_default();
-        // A process that stands still keeps its links.
+        // A suspended process keeps its connections open, so the link state alone is not enough.
         let is_heard = part(view.text("health_voters_gone"), &self.id.to_string()).is_empty();
         self.is_linked = view.number("raft_node_id") == Some(self.id)
             || part(line, "state") == "connected" && is_heard
             || !part(line, "via").is_empty();
-        // A new leader knows no position of a member that it has never heard.
+        // A new leader does not know the match index of a member that it has never heard from.
         self.lag = part(line, "lag").parse().ok().filter(|_| !self.is_gone());
         if view.number("raft_leader_id") == Some(self.id) && self.is_linked {
             (self.role, self.lag) = (Role::Leader, Some(0));
@@ -188,7 +192,7 @@ impl Member {
         self.text("slot_name").unwrap_or(&self.address)
     }
 
-    /// Names the commit too, if the member tells it.
+    /// Includes the commit if the member reports it.
     pub fn version(&self) -> Option<&str> {
         self.text("health_version").or(self.text("mayfly_version"))
     }
@@ -201,7 +205,8 @@ impl Member {
         self.answer.is_err() && !self.is_linked
     }
 
-    /// `raft_state` of the member, or `gone`, `silent` (linked, without an answer) or `cut_off`.
+    /// The member's `raft_state`, or `gone`, `silent` (connected, but not replying to INFO) or
+    /// `cut_off`.
     pub fn state(&self) -> &str {
         match (self.text("raft_state"), self.is_linked) {
             (Some("up"), false) => "cut_off",

@@ -1,7 +1,7 @@
-//! Asks several nodes for INFO at the same time, and waits no longer than for one.
+//! Queries several nodes for INFO in parallel, with a single timeout for all of them.
 //!
-//! Each address has a thread that keeps its connection between questions. A thread that hangs, in
-//! the lookup of a name for example, holds one further question at most.
+//! Each address has a thread that keeps its connection open between queries. If a thread hangs, for
+//! example in a DNS lookup, at most one more query is queued for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,78 +14,79 @@ use super::info::Info;
 use crate::client::{Client, Reply};
 use crate::node::runtime::contact::Unreachable;
 
-/// The sections of INFO from which an overview is made.
+/// The INFO sections that an overview needs.
 pub const SECTIONS: &[&str] =
     &["server", "clients", "memory", "stats", "keyspace", "raft", "health", "timeline"];
 
-/// A connection is closed when no question has come for this long.
-const IDLE_MAX: Duration = Duration::from_secs(5);
+/// A connection is closed after this long without a query.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The INFO of a node, or the reason why there is none.
+/// A node's INFO, or why it could not be fetched.
 pub type Answer = Result<Info, String>;
 
-/// Connects to an address, and logs in.
+/// Connects to an address and authenticates.
 pub type Dial = Arc<dyn Fn(&str) -> Result<Client, Unreachable> + Send + Sync>;
 
-type Question = Sender<Answer>;
+type Query = Sender<Answer>;
 
 pub struct Survey {
     dial: Dial,
-    patience: Duration,
-    threads: BTreeMap<String, Sender<Question>>,
+    timeout: Duration,
+    threads: BTreeMap<String, Sender<Query>>,
 }
 
 impl Survey {
-    pub fn new(dial: Dial, patience: Duration) -> Self {
-        Self { dial, patience, threads: BTreeMap::new() }
+    pub fn new(dial: Dial, timeout: Duration) -> Self {
+        Self { dial, timeout, threads: BTreeMap::new() }
     }
 
-    /// Returns an answer for each address. The threads of all other addresses end.
+    /// Returns an answer for each address. Threads for addresses that are no longer listed exit.
     pub fn ask(&mut self, addresses: &[String]) -> BTreeMap<String, Answer> {
         self.threads.retain(|known, thread| addresses.contains(known) && !thread.is_disconnected());
         for address in addresses {
-            self.threads.entry(address.clone()).or_insert_with(|| begin(address, &self.dial));
+            self.threads.entry(address.clone()).or_insert_with(|| spawn(address, &self.dial));
         }
-        let deadline = Instant::now() + self.patience;
-        let ask = |thread: &Sender<Question>| {
+        let deadline = Instant::now() + self.timeout;
+        let ask = |thread: &Sender<Query>| {
             let (sender, answer) = flume::bounded(1);
-            // A question that finds no room is dropped, which counts as silence below.
+            // If the queue is full, the query is dropped and is reported below as a timeout.
             let _ = thread.try_send(sender);
             answer
         };
         let asked: Vec<_> = self.threads.values().map(ask).collect();
-        let silent = |_| Err(Unreachable::Silent.to_string());
-        let answers = asked.iter().map(|it| it.recv_deadline(deadline).unwrap_or_else(silent));
+        let timed_out = |_| Err(Unreachable::Silent.to_string());
+        let answers = asked.iter().map(|it| it.recv_deadline(deadline).unwrap_or_else(timed_out));
         self.threads.keys().cloned().zip(answers).collect()
     }
 }
 
-fn begin(address: &str, dial: &Dial) -> Sender<Question> {
-    let (sender, questions) = flume::bounded(1);
+fn spawn(address: &str, dial: &Dial) -> Sender<Query> {
+    let (sender, queries) = flume::bounded(1);
     let (address, dial) = (address.to_owned(), Arc::clone(dial));
-    let run = move || serve(&address, &dial, &questions);
+    let run = move || serve(&address, &dial, &queries);
     if let Err(error) = thread::Builder::new().name("survey".to_owned()).spawn(run) {
-        log::debug!("no thread to ask another node: {error}");
+        log::debug!("cannot start a thread to query another node for INFO: {error}");
     }
     sender
 }
 
-fn serve(address: &str, dial: &Dial, questions: &Receiver<Question>) {
-    let mut kept: Option<Client> = None;
+fn serve(address: &str, dial: &Dial, queries: &Receiver<Query>) {
+    let mut connection: Option<Client> = None;
     loop {
-        match questions.recv_timeout(IDLE_MAX) {
+        match queries.recv_timeout(IDLE_TIMEOUT) {
             Err(RecvTimeoutError::Disconnected) => return,
-            Err(RecvTimeoutError::Timeout) => kept = None,
-            Ok(asker) => {
+            Err(RecvTimeoutError::Timeout) => connection = None,
+            Ok(caller) => {
                 let dial = || dial(address).map_err(|it| it.to_string());
-                // A kept connection may lead to a process that has ended since.
-                let outcome = kept.take().map(call).filter(Result::is_ok);
+                // The node may have restarted since the connection was opened, so reconnect on
+                // failure.
+                let outcome = connection.take().map(call).filter(Result::is_ok);
                 let answer = outcome.unwrap_or_else(|| call(dial()?)).map(|(info, client)| {
-                    kept = Some(client);
+                    connection = Some(client);
                     info
                 });
-                // The asker may have given up.
-                let _ = asker.send(answer);
+                // The caller may have timed out.
+                let _ = caller.send(answer);
             }
         }
     }
@@ -103,6 +104,6 @@ fn call(mut client: Client) -> Result<(Info, Client), String> {
     };
     match info.get("raft_state") {
         Some(_) => Ok((info, client)),
-        None => Err("this server is no node of Mayfly".to_owned()),
+        None => Err("this server is not a Mayfly node".to_owned()),
     }
 }

@@ -1,6 +1,7 @@
 use super::*;
 
-/// The INFO of member `id` of three, of which the first leads. Fields in `changes` win.
+/// The INFO of member `id` in a cluster of three, led by member 1. Fields in `changes` override the
+/// defaults.
 fn info(id: u64, changes: &str) -> Info {
     let role = if id == 1 { "leader" } else { "follower" };
     let mut text = format!(
@@ -15,7 +16,7 @@ fn info(id: u64, changes: &str) -> Info {
     Info::parse(&text)
 }
 
-/// The cluster as it is seen through member 2.
+/// The cluster as seen from member 2.
 fn overview(leader_changes: &str, third: Answer) -> Overview {
     let leader = Ok(info(1, leader_changes));
     let answers = [("[::1]:1".to_owned(), leader), ("[::1]:3".to_owned(), third)];
@@ -23,7 +24,7 @@ fn overview(leader_changes: &str, third: Answer) -> Overview {
 }
 
 #[test]
-fn a_follower_shows_the_lags_that_its_leader_knows() {
+fn lag_comes_from_the_leader_even_when_a_follower_is_queried() {
     let overview = overview("db0:keys=4,expires=1\ndb3:keys=5", Ok(info(3, "")));
     let lags: Vec<_> = overview.members.iter().map(|member| member.lag).collect();
     assert_eq!(lags, [Some(0), Some(2), Some(3)]);
@@ -32,13 +33,13 @@ fn a_follower_shows_the_lags_that_its_leader_knows() {
 }
 
 #[test]
-fn the_leader_of_the_latest_term_counts() {
+fn the_leader_with_the_highest_term_wins() {
     let third = info(3, "raft_role:leader\nraft_leader_id:3\nraft_current_term:3");
     assert_eq!(overview("", Ok(third)).leader().unwrap().id, 3);
 }
 
 #[test]
-fn a_voter_that_does_not_serve_forbids_a_restart() {
+fn an_unavailable_voter_makes_a_restart_unsafe() {
     let unlinked = "raft_node9:id=3,state=connecting";
     for (leader, third, state) in [
         (unlinked, Err("connection refused".to_owned()), "gone"),
@@ -60,20 +61,20 @@ fn each_fault_has_its_warning() {
     let cases = [
         ("raft_wrong_members:3", Health::Critical, "different data"),
         ("raft_writes_paused:yes", Health::Critical, "Writes are paused"),
-        ("raft_quarantined1:id=7,request=DEL k", Health::Warning, "is refused: DEL k"),
-        ("mem_is_short:yes", Health::Critical, "refuses writes"),
+        ("raft_quarantined1:id=7,request=DEL k", Health::Warning, "is quarantined: DEL k"),
+        ("mem_is_short:yes", Health::Critical, "rejecting writes"),
         ("used_memory:95\nmem_limit:100", Health::Warning, "95% of its memory"),
         ("mem_logical:9\nmaxmemory:10\nmaxmemory_policy:noeviction", Health::Warning, "90%"),
-        ("raft_clock_offset_ms:-2500", Health::Warning, "2.5 s off"),
+        ("raft_clock_offset_ms:-2500", Health::Warning, "by 2.5 s"),
         ("raft_last_applied_index:1", Health::Warning, "19999 entries behind"),
         ("raft_node9:id=3,state=connecting,via=2", Health::Warning, "through member 2"),
         ("raft_level:1\nraft_level_max:2\nraft_level_held_by:x", Health::Warning, "level 1: x"),
     ];
-    for (changes, severity, words) in cases {
+    for (changes, severity, phrase) in cases {
         let [warning] = &overview(changes, Ok(info(3, ""))).warnings()[..] else {
             panic!("not one warning: {changes}")
         };
-        assert!(warning.text.contains(words), "{}", warning.text);
+        assert!(warning.text.contains(phrase), "{}", warning.text);
         assert_eq!(warning.severity, severity, "{changes}");
     }
     let cache = "mem_logical:10\nmaxmemory:10\nmaxmemory_policy:allkeys-lru";

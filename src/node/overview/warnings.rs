@@ -1,22 +1,23 @@
-//! Finds what is wrong with a cluster, and says what to do about it.
+//! Detects problems in a cluster, and gives advice for each.
 
 use super::{Info, Member, Overview, Role, part};
 
-/// A member that lacks more entries is behind. The alert rules have the same bound.
+/// The lag, in entries, above which a member gets a warning. The alert rules use the same
+/// threshold.
 const LAG_MAX: u64 = 10_000;
 
 const CLOCK_OFFSET_MS_MAX: u64 = 1000;
 
-/// Memory that is fuller than this is worth a warning.
+/// The memory usage at which a warning is shown.
 const FULL_PERCENT: u64 = 90;
 
-/// The numbers are the exit codes that monitoring plugins have.
+/// The values are the exit codes of Nagios-style monitoring plugins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
     Ok = 0,
-    /// The cluster serves, and needs attention.
+    /// The cluster is serving requests but needs attention.
     Warning = 1,
-    /// Requests fail, or data is in doubt.
+    /// Requests are failing, or data is at risk.
     Critical = 2,
 }
 
@@ -29,7 +30,7 @@ impl Health {
         }
     }
 
-    fn since(self, text: impl Into<String>, advice: impl Into<String>) -> Warning {
+    fn warning(self, text: impl Into<String>, advice: impl Into<String>) -> Warning {
         Warning { severity: self, text: text.into(), advice: advice.into() }
     }
 }
@@ -41,14 +42,17 @@ pub struct Warning {
 }
 
 impl Overview {
-    /// The gravest come first.
+    /// Most severe first.
     pub fn warnings(&self) -> Vec<Warning> {
         let view = &self.view;
-        let mut all = vec![leaderless(self), differing(view), full(view), held_back(view)];
+        let mut all =
+            vec![leaderless(self), diverged(view), near_maxmemory(view), upgrade_pending(view)];
         all.push(paused(view));
         all.extend(view.numbered("raft_quarantined").map(|line| Some(quarantined(line))));
         for member in &self.members {
-            all.extend([absent, behind, short_of_memory, off_time, relayed].map(|it| it(member)));
+            all.extend(
+                [unavailable, lagging, low_memory, clock_skew, relayed].map(|it| it(member)),
+            );
         }
         let mut all: Vec<Warning> = all.into_iter().flatten().collect();
         all.sort_by_key(|warning| std::cmp::Reverse(warning.severity));
@@ -66,55 +70,57 @@ fn leaderless(overview: &Overview) -> Option<Warning> {
         return None;
     }
     Some(match view.get("raft_dbid") {
-        None => Health::Critical.since(
-            format!("This node is in no cluster{}.", waits_for(view)),
-            "Start the nodes that it waits for, or give it --peers, --join or --init.",
+        None => Health::Critical.warning(
+            format!("This node does not belong to a cluster{}.", wait_reason(view)),
+            "Start the nodes that it is waiting for, or run it with --peers, --join or --init.",
         ),
-        Some(cluster) if view.text("raft_state") == "quorum_lost" => Health::Critical.since(
-            "The majority of the voters is lost, and no request is served.",
+        Some(cluster) if view.text("raft_state") == "quorum_lost" => Health::Critical.warning(
+            "The cluster has lost a majority of its voters and cannot serve requests.",
             format!(
-                "Restart no survivor: it holds the data. Mend the network. If the others have \
-                 ended, run on the survivor with the largest raft_last_log_id: RAFT.CLUSTER \
-                 FORCE-RECOVER {cluster} <raft_last_log_id> ACCEPT-DATA-LOSS"
+                "Do not restart the surviving nodes: they hold the data. Check the network first. \
+                 If the other nodes are gone for good, run this on the survivor with the highest \
+                 raft_last_log_id: RAFT.CLUSTER FORCE-RECOVER {cluster} <raft_last_log_id> \
+                 ACCEPT-DATA-LOSS"
             ),
         ),
-        Some(_) => Health::Critical.since(
-            "There is no leader, and requests wait.",
-            "An election takes about a second. If this lasts, check the paths between the voters.",
+        Some(_) => Health::Critical.warning(
+            "There is no leader, so requests are waiting.",
+            "An election takes about a second. If this persists, check the network between the \
+             voters.",
         ),
     })
 }
 
-fn waits_for(info: &Info) -> String {
+fn wait_reason(info: &Info) -> String {
     match (info.get("raft_join_refusal"), info.get("raft_waiting_for")) {
         (Some(refusal), _) => format!(": {refusal}"),
-        (None, Some(awaited)) => format!(": it waits for {awaited}"),
+        (None, Some(awaited)) => format!(": waiting for {awaited}"),
         (None, None) => String::new(),
     }
 }
 
-fn differing(view: &Info) -> Option<Warning> {
-    Some(Health::Critical.since(
-        format!("Members hold different data (wrong: {}).", view.get("raft_wrong_members")?),
-        "A member that differs from the majority starts again by itself; check its machine's \
-         memory. If no majority agrees, read the logs.",
+fn diverged(view: &Info) -> Option<Warning> {
+    Some(Health::Critical.warning(
+        format!("Members hold different data (diverged: {}).", view.get("raft_wrong_members")?),
+        "A member that differs from the majority restarts automatically; check its machine for \
+         faulty memory. If no majority agrees, see the logs.",
     ))
 }
 
 fn paused(view: &Info) -> Option<Warning> {
     view.get("raft_writes_paused").map(|_| {
-        Health::Critical.since(
-            "Writes are paused: after a crash, only one voter holds the data.",
-            "Restart the other nodes. To write without them: RAFT.QUARANTINE RESUME",
+        Health::Critical.warning(
+            "Writes are paused because only one voter holds the data after a crash.",
+            "Restart the other nodes. To accept writes without them, run RAFT.QUARANTINE RESUME",
         )
     })
 }
 
 fn quarantined(line: &str) -> Warning {
     let (id, request) = (part(line, "id"), part(line, "request"));
-    Health::Warning.since(
-        format!("A request has crashed nodes, and is refused: {request}"),
-        format!("Report the crash, and fix its cause. Then: RAFT.QUARANTINE CLEAR {id}"),
+    Health::Warning.warning(
+        format!("A request that crashed nodes is quarantined: {request}"),
+        format!("Report the crash and fix its cause, then run RAFT.QUARANTINE CLEAR {id}"),
     )
 }
 
@@ -123,79 +129,85 @@ fn percent_if_full(info: &Info, used: &str, limit: &str) -> Option<u64> {
     (percent >= FULL_PERCENT).then_some(percent)
 }
 
-fn full(view: &Info) -> Option<Warning> {
+fn near_maxmemory(view: &Info) -> Option<Warning> {
     let percent = percent_if_full(view, "mem_logical", "maxmemory")?;
     let severity = if percent >= 100 { Health::Critical } else { Health::Warning };
     (view.text("maxmemory_policy") == "noeviction").then(|| {
-        severity.since(
-            format!("Keys and values take {percent}% of maxmemory, at which writes are refused."),
+        severity.warning(
+            format!("The data uses {percent}% of maxmemory. Writes are rejected at 100%."),
             "Raise maxmemory, delete keys, or choose a maxmemory-policy that evicts.",
         )
     })
 }
 
-fn held_back(view: &Info) -> Option<Warning> {
+fn upgrade_pending(view: &Info) -> Option<Warning> {
     let (level, why) = (view.number("raft_level")?, view.get("raft_level_held_by")?);
     (level < view.number("raft_level_max")?).then(|| {
-        Health::Warning.since(
-            format!("The cluster stays at level {level}: {why}."),
-            "Finish the upgrade: run the new program with raft.upgrade auto on every node.",
+        Health::Warning.warning(
+            format!("The cluster is still at level {level}: {why}."),
+            "Finish the upgrade: run the new binary with raft.upgrade auto on every node.",
         )
     })
 }
 
-fn absent(member: &Member) -> Option<Warning> {
+fn unavailable(member: &Member) -> Option<Warning> {
     let (id, name) = (member.id, member.name());
     let kind = if member.votes() { "Voter" } else { "Member" };
-    let replace = format!("Start it again. If it is not to come back: RAFT.NODE REMOVE {id}");
+    let replace = format!("Restart it, or remove it permanently with RAFT.NODE REMOVE {id}");
     let (fact, advice) = match (&member.answer, member.state()) {
         _ if member.role == Role::Outside => return None,
-        (Err(why), "gone") => (format!("is gone: {why}"), replace.as_str()),
+        (Err(why), "gone") => (format!("is unreachable: {why}"), replace.as_str()),
         (Err(why), _) => (
-            format!("is linked, but gives no figures: {why}"),
+            format!("is connected to the cluster, but INFO failed: {why}"),
             "Check that it is not busy, that its client port is open, and that INFO is allowed.",
         ),
-        (Ok(info), "joining") => {
-            (format!("is joining{}", waits_for(info)), "Wait before you restart another node.")
+        (Ok(info), "joining") => (
+            format!("is joining{}", wait_reason(info)),
+            "Wait for it before restarting another node.",
+        ),
+        (_, "stopping") => ("is shutting down".to_owned(), replace.as_str()),
+        (_, "removed") => {
+            ("was removed from the cluster".to_owned(), "Stop it, or restart it to rejoin.")
         }
-        (_, "stopping") => ("is stopping".to_owned(), replace.as_str()),
-        (_, "removed") => ("was removed".to_owned(), "Stop it, or restart it to join again."),
-        _ if !member.is_linked => {
-            ("runs, but is cut off".to_owned(), "Check the paths to its cluster port.")
-        }
+        _ if !member.is_linked => (
+            "is running, but is cut off from the cluster".to_owned(),
+            "Check that the other nodes can reach its cluster port.",
+        ),
         _ => return None,
     };
-    Some(Health::Warning.since(format!("{kind} {id} ({name}) {fact}."), advice))
+    Some(Health::Warning.warning(format!("{kind} {id} ({name}) {fact}."), advice))
 }
 
-fn behind(member: &Member) -> Option<Warning> {
+fn lagging(member: &Member) -> Option<Warning> {
     let entries = member.lag?.saturating_add(member.apply_lag()?);
     (entries > LAG_MAX && member.state() == "up").then(|| {
-        Health::Warning.since(
+        Health::Warning.warning(
             format!("{} is {entries} entries behind.", member.name()),
-            "Check its CPU and its path to the leader.",
+            "Check its CPU load and its connection to the leader.",
         )
     })
 }
 
-fn short_of_memory(member: &Member) -> Option<Warning> {
-    let advice = "Delete keys, lower maxmemory, or restart node by node with more memory.";
+fn low_memory(member: &Member) -> Option<Warning> {
+    let advice = "Delete keys, lower maxmemory, or do a rolling restart with more memory.";
     let name = member.name();
     if member.text("mem_is_short") == Some("yes") {
-        let text = format!("{name} has no memory left, and refuses writes.");
-        return Some(Health::Critical.since(text, advice));
+        let text = format!("{name} is out of memory and is rejecting writes.");
+        return Some(Health::Critical.warning(text, advice));
     }
     let percent = percent_if_full(member.info()?, "used_memory", "mem_limit")?;
-    Some(Health::Warning.since(format!("{name} uses {percent}% of its memory."), advice))
+    Some(
+        Health::Warning.warning(format!("{name} is using {percent}% of its memory limit."), advice),
+    )
 }
 
-fn off_time(member: &Member) -> Option<Warning> {
+fn clock_skew(member: &Member) -> Option<Warning> {
     let offset_ms = member.text("raft_clock_offset_ms")?.parse::<i64>().ok()?.unsigned_abs();
     (offset_ms > CLOCK_OFFSET_MS_MAX && member.state() == "up").then(|| {
         let (name, seconds) = (member.name(), offset_ms as f64 / 1000.0);
-        Health::Warning.since(
-            format!("The clock of {name} is {seconds:.1} s off the cluster's."),
-            "Check the time service of the machines. Keys expire by the cluster's clock.",
+        Health::Warning.warning(
+            format!("The clock on {name} differs from the cluster clock by {seconds:.1} s."),
+            "Check time synchronisation (NTP) on all machines. Key expiry uses the cluster clock.",
         )
     })
 }
@@ -203,8 +215,8 @@ fn off_time(member: &Member) -> Option<Warning> {
 fn relayed(member: &Member) -> Option<Warning> {
     let line = member.info()?.numbered("raft_node").find(|it| !part(it, "via").is_empty())?;
     let (name, other, relay) = (member.name(), part(line, "id"), part(line, "via"));
-    Some(Health::Warning.since(
-        format!("{name} reaches member {other} only through member {relay}."),
-        "Mend the path between their cluster ports. Snapshots take no detour.",
+    Some(Health::Warning.warning(
+        format!("{name} can reach member {other} only through member {relay}."),
+        "Fix the network between their cluster ports. Snapshots cannot be relayed.",
     ))
 }

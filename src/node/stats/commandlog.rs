@@ -28,15 +28,15 @@ pub struct LogEntry {
     pub id: u64,
     /// Seconds since the Unix epoch.
     pub seconds: u64,
-    /// Microseconds of a slow command, bytes of a large one.
+    /// Microseconds for a slow command, bytes for a large request or reply.
     pub value: u64,
-    /// The words of the command, cut by [`crate::engine::timing::excerpt`].
+    /// The command's arguments, truncated by [`crate::engine::timing::excerpt`].
     pub words: Vec<Vec<u8>>,
     pub client: String,
     pub client_name: Vec<u8>,
 }
 
-/// The newest entries, and the number of the next one.
+/// A bounded log that keeps the newest entries.
 #[derive(Debug, Default)]
 pub struct CommandLog {
     /// Newest first.
@@ -51,7 +51,7 @@ impl CommandLog {
         self.entries.truncate(len_max);
     }
 
-    /// Adds an entry, and sets its `id`. Beyond the maximum the oldest entry is dropped.
+    /// Adds an entry and assigns its `id`. If the log is full, the oldest entry is dropped.
     pub fn push(&mut self, entry: LogEntry) {
         let id = self.next_id;
         self.next_id += 1;
@@ -72,7 +72,7 @@ impl CommandLog {
         self.entries.iter()
     }
 
-    /// Drops all entries. Numbers go on.
+    /// Drops all entries. Ids are not reset.
     pub fn clear(&mut self) {
         self.entries.clear();
     }
@@ -88,10 +88,10 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_entries_stay_and_numbers_go_on() {
+    fn the_newest_entries_are_kept_and_ids_are_not_reused() {
         let mut log = CommandLog::default();
         log.push(entry(1));
-        assert!(log.is_empty(), "nothing is kept where nothing may be");
+        assert!(log.is_empty(), "the default maximum length is 0");
         log.set_len_max(2);
         for value in 2..5 {
             log.push(entry(value));

@@ -1,8 +1,8 @@
-//! Counts the commands that a net role runs itself, those that are refused before they reach the
-//! engine, and the errors of both.
+//! Counts the commands that a net role runs itself or rejects before they reach the engine, and
+//! their errors.
 //!
-//! Only one net role writes to each set of counts, and others read it. So a plain store suffices to
-//! add.
+//! Each set of counters has a single writer, its net role, so an increment is a plain load and
+//! store.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -16,8 +16,8 @@ use crate::engine::timing::Histograms;
 use crate::engine::{CommandStats, count_error};
 use crate::node::host::clock::nanoseconds;
 
-/// After the first [`TIMED_FIRST`] calls of a brief command, only one call of this many is timed,
-/// and stands for all.
+/// The sampling interval for cheap commands. After the first [`TIMED_FIRST`] calls, only one call
+/// in this many is timed, and its duration is weighted accordingly.
 const SAMPLE: u64 = 16;
 const TIMED_FIRST: u64 = 64 * SAMPLE;
 
@@ -29,11 +29,12 @@ pub struct NetCounts {
     errors: Mutex<BTreeMap<String, u64>>,
     total_errors: AtomicU64,
     buffers: Mutex<BufferSizes>,
-    /// When the buffers were summed up, which an idle role does too.
-    summed_nanos: AtomicU64,
+    /// When the buffer sizes were last updated. An idle role updates them too, so this serves as a
+    /// heartbeat.
+    buffers_updated_nanos: AtomicU64,
 }
 
-/// Bytes in the buffers of clients, from the last time that the net role has summed them up.
+/// The sizes of client buffers in bytes, as of the net role's last update.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BufferSizes {
     pub total: usize,
@@ -88,7 +89,7 @@ impl Default for NetCounts {
             errors: Mutex::default(),
             total_errors: AtomicU64::new(0),
             buffers: Mutex::default(),
-            summed_nanos: AtomicU64::new(0),
+            buffers_updated_nanos: AtomicU64::new(0),
         }
     }
 }
@@ -100,14 +101,14 @@ fn add(counter: &AtomicU64, more: u64) {
 }
 
 impl NetCounts {
-    /// Counts a call that begins; returns the number of calls for which its time stands, or 0 if it
-    /// is not to be timed.
+    /// Counts the start of a call. Returns the weight to pass to [`Self::time`], or 0 if this call
+    /// should not be timed.
     #[inline]
-    pub fn call(&self, slot: u16, is_brief: bool) -> u64 {
+    pub fn call(&self, slot: u16, is_cheap: bool) -> u64 {
         let count = &self.commands[usize::from(slot)];
         let calls = count.calls.load(Relaxed);
         count.calls.store(calls + 1, Relaxed);
-        match is_brief {
+        match is_cheap {
             true if calls < TIMED_FIRST => 1,
             true if calls.is_multiple_of(SAMPLE) => SAMPLE,
             true => 0,
@@ -115,7 +116,7 @@ impl NetCounts {
         }
     }
 
-    /// Records the duration of the last counted call, which stands for `weight` calls.
+    /// Records the duration of the last counted call, as if `weight` calls had taken that long.
     pub fn time(&self, slot: u16, nanos: u64, weight: u64, tracks: bool) {
         add(&self.commands[usize::from(slot)].nanos, nanos * weight);
         if tracks {
@@ -124,14 +125,14 @@ impl NetCounts {
         }
     }
 
-    /// Counts a command that ran and was answered with this error.
+    /// Counts a command that ran and returned this error.
     #[cold]
     pub fn fail(&self, slot: u16, text: &str) {
         add(&self.commands[usize::from(slot)].failed, 1);
         self.error(text);
     }
 
-    /// Counts a command that was refused before it ran.
+    /// Counts a command that was rejected before it ran.
     #[cold]
     pub fn reject(&self, slot: u16, text: &str) {
         add(&self.commands[usize::from(slot)].rejected, 1);
@@ -147,11 +148,11 @@ impl NetCounts {
 
     pub fn set_buffers(&self, buffers: BufferSizes) {
         *lock(&self.buffers) = buffers;
-        self.summed_nanos.store(nanoseconds(), Relaxed);
+        self.buffers_updated_nanos.store(nanoseconds(), Relaxed);
     }
 
     pub fn silence(&self) -> Duration {
-        Duration::from_nanos(nanoseconds().saturating_sub(self.summed_nanos.load(Relaxed)))
+        Duration::from_nanos(nanoseconds().saturating_sub(self.buffers_updated_nanos.load(Relaxed)))
     }
 
     pub fn add_to(&self, counted: &mut Counted) {
@@ -201,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn brief_commands_are_timed_by_samples_that_stand_for_all() {
+    fn cheap_commands_are_timed_by_weighted_samples() {
         let counts = NetCounts::default();
         let weights = |count: u64| (0..count).map(|_| counts.call(3, true)).collect::<Vec<_>>();
         assert_eq!(weights(TIMED_FIRST), vec![1; TIMED_FIRST as usize]);

@@ -1,16 +1,17 @@
-//! Histograms with fixed bounds, which cores fill without a lock and Prometheus reads.
+//! Lock-free latency histograms with fixed buckets. The cores write them, and `/metrics` and the
+//! timeline read them.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::node::host::clock::nanoseconds;
 
-/// The upper bounds of the buckets, in microseconds. One more bucket has all that took longer.
+/// The upper bounds of the buckets, in microseconds. A final bucket holds everything larger.
 pub const BOUNDS: [u64; 19] = [
     10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000,
     500_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000,
 ];
 
-/// Aligned, so that cores which fill different histograms share no cache line.
+/// Aligned so that cores writing to different histograms do not share a cache line.
 #[derive(Default)]
 #[repr(align(64))]
 pub struct Durations {
@@ -18,7 +19,7 @@ pub struct Durations {
     nanos: AtomicU64,
 }
 
-/// The content of a histogram at one moment.
+/// A histogram's counts at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Distribution {
     pub counts: [u64; BOUNDS.len() + 1],
@@ -46,13 +47,13 @@ impl Durations {
 }
 
 impl Distribution {
-    /// Precondition: `earlier` was read earlier from the same histogram.
+    /// Precondition: `earlier` is a previous reading of the same histogram.
     pub fn since(&self, earlier: &Self) -> Self {
         let counts = std::array::from_fn(|bucket| self.counts[bucket] - earlier.counts[bucket]);
         Self { counts, nanos: self.nanos.wrapping_sub(earlier.nanos) }
     }
 
-    /// The microseconds within which `share` of the values lie, if there are any. Interpolates
+    /// The `share` quantile in microseconds, or `None` if the histogram is empty. Interpolates
     /// within a bucket, as Prometheus does.
     pub fn quantile(&self, share: f64) -> Option<u64> {
         let total: u64 = self.counts.iter().sum();

@@ -1,19 +1,19 @@
-//! Spikes of latency by event, for LATENCY LATEST, HISTORY and GRAPH.
+//! The latency monitor: spikes by event type, for LATENCY LATEST, HISTORY and GRAPH.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write;
 
-/// A command without the flag FAST.
+/// A command without the FAST flag.
 pub const COMMAND: &str = "command";
-/// A command with the flag FAST.
+/// A command with the FAST flag.
 pub const FAST_COMMAND: &str = "fast-command";
-/// Removing the keys that had expired before an entry.
+/// Removing expired keys before an entry is applied.
 pub const EXPIRE_CYCLE: &str = "expire-cycle";
 /// Choosing keys to evict.
 pub const EVICTION_CYCLE: &str = "eviction-cycle";
-/// Committing the writes of one pass of a net role, from its end to the replies.
+/// The time from when a net role submits a batch of writes until it has the replies.
 pub const RAFT_COMMIT: &str = "raft-commit";
-/// Taking over the state of a snapshot from another member.
+/// Installing a snapshot received from another member.
 pub const SNAPSHOT_INSTALL: &str = "snapshot-install";
 
 /// Samples kept for each event, as in Redis.
@@ -38,7 +38,7 @@ pub struct Event {
     worst_ms: u64,
 }
 
-/// The events by name. There are no more than the names above.
+/// The events by name. Only the names above are used, which bounds the map.
 #[derive(Debug, Default)]
 pub struct Latency {
     events: BTreeMap<&'static str, Event>,
@@ -67,13 +67,13 @@ impl Latency {
         self.events().find(|(candidate, _)| candidate.as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// Forgets an event; returns whether it was known.
+    /// Clears an event's history. Returns whether it had one.
     pub fn reset(&mut self, name: &[u8]) -> bool {
         let found = self.event(name).map(|(name, _)| name);
         found.is_some_and(|name| self.events.remove(name).is_some())
     }
 
-    /// Forgets all; returns how many there were.
+    /// Clears all events. Returns how many there were.
     pub fn reset_all(&mut self) -> usize {
         std::mem::take(&mut self.events).len()
     }
@@ -86,7 +86,7 @@ impl Event {
     }
 
     pub fn latest(&self) -> Sample {
-        *self.samples.back().expect("invariant: an event is made by its first sample")
+        *self.samples.back().expect("invariant: an event has at least one sample")
     }
 
     pub fn worst_ms(&self) -> u64 {
@@ -109,10 +109,10 @@ impl Event {
             "{name} - high {high} ms, low {low} ms (all time high {} ms)",
             self.worst_ms
         )
-        .expect("invariant: a String takes what is written");
+        .expect("invariant: writing to a String cannot fail");
         text.push_str(&"-".repeat(COLUMNS_MAX));
         text.push('\n');
-        // Each row has three steps. The lowest sample gets one, too.
+        // Each row has three levels. Even the lowest sample is drawn, at the first level.
         let steps = |sample: &Sample| {
             let range = (high - low).max(1);
             ((sample.ms - low) * (ROWS as u64 * 3 - 1) / range) as usize
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_of_each_second_is_remembered_up_to_a_bound() {
+    fn the_worst_sample_of_each_second_is_kept_up_to_a_limit() {
         let mut latency = Latency::default();
         latency.note(COMMAND, 10, 100);
         latency.note(COMMAND, 30, 100);

@@ -1,5 +1,5 @@
-//! What a node records of its own work: slow and large commands, spikes of latency, and rates. None
-//! of it is replicated.
+//! A node's statistics: command counts, slow and large commands, latency, rates, MONITOR, and the
+//! reports that INFO is built from. None of it is replicated.
 
 pub mod commandlog;
 pub mod counts;
@@ -34,23 +34,23 @@ pub struct Observed {
     rates: Mutex<Rates>,
     /// The counts of each net role.
     nets: Mutex<Vec<Arc<NetCounts>>>,
-    watched: Watched,
+    recording: Recording,
     pub monitoring: Monitoring,
     pub sampling: Sampling,
 }
 
-/// The settings that decide what is recorded, for roles that have no settings themselves.
-struct Watched {
-    /// Microseconds; negative: no command counts as slow.
+/// A copy of the settings that control what is recorded, for roles without access to the settings.
+struct Recording {
+    /// Negative disables the slow log.
     slow_micros: AtomicI64,
-    /// Bytes; negative: no reply counts as large.
+    /// Negative disables the log of large replies.
     reply_bytes: AtomicI64,
-    /// Milliseconds; 0: spikes are not recorded.
+    /// 0 disables the latency monitor.
     spike_ms: AtomicU64,
     tracks: AtomicBool,
 }
 
-impl Default for Watched {
+impl Default for Recording {
     /// Records nothing.
     fn default() -> Self {
         Self {
@@ -63,35 +63,35 @@ impl Default for Watched {
 }
 
 impl Observed {
-    /// Takes over changed settings.
+    /// Applies changed settings.
     pub fn set(&self, tunables: &Tunables) {
-        let watched = &self.watched;
-        watched.slow_micros.store(tunables.log_slower_than_micros, Ordering::Relaxed);
-        watched.reply_bytes.store(tunables.log_reply_larger_than, Ordering::Relaxed);
-        watched.spike_ms.store(tunables.latency_monitor_threshold_ms, Ordering::Relaxed);
-        watched.tracks.store(tunables.latency_tracking, Ordering::Relaxed);
+        let recording = &self.recording;
+        recording.slow_micros.store(tunables.log_slower_than_micros, Ordering::Relaxed);
+        recording.reply_bytes.store(tunables.log_reply_larger_than, Ordering::Relaxed);
+        recording.spike_ms.store(tunables.latency_monitor_threshold_ms, Ordering::Relaxed);
+        recording.tracks.store(tunables.latency_tracking, Ordering::Relaxed);
         for (log, len_max) in self.logs.iter().zip(tunables.command_log_len_max) {
             lock(log).set_len_max(len_max);
         }
     }
 
-    /// The thresholds above which the engine notes a command, for the log of slow ones or as a
-    /// spike.
+    /// The thresholds above which the engine reports a command for the command logs or the latency
+    /// monitor.
     pub fn thresholds(&self) -> Thresholds {
-        let slow = u64::try_from(self.watched.slow_micros.load(Ordering::Relaxed));
+        let slow = u64::try_from(self.recording.slow_micros.load(Ordering::Relaxed));
         let slow_nanos = slow.map_or(u64::MAX, |micros| micros.saturating_mul(1000));
         let spike_nanos = self.spike_ms().map_or(u64::MAX, |ms| ms.saturating_mul(1_000_000));
-        let reply_bytes = usize::try_from(self.watched.reply_bytes.load(Ordering::Relaxed));
+        let reply_bytes = usize::try_from(self.recording.reply_bytes.load(Ordering::Relaxed));
         Thresholds {
             nanos: slow_nanos.min(spike_nanos),
             reply_bytes: reply_bytes.unwrap_or(usize::MAX),
-            tracks: self.watched.tracks.load(Ordering::Relaxed),
+            tracks: self.recording.tracks.load(Ordering::Relaxed),
         }
     }
 
-    /// Whether a command that took this long belongs in the log of slow commands.
+    /// Whether a command that took this long belongs in the slow log.
     pub fn is_slow(&self, nanos: u64) -> bool {
-        let micros = self.watched.slow_micros.load(Ordering::Relaxed);
+        let micros = self.recording.slow_micros.load(Ordering::Relaxed);
         u64::try_from(micros).is_ok_and(|micros| nanos / 1000 >= micros)
     }
 
@@ -100,7 +100,7 @@ impl Observed {
     }
 
     fn spike_ms(&self) -> Option<u64> {
-        Some(self.watched.spike_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0)
+        Some(self.recording.spike_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0)
     }
 
     pub fn log(&self, kind: LogKind) -> MutexGuard<'_, CommandLog> {
@@ -111,7 +111,7 @@ impl Observed {
         lock(&self.latency)
     }
 
-    /// Records an event that took `nanos`, if that is a spike.
+    /// Records an event that took `nanos`, if that reaches the latency monitor's threshold.
     #[inline]
     pub fn note_latency(&self, event: &'static str, nanos: u64, unix_seconds: impl Fn() -> u64) {
         if let Some(spike_ms) = self.spike_ms()
@@ -132,7 +132,7 @@ impl Observed {
         counts
     }
 
-    /// The sums of what all net roles have counted.
+    /// The combined counts of all net roles.
     pub fn counts(&self) -> counts::Counted {
         let mut counted = counts::Counted::default();
         for net in lock(&self.nets).iter() {
@@ -141,14 +141,14 @@ impl Observed {
         counted
     }
 
-    /// The longest time for which a net role has not looked after its clients.
+    /// The longest time since any net role last ran its client housekeeping.
     pub fn net_silence(&self) -> Duration {
         lock(&self.nets).iter().map(|net| net.silence()).max().unwrap_or_default()
     }
 
-    /// CONFIG RESETSTAT. That call itself is the first to be counted again.
+    /// CONFIG RESETSTAT. The call itself is counted after the reset.
     pub fn reset_counts(&self) {
-        let began = nanoseconds();
+        let start = nanoseconds();
         let nets = lock(&self.nets);
         for net in nets.iter() {
             net.reset();
@@ -158,13 +158,13 @@ impl Observed {
             let config = lookup(b"config").expect("invariant: the node knows CONFIG");
             let slot = stat_slot(config, Some(&&b"resetstat"[..]));
             let weight = net.call(slot, false);
-            let nanos = nanoseconds().saturating_sub(began);
+            let nanos = nanoseconds().saturating_sub(start);
             net.time(slot, nanos, weight, self.thresholds().tracks);
         }
     }
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Each change is complete, so the content is sound even if a thread died holding the lock.
+    // No update leaves the data inconsistent, so a poisoned lock is safe to use.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,5 @@
-//! MONITOR: the lines that clients of this command get from all net roles of a node.
+//! MONITOR: formats the output lines, and tracks the lines that net roles send to each other's
+//! monitoring clients.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -7,12 +8,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::redaction::{quote, shown};
 
-/// The number of clients that use MONITOR, and the lines on their way to them.
+/// The number of MONITOR clients, and the size of the output in flight to them.
 #[derive(Debug, Default)]
 pub struct Monitoring {
-    /// Such clients of all net roles.
+    /// Counted across all net roles.
     monitors: AtomicUsize,
-    /// Bytes of lines that were sent and that the receiving net roles have not taken yet.
+    /// Bytes sent to other net roles that they have not consumed yet.
     queued: Arc<AtomicUsize>,
 }
 
@@ -39,7 +40,7 @@ impl Monitoring {
     }
 }
 
-/// Lines on their way to one net role.
+/// MONITOR output in flight to one net role.
 pub struct Lines {
     pub lines: Arc<[u8]>,
     queued: Arc<AtomicUsize>,
@@ -54,14 +55,15 @@ impl Drop for Lines {
 /// Shown in place of an address for commands that scripts have run.
 pub const SCRIPT: &str = "lua";
 
-/// Writes the line of a command, as a status reply. `client` is its address, or [`SCRIPT`].
-pub fn write_line(words: &[&[u8]], database: u8, client: &dyn Display, out: &mut Vec<u8>) {
+/// Writes a command's MONITOR line as a simple string reply. `client` is the client's address, or
+/// [`SCRIPT`].
+pub fn write_line(arguments: &[&[u8]], database: u8, client: &dyn Display, out: &mut Vec<u8>) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let (seconds, micros) = (now.as_secs(), now.subsec_micros());
     out.extend_from_slice(format!("+{seconds}.{micros:06} [{database} {client}]").as_bytes());
-    for word in shown(words) {
+    for argument in shown(arguments) {
         out.push(b' ');
-        quote(&word, out);
+        quote(&argument, out);
     }
     out.extend_from_slice(b"\r\n");
 }
@@ -71,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_tells_when_who_and_what() {
+    fn a_line_has_the_time_client_and_arguments() {
         let mut out = Vec::new();
         write_line(&[b"SET", b"a b", b"\"\n"], 3, &"10.0.0.9:4242", &mut out);
         let line = String::from_utf8(out).unwrap();

@@ -1,4 +1,4 @@
-//! Rates of the last seconds, for the `instantaneous_*` fields of INFO.
+//! Recent rates, for the `instantaneous_*` fields of INFO.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use crate::numbers::Millis;
 pub const SAMPLE_MS: Millis = 100;
 const SAMPLES_MAX: usize = 16;
 
-/// The sums at one moment.
+/// The cumulative counters at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sums {
     pub commands: u64,
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_those_of_the_samples_that_are_remembered() {
+    fn rates_cover_only_the_retained_samples() {
         let mut rates = Rates::default();
         assert_eq!(rates.per_second(), PerSecond::default());
         let sums = |n: u64| Sums { commands: n, input_bytes: n * 1024, output_bytes: n * 512 };

@@ -1,4 +1,4 @@
-//! The words of a command line as others may see them: secrets are redacted.
+//! Redacts secrets from a command's arguments, and quotes arguments for display.
 
 use std::borrow::Cow;
 use std::io::Write;
@@ -7,46 +7,47 @@ use crate::config::is_secret;
 
 const REDACTED: &[u8] = b"(redacted)";
 
-fn is(word: &[u8], name: &str) -> bool {
-    word.eq_ignore_ascii_case(name.as_bytes())
+fn is(argument: &[u8], name: &str) -> bool {
+    argument.eq_ignore_ascii_case(name.as_bytes())
 }
 
-/// Returns the words with secrets redacted.
-pub fn shown<'a>(words: &[&'a [u8]]) -> Vec<Cow<'a, [u8]>> {
-    let mut shown: Vec<Cow<'a, [u8]>> = words.iter().map(|word| Cow::Borrowed(*word)).collect();
+/// Returns the arguments with secrets redacted.
+pub fn shown<'a>(arguments: &[&'a [u8]]) -> Vec<Cow<'a, [u8]>> {
+    let mut shown: Vec<Cow<'a, [u8]>> =
+        arguments.iter().map(|argument| Cow::Borrowed(*argument)).collect();
     let mut redact = |positions: std::ops::Range<usize>| {
         for position in positions {
-            if let Some(word) = shown.get_mut(position) {
-                *word = Cow::Borrowed(REDACTED);
+            if let Some(argument) = shown.get_mut(position) {
+                *argument = Cow::Borrowed(REDACTED);
             }
         }
     };
-    match words {
-        [name, ..] if is(name, "auth") => redact(1..words.len()),
+    match arguments {
+        [name, ..] if is(name, "auth") => redact(1..arguments.len()),
         [name, ..] if is(name, "hello") => {
-            if let Some(at) = words.iter().skip(2).position(|word| is(word, "auth")) {
+            if let Some(at) = arguments.iter().skip(2).position(|argument| is(argument, "auth")) {
                 redact(at + 3..at + 5);
             }
         }
         [name, subcommand, ..] if is(name, "acl") && is(subcommand, "setuser") => {
-            redact(2..words.len());
+            redact(2..arguments.len());
         }
         [name, subcommand, ..] if is(name, "config") && is(subcommand, "set") => {
-            for at in (2..words.len()).step_by(2) {
-                if is_secret(words[at]) {
+            for at in (2..arguments.len()).step_by(2) {
+                if is_secret(arguments[at]) {
                     redact(at + 1..at + 2);
                 }
             }
         }
-        // The form in which REPLICAOF goes into the log.
+        // REPLICAOF is written to the Raft log as this command.
         [name, subcommand, ..] if is(name, "raft.import") => {
-            redact(if is(subcommand, "follow") { 4..6 } else { 2..words.len() });
+            redact(if is(subcommand, "follow") { 4..6 } else { 2..arguments.len() });
         }
         [name, ..] if is(name, "migrate") => {
-            for (at, word) in words.iter().enumerate().skip(6) {
-                match word {
-                    word if is(word, "auth") => redact(at + 1..at + 2),
-                    word if is(word, "auth2") => redact(at + 1..at + 3),
+            for (at, argument) in arguments.iter().enumerate().skip(6) {
+                match argument {
+                    argument if is(argument, "auth") => redact(at + 1..at + 2),
+                    argument if is(argument, "auth2") => redact(at + 1..at + 3),
                     _ => {}
                 }
             }
@@ -56,10 +57,11 @@ pub fn shown<'a>(words: &[&'a [u8]]) -> Vec<Cow<'a, [u8]>> {
     shown
 }
 
-/// Writes a word in double quotes, as MONITOR does: bytes other than printable ASCII are escaped.
-pub fn quote(word: &[u8], out: &mut Vec<u8>) {
+/// Writes an argument in double quotes, as MONITOR does. Bytes other than printable ASCII are
+/// escaped.
+pub fn quote(argument: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
-    for byte in word {
+    for byte in argument {
         match byte {
             b'\\' | b'"' => out.extend_from_slice(&[b'\\', *byte]),
             b'\n' => out.extend_from_slice(b"\\n"),
@@ -68,7 +70,7 @@ pub fn quote(word: &[u8], out: &mut Vec<u8>) {
             0x07 => out.extend_from_slice(b"\\a"),
             0x08 => out.extend_from_slice(b"\\b"),
             b' '..=b'~' => out.push(*byte),
-            _ => write!(out, "\\x{byte:02x}").expect("invariant: memory takes what is written"),
+            _ => write!(out, "\\x{byte:02x}").expect("invariant: writing to a Vec cannot fail"),
         }
     }
     out.push(b'"');
@@ -98,14 +100,14 @@ mod tests {
             ("hello 3 auth", "hello 3 auth"),
         ];
         for (line, expected) in cases {
-            let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            let shown = shown(&words).join(&b' ');
+            let arguments: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            let shown = shown(&arguments).join(&b' ');
             assert_eq!(String::from_utf8(shown).unwrap(), expected.replace('#', "(redacted)"));
         }
     }
 
     #[test]
-    fn words_are_quoted_as_redis_does() {
+    fn arguments_are_quoted_as_in_redis() {
         let mut out = Vec::new();
         quote(b"a\x01b\"\\\n\r\t\x07\x08 ~\x7f\xc3", &mut out);
         assert_eq!(out, br#""a\x01b\"\\\n\r\t\a\b ~\x7f\xc3""#);

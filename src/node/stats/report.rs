@@ -1,5 +1,5 @@
-//! The content of INFO and similar replies. Each role adds its part, and the net role of the client
-//! formats the whole.
+//! The data behind INFO and similar replies. The raft and apply roles each supply a report, and the
+//! client's net role formats the reply.
 
 use crate::engine::keyspace::KeyspaceStats;
 use crate::engine::quarantine::Quarantine;
@@ -11,7 +11,7 @@ use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Term};
 use crate::raft::types::Member;
 use crate::raft::{LogId, Status};
 
-/// The part of the raft role. Default: no cluster.
+/// The raft role's report. The default describes a node without a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct RaftReport {
     pub cluster: ClusterId,
@@ -20,28 +20,28 @@ pub struct RaftReport {
     pub links: Vec<PeerReport>,
     pub counters: LinkCounters,
     pub snapshots: SnapshotReport,
-    /// The highest commit index that a leader has told this node.
+    /// The highest commit index that this node has received from a leader.
     pub told_commit_index: Index,
-    /// The reason why the level of the cluster does not rise, as far as this node knows.
+    /// What prevents the cluster level from being raised, as far as this node knows.
     pub level_held_by: Option<String>,
-    /// The members whose data differ from that of the majority of the voters.
+    /// The members whose data differs from the majority's.
     pub wrong_members: String,
-    /// Why a node that looks for a cluster, or was admitted to one, does not serve yet.
+    /// What a node that is discovering or joining a cluster is waiting for.
     pub waiting: Option<String>,
-    /// Whether this member has had no leader for longer than an election may take.
+    /// Whether this member has been without a leader for longer than an election should take.
     pub is_cut_off: bool,
     /// Set while the quorum is lost.
     pub lost_quorum: Option<LostQuorum>,
 }
 
 impl RaftReport {
-    /// The last entry that this node knows to be committed, whether it has that entry or not.
+    /// The highest index known to be committed, even if this node does not have that entry yet.
     pub fn committed(&self) -> Index {
         let own = self.status.as_ref().map_or(Index::ZERO, |status| status.commit_index);
         own.max(self.told_commit_index)
     }
 
-    /// The voters that this node reaches neither directly nor through another member.
+    /// The voters that this node cannot reach, either directly or through a relay.
     pub fn voters_gone(&self) -> impl Iterator<Item = &Member> {
         let is_reached = move |id| {
             let link = self.links.iter().find(|link| link.id == id);
@@ -55,7 +55,7 @@ impl RaftReport {
     }
 }
 
-/// The knowledge of a survivor whose quorum is lost.
+/// What a surviving node knows after the quorum is lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostQuorum {
     pub last: LogId,
@@ -65,15 +65,15 @@ pub struct LostQuorum {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostSlot {
     pub slot: String,
-    /// The voter that held the slot.
+    /// The voter that had this node name.
     pub known: Option<(MemberId, Boot)>,
-    /// The process that asks to be admitted to the slot.
+    /// The incarnation that is asking to join under this node name.
     pub asking: Option<Boot>,
-    /// Whether the voter was heard from lately.
+    /// Whether the voter was heard from recently.
     pub is_heard: bool,
 }
 
-/// Snapshots since the start of the node.
+/// Snapshot statistics since the node started.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SnapshotReport {
     /// Snapshots made for other members, and snapshots received from them.
@@ -84,31 +84,32 @@ pub struct SnapshotReport {
     /// The last entry of the newest snapshot, made or received.
     pub last_index: Index,
     pub last_term: Term,
-    /// Size of the newest snapshot that was read to its end, here or by another member.
+    /// The size of the latest snapshot that was transferred completely, in either direction.
     pub last_bytes: u64,
-    /// The newest own snapshot: time from its begin until a member had read it to its end.
+    /// For the latest snapshot created here: the time from its start until a member had received
+    /// all of it.
     pub made_in_ms: Option<Millis>,
 }
 
-/// The part of the apply role.
+/// The apply role's report.
 #[derive(Clone, Debug, Default)]
 pub struct EngineReport {
     pub applied_index: Index,
     /// Only databases that hold keys.
     pub databases: Vec<DatabaseReport>,
     pub keyspace: KeyspaceStats,
-    /// Memory that keys and values count for `maxmemory`. It is the same on all nodes.
+    /// The size of keys and values, as counted for `maxmemory`. It is the same on all nodes.
     pub memory: usize,
     /// The smallest memory limit among the voters; 0 if none has reported one.
     pub memory_ceiling: u64,
     /// Panics in commands that this node has caught.
     pub panics: u64,
-    /// Deleted keys whose memory is not freed yet.
+    /// Deleted keys in the lazy-free queue.
     pub condemned: usize,
-    /// Sessions of all nodes that watch keys, and the number of keys they watch.
+    /// Cluster-wide: the clients that use WATCH, and the number of keys they watch.
     pub watching_clients: usize,
     pub watched_keys: usize,
-    /// Keys that waiting clients of all nodes wait for.
+    /// Cluster-wide: the keys that clients are blocked on.
     pub blocking_keys: usize,
     /// Subscriptions of this node's clients: channels, patterns, shard channels.
     pub pubsub_channels: usize,
@@ -120,7 +121,7 @@ pub struct EngineReport {
     pub tracked_prefixes: usize,
     pub scripts: ScriptReport,
     pub quarantine: Quarantine,
-    /// A line of INFO for each replica of Redis's kind.
+    /// One INFO line for each Redis replica of this node.
     pub replicas: Vec<String>,
     pub total_commands: u64,
     pub total_errors: u64,
@@ -151,22 +152,22 @@ pub struct ScriptReport {
 pub struct DatabaseReport {
     pub number: u8,
     pub keys: usize,
-    /// Keys that have a deadline.
+    /// Keys with a TTL.
     pub volatile: usize,
-    /// The mean remaining time of those keys.
+    /// The average remaining TTL of those keys.
     pub mean_ttl_ms: Millis,
-    /// Hashes with fields that have a deadline.
+    /// Hashes in which at least one field has a TTL.
     pub expiring_hashes: usize,
 }
 
 impl EngineReport {
     pub fn of(engine: &Engine, applied_index: Index) -> Self {
-        // The calling thread is that of apply.
+        // This runs on the apply role's thread.
         let thread_cpu = process::thread_cpu_seconds();
         Self { thread_cpu, ..Self::default() }.refilled(engine, applied_index)
     }
 
-    /// The present report, in the buffers of this one. The CPU time stays as it is.
+    /// Updates the report, reusing its buffers. The CPU time is left unchanged.
     pub fn refilled(mut self, engine: &Engine, applied_index: Index) -> Self {
         let keyspace = &engine.keyspace;
         let database = |number| DatabaseReport {

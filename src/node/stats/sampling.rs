@@ -1,8 +1,8 @@
-//! Hands the figures of the raft and apply roles to the thread of the HTTP port.
+//! Passes reports from the raft and apply roles to the HTTP thread.
 //!
-//! That thread raises a flag. The role sees it in its next turn and overwrites the report that it
-//! wrote last time, so it allocates only for what the report never had: a new member, command or
-//! error code, or a text that says what is wrong. A role never waits for a report's lock.
+//! The HTTP thread sets a flag. The role sees it on its next iteration and overwrites its previous
+//! report in place, so it allocates only for new content: a new member, command or error code, or a
+//! message about a problem. A role never blocks on a report's lock.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,17 +22,19 @@ use crate::numbers::Index;
 
 #[derive(Default)]
 pub struct Sampling {
-    /// The node has an HTTP port. Without one, no role reads the clock for the histograms.
+    /// Whether the node has an HTTP port. Without one, the roles skip the clock reads for the
+    /// histograms.
     is_on: AtomicBool,
     pub raft: Slot<RaftReport>,
     pub engine: Slot<EngineSample>,
-    /// From the end of a net role's pass until it has the replies, for passes with writes.
+    /// For batches with writes: the time from when a net role submits the batch until it has the
+    /// replies.
     pub commits: Durations,
-    /// The same for passes that only read, and need a read index.
+    /// The same for read-only batches that need a read index.
     pub reads: Durations,
-    /// The time that apply takes for the entries that were committed together.
+    /// The time to apply a batch of committed entries.
     pub applies: Durations,
-    /// How often this node has seen another member begin to lead.
+    /// The number of leader changes that this node has seen.
     pub leader_changes: AtomicU64,
     /// The fields of INFO timeline.
     timeline: Mutex<Arc<Vec<(String, String)>>>,
@@ -40,16 +42,16 @@ pub struct Sampling {
 
 #[derive(Clone, Default)]
 pub struct EngineSample {
-    /// Lacks the CPU time of the thread, which the reader gets from `thread_stat`.
+    /// Excludes the thread's CPU time, which the HTTP thread reads from `thread_stat` itself.
     pub report: EngineReport,
     pub users: Option<Arc<Acl>>,
     pub thread_stat: Option<PathBuf>,
 }
 
-/// The report of one role.
+/// Holds one role's latest report.
 #[derive(Default)]
 pub struct Slot<T> {
-    is_wanted: AtomicBool,
+    is_requested: AtomicBool,
     report: Mutex<T>,
     filled: Notify,
     filled_nanos: AtomicU64,
@@ -65,13 +67,13 @@ impl Sampling {
         self.is_on.load(Ordering::Relaxed)
     }
 
-    /// The begin of a duration, if there is work to time and a port to show it.
+    /// Starts a measurement. Returns `None` if there is no work to time, or no HTTP port.
     #[inline]
     pub fn begin(&self, has_work: bool) -> Option<u64> {
         (self.is_on() && has_work).then(nanoseconds)
     }
 
-    /// Precondition: called by the thread of apply.
+    /// Precondition: called on the apply role's thread.
     #[inline]
     pub fn offer_engine(&self, engine: &Engine, applied_index: Index) {
         self.engine.offer(|sample| {
@@ -87,35 +89,37 @@ impl Sampling {
 
     pub fn set_timeline(&self, fields: Vec<(String, String)>) {
         let mut fields = Arc::new(fields);
-        // The former fields are freed outside of the lock.
+        // Swap, so that the old fields are freed after the lock is released.
         std::mem::swap(&mut *lock(&self.timeline), &mut fields);
     }
 }
 
 impl<T> Slot<T> {
-    /// Lets `fill` bring the report up to date, if it is wanted.
+    /// Calls `fill` to update the report, if a new one has been requested.
     #[inline]
     pub fn offer(&self, fill: impl FnOnce(&mut T)) {
-        if self.is_wanted.load(Ordering::Acquire) {
+        if self.is_requested.load(Ordering::Acquire) {
             self.fill(fill);
         }
     }
 
     #[cold]
     fn fill(&self, fill: impl FnOnce(&mut T)) {
-        // While the former report is being read, the wish stays for the next turn.
+        // If the previous report is still being read, leave the request pending for the next
+        // iteration.
         let Ok(mut report) = self.report.try_lock() else { return };
-        self.is_wanted.store(false, Ordering::Release);
+        self.is_requested.store(false, Ordering::Release);
         fill(&mut report);
         drop(report);
         self.filled_nanos.store(nanoseconds(), Ordering::Relaxed);
         self.filled.notify_waiters();
     }
 
-    /// Asks for a new report, at once. The future ends when the role has written it.
+    /// Requests a new report immediately, without waiting to be polled. The future completes when
+    /// the role has written it.
     pub fn ask(&self) -> impl Future<Output = ()> {
         let filled = self.filled.notified();
-        self.is_wanted.store(true, Ordering::Release);
+        self.is_requested.store(true, Ordering::Release);
         filled
     }
 
@@ -131,7 +135,7 @@ impl<T> Slot<T> {
 }
 
 #[test]
-fn a_role_writes_only_a_wanted_report_and_waits_for_no_reader() {
+fn a_role_writes_a_report_only_on_request_and_never_blocks() {
     let slot = Slot::<u32>::default();
     let offer = || slot.offer(|count| *count += 1);
     offer();

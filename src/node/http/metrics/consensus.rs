@@ -1,4 +1,5 @@
-//! The metrics of consensus that are more than a field of INFO: standing, members and latencies.
+//! The Raft metrics that are not a plain INFO field: node state, per-member values and latency
+//! histograms.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -23,31 +24,34 @@ pub fn write(out: &mut Exposition, reports: &Reports<'_>, info: &Sections) {
         ("member", &field(info, "raft_node_id").to_string()),
         ("cluster_id", &field(info, "raft_dbid").to_string()),
     ];
-    out.family("mayfly_node_info", "The program, and its place in a cluster.").sample(&identity, 1);
+    out.family("mayfly_node_info", "This node's version, name and ids.").sample(&identity, 1);
     state_flags(out, raft, shared.state(), info);
-    out.family("mayfly_leader_changes_total", "Changes of the leader that this node has seen.")
+    out.family("mayfly_leader_changes_total", "Leader changes seen by this node.")
         .value(sampling.leader_changes.load(Relaxed));
-    out.family("mayfly_voters_gone", "Voters that this node reaches on no path.")
+    out.family("mayfly_voters_gone", "Voters that this node cannot reach, even via a relay.")
         .value(raft.voters_gone().count());
     out.family("mayfly_apply_lag_entries", "Committed entries that this node has yet to apply.")
         .value(raft.committed().0.saturating_sub(engine.applied_index.0));
-    out.family("mayfly_clock_offset_seconds", "Lead of the cluster's clock over this machine's.")
+    out.family("mayfly_clock_offset_seconds", "Cluster clock minus this machine's clock.")
         .value(shared.raft.clock_offset_ms.load(Relaxed) as f64 / 1e3);
     let needed = field(info, "health_memory_needed").part("total");
     out.family(
         "mayfly_memory_needed_bytes",
-        "Memory for the present data, a full log and buffers.",
+        "Estimated memory needed for the current data, a full log and buffers.",
     )
     .value(needed.expect("invariant: the estimate has a total"));
     if let Some(end) = source.settings.locks().keys().expires_at {
-        out.family("mayfly_certificate_expiry_timestamp_seconds", "End of the node's certificate.")
-            .value(end);
+        out.family(
+            "mayfly_certificate_expiry_timestamp_seconds",
+            "When the node's TLS certificate expires, in Unix time.",
+        )
+        .value(end);
     }
     members(out, raft);
     for (name, help, durations) in [
-        ("mayfly_commit_duration_seconds", "Wait of a batch of writes.", &sampling.commits),
-        ("mayfly_read_duration_seconds", "Wait of a batch of reads.", &sampling.reads),
-        ("mayfly_apply_duration_seconds", "Time to apply a run of entries.", &sampling.applies),
+        ("mayfly_commit_duration_seconds", "Latency of write batches.", &sampling.commits),
+        ("mayfly_read_duration_seconds", "Latency of read batches.", &sampling.reads),
+        ("mayfly_apply_duration_seconds", "Time to apply a batch of entries.", &sampling.applies),
     ] {
         histogram(out.family_of("histogram", name, help), durations);
     }
@@ -60,17 +64,18 @@ fn state_flags(out: &mut Exposition, raft: &RaftReport, state: NodeState, info: 
     let may_restart = *field(info, "health_may_restart") == Value::Flag(true);
     for (name, help, is_set) in [
         ("mayfly_has_leader", "1 if this node knows a leader.", has_leader),
-        ("mayfly_is_leader", "1 if this node leads.", is_leader),
-        ("mayfly_serves", "1 if this node serves requests.", serves),
-        ("mayfly_may_restart", "1 if the next node may be restarted.", may_restart),
-        ("mayfly_quorum_lost", "1 if the majority is lost.", state == NodeState::QuorumLost),
-        ("mayfly_data_differs", "1 if members hold other data.", !raft.wrong_members.is_empty()),
+        ("mayfly_is_leader", "1 if this node is the leader.", is_leader),
+        ("mayfly_serves", "1 if this node is serving requests.", serves),
+        ("mayfly_may_restart", "1 if it is safe to restart one node.", may_restart),
+        ("mayfly_quorum_lost", "1 if the quorum is lost.", state == NodeState::QuorumLost),
+        ("mayfly_data_differs", "1 if members have diverged.", !raft.wrong_members.is_empty()),
     ] {
         out.family(name, help).value(u8::from(is_set));
     }
 }
 
-/// A name alone would not do as label: a process and its successor are both members for a while.
+/// Samples are labelled with the member id as well as the name, because a restarted node and its
+/// previous incarnation are both members for a while.
 fn members(out: &mut Exposition, raft: &RaftReport) {
     let Some(status) = &raft.status else { return };
     let mut family = |name, help, value: &dyn Fn(MemberId) -> Option<u64>| {
@@ -82,16 +87,16 @@ fn members(out: &mut Exposition, raft: &RaftReport) {
         }
     };
     let link = |id| raft.links.iter().find(|link| link.id == id);
-    family("mayfly_link_up", "1 if the direct link to a member is open.", &|id| {
+    family("mayfly_link_up", "1 if directly connected to the member.", &|id| {
         link(id).map(|link| u64::from(link.state == "connected"))
     });
-    family("mayfly_link_relayed", "1 if messages for a member go through a third.", &|id| {
+    family("mayfly_link_relayed", "1 if messages to the member are relayed.", &|id| {
         link(id).map(|link| u64::from(link.via.is_some()))
     });
-    family("mayfly_link_errors_total", "Failures of the link to a member.", &|id| {
+    family("mayfly_link_errors_total", "Failures of the connection to the member.", &|id| {
         link(id).map(|link| link.errors)
     });
-    family("mayfly_commit_lag_entries", "Committed entries that a member lacks.", &|id| {
+    family("mayfly_commit_lag_entries", "Committed entries missing on the member.", &|id| {
         let peer = status.peers.iter().find(|peer| peer.id == id)?;
         Some(status.commit_index.0.saturating_sub(peer.match_index.0))
     });

@@ -47,12 +47,12 @@ impl Exposition {
             self.text.push('"');
         }
         let end = if labels.is_empty() { "" } else { "}" };
-        writeln!(self.text, "{end} {value}").expect("invariant: a String takes every write");
+        writeln!(self.text, "{end} {value}").expect("invariant: writing to a String cannot fail");
     }
 }
 
 #[test]
-fn the_values_of_labels_are_escaped() {
+fn label_values_are_escaped() {
     let mut out = Exposition::default();
     out.family("a_total", "Help.").sample(&[("b", "\"\\\n"), ("c", "ü")], 0.5);
     let sample = r#"a_total{b="\"\\\n",c="ü"} 0.5"#;

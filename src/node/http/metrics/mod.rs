@@ -1,5 +1,5 @@
-//! `/metrics`. Names that begin with `redis_` are those of redis_exporter and mean the same. Names
-//! that begin with `mayfly_` have no counterpart in Redis.
+//! `/metrics`. Metrics that start with `redis_` have the same names and meanings as in
+//! redis_exporter. Those that start with `mayfly_` have no Redis equivalent.
 
 mod consensus;
 mod exposition;

@@ -1,4 +1,4 @@
-//! The metrics of redis_exporter that have labels, or need more than INFO.
+//! The redis_exporter metrics that have labels or are not a plain INFO field.
 
 use super::exposition::Exposition;
 use super::field;
@@ -11,7 +11,7 @@ use crate::node::stats::commandlog::LogKind;
 use crate::node::stats::counts::Counted;
 use crate::node::stats::report::DatabaseReport;
 
-/// The bounds of LATENCY HISTOGRAM up to a second, in microseconds.
+/// The bucket bounds of LATENCY HISTOGRAM up to one second, in microseconds.
 const BOUNDS: [u64; 21] = [
     1, 2, 4, 8, 16, 33, 66, 132, 264, 528, 1056, 2113, 4227, 8454, 16908, 33816, 67633, 135_266,
     270_532, 541_065, 1_082_130,
@@ -19,22 +19,22 @@ const BOUNDS: [u64; 21] = [
 
 pub fn write(out: &mut Exposition, reports: &Reports<'_>, info: &Sections) {
     let shared = &reports.source.shared;
-    out.family("redis_up", "1 if the cores answered this scrape; else reports may be old.")
+    out.family("redis_up", "1 if the node responded in time. If 0, other metrics may be stale.")
         .value(u8::from(reports.is_fresh));
     let names =
         ["role", "redis_version", "redis_mode", "os", "maxmemory_policy", "tcp_port", "run_id"];
     let values = names.map(|name| field(info, name).to_string());
     let labels: Vec<_> = names.into_iter().zip(values.iter().map(String::as_str)).collect();
-    out.family("redis_instance_info", "The node as clients of Redis see it.").sample(&labels, 1);
-    out.family("redis_start_time_seconds", "Start of the process, since the Unix epoch.")
+    out.family("redis_instance_info", "The node as Redis clients see it.").sample(&labels, 1);
+    out.family("redis_start_time_seconds", "When the process started, in Unix time.")
         .value(shared.started_unix_ms / 1000);
     let slow = shared.observed.log(LogKind::Slow).len();
-    out.family("redis_slowlog_length", "Entries of SLOWLOG.").value(slow);
+    out.family("redis_slowlog_length", "Entries in the slow log.").value(slow);
     databases(out, &reports.engine.databases);
     let counted = info::counted(&reports.engine, &reports.view());
     commands(out, &counted);
     latencies(out, &counted);
-    out.family("redis_errors_total", "Error replies by their code.");
+    out.family("redis_errors_total", "Error replies by error code.");
     for (code, count) in &counted.errors {
         out.sample(&[("err", code)], count);
     }
@@ -50,9 +50,9 @@ fn databases(out: &mut Exposition, databases: &[DatabaseReport]) {
             out.sample(&[("db", &format!("db{number}"))], database.map_or(0.0, value));
         }
     };
-    family("redis_db_keys", "Keys of a database.", |it| it.keys as f64);
-    family("redis_db_keys_expiring", "Keys that have a deadline.", |it| it.volatile as f64);
-    family("redis_db_avg_ttl_seconds", "Mean time to a deadline.", |it| {
+    family("redis_db_keys", "Keys in the database.", |it| it.keys as f64);
+    family("redis_db_keys_expiring", "Keys with a TTL.", |it| it.volatile as f64);
+    family("redis_db_avg_ttl_seconds", "Average TTL of the keys that have one.", |it| {
         it.mean_ttl_ms as f64 / 1e3
     });
 }
@@ -65,15 +65,23 @@ fn commands(out: &mut Exposition, counted: &Counted) {
         out.family(name, help);
         called.iter().for_each(|(command, stats)| out.sample(&[("cmd", command)], value(stats)));
     };
-    family("redis_commands_total", "Calls; every node runs every write.", |it| it.calls as f64);
-    family("redis_commands_duration_seconds_total", "Time of calls.", |it| it.nanos as f64 / 1e9);
-    family("redis_commands_rejected_calls_total", "Refused calls.", |it| it.rejected as f64);
+    family("redis_commands_total", "Calls, including writes sent to other nodes.", |it| {
+        it.calls as f64
+    });
+    family("redis_commands_duration_seconds_total", "Total execution time.", |it| {
+        it.nanos as f64 / 1e9
+    });
+    family("redis_commands_rejected_calls_total", "Rejected calls.", |it| it.rejected as f64);
     family("redis_commands_failed_calls_total", "Calls that failed.", |it| it.failed as f64);
 }
 
-/// Every command has all buckets, so that they can be summed over commands and nodes.
+/// Empty buckets are written too, so that histograms can be summed across commands and nodes.
 fn latencies(out: &mut Exposition, counted: &Counted) {
-    out.family_of("histogram", "redis_commands_latencies_usec", "Time that a command runs.");
+    out.family_of(
+        "histogram",
+        "redis_commands_latencies_usec",
+        "Execution time per command, in microseconds.",
+    );
     let bounds = BOUNDS.map(|bound| (bound, bound.to_string()));
     for (slot, histogram) in counted.histograms.iter().enumerate() {
         let Some(histogram) = histogram else { continue };
@@ -90,7 +98,7 @@ fn latencies(out: &mut Exposition, counted: &Counted) {
 }
 
 #[test]
-fn the_bounds_are_those_of_latency_histogram() {
+fn the_bounds_match_latency_histogram() {
     let mut histogram = crate::engine::histogram::Histogram::default();
     (0..BOUNDS.len()).for_each(|power| histogram.record(1000 << power, 1));
     let bounds: Vec<u64> = histogram.cumulative().iter().map(|(micros, _)| *micros).collect();

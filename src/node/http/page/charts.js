@@ -1,4 +1,5 @@
-// Elements, units and line charts. Texts of nodes reach the page only as text, never as markup.
+// DOM helpers, unit formatting and line charts. Strings from nodes are always inserted as text,
+// never as markup.
 "use strict";
 
 function filled(element, attributes, children) {
@@ -30,7 +31,7 @@ function age(seconds) {
 const CHARTS = [
   { column: "requests_per_second", title: "Requests", note: "per second", unit: count },
   { column: "write_p99_micros", title: "Write latency", note: "99th percentile", unit: micros },
-  { column: "memory_bytes", title: "Memory", note: "of each process", unit: bytes },
+  { column: "memory_bytes", title: "Memory", note: "per node", unit: bytes },
   { column: "read_p99_micros", title: "Read latency", note: "99th percentile", unit: micros },
 ];
 const SPAN_MS_MAX = 300000;
@@ -45,14 +46,14 @@ function curve(style, d) {
 }
 const key = (style) => svg("svg", { class: "key", "aria-hidden": true }, curve(style, "M1 5H23"));
 
-// The top of an axis: a round number whose half is round, too.
+// The axis maximum: a round number whose half, the middle grid line, is also round.
 function ceiling(value, unit) {
   if (unit === bytes) return 2 ** Math.ceil(Math.log2(value));
   const power = 10 ** Math.floor(Math.log10(value));
   return power * [1, 2, 4, 6, 8, 10].find((factor) => factor * power >= value);
 }
 
-// `lines` have a style and points of age and value; `elections` are ages.
+// Each of `lines` has a style and [age, value] points. `elections` is a list of ages.
 function plot({ title, unit }, lines, elections, spanMs, width) {
   const [left, top, bottom] = [56, 16, 128];
   const highest = Math.max(0, ...lines.flatMap((line) => line.points.map(([, value]) => value)));
@@ -60,10 +61,10 @@ function plot({ title, unit }, lines, elections, spanMs, width) {
   const x = (ageMs) => (width - 2 - (ageMs / spanMs) * (width - 2 - left)).toFixed(1);
   const y = (value) => Math.round(bottom - (value / most) * (bottom - top));
   const label = (x, y, anchor, text) => svg("text", { x, y, "text-anchor": anchor }, text);
-  const summary = `${title}: at most ${unit(highest)}`;
+  const summary = `${title}: peak ${unit(highest)}`;
   const picture = svg("svg", { class: "plot", role: "img", "aria-label": summary });
   if (lines.every((line) => line.points.length === 0)) {
-    return filled(picture, {}, [label(width / 2, 75, "middle", "Nothing to show in this time")]);
+    return filled(picture, {}, [label(width / 2, 75, "middle", "No data for this period")]);
   }
   for (const value of [0, most / 2, most]) {
     picture.append(svg("line", { x1: left, x2: width, y1: y(value), y2: y(value) }));

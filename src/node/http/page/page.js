@@ -1,16 +1,16 @@
-// Asks the node for the state of its cluster once a second, and shows it.
+// Polls the node for the cluster status once a second, and renders it.
 
 const SIGNS = { ok: "✓", warning: "▲", critical: "✕", election: "★", note: "•", trouble: "▲" };
 const VERDICTS = {
   ok: "The cluster is healthy",
   warning: "The cluster needs attention",
-  critical: "The cluster is in trouble",
+  critical: "The cluster has a critical problem",
 };
 const STATES = { up: "ok", gone: "critical", quorum_lost: "critical", wrong: "critical" };
 
-// By cluster and member. The lines of a member that has ended stay until they leave the charts.
+// Keyed by cluster and member. A departed member's lines stay until they scroll off the charts.
 const histories = new Map();
-// By address, so that a restarted node keeps its colour.
+// Keyed by address, so that a restarted node keeps its colour.
 const styles = new Map();
 let last = null;
 
@@ -19,13 +19,14 @@ function styleOf(address) {
   return styles.get(address);
 }
 
-// Unchanged parts stay, so that a selection survives and a screen reader repeats nothing.
+// Replaces only the children that changed, so that text stays selected and screen readers do not
+// repeat themselves.
 function show(id, children) {
   const parent = document.getElementById(id);
   children.forEach((child, at) => {
-    const former = parent.children[at];
-    if (!former) parent.append(child);
-    else if (!former.isEqualNode(child)) former.replaceWith(child);
+    const existing = parent.children[at];
+    if (!existing) parent.append(child);
+    else if (!existing.isEqualNode(child)) existing.replaceWith(child);
   });
   while (parent.children.length > children.length) parent.lastChild.remove();
 }
@@ -42,10 +43,10 @@ function showSummary(state) {
   const named = (id) => state.members.find((member) => member.id === id)?.name;
   const sum = (name) => state.members.reduce((sum, member) => sum + member[name], 0);
   const up = state.members.filter((member) => member.state === "up").length;
-  const lead = `${named(state.leader) ?? "Nobody"} leads in term ${state.term}`;
+  const lead = `Leader: ${named(state.leader) ?? "none"} · term ${state.term}`;
   const cluster = state.cluster ? `cluster ${state.cluster.slice(0, 8)}` : "no cluster";
   document.title = `${SIGNS[state.health]} ${up}/${state.members.length} · Mayfly`;
-  const origin = `${cluster} · level ${state.level ?? 1} · seen from ${named(state.asked)}`;
+  const origin = `${cluster} · level ${state.level ?? 1} · viewed from ${named(state.asked)}`;
   show("origin", [html("span", {}, origin)]);
   show("verdict", [
     sign(state.health),
@@ -89,10 +90,11 @@ function showAnswers(state) {
     ? [sign("ok", "Yes"), ", one at a time"]
     : [sign("warning", "No"), `, ${state.restart_obstacle}`];
   show("answers", [
-    fact("May I restart a node?", ...restart),
-    fact("Is a voter gone?", gone.map((it) => `Member ${it.id} (${it.address})`).join(", ") || "No"),
+    fact("Is it safe to restart a node?", ...restart),
+    fact("Are any voters unreachable?",
+      gone.map((it) => `Member ${it.id} (${it.address})`).join(", ") || "No"),
     fact("How much memory does a node need?", `${bytes(needed.total)}: ${parts.join(", ")}`),
-    fact("How do I back up?", html("code", {}, state.backup ?? "–")),
+    fact("How do I take a backup?", html("code", {}, state.backup ?? "–")),
   ]);
 }
 
@@ -130,8 +132,8 @@ function showOffline(reason) {
   const others = last?.state.members.filter((it) => it.http_port && it.id !== last.state.asked);
   const links = (others ?? []).map(({ address, http_port, name }) =>
     html("a", { href: `http://${address.replace(/\d+$/, http_port)}/` }, name));
-  const since = last ? `The figures are of ${new Date(last.at).toLocaleTimeString()}. ` : "";
-  const advice = `${since}The page keeps asking.${links.length ? " Other nodes:" : ""}`;
+  const since = last ? `Last updated at ${new Date(last.at).toLocaleTimeString()}. ` : "";
+  const advice = `${since}Retrying automatically.${links.length ? " Other nodes:" : ""}`;
   document.title = "? Mayfly";
   show("offline", [notice("critical", reason, advice, ...links)]);
 }
@@ -149,22 +151,22 @@ function showState(state) {
   showAnswers(state);
 }
 
-async function ask() {
-  // A relative URL would keep the password of the page's own, and fetch refuses that.
+async function fetchStatus() {
+  // A relative URL would inherit any credentials in the page's URL, which fetch rejects.
   const url = new URL("status", location.origin + location.pathname);
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(6000) });
     if (response.ok) return await response.json();
-    showOffline(`This node answers: ${await response.text()}`);
+    showOffline(`This node returned an error: ${await response.text()}`);
   } catch {
-    showOffline("This node does not answer.");
+    showOffline("This node is not responding.");
   }
   return null;
 }
 
 async function poll() {
-  // A page that nobody sees costs the cluster nothing.
-  const state = document.hidden && last ? null : await ask();
+  // Skip polling while the page is hidden, so that it puts no load on the cluster.
+  const state = document.hidden && last ? null : await fetchStatus();
   setTimeout(poll, 1000);
   if (state) showState(state);
 }

@@ -1,4 +1,4 @@
-//! Clusters with HTTP ports, and folders for the files of a test.
+//! Fixtures: clusters with HTTP ports, and temporary directories.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use support::process::free_ports;
 
 use crate::http::await_status;
 
-/// Starts nodes, and waits until each may be restarted. Also returns their HTTP ports.
+/// Starts a cluster and waits until every node passes `/rollz`. Also returns the HTTP ports.
 pub fn start(nodes: u16, options: &str) -> (Cluster, Vec<u16>) {
     let first = free_ports(nodes);
     // The cluster keeps the permit.
@@ -18,13 +18,13 @@ pub fn start(nodes: u16, options: &str) -> (Cluster, Vec<u16>) {
     (cluster, ports)
 }
 
-/// A program of Prometheus: the one that `tests/install` unpacked, else the one in PATH.
+/// The path of a Prometheus binary: the one that `tests/install` unpacked, or else the one in PATH.
 pub fn program(name: &str) -> String {
     let unpacked = format!("{}/target/services/usr/bin/{name}", env!("CARGO_MANIFEST_DIR"));
     if fs::exists(&unpacked).unwrap() { unpacked } else { name.to_owned() }
 }
 
-/// A folder that is removed when this is dropped.
+/// A temporary directory, removed on drop.
 pub struct Folder(pub String);
 
 impl Folder {
@@ -44,7 +44,7 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        // If this fails, the folder is removed together with the target folder.
+        // If this fails, the directory is left under `target`, where `cargo clean` removes it.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
