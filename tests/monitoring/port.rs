@@ -154,7 +154,7 @@ fn errors_for_invalid_options_name_the_option() {
     let port = free_ports(1);
     for (options, phrase) in [
         (format!("--http-port {port}").as_str(), "is also used by another listener"),
-        ("--http-password a --http-password-file b", "exclude each other"),
+        ("--http-password a --http-password-file b", "cannot be combined"),
         ("--http-password-file /dev/null", "must contain the password on one line"),
         ("--http-password-file /no/such/file", "--http-password-file /no/such/file: "),
     ] {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::fields::FIELDS;
 use super::*;
-use crate::config::Settings;
+use crate::config::{DIRECTIVES, Settings};
 use crate::node::host::clock::Clock;
 use crate::node::http::Source;
 use crate::node::runtime::settings::SharedSettings;
@@ -19,7 +19,8 @@ fn source() -> Source {
     let (client, peer) = ("127.0.0.1:5002".to_owned(), "127.0.0.1:15002".to_owned());
     let shared = Shared::new("two".to_owned(), 2, client, peer, 5002, "one core".to_owned());
     let mut settings = Settings::default();
-    settings.set("follower-role", "replica").unwrap();
+    let follower_role = DIRECTIVES.iter().position(|it| it.name == "follower-role").unwrap();
+    settings.preset(follower_role, "replica").unwrap();
     Source {
         shared: Arc::new(shared),
         settings: Arc::new(SharedSettings::new(settings, None)),
