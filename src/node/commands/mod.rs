@@ -299,7 +299,7 @@ pub fn finish_report(
             reply.verbatim(&info::text(sections, raft, engine, view));
         }
         ReportKind::LatencyHistogram { names } => latency::histogram(names, engine, view, reply),
-        ReportKind::RaftInfo => reply.verbatim(&raft::info(raft, engine, view)),
+        ReportKind::RaftInfo => reply.verbatim(&info::raft_info(raft, engine, view)),
         ReportKind::Role => cluster::role(raft, view, reply),
         ReportKind::ClusterInfo => cluster::info(raft, reply),
         ReportKind::ClusterLinks => cluster::links(raft, view, reply),

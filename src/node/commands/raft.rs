@@ -1,11 +1,9 @@
 //! The RAFT.* commands, with the names, replies and errors of RedisRaft.
 
-use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
 use super::{
-    Arguments, NodeView, Outcome, Session, Wait, admin, debug_refusal, excerpt, failure, info,
-    is_keyword,
+    Arguments, NodeView, Outcome, Session, Wait, admin, debug_refusal, excerpt, failure, is_keyword,
 };
 use crate::config::{HostPort, SettingError, module_parameters};
 use crate::engine::command::table::resolve;
@@ -19,7 +17,6 @@ use crate::net::ring::Failure;
 use crate::node::runtime::mailbox::AdminCommand;
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::refusal::{ADDED_BY_JOIN_TEXT, UNKNOWN_SUBCOMMAND_TEXT};
-use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Term};
 use crate::raft::LogId;
 use crate::raft::types::Applicant;
@@ -367,28 +364,4 @@ fn set(parameter: &[u8], value: &[u8], view: &NodeView<'_>) -> Result<(), Comman
         }
         error => failure(format!("ERR {error}")),
     })
-}
-
-/// RAFT.INFO: the fields of INFO raft, in sections and without the prefix.
-pub fn info(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> String {
-    let fields = info::RaftFields::of(raft, engine, view);
-    let sections = [
-        ("RedisRaft", vec![("redisraft_version".to_owned(), info::VERSION.to_owned())]),
-        ("Raft", fields.general),
-        ("Log", fields.log),
-        ("Snapshot", fields.snapshot),
-        ("Links", fields.links),
-    ];
-    let mut text = String::new();
-    for (title, fields) in sections {
-        let blank = if text.is_empty() { "" } else { "\r\n" };
-        let mut write = |line: std::fmt::Arguments<'_>| {
-            text.write_fmt(line).expect("invariant: writing to memory does not fail");
-        };
-        write(format_args!("{blank}# {title}\r\n"));
-        for (name, value) in fields {
-            write(format_args!("{name}:{value}\r\n"));
-        }
-    }
-    text
 }

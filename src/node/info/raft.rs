@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::members::peer_of;
 use super::value::fields;
-use super::{Fields, NodeView, Sources, VERSION, Value, host_and_port, recovery};
+use super::{Fields, NodeView, Sections, Sources, VERSION, Value, host_and_port, recovery};
 use crate::level::Level;
 use crate::node::lifecycle::readiness;
 use crate::node::runtime::payloads::membership::Ready;
@@ -25,24 +25,16 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
     groups.into_iter().flatten().map(|(name, value)| (format!("raft_{name}"), value)).collect()
 }
 
-/// The sections of RAFT.INFO: the fields of INFO raft as text, without the `raft_` prefix.
-pub struct RaftFields {
-    pub general: Vec<(String, String)>,
-    pub log: Vec<(String, String)>,
-    pub snapshot: Vec<(String, String)>,
-    pub links: Vec<(String, String)>,
-}
-
-impl RaftFields {
-    pub fn of(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> Self {
-        let text = |fields: Fields| fields.into_iter().map(|it| (it.0, it.1.to_string())).collect();
-        Self {
-            general: text(general(raft, engine, view)),
-            log: text(log(raft, engine)),
-            snapshot: text(snapshot(raft)),
-            links: text(links(raft, engine)),
-        }
-    }
+/// The reply to RAFT.INFO: the fields of INFO raft, in sections and without the `raft_` prefix.
+pub fn raft_info(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> String {
+    let sections = Sections(vec![
+        ("RedisRaft", fields![("redisraft_version", VERSION)]),
+        ("Raft", general(raft, engine, view)),
+        ("Log", log(raft, engine)),
+        ("Snapshot", snapshot(raft)),
+        ("Links", links(raft, engine)),
+    ]);
+    sections.to_text()
 }
 
 fn optional_id(id: Option<MemberId>) -> Value {
