@@ -15,7 +15,7 @@ use super::snapshot_builder::SnapshotBuilder;
 use super::state_machine::StateMachine;
 use crate::engine::Engine;
 use crate::engine::keyspace::Keyspace;
-use crate::limits::SNAPSHOT_DISPLACED_BYTES;
+use crate::limits::SNAPSHOT_COW_BYTES;
 use crate::node::export::Feeds;
 use crate::node::runtime::mailbox::{MakingNews, MakingOrder};
 use crate::node::runtime::settings::{Live, SharedSettings};
@@ -133,5 +133,5 @@ impl Background {
 /// The memory that a job or a replica may use. The rest of the headroom is for allocator overhead
 /// and for the writes that arrive in the meantime.
 fn spare_bytes(shared: &Shared) -> usize {
-    (shared.raft.memory_headroom.load(Relaxed) / 4 * 3).max(SNAPSHOT_DISPLACED_BYTES)
+    (shared.raft.memory_headroom.load(Relaxed) / 4 * 3).max(SNAPSHOT_COW_BYTES)
 }

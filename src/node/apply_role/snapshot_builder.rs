@@ -8,7 +8,7 @@ use super::outbox::Outbox;
 use super::state_machine::StateMachine;
 use crate::engine::Engine;
 use crate::engine::keyspace::Keyspace;
-use crate::limits::{SNAPSHOT_DISPLACED_BYTES, SNAPSHOT_DISPLACED_SHARE, SNAPSHOT_PIECE_BYTES};
+use crate::limits::{SNAPSHOT_COW_BYTES, SNAPSHOT_COW_SHARE, SNAPSHOT_PIECE_BYTES};
 use crate::node::runtime::mailbox::{MakingNews, ToRaft};
 use crate::numbers::Index;
 use crate::snapshot::{WriteProgress, Writer};
@@ -100,8 +100,7 @@ impl SnapshotBuilder {
     /// The limit on copy-on-write bytes, not counting the largest value. It doubles with each
     /// retry, so a snapshot eventually completes under any write load.
     fn copied_bytes_max(&self) -> usize {
-        let first =
-            SNAPSHOT_DISPLACED_BYTES + self.writer.estimated_bytes() / SNAPSHOT_DISPLACED_SHARE;
+        let first = SNAPSHOT_COW_BYTES + self.writer.estimated_bytes() / SNAPSHOT_COW_SHARE;
         first.saturating_mul(1_usize.checked_shl(self.aborted_count).unwrap_or(usize::MAX))
     }
 }

@@ -26,7 +26,7 @@ pub(super) use resident::ResidentMemory;
 
 use crate::config::{Settings, Tunables};
 use crate::limits::{
-    EVICTION_SLACK_BYTES, NODE_BYTES, RING_BYTES, SNAPSHOT_DISPLACED_BYTES, SNAPSHOT_WINDOW_BYTES,
+    EVICTION_SLACK_BYTES, NODE_BYTES, RING_BYTES, SNAPSHOT_COW_BYTES, SNAPSHOT_WINDOW_BYTES,
 };
 use crate::node::host::placement::Layout;
 
@@ -98,7 +98,7 @@ impl Memory {
             data: 0,
             log: bytes_of("raft.log-max-cache-size").saturating_mul(2),
             writes: bytes_of("uncommitted-bytes-max").saturating_mul(self.nets),
-            snapshot: (SNAPSHOT_WINDOW_BYTES + SNAPSHOT_DISPLACED_BYTES) as u64,
+            snapshot: (SNAPSHOT_WINDOW_BYTES + SNAPSHOT_COW_BYTES) as u64,
             client: bytes_of("client-query-buffer-limit"),
             program: self.program(),
         };

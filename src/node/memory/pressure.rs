@@ -2,7 +2,7 @@
 //! more. Otherwise the OOM killer would end the process and lose its data.
 
 use super::ResidentMemory;
-use crate::limits::{MEMORY_LOOK_MS, MEMORY_RESERVE_BYTES_MAX, MEMORY_RESERVE_SHARE};
+use crate::limits::{MEMORY_CHECK_MS, MEMORY_RESERVE_BYTES_MAX, MEMORY_RESERVE_SHARE};
 use crate::numbers::Millis;
 
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl Pressure {
         if now_ms < self.next_look_ms {
             return None;
         }
-        self.next_look_ms = now_ms + MEMORY_LOOK_MS;
+        self.next_look_ms = now_ms + MEMORY_CHECK_MS;
         let taken = self.taken()?;
         self.judge(taken)
     }

@@ -11,7 +11,7 @@ use rkyv::util::AlignedVec;
 use crate::attachment::{ATTACHED_LEN_MIN, Attachment, AttachmentId};
 use crate::engine::command::{lookup, spec};
 use crate::level::Feature;
-use crate::limits::{FRAME_BYTES_MAX, HANDED_OUT_BYTES_MIN};
+use crate::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
 use crate::net::ring::Ring;
 use crate::node::runtime::mailbox::ToRaft;
 
@@ -123,7 +123,7 @@ pub(super) fn offer(
         transaction.commands.offer(attachments);
         return Dispatched::Done;
     }
-    let is_huge = client.parse.long_bytes() >= HANDED_OUT_BYTES_MIN;
+    let is_huge = client.parse.long_bytes() >= PRE_REPLICATION_BYTES_MIN;
     let writes = || lookup(argv[0]).is_some_and(|id| spec(id).writes(argv.get(1)));
     if is_huge && !std::mem::take(&mut client.is_pre_replicated) && writes() {
         pre_replicate(ring, client, attachments, env);

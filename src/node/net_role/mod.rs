@@ -53,7 +53,7 @@ mod users;
 use std::sync::Arc;
 
 use crate::engine::reply::Reply;
-use crate::net::resp::Words;
+use crate::net::resp::Arguments;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
 use crate::node::runtime::mailbox::ToNet;
@@ -105,7 +105,7 @@ pub struct NetRole {
     next_net: usize,
     /// Buffers that every command reuses.
     scratch_reply: Reply,
-    scratch_argv: Words,
+    scratch_argv: Arguments,
 }
 
 impl NetRole {
@@ -137,7 +137,7 @@ impl NetRole {
             backpressured: Vec::new(),
             next_net: 0,
             scratch_reply: Reply::default(),
-            scratch_argv: Words::default(),
+            scratch_argv: Arguments::default(),
             env,
         };
         tracking::report_table_limit(&role.env);

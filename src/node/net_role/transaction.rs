@@ -22,7 +22,7 @@ use crate::engine::batch::Called;
 use crate::engine::command::{CommandId, CommandSpec, NodeCommand, SessionCommand, stat_slot};
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
-use crate::limits::HANDED_OUT_BYTES_MIN;
+use crate::limits::PRE_REPLICATION_BYTES_MIN;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Outcome};
 use crate::node::memory::with_bounded_reply;
@@ -149,7 +149,7 @@ impl NetRole {
         }
         if let Some(queued) = queued
             && (queued.writes || client.session.watches)
-            && queued.commands.attached_bytes() >= HANDED_OUT_BYTES_MIN
+            && queued.commands.attached_bytes() >= PRE_REPLICATION_BYTES_MIN
             && !queued.aborted
             && !std::mem::take(&mut client.is_pre_replicated)
         {

@@ -1,6 +1,6 @@
-//! Input of the state machine: any commands with any arguments, in any batch that a peer or a
-//! client could have made. Two engines that run the same entries must agree, each reply must be one
-//! value of the client's protocol, and a snapshot must contain the whole state.
+//! Fuzzes the state machine with arbitrary commands and arguments, in any batch that a peer or a
+//! client could produce. Two engines that apply the same entries must agree, each reply must be one
+//! valid value in the client's protocol, and a snapshot must contain the whole state.
 
 use mayfly::engine::Engine;
 use mayfly::engine::batch::{ArchivedBatch, Batch, Commands};
@@ -22,13 +22,13 @@ const COMMANDS_MAX: usize = 48;
 /// Limit on the arguments of one command.
 const ARGUMENTS_MAX: usize = 10;
 
-/// Numbers that are left out. SETRANGE, SETBIT, SRANDMEMBER and others take memory or time in
-/// proportion to a number: below this range that is little, above it the number is refused.
+/// Numbers to avoid. SETRANGE, SETBIT, SRANDMEMBER and others use memory or time in proportion to
+/// an argument. Below this range the cost is small, and above it the argument is rejected.
 const COSTLY: std::ops::Range<u128> = 5_000..1 << 40;
 
 const KEYS: [&str; 6] = ["a", "b", "c", "d{a}", "e{a}", ""];
 
-/// Words with a meaning for some command.
+/// Arguments that are meaningful to some command.
 #[rustfmt::skip]
 const WORDS: [&str; 121] = [
     "0", "-1", "1", "2", "3", "10", "100", "-100", "9223372036854775807", "-9223372036854775808",
@@ -73,7 +73,7 @@ fn apply_without_replies(machine: &mut StateMachine, entry: &Entry) {
     });
 }
 
-/// Asserts that a snapshot of the engine is read as the same state.
+/// Asserts that the engine's state survives a snapshot round trip.
 pub fn assert_snapshot_holds(engine: &mut Engine, index: u64) {
     let mut reader = Reader::default();
     for chunk in write(engine, Index(index)) {
@@ -83,7 +83,7 @@ pub fn assert_snapshot_holds(engine: &mut Engine, index: u64) {
     assert_eq!(engine.digest(), loaded.engine.digest(), "a snapshot holds another state");
 }
 
-/// Runs the commands of a batch one by one, as the node of their clients does.
+/// Runs a batch's commands one by one, as the node that replies to their clients does.
 fn answer(engine: &mut Engine, commands: Commands<'_>, entry: &Entry, protocol: Protocol) {
     let mut random = Random::new(entry.seed);
     for command in commands {
@@ -118,7 +118,7 @@ fn entries(input: &mut Input<'_>) -> Vec<(u64, Batch)> {
     let mut entries = Vec::new();
     let (mut at_ms, mut commands) = (1_700_000_000_000, 0);
     while !input.is_empty() && commands < COMMANDS_MAX {
-        // Consensus lets no time after 2^62 into its log, and none that goes back.
+        // Raft never appends a timestamp that exceeds 2^62 or goes backwards.
         at_ms = input.number(at_ms).clamp(at_ms, 1 << 62);
         let mut batch = Batch::default();
         for _ in 0..1 + input.below(8) {
@@ -170,7 +170,7 @@ fn is_costly(arguments: &[&[u8]]) -> bool {
     })
 }
 
-/// Encodes a line for [`entries`]: each word with its bytes.
+/// Encodes a command line in the input format of [`entries`].
 fn encode(line: &str) -> Vec<u8> {
     let mut words = line.split(' ');
     let name = words.next().expect("a line has a first word");
@@ -185,7 +185,7 @@ fn encode(line: &str) -> Vec<u8> {
     bytes
 }
 
-/// For each type, some lines that create, change and read it; and each command by itself.
+/// For each type, a few commands that create, change and read it, plus every command on its own.
 pub fn seeds() -> Vec<Vec<u8>> {
     const SCRIPTS: [&[&str]; 10] = [
         &["SET a 10", "APPEND a xyz", "SETRANGE a 3 q", "GETRANGE a 0 -1", "LCS a b IDX"],
