@@ -177,6 +177,7 @@ pub struct BenchOptions {
     pub slo: Option<Objective>,
     /// How requests are spread over the keys of -r: uniform, zipfian[:THETA], latest[:THETA],
     /// hotspot[:KEYS:REQUESTS], sequential [default: the preset's, else uniform]
+    #[allow(rustdoc::broken_intra_doc_links, reason = "the brackets are help text, not links")]
     #[arg(long)]
     pub key_distribution: Option<Distribution>,
     /// A command and its weight in a mix, as in '80:GET key:__rand_int__'; given once for each

@@ -24,8 +24,8 @@
 //!   by side. [`terminal`]: printing that survives a closed pipe.
 //! - [`tls`]: the way of all connections to their servers.
 //! - [`sweep`]: several rates in one run.
-//! - [`cli`], [`suite`], [`workloads`], [`values`], [`load`], [`bench`]: from the command line to
-//!   a load. [`failover`] does the same for a cluster that it starts ([`cluster`]).
+//! - [`cli`], [`suite`], [`workloads`], [`values`], [`load`], [`mod@bench`]: from the command line
+//!   to a load. [`failover`] does the same for a cluster that it starts ([`cluster`]).
 //!
 //! # Invariants
 //!
