@@ -31,7 +31,26 @@ pub mod discovery {
 }
 
 pub mod driver {
+    use crate::node::bootstrap::Startup;
+    use crate::node::bootstrap::join::JoinPlan;
+    use crate::node::bootstrap::search::Goal;
     pub use crate::node::raft_role::RaftRole;
+    use crate::numbers::ClusterId;
+
+    /// Shorthands for [`RaftRole::start`].
+    impl RaftRole {
+        pub fn bootstrap(&mut self, cluster: ClusterId) {
+            self.start(Startup::Create(cluster));
+        }
+
+        pub fn join(&mut self, addresses: Vec<String>, plan: JoinPlan) {
+            self.start(Startup::Join(addresses, plan));
+        }
+
+        pub fn look_for_cluster(&mut self, goal: Goal) {
+            self.start(Startup::Search(goal));
+        }
+    }
 }
 
 pub mod export {
@@ -148,6 +167,16 @@ pub mod report {
 
 pub mod search {
     pub use crate::node::bootstrap::search::{Goal, News, Search};
+    use crate::node::runtime::mailbox::{Mailbox, ToRaft};
+
+    impl Search {
+        /// [`Search::spawn`] with a new channel.
+        pub fn start(self, raft: Mailbox<ToRaft>) -> flume::Sender<News> {
+            let (sender, news) = flume::unbounded();
+            self.spawn(news, raft);
+            sender
+        }
+    }
 }
 
 pub mod session {

@@ -104,7 +104,7 @@ fn a_member_whose_secret_is_withdrawn_loses_its_links_and_founds_no_second_clust
     assert_eq!(cluster.client(0).call("RAFT.DEBUG EXEC GET k"), Value::Null);
     cluster.nodes[0].kill();
     let again = start_node(cluster.nodes[0].port, "--init");
-    expect_logged(|| again.complaints(), "has this one for a member");
+    expect_logged(|| again.complaints(), "lists this node as a member");
 }
 
 /// Passes connections at one port on to another, and records their bytes.

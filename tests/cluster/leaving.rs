@@ -139,7 +139,7 @@ fn a_node_that_cannot_be_missed_serves_on_until_its_time_is_over() {
     let (asked, mut client) = (Instant::now(), cluster.client(followers[1]));
     cluster.nodes[followers[1]].signal(Signal::TERM);
     wait::until_true("it says that it waits", LONG, || {
-        cluster.nodes[followers[1]].log().contains("this node serves on until they do")
+        cluster.nodes[followers[1]].log().contains("delaying shutdown")
     });
     assert_eq!(client.call("INCR n"), Value::Integer(1));
     assert!(cluster.nodes[followers[1]].wait("the node stops").success());

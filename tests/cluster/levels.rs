@@ -43,7 +43,7 @@ fn a_node_that_holds_other_data_begins_anew(layout: Layout) {
                 .is_some_and(|id| id != "0" && id != former.to_string())
         });
         cluster.nodes[node].wait_ready();
-        let text = format!("member {former} holds other data than the majority of the voters");
+        let text = format!("the data of member {former} differs from the majority's");
         assert!(cluster.nodes[other].log().contains(&text));
         assert_eq!(cluster.client(node).call("GET key:500"), Value::bulk("500"));
         check_same_digests(&cluster, &[0, 1, 2]);

@@ -22,7 +22,7 @@ class Machines(Release):
         self.await_writes()
         needed = self.pods[2]
         self.kube.restart()
-        self.wait_until("the deleted node stays", lambda: "serves on" in needed.log.read_text())
+        self.wait_until("the node stays", lambda: "delaying shutdown" in needed.log.read_text())
         self.await_writes()
         self.assertFalse(needed.is_gone())
         self.kube.cordoned = []

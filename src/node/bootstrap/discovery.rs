@@ -1,19 +1,16 @@
-//! The reply to RAFT.CLUSTER STATE, by which the nodes of a list tell each other their identity and
-//! which nodes they have seen.
+//! The reply to RAFT.CLUSTER STATE, in which a node reports its identity, its cluster and the nodes
+//! that it has seen.
 
 use crate::client;
 use crate::engine::reply::Reply;
 use crate::numbers::{Boot, ClusterId};
 use crate::raft::{Answer, FreshNode};
 
-// A released path.
-#[doc(hidden)]
-
-/// Words per node in a reply: slot, boot, client address, peer address.
-const NODE_WORDS: usize = 4;
+/// Fields per node in a reply: node name, incarnation id, client address, peer address.
+const NODE_FIELDS: usize = 4;
 
 /// Writes the reply to RAFT.CLUSTER STATE: this node, then its cluster (empty without one), then
-/// the nodes that it sees, or those that founded its cluster.
+/// the nodes that it sees, or its cluster's initial members.
 pub fn write_state(
     reply: &mut Reply,
     own: &FreshNode,
@@ -28,7 +25,7 @@ pub fn write_state(
 }
 
 fn write_nodes(reply: &mut Reply, nodes: &[FreshNode]) {
-    reply.array(nodes.len() * NODE_WORDS);
+    reply.array(nodes.len() * NODE_FIELDS);
     for node in nodes {
         reply.bulk(node.slot.as_bytes());
         reply.bulk(format!("{:032x}", node.boot).as_bytes());
@@ -40,7 +37,7 @@ fn write_nodes(reply: &mut Reply, nodes: &[FreshNode]) {
 /// The node that answers RAFT.CLUSTER STATE, and its cluster.
 pub struct Identity {
     pub node: FreshNode,
-    /// `None` if it belongs to none.
+    /// `None` if the node is not in a cluster.
     pub cluster: Option<ClusterId>,
 }
 
@@ -69,9 +66,9 @@ pub fn understand(reply: &client::Reply) -> Option<Answer> {
 }
 
 fn read_nodes(reply: &client::Reply) -> Option<Vec<FreshNode>> {
-    let client::Reply::Array(words) = reply else { return None };
-    let node = |words: &[client::Reply]| {
-        let [slot, boot, client_address, peer_address] = words else { return None };
+    let client::Reply::Array(fields) = reply else { return None };
+    let node = |fields: &[client::Reply]| {
+        let [slot, boot, client_address, peer_address] = fields else { return None };
         let boot: Boot = hexadecimal(text(boot)?)?;
         Some(FreshNode {
             slot: text(slot)?.to_owned(),
@@ -80,7 +77,7 @@ fn read_nodes(reply: &client::Reply) -> Option<Vec<FreshNode>> {
             peer_address: text(peer_address)?.to_owned(),
         })
     };
-    words.chunks(NODE_WORDS).map(node).collect()
+    fields.chunks(NODE_FIELDS).map(node).collect()
 }
 
 fn text(reply: &client::Reply) -> Option<&str> {
@@ -109,8 +106,8 @@ mod tests {
         FreshNode { slot: slot.to_owned(), boot, client_address, peer_address }
     }
 
-    /// The answer that is understood from a node that sends these bytes.
-    fn said(bytes: Vec<u8>) -> Option<Answer> {
+    /// The answer that is parsed from these bytes.
+    fn parsed(bytes: Vec<u8>) -> Option<Answer> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let server = thread::spawn(move || {
@@ -131,16 +128,16 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_says_of_itself_is_understood_by_the_others() {
+    fn a_written_state_is_parsed_back() {
         let nodes = vec![node("a", 7), node("b", u128::MAX)];
         let expected = Answer::Fresh { node: node("a", 7), seen: nodes.clone() };
-        assert_eq!(said(written(None, &nodes)), Some(expected));
+        assert_eq!(parsed(written(None, &nodes)), Some(expected));
         let expected = Answer::Member { cluster: 255, founders: Vec::new() };
-        assert_eq!(said(written(Some(255), &[])), Some(expected));
+        assert_eq!(parsed(written(Some(255), &[])), Some(expected));
     }
 
     #[test]
-    fn what_is_no_such_answer_is_none() {
+    fn malformed_replies_are_rejected() {
         for bytes in [
             &b"+OK\r\n"[..],
             b"*0\r\n",
@@ -149,7 +146,7 @@ mod tests {
             b"*3\r\n*4\r\n$1\r\na\r\n$1\r\nx\r\n$1\r\nb\r\n$1\r\nc\r\n$0\r\n\r\n*0\r\n",
             b"*3\r\n*4\r\n$1\r\na\r\n$1\r\n1\r\n$1\r\nb\r\n$1\r\nc\r\n$1\r\nz\r\n*0\r\n",
         ] {
-            assert_eq!(said(bytes.to_vec()), None, "{}", String::from_utf8_lossy(bytes));
+            assert_eq!(parsed(bytes.to_vec()), None, "{}", String::from_utf8_lossy(bytes));
         }
     }
 }

@@ -1,10 +1,9 @@
 //! Connections to the cluster port of a node that has no cluster. They come from members of a
-//! living cluster that take this node for a member. Each is owned until its hello is read, and is
-//! answered by nothing, so that the caller soon connects again.
+//! running cluster that has a member at this address. The node reads the hello and closes the
+//! connection without replying, so the peer soon connects again.
 //!
-//! A hello names the cluster and the slot of its sender, but not where clients reach it. That can
-//! be guessed from the slot, which is that address unless the node was given another name, and from
-//! the address of the connection.
+//! A hello has the sender's cluster and node name, but not its client address. That is guessed from
+//! the name, which by default is the client address, and from the source of the connection.
 
 use std::net::IpAddr;
 
@@ -15,51 +14,56 @@ use crate::net::ring::{Connection, Ring};
 use crate::numbers::{ClusterId, Millis};
 use crate::tls::Gate;
 
-/// A member of a cluster has called this node as one of its own.
+/// A member of a cluster that has connected to this node as if it were a fellow member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Call {
-    /// `None` if the hello is not understood: the caller runs another version, or has other keys.
+pub struct InboundPeer {
+    /// `None` if the hello was unreadable, because the peer has a different version or keys.
     pub cluster: Option<ClusterId>,
-    /// The slot of the caller.
-    pub slot: String,
+    /// The peer's node name.
+    pub name: String,
     pub from: IpAddr,
 }
 
-impl Call {
-    /// Whether the slot of the caller is its client address.
-    pub fn names_address(&self) -> bool {
-        HostPort::parse(&self.slot).is_ok()
+impl InboundPeer {
+    /// A peer of which only the address is known.
+    pub fn unidentified(from: IpAddr) -> Self {
+        Self { cluster: None, name: String::new(), from }
     }
 
-    /// Addresses where clients may reach the caller, the most likely first. `own_port` is the
-    /// client port of this node: nodes on machines of their own tend to use the same.
+    /// Whether the peer's node name is its client address.
+    pub fn is_named_by_address(&self) -> bool {
+        HostPort::parse(&self.name).is_ok()
+    }
+
+    /// The peer's possible client addresses, most likely first. `own_port` is this node's client
+    /// port: nodes on separate machines tend to use the same one.
     pub fn client_addresses(&self, own_port: u16) -> Vec<String> {
-        let at_caller = |port| HostPort { host: self.from.to_string(), port }.to_string();
-        match HostPort::parse(&self.slot) {
-            Ok(slot) => {
-                let (named, seen) = (slot.to_string(), at_caller(slot.port));
+        let at_source = |port| HostPort { host: self.from.to_string(), port }.to_string();
+        match HostPort::parse(&self.name) {
+            Ok(name) => {
+                let (named, seen) = (name.to_string(), at_source(name.port));
                 if named == seen { vec![named] } else { vec![named, seen] }
             }
-            Err(_) => vec![at_caller(own_port)],
+            Err(_) => vec![at_source(own_port)],
         }
     }
 }
 
-/// Connections whose hello is not read yet.
+/// The connections whose hello has not been read yet.
 #[derive(Default)]
-pub struct Callers {
+pub struct InboundPeers {
     /// At most [`GREETINGS_MAX`], the oldest first.
-    greetings: Vec<Greeting>,
+    handshakes: Vec<Handshake>,
 }
 
-struct Greeting {
+struct Handshake {
     connection: Connection,
     reader: FrameReader,
     from: IpAddr,
     since_ms: Millis,
 }
 
-impl Callers {
+impl InboundPeers {
     pub fn on_accepted(
         &mut self,
         ring: &mut Ring,
@@ -68,64 +72,64 @@ impl Callers {
         now_ms: Millis,
     ) {
         let address = socket.peer_addr().ok().and_then(|address| address.as_socket());
-        // The caller has closed the connection already.
+        // The peer has already closed the connection.
         let Some(address) = address else { return };
-        if self.greetings.len() >= GREETINGS_MAX {
-            ring.close(self.greetings.remove(0).connection);
+        if self.handshakes.len() >= GREETINGS_MAX {
+            ring.close(self.handshakes.remove(0).connection);
         }
         let (reader, from) = (FrameReader::for_hello(), address.ip().to_canonical());
         let connection = ring.adopt_through(socket, gate);
-        self.greetings.push(Greeting { connection, reader, from, since_ms: now_ms });
+        self.handshakes.push(Handshake { connection, reader, from, since_ms: now_ms });
     }
 
-    /// Reads the hello; returns the call once it is complete.
+    /// Reads the hello, and returns the peer once it is complete.
     pub fn on_received(
         &mut self,
         ring: &mut Ring,
         connection: Connection,
         mut bytes: &[u8],
-    ) -> Option<Call> {
+    ) -> Option<InboundPeer> {
         let position = self.position(connection)?;
-        let greeting = &mut self.greetings[position];
-        let heard = greeting.reader.read(&mut bytes).and_then(|frame| match frame {
+        let handshake = &mut self.handshakes[position];
+        let frame = handshake.reader.read(&mut bytes).and_then(|frame| match frame {
             Some(frame) => frame::decode(frame).map(Some),
             None => Ok(None),
         });
-        let from = greeting.from;
-        let call = match heard {
+        let from = handshake.from;
+        let peer = match frame {
             Ok(None) => return None,
             Ok(Some(Frame::Hello(hello, _))) => {
-                Some(Call { cluster: Some(hello.cluster), slot: hello.slot, from })
+                Some(InboundPeer { cluster: Some(hello.cluster), name: hello.slot, from })
             }
-            // The sender speaks no language of nodes, so it takes this node for no member.
+            // The sender does not speak the peer protocol, so it is not a node.
             Ok(Some(_)) | Err(FrameError::Magic | FrameError::HelloTooLong(_)) => None,
             Err(error) => {
-                log::warn!("the hello of a node at {from} is not understood: {error}");
-                Some(Call { cluster: None, slot: String::new(), from })
+                log::warn!("cannot parse the handshake of a node at {from}: {error}");
+                Some(InboundPeer::unidentified(from))
             }
         };
-        self.greetings.remove(position);
+        self.handshakes.remove(position);
         ring.close(connection);
-        call
+        peer
     }
 
     pub fn on_closed(&mut self, connection: Connection) {
-        self.greetings.retain(|greeting| greeting.connection != connection);
+        self.handshakes.retain(|handshake| handshake.connection != connection);
     }
 
-    /// Closes connections that have sent no hello for too long. Once this node is a member it
-    /// closes all of them, since its links take the calls from then on.
+    /// Closes the connections whose hello has timed out. Once this node is a member, it closes all
+    /// of them, because its links accept peers from then on.
     pub fn tick(&mut self, ring: &mut Ring, now_ms: Millis, is_member: bool) {
-        let is_over = |greeting: &mut Greeting| {
-            is_member || now_ms.saturating_sub(greeting.since_ms) > HANDSHAKE_MS_MAX
+        let is_expired = |handshake: &mut Handshake| {
+            is_member || now_ms.saturating_sub(handshake.since_ms) > HANDSHAKE_MS_MAX
         };
-        for greeting in self.greetings.extract_if(.., is_over) {
-            ring.close(greeting.connection);
+        for handshake in self.handshakes.extract_if(.., is_expired) {
+            ring.close(handshake.connection);
         }
     }
 
     fn position(&self, connection: Connection) -> Option<usize> {
-        self.greetings.iter().position(|greeting| greeting.connection == connection)
+        self.handshakes.iter().position(|handshake| handshake.connection == connection)
     }
 }
 
@@ -142,61 +146,61 @@ mod tests {
     use crate::net::ring::Event;
     use crate::tls::{Keys, Port};
 
-    fn call(slot: &str, from: &str) -> Call {
-        Call { cluster: Some(7), slot: slot.to_owned(), from: from.parse().unwrap() }
+    fn peer(name: &str, from: &str) -> InboundPeer {
+        InboundPeer { cluster: Some(7), name: name.to_owned(), from: from.parse().unwrap() }
     }
 
     #[test]
-    fn a_caller_is_looked_for_where_its_slot_says_or_where_it_calls_from() {
-        for (slot, from, expected) in [
+    fn a_peers_client_address_is_guessed_from_its_name_and_its_source_address() {
+        for (name, from, expected) in [
             ("10.0.0.2:5001", "10.0.0.2", vec!["10.0.0.2:5001"]),
             ("node-2.example:5002", "10.0.0.2", vec!["node-2.example:5002", "10.0.0.2:5002"]),
             ("[fd00::2]:5001", "fd00::2", vec!["[fd00::2]:5001"]),
             ("green", "10.0.0.2", vec!["10.0.0.2:7777"]),
             ("green", "fd00::2", vec!["[fd00::2]:7777"]),
         ] {
-            let call = call(slot, from);
-            assert_eq!(call.client_addresses(7777), expected);
-            assert_eq!(call.names_address(), slot != "green");
+            let peer = peer(name, from);
+            assert_eq!(peer.client_addresses(7777), expected);
+            assert_eq!(peer.is_named_by_address(), name != "green");
         }
     }
 
-    /// The call that is understood when a caller sends these bytes in pieces.
-    fn heard(bytes: &[u8]) -> Option<Call> {
+    /// The peer that is reported when these bytes arrive in pieces.
+    fn reported(bytes: &[u8]) -> Option<InboundPeer> {
         let mut ring = Ring::new(8).unwrap();
         let socket = crate::net::socket::listen_socket("127.0.0.1:0".parse().unwrap(), 1).unwrap();
         let address = socket.local_addr().unwrap().as_socket().unwrap();
         ring.listen(socket);
-        let mut caller = TcpStream::connect(address).unwrap();
-        caller.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
-        let mut callers = Callers::default();
-        let mut calls = Vec::new();
+        let mut sender = TcpStream::connect(address).unwrap();
+        sender.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
+        let mut inbound = InboundPeers::default();
+        let mut peers = Vec::new();
         let mut rest = bytes.chunks(PREFIX_BYTES + 1);
         loop {
             let mut is_closed = false;
             let handled = ring.pass(|ring, event| match event {
                 Event::Accepted { socket, .. } => {
-                    callers.on_accepted(ring, socket, Keys::default().gate(Port::Cluster), 0)
+                    inbound.on_accepted(ring, socket, Keys::default().gate(Port::Cluster), 0)
                 }
                 Event::Received { connection, bytes } => {
-                    calls.extend(callers.on_received(ring, connection, bytes));
+                    peers.extend(inbound.on_received(ring, connection, bytes));
                 }
                 Event::Closed { connection, .. } => {
-                    callers.on_closed(connection);
+                    inbound.on_closed(connection);
                     is_closed = true;
                 }
                 _ => {}
             });
             handled.unwrap();
-            // The connection is closed once the hello is understood, or cannot be one.
+            // The connection is closed once the hello is parsed or found invalid.
             if is_closed {
-                return calls.pop();
+                return peers.pop();
             }
             if let Some(part) = rest.next() {
                 // The connection may be closed before the last piece.
-                let _ = caller.write_all(part);
+                let _ = sender.write_all(part);
             }
-            let _ = caller.read(&mut [0; 1]);
+            let _ = sender.read(&mut [0; 1]);
         }
     }
 
@@ -206,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_node_that_takes_this_one_for_a_member_is_a_caller() {
+    fn only_a_node_that_sends_a_hello_is_an_inbound_peer() {
         let hello = bytes(encode_hello(
             &Hello {
                 purpose: Purpose::Consensus,
@@ -219,13 +223,13 @@ mod tests {
             },
             Level::FIRST,
         ));
-        assert_eq!(heard(&hello), Some(call("10.0.0.2:5001", "127.0.0.1")));
-        assert_eq!(heard(b"GET / HTTP/1.1\r\nHost: somebody.example\r\n\r\n"), None);
+        assert_eq!(reported(&hello), Some(peer("10.0.0.2:5001", "127.0.0.1")));
+        assert_eq!(reported(b"GET / HTTP/1.1\r\nHost: somebody.example\r\n\r\n"), None);
         let refusal = Refusal { kind: RefusalKind::Unknown, reason: String::new() };
-        assert_eq!(heard(&bytes(encode_refused(refusal))), None);
+        assert_eq!(reported(&bytes(encode_refused(refusal))), None);
         let mut other_version = hello;
         other_version[24] += 1;
-        let other_version = heard(&other_version).unwrap();
-        assert_eq!((other_version.cluster, other_version.slot.as_str()), (None, ""));
+        let other_version = reported(&other_version).unwrap();
+        assert_eq!((other_version.cluster, other_version.name.as_str()), (None, ""));
     }
 }

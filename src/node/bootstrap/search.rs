@@ -1,49 +1,48 @@
-//! The search of a node without a cluster for one, on a thread of its own, since it blocks.
+//! Searches for a cluster on behalf of a node that has none. The requests block, so they run on
+//! their own thread.
 //!
-//! With a list of nodes, it asks the others over their client ports for their state, until they are
-//! in a cluster together. With or without a list, it also follows calls: members of a living
-//! cluster dial the address of a lost member. So a call shows that this node takes a member's
-//! place, whatever its options say.
+//! A node with a list polls the client ports of the other listed nodes until they are in one
+//! cluster. Every node also polls its inbound peers. Members keep dialing a lost member's address,
+//! so an inbound peer shows that this node is replacing a member, whatever its options say.
 //!
-//! This module runs the rounds of questions. [`crate::raft::decide`] and
-//! [`crate::raft::decide_alone`] decide on the answers, and the raft role carries the decision out.
+//! This module only collects the answers. [`crate::raft::decide`] and [`crate::raft::decide_alone`]
+//! evaluate them, and the result goes to [`super::Bootstrap`].
 
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::discovery::understand;
+use super::inbound_peers::InboundPeer;
+use super::join::{self, JoinPlan, JoinRequest};
 use crate::client::Reply;
 use crate::limits::{CALL_MS_MAX, CALLERS_MAX};
+use crate::node::runtime::contact::{self, Credentials};
+use crate::node::runtime::mailbox::{Admission, Listed, Mailbox, ToRaft};
+use crate::node::runtime::shared::{Shared, random_id};
 use crate::raft::{
     Alone, Answer, Decision, FreshNode, Listened, OnTotalLoss, decide, decide_alone, seen,
 };
 
-use super::discovery::understand;
-use super::inbound_peers::Call;
-use super::join::{self, JoinPlan, JoinRequest};
-use crate::node::runtime::contact::{self, Credentials};
-use crate::node::runtime::mailbox::{Admission, Listed, Mailbox, ToRaft};
-use crate::node::runtime::shared::{Shared, random_id};
-
 /// The pause between two rounds over all nodes.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Limit of a connection attempt, and of each request. It is short, so that one unreachable node
-/// does not keep the others apart for long.
+/// Timeout for connecting, and for each request. It is short, so that one unreachable node does not
+/// delay the others for long.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The reason for waiting is logged when it changes, and again after this time.
+/// The reason for waiting is logged when it changes, and repeated at this interval.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// After this time without a sign of a cluster, nodes that do not answer count as not started yet.
-/// Before that, a node may have been restarted and be cut off from its cluster. It must not pass
-/// for one that waits at a first start: a rolling restart would go on to the next node.
-const SILENCE_DOUBTED: Duration = Duration::from_secs(30);
+/// After this long, nodes that do not answer are assumed not to have started yet. Until then, this
+/// node may have been restarted and be cut off from its cluster. It must not report that it only
+/// waits for others, or a rolling restart would move on to the next node.
+const PARTITION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The options of a node about its cluster.
+/// What the node's options say about its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// The other nodes of the list, by client address.
+    /// The node has a list. `others` are the client addresses of the other nodes on it.
     Listed {
         others: Vec<String>,
         policy: OnTotalLoss,
@@ -51,11 +50,12 @@ pub enum Goal {
     Alone(Alone),
 }
 
-/// Messages of the raft role to the search.
+/// Messages to a running search.
 #[derive(Debug)]
 pub enum News {
-    Called(Call),
-    /// An administrator wants a cluster to be founded here, regardless of the goal.
+    /// A peer connected to the cluster port.
+    Called(InboundPeer),
+    /// An operator wants this node to bootstrap a cluster, whatever its goal.
     Found,
 }
 
@@ -63,101 +63,97 @@ pub struct Search {
     pub goal: Goal,
     pub credentials: Credentials,
     pub shared: Arc<Shared>,
-    /// How long to listen for calls before this node may found a cluster alone.
+    /// How long to listen for inbound peers before this node may bootstrap a cluster alone.
     pub patience: Duration,
 }
 
-/// The state of the search.
-struct Looking {
+/// The state of the search's thread.
+struct Poller {
     search: Search,
     news: flume::Receiver<News>,
-    /// The calls, each with the time of the last one from the same caller.
-    calls: Vec<(Call, Instant)>,
-    since: Instant,
-    /// Since when a listed node has been unreachable without proof that no process is there.
-    doubt_since: Option<Instant>,
+    /// The inbound peers, each with the time of its latest connection.
+    peers: Vec<(InboundPeer, Instant)>,
+    started: Instant,
+    /// Since when there have been signs of a cluster that this node cannot reach.
+    suspected_since: Option<Instant>,
     /// RAFT.CLUSTER INIT was received.
-    is_to_found: bool,
+    is_init_requested: bool,
     /// The last logged reason, and when it was logged.
-    told: Option<(String, Instant)>,
+    logged: Option<(String, Instant)>,
 }
 
-/// The outcome of asking a caller.
-enum Caller {
-    /// The caller is a member: its client address and its answer.
-    Heard(String, Answer),
-    /// The process has ended. Other members of its cluster will call, too.
+/// The outcome of polling an inbound peer.
+enum PeerState {
+    /// The peer is a member. Holds its client address and its answer.
+    Member(String, Answer),
+    /// The process has exited. If its cluster has other members, they will connect too.
     Gone,
-    /// The caller cannot be asked, for this reason. It may live, whether or not it calls again.
-    Lost(String),
+    /// The peer cannot be polled, for this reason. It may be alive even if it never reconnects.
+    Unreachable(String),
 }
 
-/// Why a node gives no answer.
-struct Silence {
+/// Why a node gave no answer.
+struct NoAnswer {
     reason: String,
-    /// No process is at its address.
+    /// It is certain that no process runs at its address.
     is_absence: bool,
 }
 
-/// The result of one round over the nodes of the list.
+/// The result of one round over the listed nodes.
 #[derive(Default)]
-struct Polled {
+struct ListedAnswers {
     answers: Vec<(String, Answer)>,
-    /// A node may be there although it gives no answer.
-    is_doubtful: bool,
+    /// A node that gave no answer may be running.
+    may_be_partitioned: bool,
 }
 
 impl Search {
-    /// Searches until this node is in a cluster, or until the returned sender is dropped. Each
-    /// round ends with [`ToRaft::Polled`], and the last one with [`ToRaft::Found`] or
-    /// [`ToRaft::Joined`].
-    pub fn start(self, raft: Mailbox<ToRaft>) -> flume::Sender<News> {
-        let (sender, news) = flume::unbounded();
-        let since = Instant::now();
-        let mut looking = Looking {
+    /// Searches until this node has a cluster, or until `news` is disconnected. Each round sends
+    /// [`ToRaft::Polled`], except the last, which sends [`ToRaft::Found`] or [`ToRaft::Joined`].
+    pub fn spawn(self, news: flume::Receiver<News>, raft: Mailbox<ToRaft>) {
+        let mut poller = Poller {
             search: self,
             news,
-            calls: Vec::new(),
-            since,
-            doubt_since: None,
-            is_to_found: false,
-            told: None,
+            peers: Vec::new(),
+            started: Instant::now(),
+            suspected_since: None,
+            is_init_requested: false,
+            logged: None,
         };
         let body = move || {
             loop {
-                match looking.round() {
-                    going_on @ ToRaft::Polled(_) => raft.send(going_on),
+                match poller.round() {
+                    polled @ ToRaft::Polled(_) => raft.send(polled),
                     end => return raft.send(end),
                 }
-                if !looking.rest() {
+                if !poller.pause() {
                     return;
                 }
             }
         };
         if let Err(error) = thread::Builder::new().name("search".to_owned()).spawn(body) {
-            log::error!("cannot start a thread to look for a cluster: {error}");
+            log::error!("cannot start the thread that searches for a cluster: {error}");
         }
-        sender
     }
 }
 
-impl Looking {
-    /// Waits for the next round, which a message may bring forward; returns whether there is to be
-    /// one.
-    fn rest(&mut self) -> bool {
+impl Poller {
+    /// Waits until the next round is due or there is news. Returns false if the search is
+    /// cancelled.
+    fn pause(&mut self) -> bool {
         let mut end = Instant::now() + PAUSE;
-        let patience_end = self.since + self.search.patience;
-        if patience_end > Instant::now() {
-            end = end.min(patience_end);
+        let listening_end = self.started + self.search.patience;
+        if listening_end > Instant::now() {
+            end = end.min(listening_end);
         }
         loop {
             match self.news.recv_deadline(end) {
                 Ok(News::Found) => {
-                    self.is_to_found = true;
+                    self.is_init_requested = true;
                     return true;
                 }
-                Ok(News::Called(call)) => {
-                    if self.note(call) {
+                Ok(News::Called(peer)) => {
+                    if self.record(peer) {
                         return true;
                     }
                 }
@@ -167,33 +163,33 @@ impl Looking {
         }
     }
 
-    /// Records a call; returns whether it is the first of its caller.
-    fn note(&mut self, call: Call) -> bool {
+    /// Records a connection. Returns whether the peer is new.
+    fn record(&mut self, peer: InboundPeer) -> bool {
         let now = Instant::now();
-        if let Some((_, at)) = self.calls.iter_mut().find(|(known, _)| *known == call) {
+        if let Some((_, at)) = self.peers.iter_mut().find(|(known, _)| *known == peer) {
             *at = now;
             return false;
         }
-        if self.calls.len() >= CALLERS_MAX {
-            self.calls.remove(0);
+        if self.peers.len() >= CALLERS_MAX {
+            self.peers.remove(0);
         }
-        self.calls.push((call, now));
+        self.peers.push((peer, now));
         true
     }
 
     fn round(&mut self) -> ToRaft {
         let own = self.search.shared.fresh_node();
         let listed = self.ask_listed();
-        let (callers, listened) = self.ask_callers();
+        let (peers, listened) = self.ask_peers();
         let is_listed = matches!(self.search.goal, Goal::Listed { .. });
         let seen = if is_listed { seen(&own, &listed.answers) } else { Vec::new() };
-        let answers = [listed.answers, callers].concat();
+        let answers = [listed.answers, peers].concat();
         let is_member = |(_, it): &&(String, Answer)| matches!(it, Answer::Member { .. });
         let mut members: Vec<_> = answers.iter().filter(is_member).map(|it| it.0.clone()).collect();
         members.sort();
         members.dedup();
         let sees_cluster = !members.is_empty() || matches!(listened, Listened::CalledInVain(_));
-        let is_idle = self.search.goal == Goal::Alone(Alone::Waits) && !self.is_to_found;
+        let is_idle = self.search.goal == Goal::Alone(Alone::Waits) && !self.is_init_requested;
         let waiting = match self.decide(&own, &answers, &listened) {
             Decision::Found(founders) => {
                 return ToRaft::Found { cluster: random_id(), founders };
@@ -206,11 +202,12 @@ impl Looking {
             Decision::Wait(why) => why,
         };
         let is_looking = sees_cluster || !is_idle;
-        self.tell(&waiting, is_looking);
-        // The administrator gets an error in this case, and has to ask again.
-        self.is_to_found &= !sees_cluster;
+        self.log_waiting(&waiting, is_looking);
+        // If a cluster is seen, RAFT.CLUSTER INIT fails, and the operator has to repeat it.
+        self.is_init_requested &= !sees_cluster;
         let is_quiet = !sees_cluster && listened == Listened::LongEnough;
-        let waits_for_others = self.is_undoubted(listed.is_doubtful || sees_cluster) && is_quiet;
+        let is_suspected = self.suspects_partition(listed.may_be_partitioned || sees_cluster);
+        let waits_for_others = !is_suspected && is_quiet;
         ToRaft::Polled(Listed { seen, sees_cluster, is_looking, waits_for_others, waiting })
     }
 
@@ -221,11 +218,11 @@ impl Looking {
         listened: &Listened,
     ) -> Decision {
         match (&self.search.goal, listened) {
-            (Goal::Alone(alone), _) if !self.is_to_found => {
+            (Goal::Alone(alone), _) if !self.is_init_requested => {
                 decide_alone(own, answers, listened, *alone)
             }
             (Goal::Listed { policy, .. }, Listened::TooBriefly | Listened::LongEnough)
-                if !self.is_to_found =>
+                if !self.is_init_requested =>
             {
                 decide(own, answers, *policy)
             }
@@ -241,108 +238,108 @@ impl Looking {
             .map_err(|error| format!("admission at {at}: {error}"))
     }
 
-    /// Logs the reason for waiting if it has changed, and now and then if it has not.
-    fn tell(&mut self, waiting: &str, is_looking: bool) {
-        let known = |(text, at): &(String, Instant)| {
+    /// Logs the reason for waiting when it changes. A node that wants a cluster also repeats it.
+    fn log_waiting(&mut self, waiting: &str, is_looking: bool) {
+        let is_repeat = |(text, at): &(String, Instant)| {
             text == waiting && (!is_looking || at.elapsed() < LOG_INTERVAL)
         };
-        if !self.told.as_ref().is_some_and(known) {
+        if !self.logged.as_ref().is_some_and(is_repeat) {
             log::warn!("waiting for a cluster: {waiting}");
-            self.told = Some((waiting.to_owned(), Instant::now()));
+            self.logged = Some((waiting.to_owned(), Instant::now()));
         }
     }
 
-    /// Whether there is no sign of a cluster that cannot be reached, or only an old one.
-    fn is_undoubted(&mut self, is_doubtful: bool) -> bool {
-        if !is_doubtful {
-            self.doubt_since = None;
+    /// Whether there are signs of an unreachable cluster, and have been for less than
+    /// [`PARTITION_TIMEOUT`].
+    fn suspects_partition(&mut self, has_signs: bool) -> bool {
+        if !has_signs {
+            self.suspected_since = None;
+            return false;
         }
-        is_doubtful
-            .then(|| self.doubt_since.get_or_insert_with(Instant::now).elapsed())
-            .is_none_or(|doubted| doubted >= SILENCE_DOUBTED)
+        self.suspected_since.get_or_insert_with(Instant::now).elapsed() < PARTITION_TIMEOUT
     }
 
-    fn ask_listed(&self) -> Polled {
-        let mut polled = Polled::default();
-        let Goal::Listed { others, .. } = &self.search.goal else { return polled };
+    fn ask_listed(&self) -> ListedAnswers {
+        let mut listed = ListedAnswers::default();
+        let Goal::Listed { others, .. } = &self.search.goal else { return listed };
         for address in others {
-            let answer = self.ask(address).unwrap_or_else(|silence| {
-                log::debug!("no answer from {address}: {}", silence.reason);
-                polled.is_doubtful |= !silence.is_absence;
+            let answer = self.ask(address).unwrap_or_else(|failure| {
+                log::debug!("no answer from {address}: {}", failure.reason);
+                listed.may_be_partitioned |= !failure.is_absence;
                 Answer::Silent
             });
-            polled.answers.push((address.clone(), answer));
+            listed.answers.push((address.clone(), answer));
         }
-        polled
+        listed
     }
 
-    /// Asks all callers. Also tells whether any of them cannot be reached, and whether this node
-    /// has listened for long enough.
-    fn ask_callers(&mut self) -> (Vec<(String, Answer)>, Listened) {
-        let (mut heard, mut lost) = (Vec::new(), None);
-        for (call, at) in std::mem::take(&mut self.calls) {
-            match self.ask_caller(&call, at) {
-                Caller::Gone => continue,
-                Caller::Heard(address, answer) => heard.push((address, answer)),
-                Caller::Lost(why) => lost = lost.or(Some(why)),
+    /// Polls all inbound peers. Returns the answers of the members among them, and the result of
+    /// listening so far.
+    fn ask_peers(&mut self) -> (Vec<(String, Answer)>, Listened) {
+        let (mut members, mut unreachable) = (Vec::new(), None);
+        for (peer, at) in std::mem::take(&mut self.peers) {
+            match self.ask_peer(&peer, at) {
+                PeerState::Gone => continue,
+                PeerState::Member(address, answer) => members.push((address, answer)),
+                PeerState::Unreachable(why) => unreachable = unreachable.or(Some(why)),
             }
-            self.calls.push((call, at));
+            self.peers.push((peer, at));
         }
-        let listened = match lost.filter(|_| heard.is_empty()) {
-            Some(who) => Listened::CalledInVain(who),
-            None if self.since.elapsed() < self.search.patience => Listened::TooBriefly,
+        let listened = match unreachable.filter(|_| members.is_empty()) {
+            Some(why) => Listened::CalledInVain(why),
+            None if self.started.elapsed() < self.search.patience => Listened::TooBriefly,
             None => Listened::LongEnough,
         };
-        (heard, listened)
+        (members, listened)
     }
 
-    fn ask_caller(&self, call: &Call, called_at: Instant) -> Caller {
-        let Call { cluster: Some(cluster), slot, from } = call else {
-            let from = call.from;
-            return Caller::Lost(format!(
-                "a node at {from} with another version, certificate or cluster-secret has this \
-                 one for a member"
+    fn ask_peer(&self, peer: &InboundPeer, connected_at: Instant) -> PeerState {
+        let InboundPeer { cluster: Some(cluster), name, from } = peer else {
+            let from = peer.from;
+            return PeerState::Unreachable(format!(
+                "a node at {from} lists this node as a member, but has a different version, \
+                 certificate or cluster-secret"
             ));
         };
-        // No process at a guessed address proves nothing about the caller.
-        let mut is_absent = call.names_address();
+        // If the address is only a guess, finding no process there proves nothing.
+        let mut is_absent = peer.is_named_by_address();
         let mut reasons = Vec::new();
-        for address in call.client_addresses(self.search.shared.port) {
+        for address in peer.client_addresses(self.search.shared.port) {
             match self.ask(&address) {
                 Ok(answer @ Answer::Member { cluster: theirs, .. }) if theirs == *cluster => {
-                    return Caller::Heard(address, answer);
+                    return PeerState::Member(address, answer);
                 }
-                Ok(Answer::Fresh { node, .. }) if node.slot == *slot => return Caller::Gone,
+                Ok(Answer::Fresh { node, .. }) if node.slot == *name => return PeerState::Gone,
                 Ok(_) => {
                     is_absent = false;
-                    reasons.push(format!("{address} is in another cluster or in none"));
+                    reasons.push(format!("{address} is not in that cluster"));
                 }
-                Err(silence) => {
-                    is_absent &= silence.is_absence;
-                    reasons.push(format!("{address}: {}", silence.reason));
+                Err(failure) => {
+                    is_absent &= failure.is_absence;
+                    reasons.push(format!("{address}: {}", failure.reason));
                 }
             }
         }
-        if is_absent && called_at.elapsed() >= Duration::from_millis(CALL_MS_MAX) {
-            return Caller::Gone;
+        if is_absent && connected_at.elapsed() >= Duration::from_millis(CALL_MS_MAX) {
+            return PeerState::Gone;
         }
-        Caller::Lost(format!(
-            "{slot} at {from}, of cluster {cluster:032x}, has this node for a member and cannot be \
-             asked to admit it ({}); RAFT.CLUSTER JOIN with the address of a member does it, \
-             RAFT.CLUSTER INIT NOW founds another cluster all the same",
+        PeerState::Unreachable(format!(
+            "{name} at {from}, in cluster {cluster:032x}, lists this node as a member, but cannot \
+             be asked for admission ({}); run RAFT.CLUSTER JOIN with a member's address, or \
+             RAFT.CLUSTER INIT NOW to create another cluster anyway",
             reasons.join("; ")
         ))
     }
 
-    fn ask(&self, address: &str) -> Result<Answer, Silence> {
-        let words = ["RAFT.CLUSTER", "STATE"];
-        let unclear = |reason: String| Silence { reason, is_absence: false };
-        match contact::ask(address, &self.search.credentials, TIMEOUT, &words) {
+    fn ask(&self, address: &str) -> Result<Answer, NoAnswer> {
+        let command = ["RAFT.CLUSTER", "STATE"];
+        let unclear = |reason: String| NoAnswer { reason, is_absence: false };
+        match contact::ask(address, &self.search.credentials, TIMEOUT, &command) {
             Ok(Reply::Error(text)) => Err(unclear(text)),
             Ok(reply) => understand(&reply)
-                .ok_or_else(|| unclear("a reply that is not understood".to_owned())),
+                .ok_or_else(|| unclear("unexpected reply to RAFT.CLUSTER STATE".to_owned())),
             Err(error) => {
-                Err(Silence { reason: error.to_string(), is_absence: error.is_absence() })
+                Err(NoAnswer { reason: error.to_string(), is_absence: error.is_absence() })
             }
         }
     }

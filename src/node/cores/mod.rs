@@ -66,7 +66,11 @@ impl Plan {
                 config.settings.clone(),
                 config.config_file.clone(),
             )),
-            start: config.start.clone(),
+            start: match &config.start {
+                // A node that has restarted itself replaces a member, so it must listen first.
+                Start::InitNow if is_restarted() => Start::Init,
+                start => start.clone(),
+            },
             clock: Clock::start(),
             layout: Arc::new(layout),
         }

@@ -6,20 +6,15 @@ use socket2::Socket;
 
 use super::Plan;
 use super::event_loop::Core;
-use crate::config::Start;
 use crate::net::ring::{Doorbell, OwnedRing, Shakers};
 use crate::node::apply_role::ApplyRole;
-use crate::node::bootstrap::join::JoinPlan;
-use crate::node::bootstrap::search::Goal;
+use crate::node::bootstrap::Startup;
 use crate::node::host::placement::{CorePlan, Layout, Roles};
 use crate::node::lifecycle::preflight::Listeners;
-use crate::node::lifecycle::restart::is_restarted;
 use crate::node::net_role::{Mailboxes, NetRole};
 use crate::node::raft_role::RaftRole;
 use crate::node::runtime::mailbox::{Mailbox, ToApply, ToNet, ToRaft};
-use crate::node::runtime::settings::{Live, SharedSettings};
-use crate::node::runtime::shared::random_id;
-use crate::raft::Alone;
+use crate::node::runtime::settings::Live;
 
 /// Both ends of every role's channel.
 pub struct Channels {
@@ -82,24 +77,6 @@ impl Channels {
     }
 }
 
-/// Begins the search for a cluster that the options ask for.
-fn begin(role: &mut RaftRole, start: Start, settings: &SharedSettings) {
-    match start {
-        Start::Uninitialised => role.look_for_cluster(Goal::Alone(Alone::Waits)),
-        Start::InitNow if !is_restarted() => role.bootstrap(random_id()),
-        Start::Init | Start::InitNow => role.look_for_cluster(Goal::Alone(Alone::Founds)),
-        Start::Join(addresses) => {
-            let addresses = addresses.iter().map(ToString::to_string).collect();
-            let rounds_max = settings.get("join-attempts").parse().unwrap_or(0);
-            role.join(addresses, JoinPlan::UntilAdmitted { rounds_max });
-        }
-        Start::Listed { others, on_total_loss: policy } => {
-            let others = others.iter().map(ToString::to_string).collect();
-            role.look_for_cluster(Goal::Listed { others, policy });
-        }
-    }
-}
-
 /// Builds the roles of a core.
 pub(super) fn assemble(
     number: usize,
@@ -133,7 +110,7 @@ pub(super) fn assemble(
             Arc::clone(&shared),
             clock.now(),
         );
-        begin(&mut role, start, &settings);
+        role.start(Startup::of(&start, &settings));
         role
     });
     let apply = core.roles.apply.then(|| {

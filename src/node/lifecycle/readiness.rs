@@ -1,11 +1,12 @@
-//! RAFT.WAIT_READY: whether this node serves, or is ready for another node to be restarted; and the
-//! clients that wait for that.
+//! RAFT.WAIT_READY: decides whether this node is ready, and tracks the clients that wait for that.
 //!
-//! A voter or an observer serves if it knows a leader and has applied everything that was committed
-//! when it was asked. A read index proves the latter, so it covers every write that any node had
-//! acknowledged by then. Another node may be restarted if, in addition, the configuration is
-//! committed and not joint, and a majority of the voters would still be linked to this node. So of
-//! three voters all are needed; of five one may be away for long.
+//! A voter or observer is ready to serve if it knows a leader and has applied everything that was
+//! committed when the client asked. A read index proves this, so it covers every write that any
+//! node had acknowledged by then.
+//!
+//! For a rolling restart to continue, the configuration must also be committed and not joint, and
+//! this node must stay connected to a majority of the voters if one more stops. With three voters,
+//! all must be connected; with five, one may be down.
 
 use thiserror::Error;
 
@@ -19,7 +20,7 @@ use crate::node::runtime::admin::{Admin, Answers};
 use crate::node::runtime::state::NodeState;
 use crate::node::stats::report::RaftReport;
 
-/// The stream of the reads that [`Readiness`] sends. No net role has this number.
+/// The queue number of the reads that [`Readiness`] submits. No net role has this number.
 pub const READY_STREAM: Stream = Stream::MAX;
 
 /// Why a node is not ready.
@@ -35,12 +36,11 @@ pub enum Obstacle {
     NoLeader,
     #[error("voter {0} is not connected")]
     Disconnected(MemberId),
-    #[error("the node has not applied all that is committed")]
+    #[error("the node has not applied all committed entries")]
     Behind,
 }
 
-/// The obstacle that keeps a member from being ready, as far as it can tell without asking the
-/// leader.
+/// Why a member is not ready, as far as it can tell without asking the leader.
 pub fn obstacle(goal: Ready, status: &Status, links: &[PeerReport]) -> Option<Obstacle> {
     let configuration = &status.configuration;
     let is_observer = configuration.member(status.id).is_some_and(|member| member.observer);
@@ -52,11 +52,11 @@ pub fn obstacle(goal: Ready, status: &Status, links: &[PeerReport]) -> Option<Ob
         (Ready::Roll, _) if is_changing => Some(Obstacle::ChangeInProgress),
         (_, None) => Some(Obstacle::NoLeader),
         (Ready::Serves, Some(_)) => None,
-        (Ready::Roll, Some(_)) => missed_voter(status, links).map(Obstacle::Disconnected),
+        (Ready::Roll, Some(_)) => critical_voter(status, links).map(Obstacle::Disconnected),
     }
 }
 
-/// The same in words, for a node in any state.
+/// Like [`obstacle`], but as text and for a node in any state.
 pub fn obstacle_of_node(goal: Ready, state: NodeState, raft: &RaftReport) -> Option<String> {
     match (&raft.status, state) {
         (None, _) => Some(Obstacle::NoCluster.to_string()),
@@ -68,13 +68,12 @@ pub fn obstacle_of_node(goal: Ready, state: NodeState, raft: &RaftReport) -> Opt
     }
 }
 
-/// An unlinked voter, if so many are unlinked that no other one may be stopped: a majority must be
-/// left.
-fn missed_voter(status: &Status, links: &[PeerReport]) -> Option<MemberId> {
+/// A disconnected voter, if stopping one more voter would leave no majority.
+fn critical_voter(status: &Status, links: &[PeerReport]) -> Option<MemberId> {
     let voters = &status.configuration.voters;
-    let is_missed = |id: &&MemberId| **id != status.id && !is_linked(**id, links);
-    let missed = voters.iter().filter(is_missed).count();
-    let is_majority_left = voters.len() - missed > voters.len() / 2 + 1;
+    let is_missing = |id: &&MemberId| **id != status.id && !is_linked(**id, links);
+    let missing = voters.iter().filter(is_missing).count();
+    let is_majority_left = voters.len() - missing > voters.len() / 2 + 1;
     if is_majority_left { None } else { disconnected_voter(status, links) }
 }
 
@@ -94,7 +93,7 @@ pub struct Readiness {
     /// At most [`READY_WAITERS_MAX`].
     waiters: Vec<Waiter>,
     last_ticket: Ticket,
-    /// Reads on which consensus has not decided yet.
+    /// The number of reads that consensus has yet to confirm or abort.
     pending: usize,
 }
 
@@ -121,7 +120,8 @@ impl Readiness {
         answers: &Answers,
     ) {
         if self.waiters.len() >= READY_WAITERS_MAX {
-            return answers.error(admin, "ERR too many clients wait for this node to be ready");
+            return answers
+                .error(admin, "ERR too many clients are waiting for this node to be ready");
         }
         self.waiters.push(Waiter { admin, goal, deadline_ms, ticket: None, index: None });
     }
@@ -160,7 +160,7 @@ impl Readiness {
         reads
     }
 
-    /// Takes the decisions of consensus on this stream's reads out of the output.
+    /// Removes the results of this component's reads from the output of consensus.
     pub fn take_reads(&mut self, reads: &mut Vec<ReadReady>, given_up: &mut Vec<GivenUp>) {
         if self.pending == 0 {
             return;
@@ -188,10 +188,10 @@ impl Readiness {
         });
     }
 
-    /// Answers all clients: a node that stops will not become ready.
+    /// Fails all waits, because a node that is shutting down will not become ready.
     pub fn stop(&mut self, answers: &Answers) {
         for waiter in self.waiters.drain(..) {
-            answers.error(waiter.admin, "ERR the node stops");
+            answers.error(waiter.admin, "ERR the node is shutting down");
         }
     }
 }
@@ -279,24 +279,24 @@ mod tests {
         assert_eq!(lonely, Some(Obstacle::Disconnected(MemberId(3))));
     }
 
-    /// A cluster of `voters` voters, of which this node is the first and the last `missed` are not
+    /// A cluster of `voters` voters, of which this node is the first and the last `missing` are not
     /// linked.
-    fn with_missed(voters: u64, missed: u64) -> (Status, Vec<PeerReport>) {
+    fn with_missing(voters: u64, missing: u64) -> (Status, Vec<PeerReport>) {
         let ids = (1..=voters).map(MemberId).collect();
         let configuration = Configuration { voters: ids, ..Configuration::default() };
         let status = Status { id: MemberId(1), configuration: Arc::new(configuration), ..status() };
-        (status, (2..=voters - missed).map(|id| link(id, "connected")).collect())
+        (status, (2..=voters - missing).map(|id| link(id, "connected")).collect())
     }
 
     #[test]
-    fn another_one_may_be_stopped_while_a_majority_is_left_without_it() {
-        for (voters, missed_max) in [(1, 0), (2, 0), (3, 0), (4, 0), (5, 1), (7, 2), (9, 3)] {
-            let (status, links) = with_missed(voters, missed_max);
+    fn another_voter_may_be_stopped_if_a_majority_remains() {
+        for (voters, missing_max) in [(1, 0), (2, 0), (3, 0), (4, 0), (5, 1), (7, 2), (9, 3)] {
+            let (status, links) = with_missing(voters, missing_max);
             assert_eq!(obstacle(Ready::Roll, &status, &links), None, "{voters}");
             if voters > 1 {
-                let (status, links) = with_missed(voters, missed_max + 1);
-                let missed = Obstacle::Disconnected(MemberId(voters - missed_max));
-                assert_eq!(obstacle(Ready::Roll, &status, &links), Some(missed), "{voters}");
+                let (status, links) = with_missing(voters, missing_max + 1);
+                let missing = Obstacle::Disconnected(MemberId(voters - missing_max));
+                assert_eq!(obstacle(Ready::Roll, &status, &links), Some(missing), "{voters}");
                 assert_eq!(obstacle(Ready::Serves, &status, &links), None, "it has a leader");
             }
         }
@@ -340,7 +340,7 @@ mod tests {
             let other = ReadReady { stream: 0, ticket, index: Index(index), at_ms: 0 };
             let mut reads = vec![other, ReadReady { stream: READY_STREAM, ..other }];
             self.readiness.take_reads(&mut reads, &mut Vec::new());
-            assert_eq!(reads, [other], "the reads of clients are theirs");
+            assert_eq!(reads, [other], "the reads of clients stay in the output");
         }
 
         fn replies(&self) -> Vec<String> {
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_is_answered_when_what_was_committed_is_applied() {
+    fn a_waiter_is_answered_when_the_read_index_is_applied() {
         let mut bench = Bench::new();
         bench.wait(1000);
         assert!(bench.advance(Some(Obstacle::NotVoter), 50, 10).is_empty(), "too early to ask");
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_that_is_given_up_is_asked_again() {
+    fn an_aborted_read_is_resubmitted() {
         let mut bench = Bench::new();
         bench.wait(1000);
         let ticket = bench.advance(None, 50, 20)[0];
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_that_ends_in_vain_tells_why_and_its_read_goes_to_nobody() {
+    fn a_timed_out_wait_reports_why_and_its_read_is_discarded() {
         let mut bench = Bench::new();
         bench.wait(100);
         let ticket = bench.advance(None, 50, 20)[0];
@@ -399,9 +399,9 @@ mod tests {
         for _ in 0..=READY_WAITERS_MAX {
             bench.wait(100);
         }
-        let full = "-ERR too many clients wait for this node to be ready\r\n";
+        let full = "-ERR too many clients are waiting for this node to be ready\r\n";
         assert_eq!(bench.replies(), [full]);
         bench.readiness.stop(&bench.answers);
-        assert_eq!(bench.replies(), vec!["-ERR the node stops\r\n"; READY_WAITERS_MAX]);
+        assert_eq!(bench.replies(), vec!["-ERR the node is shutting down\r\n"; READY_WAITERS_MAX]);
     }
 }

@@ -1,13 +1,14 @@
-//! How a node ends. It serves on while the cluster could not go on without it, announces its end to
-//! the other voters, hands leadership over, answers the commands that it has accepted, ends the
-//! sessions of its clients, and leaves the cluster if it is to.
+//! Graceful shutdown. It blocks, so it runs on the main thread. The node:
 //!
-//! The leader decides whether a node may go ([`Permission`]), so that of several that are stopped
-//! at once only as many go as the cluster can spare. This runs on the main thread, since it blocks.
+//! 1. keeps serving until the cluster can do without it, for at most `shutdown-timeout`,
+//! 2. announces its exit to the other voters, so that they admit a replacement immediately,
+//! 3. transfers leadership,
+//! 4. replies to the commands that it has accepted, and ends its clients' sessions,
+//! 5. leaves the cluster, with `leave-on-terminate` or SHUTDOWN LEAVE, or if the others need that
+//!    to keep a quorum.
 //!
-//! The wait lasts at most `shutdown-timeout`. The announcement lets the others give this member's
-//! place to a replacement immediately. With `leave-on-terminate` or SHUTDOWN LEAVE, the member is
-//! removed instead.
+//! The leader grants the [`Permission`] to exit. If several nodes are stopped at once, only as many
+//! exit as the cluster can spare.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,32 +28,33 @@ use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::{NodeEvent, NodeState};
 
-/// The pause between two questions whether this node may go.
+/// The pause between two requests for permission to exit.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The leader takes up to this long to see which of the others live.
-const LOOK: Duration = Duration::from_millis(500);
+/// The leader needs up to this long to see which voters are alive, so a shorter wait is not logged.
+const LIVENESS_CHECK: Duration = Duration::from_millis(500);
 
-/// Limit of a connection attempt to another node, and of each request.
+/// Timeout for connecting to another node, and for each request.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Limit for the answer of the raft role. If it takes longer it is busy or stuck.
+/// Timeout for the raft role's answer. If it takes longer, the role is busy or stuck.
 const STANDING_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// After this time without a leader, a node that stops does not wait for one any more if too many
-/// voters have ended.
+/// How long to wait for a leader if too many voters have exited for one to be elected.
 const LEADERLESS: Duration = Duration::from_secs(2);
 
-struct Ending {
+struct Shutdown {
     raft: Mailbox<ToRaft>,
     credentials: Credentials,
     shared: Arc<Shared>,
 }
 
-/// Stops the node in good order. Each stage has a limit: `shutdown-timeout` for the permission to
-/// go, or no wait at all after SIGINT, a second signal or SHUTDOWN NOW; [`HANDOVER_TIMEOUT`];
-/// [`FAREWELL_TIMEOUT`], after which clients that do not read their replies are closed with the
-/// process; [`LEAVE_TIMEOUT`].
+/// Shuts the node down. Each stage has a timeout:
+///
+/// - the permission: `shutdown-timeout`, or no wait after SIGINT, a second signal or SHUTDOWN NOW;
+/// - the transfer: [`HANDOVER_TIMEOUT`];
+/// - the clients: [`FAREWELL_TIMEOUT`], after which unread replies are lost with the process;
+/// - leaving: [`LEAVE_TIMEOUT`].
 pub(in crate::node) fn stop(
     shared: &Arc<Shared>,
     settings: Live,
@@ -60,17 +62,17 @@ pub(in crate::node) fn stop(
     nets: &[Mailbox<ToNet>],
     signals: &Signals,
 ) {
-    log::warn!("stopping");
+    log::warn!("shutting down");
     let credentials = Credentials::of(&settings);
-    let ending = Ending { raft, credentials, shared: Arc::clone(shared) };
+    let shutdown = Shutdown { raft, credentials, shared: Arc::clone(shared) };
     let is_urgent = || signals.is_urgent() || shared.exit.stop_now.load(Ordering::Relaxed);
-    let must_leave = ending.await_permission(settings.shutdown_timeout, &is_urgent);
-    // SHUTDOWN LEAVE: nobody is to expect another process at this address.
-    let is_for_good = shared.exit.stop_leaves.load(Ordering::Relaxed);
-    if !is_for_good {
-        ending.announce();
+    let must_leave = shutdown.await_permission(settings.shutdown_timeout, &is_urgent);
+    // After SHUTDOWN LEAVE, the others must not expect a replacement at this address.
+    let is_permanent = shared.exit.stop_leaves.load(Ordering::Relaxed);
+    if !is_permanent {
+        shutdown.announce();
     }
-    ending.raft.send(ToRaft::Stop);
+    shutdown.raft.send(ToRaft::Stop);
     let leads = || shared.raft.leads.load(Ordering::Relaxed);
     wait(HANDOVER_TIMEOUT, &|| match shared.state() {
         NodeState::Wrong => !leads(),
@@ -81,24 +83,24 @@ pub(in crate::node) fn stop(
         mailbox.send(ToNet::Stop);
     }
     wait(FAREWELL_TIMEOUT, &|| shared.net.drained_nets.load(Ordering::Acquire) == nets.len());
-    // Only after the farewell: the cluster accepts nothing from a member that has left.
-    if must_leave || is_for_good || settings.leave_on_terminate {
-        ending.leave(is_urgent());
+    // This comes last, because the cluster accepts nothing from a member that has left.
+    if must_leave || is_permanent || settings.leave_on_terminate {
+        shutdown.leave(is_urgent());
     }
 }
 
-/// An operator who asks not to wait for the others knows the price, so that is no warning.
+/// An operator who asks not to wait knows the risk, so the consequences are not warnings.
 fn log_level(is_urgent: bool) -> log::Level {
     if is_urgent { log::Level::Info } else { log::Level::Warn }
 }
 
 /// Warns that the cluster may not survive the stop of one more node.
-fn warn_of(missing: &[MemberId]) {
+fn warn_of_missing(missing: &[MemberId]) {
     if !missing.is_empty() {
         let names: Vec<String> = missing.iter().map(ToString::to_string).collect();
         log::warn!(
-            "stopping while voters {} are not reached: stop no other node before they are back, \
-             replaced, or removed by RAFT.NODE REMOVE",
+            "exiting while voters {} are unreachable; do not stop another node until they are \
+             back, replaced, or removed with RAFT.NODE REMOVE",
             names.join(" ")
         );
     }
@@ -111,7 +113,7 @@ fn wait(longest: Duration, done: &dyn Fn() -> bool) {
     }
 }
 
-impl Ending {
+impl Shutdown {
     fn standing(&self) -> Standing {
         let (sender, receiver) = flume::bounded(1);
         self.raft.send(ToRaft::Standing(sender));
@@ -119,11 +121,11 @@ impl Ending {
         receiver.recv_timeout(STANDING_TIMEOUT).unwrap_or_default()
     }
 
-    /// Waits until this node may go; returns whether it must leave the cluster so that the cluster
-    /// can go on.
-    fn await_permission(&self, patience: Duration, is_urgent: &dyn Fn() -> bool) -> bool {
+    /// Waits until this node may exit. Returns whether it must first leave the cluster, so that the
+    /// remaining voters keep a quorum.
+    fn await_permission(&self, timeout: Duration, is_urgent: &dyn Fn() -> bool) -> bool {
         let (began, mut leader_seen) = (Instant::now(), Instant::now());
-        let mut is_told = false;
+        let mut is_logged = false;
         loop {
             let standing = self.standing();
             // A busy core answers later. Until then, this node may hold data that others lack.
@@ -137,7 +139,7 @@ impl Ending {
             }
             match self.ask(&standing) {
                 Some(Permission::Go) => {
-                    warn_of(&standing.missing);
+                    warn_of_missing(&standing.missing);
                     return false;
                 }
                 Some(Permission::Leave) => return true,
@@ -146,19 +148,19 @@ impl Ending {
                 None if leader_seen.elapsed() >= LEADERLESS => return false,
                 None => {}
             }
-            if began.elapsed() >= patience || is_urgent() {
+            if began.elapsed() >= timeout || is_urgent() {
                 log::log!(
                     log_level(is_urgent()),
-                    "stopping although too few of the other voters hold the data: this node leaves \
-                     the cluster, if that can go on so"
+                    "shutting down although too few other voters have the data; leaving the \
+                     cluster first, if it can continue without this node"
                 );
                 return true;
             }
-            if began.elapsed() >= LOOK && !std::mem::replace(&mut is_told, true) {
+            if began.elapsed() >= LIVENESS_CHECK && !std::mem::replace(&mut is_logged, true) {
                 log::warn!(
-                    "too few of the other voters hold the data: this node serves on until they do, \
-                     {} s at most",
-                    patience.as_secs()
+                    "delaying shutdown for up to {} s (shutdown-timeout): too few other voters \
+                     have the data",
+                    timeout.as_secs()
                 );
             }
             thread::sleep(PAUSE);
@@ -171,10 +173,10 @@ impl Ending {
             return standing.own_permission;
         }
         let (id, boot) = (standing.id.to_string(), format!("{:032x}", standing.boot));
-        let words = ["RAFT.NODE", "ENDS", &id, &boot, "ASK"];
-        match self.call(standing.leader.as_ref()?, &words)? {
+        let command = ["RAFT.NODE", "ENDS", &id, &boot, "ASK"];
+        match self.call(standing.leader.as_ref()?, &command)? {
             Reply::Simple(word) => Permission::ALL.into_iter().find(|it| it.word() == word),
-            // A leader of the first release does not know this question.
+            // A leader of the first release does not know this subcommand.
             Reply::Error(text) if NodeRefusal::parse(&text) == NodeRefusal::UnknownSubcommand => {
                 Some(if standing.is_dispensable { Permission::Go } else { Permission::Wait })
             }
@@ -182,17 +184,17 @@ impl Ending {
         }
     }
 
-    fn call(&self, address: &str, words: &[&str]) -> Option<Reply> {
+    fn call(&self, address: &str, command: &[&str]) -> Option<Reply> {
         let mut client = try_contact(address, &self.credentials, ANSWER_TIMEOUT)?;
         client
-            .call(words)
+            .call(command)
             .inspect_err(|error| log::debug!("no answer from {address}: {error}"))
             .ok()
     }
 
-    /// Tells all other voters that this process ends, so that the next leader frees its slot as
-    /// soon as it is gone, and all members look for its successor. An unreachable voter delays this
-    /// by [`ANSWER_TIMEOUT`] at most.
+    /// Announces the exit to all other voters. The next leader then frees this node's name as soon
+    /// as the process is gone, and all members dial its replacement. An unreachable voter delays
+    /// this by at most [`ANSWER_TIMEOUT`].
     fn announce(&self) {
         let Standing { id, boot, others, .. } = self.standing();
         let (done, answered) = flume::unbounded();
@@ -200,17 +202,17 @@ impl Ending {
         for address in others {
             let (done, credentials) = (done.clone(), self.credentials.clone());
             let (id, boot) = (id.to_string(), format!("{boot:032x}"));
-            let tell = move || {
-                let told = try_contact(&address, &credentials, ANSWER_TIMEOUT)
+            let notify = move || {
+                let reply = try_contact(&address, &credentials, ANSWER_TIMEOUT)
                     .and_then(|mut client| client.call(&["RAFT.NODE", "ENDS", &id, &boot]).ok());
-                if told.is_none() {
-                    log::debug!("{address} is not told that this node ends");
+                if reply.is_none() {
+                    log::debug!("cannot announce the shutdown to {address}");
                 }
-                // After the limit the receiver is gone.
+                // The receiver is gone after the timeout.
                 let _ = done.send(());
             };
-            if let Err(error) = thread::Builder::new().name("farewell".to_owned()).spawn(tell) {
-                log::warn!("cannot start a thread to tell the others: {error}");
+            if let Err(error) = thread::Builder::new().name("farewell".to_owned()).spawn(notify) {
+                log::warn!("cannot start a thread to announce the shutdown: {error}");
             }
         }
         let deadline = Instant::now() + ANSWER_TIMEOUT;
@@ -229,7 +231,10 @@ impl Ending {
             let standing = self.standing();
             if standing.id.is_none() || standing.own_permission.is_some() {
                 let level = log_level(is_urgent);
-                return log::log!(level, "this node ends as the leader: nobody has taken over");
+                return log::log!(
+                    level,
+                    "exiting without leaving the cluster: no other voter took over as leader"
+                );
             }
             let id = standing.id.to_string();
             let leader = standing.leader.as_ref();
@@ -240,18 +245,18 @@ impl Ending {
             }
             thread::sleep(PAUSE / 2);
         }
-        log::log!(log_level(is_urgent), "this node ends as a member of the cluster: {reason}");
+        log::log!(log_level(is_urgent), "exiting without leaving the cluster: {reason}");
     }
 }
 
 #[test]
-fn a_core_that_is_busy_is_no_permission_to_go() {
+fn a_busy_core_does_not_count_as_permission_to_exit() {
     let text = String::new;
     let shared = Arc::new(Shared::new(text(), 1, text(), text(), 1, text()));
     // Nobody answers.
     let raft = Mailbox::new(flume::unbounded().0, None);
-    let ending = Ending { raft, credentials: Credentials::default(), shared };
-    assert!(!ending.await_permission(Duration::MAX, &|| false), "it is stuck: it goes at once");
-    ending.shared.keepalive.is_busy.store(true, Ordering::Relaxed);
-    assert!(ending.await_permission(Duration::ZERO, &|| false), "it has waited in vain");
+    let shutdown = Shutdown { raft, credentials: Credentials::default(), shared };
+    assert!(!shutdown.await_permission(Duration::MAX, &|| false), "a stuck node exits at once");
+    shutdown.shared.keepalive.is_busy.store(true, Ordering::Relaxed);
+    assert!(shutdown.await_permission(Duration::ZERO, &|| false), "the wait timed out");
 }

@@ -1,54 +1,57 @@
-//! Under load, a leader sends fewer and larger messages to the voters that no quorum waits for.
+//! Append coalescing: under load, the leader sends fewer and larger append requests to the voters
+//! that the quorum does not wait for.
 //!
-//! Each message costs a send, a wake-up and an acknowledgement, whatever its size. So requests with
-//! entries for such a member are joined into one, for a millisecond or two. Consensus sees only a
-//! slower link: the joined request is one that the leader could have made itself. A member whose
-//! own clients send commands is never spared, and any other message to it takes the held one along.
+//! Each message costs a send, a wake-up and an acknowledgement, whatever its size. So the requests
+//! for such a voter are held for a millisecond or two and merged. To consensus this is only a
+//! slower link, because the leader could have built the merged request itself. Requests to a member
+//! with active clients are never held, and any other message to a member flushes its held request
+//! first.
 
 use crate::numbers::{Index, MemberId, Millis};
 use crate::raft::message::{Body, Message};
 use crate::raft::types::Entry;
 use crate::raft::{ProgressState, Raft, Status};
 
-/// The longest time for which a request is held, by a clock that counts whole milliseconds.
+/// The longest that a request is held, measured in whole milliseconds.
 pub const HELD_MS_MAX: Millis = 1;
 
-/// A request with more is sent at once. These are far below the window of a peer.
+/// A request of this size is sent immediately. Both limits are far below a peer's window.
 const HELD_ENTRIES_MAX: usize = 32;
 const HELD_BYTES_MAX: usize = 256 * 1024;
 
-/// Members are spared while a tick has so many requests below this size. With fewer there is
-/// nothing to join. Larger ones, as from pipelines, cost by their bytes, so joining them gains
-/// nothing.
+/// Coalescing is active while each tick has this many requests below this size. With fewer, there
+/// is nothing to merge. The cost of larger ones, as from pipelines, depends on their bytes, so
+/// merging them gains nothing.
 const LOAD_REQUESTS_MIN: u32 = 40;
 const LOAD_REQUEST_BYTES_MAX: usize = 2048;
 
-/// A member is not spared for this long after a command of its clients.
+/// After a command from one of a member's clients, its requests are not held for this long.
 const SERVING_MS: Millis = 100;
 
 #[derive(Default)]
-pub struct Sparing {
-    spared: Vec<MemberId>,
-    /// At most one request for each spared member.
+pub struct Coalescer {
+    /// The members whose requests are held.
+    delayed: Vec<MemberId>,
+    /// At most one request per member.
     held: Vec<Message>,
     due_ms: Millis,
-    /// Such requests since the last tick.
+    /// The number of small append requests since the last tick.
     requests: u32,
-    /// Members whose clients have sent commands lately, each with the time of the last one.
+    /// Members whose clients have recently sent commands, with the time of the latest.
     serving: Vec<(MemberId, Millis)>,
 }
 
-impl Sparing {
-    /// Chooses the members to spare until the next tick.
+impl Coalescer {
+    /// Chooses the members whose requests are held until the next tick.
     pub fn tick(&mut self, raft: &Raft, now_ms: Millis) {
         self.serving.retain(|(_, heard_ms)| now_ms < heard_ms + SERVING_MS);
         if std::mem::take(&mut self.requests) < LOAD_REQUESTS_MIN {
-            return self.spared.clear();
+            return self.delayed.clear();
         }
         let Status { peers, configuration, transfer_target, id, .. } = raft.status();
         let voters = &configuration.voters;
         if configuration.is_joint() || transfer_target.is_some() || !voters.contains(&id) {
-            return self.spared.clear();
+            return self.delayed.clear();
         }
         let following = peers
             .iter()
@@ -56,21 +59,21 @@ impl Sparing {
         self.choose(following.map(|peer| (peer.id, peer.match_index)).collect(), voters.len() / 2);
     }
 
-    /// The quorum is made of the voters that are furthest. So one that falls behind a spared voter
-    /// changes places with it.
+    /// The voters that are furthest ahead form the quorum. If one of them falls behind a delayed
+    /// voter, the two swap places.
     fn choose(&mut self, mut peers: Vec<(MemberId, Index)>, needed: usize) {
         let serves = |id| self.serving.iter().any(|(serving, _)| *serving == id);
-        peers.sort_by_key(|(id, reached)| (*reached, serves(*id), !self.spared.contains(id)));
+        peers.sort_by_key(|(id, reached)| (*reached, serves(*id), !self.delayed.contains(id)));
         let beyond_quorum = peers.iter().rev().skip(needed).map(|(id, _)| *id);
-        self.spared = beyond_quorum.filter(|id| !serves(*id)).collect();
+        self.delayed = beyond_quorum.filter(|id| !serves(*id)).collect();
     }
 
-    /// Notes a message of another member.
-    pub fn hear(&mut self, message: &Message, now_ms: Millis) {
+    /// Notes whether a received message shows that its sender has active clients.
+    pub fn on_message(&mut self, message: &Message, now_ms: Millis) {
         if matches!(message.body, Body::Forward { .. } | Body::ReadIndexRequest { .. }) {
             self.serving.retain(|(id, _)| *id != message.from);
             self.serving.push((message.from, now_ms));
-            self.spared.retain(|id| *id != message.from);
+            self.delayed.retain(|id| *id != message.from);
         }
     }
 
@@ -81,15 +84,15 @@ impl Sparing {
         if self.held.is_empty() {
             self.due_ms = now_ms + HELD_MS_MAX;
         }
-        let is_spared = has_entries && self.spared.contains(&message.to) && is_small(&message);
+        let is_delayed = has_entries && self.delayed.contains(&message.to) && is_small(&message);
         if let Some(position) = self.held.iter().position(|held| held.to == message.to) {
             let mut held = self.held.swap_remove(position);
-            match is_spared && try_join(&mut held, &mut message) {
+            match is_delayed && try_merge(&mut held, &mut message) {
                 true => message = held,
                 false => send(held),
             }
         }
-        if is_spared && is_small(&message) { self.held.push(message) } else { send(message) }
+        if is_delayed && is_small(&message) { self.held.push(message) } else { send(message) }
     }
 
     /// Sends the requests that have been held for long enough.
@@ -120,7 +123,7 @@ fn is_small(message: &Message) -> bool {
 }
 
 /// Moves the content of `next` into `held` if it continues that request; returns whether it did.
-fn try_join(held: &mut Message, next: &mut Message) -> bool {
+fn try_merge(held: &mut Message, next: &mut Message) -> bool {
     let (
         Body::AppendRequest { commit_index, round, entries, .. },
         Body::AppendRequest {
@@ -153,7 +156,7 @@ mod tests {
     use crate::raft::types::EntryBody;
 
     const PROMPT: MemberId = MemberId(2);
-    const SPARED: MemberId = MemberId(3);
+    const DELAYED: MemberId = MemberId(3);
 
     fn request(to: MemberId, term: u64, indexes: RangeInclusive<u64>) -> Message {
         let (term, last) = (Term(term), *indexes.end());
@@ -169,54 +172,54 @@ mod tests {
         Message { from: MemberId(1), to, term, body }
     }
 
-    /// The messages that are sent at once, and those that are sent when their time is over.
+    /// The messages that are sent at once, and those that are sent after being held.
     fn sent(offered: impl IntoIterator<Item = Message>) -> [Vec<Message>; 2] {
-        let mut sparing = Sparing { spared: vec![SPARED], ..Sparing::default() };
+        let mut coalescer = Coalescer { delayed: vec![DELAYED], ..Coalescer::default() };
         let (mut at_once, mut later) = (Vec::new(), Vec::new());
         for message in offered {
-            sparing.offer(message, 7, |it| at_once.push(it));
+            coalescer.offer(message, 7, |it| at_once.push(it));
         }
-        sparing.release(7, |it| at_once.push(it));
-        sparing.release(7 + HELD_MS_MAX, |it| later.push(it));
-        assert!(!sparing.holds_any());
+        coalescer.release(7, |it| at_once.push(it));
+        coalescer.release(7 + HELD_MS_MAX, |it| later.push(it));
+        assert!(!coalescer.holds_any());
         [at_once, later]
     }
 
     #[test]
-    fn requests_for_a_spared_member_are_joined_up_to_a_bound() {
+    fn requests_for_a_delayed_member_are_merged_up_to_a_bound() {
         let forty = |to| (1..=40).map(move |index| request(to, 1, index..=index));
         assert_eq!(
-            sent(forty(SPARED)),
-            [[request(SPARED, 1, 1..=32)], [request(SPARED, 1, 33..=40)]]
+            sent(forty(DELAYED)),
+            [[request(DELAYED, 1, 1..=32)], [request(DELAYED, 1, 33..=40)]]
         );
         assert_eq!(sent(forty(PROMPT)), [forty(PROMPT).collect(), Vec::new()]);
     }
 
     #[test]
-    fn no_other_message_is_joined_or_overtakes() {
-        let first = request(SPARED, 1, 1..=2);
+    fn no_other_message_is_merged_or_overtakes() {
+        let first = request(DELAYED, 1, 1..=2);
         for next in
-            [request(SPARED, 2, 3..=3), request(SPARED, 1, 2..=3), request(SPARED, 1, 4..=4)]
+            [request(DELAYED, 2, 3..=3), request(DELAYED, 1, 2..=3), request(DELAYED, 1, 4..=4)]
         {
             assert_eq!(sent([first.clone(), next.clone()]), [[first.clone()], [next]]);
         }
-        let both = vec![first, request(SPARED, 1, RangeInclusive::new(3, 2))];
+        let both = vec![first, request(DELAYED, 1, RangeInclusive::new(3, 2))];
         assert_eq!(sent(both.clone()), [both, Vec::new()], "a heartbeat");
     }
 
     #[test]
-    fn neither_the_quorum_nor_a_member_with_clients_is_spared() {
-        let mut sparing = Sparing::default();
-        for (reached, expected) in [(8, SPARED), (9, SPARED), (10, PROMPT), (8, SPARED)] {
-            sparing.choose(vec![(PROMPT, Index(9)), (SPARED, Index(reached))], 1);
-            assert_eq!(sparing.spared, [expected], "{reached}");
+    fn neither_the_quorum_nor_a_member_with_clients_is_delayed() {
+        let mut coalescer = Coalescer::default();
+        for (reached, expected) in [(8, DELAYED), (9, DELAYED), (10, PROMPT), (8, DELAYED)] {
+            coalescer.choose(vec![(PROMPT, Index(9)), (DELAYED, Index(reached))], 1);
+            assert_eq!(coalescer.delayed, [expected], "{reached}");
         }
         let body = Body::ReadIndexRequest { id: 1 };
-        sparing.hear(&Message { from: SPARED, to: MemberId(1), term: Term(1), body }, 0);
-        assert_eq!(sparing.spared, []);
-        for peers in [vec![(PROMPT, Index(9)), (SPARED, Index(8))], vec![(PROMPT, Index(9))]] {
-            sparing.choose(peers, 1);
-            assert_eq!(sparing.spared, []);
+        coalescer.on_message(&Message { from: DELAYED, to: MemberId(1), term: Term(1), body }, 0);
+        assert_eq!(coalescer.delayed, []);
+        for peers in [vec![(PROMPT, Index(9)), (DELAYED, Index(8))], vec![(PROMPT, Index(9))]] {
+            coalescer.choose(peers, 1);
+            assert_eq!(coalescer.delayed, []);
         }
     }
 }

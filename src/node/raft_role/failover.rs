@@ -1,192 +1,134 @@
-//! Changes of the leader by Redis's commands: FAILOVER on the leader, and CLUSTER FAILOVER on the
-//! member that is to lead. Also CLUSTER FORGET.
+//! Leadership transfers: FAILOVER on the leader, CLUSTER FAILOVER on the member that is to lead,
+//! and the handover of a node that can no longer lead.
 
-use crate::node::info::{host_and_port, run_id};
-use crate::node::raft_role::membership::Refusal;
-use crate::node::runtime::admin::Admin;
-use crate::node::runtime::mailbox::{AdminCommand, FailoverTarget};
+use super::forwarding::Forwarded;
+use super::membership::Refusal;
+use crate::net::peer::Links;
+use crate::node::info::host_and_port;
+use crate::node::runtime::admin::transfer_text;
+use crate::node::runtime::mailbox::FailoverTarget;
 use crate::numbers::{MemberId, Millis};
-use crate::raft::{CampaignError, TransferError};
+use crate::raft::{CampaignError, Raft, TransferError};
 
-use super::RaftRole;
+const IN_PROGRESS: &str = "ERR FAILOVER already in progress.";
 
-/// A FAILOVER under way. The transfer is repeated until `deadline_ms`.
+/// The FAILOVER command in progress, if any.
+#[derive(Default)]
+pub(super) struct Failover(Option<Attempt>);
+
+/// The transfer is retried until `deadline_ms`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Failover {
+struct Attempt {
     target: Option<MemberId>,
     deadline_ms: Millis,
 }
 
-impl RaftRole {
-    pub(super) fn fail_over(
+impl Failover {
+    /// Starts the transfer, or returns the error reply.
+    pub fn start(
         &mut self,
-        admin: Admin,
-        target: Option<FailoverTarget>,
-        timeout_ms: Option<Millis>,
-    ) {
-        match self.try_fail_over(target, timeout_ms) {
-            Ok(()) => self.answers.await_transfer(admin),
-            Err(refusal) => self.answers.error(admin, &refusal),
-        }
-    }
-
-    fn try_fail_over(
-        &mut self,
-        target: Option<FailoverTarget>,
-        timeout_ms: Option<Millis>,
+        raft: &mut Raft,
+        links: &Links,
+        target: Option<&FailoverTarget>,
+        deadline_ms: Millis,
     ) -> Result<(), String> {
-        let refused = |text: &str| Err(text.to_owned());
-        let Some(member) = &mut self.member else { return refused("NOCLUSTER No Raft Cluster") };
-        let configuration = member.raft.configuration().clone();
-        let own = member.raft.id();
-        if !member.raft.is_leader() {
-            return refused("ERR FAILOVER is not valid when server is a replica.");
+        if !raft.is_leader() {
+            return Err("ERR FAILOVER is not valid when server is a replica.".to_owned());
         }
-        if self.failover.is_some() {
-            return refused("ERR FAILOVER already in progress.");
+        if self.0.is_some() {
+            return Err(IN_PROGRESS.to_owned());
         }
-        if !configuration.voters.iter().any(|id| *id != own) {
-            return refused("ERR FAILOVER requires connected replicas.");
+        if !raft.configuration().voters.iter().any(|id| *id != raft.id()) {
+            return Err("ERR FAILOVER requires connected replicas.".to_owned());
         }
-        let target = match &target {
-            None => None,
-            Some(FailoverTarget { host, port }) => {
-                let is_target = |id: &&MemberId| {
-                    let member = configuration.member(**id).filter(|member| member.id != own);
-                    let place = member.map(|member| host_and_port(&member.client_address));
-                    place.is_some_and(|(its_host, its_port)| {
-                        its_host == host && i64::from(its_port) == *port
-                    })
-                };
-                let Some(id) = configuration.voters.iter().find(is_target).copied() else {
-                    return refused("ERR FAILOVER target HOST and PORT is not a replica.");
-                };
-                if !member.links.is_reached(id) {
-                    return refused("ERR FAILOVER target replica is not online.");
-                }
-                Some(id)
-            }
-        };
-        let started = member.raft.transfer_leadership(target);
-        started.map_err(|error| match error {
-            TransferError::InProgress => "ERR FAILOVER already in progress.".to_owned(),
-            error => Refusal::Transfer(error).text(&configuration),
+        let target = target.map(|target| resolve(raft, links, target)).transpose()?;
+        raft.transfer_leadership(target).map_err(|error| match error {
+            TransferError::InProgress => IN_PROGRESS.to_owned(),
+            error => transfer_text(&error),
         })?;
-        let patience_ms = timeout_ms.unwrap_or(self.settings.raft.election_timeout_ms);
-        let deadline_ms = self.now.monotonic_ms.saturating_add(patience_ms);
-        self.failover = Some(Failover { target, deadline_ms });
+        self.0 = Some(Attempt { target, deadline_ms });
         Ok(())
     }
 
-    pub(super) fn abort_failover(&mut self, admin: Admin) {
-        let is_under_way = self.failover.take().is_some();
-        let member = self.member.as_mut().filter(|_| is_under_way);
-        match member.is_some_and(|member| member.raft.abort_transfer()) {
-            true => self.answers.ok(admin),
-            false => self.answers.error(admin, "ERR No failover in progress."),
+    /// Returns whether there was a transfer to abort.
+    pub fn abort(&mut self, raft: &mut Raft) -> bool {
+        self.0.take().is_some() && raft.abort_transfer()
+    }
+
+    /// Aborts the transfer at the command's deadline, which may be earlier than the transfer's own.
+    pub fn tick(&self, raft: &mut Raft, now_ms: Millis) {
+        if self.0.is_some_and(|attempt| attempt.deadline_ms <= now_ms) {
+            raft.abort_transfer();
         }
     }
 
-    /// Aborts the transfer at the deadline of FAILOVER, which may come before that of the transfer.
-    pub(super) fn bound_failover(&mut self) {
-        let now_ms = self.now.monotonic_ms;
-        let is_over = self.failover.is_some_and(|failover| failover.deadline_ms <= now_ms);
-        if let Some(member) = self.member.as_mut().filter(|_| is_over) {
-            member.raft.abort_transfer();
+    /// Handles the end of any transfer. Returns the result for the waiting clients, or `None` if
+    /// the transfer is being retried.
+    pub fn on_transfer_ended(
+        &mut self,
+        raft: &mut Raft,
+        end: Result<(), TransferError>,
+        now_ms: Millis,
+    ) -> Option<Result<(), TransferError>> {
+        let Some(attempt) = self.0.take() else { return Some(end) };
+        let is_expired = attempt.deadline_ms <= now_ms;
+        match end {
+            Err(TransferError::Aborted) if is_expired => Some(Err(TransferError::TimedOut)),
+            Err(TransferError::TimedOut) if !is_expired => {
+                let retried = raft.transfer_leadership(attempt.target);
+                self.0 = retried.is_ok().then_some(attempt);
+                retried.err().map(Err)
+            }
+            end => Some(end),
         }
     }
+}
 
-    /// Handles the end of a transfer. A transfer for FAILOVER is repeated while there is time.
-    pub(super) fn transfer_ended(&mut self, end: Result<(), TransferError>) {
-        let Some(failover) = self.failover.take() else {
-            return self.answers.transfer_ended(end);
-        };
-        let is_over = failover.deadline_ms <= self.now.monotonic_ms;
-        let end = match (end, &mut self.member) {
-            (Err(TransferError::Aborted), _) if is_over => Err(TransferError::TimedOut),
-            (Err(TransferError::TimedOut), Some(member)) if !is_over => {
-                match member.raft.transfer_leadership(failover.target) {
-                    Ok(()) => {
-                        self.failover = Some(failover);
-                        return;
-                    }
-                    Err(error) => Err(error),
-                }
-            }
-            (end, _) => end,
-        };
-        self.answers.transfer_ended(end);
+/// The reachable voter with this client address.
+fn resolve(raft: &Raft, links: &Links, target: &FailoverTarget) -> Result<MemberId, &'static str> {
+    let configuration = raft.configuration();
+    let is_target = |id: &MemberId| {
+        let member = configuration.member(*id).filter(|member| member.id != raft.id());
+        let address = member.map(|member| host_and_port(&member.client_address));
+        address.is_some_and(|(host, port)| host == target.host && i64::from(port) == target.port)
+    };
+    match configuration.voters.iter().copied().find(is_target) {
+        None => Err("ERR FAILOVER target HOST and PORT is not a replica."),
+        Some(id) if !links.is_reached(id) => Err("ERR FAILOVER target replica is not online."),
+        Some(id) => Ok(id),
     }
+}
 
-    /// CLUSTER FAILOVER: makes this member the leader.
-    pub(super) fn take_over(&mut self, admin: Admin, force: bool) {
-        let Some(member) = &mut self.member else { return self.refuse_without_cluster(admin) };
-        if member.raft.is_leader() {
-            let text = "ERR You should send CLUSTER FAILOVER to a replica";
-            return self.answers.error(admin, text);
-        }
-        let (own, configuration) = (member.raft.id(), member.raft.configuration().clone());
-        let campaigned = match configuration.is_voter(own) {
-            false => Err(CampaignError::NotVoter),
-            true if force => member.raft.campaign_now(),
-            true => {
-                let leader = member.raft.leader_id().and_then(|id| configuration.member(id));
-                return match leader {
-                    Some(leader) => {
-                        let words = vec!["RAFT.TRANSFER_LEADER".to_owned(), own.to_string()];
-                        self.ask_leader(admin, leader.client_address.clone(), words);
-                    }
-                    None => {
-                        let text =
-                            "ERR Master is down or failed, please use CLUSTER FAILOVER FORCE";
-                        self.answers.error(admin, text);
-                    }
-                };
-            }
-        };
-        match campaigned {
-            Ok(()) => self.answers.ok(admin),
-            Err(error) => {
-                let text = Refusal::Campaign(error).text(&configuration);
-                self.answers.error(admin, &text);
-            }
-        }
+/// CLUSTER FAILOVER: returns the command that asks the leader to transfer to this member.
+pub(super) fn request_takeover(raft: &Raft) -> Result<Forwarded, String> {
+    check_takeover(raft)?;
+    let command = vec!["RAFT.TRANSFER_LEADER".to_owned(), raft.id().to_string()];
+    Forwarded::to_leader(raft, command)
+        .ok_or_else(|| "ERR Master is down or failed, please use CLUSTER FAILOVER FORCE".to_owned())
+}
+
+/// CLUSTER FAILOVER FORCE or TAKEOVER: starts an election.
+pub(super) fn force_takeover(raft: &mut Raft) -> Result<(), String> {
+    check_takeover(raft)?;
+    raft.campaign_now().map_err(|error| Refusal::Campaign(error).text(raft.configuration()))
+}
+
+fn check_takeover(raft: &Raft) -> Result<(), String> {
+    if raft.is_leader() {
+        return Err("ERR You should send CLUSTER FAILOVER to a replica".to_owned());
     }
-
-    /// Tells clients of the discovery port when the leader has changed. Called once per tick too,
-    /// because a node that has just joined hears the leader before it knows its client address.
-    pub(super) fn note_leader(&mut self) {
-        let Some(member) = &self.member else { return };
-        let known = self.leader_address.as_ref().map(|(id, _)| *id);
-        let Some(id) = member.raft.leader_id().filter(|id| Some(*id) != known) else { return };
-        let Some(leader) = member.raft.configuration().member(id) else { return };
-        let address = leader.client_address.clone();
-        let former = self.leader_address.replace((id, address.clone()));
-        let changes = &self.shared.observed.sampling.leader_changes;
-        changes.fetch_add(u64::from(former.is_some()), std::sync::atomic::Ordering::Relaxed);
-        if let Some((_, former)) = former.filter(|(_, former)| *former != address) {
-            self.answers.tell_leader_moved(former, address);
-        }
+    match raft.configuration().is_voter(raft.id()) {
+        true => Ok(()),
+        false => Err(Refusal::Campaign(CampaignError::NotVoter).text(raft.configuration())),
     }
+}
 
-    /// CLUSTER FORGET: removes the member that has this id in CLUSTER NODES.
-    pub(super) fn forget(&mut self, admin: Admin, node: &str) {
-        let Some(member) = &mut self.member else { return self.refuse_without_cluster(admin) };
-        let configuration = member.raft.configuration().clone();
-        let found = configuration.members.iter().find(|member| run_id(member.boot) == node);
-        let text = match found {
-            None => format!("ERR Unknown node {node}"),
-            Some(found) if found.id == member.raft.id() => {
-                "ERR I tried hard but I can't forget myself...".to_owned()
-            }
-            Some(found) if Some(found.id) == member.raft.leader_id() => {
-                "ERR Can't forget my master!".to_owned()
-            }
-            Some(found) => {
-                let id = found.id;
-                return self.change_members(admin, AdminCommand::Remove { id });
-            }
-        };
-        self.answers.error(admin, &text);
+/// Transfers leadership to any voter, if this node leads. Callers retry on their next tick, which
+/// may choose another target.
+pub(super) fn hand_over(raft: &mut Raft) {
+    if raft.is_leader()
+        && let Err(error) = raft.transfer_leadership(None)
+    {
+        log::debug!("cannot transfer leadership: {error}");
     }
 }

@@ -1,51 +1,62 @@
-//! The clock of the log, which the raft role keeps.
+//! Supplies consensus with the time of the log clock, and watches the machine's wall clock.
 
 use std::sync::atomic::Ordering;
 
-use super::RaftRole;
-use crate::node::raft_role::member::MemberState;
+use super::member::MemberState;
+use crate::node::host::clock::Machine;
+use crate::node::runtime::status::{ApplyStatus, RaftStatus};
 use crate::numbers::Millis;
-use crate::raft::Now;
+use crate::raft::{LogClock, Now, Raft};
 
-impl RaftRole {
-    /// Gives consensus the time of the log, and not that of this machine. `away_ms` is how long the
-    /// pass before this one took.
-    pub(super) fn tell_time(&mut self, away_ms: Millis) {
-        let Some(MemberState { raft, clock, .. }) = &mut self.member else { return };
-        let (awake, last_at_ms) = (self.machine.awake(self.now), raft.last_at_ms());
+pub(super) struct Timekeeper {
+    machine: Machine,
+    /// The current time of the log clock.
+    log_ms: Millis,
+}
+
+impl Timekeeper {
+    pub fn new(now: Now) -> Self {
+        Self { machine: Machine::default(), log_ms: now.unix_ms }
+    }
+
+    /// Sets the time of consensus for this pass, with the log clock in place of the wall clock.
+    pub fn advance(
+        &mut self,
+        raft: &mut Raft,
+        clock: &mut LogClock,
+        status: &RaftStatus,
+        now: Now,
+    ) {
+        let (awake, last_at_ms) = (self.machine.awake(now), raft.last_at_ms());
         self.log_ms = match raft.is_leader() {
             true => clock.lead(awake, last_at_ms),
             false => clock.follow(awake, last_at_ms),
         };
-        self.shared.raft.log_ms.store(self.log_ms, Ordering::Relaxed);
-        raft.set_now(Now { unix_ms: self.log_ms, ..self.now });
-        raft.resume(away_ms);
+        status.log_ms.store(self.log_ms, Ordering::Relaxed);
+        raft.set_now(Now { unix_ms: self.log_ms, ..now });
     }
 
-    /// Once per tick, reports jumps of this machine's clock and its distance from that of the log.
-    pub(super) fn watch_clock(&mut self) {
-        if let Some(jump_ms) = self.machine.look(self.now) {
-            self.shared.raft.clock_jumps.fetch_add(1, Ordering::Relaxed);
+    /// Reports jumps of the wall clock, and its offset from the log clock.
+    pub fn tick(&mut self, status: &RaftStatus, now: Now) {
+        if let Some(jump_ms) = self.machine.look(now) {
+            status.clock_jumps.fetch_add(1, Ordering::Relaxed);
             log::warn!(
-                "the clock of this machine has jumped by {:+.1} s; the clock of the cluster goes \
-                 on, and approaches it by at most a tenth of the time that passes",
+                "the clock of this machine has jumped by {:+.1} s; the cluster's clock does not \
+                 jump, and converges on it by at most 0.1 s per second",
                 jump_ms as f64 / 1000.0
             );
         }
-        let offset_ms = self.log_ms.wrapping_sub(self.now.unix_ms) as i64;
-        self.shared.raft.clock_offset_ms.store(offset_ms, Ordering::Relaxed);
+        let offset_ms = self.log_ms.wrapping_sub(now.unix_ms) as i64;
+        status.clock_offset_ms.store(offset_ms, Ordering::Relaxed);
     }
 
-    /// As leader, adds a tick entry if keys have expired and no entry has moved the clock past
-    /// them.
-    pub(super) fn move_clock(&mut self) {
-        let Some(member) = &mut self.member else { return };
-        let deadline = self.shared.apply.next_deadline_ms.load(Ordering::Acquire);
-        if deadline <= self.log_ms
+    /// On the leader, appends a tick entry if a deadline has passed and no entry has advanced the
+    /// log clock beyond it.
+    pub fn pass_deadlines(&self, member: &mut MemberState, apply: &ApplyStatus) {
+        if apply.next_deadline_ms.load(Ordering::Acquire) <= self.log_ms
             && member.tick_asked_at_ms != self.log_ms
             && member.raft.is_leader()
-            && member.raft.commit_index().0
-                == self.shared.apply.applied_index.load(Ordering::Acquire)
+            && member.raft.commit_index().0 == apply.applied_index.load(Ordering::Acquire)
         {
             member.tick_asked_at_ms = self.log_ms;
             member.raft.tick_entry();

@@ -2,10 +2,11 @@
 //! into error replies.
 
 use crate::level::{LEVELS, Level};
+use crate::node::info::run_id;
 use crate::node::runtime::admin::{Awaited, transfer_text};
 use crate::node::runtime::mailbox::AdminCommand;
 use crate::node::runtime::refusal::NodeRefusal;
-use crate::numbers::Index;
+use crate::numbers::{Index, MemberId};
 use crate::raft::types::Configuration;
 use crate::raft::{CampaignError, MembershipError, Raft, TransferError};
 
@@ -76,6 +77,54 @@ pub fn start(raft: &mut Raft, command: AdminCommand) -> Result<Started, Refusal>
     }
 }
 
+/// CLUSTER FORGET: the member that has this id in CLUSTER NODES, or the error reply.
+pub(super) fn member_to_forget(raft: &Raft, node: &str) -> Result<MemberId, String> {
+    let found = raft.configuration().members.iter().find(|member| run_id(member.boot) == node);
+    match found.map(|member| member.id) {
+        None => Err(format!("ERR Unknown node {node}")),
+        Some(id) if id == raft.id() => {
+            Err("ERR I tried hard but I can't forget myself...".to_owned())
+        }
+        Some(id) if Some(id) == raft.leader_id() => Err("ERR Can't forget my master!".to_owned()),
+        Some(id) => Ok(id),
+    }
+}
+
+/// After an admission, warns about missing voters that the new node does not replace: the next
+/// restart may cost the majority.
+pub(super) fn warn_of_missing_voters(raft: &Raft) {
+    let configuration = raft.configuration();
+    let name = |id: &MemberId| configuration.member(*id).map(|member| &member.slot);
+    let is_replaced =
+        |id: &MemberId| configuration.learners.iter().any(|learner| name(learner) == name(id));
+    let mut missing = raft.missing_voters(0);
+    // A voter that has announced its exit is replaced by its successor or by the new node.
+    missing.retain(|id| !is_replaced(id) && !raft.is_ending(*id));
+    if !missing.is_empty() {
+        log::warn!(
+            "admitting a node while voters {} are unreachable; do not stop another node until it \
+             is a voter, and use RAFT.NODE REMOVE for voters that will not return",
+            list(&missing)
+        );
+    }
+}
+
+/// A configuration, for the log.
+pub(super) fn describe(configuration: &Configuration) -> String {
+    let mut text = format!("voters {}", list(&configuration.voters));
+    if configuration.is_joint() {
+        text += &format!(", outgoing {}", list(&configuration.voters_outgoing));
+    }
+    if !configuration.learners.is_empty() {
+        text += &format!(", learners {}", list(&configuration.learners));
+    }
+    text
+}
+
+fn list(ids: &[MemberId]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+}
+
 impl Refusal {
     /// The error reply, with RedisRaft's text where it has one.
     pub fn text(&self, configuration: &Configuration) -> String {
@@ -112,7 +161,6 @@ pub(super) const UNKNOWN_MEMBER: &str = "ERR node id does not exist";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::numbers::MemberId;
     use crate::raft::types::Member;
 
     fn configuration() -> Configuration {

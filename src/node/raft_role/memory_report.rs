@@ -2,12 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
-use super::RaftRole;
 use crate::engine::ceiling::MemoryReport;
 use crate::level::Feature;
 use crate::limits::{MEMORY_REPORT_MS, MEMORY_REPORT_WAIT_MS};
-use crate::node::runtime::mailbox::ToNet;
+use crate::node::runtime::mailbox::{Mailbox, ToNet};
+use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
+use crate::raft::Raft;
 
 #[derive(Default)]
 pub(super) struct MemoryReporter {
@@ -17,37 +18,39 @@ pub(super) struct MemoryReporter {
     voter_since_ms: Option<Millis>,
 }
 
-impl RaftRole {
-    /// Proposes a report if the applied one is out of date. Called once per tick.
-    pub(super) fn report_memory(&mut self) {
-        let Some(raft) = self.member.as_ref().map(|member| &member.raft) else { return };
+impl MemoryReporter {
+    /// Has `proposer` propose a report if the applied one is out of date.
+    pub fn tick(
+        &mut self,
+        raft: &Raft,
+        shared: &Shared,
+        proposer: &Mailbox<ToNet>,
+        now_ms: Millis,
+    ) {
         if !raft.configuration().is_voter(raft.id()) || raft.leader_id().is_none() {
             return;
         }
-        let (reporter, now_ms) = (&mut self.memory_reporter, self.now.monotonic_ms);
-        reporter.voter_since_ms.get_or_insert(now_ms);
+        self.voter_since_ms.get_or_insert(now_ms);
         let report = MemoryReport {
-            limit_bytes: self.shared.memory.limit.bytes.min(i64::MAX as u64),
-            is_short: self.shared.raft.is_short_of_memory.load(Ordering::Relaxed),
+            limit_bytes: shared.memory.limit.bytes.min(i64::MAX as u64),
+            is_short: shared.raft.is_short_of_memory.load(Ordering::Relaxed),
         };
         let is_in_flight = |(last, at_ms)| last == report && now_ms < at_ms + MEMORY_REPORT_MS;
-        if self.shared.level().has(Feature::Budgets)
-            && self.shared.apply.memory_report() != Some(report)
-            && !reporter.proposed.is_some_and(is_in_flight)
+        if shared.level().has(Feature::Budgets)
+            && shared.apply.memory_report() != Some(report)
+            && !self.proposed.is_some_and(is_in_flight)
         {
-            reporter.proposed = Some((report, now_ms));
-            self.offers.send(ToNet::ReportMemory(report));
+            self.proposed = Some((report, now_ms));
+            proposer.send(ToNet::ReportMemory(report));
         }
     }
 
-    /// Whether this is a new voter whose first report is about to be applied. Until then requests
-    /// may have no budget, so the node does not call itself ready.
-    pub(super) fn awaits_first_memory_report(&self) -> bool {
-        let Some(raft) = self.member.as_ref().map(|member| &member.raft) else { return false };
-        let is_new = |since_ms| self.now.monotonic_ms < since_ms + MEMORY_REPORT_WAIT_MS;
+    /// Whether this is a new voter whose first report has yet to be applied. Until then, requests
+    /// may have no memory budget, so the node does not report that it is ready.
+    pub fn awaits_first_report(&self, raft: &Raft, shared: &Shared, now_ms: Millis) -> bool {
+        let is_new = |since_ms| now_ms < since_ms + MEMORY_REPORT_WAIT_MS;
         raft.configuration().is_voter(raft.id())
-            && !self.live.holds_level
-            && self.shared.apply.memory_report().is_none()
-            && self.memory_reporter.voter_since_ms.is_none_or(is_new)
+            && shared.apply.memory_report().is_none()
+            && self.voter_since_ms.is_none_or(is_new)
     }
 }

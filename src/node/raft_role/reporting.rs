@@ -1,7 +1,11 @@
-//! The part of the raft role in INFO and in the answers of the HTTP port.
+//! Reports the raft role's status: for INFO, the HTTP port and RAFT.WAIT_READY.
 
-use super::RaftRole;
+use super::member::MemberState;
+use super::{RaftRole, applied_index};
+use crate::node::lifecycle::readiness::{self, Obstacle, READY_STREAM};
 use crate::node::runtime::mailbox::{ReportRequest, ToApply};
+use crate::node::runtime::payloads::membership::Ready;
+use crate::node::runtime::state::NodeState;
 use crate::node::stats::report::RaftReport;
 
 impl RaftRole {
@@ -16,16 +20,41 @@ impl RaftRole {
         slot.offer(|report| *report = self.refilled(std::mem::take(report)));
     }
 
-    /// The present report, in the buffers of a former one.
-    fn refilled(&self, former: RaftReport) -> RaftReport {
-        let Some(member) = &self.member else {
-            return RaftReport { waiting: self.waits_for(), ..RaftReport::default() };
+    /// Replies to the clients that wait for this node to be ready, if their wait is over.
+    pub(super) fn poll_readiness(&mut self) {
+        let (shared, now_ms) = (&*self.shared, self.now.monotonic_ms);
+        let is_removed = shared.state() == NodeState::Removed;
+        let known = self.member.as_ref().map(|MemberState { raft, links, .. }| {
+            let is_new = !self.live.holds_level
+                && self.memory_reporter.awaits_first_report(raft, shared, now_ms);
+            (raft.status(), links.report(), is_new)
+        });
+        let obstacle = |goal: Ready| match &known {
+            None => Some(Obstacle::NoCluster),
+            // A peer may have reported the removal before its entry arrived.
+            Some(_) if is_removed => Some(Obstacle::NotVoter),
+            Some((status, links, is_new)) => readiness::obstacle(goal, status, links)
+                .or_else(|| is_new.then_some(Obstacle::Behind)),
         };
-        let RaftReport { status, mut links, .. } = former;
+        let reads = self.readiness.advance(obstacle, applied_index(shared), now_ms, &self.answers);
+        if let Some(member) = &mut self.member {
+            reads.into_iter().for_each(|read| member.raft.submit_read(READY_STREAM, read));
+        }
+    }
+
+    /// The current report, reusing the buffers of an earlier one.
+    fn refilled(&self, earlier: RaftReport) -> RaftReport {
+        let Some(member) = &self.member else {
+            let waiting = self.bootstrap.last_round().map(|round| round.waiting.clone());
+            return RaftReport { waiting, ..RaftReport::default() };
+        };
+        let RaftReport { status, mut links, .. } = earlier;
         links.clear();
         links.extend(member.links.reports());
+        // An election should not take longer than this.
+        let cut_off_ms = 2 * self.settings.raft.election_timeout_ms;
         RaftReport {
-            cluster: member.links.identity().cluster,
+            cluster: member.cluster(),
             member: member.links.identity().member,
             status: Some(member.raft.status_in(status.map(|it| it.peers).unwrap_or_default())),
             links,
@@ -33,10 +62,28 @@ impl RaftRole {
             snapshots: member.snapshot_report(),
             told_commit_index: member.told_commit_index,
             level_held_by: self.upgrade.held_by(),
-            wrong_members: self.checks.wrong(),
-            waiting: self.survival.doubt().map(str::to_owned).or_else(|| self.waits_for()),
-            is_cut_off: self.is_cut_off(),
-            lost_quorum: self.lost_quorum(),
+            wrong_members: self.consistency.wrong(),
+            waiting: self.waiting_for(member),
+            is_cut_off: member.raft.leaderless_for_ms().is_some_and(|ms| ms >= cut_off_ms),
+            lost_quorum: self.recovery.report(&member.raft),
         }
+    }
+
+    /// What a member that cannot serve is waiting for.
+    fn waiting_for(&self, member: &MemberState) -> Option<String> {
+        if let Some(obstacle) = self.recovery.obstacle() {
+            return Some(obstacle.to_owned());
+        }
+        if self.shared.importing.is_loading() {
+            return Some(format!("the rest of {}", self.live.shared().get("load")));
+        }
+        if self.shared.state() != NodeState::Joining {
+            return None;
+        }
+        let cluster = member.cluster();
+        Some(match member.raft.leader_id() {
+            Some(id) => format!("the rest of the data from member {id} of cluster {cluster:032x}"),
+            None => format!("a leader to send the rest of the data of cluster {cluster:032x}"),
+        })
     }
 }

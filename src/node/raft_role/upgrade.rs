@@ -1,20 +1,21 @@
 //! Raises the level of the cluster while this node leads. [`crate::level`] describes the rules.
 
-use super::RaftRole;
+use super::membership::Refusal;
+use crate::config::Tunables;
 use crate::level::{self, LEVELS, Level, Obstacle, Party};
 use crate::limits::{LEVEL_TOLD_MS, LEVEL_WAIT_MS};
-use crate::net::peer::PeerReport;
-use crate::node::raft_role::membership::Refusal;
+use crate::net::peer::{Links, PeerReport};
 use crate::numbers::{MemberId, Millis};
+use crate::raft::Raft;
 use crate::raft::types::{Configuration, Member};
 
-/// State that is needed while the cluster is below the highest level of this program.
+/// Tracks the members' levels while the cluster is below the highest level of this binary.
 #[derive(Default)]
 pub(super) struct Upgrade {
-    /// Present members and those that have just left, as far as their levels are known.
+    /// The current and recently departed members whose levels are known.
     seen: Vec<Seen>,
-    obstacle: Option<Standstill>,
-    /// The slot of the last process that was refused because of its level.
+    obstacle: Option<Holdup>,
+    /// The node name of the last applicant that was refused because of its level.
     refused: String,
 }
 
@@ -22,29 +23,47 @@ struct Seen {
     id: MemberId,
     slot: String,
     level: Level,
-    /// The time at which it was last seen in the configuration.
+    /// When the member was last seen in the configuration.
     at_ms: Millis,
 }
 
-struct Standstill {
+struct Holdup {
     why: Obstacle,
     since_ms: Millis,
-    is_told: bool,
+    is_logged: bool,
 }
 
 impl Upgrade {
-    /// The reason why the level does not rise, as far as this node knows.
-    pub(super) fn held_by(&self) -> Option<String> {
+    /// On the leader, raises the level if all members support a higher one.
+    pub fn tick(&mut self, raft: &mut Raft, links: &Links, settings: &Tunables, now_ms: Millis) {
+        let level = Level::announced(raft.announced(LEVELS));
+        if level >= Level::HIGHEST {
+            self.obstacle = None;
+            self.seen.clear();
+            return;
+        }
+        let others = self.others(raft.configuration(), (raft.id(), &links.report()), now_ms);
+        let next = level::next(level, &others, settings.holds_level);
+        if let Ok(Some(next)) = next
+            && raft.announce(LEVELS, next.to_announce())
+        {
+            log::info!("raising the cluster from level {level} to {next}: all members support it");
+        }
+        self.record_obstacle(next.err(), level, now_ms);
+    }
+
+    /// Why the level is not being raised, as far as this node knows.
+    pub fn held_by(&self) -> Option<String> {
         self.obstacle.as_ref().map(|it| it.why.to_string())
     }
 
-    /// Logs the refusal of a process that is too old. It asks several times a second, so it is
-    /// logged once.
-    pub(super) fn note_refusal(&mut self, refusal: &Refusal) {
+    /// Logs the refusal of an applicant whose binary is too old. It is logged only once, because
+    /// the applicant retries several times a second.
+    pub fn on_refusal(&mut self, refusal: &Refusal) {
         if let Refusal::Level { slot, text } = refusal
             && self.refused != *slot
         {
-            log::warn!("{slot} is not admitted: {text}");
+            log::warn!("refusing to admit {slot}: {text}");
             self.refused.clone_from(slot);
         }
     }
@@ -79,44 +98,19 @@ impl Upgrade {
         members().map(|member| Party::Member(member.id, level(member.id))).chain(former).collect()
     }
 
-    fn note(&mut self, why: Option<Obstacle>, (level, now_ms): (Level, Millis)) {
+    fn record_obstacle(&mut self, why: Option<Obstacle>, level: Level, now_ms: Millis) {
         let Some(why) = why else { return self.obstacle = None };
         match &mut self.obstacle {
             Some(known) if known.why == why => {
                 // Nodes that have just started need a moment to find each other.
-                if !known.is_told && now_ms.saturating_sub(known.since_ms) >= LEVEL_TOLD_MS {
-                    known.is_told = true;
+                if !known.is_logged && now_ms.saturating_sub(known.since_ms) >= LEVEL_TOLD_MS {
+                    known.is_logged = true;
                     let highest = Level::HIGHEST;
                     log::info!("the cluster stays at level {level} of {highest}: {why}");
                 }
             }
-            _ => self.obstacle = Some(Standstill { why, since_ms: now_ms, is_told: false }),
+            _ => self.obstacle = Some(Holdup { why, since_ms: now_ms, is_logged: false }),
         }
-    }
-}
-
-impl RaftRole {
-    /// Raises the level of the cluster if all members support a higher one. Called once per tick.
-    pub(super) fn look_at_level(&mut self) {
-        let now_ms = self.now.monotonic_ms;
-        let Some(member) = &mut self.member else { return };
-        let level = Level::announced(member.raft.announced(LEVELS));
-        if level >= Level::HIGHEST {
-            if self.upgrade.obstacle.is_some() || !self.upgrade.seen.is_empty() {
-                self.upgrade.obstacle = None;
-                self.upgrade.seen.clear();
-            }
-            return;
-        }
-        let (own, links) = (member.raft.id(), member.links.report());
-        let others = self.upgrade.others(member.raft.configuration(), (own, &links), now_ms);
-        let next = level::next(level, &others, self.live.holds_level);
-        if let Ok(Some(next)) = next
-            && member.raft.announce(LEVELS, next.to_announce())
-        {
-            log::info!("raising the cluster from level {level} to {next}: all members support it");
-        }
-        self.upgrade.note(next.err(), (level, now_ms));
     }
 }
 
@@ -143,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_left_counts_until_its_slot_is_taken_or_some_time_has_passed() {
+    fn a_departed_member_counts_until_it_is_replaced_or_times_out() {
         let mut upgrade = Upgrade::default();
         let own = MemberId(1);
         let mut others = |members: &[(u64, &str)], links: &[PeerReport], now_ms| {

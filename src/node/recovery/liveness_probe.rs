@@ -1,27 +1,25 @@
-//! The search of a survivor of a lost majority for proof that the other voters are dead
-//! (`on-majority-loss recover`). It asks at the address of every voter which process answers there,
-//! and makes the other survivors give way. It runs on a thread of its own, since it blocks.
+//! Looks for proof that the other voters are dead, for `on-majority-loss recover`. The probe asks
+//! which process runs at each voter's address, then asks the other survivors to give way to this
+//! node. The requests block, so they run on their own thread.
 //!
-//! [`crate::raft`] decides on the answers, and the raft role carries the decision out.
+//! [`crate::raft::Raft::judge`] evaluates the answers, on the raft role.
 
 use std::thread;
 use std::time::Duration;
 
 use crate::client::Reply;
-use crate::node::runtime::payloads::membership::{News, Testimony, Verdict};
+use crate::node::bootstrap::discovery::{self, Identity};
+use crate::node::runtime::contact::{Credentials, try_contact};
+use crate::node::runtime::mailbox::{Mailbox, ToRaft};
+use crate::node::runtime::payloads::membership::{ProbeAnswers, ProbeNews, Verdict};
 use crate::numbers::{ClusterId, MemberId};
 use crate::raft::types::Member;
 use crate::raft::{LogId, Witness};
 
-use crate::node::bootstrap::discovery::{self, Identity};
-use crate::node::runtime::contact::{Credentials, try_contact};
-use crate::node::runtime::mailbox::{Mailbox, ToRaft};
-
-/// Limit of a connection attempt to another node, and of each request.
+/// Timeout for connecting to another node, and for each request.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The parameters of the search.
-pub struct Inquiry {
+pub struct LivenessProbe {
     pub cluster: ClusterId,
     pub own: MemberId,
     /// All other voters.
@@ -29,45 +27,42 @@ pub struct Inquiry {
     pub credentials: Credentials,
 }
 
-impl Inquiry {
+impl LivenessProbe {
+    /// Starts the thread. Its last message is [`ProbeNews::Clear`] or [`ProbeNews::Inconclusive`].
     pub fn start(self, raft: Mailbox<ToRaft>) {
         let own_raft = raft.clone();
         let body = move || {
-            let end = self.run(&raft).map_or(News::Ended, News::Clear);
+            let end = self.run(&raft).map_or(ProbeNews::Inconclusive, ProbeNews::Clear);
             raft.send(ToRaft::Witnesses(end));
         };
-        if let Err(error) = thread::Builder::new().name("witnesses".to_owned()).spawn(body) {
-            log::error!("cannot start a thread to ask for the other voters: {error}");
-            own_raft.send(ToRaft::Witnesses(News::Ended));
+        if let Err(error) = thread::Builder::new().name("liveness-probe".to_owned()).spawn(body) {
+            log::error!("cannot start the thread that probes the other voters: {error}");
+            own_raft.send(ToRaft::Witnesses(ProbeNews::Inconclusive));
         }
     }
 
     fn run(&self, raft: &Mailbox<ToRaft>) -> Option<LogId> {
-        let mut gone_on = None;
-        // It is proof only because the second round begins after the end of the first.
-        let [before, after] = [0, 1].map(|_| self.hear_all(&mut gone_on));
+        let mut recovered = None;
+        // The proof requires that the second round starts after the first has ended.
+        let [before, after] = [0, 1].map(|_| self.probe_all(&mut recovered));
         let (verdict, decided) = flume::bounded(1);
-        let testimony = Testimony { before, after, gone_on, verdict };
-        raft.send(ToRaft::Witnesses(News::Heard(testimony)));
+        let answers = ProbeAnswers { before, after, recovered, verdict };
+        raft.send(ToRaft::Witnesses(ProbeNews::Answers(answers)));
         let Verdict { last, survivors } = decided.recv().ok()?;
-        let make_way = |id: &MemberId| {
+        let gives_way = |id: &MemberId| {
             let voter = self.voters.iter().find(|voter| voter.id == *id);
-            voter.is_some_and(|voter| self.make_way(voter, last))
+            voter.is_some_and(|voter| self.ask_to_give_way(voter, last))
         };
-        survivors.iter().all(make_way).then_some(last)
+        survivors.iter().all(gives_way).then_some(last)
     }
 
-    fn hear_all(&self, gone_on: &mut Option<MemberId>) -> Vec<(MemberId, Witness)> {
-        let hear = |voter: &Member| (voter.id, self.hear(voter, gone_on));
-        self.voters.iter().map(hear).collect()
+    fn probe_all(&self, recovered: &mut Option<MemberId>) -> Vec<(MemberId, Witness)> {
+        let probe = |voter: &Member| (voter.id, self.probe(voter, recovered));
+        self.voters.iter().map(probe).collect()
     }
 
-    fn hear(&self, voter: &Member, gone_on: &mut Option<MemberId>) -> Witness {
-        let Some(mut client) = try_contact(&voter.client_address, &self.credentials, TIMEOUT)
-        else {
-            return Witness::Silent;
-        };
-        let reply = client.call(&["RAFT.CLUSTER", "STATE"]).ok();
+    fn probe(&self, voter: &Member, recovered: &mut Option<MemberId>) -> Witness {
+        let reply = self.call(voter, &["RAFT.CLUSTER", "STATE"]);
         let Some(Identity { node, cluster }) = reply.as_ref().and_then(discovery::identity) else {
             return Witness::Silent;
         };
@@ -75,27 +70,30 @@ impl Inquiry {
             Some(cluster) if node.boot == voter.boot && cluster == self.cluster => Witness::Itself,
             Some(_) => {
                 if node.boot == voter.boot {
-                    *gone_on = Some(voter.id);
+                    *recovered = Some(voter.id);
                 }
                 Witness::Member
             }
-            // A process that names another client address proves nothing about this one.
+            // A process that reports a different client address proves nothing about this one.
             None if node.client_address != voter.client_address => Witness::Silent,
             None => Witness::Fresh(node.boot),
         }
     }
 
-    fn make_way(&self, voter: &Member, last: LogId) -> bool {
+    fn ask_to_give_way(&self, voter: &Member, last: LogId) -> bool {
         let (cluster, own) = (format!("{:032x}", self.cluster), self.own.to_string());
-        let words = ["RAFT.CLUSTER", "MAKE-WAY", &cluster, &own, &last.to_string()];
-        let reply = try_contact(&voter.client_address, &self.credentials, TIMEOUT)
-            .and_then(|mut client| client.call(&words).ok());
-        match reply {
-            Some(Reply::Simple(_)) => true,
-            reply => {
-                log::warn!("member {} does not make way for this node: {reply:?}", voter.id);
-                false
-            }
-        }
+        let command = ["RAFT.CLUSTER", "MAKE-WAY", &cluster, &own, &last.to_string()];
+        let reason = match self.call(voter, &command) {
+            Some(Reply::Simple(_)) => return true,
+            Some(Reply::Error(text)) => text,
+            Some(_) => "unexpected reply".to_owned(),
+            None => "no reply".to_owned(),
+        };
+        log::warn!("member {} did not agree to let this node recover: {reason}", voter.id);
+        false
+    }
+
+    fn call(&self, voter: &Member, command: &[&str]) -> Option<Reply> {
+        try_contact(&voter.client_address, &self.credentials, TIMEOUT)?.call(command).ok()
     }
 }

@@ -1,19 +1,237 @@
-//! Recovery after the loss of a majority.
+//! Detects the loss of a quorum, and recovers from it by continuing as the only voter of a cluster
+//! with a new id. Links are bound to the cluster id, so no member of the old cluster can reach the
+//! new one.
 //!
-//! # Life of a recovery
-//! 1. A member enters `quorum_lost` when it has had neither a leader nor contact with a majority
-//!    for `no-leader-timeout`, and for at least four election timeouts. It stops serving, because
-//!    it cannot know what the others have committed without it.
-//! 2. An operator runs RAFT.CLUSTER FORCE-RECOVER on the survivor with the highest last log id.
-//!    With `on-majority-loss recover`, the survivor does so itself once fresh processes answer at
-//!    the addresses of all lost voters.
-//! 3. The majority may have been lost to an entry that crashed one leader after another, which
-//!    followers have not applied. So a forked copy applies the rest of the log first. If it
-//!    crashes, the writes from that entry on are dropped, the request is quarantined
-//!    (`engine::quarantine`), and writes pause until a second voter has joined.
-//! 4. The survivor keeps its log and member id, and becomes the only voter of a cluster with a new
-//!    id. Links are bound to a cluster id, so the old cluster cannot reach it.
-//! 5. Fresh nodes join. Other survivors must restart first, because a process never trades its
-//!    state for another cluster's.
+//! ```text
+//! RAFT.CLUSTER FORCE-RECOVER -----------------------+
+//!                                                   v
+//! quorum lost --> liveness probe --> survivors --> dry run of the --> recovered
+//!                 (on-majority-loss  give way      unapplied entries
+//!                  recover)
+//! ```
+//!
+//! [`Recovery`] holds the state. It changes consensus itself, and returns an [`Outcome`] for what
+//! the raft role must do with the links, the apply role and waiting clients.
 
+mod automatic;
 pub mod liveness_probe;
+mod quorum;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use self::automatic::AutomaticRecovery;
+pub use self::automatic::give_way;
+use self::quorum::QuorumWatch;
+use crate::config::Tunables;
+use crate::engine::batch::Batch;
+use crate::engine::command::lookup;
+use crate::engine::quarantine::Request;
+use crate::level::{Feature, LEVELS, Level, QUARANTINED};
+use crate::node::runtime::admin::Admin;
+use crate::node::runtime::mailbox::{DryRun, Mailbox, ToRaft};
+use crate::node::runtime::payloads::membership::ProbeNews;
+use crate::node::runtime::shared::{Shared, random_id};
+use crate::node::runtime::state::NodeState;
+use crate::node::stats::report::LostQuorum;
+use crate::numbers::{ClusterId, Index, Millis};
+use crate::raft::types::{Applicant, Entry, Payload};
+use crate::raft::{LogId, Raft};
+
+pub struct Recovery {
+    shared: Arc<Shared>,
+    quorum: QuorumWatch,
+    automatic: AutomaticRecovery,
+    /// The recovery that is waiting for its dry run.
+    in_flight: Option<Attempt>,
+    /// The last entry of a log whose dry run crashed outside any request.
+    crashes_at: Option<LogId>,
+}
+
+/// A request to recover.
+#[derive(Clone, Copy)]
+pub struct Attempt {
+    /// The operator who asked, or `None` for an automatic recovery.
+    pub admin: Option<Admin>,
+    /// The cluster that has lost its quorum.
+    pub cluster: ClusterId,
+    /// The entry with which this node's log must still end.
+    pub last: LogId,
+}
+
+/// What the raft role must do next.
+#[must_use]
+pub enum Outcome {
+    Nothing,
+    /// Have the apply role try these entries, and pass the result to [`Recovery::on_dry_run`].
+    DryRun(Vec<Entry>),
+    /// Reply to this client with this error.
+    Refused(Admin, String),
+    /// This node is now the only voter. Its links must move to `cluster`, whose first configuration
+    /// is the entry at `index`.
+    Recovered {
+        cluster: ClusterId,
+        index: Index,
+        admin: Option<Admin>,
+    },
+}
+
+/// Whether followers apply an entry only after the leader has survived it. The latest level in the
+/// log counts, committed or not, because the guard must cover all later entries.
+pub fn has_rear_guard(raft: &Raft) -> bool {
+    Level::announced(raft.announced(LEVELS)).has(Feature::RearGuard)
+}
+
+impl Recovery {
+    pub fn new(shared: Arc<Shared>) -> Self {
+        let (quorum, automatic) = (QuorumWatch::default(), AutomaticRecovery::default());
+        Self { shared, quorum, automatic, in_flight: None, crashes_at: None }
+    }
+
+    /// Records a process that asks for admission.
+    pub fn on_applicant(&mut self, raft: &Raft, applicant: &Applicant) {
+        self.quorum.on_applicant(raft, applicant);
+    }
+
+    /// Reports the loss or return of the quorum, and starts a liveness probe if one is due.
+    pub fn tick(
+        &mut self,
+        raft: &Raft,
+        cluster: ClusterId,
+        settings: &Tunables,
+        mailbox: &Mailbox<ToRaft>,
+        now_ms: Millis,
+    ) {
+        self.quorum.tick(raft, &self.shared);
+        if self.shared.state() != NodeState::QuorumLost {
+            self.automatic.clear_obstacle();
+        } else if settings.recovers_by_itself && self.in_flight.is_none() {
+            self.automatic.probe_if_due(raft, cluster, settings, mailbox, now_ms);
+        }
+    }
+
+    /// The details for INFO while the quorum is lost.
+    pub fn report(&self, raft: &Raft) -> Option<LostQuorum> {
+        (self.shared.state() == NodeState::QuorumLost).then(|| self.quorum.report(raft))
+    }
+
+    /// Why this node does not recover automatically, for INFO.
+    pub fn obstacle(&self) -> Option<&str> {
+        self.automatic.obstacle()
+    }
+
+    pub fn on_probe(
+        &mut self,
+        raft: &mut Raft,
+        cluster: ClusterId,
+        news: ProbeNews,
+        now_ms: Millis,
+    ) -> Outcome {
+        match self.automatic.on_probe(raft, &self.shared, news, now_ms) {
+            Some(last) => self.start(raft, Attempt { admin: None, cluster, last }),
+            None => Outcome::Nothing,
+        }
+    }
+
+    /// Starts a recovery. The entries that this node has not applied may be what crashed the other
+    /// voters, so they get a dry run first.
+    pub fn start(&mut self, raft: &mut Raft, attempt: Attempt) -> Outcome {
+        let Attempt { admin, last, .. } = attempt;
+        if let Err(error) = raft.check_recovery(last) {
+            return refuse(admin, &error.to_string());
+        }
+        if self.in_flight.is_some() {
+            return refuse(admin, "a recovery is in progress");
+        }
+        let is_known_to_crash = self.crashes_at == Some(last);
+        if is_known_to_crash && admin.is_none() {
+            return Outcome::Nothing;
+        }
+        let unapplied = raft.handed_out_index().0 + 1..=last.index.0;
+        let entries: Vec<_> = unapplied.filter_map(|it| raft.entry(Index(it))).cloned().collect();
+        if entries.is_empty() || is_known_to_crash || !has_rear_guard(raft) {
+            return self.finish(raft, attempt, None);
+        }
+        self.in_flight = Some(attempt);
+        Outcome::DryRun(entries)
+    }
+
+    pub fn on_dry_run(&mut self, raft: &mut Raft, result: DryRun) -> Outcome {
+        let Some(attempt) = self.in_flight.take() else { return Outcome::Nothing };
+        match result {
+            DryRun::Survived => self.finish(raft, attempt, None),
+            DryRun::Crashed(index, Some(request)) => {
+                self.finish(raft, attempt, Some((index, request)))
+            }
+            DryRun::Crashed(index, None) => {
+                self.crashes_at = Some(attempt.last);
+                let reason = format!(
+                    "entry {index} crashes this node outside any request, so it cannot be \
+                     skipped. Repeating FORCE-RECOVER applies it and will probably lose all data"
+                );
+                refuse(attempt.admin, &reason)
+            }
+            DryRun::Failed(error) => {
+                log::warn!("recovering without a dry run of the unapplied entries: {error}");
+                self.finish(raft, attempt, None)
+            }
+        }
+    }
+
+    /// Makes this node the only voter. It keeps its member id. `fatal` is the entry and request
+    /// that crashed the dry run.
+    fn finish(
+        &mut self,
+        raft: &mut Raft,
+        Attempt { admin, cluster: old, last }: Attempt,
+        fatal: Option<(Index, Request)>,
+    ) -> Outcome {
+        let recovered = match &fatal {
+            None => raft.force_recover(last),
+            Some((index, request)) => {
+                raft.force_recover_skipping(last, *index, (QUARANTINED, quarantine(request)))
+            }
+        };
+        let index = match recovered {
+            Ok(index) => index,
+            Err(error) => return refuse(admin, &error.to_string()),
+        };
+        let cluster = random_id();
+        self.quorum.forget_applicants();
+        log::warn!(
+            "forced recovery: cluster {old:032x} continues as {cluster:032x} from log entry \
+             {last}, with member {} as its only voter",
+            raft.id(),
+        );
+        if let Some((index, Request { id, summary })) = fatal {
+            log::error!(
+                "a request in entry {index} crashes nodes: {summary}. Skipped the unacknowledged \
+                 writes from that entry on, and quarantined the request as {id:016x}. Writes are \
+                 paused until a second voter has joined"
+            );
+        }
+        if admin.is_none() {
+            self.automatic.clear_obstacle();
+            self.shared.raft.survived_losses.fetch_add(1, Ordering::Relaxed);
+            log::error!(
+                "recovered automatically (on-majority-loss recover): a majority of the voters was \
+                 replaced by new processes. Writes that only those voters held are lost, even if \
+                 they were acknowledged"
+            );
+        }
+        Outcome::Recovered { cluster, index, admin }
+    }
+}
+
+fn refuse(admin: Option<Admin>, reason: &str) -> Outcome {
+    log::warn!("cannot recover from the lost quorum: {reason}");
+    admin.map_or(Outcome::Nothing, |admin| Outcome::Refused(admin, format!("ERR {reason}")))
+}
+
+/// The batch that quarantines a request.
+fn quarantine(request: &Request) -> Payload {
+    let command = lookup(b"raft.quarantine").expect("invariant: it is in the table");
+    let (id, mut batch) = (format!("{:x}", request.id), Batch::default());
+    batch.push(command, 0, &[b"ADD", id.as_bytes(), request.summary.as_bytes()]);
+    Payload::new(batch.to_archive())
+}

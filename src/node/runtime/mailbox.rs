@@ -29,7 +29,7 @@ use crate::raft::types::{Applicant, Payload};
 use crate::raft::{Committed, FreshNode, GivenUp, LogId, ReadReady};
 use crate::snapshot::SnapshotError;
 
-use crate::node::runtime::payloads::membership::News;
+use crate::node::runtime::payloads::membership::ProbeNews;
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::payloads::membership::Standing;
 use crate::node::runtime::payloads::transfer::Sent;
@@ -98,7 +98,7 @@ pub enum ToRaft {
     /// During shutdown, the main thread asks for this node's view of the cluster.
     Standing(flume::Sender<Standing>),
     /// Progress of the liveness probe that precedes an automatic recovery.
-    Witnesses(News),
+    Witnesses(ProbeNews),
     /// The apply role's digest for a consistency check, which all members compute at the same
     /// entry.
     Finding(Finding),

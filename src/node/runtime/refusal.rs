@@ -100,7 +100,7 @@ impl NodeRefusal {
     pub fn summary(&self) -> String {
         match self {
             Self::NameInUse { member, .. } => {
-                format!("{SLOT_ALIVE} member {member} of this slot is alive")
+                format!("SLOTALIVE member {member} of this slot is alive")
             }
             other => other.to_string(),
         }

@@ -59,11 +59,11 @@ pub struct Standing {
 
 /// What answered at each voter's address, in two rounds of probing.
 #[derive(Debug)]
-pub struct Testimony {
+pub struct ProbeAnswers {
     pub before: Vec<(MemberId, Witness)>,
     pub after: Vec<(MemberId, Witness)>,
     /// A voter that has already recovered the cluster without this node.
-    pub gone_on: Option<MemberId>,
+    pub recovered: Option<MemberId>,
     /// Where the raft role sends its verdict, if it decides to recover.
     pub verdict: flume::Sender<Verdict>,
 }
@@ -76,10 +76,10 @@ pub struct Verdict {
 
 /// Progress of the liveness probe, for the raft role.
 #[derive(Debug)]
-pub enum News {
-    Heard(Testimony),
+pub enum ProbeNews {
+    Answers(ProbeAnswers),
     /// All other survivors have yielded to this node, whose log ends here.
     Clear(LogId),
     /// The probe could not confirm that the lost voters are dead.
-    Ended,
+    Inconclusive,
 }

@@ -1,0 +1,129 @@
+//! Watches the memory of the process. Near the limit, it has the net roles refuse commands that may
+//! need more. On an idle node, it trims the log and returns freed memory to the operating system,
+//! which the allocator does only while memory is being allocated and freed.
+
+use std::sync::atomic::Ordering;
+
+use super::compaction::LogBudget;
+use super::member::MemberState;
+use crate::node::memory::Pressure;
+use crate::node::runtime::shared::Shared;
+use crate::numbers::{Index, Millis};
+use crate::sys;
+
+/// A node is idle when its log has not changed for this long. Shorter gaps are pauses between
+/// bursts of load, during which the allocator should keep its freed memory.
+const IDLE_MS: Millis = 2000;
+
+pub(super) struct MemoryWatch {
+    pressure: Pressure,
+    idleness: Idleness,
+    /// While memory is short: when the cores are next asked to return freed memory.
+    next_return_ms: Millis,
+}
+
+impl MemoryWatch {
+    pub fn new(pressure: Pressure) -> Self {
+        Self { pressure, idleness: Idleness::default(), next_return_ms: 0 }
+    }
+
+    /// The budget of the log, which is smaller than configured while memory is short.
+    pub fn log_budget(&self, configured: LogBudget) -> LogBudget {
+        if self.pressure.is_short() { configured.share() } else { configured }
+    }
+
+    pub fn tick(
+        &mut self,
+        member: &mut MemberState,
+        log_budget: LogBudget,
+        shared: &Shared,
+        now_ms: Millis,
+    ) {
+        let (last_index, log_bytes) = (member.raft.last_log_id().index, member.raft.log_bytes());
+        if !shared.apply.is_freeing.load(Ordering::Relaxed)
+            && self.idleness.has_begun(last_index, log_bytes, now_ms)
+        {
+            self.trim(member, log_budget, shared);
+        }
+        self.measure(shared, now_ms);
+    }
+
+    /// Drops the entries that no member needs, and returns freed memory to the operating system.
+    fn trim(&self, member: &mut MemberState, log_budget: LogBudget, shared: &Shared) {
+        let applied = Index(shared.apply.applied_index.load(Ordering::Acquire));
+        let data_bytes = shared.apply.data_bytes.load(Ordering::Relaxed);
+        member.compact_at_rest(log_budget, data_bytes, applied);
+        // With many keys it is expensive to involve all cores, so that needs a lot to free.
+        let expected = 2 * (data_bytes + member.raft.log_bytes()) as u64;
+        if self.pressure.taken().is_some_and(|taken| taken > expected) {
+            shared.raft.memory_returns.fetch_add(1, Ordering::Relaxed);
+        } else {
+            sys::give_memory_back();
+        }
+    }
+
+    /// Publishes how much memory is left, and whether it is short.
+    fn measure(&mut self, shared: &Shared, now_ms: Millis) {
+        if let Some(is_short) = self.pressure.look(now_ms) {
+            shared.raft.is_short_of_memory.store(is_short, Ordering::Relaxed);
+            let limit = shared.memory.limit;
+            let (megabytes, source) = (limit.bytes >> 20, limit.source.name());
+            match is_short {
+                true => log::warn!(
+                    "close to the memory limit of {megabytes} MB ({source}); refusing commands \
+                     that may need more memory. Set maxmemory or raise the limit"
+                ),
+                false => log::warn!("memory is available again; no longer refusing commands"),
+            }
+        }
+        shared.raft.memory_headroom.store(self.pressure.headroom(), Ordering::Relaxed);
+        if self.pressure.is_short() && now_ms >= self.next_return_ms {
+            self.next_return_ms = now_ms + IDLE_MS;
+            shared.raft.memory_returns.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Detects that the log has stopped changing.
+#[derive(Default)]
+struct Idleness {
+    /// The last index and the size of the log at the previous tick.
+    log: (Index, usize),
+    since_ms: Millis,
+    is_due: bool,
+}
+
+impl Idleness {
+    /// Returns true once in each idle period.
+    fn has_begun(&mut self, last_index: Index, log_bytes: usize, now_ms: Millis) -> bool {
+        let log = (last_index, log_bytes);
+        if log != self.log {
+            *self = Self { log, since_ms: now_ms, is_due: true };
+        }
+        let begins = self.is_due && now_ms >= self.since_ms + IDLE_MS;
+        self.is_due &= !begins;
+        begins
+    }
+}
+
+#[test]
+fn memory_is_returned_once_in_each_idle_period() {
+    let mut idleness = Idleness::default();
+    let mut seen = Vec::new();
+    for (at_ms, index, bytes) in [
+        (0, 1, 10),
+        (1000, 2, 20),
+        (2999, 2, 20),
+        (3000, 2, 20),
+        (9000, 2, 20),
+        // A log that shrinks by compaction is not idle.
+        (9500, 2, 0),
+        (11_500, 2, 0),
+        (20_000, 2, 0),
+    ] {
+        if idleness.has_begun(Index(index), bytes, at_ms) {
+            seen.push(at_ms);
+        }
+    }
+    assert_eq!(seen, [3000, 11_500]);
+}
