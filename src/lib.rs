@@ -3,18 +3,20 @@
 //! To install, use or operate it, read the [`manual`]. To work on its code, start with the
 //! [architecture](manual::architecture).
 //!
-//! Applications can use any Redis client. This crate also has a small blocking one, for tools. With
-//! `mayfly local` running, a write through one node is immediately visible through another:
+//! Applications can use any Redis client. For tools, this crate has a small blocking
+//! [`Client`](client::Client). With `mayfly local` running, a write through one node is immediately
+//! visible through another:
 //!
 //! ```no_run
-//! use std::time::Duration;
+//! # use std::time::Duration;
+//! # use mayfly::client::{Client, ClientError, Reply};
+//! const TIMEOUT: Duration = Duration::from_secs(5);
 //!
-//! use mayfly::client::{Client, ClientError, Reply};
-//!
-//! let connect = |port| Client::connect(([127, 0, 0, 1], port).into(), Duration::from_secs(5));
-//! connect(5001)?.call(&["SET", "greeting", "hello"])?;
-//! let reply = connect(5002)?.call(&["GET", "greeting"])?;
-//! assert_eq!(reply, Reply::Bulk(b"hello".to_vec()));
+//! Client::connect(([127, 0, 0, 1], 5001).into(), TIMEOUT)?.call(&["SET", "greeting", "hello"])?;
+//! assert_eq!(
+//!     Client::connect(([127, 0, 0, 1], 5002).into(), TIMEOUT)?.call(&["GET", "greeting"])?,
+//!     Reply::Bulk(b"hello".to_vec()),
+//! );
 //! # Ok::<(), ClientError>(())
 //! ```
 //!
