@@ -85,7 +85,7 @@ impl Section {
             Section::Tls => "TLS and secrets",
             Section::Limits => "Limits",
             Section::Dataset => "Data (cluster-wide)",
-            Section::Cores => "CPU cores and machine",
+            Section::Cores => "CPU and system",
             Section::Consensus => "Consensus",
             Section::Log => "Log",
             Section::Fixed => "Fixed",
@@ -667,6 +667,14 @@ static OWN: &[Directive] = &[
         Kind::OneOf(SYSTEM_CHECKS),
         "Compare the kernel settings with tuning/settings.conf at startup, and log differences \
          (warn), refuse to start (enforce), or skip the check (off)",
+    ),
+    D::at_run_time(
+        Cores,
+        "script-evaluator",
+        "yes",
+        Kind::YesNo,
+        "Run short scripts in a faster bytecode evaluator; with no, every script runs in the Lua \
+         interpreter. The results are identical, so nodes may use different values",
     ),
     D::at_run_time(
         Consensus,

@@ -111,6 +111,8 @@ pub struct Tunables {
     /// 0: spikes of latency are not recorded.
     pub latency_monitor_threshold_ms: u64,
     pub latency_tracking: bool,
+    /// Short scripts may run in the bytecode evaluator.
+    pub script_evaluator: bool,
 }
 
 impl Default for Settings {
@@ -379,6 +381,7 @@ impl Settings {
             ],
             latency_monitor_threshold_ms: self.size("latency-monitor-threshold") as u64,
             latency_tracking: self.boolean("latency-tracking"),
+            script_evaluator: self.boolean("script-evaluator"),
         }
     }
 

@@ -29,7 +29,7 @@
 //!   instruction and byte counts exactly. Where a script could observe the difference (stack depth,
 //!   or host functions as coroutine bodies), the kept state defers to a fresh one.
 //! - **Short scripts** run in a bytecode evaluator (`evaluator`) instead of Lua, whenever that
-//!   gives the same result.
+//!   gives the same result. `script-evaluator no` turns it off on one node.
 //! - **ACLs** are checked as of the log entry. If the client's user is restricted, its name is sent
 //!   with the script and every command is checked against it. A deleted user can run no commands.
 //! - **Math** uses a bundled library instead of the system's, and Lua's `^` is linked to our own
@@ -118,6 +118,8 @@ pub(crate) struct Limits {
     /// The number of VM instructions charged as one.
     pub instructions_per_step: u32,
     pub look: Look,
+    /// The `script-evaluator` setting. It may differ between nodes: see `evaluator`.
+    pub uses_evaluator: bool,
 }
 
 impl Default for Limits {
@@ -130,6 +132,7 @@ impl Default for Limits {
             allotted_memory: SCRIPT_MEMORY_ALLOTTED,
             instructions_per_step: 1,
             look: |_| false,
+            uses_evaluator: true,
         }
     }
 }
@@ -152,6 +155,16 @@ impl Runtime {
     /// Precondition: no script has run yet.
     pub fn show_scripts_to(&mut self, look: Look) {
         self.limits.look = look;
+    }
+
+    /// Turns the bytecode evaluator on or off. Cheap if nothing changes.
+    #[inline]
+    pub fn set_evaluator(&mut self, is_enabled: bool) {
+        if self.limits.uses_evaluator != is_enabled {
+            self.limits.uses_evaluator = is_enabled;
+            // The kept state prepares a script for the evaluator when it compiles it.
+            self.clear();
+        }
     }
 
     /// The memory used by the kept state.

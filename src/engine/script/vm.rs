@@ -395,7 +395,7 @@ impl Vm {
         self.lua.set_memory_limit(0)?;
         let function = function?;
         let is_short = !job.is_of_library() && source.len() <= SHORTCUT_SOURCE_BYTES_MAX;
-        if is_short && self.kind == Kind::Kept {
+        if is_short && self.kind == Kind::Kept && self.limits.uses_evaluator {
             self.programs.extend(Program::of(&function).map(|program| (sha, program)));
         }
         self.compiled.insert(sha, function);

@@ -71,6 +71,7 @@ pub struct ApplyRole {
     background: Background,
     loader: SnapshotLoader,
     eviction: Eviction,
+    settings: Live,
     /// Scratch space for the replies to entries that other nodes answer.
     discarded: Reply,
     /// A handle of its own, so that an entry can report latency while the outbox is borrowed.
@@ -96,6 +97,7 @@ impl ApplyRole {
             background: Background::new(Arc::clone(&settings)),
             loader: SnapshotLoader::Idle,
             eviction: Eviction::new(shared.boot as u64),
+            settings: Live::new(Arc::clone(&settings)),
             discarded: Reply::borrowing(Vec::new()),
             outbox: Outbox::new(nets, raft, Arc::clone(&shared), settings, engine),
             machine,
@@ -122,6 +124,8 @@ impl ApplyRole {
     /// Handles all queued messages. Returns whether there was any work.
     pub fn turn(&mut self) -> bool {
         let _scope = panics::Scope::unwinding();
+        self.settings.refresh();
+        self.machine.engine.runtime.set_evaluator(self.settings.script_evaluator);
         let mut worked = false;
         let start = self.background.has_work().then(Instant::now);
         while let Ok(message) = self.inbox.try_recv() {

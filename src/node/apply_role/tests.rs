@@ -200,6 +200,16 @@ fn writes(index: u64, count: usize, value: &[u8]) -> ToApply {
     theirs(index, &batch)
 }
 
+#[test]
+fn the_script_evaluator_setting_reaches_the_engine() {
+    let mut bench = Bench::new();
+    for (value, is_enabled) in [("no", false), ("yes", true)] {
+        bench.role.settings.shared().set_all(&[("script-evaluator", value)]).unwrap();
+        bench.role.turn();
+        assert_eq!(bench.role.machine.engine.runtime.limits.uses_evaluator, is_enabled);
+    }
+}
+
 /// An entry of another node.
 fn theirs(index: u64, batch: &Batch) -> ToApply {
     let term = crate::numbers::Term(1);

@@ -8,7 +8,12 @@
 //! The evaluator either produces the same result as Lua or bails out: on any error, on any
 //! unsupported instruction or function, and at its own small limits. The script then restarts in
 //! Lua, and the replies of commands that have already run are replayed. Nodes therefore need not
-//! take the same path.
+//! take the same path, so the `script-evaluator` setting is per node and needs no level.
+//!
+//! The evaluator charges for commands as Lua does, but not for its own instructions. That is
+//! unobservable: a script that completes here fits twice the kept state's allotment in Lua, the
+//! real limit is at least four times that allotment, and a transaction is not charged for the
+//! instructions of a script that completes.
 
 mod code;
 #[cfg(test)]

@@ -6,7 +6,6 @@ use crate::engine::reply::Protocol;
 use crate::engine::script::Sha;
 use crate::engine::testing::{check, engine, run_words};
 use crate::level::Level;
-use crate::limits::SHORTCUT_ALLOTMENT_MIN;
 
 /// Two engines. The second runs every script in Lua.
 struct Twins([Engine; 2]);
@@ -14,14 +13,20 @@ struct Twins([Engine; 2]);
 impl Twins {
     fn new() -> Self {
         let mut engines = [engine(), engine()];
-        engines[1].runtime.limits.allotted_instructions = SHORTCUT_ALLOTMENT_MIN - 1;
+        engines[1].runtime.set_evaluator(false);
         Self(engines)
     }
 
     /// Compares replies and data. Returns whether the evaluator ran the script to completion.
     #[track_caller]
     fn run(&mut self, script: &str, protocol: Protocol) -> bool {
-        let words: [&[u8]; 8] = [b"EVAL", script.as_bytes(), b"2", b"a", b"b", b"3", b"-1.5", b"x"];
+        self.run_with(script, protocol, b"x")
+    }
+
+    /// Like [`Twins::run`], with `last` as `ARGV[3]`.
+    #[track_caller]
+    fn run_with(&mut self, script: &str, protocol: Protocol, last: &[u8]) -> bool {
+        let words: [&[u8]; 8] = [b"EVAL", script.as_bytes(), b"2", b"a", b"b", b"3", b"-1.5", last];
         let [short, long] = self.0.each_mut().map(|engine| {
             let reply = run_words(engine, protocol, &words).escape_ascii().to_string();
             (reply, engine.keyspace.digest(), engine.stats().total_commands)
@@ -74,6 +79,37 @@ fn a_script_that_is_left_to_lua_runs_each_command_once() {
         assert!(!twins.run(&format!("redis.call('INCR', 'n') {end}"), Protocol::Resp2), "{end}");
     }
     check(&mut twins.0[0], "GET n", "$2\r\n10\r\n");
+}
+
+#[test]
+fn the_evaluator_can_be_turned_off_and_on_between_runs() {
+    let mut twins = Twins::new();
+    for is_enabled in [true, false, true] {
+        twins.0[0].runtime.set_evaluator(is_enabled);
+        assert_eq!(twins.run("return redis.call('INCR', KEYS[1])", Protocol::Resp2), is_enabled);
+    }
+    check(&mut twins.0[0], "GET a", "$1\r\n3\r\n");
+}
+
+#[test]
+fn the_instruction_limit_stops_the_same_scripts_with_and_without_the_evaluator() {
+    const ROUNDS_MAX: usize = 20;
+    let mut twins = Twins::new();
+    // COMMAND is charged by the size of its arguments: about 80,000 steps for this one.
+    let name = [b'x'; 20_000];
+    for engine in &mut twins.0 {
+        check(engine, "RAFT.SETTING SET script-max-instructions 1000000", "+OK\r\n");
+    }
+    let evaluated = (1..=ROUNDS_MAX).filter(|rounds| {
+        let script = format!(
+            "redis.call('SET', 'rounds', {rounds}) local i = 0
+             repeat redis.call('COMMAND', 'INFO', ARGV[3]) i = i + 1 until i >= {rounds}"
+        );
+        twins.run_with(&script, Protocol::Resp2, &name)
+    });
+    assert!(evaluated.count() > 0);
+    // Every longer script was stopped and rolled back.
+    check(&mut twins.0[0], "GET rounds", "$2\r\n12\r\n");
 }
 
 /// The grammar rules for a statement (`S`), any value (`V`) and a number-like value (`N`). The
