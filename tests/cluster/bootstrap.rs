@@ -153,7 +153,7 @@ fn a_node_that_nobody_admits_says_why_and_may_give_up() {
     let line = format!("node --port {port} --join 127.0.0.1:{nobody},127.0.0.1:{other}");
     let node = Process::start(&binary(), &line);
     let reasons = format!(
-        "127.0.0.1:{nobody}: nobody listens there; 127.0.0.1:{other}: a server that is no node of \
+        "127.0.0.1:{nobody}: connection refused; 127.0.0.1:{other}: a server that is no node of \
          Mayfly"
     );
     wait::until_true("its reasons", LONG, || {
@@ -170,7 +170,7 @@ fn a_node_that_nobody_admits_says_why_and_may_give_up() {
     let status = node.wait("it gives up");
     assert_eq!(status.code(), Some(69), "{status}");
     let last = node.complaints().lines().last().unwrap_or_default().to_owned();
-    assert!(last.contains("nobody listens there"), "{last}");
+    assert!(last.contains("connection refused"), "{last}");
 }
 
 /// From the isolated node it looks as if all others had ended. Its advice must not lead to a loss

@@ -76,7 +76,7 @@ fn a_start_says_what_does_not_fit() {
     assert!(text.contains("20 MB of memory (memory-limit) are too few"), "{text}");
     let node = start_node(port, "--layout folded --memory-limit 400mb --maxmemory 1gb");
     wait::until_true("a warning", LONG, || {
-        node.complaints().contains("this node may come to take")
+        node.complaints().contains("the settings allow this node to use")
     });
     assert!(node.complaints().contains("MB and has 400 MB (memory-limit): data"));
 }

@@ -19,8 +19,12 @@ impl Modules {
         if !["lib", "main"].contains(&module) {
             let named = modules_named(&Source::new(text)).into_iter().map(|(_, named)| named);
             let others = named.filter(|named| named != module);
-            self.0.entry(module.to_owned()).or_default().extend(others);
+            self.add_imports(module.to_owned(), others);
         }
+    }
+
+    pub fn add_imports(&mut self, module: String, imported: impl IntoIterator<Item = String>) {
+        self.0.entry(module).or_default().extend(imported);
     }
 
     pub fn len(&self) -> usize {

@@ -14,6 +14,7 @@
 mod circles;
 mod links;
 mod mutants;
+mod node_layers;
 mod rules;
 mod samples;
 mod source;

@@ -374,7 +374,7 @@ pub fn modules_named(source: &Source) -> Vec<(usize, String)> {
 
 /// The paths that are used from the crate `name`, without that name, each with its line. Each path
 /// of a group counts by itself.
-fn paths_of(name: &str, source: &Source) -> Vec<(usize, String)> {
+pub fn paths_of(name: &str, source: &Source) -> Vec<(usize, String)> {
     let text = source.code.join("\n");
     let mut paths = Vec::new();
     for (start, _) in text.match_indices(name) {
