@@ -75,7 +75,12 @@ impl Client {
 
     /// Sends a request. [`Client::receive`] returns its reply.
     pub fn send(&mut self, words: &[&[u8]]) -> Result<(), ClientError> {
-        self.stream.get_mut().write_all(&encode(words))?;
+        self.send_encoded(&encode(words))
+    }
+
+    /// Sends a pipeline of requests that were built with [`encode`].
+    pub fn send_encoded(&mut self, requests: &[u8]) -> Result<(), ClientError> {
+        self.stream.get_mut().write_all(requests)?;
         Ok(())
     }
 

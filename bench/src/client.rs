@@ -1,11 +1,14 @@
-//! A blocking RESP2 client for the measurements: single requests or pipelines, and replies that are
-//! not nested.
+//! The benchmarks' view of [`mayfly::client`]: pipelines, replies as text, and errors that name the
+//! port.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io::ErrorKind;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use mayfly::tls::{Dialler, Stream};
+use mayfly::client::{self, Reply};
+use mayfly::tls::Dialler;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
@@ -19,9 +22,21 @@ pub enum ClientError {
     Unexpected { port: u16, line: String },
 }
 
+impl ClientError {
+    fn at(port: u16, error: client::ClientError) -> Self {
+        match error {
+            client::ClientError::Io(source) if source.kind() == ErrorKind::UnexpectedEof => {
+                Self::Closed { port }
+            }
+            client::ClientError::Io(source) => Self::Io { port, source },
+            client::ClientError::Protocol(line) => Self::Unexpected { port, line },
+        }
+    }
+}
+
 pub struct Client {
     port: u16,
-    stream: BufReader<Stream>,
+    connection: client::Client,
     request: Vec<u8>,
 }
 
@@ -30,14 +45,12 @@ impl Client {
         Self::connect_with(port, None)
     }
 
-    /// Speaks TLS if there is a dialler.
+    /// Uses TLS if `dialler` is given.
     pub fn connect_with(port: u16, dialler: Option<&Dialler>) -> Result<Self, ClientError> {
-        let io = |source| ClientError::Io { port, source };
-        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map_err(io)?;
-        stream.set_nodelay(true).map_err(io)?;
-        stream.set_read_timeout(Some(Duration::from_secs(30))).map_err(io)?;
-        let stream = Stream::open(stream, dialler, "localhost").map_err(io)?;
-        Ok(Self { port, stream: BufReader::new(stream), request: Vec::new() })
+        let address = (Ipv4Addr::LOCALHOST, port).into();
+        let connection = client::Client::connect_with(address, TIMEOUT, dialler, "localhost")
+            .map_err(|error| ClientError::at(port, error))?;
+        Ok(Self { port, connection, request: Vec::new() })
     }
 
     /// Sends one command and returns its reply as text; an error reply is an error.
@@ -49,53 +62,40 @@ impl Client {
 
     /// Queues a command for [`Client::send`].
     pub fn queue(&mut self, words: &[&str]) {
-        self.request.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-        for word in words {
-            self.request.extend_from_slice(format!("${}\r\n{word}\r\n", word.len()).as_bytes());
-        }
+        let arguments: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
+        self.request.extend(client::encode(&arguments));
     }
 
     pub fn send(&mut self) -> Result<(), ClientError> {
-        let sent = self.stream.get_mut().write_all(&self.request);
+        let sent = self.connection.send_encoded(&self.request);
         self.request.clear();
-        sent.map_err(|source| ClientError::Io { port: self.port, source })
+        sent.map_err(|error| ClientError::at(self.port, error))
     }
 
-    /// One reply: a line, an integer, or a bulk string (a null is empty). An array becomes a line
-    /// with its elements.
+    /// Reads one reply as text. A null is empty, and the elements of an array are joined with
+    /// spaces.
     pub fn receive(&mut self) -> Result<String, ClientError> {
-        let port = self.port;
-        let io = |source| ClientError::Io { port, source };
-        let mut line = String::new();
-        if self.stream.read_line(&mut line).map_err(io)? == 0 {
-            return Err(ClientError::Closed { port });
-        }
-        let line = line.trim_end();
-        let unexpected = || ClientError::Unexpected { port, line: line.to_owned() };
-        let rest = line.get(1..).ok_or_else(unexpected)?;
-        match line.as_bytes()[0] {
-            b'+' | b':' => Ok(rest.to_owned()),
-            b'-' => Err(ClientError::Refused { port, text: rest.to_owned() }),
-            b'$' if rest == "-1" => Ok(String::new()),
-            b'$' => {
-                let len: usize = rest.parse().map_err(|_| unexpected())?;
-                let mut bulk = vec![0; len + 2];
-                self.stream.read_exact(&mut bulk).map_err(io)?;
-                bulk.truncate(len);
-                Ok(String::from_utf8_lossy(&bulk).into_owned())
-            }
-            b'*' => {
-                let count: usize = rest.parse().map_err(|_| unexpected())?;
-                let elements: Result<Vec<String>, _> = (0..count).map(|_| self.receive()).collect();
-                Ok(elements?.join(" "))
-            }
-            _ => Err(unexpected()),
-        }
+        let reply = self.connection.receive().map_err(|error| ClientError::at(self.port, error))?;
+        text_of(reply).map_err(|text| ClientError::Refused { port: self.port, text })
     }
 
     /// The fields of an INFO section.
     pub fn info(&mut self, section: &str) -> Result<Info, ClientError> {
         Ok(Info(self.call(&["INFO", section])?))
+    }
+}
+
+fn text_of(reply: Reply) -> Result<String, String> {
+    match reply {
+        Reply::Simple(text) => Ok(text),
+        Reply::Error(text) => Err(text),
+        Reply::Integer(number) => Ok(number.to_string()),
+        Reply::Bulk(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Reply::Nil => Ok(String::new()),
+        Reply::Array(elements) => {
+            let elements: Result<Vec<String>, String> = elements.into_iter().map(text_of).collect();
+            Ok(elements?.join(" "))
+        }
     }
 }
 
@@ -118,12 +118,12 @@ impl Info {
         self.field(name)?.parse().ok()
     }
 
-    /// The first field whose name holds `part`, as `name:value`.
+    /// The first field whose name contains `part`, as `name:value`.
     pub fn line_naming(&self, part: &str) -> Option<&str> {
         self.lines_naming(part).next()
     }
 
-    /// All fields whose names hold `part`, each as `name:value`.
+    /// All fields whose names contain `part`, each as `name:value`.
     pub fn lines_naming(&self, part: &str) -> impl Iterator<Item = &str> {
         self.0
             .lines()

@@ -1,5 +1,4 @@
-//! A cluster whose processes are ours, so that nodes can be killed, paused, replaced and added one
-//! by one.
+//! A cluster of child processes, whose nodes can be killed, paused, replaced and added one by one.
 
 use std::time::Duration;
 
@@ -11,8 +10,8 @@ use crate::process::{
 };
 use crate::server::{Endpoint, START_TIME, ServerError, leader_among, mayfly_binary, words};
 
-/// Limit on the time that a restarted node takes to become a voter: it is admitted, catches up, and
-/// takes the place of its predecessor.
+/// How long a restarted node may take to be admitted, catch up and replace its predecessor as a
+/// voter.
 const REPLACEMENT_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
@@ -25,7 +24,7 @@ pub enum ClusterError {
     Client(#[from] ClientError),
     #[error("{signal:?} to the node at port {port}: {source}")]
     Signal { signal: Signal, port: u16, source: std::io::Error },
-    #[error("the node at port {0} has ended by itself")]
+    #[error("the node at port {0} exited unexpectedly")]
     Ended(u16),
 }
 
@@ -45,8 +44,8 @@ impl Cluster {
         Self::start_at(free_ports(nodes)?, nodes, 0)
     }
 
-    /// Like [`Cluster::start`], at free ports from `first` on. The `room` ports after those of the
-    /// nodes are for nodes that [`Cluster::launch`] adds.
+    /// Like [`Cluster::start`], on consecutive ports from `first`. The next `room` ports are
+    /// reserved for nodes that [`Cluster::launch`] adds.
     pub fn start_at(first: u16, nodes: u16, room: u16) -> Result<Self, ClusterError> {
         let ports = first..first + nodes + room;
         let nodes_of = ports.map(|port| Node { port, process: None }).collect();
@@ -91,7 +90,7 @@ impl Cluster {
     /// Waits until every running node is a voter, there are no other voters, and all know a leader.
     pub fn wait_until_complete(&mut self, limit: Duration) -> Result<(), ClusterError> {
         let ports = self.live_ports();
-        wait_for("completion of the cluster", limit, || {
+        wait_for("promotion of all nodes to voters", limit, || {
             if let Err(ended) = self.check_alive() {
                 return Some(Err(ended));
             }
@@ -99,7 +98,7 @@ impl Cluster {
         })?
     }
 
-    /// Fails if a node has ended without being told to.
+    /// Fails if a node has exited unexpectedly.
     pub fn check_alive(&mut self) -> Result<(), ClusterError> {
         for node in &mut self.nodes {
             if node.process.as_mut().is_some_and(|process| !process.is_running()) {
@@ -109,7 +108,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a fresh process in the place of one that has ended, and waits until it is a voter.
+    /// Starts a fresh process to replace one that has exited, and waits until it is a voter.
     pub fn replace(&mut self, port: u16) -> Result<(), ClusterError> {
         self.launch(port)?;
         self.wait_until_complete(REPLACEMENT_TIME)
@@ -134,18 +133,18 @@ impl Cluster {
         process.kill().map_err(|source| ClusterError::Signal { signal: Signal::KILL, port, source })
     }
 
-    /// Sends `signal` and keeps the process. After SIGTERM the node ends by itself;
-    /// [`Cluster::await_end`] waits for that.
+    /// Sends `signal` without reaping the process. After SIGTERM, [`Cluster::await_end`] waits for
+    /// the exit.
     pub fn signal(&mut self, port: u16, signal: Signal) -> Result<(), ClusterError> {
         let process = self.node(port).process.as_ref().expect("invariant: it runs");
         process.signal(signal).map_err(|source| ClusterError::Signal { signal, port, source })
     }
 
-    /// Waits until a node that was told to end has done so.
+    /// Waits for a node to exit after SIGTERM.
     pub fn await_end(&mut self, port: u16) -> Result<(), ClusterError> {
         let node = self.node(port);
         let process = node.process.as_mut().expect("invariant: it runs");
-        wait_for("end of a node", START_TIME, || (!process.is_running()).then_some(()))?;
+        wait_for("exit of a node", START_TIME, || (!process.is_running()).then_some(()))?;
         node.process = None;
         Ok(())
     }
@@ -158,7 +157,7 @@ impl Cluster {
         self.wait_until_complete(START_TIME)
     }
 
-    /// Fails while another change is under way.
+    /// Fails while another membership change is in progress.
     fn try_remove(&self, port: u16) -> Result<(), ClusterError> {
         let mut leader = Client::connect(leader_among(&self.live_ports())?)?;
         match member_at(&leader.info("raft")?, port) {
@@ -173,13 +172,13 @@ impl Cluster {
     }
 }
 
-/// Whether the node at `port` is one of exactly `voters` voters, outside of any change, and knows a
-/// leader.
+/// Whether the node at `port` is one of exactly `voters` voters, knows a leader, and has no
+/// membership change in progress.
 pub fn is_complete(port: u16, voters: usize) -> bool {
     raft_info(port).is_some_and(|info| is_settled(&info, voters))
 }
 
-/// The id of the member whose clients use `port`. Nodes before 0.2 report its peer port instead.
+/// The id of the member with the client port `port`. Early versions report the peer port instead.
 fn member_at(leader: &Info, port: u16) -> Option<String> {
     let numbers = [port, port + PEER_PORT_OFFSET].map(|port| format!("port={port}"));
     let is_there = |line: &&str| line.split(',').any(|it| numbers.iter().any(|port| port == it));

@@ -9,8 +9,8 @@ use crate::process::ProcessError;
 /// Keys in one MSET.
 const KEYS_PER_COMMAND: u32 = 500;
 
-/// MSETs sent before their answers are read: enough that the server always has a next one, few
-/// enough that the answers fit into any socket buffer.
+/// The pipeline depth: enough to keep the server busy, but small enough for the replies to fit into
+/// any socket buffer.
 const COMMANDS_IN_FLIGHT: u32 = 8;
 
 #[derive(Debug, thiserror::Error)]
@@ -51,7 +51,7 @@ pub fn fill(port: u16, count: u32, value: impl Fn(u32) -> String) -> Result<(), 
     Ok(())
 }
 
-/// 64 bytes that differ from key to key and that no compression makes shorter by much.
+/// A nearly incompressible 64-byte value that differs for each key.
 pub fn value_of_64_bytes(number: u32) -> String {
     let mut random = Random::new(number.into());
     (0..4).map(|_| format!("{:016x}", random.next())).collect()

@@ -1,12 +1,12 @@
 //! Measures the memory that data takes in one node and in redis-server: the resident memory of a
-//! fresh process with the data, less that without.
+//! fresh process with the data, minus that without.
 //!
-//! Memory for serving, such as receive buffers, is no data. Both servers therefore answer some
-//! requests that store nothing before the memory without data is measured, and that memory is
-//! printed by itself.
+//! Overhead such as receive buffers must not count as data. Both servers therefore serve some
+//! requests that store nothing before the baseline is taken, and the baseline is reported
+//! separately.
 //!
-//! The node compacts its log before each measurement; a rest that cannot be dropped yet counts as
-//! memory of the node. Both servers get some seconds to free the memory that the loading took.
+//! The node compacts its log before each measurement, and whatever remains of it counts against the
+//! node. Both servers get a few seconds to free the memory used for loading.
 
 use std::thread;
 use std::time::Duration;
@@ -26,15 +26,15 @@ use crate::table::Table;
 /// Commands that are sent before their replies are read.
 const COMMANDS_IN_FLIGHT: u32 = 500;
 
-/// Requests that store nothing: enough to pass through every receive buffer of a node.
+/// The number of requests that store nothing: enough to touch every receive buffer of a node.
 const IDLE_REQUESTS: u32 = 500_000;
 
-/// Time for a process to free memory. A node does so two seconds after its last work.
+/// Time for a process to free memory. A node does so after two idle seconds.
 const SETTLE_TIME: Duration = Duration::from_secs(4);
 
 #[derive(Args)]
 pub struct Options {
-    /// Keys, hashes, or members of one key
+    /// Number of keys, or of members for datasets with a single key
     #[arg(long, default_value_t = 1_000_000)]
     #[arg(value_parser = clap::value_parser!(u32).range(1000..=10_000_000))]
     count: u32,

@@ -1,6 +1,6 @@
-//! Measures the CPU time per request of mayfly-loadgen and of redis-benchmark, in turns, with the
-//! same load on the same redis-server and on the leader of a local cluster. Where generator and
-//! server share a machine, the server lacks this time.
+//! Compares the CPU time per request of mayfly-loadgen and redis-benchmark, in interleaved runs
+//! against a redis-server and a local cluster's leader. On a shared machine, that time is taken
+//! away from the server.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ const GENERATORS: [&str; 2] = ["mayfly-loadgen", "redis-benchmark"];
 
 #[derive(Args)]
 pub struct Options {
-    /// Measured rounds, after one for warming up
+    /// Number of measured rounds, after one warm-up round
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Requests per measurement, multiplied by the pipeline
+    /// Requests per measurement, to be multiplied by the pipeline depth
     #[arg(long, default_value_t = 300_000)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=2_000_000))]
     requests: u64,
@@ -31,7 +31,7 @@ pub struct Options {
     #[arg(long, short = 'P', value_delimiter = ',', default_value = "1,16")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
     pipeline: Vec<u32>,
-    /// Tests of redis-benchmark
+    /// redis-benchmark tests to run
     #[arg(long, value_delimiter = ',', default_value = "set,get")]
     tests: Vec<String>,
     /// Number of different keys
@@ -50,7 +50,7 @@ pub enum GeneratorError {
     Process(#[from] ProcessError),
     #[error("{generator}: {source}")]
     Benchmark { generator: &'static str, source: BenchmarkError },
-    #[error("the kernel does not tell the CPU time of child processes")]
+    #[error("the kernel does not report the CPU time of child processes")]
     NoCpuTime,
 }
 
@@ -159,8 +159,8 @@ fn row(
     ]
 }
 
-/// A row of the table. Both generators have as many samples. The ratio is taken within each round,
-/// since a disturbance hits both samples of a round alike.
+/// A row of the table. Both generators have the same number of samples. The ratio is taken within
+/// each round, since noise affects both samples of a round alike.
 fn cells(test: &str, samples: &[Vec<Sample>; 2]) -> Vec<String> {
     let [own, other] = samples;
     let spread = |values: Vec<f64>, digits: usize| match Summary::of(values) {

@@ -1,5 +1,5 @@
-//! Measures how much a crowd of clients that connect at once delays the clients that are at work,
-//! with and without TLS, beside redis-server.
+//! Measures how much a connection storm delays the active clients, with and without TLS, compared
+//! with redis-server.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -19,30 +19,30 @@ use crate::table::Table;
 use crate::time::{Window, as_ms, parse_seconds};
 use crate::tls::{Certificates, tls_port};
 
-/// Requests a second of each client at work.
+/// Requests per second of each active client.
 const RATE: u32 = 1000;
 
-/// Time for a server to clear away the crowd of the measurement before.
+/// Time for a server to clean up the connections of the previous measurement.
 const SETTLING: Duration = Duration::from_millis(200);
 
 #[derive(Args)]
 pub struct Options {
-    /// Clients that connect at once, send PING and leave
+    /// Number of clients that connect at once, send PING and disconnect
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(1..=20_000))]
     clients: u32,
-    /// Clients at work, each with 1,000 requests a second, SET and GET in turns
+    /// Number of active clients, each alternating SET and GET at 1,000 requests per second
     #[arg(long, default_value_t = 4, value_parser = value_parser!(u32).range(1..=100))]
     others: u32,
     /// Measured rounds
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Seconds for which the others are measured before the crowd comes
+    /// Seconds to measure the active clients before the storm
     #[arg(long, default_value = "1", value_parser = parse_seconds)]
     before: Duration,
-    /// Niceness of the crowd; at 19 its half of the handshakes takes no CPU from the servers
+    /// Niceness of the connecting clients; at 19, their handshakes take no CPU from the servers
     #[arg(long, default_value_t = 0, value_parser = value_parser!(u8).range(0..=19))]
     nice: u8,
-    /// The other server: a program with redis-server's options
+    /// Compare with this binary, which must accept redis-server's options
     #[arg(long, value_name = "PATH", default_value = "redis-server")]
     server: String,
 }
@@ -53,12 +53,12 @@ pub enum HandshakesError {
     Server(#[from] ServerError),
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("the crowd: {0}")]
+    #[error("the connecting clients: {0}")]
     Crowd(#[from] BenchmarkError),
 }
 
 /// The figures of one round, all in milliseconds.
-const COLUMNS: [&str; 5] = ["crowd served in", "p99 before", "p99 during", "rise", "longest"];
+const COLUMNS: [&str; 5] = ["all connected in", "p99 before", "p99 during", "rise", "longest"];
 
 pub fn run(options: &Options) -> Result<(), HandshakesError> {
     let generator = loadgen_binary()?;
@@ -130,8 +130,8 @@ fn measure(
     })
 }
 
-/// Adds the requests that became due while a probe waited. Without them, a stall of any length is
-/// one sample, and p99 misses it.
+/// Corrects for coordinated omission by adding the requests that fell due while a probe was
+/// waiting. Otherwise a stall of any length is one sample, and p99 misses it.
 fn with_omitted(samples: &[Sample]) -> Vec<Sample> {
     let interval = Duration::from_secs(1) / RATE;
     let next = |last: &Sample| {

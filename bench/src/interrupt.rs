@@ -1,4 +1,4 @@
-//! SIGINT and SIGTERM become a flag, so that every wait can end and every guard gets dropped.
+//! Turns SIGINT and SIGTERM into a flag, so that waits return and child processes are cleaned up.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

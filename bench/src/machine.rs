@@ -1,4 +1,4 @@
-//! Describes the machine and the time of a measurement for the head of a table.
+//! Describes the machine and the date for the header of a report.
 
 use std::fs;
 use std::thread;

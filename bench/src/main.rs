@@ -1,14 +1,7 @@
-//! Measures Mayfly: beside redis-server (`compare`), while a node joins or the log is compacted
-//! (`join`), through the loss of a node (`failover`), part by part (`micro`), its consensus beside
-//! that of the `raft` crate (`core`), the memory that data takes (`memory`), its load generator
-//! beside redis-benchmark (`generator`), for how long large requests keep others waiting
-//! (`stalls`), what people use a consistent server for (`uses`), and the cost of a request beside
-//! that of another commit (`guard`). `handshakes` measures how much a crowd of new clients delays
-//! the others, and `roles` what a request costs each core.
+//! Mayfly's benchmarks. `bench --help` lists them, and `bench/README.md` has the current results.
 //!
-//! `compare`, `join`, `failover`, `memory`, `stalls` and `uses` measure from outside, over the
-//! client port, as any user of the server would. All processes that they start are stopped when
-//! they end, however they end.
+//! `compare`, `join`, `failover`, `memory`, `stalls` and `uses` measure over the client port, like
+//! any user. Every process that they start is stopped on exit, even after a crash.
 
 mod client;
 mod cluster;
@@ -56,29 +49,30 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Drive a local cluster and redis-server with redis-benchmark, in turns, and compare
+    /// Compare the throughput of a local cluster and redis-server in interleaved runs
     Compare(compare::Options),
     /// Build another commit, and fail if a request costs over 5 % more CPU time or instructions now
     Guard(guard::Options),
-    /// Have a fresh node join a loaded cluster, beside a redis-server replica's full sync
+    /// Measure a node joining a loaded cluster, compared with a redis-server replica's full sync
     Join(join::Options),
-    /// Kill, stop and pause nodes under counting clients and measure the pauses
+    /// Kill, stop and pause nodes, and measure the pause that clients see
     Failover(failover::Options),
-    /// Measure consensus, parsing and the keyspace by themselves
+    /// Run microbenchmarks of consensus, parsing and the keyspace
     Micro(micro::Options),
-    /// Measure the consensus core and the `raft` crate in turns: ns per entry, 3 replicas, 1 thread
+    /// Compare the consensus core with the `raft` crate: ns per entry, 3 replicas, 1 thread
     Core(consensus::Options),
-    /// Memory that data takes, per key and per member, in one node and in redis-server
+    /// Compare the memory per key and per member of one node and redis-server
     Memory(footprint::Options),
-    /// Locks, rate limits, queues and sessions beside redis-server, also while the leader is killed
+    /// Compare locks, rate limits, queues and sessions with redis-server, with and without a
+    /// failover
     Uses(uses::Options),
-    /// CPU time per request of mayfly-loadgen and of redis-benchmark on the same servers, in turns
+    /// Compare the CPU time per request of mayfly-loadgen and redis-benchmark
     Generator(generator::Options),
-    /// Send large requests and measure how long other clients wait, beside redis-server
+    /// Measure how long large requests stall other clients, compared with redis-server
     Stalls(stalls::Options),
-    /// Connect 1,000 clients at once, with and without TLS, and measure the rise of the others' p99
+    /// Measure how 1,000 simultaneous connects raise other clients' p99, with and without TLS
     Handshakes(handshakes::Options),
-    /// CPU time and sleeps per request of each core of a leader, folded and split
+    /// Measure CPU time and sleeps per request on each core of a leader, in both layouts
     Roles(roles::Options),
 }
 

@@ -32,7 +32,7 @@ pub fn resident(pid: u32) -> Result<Resident, MemoryError> {
     Ok(Resident { now: bytes("VmRSS")?, peak: bytes("VmHWM")? })
 }
 
-/// Sets the peak back to the memory that is resident now.
+/// Resets the peak to the current resident size.
 pub fn forget_peak(pid: u32) -> Result<(), MemoryError> {
     // 5 is the one value of clear_refs that resets the peak and touches no page flags.
     let path = of_process(pid, "clear_refs");

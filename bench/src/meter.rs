@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use crate::client::{Client, ClientError};
 use crate::time::Window;
 
-/// Pause between two readings: short beside a second, and long enough to be no load.
+/// The sampling interval: much shorter than a second, but too long to add load.
 const INTERVAL: Duration = Duration::from_millis(20);
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ impl From<Vec<(Instant, u64)>> for Readings {
 }
 
 impl Readings {
-    /// Commands per second. `None` without readings, and for a window without length.
+    /// Commands per second. `None` without readings, or for an empty window.
     pub fn rate(&self, window: Window) -> Option<f64> {
         let seconds = window.length().as_secs_f64();
         let commands = self.count_at(window.to)? - self.count_at(window.from)?;

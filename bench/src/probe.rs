@@ -1,5 +1,5 @@
-//! A client that sends one request at a time, at a limited rate, and records how long each answer
-//! took: what a small client of a busy server experiences.
+//! A latency probe: sends one request at a time at a limited rate, like a light client of a busy
+//! server.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -10,10 +10,10 @@ use hdrhistogram::Histogram;
 use crate::client::{Client, ClientError};
 use crate::time::Window;
 
-/// Length of the stretches of a run in which pauses are counted.
+/// The width of the time buckets in which pauses are counted.
 pub const BUCKET: Duration = Duration::from_millis(10);
 
-/// The one key that the probe writes and reads. It lies outside of every data set.
+/// The only key that the probe uses. It is not part of any dataset.
 const KEY: &str = "probe";
 
 /// One request.
@@ -23,16 +23,16 @@ pub struct Sample {
     pub latency: Duration,
 }
 
-/// Sends SET and GET in turns until told to stop: one every `1 / per_second` seconds, or as soon as
-/// the previous answer has come, if that is later.
+/// Alternates SET and GET until `stop` is set: one request every `1 / per_second` seconds, or on
+/// the previous reply if that comes later.
 ///
-/// One request thus shows a pause in full, except for at most one interval at its start. A delay
-/// because this thread wakes up late is not the server's and does not count.
+/// A single request therefore captures a whole pause, less at most one interval. A late wake-up of
+/// this thread is not counted against the server.
 pub fn run(port: u16, per_second: u32, stop: &AtomicBool) -> Result<Vec<Sample>, ClientError> {
     run_on(Client::connect(port)?, per_second, stop)
 }
 
-/// Like [`run`], on a connection that is made already.
+/// Like [`run`], on an existing connection.
 pub fn run_on(
     mut client: Client,
     per_second: u32,
@@ -59,7 +59,7 @@ pub fn run_on(
 pub struct Latencies {
     /// In microseconds.
     histogram: Histogram<u64>,
-    /// The longest latency of the requests under way in each bucket.
+    /// For each bucket, the longest latency of the requests in flight during it.
     buckets: Vec<Duration>,
 }
 
@@ -127,8 +127,8 @@ mod tests {
         assert!(latencies.is_empty());
         latencies.add(&samples, Window { from, to: from + ms(60) });
         assert_eq!((latencies.p100(), latencies.p50().as_millis()), (ms(30), 1));
-        // The request of 30 ms was under way in four buckets, another in the sixth, none in the
-        // fifth.
+        // The 30 ms request spans four buckets. The fifth has no request, and the sixth has
+        // another.
         assert_eq!((latencies.buckets(), latencies.buckets_above(ms(20))), (5, 4));
         // A request counts if it was sent within the window, and only up to the window's end.
         latencies.add(&samples, Window { from: from + ms(60), to: from + ms(75) });

@@ -1,5 +1,5 @@
-//! Processes that end with this one: [`Guard`] stops its process when dropped, and the kernel kills
-//! it if this one is killed. Also reads the CPU time of processes.
+//! Child processes that never outlive this one: [`Guard`] stops its process when dropped, and the
+//! kernel kills it if this process is killed. Also reads their CPU time.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
@@ -16,13 +16,13 @@ use crate::interrupt;
 /// How long a server may take to stop by itself before it is killed.
 const STOP_TIME: Duration = Duration::from_secs(5);
 
-/// Pause between two checks of a condition: short beside the seconds that a measurement takes.
+/// The polling interval, which is negligible compared with a measurement.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The unit of `/proc/PID/stat` times: USER_HZ, which is 100 on every Linux architecture of today.
+/// The unit of times in `/proc/PID/stat`: USER_HZ, which is 100 on all current architectures.
 const CLOCK_TICK: Duration = Duration::from_millis(10);
 
-/// Ports for servers lie here: below the ephemeral range, with room for peer ports 10000 above.
+/// The ports for servers: below the ephemeral range, even with 10000 added for the peer ports.
 const PORTS: std::ops::Range<u16> = 11_000..21_000;
 
 /// A node's peer port is its client port plus this.
@@ -57,8 +57,8 @@ pub enum Printed {
 }
 
 impl Guard {
-    /// Starts `program`. When our main thread ends, for whatever reason, the kernel sends it
-    /// SIGKILL: a paused process would act on no other signal.
+    /// Starts `program`. When our main thread exits for any reason, the kernel sends the child
+    /// SIGKILL, the only signal that a stopped process acts on.
     ///
     /// Precondition: called on the main thread.
     pub fn start(
@@ -93,7 +93,7 @@ impl Guard {
         BufReader::new(stdout).lines()
     }
 
-    /// Sends SIGKILL and waits for the end.
+    /// Sends SIGKILL and waits for the exit.
     pub fn kill(&mut self) -> std::io::Result<()> {
         self.child.kill()?;
         self.child.wait().map(drop)
@@ -108,8 +108,8 @@ impl Guard {
         if !self.is_running() {
             return;
         }
-        // The calls fail only if the process is gone, which is the aim. A paused process acts on
-        // SIGTERM once it goes on.
+        // These calls fail only if the process has already exited. A stopped process handles
+        // SIGTERM once it is continued.
         let _ = self.signal(Signal::TERM);
         let _ = self.signal(Signal::CONT);
         let deadline = Instant::now() + STOP_TIME;
@@ -133,12 +133,12 @@ impl Drop for Guard {
     }
 }
 
-/// Runs a tool to its end and returns what it printed.
+/// Runs a tool to completion and returns its standard output.
 pub fn run_tool(program: &str, arguments: &[String]) -> Result<String, ProcessError> {
     run_tool_with_errors(program, arguments).map(|(printed, _)| printed)
 }
 
-/// Runs a tool to its end and returns its standard output and its standard error.
+/// Runs a tool to completion and returns its standard output and standard error.
 pub fn run_tool_with_errors(
     program: &str,
     arguments: &[String],
@@ -173,7 +173,7 @@ pub fn run_tool_with_errors(
     Err(ProcessError::Failed { program: program.to_owned(), status, text })
 }
 
-/// Empties a pipe on a thread of its own, since a full one would hold its writer up.
+/// Drains a pipe on its own thread, since a full pipe would block the writer.
 fn read_all(pipe: Option<impl Read + Send + 'static>) -> thread::JoinHandle<String> {
     thread::spawn(move || {
         let mut bytes = Vec::new();
@@ -182,10 +182,10 @@ fn read_all(pipe: Option<impl Read + Send + 'static>) -> thread::JoinHandle<Stri
     })
 }
 
-/// Raises the limit on open files for the tools, of which redis-benchmark does not raise its own.
+/// Raises the open file limit for child processes, since redis-benchmark does not raise its own.
 pub fn allow_all_files() {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    // A tool that then lacks files says so.
+    // If this fails, a tool that runs out of descriptors reports that itself.
     let _refused = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
@@ -241,7 +241,7 @@ pub fn is_free(port: u16) -> bool {
 
 /// The first of `count` ports in a row that are free, with their peer ports.
 pub fn free_ports(count: u16) -> Result<u16, ProcessError> {
-    // Runs beside each other start their search at different ports.
+    // Concurrent runs start their search at different ports.
     let offset = (std::process::id() as u16).wrapping_mul(37) % (PORTS.end - PORTS.start - count);
     let starts = (PORTS.start + offset..PORTS.end - count).chain(PORTS.start..PORTS.end - count);
     starts

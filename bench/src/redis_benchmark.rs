@@ -1,4 +1,4 @@
-//! Runs redis-benchmark, or a program with its options, and reads the CSV that it prints.
+//! Runs redis-benchmark or a compatible tool, and parses its CSV output.
 
 use crate::process::{Guard, Printed, ProcessError, run_tool_with_errors};
 use crate::table::csv_cells;
@@ -41,7 +41,7 @@ pub enum BenchmarkError {
     Csv(String),
     #[error("a request has failed: {0}")]
     Reply(String),
-    #[error("redis-benchmark ended by itself after an error, which it printed")]
+    #[error("redis-benchmark exited after printing an error")]
     Ended,
 }
 
@@ -114,7 +114,7 @@ pub fn arguments(load: &Load, port: u16, requests: u64) -> Vec<String> {
 }
 
 pub fn parse(csv: &str) -> Result<Vec<Row>, BenchmarkError> {
-    // Some generators print an error reply and go on. A server may refuse to tell its settings.
+    // Some generators print an error reply and continue. A refused CONFIG GET is harmless.
     let is_failure = |line: &&str| {
         line.to_ascii_lowercase().starts_with("error") && !line.starts_with("ERROR: ")
     };

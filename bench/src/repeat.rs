@@ -1,5 +1,5 @@
-//! Measures work that is too short for the clock, by repeating it, and several kinds of work in
-//! turns.
+//! Times work that is too short for the clock by repeating it, and interleaves several such
+//! measurements.
 
 use std::time::{Duration, Instant};
 
@@ -29,8 +29,8 @@ fn per_unit(elapsed: Duration, calls: u64, units: u64) -> f64 {
     elapsed.as_secs_f64() * 1e9 / (calls * units) as f64
 }
 
-/// Takes `rounds` samples of each function, one of each per round, so that a passing disturbance of
-/// the machine hits all of them. An extra first round warms up and is not counted.
+/// Takes `rounds` samples of each function, interleaved so that noise affects all of them. An extra
+/// first round is a warm-up and is not counted.
 pub fn in_turns<const N: usize>(
     rounds: u32,
     mut sample: [&mut dyn FnMut() -> f64; N],

@@ -1,4 +1,4 @@
-//! A redis-server, or a server with its options, and two replicas of it.
+//! A redis-server or compatible server with two replicas.
 
 use crate::client::Client;
 use crate::process::{free_ports, wait_for};
@@ -8,7 +8,8 @@ use crate::tls::Certificates;
 
 const REPLICAS: usize = 2;
 
-/// With the default limit, a replica that lags under long values is dropped and copied anew.
+/// With the default limit, a replica that lags under large values is dropped and fully
+/// resynchronised.
 const MASTER_OPTIONS: &str =
     "--repl-diskless-sync-delay 0 --client-output-buffer-limit replica 2gb 0 0";
 

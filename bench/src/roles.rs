@@ -1,5 +1,5 @@
-//! The cost of a request in each core of a leader, in both layouts: CPU time, and how often the
-//! core sleeps. A role with a CPU of its own ends the growth when it uses all of that.
+//! Measures CPU time and sleeps per request on each core of a leader, in both layouts. The first
+//! role to saturate its CPU limits the throughput.
 
 use std::fs;
 
@@ -14,7 +14,7 @@ use crate::work::{VALUE_BYTES_DEFAULT, Work};
 
 #[derive(Args)]
 pub struct Options {
-    /// Pipelines of SET in each measurement
+    /// Number of SET pipelines in each measurement
     #[arg(long, default_value_t = 60_000, value_parser = clap::value_parser!(u32).range(1..))]
     pipelines: u32,
     /// Number of different keys
@@ -36,7 +36,7 @@ pub enum RolesError {
     NoCores,
 }
 
-/// Nanoseconds on a CPU, and times of falling asleep, of the thread of a core.
+/// The CPU time in nanoseconds and the number of sleeps of a core's thread.
 fn spent(pid: u32, core: usize) -> Option<[u64; 2]> {
     let mut threads = fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten();
     threads.find_map(|thread| {

@@ -1,5 +1,5 @@
-//! The servers under measurement: redis-server without persistence, and a cluster of
-//! `mayfly local`. Clusters whose nodes are started and killed one by one: [`crate::cluster`].
+//! The servers under test: redis-server without persistence, and a `mayfly local` cluster. For a
+//! cluster whose nodes are controlled one by one, see [`crate::cluster`].
 
 use std::env;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use crate::cluster::is_complete;
 use crate::process::{Guard, Printed, ProcessError, free_ports, run_tool, wait_for};
 use crate::tls::Certificates;
 
-/// Limit on the time until a server answers or a cluster has a leader: enough for a busy machine.
+/// How long a server may take to answer, or a cluster to elect a leader, on a busy machine.
 pub const START_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
@@ -21,19 +21,22 @@ pub enum ServerError {
     Process(#[from] ProcessError),
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("cannot find the path of this program: {0}")]
+    #[error("cannot find the path of this binary: {0}")]
     OwnPath(std::io::Error),
-    #[error("`mayfly local` ended before it was ready; it printed: {0}")]
+    #[error("`mayfly local` exited before it was ready; it printed: {0}")]
     Local(String),
-    #[error("the server at port {0} ended at once: is it installed, and the port free?")]
+    #[error(
+        "the server at port {0} exited immediately; check that it is installed and the port is \
+         free"
+    )]
     RedisEnded(u16),
     #[error("cannot make a temporary folder: {0}")]
     Scratch(std::io::Error),
     #[error(transparent)]
     Tls(#[from] mayfly::tls::TlsError),
-    #[error("a node ended before its cluster was complete")]
+    #[error("a node exited before its cluster was complete")]
     NodeEnded,
-    #[error("no node calls itself leader")]
+    #[error("no node reports that it is the leader")]
     NoLeader,
     #[error("INFO server of port {0} has no process_id")]
     NoPid(u16),
@@ -47,7 +50,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// A server that runs already, on this machine.
+    /// A server that is already running on this machine.
     pub fn of_running(port: u16) -> Result<Self, ServerError> {
         let info = Client::connect(port)?.info("server")?;
         let pid = info.field("process_id").and_then(|pid| pid.parse().ok());
@@ -104,8 +107,8 @@ impl RedisServer {
     }
 }
 
-/// The options with which a server takes `clients` connections at once, while those of the run
-/// before are still closing. A connection beyond the backlog would wait for a second or longer.
+/// The options that let a server accept `clients` connections at once while those of the previous
+/// run are still closing. A connection beyond the backlog would wait for a second or more.
 pub fn room_for(clients: u32) -> Vec<String> {
     const OWN_CONNECTIONS: u32 = 100;
     let room = 2 * clients + OWN_CONNECTIONS;
@@ -114,7 +117,7 @@ pub fn room_for(clients: u32) -> Vec<String> {
     short.flat_map(|(option, _)| [option.to_owned(), room.to_string()]).collect()
 }
 
-/// The arguments of a command line without quotes.
+/// Splits a command line that has no quotes.
 pub fn words(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_owned).collect()
 }
@@ -173,7 +176,7 @@ impl LocalCluster {
         Ok(Self { nodes, guards: vec![guard] })
     }
 
-    /// Starts nodes of one thread each, with a TLS port beside the plain one.
+    /// Starts single-threaded nodes, each with a TLS port in addition to the plain one.
     pub fn start_with_tls(
         nodes: u16,
         options: &[String],
@@ -207,7 +210,7 @@ impl LocalCluster {
 
 impl Drop for LocalCluster {
     fn drop(&mut self) {
-        // Nodes that are asked to stop one by one wait for successors to take their data.
+        // Nodes that are stopped one by one would wait for replacements to copy their data.
         if self.guards.len() > 1 {
             for node in &mut self.guards {
                 let _gone = node.kill();
@@ -237,13 +240,13 @@ pub fn leader_among(ports: &[u16]) -> Result<u16, ServerError> {
     Err(ServerError::NoLeader)
 }
 
-/// The server binary: `MAYFLY_BIN`, else the one beside this program, which cargo brings up to
-/// date.
+/// The server binary: `MAYFLY_BIN`, or else the one in this binary's directory, which cargo
+/// rebuilds if needed.
 pub fn mayfly_binary() -> Result<String, ServerError> {
     binary("MAYFLY_BIN", "mayfly")
 }
 
-/// The load generator: `MAYFLY_LOADGEN_BIN`, else the one beside this program, likewise.
+/// The load generator: `MAYFLY_LOADGEN_BIN`, or else found like the server.
 pub fn loadgen_binary() -> Result<String, ServerError> {
     binary("MAYFLY_LOADGEN_BIN", "mayfly-loadgen")
 }
@@ -253,14 +256,14 @@ pub fn own_build() -> Result<(PathBuf, String), ServerError> {
     let own = env::current_exe().map_err(ServerError::OwnPath)?;
     let folder = own.parent().expect("invariant: a program lies in a folder");
     let profile = match folder.file_name().and_then(|name| name.to_str()) {
-        // The folder of the dev profile is the one that is not named like its profile.
+        // Only the dev profile has a directory with a different name.
         Some("debug") | None => "dev",
         Some(name) => name,
     };
     Ok((folder.to_owned(), profile.to_owned()))
 }
 
-/// The binary that the environment variable names, else the one of the package `name`.
+/// The binary that the environment variable names, or else that of the package `name`.
 fn binary(variable: &str, name: &str) -> Result<String, ServerError> {
     if let Ok(binary) = env::var(variable) {
         return Ok(binary);

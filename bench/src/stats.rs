@@ -1,5 +1,5 @@
-//! Medians and spreads of a few samples. The median counts, since one disturbed round must not move
-//! the result.
+//! Medians and spreads of a few samples. The median is used so that one noisy round cannot move the
+//! result.
 
 /// Summary of repeated measurements.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -24,8 +24,7 @@ impl Summary {
         Some(Self { median, min, max })
     }
 
-    /// Whether these samples, taken under a disturbance, cannot be told from `undisturbed` ones:
-    /// their median occurs there as well.
+    /// Whether the median of these samples lies within the range of the `undisturbed` ones.
     pub fn is_within_spread_of(self, undisturbed: Self) -> bool {
         self.median <= undisturbed.max
     }

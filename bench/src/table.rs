@@ -1,6 +1,6 @@
-//! Tables for people (aligned columns) and for programs (CSV).
+//! Formats tables as aligned text, Markdown and CSV.
 
-/// Rows of equal width under a head. The first column is text, the others are numbers.
+/// A header and rows of equal width. The first column is text, and the others are numbers.
 pub struct Table {
     head: Vec<String>,
     rows: Vec<Vec<String>>,
@@ -37,7 +37,7 @@ impl Table {
     }
 }
 
-/// A row of a table as it stands in a README.
+/// One row of a Markdown table.
 pub fn markdown_line(cells: &[String]) -> String {
     format!("| {} |", cells.join(" | "))
 }

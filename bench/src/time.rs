@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// A stretch of a run.
+/// A time interval within a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     pub from: Instant,

@@ -1,7 +1,7 @@
 //! Certificates for one run, and the options with which servers and generators use them.
 //!
-//! Each server keeps a plain port beside that for TLS, so one run measures both. Clients show a
-//! certificate, as both servers demand by default.
+//! Each server has both a plain and a TLS port, so one run measures both. Clients present a
+//! certificate, which both servers require by default.
 
 use mayfly::tls::authority::{self, Order};
 use mayfly::tls::{ClientOptions, Dialler};

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use crate::interrupt;
 use crate::process::ProcessError;
 
-/// Runs each of `watches` on a thread of its own, and `work` on this one. The end of `work` sets
-/// the flag that tells the watches to stop. Returns the results of all.
+/// Runs each of `watches` on its own thread and `work` on this one, then stops the watches. Returns
+/// all results.
 pub fn alongside<W, R>(
     watches: impl IntoIterator<Item = impl FnOnce(&AtomicBool) -> W + Send>,
     work: impl FnOnce() -> R,
@@ -31,7 +31,7 @@ where
     })
 }
 
-/// Waits for `time` while the watches go on. Fails when interrupted.
+/// Sleeps for `time` while the watches run. Fails when interrupted.
 pub fn pause(time: Duration) -> Result<(), ProcessError> {
     let until = Instant::now() + time;
     loop {

@@ -1,4 +1,4 @@
-//! One row of a comparison: its name, its data, and the options with which a generator sends it.
+//! One workload of a comparison: its name, its dataset and its generator options.
 
 use mayfly::engine::script::Sha;
 
@@ -9,15 +9,15 @@ use crate::redis_benchmark::{self, Keys, Load};
 /// The length of values that redis-benchmark has by default.
 pub const VALUE_BYTES_DEFAULT: u32 = 3;
 
-/// Limit on the values of a keyspace, since seven and more processes hold a copy each.
+/// The limit on the total size of the values, since seven or more processes each hold a copy.
 const DATA_BYTES_MAX: u32 = 128 << 20;
 
-/// Limit on the keys of MGET and MSET, which stand on the generator's command line.
+/// The limit on the keys of MGET and MSET, which are passed on the generator's command line.
 const COMMAND_KEYS_MAX: u32 = 1000;
 
 const KEY: &str = "key:__rand_int__";
 
-/// Counts, and lets the count end a minute after its begin.
+/// Increments a counter that expires a minute after it was created.
 pub const COUNT: &str = "local n = redis.call('INCR', KEYS[1]) \
                      if n == 1 then redis.call('EXPIRE', KEYS[1], 60) end return n";
 
@@ -62,7 +62,7 @@ impl Work {
         self.load.test.as_deref() == Some("limiter")
     }
 
-    /// redis-benchmark puts no values into a command of the user's own.
+    /// redis-benchmark cannot generate values for a custom command.
     pub fn needs_loadgen(&self) -> bool {
         self.many_keys().is_some()
     }
@@ -86,7 +86,7 @@ impl Work {
         self.name_of(&self.load.test.as_deref().map_or("suite".to_owned(), str::to_uppercase))
     }
 
-    /// The name in tables of the test that a generator calls `title`. Defaults are left out.
+    /// The display name of the test that a generator calls `title`, without default options.
     pub fn name_of(&self, title: &str) -> String {
         let mut name = match self.many_keys() {
             Some((command, count)) => format!("{} of {count}", command.to_uppercase()),

@@ -1,4 +1,4 @@
-//! The command line of the bench, as a user meets it. No server is started.
+//! The command line of `bench`. No server is started.
 
 use std::process::{Command, Output};
 
@@ -57,7 +57,7 @@ fn help_names_every_command_and_event() {
         ("stalls --help", ["--only", "--alone", "large", "redis-server"]),
         ("generator --help", ["--rounds", "--requests", "--pipeline", "--keyspace"]),
         ("--help", ["micro", "consensus core", "`raft` crate", "ns per entry"]),
-        ("core --help", ["--rounds", "--millis", "Repetitions", "Milliseconds"]),
+        ("core --help", ["--rounds", "--millis", "Repetitions", "milliseconds"]),
         (
             "failover --help",
             ["kill-leader", "pause-leader", "pause-and-kill-leader", "terminate-leader"],
@@ -80,5 +80,5 @@ fn a_node_that_does_not_start_ends_the_run() {
     let output = bench("failover --kills 1");
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains("has ended by itself"), "{said}");
+    assert!(said.contains("exited unexpectedly"), "{said}");
 }

@@ -1,4 +1,4 @@
-//! Takes samples: one load, all targets in turns, as many rounds as asked for.
+//! Takes the samples of one workload, interleaving all targets for the requested number of rounds.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::work::Work;
 use super::servers::{Kind, Servers, Target};
 use super::{Against, CompareError};
 
-/// Limit on the bytes of the first run of a warm-up, whose rate is not known yet.
+/// The most bytes to send in the first warm-up run, when the rate is still unknown.
 const FIRST_RUN_BYTES: u64 = 8 << 20;
 
 const WARM_UP_RUNS_MAX: u32 = 5;
@@ -21,10 +21,10 @@ const WARM_UP_RUNS_MAX: u32 = 5;
 pub struct Run {
     /// The program that sends the load.
     pub generator: String,
-    /// The generator's options for a work with TLS.
+    /// The generator's options for a workload with TLS.
     pub tls_options: Vec<String>,
     pub rounds: u32,
-    /// Requests become due at half of the rate that the warm-up has found.
+    /// Use an open loop at half the rate that the warm-up has measured.
     pub is_at_half_load: bool,
     /// Length of one measurement of a single test.
     pub seconds: f64,
@@ -75,7 +75,7 @@ pub fn measure(servers: &Servers, work: &Work, run: &Run) -> Result<Vec<Sample>,
     Ok(samples)
 }
 
-/// Runs the load once, unmeasured, and returns how many requests a measurement is to send.
+/// Runs the workload once as a warm-up, and returns how many requests a measurement should send.
 fn warm_up(target: &Target, work: &Work, run: &Run) -> Result<u64, CompareError> {
     let in_flight = work.requests_in_flight();
     if let Some(requests) = run.requests {
@@ -83,8 +83,8 @@ fn warm_up(target: &Target, work: &Work, run: &Run) -> Result<u64, CompareError>
         send(target, work, run, requests, None)?;
         return Ok(requests);
     }
-    // The first run, of some ten milliseconds, finds the order of magnitude, the second the rate.
-    // Further ones follow while the start of a run, such as its handshakes, hides the rate.
+    // A first run of a few tens of milliseconds finds the order of magnitude, and a second one the
+    // rate. More follow as long as startup costs, such as handshakes, dominate.
     let mut requests = in_flight * (FIRST_RUN_BYTES / work.bytes_in_flight()).clamp(1, 100);
     for number in 0..WARM_UP_RUNS_MAX {
         let rows = send(target, work, run, requests, None)?;
@@ -164,7 +164,8 @@ fn cpu_times(target: &Target) -> Result<Vec<(u32, Duration)>, CompareError> {
     target.pids.iter().map(of).collect()
 }
 
-/// Gives all servers the data of `work`. A server of the user's keeps its other keys.
+/// Loads the dataset of `work` into all servers. A server given with `--target` keeps its other
+/// keys.
 pub fn fill_all(servers: &Servers, work: &Work) -> Result<(), CompareError> {
     let mut filled: Vec<Vec<u32>> = Vec::new();
     for target in servers.targets()? {

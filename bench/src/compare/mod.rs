@@ -1,5 +1,5 @@
-//! Mayfly beside redis-server: the same load on each in turns, round after round (A B C A B C …),
-//! so that whatever slows the machine down for a while slows all of them down.
+//! Compares Mayfly with redis-server. The runs are interleaved (A B C A B C …), so a temporary
+//! slowdown of the machine affects all servers alike.
 //!
 //! [`servers`] starts them, [`measure`] takes the samples, [`report`] turns them into tables.
 
@@ -25,15 +25,17 @@ use crate::work::{Work, parse_test};
 use measure::{Run, Sample};
 use servers::Servers;
 
-/// A load with more bytes on their way is left out: it would measure limits of buffers and memory.
+/// A workload with more bytes in flight is skipped, since it would only measure buffer and memory
+/// limits.
 const IN_FLIGHT_BYTES_MAX: u64 = 256 << 20;
 
 #[derive(Args)]
 pub struct Options {
-    /// The set-ups of the other server, separated by commas
+    /// Configurations of the other server to compare with, separated by commas
     #[arg(long, value_delimiter = ',', default_value = "alone")]
     against: Vec<Against>,
-    /// The other server: a program with redis-server's options, such as valkey-server (repeatable)
+    /// Compare with this binary, which must accept redis-server's options, such as valkey-server
+    /// (repeatable)
     #[arg(long, value_name = "PATH", default_value = "redis-server")]
     server: Vec<String>,
     /// Load all servers with mayfly-loadgen instead of redis-benchmark; --against wait, mget_N and
@@ -43,13 +45,13 @@ pub struct Options {
     /// Measure latencies in an open loop, each server at half of its highest rate
     #[arg(long, conflicts_with_all = ["suite", "requests"])]
     half_load: bool,
-    /// Measure each load twice: in plain text, and through the TLS ports of the same servers
+    /// Measure each workload twice: in plain text and with TLS
     #[arg(long, conflicts_with = "target")]
     tls: bool,
-    /// Let the nodes speak TLS among themselves as well, in both measurements
+    /// Also use TLS between the nodes, in both measurements
     #[arg(long, requires = "tls")]
     tls_cluster: bool,
-    /// Measured rounds, after one for warming up
+    /// Number of measured rounds, after one warm-up round
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Requests per measurement [default: enough for --seconds; 100000 with --suite]
@@ -62,7 +64,7 @@ pub struct Options {
     #[arg(long, value_delimiter = ',', default_value = "50")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     clients: Vec<u32>,
-    /// Lengths of values in bytes, as in 1024,65536
+    /// Value sizes in bytes, as in 1024,65536
     #[arg(long, short = 'd', value_delimiter = ',', default_value = "3")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=64 << 20))]
     sizes: Vec<u32>,
@@ -70,29 +72,31 @@ pub struct Options {
     #[arg(long, short = 'P', value_delimiter = ',')]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     pipeline: Vec<u32>,
-    /// Tests of redis-benchmark, mget_N and mset_N with N keys, and limiter, a script in Lua
+    /// Tests to run: those of redis-benchmark, mget_N and mset_N (N keys), or limiter (a Lua
+    /// script)
     #[arg(long, value_delimiter = ',', default_value = "set,get", value_parser = parse_test)]
     tests: Vec<String>,
-    /// Keys that the requests name: always the same one, or random ones
+    /// Whether requests use a single key or random keys
     #[arg(long, value_delimiter = ',', default_value = "one,random")]
     keys: Vec<KeyChoice>,
     /// Number of different keys for --keys random; fewer where the values would exceed 128 MiB
     #[arg(long, default_value_t = 1_000_000)]
     keyspace: u32,
-    /// The whole default suite of redis-benchmark instead of single tests
+    /// Run redis-benchmark's whole default suite instead of single tests
     #[arg(long)]
     suite: bool,
     /// Measure briefly: at most 3 rounds of half a second
     #[arg(long)]
     quick: bool,
-    /// Nodes of the cluster
+    /// Number of nodes in the cluster
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=100))]
     nodes: u16,
-    /// Interface through which its nodes use their sockets
+    /// I/O backend of the nodes
     #[arg(long, value_name = "INTERFACE", value_parser = PossibleValuesParser::new(Io::NAMES))]
     #[arg(default_value = "auto")]
     io: String,
-    /// Measure a server that already runs on this machine, instead of a cluster (repeatable)
+    /// Measure a server that is already running on this machine, instead of a new cluster
+    /// (repeatable)
     #[arg(long, value_name = "NAME=PORT", value_parser = running_server)]
     target: Vec<(String, u16)>,
     /// Write every sample to this file
@@ -110,9 +114,9 @@ enum KeyChoice {
 pub enum Against {
     /// One process
     Alone,
-    /// A master with two replicas, for which no client waits
+    /// A master with two asynchronous replicas
     Replicas,
-    /// The same, and each pipeline of writes ends with WAIT 1
+    /// A master with two replicas, and WAIT 1 after each pipeline of writes
     Wait,
 }
 
@@ -131,11 +135,11 @@ pub enum CompareError {
     Fill(#[from] FillError),
     #[error("{load}, {target}: {source}")]
     Benchmark { load: String, target: String, source: BenchmarkError },
-    #[error("process {0} has gone")]
+    #[error("process {0} has exited")]
     Gone(u32),
     #[error(transparent)]
     Process(#[from] ProcessError),
-    #[error("no load is left to measure")]
+    #[error("no workload is left to measure")]
     NoWork,
     #[error("{path}: {source}")]
     Csv { path: PathBuf, source: std::io::Error },
@@ -166,7 +170,7 @@ pub fn run(options: &Options) -> Result<(), CompareError> {
     println!("{} clients, {} rounds, {}", clients.join(", "), run.rounds, run.generator);
     let mut samples = Vec::new();
     let mut filled = None;
-    // A failure late in a long run keeps the rows before it.
+    // If a long run fails, the rows measured so far are still printed.
     let outcome = works.iter().try_for_each(|work| {
         let data = (work.load.keys, work.value_bytes);
         if filled.replace(data) != Some(data) {
@@ -187,11 +191,10 @@ fn write_csv(options: &Options, samples: &[Sample]) -> Result<(), CompareError> 
         .map_err(|source| CompareError::Csv { path: path.clone(), source })
 }
 
-/// redis-benchmark's own default. Its tests take between a tenth of a second and some seconds for
-/// it.
+/// redis-benchmark's default, with which each test takes between 0.1 s and a few seconds.
 const SUITE_REQUESTS: u64 = 100_000;
 
-/// The rows in the order in which they are run: those with the same data together.
+/// The workloads in the order in which they run, grouped by dataset.
 fn works(options: &Options) -> Vec<Work> {
     let choices =
         [(KeyChoice::One, Keys::One), (KeyChoice::Random, Keys::Random(options.keyspace))];
@@ -210,7 +213,7 @@ fn works(options: &Options) -> Vec<Work> {
         let fits = work.bytes_in_flight() <= IN_FLIGHT_BYTES_MAX;
         if !fits {
             let limit = IN_FLIGHT_BYTES_MAX >> 20;
-            eprintln!("{}: left out, with more than {limit} MiB on their way", work.name());
+            eprintln!("{}: skipped, with more than {limit} MiB in flight", work.name());
         }
         fits
     });

@@ -1,4 +1,4 @@
-//! Samples as a table for people and as CSV.
+//! Formats samples as text tables and as CSV.
 
 use crate::machine;
 use crate::stats::Summary;
@@ -56,7 +56,7 @@ pub fn table(samples: &[Sample]) -> Table {
     table
 }
 
-/// A table for a page, with one row for each load and one column for each target.
+/// A Markdown table with one row per workload and one column per target.
 pub fn overview(samples: &[Sample]) -> String {
     let pairs = pairs(samples);
     let mut lines = Vec::new();
@@ -84,7 +84,7 @@ fn summary(values: impl Iterator<Item = f64>) -> Summary {
     Summary::of(values).expect("invariant: every pair has samples")
 }
 
-/// Each work and target once, in the order of their first samples, works together.
+/// The distinct pairs of workload and target, grouped by workload, in order of first appearance.
 fn pairs(samples: &[Sample]) -> Vec<(&str, &str)> {
     let mut works: Vec<&str> = Vec::new();
     let mut pairs = Vec::new();
@@ -104,7 +104,7 @@ fn pairs(samples: &[Sample]) -> Vec<(&str, &str)> {
     pairs
 }
 
-/// A head, and one line for each sample.
+/// A header, then one line per sample.
 pub fn csv(samples: &[Sample]) -> String {
     let head = [
         "work",

@@ -1,4 +1,4 @@
-//! Starts the servers of a comparison, and lists the places to which load is sent.
+//! Starts the servers of a comparison, and lists the targets to load.
 
 use std::path::Path;
 
@@ -24,7 +24,7 @@ pub struct Servers {
     pub certificates: Option<Certificates>,
 }
 
-/// One place to send the load to.
+/// An endpoint to send the load to.
 #[derive(Clone, Debug)]
 pub struct Target {
     pub name: String,
@@ -38,12 +38,13 @@ pub struct Target {
 pub enum Kind {
     Rival(Against),
     Node,
-    /// A server of the user's.
+    /// A server given with `--target`.
     Running,
 }
 
 impl Target {
-    /// Waits for replicas, so that their work counts for this target and slows no other down.
+    /// Waits for replicas to catch up, so that their work is charged to this target and does not
+    /// slow down the next one.
     pub fn settle(&self) -> Result<(), CompareError> {
         if let Kind::Rival(Against::Replicas | Against::Wait) = self.kind {
             await_replicas(self.endpoint.port)?;
@@ -109,7 +110,8 @@ impl Servers {
         Ok(())
     }
 
-    /// The targets, the rivals first. Call it for every round, since the leader can change.
+    /// The targets, with the other servers first. Call this every round, since the leader can
+    /// change.
     pub fn targets(&self) -> Result<Vec<Target>, CompareError> {
         let mut targets = self.fixed.clone();
         let Some(cluster) = &self.cluster else { return Ok(targets) };

@@ -1,12 +1,11 @@
 //! Compares our consensus core with the `raft` crate (raft-rs): the time that one replicated entry
 //! takes.
 //!
-//! Three replicas of each run on one thread, with the messages handed over as they are: no codec,
-//! no network, no disk, no engine. One round is the proposals of one pass, their replication to
-//! both followers and their commit, until no message is left. Both get the same payload by
-//! reference, the same bounds on messages and windows, pre-vote and check-quorum, a log in memory
-//! that is compacted alike, and a clock that moves alike. The two are measured in turns, so that a
-//! passing disturbance of the machine hits both.
+//! Three replicas of each run on one thread and pass messages directly: no codec, network, disk or
+//! engine. A round proposes one pass's entries, then replicates and commits them until no message
+//! is left. Both implementations get the same payload by reference, the same message and window
+//! limits, pre-vote and check-quorum, and the same compaction and clock. Their runs are
+//! interleaved, so noise affects both.
 
 pub mod own;
 mod reference;
@@ -26,16 +25,16 @@ pub struct Options {
     /// Repetitions of each measurement
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Milliseconds of one repetition
+    /// Duration of one repetition in milliseconds
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..))]
     millis: u64,
 }
 
-/// Entries per round, bytes of their payload.
+/// Entries per round, and the payload size of each.
 const SHAPES: [(u64, usize); 5] = [(1, 64), (16, 64), (256, 64), (1024, 64), (1, 64 << 10)];
 
-/// Rounds in one millisecond of the replicas' clock. The clock moves, but so slowly that heartbeats
-/// do not count.
+/// Rounds per millisecond of the replicas' clock, which advances so slowly that heartbeats are
+/// negligible.
 const ROUNDS_PER_MILLISECOND: u64 = 200;
 
 /// Entries that stay in the logs when they are compacted.
@@ -75,7 +74,7 @@ fn name(entries: u64, bytes: usize) -> String {
     }
 }
 
-/// The last cell is how many times as long the `raft` crate takes.
+/// The last cell is the `raft` crate's time divided by ours.
 fn row(name: &str, own: Summary, reference: Summary) -> Vec<String> {
     let spread = |summary: Summary| format!("{:.0}-{:.0}", summary.min, summary.max);
     vec![

@@ -1,4 +1,4 @@
-//! Mayfly's core: a leader and two followers on one thread, messages handed over as they are.
+//! Mayfly's consensus core: a leader and two followers on one thread, passing messages directly.
 //!
 //! The followers learn of a commit with the next round, as in a cluster under load.
 
@@ -158,8 +158,8 @@ impl Trio {
         }
     }
 
-    /// Asserts that every replica has applied every entry, so that nothing less than consensus was
-    /// measured.
+    /// Asserts that every replica has applied every entry, so that the measurement covers full
+    /// consensus.
     pub fn check(mut self) {
         self.settle();
         let applied: HashSet<u64> = self.replicas.iter().map(|replica| replica.applied).collect();

@@ -129,7 +129,7 @@ impl Trio {
 
     fn tick(&mut self) {
         for replica in &mut self.replicas {
-            // The result says whether something is ready. `pass` asks for that anyway.
+            // The result says whether anything is ready, which `pass` checks anyway.
             let _is_due = replica.node.tick();
         }
     }
@@ -170,8 +170,8 @@ impl Trio {
         }
     }
 
-    /// Asserts that every replica has applied every entry, so that nothing less than consensus was
-    /// measured.
+    /// Asserts that every replica has applied every entry, so that the measurement covers full
+    /// consensus.
     pub fn check(mut self) {
         for _ in 0..1000 {
             self.tick();

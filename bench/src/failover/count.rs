@@ -1,4 +1,4 @@
-//! A client that counts on one node, one INCR after the other, and notes every answer.
+//! A client that sends one INCR after another to one node, and records every reply.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Client, ClientError};
 
-/// Pause of a client after an error.
+/// How long a client waits after an error.
 const PATIENCE: Duration = Duration::from_millis(1);
 
 /// The record of one client.
@@ -15,14 +15,14 @@ pub struct Count {
     pub key: String,
     /// When each call was answered with a number.
     pub answers: Vec<Instant>,
-    /// Calls that ended in an error reply or with the connection: each may have been executed.
+    /// Calls that failed with an error reply or a broken connection. Each may have been executed.
     pub errors: Vec<ClientError>,
-    /// Answers that cannot follow from one execution of each answered call.
+    /// Replies that are inconsistent with exactly-once execution.
     pub wrong: usize,
     last: u64,
 }
 
-/// Counts until told to stop. Errors are noted, and the counting goes on.
+/// Increments until `stop` is set. Errors are recorded and do not end the run.
 pub fn run(port: u16, key: String, stop: &AtomicBool) -> Count {
     let mut count = Count { key, ..Count::default() };
     let mut client = None;
@@ -52,22 +52,23 @@ impl Count {
     fn note(&mut self, value: &str) {
         self.answers.push(Instant::now());
         let value = value.parse().unwrap_or(0);
-        // The counter may run ahead only by failed calls that were executed all the same.
+        // The counter may skip ahead only by the number of failed calls, which may have been
+        // executed.
         if value <= self.last || !self.may_be(value) {
             self.wrong += 1;
         }
         self.last = value;
     }
 
-    /// Whether the counter can stand at `value`: each answered call counts once, each failed call
-    /// once or not at all.
+    /// Whether `value` is possible: each answered call counts once, and each failed call at most
+    /// once.
     pub fn may_be(&self, value: u64) -> bool {
         let calls = self.answers.len() as u64;
         (calls..=calls + self.errors.len() as u64).contains(&value)
     }
 
-    /// The longest time between two answers before `at`, and the longest from the last answer
-    /// before `at` on. The latter is `None` if no answer came after `at`.
+    /// The longest gap between replies before `at`, and the longest one that ends after it. The
+    /// latter is `None` if no reply came after `at`.
     pub fn gaps(&self, at: Instant) -> (Duration, Option<Duration>) {
         let longest = |answers: &[Instant]| {
             answers.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()

@@ -1,5 +1,5 @@
-//! The events that hit a node, the repair of the cluster after each, and the goal for the pause of
-//! its clients.
+//! The failures to inject, how the cluster is repaired after each, and the target for the clients'
+//! pause.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,15 +16,15 @@ const RETURN_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Event {
-    /// SIGKILL to the leader; a fresh process takes its place
+    /// Send SIGKILL to the leader, then replace it
     KillLeader,
-    /// SIGSTOP to the leader; after the counting SIGCONT, and it follows the new leader
+    /// Send SIGSTOP to the leader, and SIGCONT after the measurement
     PauseLeader,
-    /// SIGSTOP to the leader; after the counting SIGKILL, and a fresh process takes its place
+    /// Send SIGSTOP to the leader; after the measurement, kill and replace it
     PauseAndKillLeader,
-    /// SIGTERM to the leader; a fresh process takes its place
+    /// Send SIGTERM to the leader, then replace it
     TerminateLeader,
-    /// SIGKILL to a follower while redis-benchmark loads the leader; a fresh process replaces it
+    /// Send SIGKILL to a follower while redis-benchmark loads the leader, then replace it
     KillFollower,
 }
 

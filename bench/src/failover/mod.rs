@@ -1,7 +1,7 @@
 //! Measures how long clients of the other nodes wait when a node is lost, and whether each of their
 //! commands is still executed exactly once.
 //!
-//! [`event`] has what happens to a node, [`count`] the clients.
+//! [`event`] injects the failures, and [`count`] is the client.
 
 mod count;
 mod event;
@@ -36,16 +36,16 @@ pub struct Options {
     /// Repetitions of each event
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     kills: u32,
-    /// Nodes of the cluster
+    /// Number of nodes in the cluster
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(3..=9))]
     nodes: u16,
-    /// Seconds of counting before the event; as many as --after make the two comparable
+    /// Seconds to measure before the event; use the same value as --after to compare the two
     #[arg(long, default_value = "3", value_parser = parse_seconds)]
     before: Duration,
-    /// Seconds of counting after the event
+    /// Seconds to measure after the event
     #[arg(long, default_value = "3", value_parser = parse_seconds)]
     after: Duration,
-    /// Connections of redis-benchmark, where there is a load
+    /// Number of redis-benchmark connections, for events that run under load
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     clients: u32,
 }
@@ -71,23 +71,23 @@ const LOAD_KEYS: u32 = 100_000;
 
 /// The result of one event.
 struct Round {
-    /// The longest time between two answers around and after the event, of any client.
+    /// The longest gap between replies that any client saw during or after the event.
     pause: Duration,
-    /// The same before the event: pauses up to this length have other causes.
+    /// The longest gap before the event, as a baseline.
     undisturbed: Duration,
     calls: usize,
     errors: usize,
-    /// Counters with a wrong answer or a wrong value in the end.
+    /// Counters with an impossible reply or final value.
     wrong_counters: usize,
-    /// Time from the end of the counting until every node was a voter again.
+    /// The time from the end of the measurement until every node was a voter again.
     repair: Duration,
 }
 
 pub fn run(options: &Options) -> Result<(), FailoverError> {
     println!("failover, {} nodes, {}, {}", options.nodes, machine::describe(), machine::date());
     println!(
-        "on each node but the one that is hit a client counts; pause: the longest time between two \
-         answers\nof any of them, undisturbed: before the event"
+        "a client increments a counter on each surviving node\npause: the longest gap between two \
+         replies; undisturbed: the same before the event"
     );
     let mut table = Table::new(&[
         "event",
@@ -125,7 +125,7 @@ fn repeat(event: Event, options: &Options) -> Result<Vec<Round>, FailoverError> 
     for turn in 1..=options.kills {
         let round = once(event, turn, &mut cluster, options)?;
         eprintln!(
-            "{event} {turn}: pause {:.1} ms, {} errors, whole again after {:.2} s",
+            "{event} {turn}: pause {:.1} ms, {} errors, repaired after {:.2} s",
             as_ms(round.pause),
             round.errors,
             round.repair.as_secs_f64()

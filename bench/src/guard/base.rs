@@ -7,7 +7,7 @@ use crate::process::{ProcessError, run_tool};
 
 use super::GuardError;
 
-/// The server of `revision`. It is kept in `folder` and built once for each commit and compiler.
+/// Returns the server binary of `revision`, cached in `folder` per commit and compiler.
 pub fn build(
     repository: &Path,
     revision: &str,
@@ -36,7 +36,7 @@ pub fn build(
     }
     fs::create_dir_all(&source).map_err(failed)?;
     git(&["archive", "--output", &archive, commit])?;
-    // With the times of an older commit, cargo would take the last build for up to date.
+    // With an older commit's timestamps, cargo would consider the previous build up to date.
     run("tar", &["--extract", "--touch", "--file", &archive, "--directory", &source])?;
     let build = ["build", "--quiet", "--locked", "--package", "mayfly", "--bin", "mayfly"];
     let places = ["--profile", profile, "--manifest-path", &manifest, "--target-dir", &target];
@@ -60,7 +60,8 @@ fn each_commit_gets_its_own_program() {
     let git = |line: &str| {
         let line = format!("-c user.name=test -c user.email= -c commit.gpgsign=false {line}");
         let mut git = std::process::Command::new("git");
-        // A hook that runs the tests names its own repository in the environment.
+        // A git hook that runs the tests sets environment variables that point to its own
+        // repository.
         git.env_clear().envs(std::env::vars().filter(|(name, _)| name == "PATH"));
         assert!(git.args(line.split(' ')).current_dir(root).status().unwrap().success());
     };

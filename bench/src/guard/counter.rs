@@ -1,4 +1,4 @@
-//! Counts an event of processes with `perf stat`, where the machine has the counter.
+//! Counts a hardware event for processes with `perf stat`, if the machine supports it.
 
 use crate::process::run_tool_with_errors;
 use crate::server::words;
@@ -16,7 +16,7 @@ impl Counter {
         counter.read(&report).map(|_| counter)
     }
 
-    /// The start of a command line that counts for `pids` while the rest of the line runs.
+    /// A command prefix that counts events for `pids` while the rest of the command runs.
     pub fn command(&self, pids: &[u32]) -> Vec<String> {
         let pids = pids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
         words(&format!("perf stat -x ; -e {} -p {pids} -- setpriv --pdeathsig KILL", self.event))

@@ -1,7 +1,7 @@
-//! Guards against slow drift: compares the cost of a request with that of another commit.
+//! Guards against performance regressions by comparing the cost of a request with another commit.
 //!
-//! Every sample has a fresh cluster, since two starts of one program differ by a few percent. Both
-//! programs get the same requests, and take turns at going first.
+//! Every sample uses a fresh cluster, since two starts of the same binary differ by a few percent.
+//! Both binaries get the same requests, and alternate in going first.
 
 mod base;
 mod counter;
@@ -24,7 +24,7 @@ use crate::work::{VALUE_BYTES_DEFAULT, Work, parse_test};
 
 use counter::Counter;
 
-/// A work above the limit gets this many times the rounds before it fails the guard.
+/// A workload above the limit is run for this many times as many rounds before it fails the guard.
 const SUSPECT_ROUNDS: usize = 3;
 
 /// The warm-up sends one request for this many measured ones.
@@ -35,29 +35,29 @@ pub struct Options {
     /// The commit to compare the working tree with
     #[arg(required_unless_present = "base_bin")]
     base: Option<String>,
-    /// A server that is built already, instead of a commit
+    /// Compare with this server binary instead of building a commit
     #[arg(long, value_name = "FILE", conflicts_with = "base")]
     base_bin: Option<PathBuf>,
     /// Fail if a request costs more than this many percent above the base
     #[arg(long, default_value_t = 5, value_name = "PERCENT")]
     limit: u32,
-    /// Rounds; a work above the limit gets three times as many
+    /// Number of rounds; tripled for a workload that is above the limit
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u16).range(1..))]
     rounds: u16,
-    /// Requests per measurement, multiplied by the pipeline
+    /// Requests per measurement, to be multiplied by the pipeline depth
     #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u32).range(1..))]
     requests: u32,
     /// Commands in flight on each connection
     #[arg(long, short = 'P', value_delimiter = ',', default_value = "1,16,64")]
     #[arg(value_parser = value_parser!(u32).range(1..=1000))]
     pipeline: Vec<u32>,
-    /// Tests of redis-benchmark, and mget_N and mset_N with N keys
+    /// Tests to run: those of redis-benchmark, or mget_N and mset_N (N keys)
     #[arg(long, value_delimiter = ',', default_value = "set,get", value_parser = parse_test)]
     tests: Vec<String>,
     /// Number of different keys
     #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u32).range(1..))]
     keyspace: u32,
-    /// The event that perf counts beside the CPU time, where it can
+    /// The perf event to count in addition to CPU time, if supported
     #[arg(long, default_value = "instructions")]
     event: String,
 }
@@ -76,7 +76,7 @@ pub enum GuardError {
     NoCommit { revision: String, source: ProcessError },
     #[error("{path}: {source}")]
     Folder { path: PathBuf, source: std::io::Error },
-    #[error("a node has ended by itself")]
+    #[error("a node exited unexpectedly")]
     Gone,
     #[error("a measurement was too short to show CPU time: raise --requests")]
     TooShort,
@@ -97,7 +97,7 @@ impl Figure {
         Summary::of(self.rounds.iter().copied().map(of)).expect("invariant: at least one round")
     }
 
-    /// In percent. It is taken within each round, since a disturbance hits both samples alike.
+    /// In percent. It is computed within each round, since noise affects both samples alike.
     fn change(&self) -> Summary {
         self.summary(|[base, own]| if own == base { 0.0 } else { (own - base) * 100.0 / base })
     }
@@ -119,7 +119,7 @@ pub fn run(options: &Options) -> Result<(), GuardError> {
     println!("{}, {}", machine::describe(), machine::date());
     println!("base: {}\nnow:  {}", programs.servers[0], programs.servers[1]);
     if programs.counter.is_none() {
-        println!("perf cannot count {} here: CPU time alone decides", options.event);
+        println!("perf cannot count {} here; comparing CPU time only", options.event);
     }
     let head = ["per request, all nodes", "base", "now", "change", "min to max", "rounds", ""];
     let (mut table, mut rows) = (Table::new(&head), Vec::new());

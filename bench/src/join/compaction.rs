@@ -24,7 +24,7 @@ pub struct Compaction {
     /// One for each window with compactions.
     pub with: Vec<Latencies>,
     pub compactions: usize,
-    /// Compactions that the leader refused, for example because one was under way.
+    /// Compactions that the leader refused, for example because one was in progress.
     pub refused: usize,
     /// Growth of the leader's resident memory from the start of a window with compactions to its
     /// peak; the largest of all such windows.

@@ -21,8 +21,7 @@ pub trait Contender {
     /// Starts a fresh node. Returns the time from which its join is measured.
     fn launch(&mut self) -> Result<Instant, JoinError>;
 
-    /// Whether the fresh node is a full member and has the key `key`. Fails if that can never come
-    /// true.
+    /// Whether the fresh node is a full member and has `key`. Fails if it never will be.
     fn has_joined(&mut self, key: &str) -> Result<bool, JoinError>;
 
     /// The port of the fresh node.
@@ -45,11 +44,11 @@ pub trait Contender {
     fn compact(&self) -> Result<(), JoinError>;
 }
 
-/// The leader's memory with the data set.
+/// The leader's memory use with the dataset loaded.
 #[derive(Clone, Copy, Debug)]
 pub struct Held {
     pub payload_bytes: u64,
-    /// Resident memory with the data, less that without.
+    /// Resident memory with the data, minus that without.
     pub resident_bytes: u64,
 }
 
@@ -78,7 +77,7 @@ fn has_key(port: u16, key: &str) -> bool {
     value.is_ok_and(|value| !value.is_empty())
 }
 
-/// Describes the settings of [`RedisPair`] in the head of a report.
+/// Describes the settings of [`RedisPair`] in the header of a report.
 pub const REDIS_SETTINGS: &str = "\
 redis-server: no persistence; repl-diskless-sync yes with delay 0, repl-diskless-load on-empty-db,
   rdbcompression no, no limit on the replica's output buffer; its time is from REPLICAOF, sent to a
@@ -166,8 +165,8 @@ pub struct GrowingCluster {
     fresh: u16,
 }
 
-/// Voters before the fresh node joins. With three, one would have to be killed first, and the time
-/// in which the cluster notices that would be measured, too.
+/// Voters before the fresh node joins. With three, one would have to be killed first, and the
+/// measurement would include the failure detection.
 const VOTERS: u16 = 2;
 
 impl GrowingCluster {
@@ -227,7 +226,7 @@ impl Contender for GrowingCluster {
         Ok(())
     }
 
-    /// Compacts the log, so that the leader can bring a fresh node up only by a snapshot.
+    /// Compacts the log, so that a fresh node can catch up only through a snapshot.
     fn compact(&self) -> Result<(), JoinError> {
         let leader = self.leader()?.port;
         Client::connect(leader)?.call(&["RAFT.DEBUG", "COMPACT"])?;
@@ -235,7 +234,7 @@ impl Contender for GrowingCluster {
     }
 }
 
-/// The key that was loaded last, to ask a fresh node for.
+/// The key that was loaded last, to check that a fresh node has all the data.
 pub fn last_key(keys: u32) -> String {
     key(keys - 1)
 }

@@ -1,9 +1,9 @@
-//! Measures how long a fresh node takes to join a leader with a large data set, and how that
-//! affects the leader's clients and memory; beside it, a redis-server replica's full sync of the
-//! same data. Then the effects of compaction alone.
+//! Measures how long a fresh node takes to join a leader with a large dataset, and the effect on
+//! the leader's clients and memory, compared with a redis-server replica's full sync. Then measures
+//! log compaction alone.
 //!
-//! [`contender`] has the servers, [`observe`] one join, [`compaction`] the windows with and without
-//! compactions, [`report`] the tables with the goals.
+//! [`contender`] runs the servers, [`observe`] measures one join, [`compaction`] measures
+//! compaction, and [`report`] prints the results against their targets.
 
 mod compaction;
 mod contender;
@@ -31,22 +31,22 @@ use report::Side;
 
 #[derive(Args)]
 pub struct Options {
-    /// Keys of the data set, 16 bytes each with values of 64
+    /// Number of keys in the dataset (16-byte keys, 64-byte values)
     #[arg(long, default_value_t = 5_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     keys: u32,
-    /// Joins of each server without load, and as many with load; windows with compactions
+    /// Number of joins per server, both with and without load, and of compaction windows
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Seconds before and after each join, and of each window with or without compactions
+    /// Seconds to measure before and after each join, and for each compaction window
     #[arg(long, default_value = "5", value_parser = parse_window)]
     window: Duration,
-    /// Seconds after which a join is given up
+    /// Abort a join after this many seconds
     #[arg(long, default_value = "120", value_parser = parse_seconds)]
     limit: Duration,
-    /// Requests a second, at most, of the client that measures latencies on the leader
+    /// Maximum requests per second of the client that measures the leader's latency
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rate: u32,
-    /// Connections of redis-benchmark
+    /// Number of redis-benchmark connections
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     clients: u32,
 }
@@ -103,7 +103,7 @@ pub fn run(options: &Options) -> Result<(), JoinError> {
     );
     println!("  answers a linearizable GET; the leader's log is compacted before");
     println!("{REDIS_SETTINGS}");
-    // Searched for together, since the ports of the fresh nodes stay free until those start.
+    // One search for both, since the fresh nodes' ports look free until those nodes start.
     let port = free_ports(RedisPair::PORTS + GrowingCluster::PORTS)?;
     let mut redis = RedisPair::start(port)?;
     let mut mayfly = GrowingCluster::start(port + RedisPair::PORTS)?;
@@ -146,7 +146,8 @@ fn describe(name: &str, held: Held) -> String {
     )
 }
 
-/// Says how many joins loaded a snapshot: a join by the log would measure something else.
+/// Says how many joins loaded a snapshot. A join that replayed the log would measure something
+/// else.
 fn snapshots(side: &Side) -> String {
     let by_snapshot = side.joins.iter().filter(|join| join.snapshots.is_some_and(|it| it > 0));
     let changed = side.joins.iter().filter(|join| join.leader_changed).count();

@@ -24,7 +24,7 @@ pub enum Work {
     Busy,
 }
 
-/// Time for a load to get going before anything is measured.
+/// Time for the load to ramp up before measuring.
 const WARM_UP: Duration = Duration::from_secs(1);
 
 /// The result of one join.
@@ -39,7 +39,7 @@ pub struct Observation {
     pub after: Window,
     pub samples: Vec<Sample>,
     pub readings: Readings,
-    /// Whether another node leads afterwards. The load then went on through a follower.
+    /// Whether the leader changed, in which case the load continued through a follower.
     pub leader_changed: bool,
     /// Growth of the leader's resident memory to its peak during the join, and the memory of a
     /// forked child.
@@ -72,7 +72,7 @@ pub fn start_load(
     Ok(Some(background))
 }
 
-/// Has a fresh node join, and takes it away again.
+/// Joins a fresh node, then removes it.
 pub fn observe(
     contender: &mut dyn Contender,
     work: Work,
@@ -80,7 +80,7 @@ pub fn observe(
 ) -> Result<Observation, JoinError> {
     let leader = contender.leader()?;
     let port = leader.port;
-    // Under the load of an earlier join the log has grown.
+    // The load during an earlier join has grown the log.
     contender.compact()?;
     let load = start_load(work, port, options)?;
     let watch_latency = |stop: &_| probe::run(port, options.rate, stop);
@@ -147,8 +147,8 @@ fn join(
     Ok(Joined { join, snapshots, windows, leader_changed, extra_bytes, log_growth })
 }
 
-/// Checks that the fresh node has every key. The load, if any, has ended, so the counts stand still
-/// except for writes on their way to a replica.
+/// Checks that the fresh node has every key. The load has ended, so the counts change only through
+/// writes still in flight to a replica.
 fn check_data(contender: &dyn Contender) -> Result<(), JoinError> {
     let size =
         |port: u16| -> Result<String, JoinError> { Ok(Client::connect(port)?.call(&["DBSIZE"])?) };

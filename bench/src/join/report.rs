@@ -1,4 +1,4 @@
-//! Tables of the results beside the goals.
+//! Tables that compare the results with their targets.
 
 use std::time::Duration;
 
@@ -12,16 +12,16 @@ use super::compaction::Compaction;
 use super::contender::Held;
 use super::observe::{Observation, Work};
 
-/// A fresh node has joined within this time, without load.
+/// The target for a join without load.
 const JOIN_GOAL: Duration = Duration::from_secs(10);
 
-/// Throughput falls by less than this while a node joins under load.
+/// The target for the drop in throughput while a node joins under load.
 const FALL_GOAL_PERCENT: f64 = 30.0;
 
-/// The longest latency during a join exceeds the undisturbed one by this at most.
+/// The target for how far a join may raise the maximum latency.
 const PAUSE_GOAL: Duration = Duration::from_millis(20);
 
-/// The leader's extra memory while it sends a snapshot is at most this share of the data, and
+/// The target for the leader's extra memory while it sends a snapshot: this share of the data plus
 /// [`EXTRA_GOAL_BYTES`].
 const EXTRA_GOAL_PERCENT: u64 = 15;
 const EXTRA_GOAL_BYTES: u64 = 64 << 20;
@@ -81,12 +81,12 @@ impl Side {
     }
 }
 
-/// The fall of a rate in percent.
+/// The drop of a rate, in percent.
 fn fall(before: f64, during: f64) -> f64 {
     (1.0 - during / before) * 100.0
 }
 
-/// One line for the terminal while the run goes on.
+/// A progress line for the terminal.
 pub fn progress(name: &str, join: &Observation) -> String {
     let took = join.join.map_or("not in time".to_owned(), |time| {
         format!("{:.2} s, {} snapshots", time.as_secs_f64(), join.snapshots.unwrap_or_default())
@@ -231,8 +231,8 @@ fn memory(rows: &mut Rows<'_>, work: Work) {
     });
 }
 
-/// The share is that of the bytes of keys and values, not of the memory that they take, which is
-/// more.
+/// The share refers to the raw size of keys and values, not to the larger amount of memory that
+/// they occupy.
 fn extra_goal(payload_bytes: u64) -> u64 {
     payload_bytes * EXTRA_GOAL_PERCENT / 100 + EXTRA_GOAL_BYTES
 }

@@ -1,5 +1,4 @@
-//! Measures commands on the keyspace: from an archive, as it comes out of the log, to the encoded
-//! replies.
+//! Measures command execution, from a log entry's archive to the encoded replies.
 
 use mayfly::engine::Engine;
 use mayfly::engine::batch::{ArchivedBatch, Batch};
@@ -18,7 +17,7 @@ use super::{Bench, Measurement};
 
 const COMMANDS_PER_BATCH: usize = 64;
 
-/// Batches with different keys; together their keys are more than any cache of the CPU holds.
+/// The number of batches with distinct keys. Together they exceed any CPU cache.
 const BATCHES: usize = 4096;
 
 const SNAPSHOT_KEYS: usize = 100_000;

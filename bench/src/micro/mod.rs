@@ -1,7 +1,7 @@
 //! Measures the parts of a node one by one, on one thread and without sockets.
 //!
-//! Each measurement is repeated; the median and the spread of the repetitions are shown. A measured
-//! stretch allocates and prepares only what a node would allocate and prepare there, too.
+//! Each measurement is repeated, and the median and spread are shown. The timed code allocates and
+//! prepares only what a node would.
 
 mod apply;
 mod core;
@@ -25,7 +25,7 @@ pub struct Options {
     /// Repetitions of each measurement
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Milliseconds of one repetition
+    /// Duration of one repetition in milliseconds
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..))]
     millis: u64,
 }

@@ -1,4 +1,4 @@
-//! Measures the reading of requests as clients send them, 64 in one buffer.
+//! Measures request parsing, with 64 requests per buffer.
 
 use std::hint::black_box;
 

@@ -1,4 +1,4 @@
-//! A node that joins by a snapshot while a client changes a large value all the time.
+//! A node joins through a snapshot while a client keeps rewriting a large value.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};

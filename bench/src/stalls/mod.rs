@@ -1,8 +1,8 @@
-//! One client's large request, and what others feel meanwhile: a table of such requests, each sent
-//! to the leader of a cluster of three and to a redis-server.
+//! Measures how long one client's large request stalls the others, on the leader of a three-node
+//! cluster and on redis-server.
 //!
-//! [`requests`] has the table, [`others`] the clients that wait, [`joining`] the row of a node that
-//! joins while a large value changes.
+//! [`requests`] lists the requests, [`others`] are the stalled clients, and [`joining`] measures a
+//! join while a large value changes.
 
 mod joining;
 mod others;
@@ -26,10 +26,10 @@ use wire::{Connection, Request};
 
 #[derive(Args)]
 pub struct Options {
-    /// Only the rows whose names contain this text
+    /// Run only the requests whose names contain this text
     #[arg(long, default_value = "")]
     only: String,
-    /// Without redis-server
+    /// Skip redis-server
     #[arg(long)]
     alone: bool,
 }
@@ -57,7 +57,8 @@ const HEAD: [&str; 6] = [
     "elections",
 ];
 
-/// Before and after a request, so that its consequences count and those of others do not.
+/// Idle time around a request, so that its after-effects are measured and those of other requests
+/// are not.
 const REST: Duration = Duration::from_millis(500);
 
 /// What one request did to one server.
@@ -118,13 +119,13 @@ fn row(name: &str, beside: Option<&Stall>, own: &Stall, elections: u64) -> Vec<S
     cells.chain([elections.to_string()]).collect()
 }
 
-/// The term of consensus, which each election raises; 0 if the node does not answer.
+/// The Raft term, which each election increments; 0 if the node does not answer.
 fn term_at(port: u16) -> u64 {
     let term = raft_info(port).and_then(|info| info.field("raft_current_term")?.parse().ok());
     term.unwrap_or_default()
 }
 
-/// Sends the request of `case` to an empty server while others go on.
+/// Sends the request of `case` to an empty server while other clients keep using it.
 fn measure(case: &Case, port: u16) -> Result<Stall, StallError> {
     let failed = |source| StallError::Prepare { name: case.name, source };
     let mut connection = Connection::open(port).map_err(failed)?;

@@ -1,5 +1,4 @@
-//! What other clients feel: each sends one small command after the other, and keeps its longest
-//! wait.
+//! The other clients: each sends small commands in a loop and records its longest wait.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -13,8 +12,8 @@ pub const COMMANDS: [&[&str]; 3] = [&["PING"], &["GET", "small"], &["SET", "smal
 /// Between an answer and the next command.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// Sends `command` until told to stop; returns the longest time from a command to its answer. A
-/// client that gets an error tries again, and has waited until that succeeds.
+/// Sends `command` until `stop` is set; returns the longest latency. After an error the client
+/// retries, and the wait lasts until it succeeds.
 pub fn longest_wait(port: u16, command: &[&str], stop: &AtomicBool) -> Duration {
     let (mut client, mut longest) = (None, Duration::ZERO);
     while !stop.load(Ordering::Relaxed) {

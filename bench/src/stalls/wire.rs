@@ -1,19 +1,19 @@
-//! Requests of hundreds of megabytes, and replies of any size, without holding them.
+//! Streams requests of hundreds of megabytes, and replies of any size, without buffering them.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
-/// A server that has not answered for this long is given up.
+/// The timeout for a reply.
 const ANSWER_TIME: Duration = Duration::from_secs(120);
 
-/// Sent again and again for long words.
+/// Repeated to make up long arguments.
 static FILLER: [u8; 1 << 16] = [b'x'; 1 << 16];
 
-/// A word of a command.
+/// An argument of a command.
 pub enum Word {
     Bytes(Vec<u8>),
-    /// As many bytes, all the same.
+    /// This many identical bytes.
     Long(usize),
 }
 
@@ -43,7 +43,7 @@ impl Word {
 pub struct Request(Vec<Vec<Word>>);
 
 impl Request {
-    /// One command of words without spaces.
+    /// One command, split at spaces.
     pub fn line(line: &str) -> Self {
         Self::default().and(line.split(' ').map(Word::from).collect())
     }

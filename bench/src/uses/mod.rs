@@ -1,6 +1,6 @@
-//! Measures what people choose a consistent server for: locks, rate limits, queues and sessions,
-//! beside redis-server, alone and with two replicas of which one must have each change. Once
-//! undisturbed, and once while the leader is killed.
+//! Measures typical uses of a consistent server: locks, rate limits, queues and sessions. The
+//! baselines are redis-server alone and with two replicas and `WAIT 1`. Each is run with and
+//! without killing the leader.
 
 mod work;
 
@@ -28,7 +28,7 @@ pub struct Options {
     /// Clients, each with keys of its own
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1000))]
     clients: u16,
-    /// Seconds of each measurement; with a kill, that is in the middle
+    /// Seconds per measurement; the leader is killed halfway through
     #[arg(long, default_value = "4", value_parser = parse_seconds)]
     seconds: Duration,
 }
@@ -96,8 +96,8 @@ impl Target {
         })
     }
 
-    /// Kills the leader. In the place of a master that is killed, the first replica is promoted at
-    /// once, which a Sentinel does only when it has noticed the death.
+    /// Kills the leader. For redis-server, the first replica is promoted immediately, which
+    /// flatters it: Sentinel would first have to detect the failure.
     fn kill(&mut self) -> Result<(), UsesError> {
         match self {
             Self::Mayfly(cluster) => {
@@ -159,13 +159,13 @@ pub fn run(options: &Options) -> Result<(), UsesError> {
     outcome
 }
 
-/// The cells of a row behind its name.
+/// The cells of a row after its name.
 fn measure(work: Use, dialect: Dialect, options: &Options) -> Result<Vec<String>, UsesError> {
     let mut target = Target::start(dialect)?;
     let quiet = Measured::of(work, dialect, options, &mut target, false)?;
     let mut cells = vec![format!("{:.0}", quiet.rate), format!("{:.2}", as_ms(quiet.p99))];
     if dialect == Dialect::Redis {
-        // Nothing goes on without the only server.
+        // A single server has no failover.
         cells.extend(["0", "-", "for ever"].map(str::to_owned));
         return Ok(cells);
     }
@@ -176,7 +176,7 @@ fn measure(work: Use, dialect: Dialect, options: &Options) -> Result<Vec<String>
 }
 
 struct Measured {
-    /// Turns per second, of all clients.
+    /// Iterations per second, over all clients.
     rate: f64,
     p99: Duration,
     longest: Duration,
@@ -206,7 +206,7 @@ impl Measured {
         Self::from(turns, began.elapsed()).ok_or(UsesError::Nothing)
     }
 
-    /// `None` without any turn.
+    /// `None` if no iteration has completed.
     fn from(turns: Vec<Turns>, time: Duration) -> Option<Self> {
         let mut times: Vec<Duration> = turns.into_iter().flatten().collect();
         times.sort_unstable();

@@ -1,4 +1,4 @@
-//! The work of one client: a lock, a rate limit, a queue or a session, over and over.
+//! One client's loop: a lock, a rate limit, a queue or a session.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -9,10 +9,10 @@ use clap::ValueEnum;
 use crate::client::{Client, ClientError};
 use crate::work::COUNT;
 
-/// Pause of a client after an error.
+/// How long a client waits after an error.
 const PATIENCE: Duration = Duration::from_millis(5);
 
-/// Frees a lock of `SET NX` if the owner still has it, as the libraries for locks do.
+/// Releases a `SET NX` lock if the caller still owns it, as lock libraries do.
 const FREE: &str = "if redis.call('GET', KEYS[1]) == ARGV[1] then \
                     return redis.call('DEL', KEYS[1]) end return 0";
 
@@ -32,11 +32,11 @@ pub enum Dialect {
     RedisAndReplica,
 }
 
-/// How long each turn of a client took.
+/// The duration of each iteration of a client.
 pub type Turns = Vec<Duration>;
 
 impl Use {
-    /// The commands of one turn, on the keys of one client.
+    /// The commands of one iteration, on one client's keys.
     fn commands(self, dialect: Dialect, client: usize) -> Vec<Vec<String>> {
         let name = format!("{self:?}:{client}").to_lowercase();
         let lines: &[&[&str]] = match (self, dialect) {
@@ -67,8 +67,8 @@ impl Use {
     }
 }
 
-/// Takes turns until told to stop. After an error the client goes to the next port, and the time
-/// until a whole turn is done counts as that of one turn.
+/// Loops until `stop` is set. After an error the client moves to the next port, and the time until
+/// an iteration succeeds counts as one iteration.
 pub fn run(work: Use, dialect: Dialect, number: usize, ports: &[u16], stop: &AtomicBool) -> Turns {
     let commands = work.commands(dialect, number);
     let (mut turns, mut at, mut client) = (Turns::new(), number, None);
