@@ -4,7 +4,9 @@
 #![allow(unused_imports)]
 
 macro_rules! released {
-    ($($($module:ident)::+ { $($item:ident)+ })+) => { $(released!(@ [$($module)::+] $($item)+);)+ };
+    ($($($module:ident)::+ { $($item:ident)+ })+) => {
+        $(released!(@ [$($module)::+] $($item)+);)+
+    };
     (@ $module:tt $($item:ident)+) => { $(released!(# $module $item);)+ };
     (# [$($module:tt)+] $item:ident) => { const _: () = { use $($module)+::$item; }; };
 }

@@ -73,10 +73,10 @@ fn a_start_says_what_does_not_fit() {
     let mut node = start_node(port, "--layout folded --memory-limit 20mb");
     assert!(!node.wait("a node without memory ends").success());
     let text = node.complaints();
-    assert!(text.contains("20 MB of memory (memory-limit) are too few"), "{text}");
+    assert!(text.contains("20 MB of memory (memory-limit) is not enough"), "{text}");
     let node = start_node(port, "--layout folded --memory-limit 400mb --maxmemory 1gb");
     wait::until_true("a warning", LONG, || {
         node.complaints().contains("the settings allow this node to use")
     });
-    assert!(node.complaints().contains("MB and has 400 MB (memory-limit): data"));
+    assert!(node.complaints().contains("has only 400 MB (memory-limit): data"));
 }

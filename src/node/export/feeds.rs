@@ -20,8 +20,8 @@ const ID_START: &str = "6d6179666c79";
 /// pointed at itself, through another address or through its own replica.
 const IMPORTS: &str = "a cluster feeds no replicas while it follows another server";
 
-const OTHER_CLUSTER: &str = "this replica holds the data of another cluster, possibly the last copy; to overwrite it, \
-     send the replica REPLICAOF NO ONE and then REPLICAOF again";
+const OTHER_CLUSTER: &str = "this replica holds the data of another cluster, possibly the last \
+     copy; to overwrite it, send the replica REPLICAOF NO ONE and then REPLICAOF again";
 
 pub struct Feeds {
     /// In the order of their requests.

@@ -108,7 +108,7 @@ fn a_replica_is_closed_at_its_limits() {
     bench.psync(3, "?", -1);
     assert_eq!(bench.run("SETRANGE d 2000000 x"), "Close");
     let without_mark = bench.tell(4, FromReplica::Asks(Box::default()));
-    assert!(without_mark.starts_with("-NOMASTERLINK more bytes wait"));
+    assert!(without_mark.starts_with("-NOMASTERLINK its pending output"));
     assert!(bench.costs_nothing());
 }
 

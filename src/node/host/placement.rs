@@ -309,7 +309,7 @@ mod tests {
         check(
             &cpus(8),
             &by_count(Some(2), split),
-            "--layout split has three roles to separate; --cores 2 is too few for it",
+            "--layout split needs at least three cores, but --cores is 2",
         );
     }
 

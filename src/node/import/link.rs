@@ -119,7 +119,8 @@ impl Link {
         }
     }
 
-    /// Reads the available bytes, waiting up to [`POLL_INTERVAL`] for some; returns whether there were any.
+    /// Reads the available bytes, waiting up to [`POLL_INTERVAL`] for some; returns whether
+    /// there were any.
     pub fn read_some(&mut self) -> Result<bool, SessionError> {
         if self.start > 0 {
             self.received.drain(..self.start);

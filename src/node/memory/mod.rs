@@ -182,7 +182,7 @@ mod tests {
             assert_eq!(check(megabytes, maxmemory), Ok(None), "{megabytes}, {maxmemory}");
         }
         let text = check(400, "300mb").unwrap().unwrap();
-        assert!(text.contains("has 400 MB (cgroup): data 408, log 50"), "{text}");
+        assert!(text.contains("has only 400 MB (cgroup): data 408, log 50"), "{text}");
         // Following the advice must silence the warning.
         let advised = text.rsplit_once("maxmemory to ").unwrap().1;
         assert_eq!(check(400, advised), Ok(None), "{advised}");
@@ -193,6 +193,6 @@ mod tests {
     #[test]
     fn too_little_for_the_program_is_an_error() {
         let error = check(30, "0").unwrap_err();
-        assert!(error.to_string().starts_with("30 MB of memory (cgroup) are too few"), "{error}");
+        assert!(error.to_string().starts_with("30 MB of memory (cgroup) is not enough"), "{error}");
     }
 }

@@ -87,7 +87,8 @@ impl SharedSettings {
         for (name, own, new) in changes {
             if is_first {
                 log::warn!(
-                    "the cluster has {name} '{new}', not '{own}' as this node was told; using '{new}'"
+                    "the cluster has {name} '{new}', not '{own}' as this node was told; \
+                     using '{new}'"
                 );
             } else {
                 log::info!("cluster setting {name} is now '{new}'");
