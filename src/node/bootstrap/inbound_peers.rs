@@ -8,7 +8,7 @@
 use std::net::IpAddr;
 
 use crate::config::HostPort;
-use crate::limits::{GREETINGS_MAX, HANDSHAKE_MS_MAX};
+use crate::limits::{HANDSHAKE_MS_MAX, PENDING_HELLOS_MAX};
 use crate::net::frame::{self, Frame, FrameError, FrameReader};
 use crate::net::ring::{Connection, Ring};
 use crate::numbers::{ClusterId, Millis};
@@ -52,7 +52,7 @@ impl InboundPeer {
 /// The connections whose hello has not been read yet.
 #[derive(Default)]
 pub struct InboundPeers {
-    /// At most [`GREETINGS_MAX`], the oldest first.
+    /// At most [`PENDING_HELLOS_MAX`], the oldest first.
     handshakes: Vec<Handshake>,
 }
 
@@ -74,7 +74,7 @@ impl InboundPeers {
         let address = socket.peer_addr().ok().and_then(|address| address.as_socket());
         // The peer has already closed the connection.
         let Some(address) = address else { return };
-        if self.handshakes.len() >= GREETINGS_MAX {
+        if self.handshakes.len() >= PENDING_HELLOS_MAX {
             ring.close(self.handshakes.remove(0).connection);
         }
         let (reader, from) = (FrameReader::for_hello(), address.ip().to_canonical());

@@ -16,7 +16,7 @@ use super::discovery::understand;
 use super::inbound_peers::InboundPeer;
 use super::join::{self, JoinPlan, JoinRequest};
 use crate::client::Reply;
-use crate::limits::{CALL_MS_MAX, CALLERS_MAX};
+use crate::limits::{INBOUND_PEERS_MAX, REDIAL_MS_MAX};
 use crate::node::runtime::contact::{self, Credentials};
 use crate::node::runtime::mailbox::{Admission, Listed, Mailbox, ToRaft};
 use crate::node::runtime::shared::{Shared, random_id};
@@ -170,7 +170,7 @@ impl Poller {
             *at = now;
             return false;
         }
-        if self.peers.len() >= CALLERS_MAX {
+        if self.peers.len() >= INBOUND_PEERS_MAX {
             self.peers.remove(0);
         }
         self.peers.push((peer, now));
@@ -320,7 +320,7 @@ impl Poller {
                 }
             }
         }
-        if is_absent && connected_at.elapsed() >= Duration::from_millis(CALL_MS_MAX) {
+        if is_absent && connected_at.elapsed() >= Duration::from_millis(REDIAL_MS_MAX) {
             return PeerState::Gone;
         }
         PeerState::Unreachable(format!(

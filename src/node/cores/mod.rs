@@ -12,7 +12,7 @@ use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement};
 use self::wiring::{Channels, Wiring, assemble};
 use crate::config::{NodeConfig, Start};
 use crate::limits::{CORE_STACK_BYTES, EXECUTOR_RING_DEPTH, RING_DEPTH};
-use crate::net::ring::{BufferShape, Doorbell, Interface, Ring, Shakers};
+use crate::net::ring::{BufferShape, Doorbell, HandshakeWorkers, Interface, Ring};
 use crate::node::host::clock::Clock;
 use crate::node::host::placement::{CorePlan, Layout};
 use crate::node::lifecycle::error::NodeError;
@@ -107,7 +107,7 @@ impl Cores {
     /// Hands each core its mailboxes and listeners, which starts its event loop.
     pub fn run(self, mut listeners: Listeners) -> Result<Arc<Channels>, NodeError> {
         let channels = Arc::new(Channels::new(Arc::clone(&self.layout), self.doorbells));
-        let handshake_workers = Shakers::start().map_err(NodeError::Thread)?;
+        let handshake_workers = HandshakeWorkers::start().map_err(NodeError::Thread)?;
         for (core, starting) in self.layout.cores.iter().zip(self.starting) {
             let mut own = Listeners::default();
             if core.roles.net == Some(0) {

@@ -6,7 +6,7 @@ use socket2::Socket;
 
 use super::Plan;
 use super::event_loop::Core;
-use crate::net::ring::{Doorbell, OwnedRing, Shakers};
+use crate::net::ring::{Doorbell, HandshakeWorkers, OwnedRing};
 use crate::node::apply_role::ApplyRole;
 use crate::node::bootstrap::Startup;
 use crate::node::host::placement::{CorePlan, Layout, Roles};
@@ -31,7 +31,7 @@ pub struct Channels {
 pub(super) struct Wiring {
     pub channels: Arc<Channels>,
     pub listeners: Listeners,
-    pub handshake_workers: Shakers,
+    pub handshake_workers: HandshakeWorkers,
 }
 
 impl Channels {

@@ -16,7 +16,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::client::Reply;
-use crate::limits::{FAREWELL_TIMEOUT, HANDOVER_TIMEOUT, LEAVE_TIMEOUT};
+use crate::limits::{DRAIN_TIMEOUT, HANDOVER_TIMEOUT, LEAVE_TIMEOUT};
 use crate::node::runtime::payloads::membership::{Permission, Standing};
 use crate::numbers::MemberId;
 use crate::signals::Signals;
@@ -53,7 +53,7 @@ struct Shutdown {
 ///
 /// - the permission: `shutdown-timeout`, or no wait after SIGINT, a second signal or SHUTDOWN NOW;
 /// - the transfer: [`HANDOVER_TIMEOUT`];
-/// - the clients: [`FAREWELL_TIMEOUT`], after which unread replies are lost with the process;
+/// - the clients: [`DRAIN_TIMEOUT`], after which unread replies are lost with the process;
 /// - leaving: [`LEAVE_TIMEOUT`].
 pub(in crate::node) fn stop(
     shared: &Arc<Shared>,
@@ -82,7 +82,7 @@ pub(in crate::node) fn stop(
     for mailbox in nets {
         mailbox.send(ToNet::Stop);
     }
-    wait(FAREWELL_TIMEOUT, &|| shared.net.drained_nets.load(Ordering::Acquire) == nets.len());
+    wait(DRAIN_TIMEOUT, &|| shared.net.drained_nets.load(Ordering::Acquire) == nets.len());
     // This comes last, because the cluster accepts nothing from a member that has left.
     if must_leave || is_permanent || settings.leave_on_terminate {
         shutdown.leave(is_urgent());

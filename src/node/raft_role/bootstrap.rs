@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::member::MemberState;
 use super::{RaftRole, applied_index};
-use crate::limits::{CALL_MS_MAX, CALL_MS_USUAL};
+use crate::limits::{REDIAL_MS_MAX, REDIAL_MS_USUAL};
 use crate::net::peer::{Identity, Links};
 use crate::net::ring::{Connection, Failure, Ring};
 use crate::node::bootstrap::join::{self, JoinRequest};
@@ -95,7 +95,8 @@ impl RaftRole {
                 self.shared.report(event);
             }
             Decision::Search { goal, news } => {
-                let redial_ms = if self.shared.may_succeed { CALL_MS_MAX } else { CALL_MS_USUAL };
+                let redial_ms =
+                    if self.shared.may_succeed { REDIAL_MS_MAX } else { REDIAL_MS_USUAL };
                 let search = Search {
                     goal,
                     credentials: credentials(),

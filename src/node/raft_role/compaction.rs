@@ -8,7 +8,7 @@
 //!   absent member holds that index back, and the log grows for it.
 
 use crate::level::{Feature, LEVELS, Level, RECEIVED};
-use crate::limits::{LOG_DROP_ENTRIES, LOG_SHORT_BYTES, LOG_TAIL_SHARE, REST_LOG_BYTES};
+use crate::limits::{IDLE_LOG_BYTES, LOG_DROP_ENTRIES, LOG_SHORT_BYTES, LOG_TAIL_SHARE};
 use crate::node::snapshots::outgoing::{OutgoingSnapshots, Pin};
 use crate::numbers::{Index, Seq};
 use crate::raft::{ProgressState, Raft};
@@ -117,7 +117,7 @@ impl Compactor {
         if outgoing.is_busy() {
             return;
         }
-        let kept = data_bytes.max(REST_LOG_BYTES);
+        let kept = data_bytes.max(IDLE_LOG_BYTES);
         let bytes = budget.bytes.min(kept.saturating_mul(LOG_TAIL_SHARE));
         self.reset_threshold(outgoing);
         self.enforce_budget(raft, outgoing, LogBudget { bytes, ..budget }, applied);

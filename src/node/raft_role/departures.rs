@@ -1,7 +1,7 @@
 //! Members that are shutting down. The leader decides whether they may exit, and every voter notes
 //! when they do. The other side is [`crate::node::lifecycle::shutdown`].
 
-use crate::limits::{TOTAL_STOP_GRACE_MS, WISH_MS};
+use crate::limits::{SHUTDOWN_REQUEST_TTL_MS, TOTAL_STOP_GRACE_MS};
 use crate::net::peer::Links;
 use crate::node::runtime::payloads::membership::{Permission, Standing};
 use crate::numbers::{MemberId, Millis};
@@ -22,7 +22,7 @@ struct Request {
 impl Departures {
     /// Records a request, and returns when the member first asked.
     fn record(&mut self, id: MemberId, now_ms: Millis) -> Millis {
-        self.0.retain(|request| now_ms.saturating_sub(request.last_ms) < WISH_MS);
+        self.0.retain(|request| now_ms.saturating_sub(request.last_ms) < SHUTDOWN_REQUEST_TTL_MS);
         if let Some(request) = self.0.iter_mut().find(|request| request.id == id) {
             request.last_ms = now_ms;
             return request.since_ms;
@@ -118,9 +118,10 @@ mod tests {
             }
         }
         assert!(departures.are_all_stopping(&living, 1100 + TOTAL_STOP_GRACE_MS));
-        departures.record(MemberId(2), 1100 + TOTAL_STOP_GRACE_MS + WISH_MS);
+        departures.record(MemberId(2), 1100 + TOTAL_STOP_GRACE_MS + SHUTDOWN_REQUEST_TTL_MS);
         assert!(
-            !departures.are_all_stopping(&living, 1100 + TOTAL_STOP_GRACE_MS + WISH_MS),
+            !departures
+                .are_all_stopping(&living, 1100 + TOTAL_STOP_GRACE_MS + SHUTDOWN_REQUEST_TTL_MS),
             "1 has stopped asking"
         );
     }

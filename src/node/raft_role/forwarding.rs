@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::client::Reply;
 use crate::config::Tunables;
-use crate::limits::PASSED_ON_MAX;
+use crate::limits::FORWARDED_ADMIN_MAX;
 use crate::node::runtime::admin::{Admin, Answers};
 use crate::node::runtime::contact::{Credentials, try_contact};
 use crate::node::runtime::mailbox::AdminCommand;
@@ -73,7 +73,7 @@ impl Forwarder {
     pub fn send(&self, admin: Admin, command: Forwarded, answers: &Answers, settings: &Tunables) {
         // Without a limit, two members that each believe the other to be the leader would forward a
         // command forever.
-        if Arc::strong_count(&self.in_flight) > PASSED_ON_MAX {
+        if Arc::strong_count(&self.in_flight) > FORWARDED_ADMIN_MAX {
             return answers.error(admin, "ERR too many commands are waiting for the leader");
         }
         let (credentials, in_flight) = (Credentials::of(settings), Arc::clone(&self.in_flight));

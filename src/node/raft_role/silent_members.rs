@@ -5,7 +5,7 @@
 use crate::engine::batch::Batch;
 use crate::engine::command::lookup;
 use crate::level::{Feature, Level, RETURNS};
-use crate::limits::{SILENCE_LOOK_MS, SILENT_TIMEOUTS};
+use crate::limits::{SILENCE_CHECK_MS, SILENT_TIMEOUTS};
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
 use crate::numbers::{Index, MemberId, Millis};
 use crate::raft::types::Payload;
@@ -59,7 +59,7 @@ impl SilentMembers {
     }
 
     /// The members that have been silent for too long or have left. This checks only every
-    /// [`SILENCE_LOOK_MS`], and returns a member each time until it is heard from again.
+    /// [`SILENCE_CHECK_MS`], and returns a member each time until it is heard from again.
     fn timed_out(
         &mut self,
         raft: &Raft,
@@ -74,7 +74,7 @@ impl SilentMembers {
         if now_ms < self.next_check_ms {
             return Vec::new();
         }
-        self.next_check_ms = now_ms + SILENCE_LOOK_MS;
+        self.next_check_ms = now_ms + SILENCE_CHECK_MS;
         let is_silent = |id: &MemberId| {
             let alive_ms = raft.last_alive_ms(*id).unwrap_or(0).max(leading_since_ms);
             now_ms.saturating_sub(alive_ms) >= SILENT_TIMEOUTS * election_timeout_ms

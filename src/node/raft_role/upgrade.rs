@@ -3,7 +3,7 @@
 use super::membership::Refusal;
 use crate::config::Tunables;
 use crate::level::{self, LEVELS, Level, Obstacle, Party};
-use crate::limits::{LEVEL_TOLD_MS, LEVEL_WAIT_MS};
+use crate::limits::{LEVEL_LOG_DELAY_MS, LEVEL_WAIT_MS};
 use crate::net::peer::{Links, PeerReport};
 use crate::numbers::{MemberId, Millis};
 use crate::raft::Raft;
@@ -103,7 +103,7 @@ impl Upgrade {
         match &mut self.obstacle {
             Some(known) if known.why == why => {
                 // Nodes that have just started need a moment to find each other.
-                if !known.is_logged && now_ms.saturating_sub(known.since_ms) >= LEVEL_TOLD_MS {
+                if !known.is_logged && now_ms.saturating_sub(known.since_ms) >= LEVEL_LOG_DELAY_MS {
                     known.is_logged = true;
                     let highest = Level::HIGHEST;
                     log::info!("the cluster stays at level {level} of {highest}: {why}");

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::liveness_probe::LivenessProbe;
 use crate::config::Tunables;
-use crate::limits::INQUIRY_PAUSE_MS;
+use crate::limits::PROBE_INTERVAL_MS;
 use crate::node::runtime::contact::Credentials;
 use crate::node::runtime::mailbox::{Mailbox, ToRaft};
 use crate::node::runtime::payloads::membership::{ProbeAnswers, ProbeNews, Verdict};
@@ -65,7 +65,7 @@ impl AutomaticRecovery {
             ProbeNews::Inconclusive => None,
         };
         self.is_probing = false;
-        self.due_ms = now_ms + INQUIRY_PAUSE_MS;
+        self.due_ms = now_ms + PROBE_INTERVAL_MS;
         last
     }
 

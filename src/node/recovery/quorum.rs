@@ -1,6 +1,6 @@
 //! Detects the loss and return of the quorum, and collects what an operator needs to assess a loss.
 
-use crate::limits::ASKING_NODES_MAX;
+use crate::limits::JOIN_REQUESTS_MAX;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::{NodeEvent, NodeState};
 use crate::node::stats::report::{LostQuorum, LostSlot};
@@ -11,7 +11,7 @@ use crate::raft::types::Applicant;
 #[derive(Default)]
 pub(super) struct QuorumWatch {
     /// The processes that have asked for admission since the leader was lost, oldest first: the
-    /// latest for each node name, and at most [`ASKING_NODES_MAX`].
+    /// latest for each node name, and at most [`JOIN_REQUESTS_MAX`].
     applicants: Vec<(String, Boot)>,
     /// The node was still joining when it lost the quorum.
     was_joining: bool,
@@ -74,7 +74,7 @@ impl QuorumWatch {
 
     fn record(&mut self, name: &str, boot: Boot) {
         self.applicants.retain(|(known, _)| known != name);
-        if self.applicants.len() >= ASKING_NODES_MAX {
+        if self.applicants.len() >= JOIN_REQUESTS_MAX {
             self.applicants.remove(0);
         }
         self.applicants.push((name.to_owned(), boot));
@@ -92,7 +92,7 @@ fn the_latest_applicant_of_each_name_is_kept_up_to_a_limit() {
     watch.record("b", 2);
     watch.record("a", 3);
     assert_eq!((watch.applicant("a"), watch.applicant("b")), (Some(3), Some(2)));
-    (0..ASKING_NODES_MAX - 1).for_each(|number| watch.record(&number.to_string(), 9));
-    assert_eq!(watch.applicants.len(), ASKING_NODES_MAX);
+    (0..JOIN_REQUESTS_MAX - 1).for_each(|number| watch.record(&number.to_string(), 9));
+    assert_eq!(watch.applicants.len(), JOIN_REQUESTS_MAX);
     assert_eq!((watch.applicant("a"), watch.applicant("b")), (Some(3), None));
 }
