@@ -9,6 +9,7 @@ mod directives;
 mod exposure;
 mod file;
 mod foreign;
+mod general;
 mod housekeeping;
 mod http;
 mod ignored;
