@@ -153,8 +153,7 @@ fn a_node_that_nobody_admits_says_why_and_may_give_up() {
     let line = format!("node --port {port} --join 127.0.0.1:{nobody},127.0.0.1:{other}");
     let node = Process::start(&binary(), &line);
     let reasons = format!(
-        "127.0.0.1:{nobody}: connection refused; 127.0.0.1:{other}: a server that is no node of \
-         Mayfly"
+        "127.0.0.1:{nobody}: connection refused; 127.0.0.1:{other}: not a Mayfly node"
     );
     wait::until_true("its reasons", LONG, || {
         let refusal =

@@ -174,7 +174,7 @@ fn a_file_that_cannot_be_loaded_ends_the_node() {
         let log = node.complaints();
         assert!(log.contains(why) && !log.contains("state is now up"), "{log}");
     };
-    refused("--layout folded", "--load goes with --init");
+    refused("--layout folded", "--load requires --init");
     let mut bytes = fs::read(&file).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     for (bytes, why) in [
