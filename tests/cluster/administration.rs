@@ -148,7 +148,7 @@ fn commands_run_explicitly_or_on_one_node_alone() {
     cluster.nodes[other].kill();
     assert_eq!(client.call("RAFT.DEBUG EXEC GET k"), Value::bulk("vw"));
     let refused = client.call("RAFT.DEBUG EXEC SET k x");
-    assert_eq!(refused, error("ERR RAFT.DEBUG EXEC runs only read-only, non-blocking commands"));
+    assert_eq!(refused, error("ERR RAFT.DEBUG EXEC runs what changes nothing only"));
 }
 
 #[test]

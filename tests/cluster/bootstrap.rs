@@ -152,9 +152,8 @@ fn a_node_that_nobody_admits_says_why_and_may_give_up() {
     wait::until("redis-server", LONG, || Client::try_connect(other).ok());
     let line = format!("node --port {port} --join 127.0.0.1:{nobody},127.0.0.1:{other}");
     let node = Process::start(&binary(), &line);
-    let reasons = format!(
-        "127.0.0.1:{nobody}: connection refused; 127.0.0.1:{other}: not a Mayfly node"
-    );
+    let reasons =
+        format!("127.0.0.1:{nobody}: connection refused; 127.0.0.1:{other}: not a Mayfly node");
     wait::until_true("its reasons", LONG, || {
         let refusal =
             Client::try_connect(port).ok().and_then(|mut it| it.info("raft_join_refusal"));

@@ -73,7 +73,8 @@ fn check(cluster: &mut Cluster, megabytes: u64) {
     check_unharmed(cluster, megabytes);
     for node in &cluster.nodes {
         let log = node.log();
-        let is_bad = |line: &&str| line.contains("panic") || line.contains("consistency check failed");
+        let is_bad =
+            |line: &&str| line.contains("panic") || line.contains("consistency check failed");
         assert_eq!(log.lines().find(is_bad), None);
     }
 }

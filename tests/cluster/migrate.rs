@@ -207,7 +207,7 @@ fn what_changes_on_its_way_stays(layout: Layout) {
     assert_eq!(other.call("DEL gone"), Value::Integer(1));
     stream.get_mut().write_all(b"+OK\r\n+OK\r\n+OK\r\n").unwrap();
     let told = here.receive().unwrap().text();
-    assert!(told.starts_with("ERR keys were modified or deleted during MIGRATE"), "{told}");
+    assert!(told.starts_with("ERR keys have changed or gone while they were sent"), "{told}");
     let left = Value::Array(vec![Value::bulk("2"), Value::Null, Value::Null]);
     assert_eq!(other.call("MGET changed kept gone"), left);
     check_same_digests(&cluster, &[0, 1, 2]);

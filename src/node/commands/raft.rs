@@ -302,9 +302,7 @@ fn execute(
     };
     let writes = command.writes(argv.get(1)) && access == LocalAccess::Reads;
     if writes || command.may_block(argv) {
-        return Err(CommandError::text(
-            "ERR RAFT.DEBUG EXEC runs only read-only, non-blocking commands",
-        ));
+        return Err(CommandError::text("ERR RAFT.DEBUG EXEC runs what changes nothing only"));
     }
     let argv = argv.iter().map(|argument| argument.to_vec()).collect();
     Ok(admin(AdminCommand::Execute { database: session.database, words: argv }))

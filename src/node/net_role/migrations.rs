@@ -15,7 +15,7 @@ use super::env::Env;
 use super::pass::Pass;
 use super::proposals::command_id;
 
-const KEYS_CHANGED: &str = "ERR keys were modified or deleted during MIGRATE: the modified keys \
+const KEYS_CHANGED: &str = "ERR keys have changed or gone while they were sent: the modified keys \
                             were kept here, and the target has the old values";
 
 #[derive(Default)]

@@ -122,7 +122,7 @@ fn only_the_node_that_is_named_is_stopped() {
 #[test]
 fn only_read_only_commands_may_bypass_the_log() {
     let bad = "-ERR Bad command or failed to execute|";
-    let reads = "-ERR RAFT.DEBUG EXEC runs only read-only, non-blocking commands|";
+    let reads = "-ERR RAFT.DEBUG EXEC runs what changes nothing only|";
     let mut fixture = Fixture::new();
     fixture.session.database = 3;
     let argv = ["get", "k"].map(|argument| argument.as_bytes().to_vec()).to_vec();
