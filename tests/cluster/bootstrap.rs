@@ -113,7 +113,7 @@ fn who_is_called_and_cannot_find_the_caller_says_so_until_an_operator_decides() 
 
 fn who_calls(nodes: &ManualNodes) -> Option<String> {
     let waiting = nodes.info(0, "raft_waiting_for")?;
-    waiting.contains("has this node for a member").then_some(waiting)
+    waiting.contains("lists this node as a member").then_some(waiting)
 }
 
 /// The voters die while a new member receives their data, so that it has only a part.
