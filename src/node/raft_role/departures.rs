@@ -57,7 +57,9 @@ impl Departures {
             raft.note_ending(id);
             return Permission::Go;
         }
-        if !has_quorum {
+        // During a joint configuration, `id` may be needed only for the outgoing quorum. Leaving
+        // would then shrink a cluster that is about to be able to spare it.
+        if !has_quorum || configuration.is_joint() {
             return Permission::Wait;
         }
         let missing = raft.missing_voters(since_ms);
@@ -103,6 +105,24 @@ impl Departures {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::raft::testing::{accepted, at, configuration, leader_of, message};
+
+    #[test]
+    fn a_member_waits_for_a_replacement_to_complete_instead_of_leaving() {
+        // Member 4 is replacing member 2, which has exited.
+        let joint = configuration(&[1, 3, 4], &[1, 2, 3], &[]);
+        let complete = configuration(&[1, 3, 4], &[], &[]);
+        for (configuration, expected) in [(joint, Permission::Wait), (complete, Permission::Go)] {
+            let (mut raft, mut departures) = (leader_of(configuration), Departures::default());
+            assert_eq!(departures.decide(&mut raft, MemberId(1), 0), Permission::Wait);
+            raft.set_now(at(10));
+            for peer in [3, 4] {
+                // They respond, but commit nothing new.
+                raft.step(message(peer, 1, 2, accepted(10, 0)));
+            }
+            assert_eq!(departures.decide(&mut raft, MemberId(1), 10), expected);
+        }
+    }
 
     #[test]
     fn the_whole_cluster_is_stopping_when_all_live_voters_have_asked_for_a_while() {
