@@ -9,10 +9,11 @@ const FUNCTION_LINES_MAX: usize = 70;
 const COLUMNS_MAX: usize = 100;
 
 /// Folders and files without I/O, clocks, ambient randomness and runtimes.
-pub const PURE: [&str; 13] = [
+pub const PURE: [&str; 14] = [
     "src/raft/",
     "src/engine/",
     "src/snapshot/",
+    "src/node/apply_role/state_machine.rs",
     "src/net/resp/",
     "src/net/frame.rs",
     "src/net/frame/",
