@@ -39,7 +39,7 @@ pub enum BenchError {
     Test(#[from] UnknownTest),
     #[error(transparent)]
     Mix(#[from] MixError),
-    #[error("--fill needs a command in the workload file: fill = \"COMMAND\"")]
+    #[error("--fill requires a fill command in the workload file; add fill = \"COMMAND\"")]
     NoFill,
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -53,13 +53,13 @@ pub enum BenchError {
     Stdin(#[source] io::Error),
     #[error("cannot write {path}: {source}")]
     Write { path: String, source: io::Error },
-    #[error("the server lost or doubled acknowledged writes, or answered stale reads")]
+    #[error("verification failed: the server lost or duplicated writes, or returned stale reads")]
     Faults,
     #[error("no request succeeded")]
     NoSuccess,
 }
 
-/// The amount of output during a run and at its end.
+/// How much is printed during and after a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
     Full,
@@ -130,7 +130,7 @@ pub fn run(options: &BenchOptions) -> Result<(), BenchError> {
     Ok(())
 }
 
-/// The checked options with the contents of the files that they name, and their workload.
+/// Validates the options, merges in the files that they name, and returns them with their workload.
 fn completed(
     options: &BenchOptions,
     addresses: &[SocketAddr],
@@ -180,7 +180,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Looks for the highest rate that keeps the objective.
+    /// Searches for the highest rate that meets the objective.
     fn search(
         &mut self,
         title: &str,
@@ -268,7 +268,8 @@ impl Session<'_> {
     }
 }
 
-/// Judges a rate by the requests that really became due: random arrivals are often 1 % fewer.
+/// Uses the number of requests actually scheduled as the target, since Poisson arrivals often fall
+/// 1 % short of the nominal rate.
 fn trial(outcome: &Outcome) -> Trial<'_> {
     let (measured, totals) = (&outcome.measured, &outcome.measured.totals);
     let left: u64 = totals.finishes.iter().map(|finish| finish.unsent + finish.unanswered).sum();
@@ -278,7 +279,7 @@ fn trial(outcome: &Outcome) -> Trial<'_> {
     Trial { asked, achieved: measured.rate(), errors, response: &totals.latencies.response }
 }
 
-/// The workload that the options name by a file, a hit rate or a preset, if any.
+/// The workload selected by `--workload`, `--hit-rate` or `--preset`, if any.
 fn workload_file(options: &BenchOptions) -> Result<Option<WorkloadFile>, BenchError> {
     if let Some(path) = &options.workload_file {
         return Ok(Some(WorkloadFile::read(path)?));
@@ -291,7 +292,7 @@ fn workload_file(options: &BenchOptions) -> Result<Option<WorkloadFile>, BenchEr
         let address = options.addresses()?[0];
         if !server::has_command(address, &options.login(), command)? {
             tell(&format!(
-                "the server has no {command}: {} instead of {}",
+                "the server does not support {command}; using preset {} instead of {}",
                 without.name, preset.name
             ));
             preset = without;
@@ -328,7 +329,7 @@ fn tests(
         io::stdin().read_to_end(&mut bytes).map_err(BenchError::Stdin)?;
         last = Some(bytes);
     }
-    // The same tests once for each length of values.
+    // Build one variant of each test per value size.
     let variants = values
         .iter()
         .map(|value| match options.command.is_empty() {
@@ -343,7 +344,7 @@ fn tests(
     Ok(variants[0].iter().enumerate().map(|(n, test)| (test.title.clone(), work(n))).collect())
 }
 
-/// One value of each length.
+/// One value of each size.
 fn values(options: &BenchOptions) -> Vec<Vec<u8>> {
     options.data_bytes().all().into_iter().map(suite::data).collect()
 }
@@ -369,7 +370,7 @@ fn fill(
     Ok(!filled.was_interrupted)
 }
 
-/// Work on counters that no other run uses.
+/// The `--verify` workload, with counter keys unique to this run.
 pub fn counters() -> Work {
     Work::Counters { prefix: prefix(), reads: 50 }
 }
@@ -383,7 +384,7 @@ fn prefix() -> String {
 fn load(options: &BenchOptions, addresses: &[SocketAddr], work: Work) -> Load {
     let mut commands = options.login().commands();
     if options.resp3 {
-        // After AUTH, as some servers want it. The order with SELECT does not matter.
+        // Some servers require AUTH before HELLO. The order relative to SELECT does not matter.
         commands.push(vec!["HELLO".to_owned(), "3".to_owned()]);
     }
     let keeps_tls = options.transport.is_tls() && options.keep_alive == 1;
@@ -449,7 +450,7 @@ pub fn measure(
     let before = environment.server_time();
     let (sender, warm) = mpsc::channel();
     if !load.warmup.is_zero() {
-        // The requests of the warm-up are not counted, so its CPU time must not be.
+        // Warm-up requests are not counted, so exclude their CPU time too.
         let cold = before.again();
         let act = Box::new(move |_: &Marks| drop(sender.send(cold.again())));
         events.insert(0, Event { at: Duration::ZERO, act });
@@ -567,15 +568,15 @@ impl Log {
     }
 }
 
-/// Fails before a run if a result file cannot be written, and changes no file. A run with such a
-/// file goes on when standard output is closed.
+/// Checks before a run that the result files are writable, without changing them. A run with result
+/// files continues if stdout is closed.
 pub fn check_files<'a>(paths: impl Iterator<Item = &'a PathBuf>) -> Result<(), BenchError> {
     for path in paths {
         let tried = match fs::metadata(path) {
             Ok(found) if found.is_file() || found.is_dir() => {
                 File::options().append(true).open(path).map(drop)
             }
-            // The reader of a pipe would take the attempt for the end of its input.
+            // Do not open a named pipe: its reader would see EOF when we close it.
             Ok(_) => Ok(()),
             Err(_) if path.is_symlink() => File::create(path).map(drop),
             Err(_) => File::create_new(path).and_then(|_| fs::remove_file(path)),

@@ -1,4 +1,4 @@
-//! The command line: redis-benchmark's options under their names, and further ones.
+//! Command-line options: those of redis-benchmark, plus our own.
 
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
@@ -21,222 +21,220 @@ use crate::workloads::{Preset, Share, WorkloadFile};
 
 const PORT_DEFAULT: u16 = 6379;
 
-/// Number of requests of a run without another limit.
+/// Number of requests when neither `-n` nor `--duration` is given.
 const REQUESTS_DEFAULT: u64 = 100_000;
 
 /// Time for which each rate of a sweep or a search is measured.
 const STEP_DURATION_DEFAULT: Duration = Duration::from_secs(5);
 
-/// Limit on the attempt to connect to one address of a name.
+/// Connect timeout for each address that a host name resolves to.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `__rand_int__` has twelve digits.
 const KEYS_MAX: u64 = 1_000_000_000_000;
 
-/// Limit on the length of a value times the pipeline, since a value is encoded once per pipelined
-/// request.
+/// Limit on value size times pipeline depth, since the value is encoded once per pipelined request.
 const BATCH_BYTES_MAX: usize = 1 << 30;
 
 const CLIENTS_DEFAULT: usize = 50;
 
 const CLIENTS_MAX: usize = 1_000_000;
 
-/// Options of redis-benchmark that this program lacks, and the advice for each.
+/// Unsupported redis-benchmark options, each with a hint on what to use instead.
 const LACKING: [(&str, &str); 6] = [
-    ("-l", "--duration runs a test for as long as you like"),
-    ("-u", "name the server with -h and -p, and log in with --user, -a and --dbnum"),
-    ("-s", "connections are TCP: name the server with -h and -p"),
-    ("-I", "--rate 1 with --duration keeps connections open and almost idle"),
-    ("--cluster", "give -h once for each node; --follow follows MOVED"),
+    ("-l", "use --duration to run a test for longer"),
+    ("-u", "URIs are not supported; use -h and -p, with --user, -a and --dbnum as needed"),
+    ("-s", "Unix sockets are not supported; connect over TCP with -h and -p"),
+    ("-I", "use --rate 1 with --duration to keep connections open and almost idle"),
+    ("--cluster", "pass -h once per node, and --follow to follow MOVED redirections"),
     ("--precision", "latencies are always printed to the microsecond"),
 ];
 
 const EXAMPLES: &str = "\
 Examples:
   mayfly-loadgen -p 5001 -t set,get -P 16 -q
-      two of redis-benchmark's tests
+      run two of redis-benchmark's tests
   mayfly-loadgen -p 5001 -r 100000 --duration 30s --rate 20k -t get --html report.html
-      20,000 requests a second, whatever the server does; latency from when each was due
+      send 20,000 requests per second on a fixed schedule, and write an HTML report
   mayfly-loadgen -p 6379 -t set --rate 5k --duration 20s --event 't=5s exec:kill -STOP $PID'
-      the latency that users of a stalled server see
+      pause the server after 5 s, and measure the latency that clients see
   mayfly-loadgen -p 5001 -t set --find-max-rate --slo 'p99<2ms'
-      the highest rate at which 99 % of the requests take less than 2 ms
+      find the highest rate at which p99 latency stays below 2 ms
   mayfly-loadgen -p 6380 --tls --cacert ca.crt --cert client.crt --key client.key -t get
-      through TLS, with a certificate of the client
+      connect over TLS with a client certificate
   mayfly-loadgen -r 10000 -n 10000 lpush mylist __rand_int__
-      a command of your own
+      run a custom command
   mayfly-loadgen -p 5001 --preset ycsb-f --fill --duration 30s
-      a ready-made mix; its keys are written first
+      run a built-in workload, writing its keys first
   mayfly-loadgen --preset session-store --print-workload >mine.toml
   mayfly-loadgen -p 5001 --workload mine.toml --rate 20k --duration 30s
-      a mix of your own
+      save a preset to a file that you can edit, then run that file
   mayfly-loadgen -p 5001 -r 100000 --fill --hit-rate 0.95 -d lognormal:500:1 --duration 30s
-      a cache with a hit rate of 95 %
+      simulate a cache with a 95 % hit rate
   mayfly-loadgen -h 127.0.0.1:5001 -h 127.0.0.1:5002 --history h.edn -n 20000 -c 10
-      a history for a checker of linearizability
+      record a history for a linearizability checker
   mayfly-loadgen compare before.json after.json --html both.html
-      two runs that --json has written, side by side
+      compare two runs saved with --json
   mayfly-loadgen failover
-      start a cluster, load it, kill its leader, and write a page with the result";
+      start a cluster, kill its leader under load, and write an HTML report";
 
-/// Loads a server that speaks the Redis protocol, and measures what its users see.
+/// Benchmark a server that speaks the Redis protocol, and measure the latency its clients see.
 ///
-/// Takes redis-benchmark's options. Without --rate, each connection sends its next requests after
-/// the replies (closed loop). With --rate, requests become due at their own times even if the
-/// server stalls (open loop), and latency counts from when a request was due.
+/// Accepts redis-benchmark's options. Without --rate, each connection waits for replies before it
+/// sends more requests (closed loop). With --rate, requests follow a fixed schedule even if the
+/// server stalls (open loop), and latency is measured from the scheduled send time.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "mayfly-loadgen", version = mayfly::VERSION)]
 #[command(disable_help_flag = true, after_help = EXAMPLES)]
 pub struct BenchOptions {
-    /// Server, as HOST or HOST:PORT; if given several times, connections are spread over all
-    /// servers, and a lost one goes to the next
+    /// Server to connect to, as HOST or HOST:PORT. Repeat to spread connections over several
+    /// servers; a lost connection reconnects to the next one
     #[arg(short = 'h', long = "host", default_value = "127.0.0.1")]
     pub hosts: Vec<String>,
-    /// Port of the servers that are named without one
+    /// Port for hosts given without one
     #[arg(short, long, default_value_t = PORT_DEFAULT)]
     pub port: u16,
-    /// Password
+    /// Password to authenticate with
     #[arg(short = 'a', long = "pass")]
     pub password: Option<String>,
-    /// User name for the password
+    /// ACL user name to authenticate as
     #[arg(long, requires = "password")]
     pub user: Option<String>,
-    /// Database
+    /// Database number to select
     #[arg(long, default_value_t = 0)]
     pub dbnum: u32,
     #[command(flatten)]
     pub tls: TlsOptions,
-    /// Made from `tls` when a run begins.
+    /// Built from `tls` at the start of a run.
     #[arg(skip)]
     pub transport: Transport,
-    /// Speak RESP3
+    /// Use the RESP3 protocol
     #[arg(short = '3')]
     pub resp3: bool,
     /// Number of connections [default: 50]
     #[arg(short, long)]
     pub clients: Option<usize>,
-    /// Number of requests of each test [default: 100000, or no limit with --duration]
+    /// Number of requests per test [default: 100000, or no limit with --duration]
     #[arg(short = 'n', long)]
     pub requests: Option<u64>,
-    /// Length of values, in bytes, a range of lengths as in 10-1000, or a distribution,
-    /// lognormal:MEDIAN:SIGMA [default: 3]
+    /// Value size in bytes: a number, a range such as 10-1000, or lognormal:MEDIAN:SIGMA [default:
+    /// 3]
     #[arg(short)]
     pub data_bytes: Option<ValueSizes>,
-    /// Requests on their way at once on each connection [default: 1]
+    /// Pipeline depth: requests in flight per connection [default: 1]
     #[arg(short = 'P', long)]
     pub pipeline: Option<usize>,
-    /// 1 keeps connections, 0 makes a new one for each batch of requests
+    /// Keep connections open (1), or reconnect for each batch of requests (0)
     #[arg(short, default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=1))]
     pub keep_alive: u8,
-    /// Number of keys: __rand_int__ becomes a number below this, in 12 digits; without -r it stays
-    /// as written
+    /// Size of the keyspace: __rand_int__ is replaced by a 12-digit number below KEYS. Without -r
+    /// it is sent literally
     #[arg(short, value_name = "KEYS")]
     pub random: Option<u64>,
-    /// Number of loading threads
+    /// Number of worker threads
     #[arg(long, default_value_t = 1)]
     pub threads: usize,
-    /// Interface to the sockets; auto is uring where the kernel has it and permits it, else epoll,
-    /// which takes more CPU time
+    /// Socket I/O backend; auto uses io_uring if the kernel allows it, otherwise epoll, which needs
+    /// more CPU time
     #[arg(long, value_name = "INTERFACE", value_parser = io_parser(), default_value = "auto")]
     pub io: Io,
-    /// Tests of redis-benchmark, by their names, separated by commas
+    /// Comma-separated list of redis-benchmark tests to run
     #[arg(short, value_name = "TESTS")]
     pub tests: Option<String>,
-    /// Print a line for each test
+    /// Print only one line per test
     #[arg(short)]
     pub quiet: bool,
-    /// Print redis-benchmark's CSV
+    /// Print results in redis-benchmark's CSV format
     #[arg(long)]
     pub csv: bool,
     /// Read the last argument of the command from standard input
     #[arg(short = 'x')]
     pub stdin: bool,
-    /// Measure each test for this time, as in 30s, 500ms, 2m
+    /// Run each test for this long, e.g. 30s, 500ms, 2m
     #[arg(long, value_parser = parse_time)]
     pub duration: Option<Duration>,
-    /// Load each test for this time before it is measured; -n does not count this [default: 0s, or
-    /// 500ms for each rate of --find-max-rate]
+    /// Warm up for this long before measuring each test; warm-up requests do not count toward -n
+    /// [default: 0s, or 500ms per rate with --find-max-rate]
     #[arg(long, value_parser = parse_time, default_value = "0s", hide_default_value = true)]
     #[arg(default_value_if("find_max_rate", "true", "500ms"))]
     pub warmup: Duration,
-    /// Requests a second that become due (open loop), as in 5000, 20k, 1.5M
+    /// Send this many requests per second on a fixed schedule (open loop), e.g. 5000, 20k, 1.5M
     #[arg(long, value_parser = parse_rate)]
     pub rate: Option<f64>,
-    /// Spacing of the requests of --rate, --sweep and --find-max-rate
+    /// How requests are spaced in time with --rate, --sweep and --find-max-rate
     #[arg(long, value_enum, default_value_t)]
     pub arrival: Arrival,
-    /// Measure each test at several rates, as in rate=10k..200k:10k, for --duration each
+    /// Run each test at a series of rates, for --duration each, e.g. rate=10k..200k:10k
     #[arg(long, value_name = "RATES", conflicts_with_all = ["rate", "requests"])]
     pub sweep: Option<Rates>,
-    /// Search for the highest rate that keeps --slo without errors: first measure how fast the
-    /// server answers, then try lower rates, for --duration each
+    /// Find the highest rate that meets --slo without errors. Measures peak throughput first, then
+    /// tries lower rates for --duration each
     #[arg(long, requires = "slo", conflicts_with_all = ["rate", "requests", "sweep"])]
     pub find_max_rate: bool,
-    /// Objective of --find-max-rate, as in p99<1ms or max<20ms
+    /// Latency objective for --find-max-rate, e.g. p99<1ms or max<20ms
     #[arg(long, value_name = "OBJECTIVE", requires = "find_max_rate")]
     pub slo: Option<Objective>,
-    /// How requests are spread over the keys of -r: uniform, zipfian[:THETA], latest[:THETA],
-    /// hotspot[:KEYS:REQUESTS], sequential [default: the preset's, else uniform]
+    /// How requests are distributed over the -r keys: uniform, zipfian[:THETA], latest[:THETA],
+    /// hotspot[:KEYS:REQUESTS], sequential [default: the preset's, or uniform]
     #[allow(rustdoc::broken_intra_doc_links, reason = "the brackets are help text, not links")]
     #[arg(long)]
     pub key_distribution: Option<Distribution>,
-    /// A command and its weight in a mix, as in '80:GET key:__rand_int__'; given once for each
-    /// command, instead of the tests
+    /// Run a weighted mix of commands instead of the built-in tests. Repeat for each command, e.g.
+    /// '80:GET key:__rand_int__'
     #[arg(long = "mix", value_name = "WEIGHT:COMMAND")]
     #[arg(conflicts_with_all = ["tests", "stdin", "command", "preset"])]
     pub mix: Vec<Share>,
-    /// A ready-made mix: ycsb-a to ycsb-f, session-store, rate-limit, queue, pubsub, lock
+    /// Run a built-in workload: ycsb-a to ycsb-f, session-store, rate-limit, queue, pubsub, lock
     #[arg(long, conflicts_with_all = ["tests", "stdin", "command"])]
     pub preset: Option<Preset>,
-    /// Operations, keys and values from a TOML file; options of the command line override the file
+    /// Read operations, keys and values from a TOML file; command-line options override the file
     #[arg(long = "workload", value_name = "FILE")]
     #[arg(conflicts_with_all = ["tests", "stdin", "command", "preset", "mix", "verify"])]
     pub workload_file: Option<PathBuf>,
-    /// Print the workload file of a preset, as a start for your own
+    /// Print the preset's workload file, as a starting point for your own
     #[arg(long, requires = "preset")]
     pub print_workload: bool,
-    /// First write each key once, unmeasured: as the preset or the workload file says, else
-    /// key:__rand_int__
+    /// Write every key once before measuring, using the fill command of the preset or workload
+    /// file, or else SET key:__rand_int__
     #[arg(long)]
     pub fill: bool,
-    /// Load a cache as its users do: GET, and SET if nothing was found. SHARE of the GETs, from 0
-    /// to 1, name keys of -r, which --fill writes; the others name new keys, whose SET expires
-    /// after a minute. Keys that the server has evicted are further misses; the results have the
-    /// hit rate that was measured
+    /// Simulate a cache: GET, then SET on a miss. SHARE (0 to 1) of the GETs read the -r keys,
+    /// which --fill writes; the rest read new keys, which are then set with a one-minute TTL.
+    /// Evicted keys cause extra misses, so the results show the measured hit rate
     #[arg(long, value_name = "SHARE", requires = "random", value_parser = parse_share)]
     #[arg(conflicts_with_all = ["tests", "stdin", "command", "preset", "mix", "workload_file"])]
     pub hit_rate: Option<f64>,
-    /// Follow MOVED replies: the connection goes to the named server and sends its requests again
-    /// there, at most five times. A request counts once, with its latency from the first time.
-    /// Without this option MOVED is an error
+    /// Follow MOVED redirections, up to five per request: reconnect to the named server and resend.
+    /// A request counts once, and its latency includes all attempts. Without this option, MOVED
+    /// counts as an error
     #[arg(long)]
     pub follow: bool,
-    /// End each pipeline with WAIT for this many replicas. Its requests succeed when WAIT is
-    /// answered, and fail if fewer replicas have them after 5 s
+    /// End each pipeline with a WAIT for this many replicas. Its requests complete when WAIT
+    /// replies, and fail if too few replicas have acknowledged them after 5 s
     #[arg(long, value_name = "REPLICAS", conflicts_with_all = ["mix", "preset", "workload_file"])]
     #[arg(conflicts_with_all = ["hit_rate", "follow", "verify", "history"])]
     pub wait: Option<u32>,
-    /// Verify instead of the tests: each connection increments and reads a counter of its own;
-    /// reports acknowledged increments that were lost, that ran twice, or that a later read did not
-    /// see
+    /// Check consistency instead of running the built-in tests. Each connection increments and
+    /// reads its own counter; lost writes, duplicated writes and stale reads are reported
     #[arg(long)]
     #[arg(conflicts_with_all = ["tests", "stdin", "command", "mix", "preset", "hit_rate"])]
     pub verify: bool,
-    /// Record a history instead of the tests: connections read and write a few registers (the keys
-    /// of -r, else 5), each value once; requests and replies are written to FILE as EDN for
-    /// Jepsen's Knossos. The run ends after -n operations, 1000000 at most [default: 100000]
+    /// Record a history for a linearizability checker instead of running the built-in tests.
+    /// Connections read a few registers (-r, or 5) and write unique values to them. FILE gets the
+    /// history as EDN for Jepsen's Knossos. Stops after -n operations (default 100000, at most
+    /// 1000000)
     #[arg(long, value_name = "FILE", conflicts_with_all = ["tests", "stdin", "command", "mix"])]
     #[arg(conflicts_with_all = ["preset", "hit_rate", "workload_file", "verify", "fill"])]
     #[arg(conflicts_with_all = ["sweep", "find_max_rate"])]
     pub history: Option<PathBuf>,
-    /// Run a shell command at a time of the run, as in 't=10s exec:kill -9 1234'; may be given
-    /// several times
+    /// Run a shell command at a given time during the run, e.g. 't=10s exec:kill -9 1234'; can be
+    /// repeated
     #[arg(long = "event", value_name = "EVENT")]
     pub events: Vec<ShellEvent>,
     /// Resolution of the timeline, 10ms to 1s
     #[arg(long, value_parser = parse_time, default_value = "100ms")]
     pub bucket: Duration,
-    /// Seed of all random choices
+    /// Seed for the random number generator
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
     #[command(flatten)]
@@ -244,25 +242,25 @@ pub struct BenchOptions {
     /// Print this help
     #[arg(long, action = clap::ArgAction::Help)]
     pub help: Option<bool>,
-    /// A command of your own instead of the tests; __rand_int__ and __data__ are replaced in it
+    /// Run this command instead of the built-in tests; __rand_int__ and __data__ are substituted
     #[arg(trailing_var_arg = true)]
     pub command: Vec<String>,
 }
 
-/// Files for the results.
+/// Output files.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Files {
-    /// Write the percentiles in the format of HdrHistogram's plotter (one file per test; with
-    /// --rate also a file .service, whose latencies count from when requests were sent)
+    /// Write latency percentiles for HdrHistogram's plotter, one file per test. With --rate, an
+    /// extra .service file has the latencies measured from the actual send time
     #[arg(long, value_name = "FILE")]
     pub hgrm: Option<PathBuf>,
-    /// Write an HdrHistogram interval log, with one line a second
+    /// Write an HdrHistogram interval log, one line per second
     #[arg(long, value_name = "FILE")]
     pub hlog: Option<PathBuf>,
     /// Write all results as JSON
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
-    /// Write all results as a page with plots, in one file that needs no network
+    /// Write all results as a self-contained HTML report with plots
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
 }
@@ -273,7 +271,7 @@ impl Files {
     }
 }
 
-/// A shell command and its time.
+/// A shell command and when to run it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShellEvent {
     pub at: Duration,
@@ -282,36 +280,41 @@ pub struct ShellEvent {
 
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum OptionError {
-    #[error("'{0}' is no time: a number and ms, s, m or h, as in 30s")]
+    #[error("invalid duration '{0}': expected a number with ms, s, m or h, e.g. 30s")]
     Time(String),
-    #[error("'{0}' is no rate: a positive number, with k or M if you like")]
+    #[error("invalid rate '{0}': expected a positive number with an optional k or M suffix")]
     Rate(String),
-    #[error("'{0}' is no share: a number from 0 to 1")]
+    #[error("invalid fraction '{0}': expected a number from 0 to 1")]
     Share(String),
-    #[error("--history needs connections with one request at a time (-P 1), and no --warmup")]
+    #[error("--history cannot be used with pipelining (-P above 1) or --warmup")]
     History,
-    #[error("{0} needs keys: -r, or those of a preset or a workload file")]
+    #[error("{0} requires a keyspace: pass -r, or use a preset or workload file that defines keys")]
     NoKeys(&'static str),
-    #[error("'{0}' is no sweep: rate=FIRST..LAST:STEP, as in rate=10k..200k:10k, up to 1000 rates")]
+    #[error(
+        "invalid sweep '{0}': expected rate=FIRST..LAST:STEP with at most 1000 rates, e.g. \
+         rate=10k..200k:10k"
+    )]
     Sweep(String),
-    #[error("'{0}' is no objective: pPERCENT<TIME or max<TIME with a unit, as in p99<1ms")]
+    #[error(
+        "invalid objective '{0}': expected pPERCENT<TIME or max<TIME with a unit, e.g. p99<1ms"
+    )]
     Objective(String),
     #[error("--arrival needs --rate, --sweep or --find-max-rate")]
     ArrivalWithoutRate,
-    #[error("'{0}' is no event: t=TIME exec:COMMAND, as in 't=10s exec:kill -9 1234'")]
+    #[error("invalid event '{0}': expected t=TIME exec:COMMAND, e.g. 't=10s exec:kill -9 1234'")]
     Event(String),
     #[error("{option} must be from {min} to {max}")]
     Range { option: &'static str, min: u64, max: u64 },
     #[error(
-        "'{0}' is no length of values: 1 to {VALUE_BYTES_MAX}, a range as in 10-1000, or \
+        "invalid value size '{0}': expected 1 to {VALUE_BYTES_MAX}, a range such as 10-1000, or \
          lognormal:MEDIAN:SIGMA"
     )]
     Sizes(String),
-    #[error("-d times -P is more than {} bytes", BATCH_BYTES_MAX)]
+    #[error("value size (-d) times pipeline depth (-P) exceeds {} bytes", BATCH_BYTES_MAX)]
     Batch,
-    #[error("-x needs a command, whose last argument comes from standard input")]
+    #[error("-x requires a command to append standard input to")]
     NoCommand,
-    #[error("-k 0 makes a connection per batch, and an open loop (--rate) has no batches")]
+    #[error("-k 0 cannot be used with --rate, --sweep or --find-max-rate")]
     RenewedOpenLoop,
     #[error(transparent)]
     NoUring(#[from] NoUring),
@@ -319,7 +322,8 @@ pub enum OptionError {
     Host(String),
 }
 
-/// Replaces clap's tip for an unknown option, which is to send it to the server as a command.
+/// Replaces clap's tip for an unknown option. Following that tip would send the option to the
+/// server as a command.
 pub fn with_advice(mut error: clap::Error) -> clap::Error {
     if error.kind() == ErrorKind::UnknownArgument {
         let option = error.get(ContextKind::InvalidArg).map(ToString::to_string);
@@ -349,7 +353,7 @@ pub fn parse_time(text: &str) -> Result<Duration, OptionError> {
     Duration::try_from_secs_f64(number * seconds).map_err(|_| bad())
 }
 
-/// Parses the names of interfaces for `--io`.
+/// Parses the backend name for `--io`.
 pub fn io_parser() -> impl TypedValueParser<Value = Io> {
     PossibleValuesParser::new(Io::NAMES).map(|name| Io::named(&name).unwrap_or_default())
 }
@@ -425,7 +429,7 @@ impl BenchOptions {
         Ok(())
     }
 
-    /// Takes the values of a workload file for options that the command line leaves out.
+    /// Fills in options missing from the command line with the workload file's values.
     pub fn adopt(&mut self, file: &WorkloadFile) {
         self.clients = self.clients.or(file.clients);
         self.pipeline = self.pipeline.or(file.pipeline);
@@ -434,7 +438,7 @@ impl BenchOptions {
             self.random = self.random.or(Some(keys.count));
             self.key_distribution = self.key_distribution.or(keys.distribution);
         }
-        // A sweep and a search have rates of their own.
+        // Sweeps and searches choose their own rates.
         if self.sweep.is_none() && !self.find_max_rate {
             self.rate = self.rate.or(file.rate.map(|rate| rate.0));
         }
@@ -461,8 +465,7 @@ impl BenchOptions {
         self.requests.or(is_bounded.then_some(REQUESTS_DEFAULT))
     }
 
-    /// Length of each measurement, if time limits it. A sweep and a search always measure for a
-    /// time.
+    /// Duration of each measurement, if it has a time limit. Sweeps and searches always do.
     pub fn duration(&self) -> Option<Duration> {
         let has_steps = self.sweep.is_some() || self.find_max_rate;
         self.duration.or(has_steps.then_some(STEP_DURATION_DEFAULT))
@@ -485,12 +488,12 @@ impl BenchOptions {
 
 fn resolve(host: &str, port: u16) -> Result<SocketAddr, OptionError> {
     let bad = || OptionError::Host(host.to_owned());
-    // First as a host without a port, since an IPv6 address has colons, too.
+    // Try it as a bare host first, since IPv6 addresses also contain colons.
     let found: Vec<SocketAddr> = match (host, port).to_socket_addrs() {
         Ok(found) => found.collect(),
         Err(_) => host.to_socket_addrs().map_err(|_| bad())?.collect(),
     };
-    // A name may have addresses on which its server does not listen.
+    // The server may listen on only some of the addresses that its name resolves to.
     let answers = |address: &&SocketAddr| {
         found.len() == 1 || TcpStream::connect_timeout(address, CONNECT_TIMEOUT).is_ok()
     };

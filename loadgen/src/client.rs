@@ -1,5 +1,5 @@
-//! One client of a loading thread: its connection, its requests on their way, and its checks of the
-//! server.
+//! One client of a worker thread: its connection, its in-flight requests and its consistency
+//! checks.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -13,8 +13,8 @@ use crate::reply::{Kind, Reply, Scanner};
 use crate::suite;
 use crate::verify::{self, Counter};
 
-/// Limit on the redirections that one request follows, as in clients of Redis Cluster. It ends the
-/// loop between two servers that name each other.
+/// Maximum redirections per request, as in Redis Cluster clients. Breaks the loop when two servers
+/// redirect to each other.
 const REDIRECTS_MAX: u8 = 5;
 
 /// Requests that were sent together.
@@ -24,13 +24,13 @@ pub struct Batch {
     /// Requests not answered yet.
     pub left: u32,
     pub purpose: Purpose,
-    /// The place in [`Load::operation_names`], if the load has names.
+    /// Index into [`Load::operation_names`], if the operations are named.
     pub operation: u8,
-    /// The further commands of an operation that has several.
+    /// The remaining commands of a multi-command operation.
     pub rest: Option<Rest>,
-    /// Whether the first command of the operation found nothing.
+    /// Whether the operation's first command returned nil.
     pub found_nil: bool,
-    /// The request, kept for sending it again if redirections are followed.
+    /// A copy of the request, for resending after a redirection.
     pub again: Option<Box<Again>>,
 }
 
@@ -47,20 +47,20 @@ pub enum Purpose {
     /// INCR of the connection's own counter.
     Increment,
     Read,
-    /// An operation of a history.
+    /// A register read or write, recorded in the history.
     Register,
     /// The WAIT at the end of a pipeline.
     Wait,
 }
 
-/// Successes that count when the WAIT behind them is answered.
+/// Successful requests that are not counted until the WAIT after them is answered.
 #[derive(Default)]
 pub struct Held {
     pub ok: u32,
     pub nil: u32,
 }
 
-/// State by which a connection checks its server.
+/// Per-connection state for consistency checks.
 pub enum Role {
     Plain,
     Counter(Box<Own>),
@@ -99,13 +99,13 @@ impl Own {
 /// A client outlives its connections, and its slot in the ring may change.
 pub struct Client {
     pub server: usize,
-    /// The server that a redirection named; `None`: the one with the number `server`.
+    /// The target of the last redirection. If `None`, the client uses the server at index `server`.
     pub redirected: Option<SocketAddr>,
-    /// The target of a redirection, followed after all requests on their way are answered.
+    /// A pending redirection, followed once all in-flight requests are answered.
     pub leaving_for: Option<SocketAddr>,
-    /// Requests to be sent again at the target of the redirection.
+    /// Requests to resend to the redirection target.
     pub to_repeat: VecDeque<Batch>,
-    /// `None` while it waits to connect again.
+    /// `None` while waiting to reconnect.
     pub connection: Option<Connection>,
     pub is_connected: bool,
     pub scanner: Scanner,
@@ -115,7 +115,7 @@ pub struct Client {
     pub held: Held,
     /// Invariant: the sum over `in_flight`, `to_repeat` and `held`, without WAIT.
     pub outstanding: u32,
-    /// Whether it is in the queue of clients that can take a request; only in an open loop.
+    /// Whether the client is in the ready queue (open loop only).
     pub is_queued: bool,
 }
 
@@ -220,7 +220,8 @@ impl Client {
         }
     }
 
-    /// Records requests as sent. They join the last batch if nothing tells them apart.
+    /// Records requests as sent, merging them into the last batch if they have the same times and
+    /// kind.
     fn push(&mut self, times: (u64, u64), count: u32, kind: (Purpose, u8), rest: Option<Rest>) {
         let (purpose, operation) = kind;
         let (due_ns, sent_ns) = times;
@@ -240,7 +241,7 @@ impl Client {
         self.in_flight.push_back(batch);
     }
 
-    /// Keeps the last request if a redirection may make it necessary to send it again.
+    /// Saves the last request if it may have to be resent after a redirection.
     fn keep_last(&mut self, request: &[u8], redirects: Redirects) {
         if redirects == Redirects::Followed
             && let Some(last) = self.in_flight.back_mut()
@@ -249,7 +250,7 @@ impl Client {
         }
     }
 
-    /// Passes the reply to the client's check of the server, if it has one.
+    /// Passes the reply to the client's consistency check, if it has one.
     #[inline]
     pub fn check(role: &mut Role, purpose: Purpose, reply: Reply<'_>, now_ns: u64) {
         match role {
@@ -259,8 +260,8 @@ impl Client {
         }
     }
 
-    /// Moves the oldest request to those that are sent again at the server that `reply` names.
-    /// `false` if `reply` is no redirection, or one that cannot be followed.
+    /// Queues the oldest request for resending to the server named in `reply`. Returns `false` if
+    /// `reply` is not a redirection or cannot be followed.
     pub fn follow(&mut self, reply: &[u8], load: &Load) -> bool {
         let from = self.address(load);
         let Some(batch) = self.in_flight.front_mut() else { return false };
@@ -285,8 +286,10 @@ impl Client {
         }
     }
 
-    /// Sends the next command of the operation whose command was answered last. `false` if the
-    /// operation ends with this reply. Precondition: the batch is the oldest.
+    /// Sends the next command of the operation that just got a reply. Returns `false` if that reply
+    /// ends the operation.
+    ///
+    /// Precondition: the batch is the oldest.
     pub fn go_on(
         &mut self,
         output: &mut Vec<u8>,
@@ -311,7 +314,7 @@ impl Client {
         true
     }
 
-    /// Gives up all requests on their way: they will not be answered.
+    /// Abandons all in-flight requests, whose replies will never arrive.
     pub fn forget(&mut self, now_ns: u64) {
         let batches = self.in_flight.drain(..).chain(self.to_repeat.drain(..));
         let increments = batches.filter(|batch| batch.purpose == Purpose::Increment);
@@ -326,8 +329,8 @@ impl Client {
     }
 }
 
-/// The server that a reply `MOVED SLOT HOST:PORT` names. An empty host is that of the server which
-/// replied. A host name is not resolved, as that would hold up all other connections.
+/// Parses the address in `MOVED SLOT HOST:PORT`. An empty host means the server that replied. Host
+/// names are not resolved, since that would block all other connections.
 fn redirection(reply: &[u8], from: SocketAddr) -> Option<SocketAddr> {
     let mut words = std::str::from_utf8(reply).ok()?.split(' ');
     let ("MOVED", _slot, place) = (words.next()?, words.next()?, words.next()?) else {

@@ -1,4 +1,4 @@
-//! A cluster on this machine, made by `mayfly local` and stopped when it is dropped.
+//! A local cluster, started with `mayfly local` and stopped on drop.
 
 use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader};
@@ -23,32 +23,32 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long it may take to stop; `mayfly local` itself kills nodes after 5 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a node may take to say whether it leads.
+/// Timeout for asking a node whether it is the leader.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Pause between two checks of a condition.
+/// Polling interval.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A node's peer port is its client port plus this.
 const PEER_PORT_OFFSET: u16 = 10_000;
 
-/// Above the ports that services use, below those that the kernel gives to connections.
+/// Above common service ports, and below the kernel's ephemeral port range.
 const PORTS: std::ops::Range<u16> = 20_000..22_000;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    #[error("cannot find this program's own folder: {0}")]
+    #[error("cannot locate the mayfly-loadgen binary: {0}")]
     OwnPath(#[source] io::Error),
     #[error(
-        "cannot start {path}: {source}; the server is looked for in the folder of this program and \
-         then in PATH, or name it with --bin"
+        "cannot start {path}: {source}; put mayfly next to mayfly-loadgen or in PATH, or pass its \
+         path with --bin"
     )]
     Start { path: String, source: io::Error },
-    #[error("no {0} ports in a row are free")]
+    #[error("cannot find {0} consecutive free ports")]
     Ports(u16),
     #[error("the cluster was not ready within {} s; try '{command}'", READY_TIMEOUT.as_secs())]
     NotReady { command: String },
-    #[error("the cluster ended before it was ready; try '{command}'")]
+    #[error("the cluster exited before it was ready; run '{command}' to see why")]
     Ended { command: String },
     #[error("interrupted")]
     Interrupted,
@@ -68,9 +68,9 @@ pub struct Cluster {
     nodes: Vec<Node>,
 }
 
-/// Options for the start of a cluster.
+/// Options for starting a cluster.
 pub struct Start<'a> {
-    /// The server; `None` is the one beside this program, else that in PATH.
+    /// The server binary. If `None`, it is looked up next to this binary, then in PATH.
     pub binary: Option<&'a Path>,
     pub nodes: u16,
     pub respawn: Respawn,
@@ -94,7 +94,7 @@ impl Cluster {
         let mut arguments: Vec<OsString> =
             ["local".into(), "--nodes".into(), start.nodes.to_string().into()].to_vec();
         arguments.extend(["--port".into(), port.to_string().into()]);
-        // Left out where it says nothing, since older servers do not know the option.
+        // Omit the default, since older servers do not know the option.
         if start.io != Io::Auto {
             arguments.extend(["--io".into(), start.io.name().into()]);
         }
@@ -108,17 +108,18 @@ impl Cluster {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
-            // An interrupt from the terminal first ends the load with its report, then the cluster.
+            // Keep Ctrl-C from reaching the cluster, which must run until the load has stopped and
+            // been reported.
             .process_group(0)
             .spawn()
             .map_err(|source| ClusterError::Start { path: binary.display().to_string(), source })?;
         let output = supervisor.stdout.take().expect("invariant: it was asked for");
         let mut cluster = Self { supervisor, nodes: Vec::new() };
         let (sender, lines) = mpsc::channel();
-        // Reads on for as long as the cluster lives, so that it never waits for its reader.
+        // Keep draining the output, so that the cluster never blocks on a full pipe.
         thread::spawn(move || {
             for line in BufReader::new(output).lines().map_while(Result::ok) {
-                // After the start nobody receives the lines.
+                // The receiver is dropped after startup.
                 let _gone = sender.send(line);
             }
         });
@@ -175,7 +176,7 @@ pub fn signal(pid: u32, signal: Signal) {
     }
 }
 
-/// Waits for a node that reports itself as leader. `None` if there is none within `patience`.
+/// Waits until a node reports that it is the leader. Returns `None` after the timeout `patience`.
 pub fn await_leader(nodes: &[Node], patience: Duration) -> Option<Node> {
     let deadline = Instant::now() + patience;
     let mut clients: Vec<Option<Client>> = nodes.iter().map(|_| None).collect();
@@ -192,7 +193,7 @@ pub fn await_leader(nodes: &[Node], patience: Duration) -> Option<Node> {
     }
 }
 
-/// Whether the node leads. `None` if it does not answer; the next call then connects anew.
+/// Whether the node is the leader. Returns `None` if it does not answer; the next call reconnects.
 fn leads(node: &Node, client: &mut Option<Client>) -> Option<bool> {
     if client.is_none() {
         *client = Client::connect(node.address, ANSWER_TIMEOUT).ok();
@@ -217,17 +218,17 @@ fn parse_node(line: &str) -> Option<Node> {
     Some(Node { number: number.parse().ok()?, pid: pid.parse().ok()?, address })
 }
 
-/// The server that was built or installed with this program, else the one in PATH.
+/// The server binary next to this one, or else the one in PATH.
 fn own_server() -> io::Result<PathBuf> {
-    // Without `/proc` the name that this program was started by has to do.
+    // Without `/proc`, fall back to `argv[0]`.
     let named = |error| std::env::args_os().next().map(PathBuf::from).ok_or(error);
     let beside_us = std::env::current_exe().or_else(named)?.with_file_name("mayfly");
     Ok(if beside_us.exists() { beside_us } else { PathBuf::from("mayfly") })
 }
 
-/// The first of `count` ports in a row that are free, with their peer ports.
+/// Finds `count` consecutive free ports whose peer ports are free too, and returns the first.
 fn free_ports(count: u16) -> Option<u16> {
-    // Runs beside each other start their search at different ports.
+    // Concurrent runs start searching at different ports.
     let offset = (std::process::id() as u16).wrapping_mul(37) % (PORTS.end - PORTS.start - count);
     let starts = (PORTS.start + offset..PORTS.end - count).chain(PORTS.start..PORTS.end - count);
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();

@@ -1,18 +1,19 @@
-//! Sums the reports of the threads: as a timeline, for each second, and in total. PURE: no I/O, no
-//! clock.
+//! Aggregates the workers' samples into a timeline, per-second intervals and totals. PURE: no I/O,
+//! no clock.
 
 use std::collections::BTreeMap;
 
 use crate::record::{ErrorCounts, Latencies, Model, Sample};
 use crate::worker::Finish;
 
-/// Buckets that a timeline keeps, some 100 bytes each. A longer run goes on without further ones.
+/// Maximum buckets in a timeline, at about 100 bytes each. A longer run continues, but its timeline
+/// is truncated.
 const TIMELINE_BUCKETS_MAX: usize = 1_000_000;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// A short time of the run, over all threads. Latencies are microseconds, times nanoseconds since
-/// the measuring began.
+/// One time slice of the run, summed over all threads. Latencies are in microseconds, and times in
+/// nanoseconds since measurement began.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Bucket {
     pub ok: u64,
@@ -93,7 +94,7 @@ impl Collector {
         }
     }
 
-    /// Adds a sample. Returns histograms that a thread can use again, if there are any.
+    /// Adds a sample. Returns any histograms that a thread can reuse.
     pub fn on_sample(
         &mut self,
         part: usize,
@@ -145,7 +146,7 @@ impl Collector {
         if self.interval.end_ns > self.interval.start_ns {
             on_interval(&self.interval);
         }
-        // A run waits for its last replies, and buckets without any may end its timeline.
+        // Trim the empty buckets recorded while waiting for the last replies.
         while self.totals.timeline.last() == Some(&Bucket::default()) {
             self.totals.timeline.pop();
         }
@@ -156,7 +157,7 @@ impl Collector {
         self.progress.iter().all(|progress| *progress == u64::MAX)
     }
 
-    /// Ends every bucket that all threads have reported.
+    /// Finalizes every bucket that all threads have reported.
     fn end_buckets(&mut self, on_interval: &mut impl FnMut(&Interval)) -> Option<Latencies> {
         let reported = self.progress.iter().copied().min().unwrap_or(0);
         let mut spare = None;

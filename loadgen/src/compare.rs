@@ -13,7 +13,7 @@ use crate::bench::{BenchError, write_file};
 use crate::report::html::{self, Head};
 use crate::terminal::print;
 
-/// Names of figures, their places in the JSON of a test, and their decimals.
+/// Each metric's label, its JSON pointer within a test, and its number of decimals.
 const FIGURES: [(&str, &str, usize); 6] = [
     ("requests/s", "/rps", 0),
     ("p50 ms", "/response_ms/p50", 3),
@@ -23,17 +23,18 @@ const FIGURES: [(&str, &str, usize); 6] = [
     ("server CPU us/request", "/servers_cpu_us", 2),
 ];
 
-/// Show two runs side by side.
+/// Compare two runs side by side.
 ///
-/// Tests are paired by their titles. Two runs of one test each are paired whatever their titles.
+/// Tests are matched by title. If each run has only one test, the two are compared regardless of
+/// title.
 #[derive(Debug, Parser)]
 #[command(name = "mayfly-loadgen compare", version = mayfly::VERSION)]
 pub struct CompareOptions {
-    /// Results that --json has written
+    /// Baseline results, written by --json
     first: PathBuf,
     /// Results to compare with the first
     second: PathBuf,
-    /// Also write a page with the curves of both runs
+    /// Also write an HTML report that plots both runs
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 }
@@ -42,7 +43,7 @@ pub struct CompareOptions {
 pub enum CompareError {
     #[error("cannot read {path}: {source}")]
     Read { path: PathBuf, source: io::Error },
-    #[error("{0} holds no results of mayfly-loadgen --json")]
+    #[error("{0} is not a results file written by mayfly-loadgen --json")]
     Foreign(PathBuf),
     #[error("the two runs have no test in common")]
     NoPair,
@@ -106,14 +107,14 @@ fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// A string of a file, without anything that a terminal would obey.
+/// A string from a results file, without terminal control characters.
 fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().replace(char::is_control, " ")
 }
 
 /// The tests of both runs, and the titles that only one run has.
 fn pairs(runs: &[Value; 2]) -> (Vec<Pair<'_>>, Vec<String>) {
-    // Two searches try different rates, so only their answers are compared.
+    // Two searches try different rates, so compare only their final results.
     let [first, mut second] = runs.each_ref().map(|run| {
         list(&run["tests"]).iter().filter(|test| test["kept"].is_null()).collect::<Vec<_>>()
     });
@@ -152,7 +153,7 @@ fn pair(tests: [&Value; 2]) -> Pair<'_> {
             rows.extend(row(&name, at([one, other], "/response_ms/p99"), 3));
         }
     }
-    // A difference in the load may explain all other rows.
+    // Show differences in the load settings, since they may explain all the other rows.
     for setting in ["clients", "threads", "pipeline", "rate", "keys"] {
         let values = at(tests, &format!("/load/{setting}"));
         if values[0] != values[1] {

@@ -1,4 +1,4 @@
-//! Describes where a measurement was made, and warns of conditions that make it doubtful.
+//! Describes the benchmark environment, and warns about conditions that distort the results.
 
 use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -10,13 +10,14 @@ use crate::load::{Load, Pace};
 use crate::run::Measured;
 use crate::server::{Server, allowed_cpus, cpu_time};
 
-/// A thread that is busy for a larger share of the time is taken for the bottleneck.
+/// A worker thread that is busy for more than this fraction of the time is reported as the
+/// bottleneck.
 const BUSY_SHARE_MAX: f64 = 0.9;
 
-/// A thread that waits for a CPU for a larger share of the time distorts the measurement.
+/// Warn if a worker thread waits for a CPU for more than this fraction of the time.
 const DELAYED_SHARE_MAX: f64 = 0.05;
 
-/// An open loop that achieves a smaller share of its rate gets a warning.
+/// Warn if an open loop achieves less than this fraction of its target rate.
 const RATE_SHARE_MIN: f64 = 0.99;
 
 /// The machine, the generator and the servers of a run.
@@ -35,7 +36,7 @@ pub struct ServerTime(Vec<(u32, Duration)>);
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cost {
     pub generator_us: f64,
-    /// `None` where a server runs elsewhere, or has ended.
+    /// `None` if a server is remote or has exited.
     pub servers_us: Option<f64>,
 }
 
@@ -47,7 +48,7 @@ impl ServerTime {
 }
 
 impl Environment {
-    /// `io` is the interface to the sockets that the options name.
+    /// `io` is the I/O backend that the options request.
     pub fn look(servers: Vec<Server>, io: Io) -> Self {
         let read = |path: &str| fs::read_to_string(path).ok().map(|text| text.trim().to_owned());
         let cpuinfo = read("/proc/cpuinfo").unwrap_or_default();
@@ -102,7 +103,7 @@ impl Environment {
         }
     }
 
-    /// Reasons for a reader to doubt the numbers.
+    /// Warnings about conditions that make the results unreliable.
     pub fn warnings(&self, load: &Load, measured: &Measured) -> Vec<String> {
         let mut warnings = Vec::new();
         let finishes = &measured.totals.finishes;
@@ -111,8 +112,8 @@ impl Environment {
         let busiest = busiest.fold(0.0, f64::max);
         if busiest > BUSY_SHARE_MAX {
             warnings.push(format!(
-                "the generator is the bottleneck: a thread of it was busy {:.0} % of the time; \
-                 use more --threads, or see the latencies as the generator's own",
+                "the generator is the bottleneck: a worker thread was busy {:.0} % of the time, \
+                 which inflates latencies; increase --threads",
                 busiest * 100.0
             ));
         }
@@ -121,22 +122,22 @@ impl Environment {
         let delayed = delayed.fold(0.0, f64::max);
         if delayed > DELAYED_SHARE_MAX {
             warnings.push(format!(
-                "a thread of the generator waited for a CPU {:.0} % of the time: others run on its \
-                 cores, and latencies include that wait",
+                "a generator thread waited for a CPU {:.0} % of the time because its cores are \
+                 shared; latencies include that wait",
                 delayed * 100.0
             ));
         }
         if let Some(cpus) = self.shared_cpus() {
             warnings.push(format!(
-                "generator and server may run on the same cores ({cpus}): each slows the other"
+                "generator and server may run on the same cores ({cpus}) and slow each other down"
             ));
         }
         if let (Some(asked), Pace::Rate { .. }) = (measured.asked_rate, load.pace) {
             let answered = measured.rate() + rate_of_errors(measured);
             if answered < asked * RATE_SHARE_MIN && !measured.was_interrupted {
                 warnings.push(format!(
-                    "asked for {asked:.0} requests a second, {answered:.0} were answered; at most \
-                     {} were due and not sent",
+                    "the target was {asked:.0} requests per second, but only {answered:.0} were \
+                     answered; the backlog peaked at {} requests",
                     measured.totals.backlog_max
                 ));
             }
@@ -148,15 +149,15 @@ impl Environment {
         let (unsent, unanswered) = (sum(|f| f.unsent), sum(|f| f.unanswered));
         if unsent > 0 {
             warnings.push(format!(
-                "{unsent} requests were due and never sent, the oldest for {:.3} s; they are in no \
-                 percentile, which would be worse with them",
+                "{unsent} scheduled requests were never sent (the oldest was {:.3} s overdue); \
+                 the percentiles exclude them and understate latency",
                 longest(|f| f.unsent_ns)
             ));
         }
         if unanswered > 0 {
             warnings.push(format!(
-                "{unanswered} requests were sent and never answered, the oldest due {:.3} s before \
-                 the end; they are in no percentile, which would be worse with them",
+                "{unanswered} requests were never answered (the oldest was due {:.3} s before the \
+                 end); the percentiles exclude them and understate latency",
                 longest(|f| f.unanswered_ns)
             ));
         }
@@ -200,7 +201,7 @@ fn rate_of_errors(measured: &Measured) -> f64 {
     measured.totals.errors.total() as f64 / measured.seconds().max(1e-9)
 }
 
-/// The day and second, UTC.
+/// The current date and time in UTC.
 fn date() -> String {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     date_of(since.as_secs())

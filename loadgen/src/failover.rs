@@ -1,5 +1,5 @@
-//! `mayfly-loadgen failover`: starts a cluster on this machine, takes its leader away under load,
-//! and writes a page with the result.
+//! `mayfly-loadgen failover`: starts a local cluster, kills or pauses its leader under load, and
+//! writes an HTML report.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,52 +23,51 @@ use crate::schedule::Arrival;
 use crate::server::{self, Login};
 use crate::terminal::{print, tell};
 
-/// Limit on the wait for a new leader: enough for an election of several rounds. The end of the run
-/// ends the wait, too.
+/// Timeout for a new leader, long enough for several election rounds. The wait also ends with the
+/// run.
 const NEW_LEADER_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Start a cluster on this machine, load it, take its leader away, and write a page with the
-/// result.
+/// Start a local cluster, kill or pause its leader under load, and write an HTML report.
 ///
-/// Each connection increments and reads a counter of its own, through the node to which it is
-/// connected, so that lost and doubled writes and stale reads are found. Requests become due at
-/// their own times even without a leader (open loop), so those of the election count.
+/// Each connection increments and reads its own counter, to detect lost writes, duplicated writes
+/// and stale reads. Requests follow a fixed schedule (open loop), so those due during the election
+/// are measured too.
 #[derive(Debug, Parser)]
 #[command(name = "mayfly-loadgen failover", version = mayfly::VERSION)]
 pub struct FailoverOptions {
-    /// The server [default: mayfly in the folder of this program, else in PATH]
+    /// Path of the server binary [default: mayfly next to this binary, or in PATH]
     #[arg(long, value_name = "FILE")]
     bin: Option<PathBuf>,
-    /// Nodes of the cluster
+    /// Number of nodes in the cluster
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(3..=9))]
     nodes: u16,
-    /// Start a node again when it has ended
+    /// Restart nodes that exit
     #[arg(long)]
     respawn: bool,
-    /// Requests a second
+    /// Requests per second
     #[arg(long, default_value = "2000", value_parser = parse_rate)]
     rate: f64,
-    /// Spacing of the requests
+    /// How requests are spaced in time
     #[arg(long, value_enum, default_value_t)]
     arrival: Arrival,
-    /// Interface of the nodes and of this program to their sockets; auto is uring where the kernel
-    /// has it and permits it, else epoll
+    /// Socket I/O backend for the nodes and the load generator; auto uses io_uring if the kernel
+    /// allows it, otherwise epoll
     #[arg(long, value_name = "INTERFACE", value_parser = io_parser(), default_value = "auto")]
     io: Io,
     /// Number of connections, spread over the nodes
     #[arg(short, long, default_value_t = 60)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
     clients: u16,
-    /// Measure for this time
+    /// Measure for this long
     #[arg(long, default_value = "10s", value_parser = parse_time)]
     duration: Duration,
-    /// Load the cluster for this time before it is measured
+    /// Warm up for this long before measuring
     #[arg(long, default_value = "1s", value_parser = parse_time)]
     warmup: Duration,
-    /// Time after the warm-up at which the leader is taken away
+    /// Inject the fault this long after the warm-up
     #[arg(long, default_value = "3s", value_parser = parse_time)]
     at: Duration,
-    /// How the leader is taken away
+    /// Fault to inject into the leader
     #[arg(long, value_enum, default_value_t)]
     fault: Fault,
     /// Resolution of the timeline, 10ms to 1s
@@ -80,10 +79,10 @@ pub struct FailoverOptions {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum Fault {
-    /// SIGKILL: its connections end at once
+    /// SIGKILL: the leader's connections close immediately
     #[default]
     Kill,
-    /// SIGSTOP until the end of the run: it falls silent, and only time-outs reveal it
+    /// SIGSTOP until the end of the run: only timeouts can detect the failure
     Pause,
 }
 
@@ -93,7 +92,7 @@ pub enum FailoverError {
     Cluster(#[from] ClusterError),
     #[error(transparent)]
     Bench(#[from] BenchError),
-    #[error("--at must be before the end of --duration")]
+    #[error("--at must be less than --duration")]
     Late,
     #[error("the cluster has no leader")]
     NoLeader,
@@ -138,7 +137,7 @@ pub fn run(options: &FailoverOptions) -> Result<(), FailoverError> {
     let events = vec![fault(options, nodes.clone())];
     let outcome = measure(&title, load, events, &environment, &mut log, Telling::Live, &login)?;
     if options.fault == Fault::Pause {
-        // A stopped process would keep the cluster from stopping in time.
+        // A paused process would delay the cluster's shutdown.
         for node in &nodes {
             signal(node.pid, Signal::CONT);
         }
@@ -151,7 +150,7 @@ pub fn run(options: &FailoverOptions) -> Result<(), FailoverError> {
     let outcomes = [outcome];
     let head = Head { title: "A cluster loses its leader", lead: &lead };
     write_files(&files, &Run { environment: &environment, outcomes: &outcomes }, &head)?;
-    print(&format!("{lead}\nThe picture: {}", html.display()));
+    print(&format!("{lead}\nReport: {}", html.display()));
     if outcomes[0].verified.is_some_and(|found| found.has_faults()) {
         return Err(BenchError::Faults.into());
     }
@@ -183,7 +182,7 @@ fn load(options: &FailoverOptions, nodes: &[Node]) -> Load {
     }
 }
 
-/// Takes the leader away at the time of the fault, and notes which node leads next.
+/// Injects the fault into the leader, then records which node is elected next.
 fn fault(options: &FailoverOptions, nodes: Vec<Node>) -> Event {
     let fault = options.fault;
     let patience = (options.duration - options.at).min(NEW_LEADER_PATIENCE);
@@ -210,7 +209,7 @@ fn lead(outcome: &Outcome) -> String {
     let answered = totals.ok + errors;
     let first = outcome.marks().into_iter().next();
     let pause = match first {
-        None => "The leader was not taken away.".to_owned(),
+        None => "No fault was injected.".to_owned(),
         Some((mark, outage)) => {
             let at = mark.at_ns as f64 / 1e9;
             let pause = outage.map(|outage| outage.len_ns(measured.elapsed_ns) as f64 / 1e6);
@@ -222,7 +221,7 @@ fn lead(outcome: &Outcome) -> String {
                     format!("After {at:.2} s: {label}. Nothing succeeded for {ms:.1} ms{again}.")
                 }
                 None => format!(
-                    "After {at:.2} s: {}. No time without success was longer than {bucket} ms.",
+                    "After {at:.2} s: {}. No outage was longer than {bucket} ms.",
                     mark.label
                 ),
             }
@@ -231,15 +230,15 @@ fn lead(outcome: &Outcome) -> String {
     let kept = match outcome.verified {
         Some(found) if found.has_faults() => format!(" {}.", text::verified(&found)),
         Some(found) => format!(
-            " All {} acknowledged increments are there, none ran twice, no read was stale.",
+            " All {} acknowledged increments survived, with no duplicates or stale reads.",
             found.acked
         ),
         None => String::new(),
     };
-    format!("{pause} Of {answered} requests {errors} failed.{kept}")
+    format!("{pause} {errors} of {answered} requests failed.{kept}")
 }
 
-/// A clause about the longest outage close behind `first`; empty without one.
+/// A clause describing the longest outage soon after `first`; empty if there is none.
 fn again(outcome: &Outcome, first: Outage) -> String {
     let outages = outcome.outages();
     let later = outcome.series(first).skip(1);

@@ -1,9 +1,9 @@
-//! Histories of operations on registers, for a checker of linearizability. Each connection reads
-//! and writes a few keys; every value is written once; requests and replies are recorded.
+//! Records register histories for a linearizability checker. Each connection reads a few keys and
+//! writes unique values to them.
 //!
-//! The file has the format of Jepsen's Knossos: one EDN map a line, in the order of time, with
-//! values `[key value]`, as Jepsen writes independent keys. A write whose fate is unknown ends as
-//! `:info`. It may still take effect, so its connection goes on as a new process.
+//! The file is in the format of Jepsen's Knossos: one EDN map per line, in time order, with `[key
+//! value]` tuples as in Jepsen's independent keys. A write with an unknown outcome completes as
+//! `:info`. It may still take effect, so its connection continues under a new process number.
 
 use std::io::{self, Write};
 
@@ -13,17 +13,17 @@ use crate::reply::{Kind, Reply};
 use crate::suite;
 use crate::verify;
 
-/// Limit on the operations of one history, some 100 bytes each in memory: a checker takes minutes
-/// for far fewer. The run ends at this number, as a history with a gap could not be judged.
+/// Maximum operations in a history, at about 100 bytes of memory each. A checker needs minutes for
+/// far fewer. The run stops at this limit, since an incomplete history cannot be checked.
 pub const OPERATIONS_MAX: u64 = 1_000_000;
 
-/// Number of registers without `-r`: few, so that connections meet.
+/// Number of registers without `-r`. It is small so that connections contend.
 pub const KEYS_DEFAULT: u64 = 5;
 
-/// Percent of the operations that read.
+/// Percentage of operations that are reads.
 const READS: u64 = 50;
 
-/// Codes of errors after which a request has not run.
+/// Error codes that guarantee the request did not run.
 const REFUSALS: [&str; 7] =
     ["MOVED", "READONLY", "LOADING", "NOAUTH", "NOPERM", "OOM", "WRONGTYPE"];
 
@@ -55,13 +55,12 @@ pub struct Entry {
     pub time_ns: u64,
 }
 
-/// One connection's part in a history. It has at most one request on its way.
+/// One connection's part of a history. It has at most one request in flight.
 #[derive(Clone, Debug)]
 pub struct Registers {
     prefix: String,
     process: u64,
-    /// Distance between the process numbers of this connection, and between the values that it
-    /// writes.
+    /// Stride between this connection's process numbers, and between the values that it writes.
     step: u64,
     next_value: u64,
     current: Option<(Function, u64, Option<u64>)>,

@@ -1,4 +1,4 @@
-//! Picks the keys that requests name. PURE: randomness comes from a seed.
+//! Picks the keys for requests. PURE: randomness comes from a seed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,7 +24,7 @@ pub enum Distribution {
         keys: f64,
         requests: f64,
     },
-    /// One after another, beginning again after the last.
+    /// In order, wrapping around after the last key.
     Sequential,
 }
 
@@ -34,13 +34,13 @@ pub const THETA_DEFAULT: f64 = 0.99;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DistributionError {
     #[error(
-        "unknown key distribution '{0}': uniform, zipfian[:THETA], latest[:THETA], \
+        "unknown key distribution '{0}': expected uniform, zipfian[:THETA], latest[:THETA], \
          hotspot[:KEYS:REQUESTS] or sequential"
     )]
     Unknown(String),
-    #[error("a zipfian theta is between 0 and 1, both excluded, and '{0}' is not")]
+    #[error("invalid zipfian theta '{0}': must be greater than 0 and less than 1")]
     Theta(String),
-    #[error("a hotspot has two shares between 0 and 1, as in hotspot:0.2:0.8")]
+    #[error("hotspot takes two fractions between 0 and 1, e.g. hotspot:0.2:0.8")]
     Hotspot,
 }
 
@@ -93,7 +93,7 @@ pub struct Picker {
     count: u64,
     /// Number of keys that all threads have inserted after the first `count`.
     inserted: Arc<AtomicU64>,
-    /// The next unique number, and the distance to the one after it.
+    /// The next unique number, and the stride.
     unique: (u64, u64),
     rng: Rng,
     method: Method,
@@ -127,7 +127,7 @@ impl Picker {
             Distribution::Hotspot { keys, requests } => {
                 Method::Hotspot { hot: ((count as f64 * keys) as u64).clamp(1, count), requests }
             }
-            // Threads take turns, so that together they name each key once per round.
+            // Threads interleave, so that together they pick each key once per round.
             Distribution::Sequential => {
                 Method::Sequential { next: part as u64 % count, step: parts as u64 % count }
             }
@@ -137,15 +137,15 @@ impl Picker {
         Self { count, inserted: Arc::default(), unique, rng: Rng::with_seed(seed), method }
     }
 
-    /// Shares the count of insertions with other threads, and begins the unique numbers at `base`.
+    /// Shares the insert counter with other threads, and starts the unique numbers at `base`.
     pub fn sharing(mut self, inserted: Arc<AtomicU64>, base: u64) -> Self {
         self.inserted = inserted;
         self.unique.0 += base;
         self
     }
 
-    /// A new key after all others, which is the latest from now on. A request that reads it may be
-    /// sent before the one that writes it.
+    /// Allocates the next new key, which becomes the latest. A read of it may be sent before the
+    /// write that creates it.
     #[inline]
     pub fn insert(&mut self) -> u64 {
         self.count + self.inserted.fetch_add(1, Ordering::Relaxed)
@@ -190,15 +190,15 @@ impl Picker {
     }
 }
 
-/// Ranks by Gray et al., "Quickly Generating Billion-Record Synthetic Databases" (SIGMOD 1994), as
-/// YCSB has it.
+/// Generates ranks as YCSB does, following Gray et al., "Quickly Generating Billion-Record
+/// Synthetic Databases" (SIGMOD 1994).
 #[derive(Clone, Debug)]
 struct Zipfian {
     count: f64,
     alpha: f64,
     zeta: f64,
     eta: f64,
-    /// The share of the two first ranks.
+    /// The combined share of the first two ranks.
     second: f64,
 }
 
@@ -215,7 +215,7 @@ impl Zipfian {
         Self { count: count as f64, alpha: 1.0 / (1.0 - theta), zeta, eta, second }
     }
 
-    /// The rank of a number that is uniform between 0 and 1, from 0.
+    /// Maps a uniform sample between 0 and 1 to a zero-based rank.
     #[inline]
     fn rank(&self, uniform: f64) -> u64 {
         let scaled = uniform * self.zeta;
@@ -244,8 +244,7 @@ fn zeta(count: u64, theta: f64) -> f64 {
     zeta_exact(ZETA_TERMS, theta) + integral(count as f64 + 0.5) - integral(ZETA_TERMS as f64 + 0.5)
 }
 
-/// Spreads ranks over the keys, so that keys that are named often are not neighbours (FNV-1a over
-/// the bytes of the rank, as YCSB does).
+/// Hashes a rank to a key, so that hot keys are not adjacent (FNV-1a, as in YCSB).
 fn scatter(rank: u64, count: u64) -> u64 {
     let hash = rank.to_le_bytes().iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
@@ -278,7 +277,7 @@ mod tests {
         };
         for (from, to) in [(0, 1), (1, 2), (2, 10), (10, 100), (100, 1000), (1000, 10_000)] {
             let (seen, wanted) = (share(from..to), expected(from as u64..to as u64));
-            // The method is exact for the first two ranks and near for the others.
+            // The method is exact for the first two ranks and approximate for the rest.
             let off = (seen / wanted - 1.0).abs();
             assert!(off < if to <= 2 { 0.01 } else { 0.12 }, "{from}..{to}: {seen}, not {wanted}");
         }

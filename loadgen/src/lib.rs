@@ -1,41 +1,41 @@
-//! A load generator for servers that speak the Redis protocol. It shows the latency that users see,
-//! also while a server stalls, and through a failover.
+//! A load generator for servers that speak the Redis protocol. It measures the latency that clients
+//! see, including during stalls and failovers.
 //!
-//! redis-benchmark waits for a reply before it sends again. When a server stalls for two seconds,
-//! 50 connections see 50 slow requests, and the thousands that users would have sent meanwhile are
-//! in no percentile: coordinated omission. With a rate, this generator is an open loop instead:
-//! requests become due at their own times even if the server stalls, and latency counts from then.
-//! The reports also have the time from when a request was sent (service time), for comparison.
+//! redis-benchmark waits for a reply before it sends again. If a server stalls for two seconds, 50
+//! connections record 50 slow requests, and the thousands that users would have sent meanwhile are
+//! missing from the percentiles. This is called coordinated omission. With `--rate`, this generator
+//! runs an open loop instead: each request is *due* at a scheduled time even if the server stalls,
+//! and latency is measured from that time. For comparison, reports also show latency from the
+//! actual send time (service time).
 //!
 //! # Code map
 //!
-//! - [`worker`]: one loading thread, pass by pass over a ring of sockets (`mayfly::net::ring`),
-//!   and its connections ([`client`]). With [`template`] (requests encoded once), [`keys`],
-//!   [`schedule`] (when requests are due), [`reply`] (where replies end), [`record`] (what is
-//!   measured, bucket by bucket).
-//! - [`run`]: the threads, the events, the interrupts of one run; [`collect`]: their sums.
-//! - [`verify`]: checks that acknowledged writes are kept, run once, and are seen by later reads.
-//! - [`history`]: records requests and replies for a checker of linearizability.
+//! - [`worker`]: a worker thread, which runs an event loop over `mayfly::net::ring`, and its
+//!   connections ([`client`]). It uses [`template`] (pre-encoded requests), [`keys`], [`schedule`]
+//!   (when requests are due), [`reply`] (reply framing) and [`record`] (per-bucket measurements).
+//! - [`run`]: manages a run's threads, events and interrupts. [`collect`] aggregates the results.
+//! - [`verify`]: detects lost writes, duplicated writes and stale reads.
+//! - [`history`]: records requests and replies for a linearizability checker.
 //! - [`subscribers`]: counts the messages that subscribers get, and measures their latency.
-//! - [`outage`]: times without success, and the events before them.
-//! - [`environment`], [`server`]: the machine and the servers of a measurement, and reasons to
-//!   doubt it.
-//! - [`report`]: text, CSV, JSON, HdrHistogram's files, the page. [`compare`]: two reports side
-//!   by side. [`terminal`]: printing that survives a closed pipe.
-//! - [`tls`]: the way of all connections to their servers.
+//! - [`outage`]: finds outages and the events that may have caused them.
+//! - [`environment`], [`server`]: describe the machine and the servers, and warn about unreliable
+//!   results.
+//! - [`report`]: text, CSV, JSON, HdrHistogram and HTML output. [`compare`]: two reports side by
+//!   side. [`terminal`]: printing that survives a closed pipe.
+//! - [`tls`]: the transport, TCP or TLS.
 //! - [`sweep`]: several rates in one run.
-//! - [`cli`], [`suite`], [`workloads`], [`values`], [`load`], [`mod@bench`]: from the command line
-//!   to a load. [`failover`] does the same for a cluster that it starts ([`cluster`]).
+//! - [`cli`], [`suite`], [`workloads`], [`values`], [`load`], [`mod@bench`]: turn the command line
+//!   into a load. [`failover`] does the same for a cluster that it starts ([`cluster`]).
 //!
 //! # Invariants
 //!
 //! - The clock starts when all threads have made their connections.
-//! - Each reply is recorded once, in the bucket of time in which it came; all sums are of buckets.
-//!   A mix also records it for its operation, over the whole run.
-//! - Only successes have a latency. Errors are counted by code; a request whose connection was lost
-//!   is an error; requests that were never sent or answered are counted apart from both.
-//! - Queues are bounded: requests on their way by connections times the pipeline; requests that
-//!   wait are counted, not stored.
+//! - Each reply is recorded once, in the time bucket in which it arrived, and totals are sums of
+//!   buckets. A mix also keeps whole-run totals per operation.
+//! - Latency is recorded only for successes. Errors are counted by code, and include requests whose
+//!   connection was lost. Unsent and unanswered requests are counted separately.
+//! - Queues are bounded: at most connections times pipeline depth requests are in flight, and the
+//!   backlog is counted, not stored.
 
 pub mod bench;
 pub mod cli;

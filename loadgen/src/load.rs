@@ -1,4 +1,4 @@
-//! Describes a run: its servers, its requests, their number and their pace.
+//! Describes a run: its servers, workload, request count and rate.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,28 +15,27 @@ use crate::suite;
 use crate::template::{Numbers, Template};
 use crate::tls::Transport;
 
-/// Limit on the first unique number of a run. It leaves room for the others, as numbers have twelve
-/// digits.
+/// Upper bound for a run's first unique number, leaving room to count up within twelve digits.
 const UNIQUE_BASE_MAX: u64 = 500_000_000_000;
 
-/// Limit on the operations that have results of their own, since each takes a histogram of 140 KB
-/// in each thread. The rest share one.
+/// Maximum operations reported separately, since each needs a 140 KB histogram per thread. The rest
+/// share one.
 const NAMES_MAX: usize = 64;
 
-/// Time-out of WAIT, so that a run without enough replicas shows errors instead of hanging.
+/// WAIT timeout, so that a run with too few replicas reports errors instead of hanging.
 const WAIT_MS: &str = "5000";
 
-/// Everything that the loading threads need to know.
+/// Everything that the worker threads need to know.
 #[derive(Clone, Debug)]
 pub struct Load {
-    /// Connections are spread over these in turn; one that is lost goes to the next.
+    /// Connections are assigned to these round-robin; a lost connection moves to the next server.
     pub servers: Vec<SocketAddr>,
-    /// Number of connections of all threads.
+    /// Total connections across all threads.
     pub clients: usize,
     pub threads: usize,
-    /// The threads' interface to their sockets.
+    /// The socket I/O backend.
     pub io: Io,
-    /// Requests on their way at once on each connection.
+    /// Requests in flight per connection.
     pub pipeline: usize,
     pub connections: Connections,
     /// The requests that each connection sends first.
@@ -44,11 +43,11 @@ pub struct Load {
     pub work: Work,
     pub keys: Keys,
     pub pace: Pace,
-    /// Number of requests of all threads; `None` if only the time ends the run.
+    /// Total requests across all threads; `None` if the run has only a time limit.
     pub requests: Option<u64>,
-    /// Length of the measurement after the warm-up; `None` if only the requests end it.
+    /// Measurement time after the warm-up; `None` if the run has only a request limit.
     pub duration: Option<Duration>,
-    /// Length of the load before the measurement.
+    /// How long the load runs before measurement starts.
     pub warmup: Duration,
     pub redirects: Redirects,
     /// Length of the written values, as the report shows it.
@@ -65,13 +64,13 @@ pub enum Connections {
     Renewed,
 }
 
-/// How a reply `MOVED` is treated.
+/// How a `MOVED` reply is handled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Redirects {
     /// As an error.
     #[default]
     Counted,
-    /// The connection goes to the named server and sends its requests again there.
+    /// The client reconnects to the named server and resends its requests.
     Followed,
 }
 
@@ -79,7 +78,7 @@ pub enum Redirects {
 pub struct Greeting {
     pub bytes: Vec<u8>,
     pub replies: u32,
-    /// Its handshake comes before the bytes.
+    /// Any TLS handshake happens before `bytes` are sent.
     pub transport: Transport,
 }
 
@@ -98,9 +97,9 @@ pub struct Keys {
 
 #[derive(Clone, Copy, Debug)]
 pub enum Pace {
-    /// Each connection sends its next requests after the replies.
+    /// Closed loop: each connection waits for replies before it sends more.
     AnswerDriven,
-    /// So many requests become due each second, even if the server stalls.
+    /// Open loop: requests are scheduled at this rate, even if the server stalls.
     Rate { per_second: f64, arrival: Arrival },
 }
 
@@ -110,14 +109,14 @@ pub enum Work {
     /// Each connection increments and reads a counter of its own, and checks the replies
     /// ([`crate::verify`]).
     Counters {
-        /// Start of each key.
+        /// Key prefix.
         prefix: String,
         /// Share of reads in percent.
         reads: u8,
     },
     /// Connections read and write registers, and record what they do ([`crate::history`]).
     Registers {
-        /// Start of each key.
+        /// Key prefix.
         prefix: String,
     },
 }
@@ -126,11 +125,11 @@ pub enum Work {
 #[derive(Clone, Debug)]
 pub struct Workload {
     operations: Vec<Operation>,
-    /// The sums of the weights up to each operation.
+    /// Cumulative weights of the operations.
     sums: Vec<u64>,
     /// Number of keys that all threads have inserted.
     inserted: Arc<AtomicU64>,
-    /// First unique number. It comes from the clock, so that runs do not share numbers.
+    /// The first unique number, derived from the clock so that runs do not overlap.
     unique_base: u64,
     subscription: Option<Subscription>,
     /// Empty unless results are reported for each operation.
@@ -145,17 +144,18 @@ pub(crate) struct Wait {
     pub request: Vec<u8>,
 }
 
-/// One request of the load: a command, or several, each sent after the reply to the one before it.
+/// One logical request: a command, or a sequence in which each command waits for the previous
+/// reply.
 #[derive(Clone, Debug)]
 pub struct Operation {
     /// Share among all operations, relative to the sum of the weights.
     pub weight: u64,
-    /// Lists of commands, each of which is used equally often.
+    /// Alternative command lists, chosen equally often.
     pub variants: Vec<Vec<Template>>,
     pub next: Next,
 }
 
-/// The replies after which an operation goes on with its next command. An error always ends it.
+/// When an operation continues with its next command. An error always ends it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Next {
@@ -219,7 +219,7 @@ impl Workload {
         self
     }
 
-    /// Names the operations in their order. Several operations then have results of their own.
+    /// Names the operations, in order. If there are several, each is reported separately.
     pub fn named(mut self, mut names: Vec<String>) -> Self {
         assert_eq!(names.len(), self.operations.len());
         if names.len() > NAMES_MAX {
@@ -272,7 +272,7 @@ impl Workload {
         self.begin_named(out, picker).1
     }
 
-    /// Like [`Self::begin`]; also returns the operation's place in [`Load::operation_names`].
+    /// Like [`Self::begin`], but also returns the operation's index in [`Load::operation_names`].
     #[inline]
     pub(crate) fn begin_named(&self, out: &mut Vec<u8>, picker: &mut Picker) -> (u8, Option<Rest>) {
         let operation = match &self.sums[..] {
@@ -297,7 +297,7 @@ impl Workload {
         (name, Some(Rest { operation, variant, step: 1, numbers }))
     }
 
-    /// Whether an operation goes on after a reply. `is_nil`: the reply was nil.
+    /// Whether an operation continues after a reply; `is_nil` says whether that reply was nil.
     pub fn goes_on(&self, rest: &Rest, is_nil: bool) -> bool {
         match self.operations[rest.operation].next {
             Next::Always => true,
@@ -316,7 +316,7 @@ impl Workload {
 }
 
 impl Load {
-    /// The operations that have results of their own.
+    /// The operations that are reported separately.
     pub fn operation_names(&self) -> &[String] {
         match &self.work {
             Work::Mix(workload) => &workload.names,
@@ -338,7 +338,7 @@ impl Load {
         }
     }
 
-    /// The part of thread `part` in `whole`, which is for all threads.
+    /// Thread `part`'s share of `whole`.
     pub fn share(&self, whole: u64, part: usize) -> u64 {
         let (threads, part) = (self.threads as u64, part as u64);
         whole / threads + u64::from(part < whole % threads)

@@ -1,4 +1,4 @@
-//! The program: reads the command line, runs what it asks for.
+//! Entry point: parses the command line and dispatches.
 
 use std::process::ExitCode;
 
@@ -12,8 +12,8 @@ fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
     let first = arguments.nth(1).unwrap_or_default().to_string_lossy().into_owned();
     let words = std::iter::once(format!("mayfly-loadgen {first}").into()).chain(arguments);
-    // These are no subcommands of clap: any other word in their place begins a command of the
-    // user's own, as with redis-benchmark.
+    // These are not clap subcommands, because any other first argument starts a custom command, as
+    // in redis-benchmark.
     let outcome = match &first[..] {
         "failover" => {
             failover::run(&FailoverOptions::parse_from(words)).map_err(|error| error.to_string())

@@ -1,14 +1,14 @@
-//! Finds the times without success, and the fault that may have caused each. PURE: no I/O, no
-//! clock.
+//! Finds outages (periods with no successful request) and the fault that may have caused each.
+//! PURE: no I/O, no clock.
 
 use std::ops::Range;
 
 use crate::collect::Bucket;
 
-/// A time without success. Nanoseconds since the measuring began.
+/// A period with no successful request. Times are in nanoseconds since measurement began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outage {
-    /// The last success before it; the beginning, if nothing ever succeeded.
+    /// The last success before the outage, or the start of the run if nothing ever succeeded.
     pub start_ns: u64,
     /// The first success after it. `None` when none came before the end.
     pub end_ns: Option<u64>,
@@ -20,10 +20,10 @@ impl Outage {
     }
 }
 
-/// A time without success is an outage when it is this many times longer than usual.
+/// A gap between successes is an outage if it is this many times the average gap.
 const USUAL_TIMES: u64 = 20;
 
-/// Something that happened at a time of the run.
+/// An event on the run's timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
     pub at_ns: u64,
@@ -35,12 +35,12 @@ pub struct Mark {
 pub enum MarkKind {
     /// May be the cause of an outage.
     Fault,
-    /// Only informs.
+    /// Informational only.
     Note,
 }
 
-/// The shortest time without success that counts as an outage. Shorter ones hide within a bucket,
-/// or are usual at this rate.
+/// The shortest gap that counts as an outage. Shorter gaps are below the bucket resolution, or
+/// normal at this rate.
 pub fn outage_ns_min(timeline: &[Bucket], bucket_ns: u64) -> u64 {
     let ok: u64 = timeline.iter().map(|bucket| bucket.ok).sum();
     let time = timeline.len() as u64 * bucket_ns;
@@ -53,7 +53,7 @@ pub fn outages(timeline: &[Bucket], bucket_ns: u64, end_ns: u64) -> Vec<Outage> 
     let mut found = Vec::new();
     let mut last = None;
     for (first, next) in timeline.iter().filter_map(|bucket| bucket.successes_ns) {
-        // The time before the first success, in which connections are made, is no outage.
+        // The time before the first success is connection setup, not an outage.
         let start_ns = last.unwrap_or(first);
         if first.saturating_sub(start_ns) >= min {
             found.push(Outage { start_ns, end_ns: Some(first) });
@@ -73,14 +73,14 @@ pub struct Blame {
     pub at_ns: u64,
     /// Time of the next fault.
     pub next_ns: Option<u64>,
-    /// The last success may be this long before the fault, as successes come at intervals.
+    /// The last success may precede the fault by this much, since successes are not continuous.
     pub slack_ns: u64,
     /// The outage may begin this long after the fault.
     pub reach_ns: u64,
 }
 
-/// The outage that a fault may have caused: the first that begins with it or after it. A later one
-/// may be longer, but can have another cause.
+/// The first outage that starts at or after the fault. A later one may be longer, but may have
+/// another cause.
 ///
 /// Precondition: the outages are in order.
 pub fn outage_after(outages: &[Outage], blame: Blame) -> Option<Outage> {
@@ -93,8 +93,8 @@ pub fn outage_after(outages: &[Outage], blame: Blame) -> Option<Outage> {
         .copied()
 }
 
-/// The places in `outages` of `first` and of those that follow it, each within `gap_ns` of the one
-/// before. A picture of a fault shows them together.
+/// The indexes in `outages` of `first` and of the outages that follow it at most `gap_ns` apart.
+/// The report plots them together.
 pub fn series(outages: &[Outage], first: Outage, gap_ns: u64) -> Range<usize> {
     let Some(from) = outages.iter().position(|outage| *outage == first) else { return 0..0 };
     let is_close =

@@ -1,27 +1,26 @@
-//! Records the results of one thread in buckets of time: successes, errors by code, latencies.
+//! Records one thread's successes, errors and latencies in time buckets.
 //!
-//! A recorder fills one [`Sample`] per bucket of time and hands it over when the bucket ends, so
-//! that the loading thread records each reply once; all sums are made elsewhere.
+//! A recorder fills one [`Sample`] per bucket and emits it when the bucket ends. The worker thread
+//! thus records each reply once, and aggregation happens elsewhere.
 
 use hdrhistogram::Histogram;
 
 use crate::client::Batch;
 
-/// Longest latency in microseconds; longer ones count as this.
+/// Latencies are clamped to this many microseconds.
 pub const LATENCY_US_MAX: u64 = 60_000_000;
 
-/// Limit on the error codes that are counted by themselves; the rest are counted together. Redis
-/// has about 30.
+/// Maximum error codes counted separately; the rest share one counter. Redis has about 30.
 const CODES_MAX: usize = 32;
 
-/// Longest first word of an error that can be its code.
+/// Maximum length of an error code.
 const CODE_BYTES_MAX: usize = 24;
 
 pub const CODE_OTHER: &str = "other";
-/// The connection ended with the request on its way: whether it ran is unknown.
+/// The connection closed with the request in flight, so its outcome is unknown.
 pub const CODE_LOST: &str = "connection lost";
 
-/// A histogram of microseconds, exact to three digits.
+/// A histogram of microseconds with three significant digits.
 pub fn new_histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LATENCY_US_MAX, 3)
         .expect("invariant: 1 us to 60 s in three digits are valid bounds")
@@ -30,7 +29,7 @@ pub fn new_histogram() -> Histogram<u64> {
 /// Latencies of successful requests.
 #[derive(Clone, Debug)]
 pub struct Latencies {
-    /// Counted from when the request was due in an open loop, else from when it was sent.
+    /// Measured from the scheduled send time in an open loop, otherwise from the actual send time.
     pub response: Histogram<u64>,
     /// Counted from when the request was sent. `None` in a closed loop, where both are the same.
     pub service: Option<Histogram<u64>>,
@@ -61,7 +60,7 @@ impl Latencies {
     }
 }
 
-/// Whether requests are sent when they are due, or after the reply to the one before.
+/// Whether requests are sent on a schedule (open loop) or after the previous reply (closed loop).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Model {
     Open,
@@ -114,7 +113,7 @@ pub fn error_code(text: &[u8]) -> &str {
     }
 }
 
-/// One thread's bucket of time. Times are nanoseconds since the measuring began.
+/// One thread's results for one time bucket. Times are in nanoseconds since measurement began.
 #[derive(Debug)]
 pub struct Sample {
     /// Counted from 0.
@@ -223,8 +222,7 @@ impl Recorder {
         self.operations.get_mut(usize::from(batch.operation)).filter(|_| measures)
     }
 
-    /// Hands over every bucket that has ended by `now_ns`. Results from before the start are not
-    /// recorded.
+    /// Emits every bucket that has ended by `now_ns`. Warm-up results are discarded.
     pub fn roll(&mut self, now_ns: u64, mut hand_over: impl FnMut(Sample)) {
         while now_ns >= self.bucket_end_ns() {
             let next = Sample::new(self.current.bucket + 1);
@@ -232,7 +230,7 @@ impl Recorder {
         }
     }
 
-    /// The last bucket, which has not ended. Nothing is recorded after it.
+    /// Returns the last, partial bucket. Nothing is recorded after it.
     pub fn finish(&mut self) -> Sample {
         let next = Sample::new(self.current.bucket + 1);
         std::mem::replace(&mut self.current, next)
@@ -242,7 +240,7 @@ impl Recorder {
         self.start_ns + (self.current.bucket + 1) * self.bucket_ns
     }
 
-    /// Takes back histograms that were handed over.
+    /// Recycles the histograms of an emitted sample.
     pub fn reuse(&mut self, mut latencies: Latencies) {
         latencies.clear();
         self.spare.push(latencies);

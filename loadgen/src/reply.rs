@@ -1,16 +1,15 @@
-//! Finds the ends of replies in input that arrives in any pieces. PURE: no I/O, no clock.
+//! Finds reply boundaries in input that may be split anywhere. PURE: no I/O, no clock.
 //!
-//! Most loads only count replies, so none is built: an aggregate is kept as the number of its
-//! elements still to come, a bulk string as the number of its bytes. Reads RESP2 and RESP3.
+//! Most loads only count replies, so the scanner builds no values. It tracks only how many elements
+//! remain in an aggregate and how many bytes in a bulk string. Supports RESP2 and RESP3.
 
 use memchr::memchr;
 
-/// Bytes at the start of a reply that its reader sees: enough for an error's text, a number, or a
-/// mark at the start of a value.
+/// How much of a reply's start the caller sees: enough for an error text, a number, or a marker at
+/// the start of a value.
 pub const HEAD_BYTES_MAX: usize = 256;
 
-/// Limit on a header line. A longer one is an error of the protocol: Redis cuts its error texts far
-/// below.
+/// A longer header line is a protocol error. Redis truncates its error texts well below this.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,8 +19,8 @@ pub enum Kind {
     Error,
 }
 
-/// A whole reply. `head` is the text of a simple reply, or the start of a bulk string (at most
-/// [`HEAD_BYTES_MAX`] bytes); of an aggregate it is empty.
+/// A complete reply. `head` is the text of a simple reply or the start of a bulk string (at most
+/// [`HEAD_BYTES_MAX`] bytes), and is empty for an aggregate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reply<'a> {
     pub kind: Kind,
@@ -29,17 +28,17 @@ pub struct Reply<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the server's bytes are not of the Redis protocol")]
+#[error("protocol error: the server's reply is not valid RESP")]
 pub struct ProtocolError;
 
-/// The state between two pieces of one connection's input.
+/// Parser state carried between reads on one connection.
 #[derive(Debug, Default)]
 pub struct Scanner {
-    /// The start of a header line whose end has not come.
+    /// An incomplete header line.
     line: Vec<u8>,
     /// Bytes of a bulk string, including its line end, that are still to come.
     body_left: u64,
-    /// Start of the current bulk string, if that is a reply by itself.
+    /// The start of the current bulk string, if it is a top-level reply.
     head: Vec<u8>,
     /// Bytes of the bulk string that are still to be copied to `head`.
     head_left: usize,
@@ -56,7 +55,7 @@ enum Header {
     Scalar(Kind),
     Bulk(Kind, u64),
     Aggregate(u64),
-    /// Elements that come before the reply that they describe.
+    /// RESP3 attributes, which precede the reply that they describe.
     Attribute(u64),
     Push(u64),
 }
@@ -209,7 +208,7 @@ fn header(text: &[u8]) -> Result<Header, ProtocolError> {
     })
 }
 
-/// Up to 10 digits: Redis's longest string has 512 MiB, and no aggregate has more elements.
+/// Up to 10 digits: Redis strings are at most 512 MiB, and aggregate counts fit too.
 fn parse_len(digits: &[u8]) -> Option<u64> {
     if digits.is_empty() || digits.len() > 10 {
         return None;

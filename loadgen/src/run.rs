@@ -1,5 +1,5 @@
-//! Runs a load from its first connection to its last reply: starts the threads, gathers their
-//! reports, triggers the events, and stops when asked to.
+//! Runs a load: starts the worker threads, collects their reports, triggers events and handles
+//! interrupts.
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,7 +20,7 @@ use crate::worker::{self, Control, Message};
 /// Interval at which interrupts are checked.
 const TICK: Duration = Duration::from_millis(50);
 
-/// Open files that the process needs beside its connections.
+/// File descriptors needed in addition to the connections.
 const FILES_RESERVED: u64 = 64;
 
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +31,9 @@ pub enum RunError {
     Worker(String),
     #[error("cannot handle signals: {0}")]
     Signals(#[source] io::Error),
-    #[error("{clients} connections need more open files than are allowed (ulimit -n): {limit}")]
+    #[error(
+        "{clients} connections exceed the open file limit of {limit}; raise ulimit -n or lower -c"
+    )]
     OpenFiles { clients: usize, limit: u64 },
 }
 
@@ -51,7 +53,7 @@ pub fn listen_for_interrupts() -> Result<(), RunError> {
     Ok(())
 }
 
-/// Number of requests to stop that the process has got.
+/// Number of stop signals received.
 pub fn interrupts() -> usize {
     INTERRUPTS.get().map_or(0, |count| count.load(Ordering::Relaxed))
 }
@@ -73,7 +75,7 @@ pub fn raise_limits(clients: usize) -> Result<(), RunError> {
     }
 }
 
-/// An action at a given time of the run, on a thread of its own.
+/// An action to run at a given time, on its own thread.
 pub struct Event {
     /// Time since the measuring began.
     pub at: Duration,
@@ -89,7 +91,7 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// The beginning of the measuring. Waits until the clock of the run has started.
+    /// When measurement begins. Blocks until the run's clock has started.
     fn start(&self) -> Instant {
         self.control.epoch() + self.warmup
     }
@@ -113,11 +115,10 @@ impl Marks {
 #[derive(Debug)]
 pub struct Measured {
     pub totals: Totals,
-    /// From the beginning of the measuring to the last success, or to the end of sending if that
-    /// was later.
+    /// From the start of measurement to the last success or the end of sending, whichever is later.
     pub elapsed_ns: u64,
     pub marks: Vec<Mark>,
-    /// Requests a second that were asked for.
+    /// The target rate, in requests per second.
     pub asked_rate: Option<f64>,
     pub was_interrupted: bool,
 }
@@ -127,13 +128,13 @@ impl Measured {
         self.elapsed_ns as f64 / 1e9
     }
 
-    /// Successes a second.
+    /// Successful requests per second.
     pub fn rate(&self) -> f64 {
         if self.elapsed_ns == 0 { 0.0 } else { self.totals.ok as f64 / self.seconds() }
     }
 }
 
-/// Runs `load`. Calls `on_interval` about once a second with the results of that time.
+/// Runs `load`, calling `on_interval` about once per second with that interval's results.
 pub fn run(
     load: &Arc<Load>,
     events: Vec<Event>,
@@ -171,7 +172,7 @@ pub fn run(
         match messages.recv_timeout(TICK) {
             Ok((part, Message::Sample(sample))) => {
                 if let Some(spare) = collector.on_sample(part, sample, &mut on_interval) {
-                    // Fails if the thread has ended, which needs no histograms.
+                    // Fails only if the thread has exited and no longer needs histograms.
                     let _gone = handles[part].spares.send(spare);
                 }
             }
@@ -184,7 +185,7 @@ pub fn run(
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => {
-                failure = Some("a loading thread ended early".to_owned());
+                failure = Some("a worker thread exited unexpectedly".to_owned());
                 break;
             }
         }

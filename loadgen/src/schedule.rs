@@ -1,18 +1,18 @@
-//! Computes when requests are due in an open loop. PURE: time comes as a number.
+//! Computes when requests are due in an open loop. PURE: the caller passes in the time.
 //!
-//! Times are nanoseconds since the run began. A schedule is an endless sequence, and two with the
-//! same seed are equal. So an open loop need not store its backlog: one copy of the schedule counts
-//! the requests that have become due, another gives the times of those that are sent.
+//! Times are in nanoseconds since the run began. A schedule is an infinite sequence determined by
+//! its seed, so an open loop need not store its backlog. One copy of the schedule counts the
+//! requests that are due, and a second copy replays their due times as they are sent.
 
 use fastrand::Rng;
 
-/// Spacing of the requests of a rate.
+/// How requests are spaced in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Arrival {
     /// At equal intervals.
     #[default]
     Constant,
-    /// At random, independently of each other, as from many independent users.
+    /// At random intervals, as if from many independent users.
     Poisson,
 }
 
@@ -28,7 +28,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// One of `parts` schedules of equal rate which together have `rate` requests a second.
+    /// One of `parts` equal schedules that add up to `rate` requests per second.
     ///
     /// Precondition: `rate` is positive and finite, `part` is below `parts`.
     pub fn new(arrival: Arrival, rate: f64, part: usize, parts: usize, seed: u64) -> Self {
@@ -57,7 +57,7 @@ impl Schedule {
     pub fn advance(&mut self) {
         self.count += 1;
         self.next_ns = match self.arrival {
-            // By multiplication, so that the rate holds exactly over any time.
+            // Multiply instead of accumulating, so that rounding errors cannot make the rate drift.
             Arrival::Constant => self.origin_ns + self.count as f64 * self.interval_ns,
             Arrival::Poisson => self.next_ns + self.gap(),
         };
@@ -99,7 +99,7 @@ impl Backlog {
         }
     }
 
-    /// Counts the requests that have become due by `now_ns`. Returns the number of those that wait.
+    /// Adds the requests due by `now_ns`, and returns the backlog size.
     pub fn arrive(&mut self, now_ns: u64) -> u64 {
         while let Some(due) = self.next_due_ns().filter(|due| *due <= now_ns) {
             self.arrivals.advance();
@@ -193,7 +193,7 @@ mod tests {
         assert_eq!(backlog.arrive(expected[0]), 1);
         assert_eq!(backlog.depart(), Some(expected[0]));
         assert_eq!(backlog.depart(), None);
-        // A stall: nothing departs, and all that comes due is counted.
+        // Simulate a stall: nothing is sent, but every due request is counted.
         assert_eq!(backlog.arrive(u64::MAX / 2), 4999);
         assert_eq!(backlog.oldest_ns(), Some(expected[1]));
         let departed: Vec<_> = std::iter::from_fn(|| backlog.depart()).collect();

@@ -10,10 +10,10 @@ use mayfly::client::{Client, ClientError, Reply};
 
 use crate::tls::Transport;
 
-/// How long a server may take to answer a question.
+/// Timeout for each query.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The unit of `/proc/PID/stat` times: USER_HZ, which is 100 on every Linux architecture of today.
+/// The unit of `/proc/PID/stat` times. USER_HZ is 100 on all current Linux architectures.
 const CLOCK_TICK: Duration = Duration::from_millis(10);
 
 /// User, password, database and transport of a connection.
@@ -40,12 +40,12 @@ pub struct Server {
 pub enum ServerError {
     #[error("Could not connect to Redis at {address}: {source}")]
     Connect { address: SocketAddr, source: ClientError },
-    #[error("{address} refuses {command}: {text}")]
+    #[error("{address} rejected {command}: {text}")]
     Refused { address: SocketAddr, command: &'static str, text: String },
 }
 
 impl Login {
-    /// The commands that a connection begins with, except for HELLO.
+    /// The setup commands for a new connection, except HELLO.
     pub fn commands(&self) -> Vec<Vec<String>> {
         let mut commands = Vec::new();
         if let Some(password) = &self.password {
@@ -59,7 +59,7 @@ impl Login {
     }
 }
 
-/// A connection that has logged in.
+/// Opens an authenticated connection.
 fn log_in(address: SocketAddr, login: &Login) -> Result<Client, ServerError> {
     let failed = |source| ServerError::Connect { address, source };
     let mut client = login.transport.client(address, TIMEOUT).map_err(failed)?;
@@ -121,7 +121,7 @@ fn version(info: &str) -> String {
     "of unknown version".to_owned()
 }
 
-/// Whether `address` is one of this machine: a connection then has it at both ends.
+/// Whether `address` is local, in which case both ends of a connection have the same IP address.
 fn is_local(address: SocketAddr) -> bool {
     let stream = TcpStream::connect_timeout(&address, TIMEOUT);
     let own = stream.and_then(|stream| stream.local_addr());
@@ -131,8 +131,8 @@ fn is_local(address: SocketAddr) -> bool {
 /// User and system time of all threads of a process. `None` when it is gone.
 pub fn cpu_time(pid: u32) -> Option<Duration> {
     let stat = fs::read_to_string(process_file(pid, "stat")).ok()?;
-    // The name, in brackets, may itself hold spaces and brackets. After it comes field 3; utime and
-    // stime are fields 14 and 15 (proc_pid_stat(5)).
+    // The process name, in parentheses, may itself contain spaces and parentheses. Field 3 follows
+    // it; utime and stime are fields 14 and 15 (proc_pid_stat(5)).
     let after_name = stat.rsplit_once(')')?.1;
     let mut fields = after_name.split_whitespace().skip(11);
     let ticks: u32 = fields.next()?.parse::<u32>().ok()? + fields.next()?.parse::<u32>().ok()?;

@@ -1,5 +1,5 @@
-//! Connections that subscribe, beside those that load: they count the messages and measure the time
-//! from sending to delivery. Each has a thread, which sleeps in the kernel.
+//! Pub/Sub subscribers that run alongside the load, counting messages and measuring delivery
+//! latency. Each uses blocking reads on its own thread.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -25,10 +25,10 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which a subscriber checks whether the run is over.
 const TICK: Duration = Duration::from_millis(50);
 
-/// After the last reply, the wait for messages ends when none has come for this time.
+/// After the last reply, stop waiting for messages once none has arrived for this long.
 const QUIET: Duration = Duration::from_millis(500);
 
-/// Limit on the whole wait for messages after the last reply.
+/// Maximum total wait for messages after the last reply.
 const DRAIN: Duration = Duration::from_secs(5);
 
 /// The number of subscribers, and their channel.
@@ -42,7 +42,7 @@ pub struct Subscription {
 #[derive(Clone, Debug)]
 pub struct Deliveries {
     pub subscribers: usize,
-    /// Messages that all subscribers received, without those that were sent during the warm-up.
+    /// Messages received by all subscribers, excluding those sent during the warm-up.
     pub received: u64,
     /// Microseconds from sending to delivery.
     pub latency: Histogram<u64>,
@@ -66,8 +66,8 @@ pub struct Subscribers {
 }
 
 impl Subscribers {
-    /// Subscribes at the servers in turn. Returns when all subscriptions are confirmed. Messages
-    /// that were sent before `warmup` has passed are not counted.
+    /// Spreads the subscribers over the servers, and returns once all subscriptions are confirmed.
+    /// Messages sent during `warmup` are not counted.
     pub fn start(
         subscription: &Subscription,
         servers: &[SocketAddr],
@@ -91,7 +91,7 @@ impl Subscribers {
         Ok(Self { threads: threads.collect(), is_over, heard })
     }
 
-    /// Waits for messages that are still on their way, and returns the results.
+    /// Waits for in-flight messages, and returns the results.
     pub fn finish(self) -> Deliveries {
         let deadline = Instant::now() + DRAIN;
         let mut before = usize::MAX;
@@ -130,7 +130,7 @@ fn subscribe(
     stream.write_all(&suite::encode(&["SUBSCRIBE".to_owned(), channel.to_owned()]))?;
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
-    // The replies to the greeting come first. They may have several lines, and errors among them.
+    // Skip the replies to the greeting, which may span several lines and include errors.
     loop {
         line.clear();
         if reader.read_line(&mut line)? == 0 {
@@ -152,7 +152,7 @@ fn subscribe(
     Ok(Ok(reader))
 }
 
-/// Reads messages until the run is over. Also returns whether the connection ended before.
+/// Reads messages until the run is over. Also returns whether the connection closed early.
 fn listen(
     mut reader: BufReader<Stream>,
     since: Instant,
@@ -186,7 +186,7 @@ fn listen(
     }
 }
 
-/// The time in a line, if that is a message: it begins with the digits of `__sent_time_`.
+/// The send time, if the line is a message. Messages start with the digits of `__sent_time_`.
 fn stamp(line: &[u8]) -> Option<u64> {
     let digits = line.get(..DIGITS)?;
     let is_number = digits.iter().all(u8::is_ascii_digit);

@@ -1,4 +1,4 @@
-//! The tests of redis-benchmark, by its names and with its keys, so that results can be compared.
+//! redis-benchmark's built-in tests, with the same names and keys so that results are comparable.
 
 use crate::template::{Placeholders, Template};
 
@@ -11,7 +11,7 @@ pub struct Test {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Bytes that are sent as they are, not as an array of words.
+    /// An inline command, sent verbatim instead of as a RESP array.
     Inline(&'static [u8]),
     Words(Vec<Vec<u8>>),
 }
@@ -25,7 +25,7 @@ impl Test {
     }
 }
 
-/// Titles, the names that `-t` takes for them, and the words of the requests.
+/// Each test's title, its names for `-t`, and its command.
 const TESTS: [(&str, &[&str], &str); 19] = [
     ("PING_MBULK", &["ping_mbulk", "ping"], "PING"),
     ("SET", &["set"], "SET key:__rand_int__ __data__"),
@@ -56,7 +56,7 @@ const TESTS: [(&str, &[&str], &str); 19] = [
 const MSET_KEYS: usize = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("there is no test '{0}'; there are ping_inline, mset, {names}", names = names())]
+#[error("unknown test '{0}'; available tests: ping_inline, mset, {names}", names = names())]
 pub struct UnknownTest(String);
 
 fn names() -> String {
@@ -67,8 +67,8 @@ fn names() -> String {
     names.join(", ")
 }
 
-/// The tests that a list of names selects, as `-t` takes it, in redis-benchmark's order; all tests
-/// without a list.
+/// The tests selected by a `-t` list, in redis-benchmark's order. Without a list, returns all
+/// tests.
 pub fn select(
     list: Option<&str>,
     data: &[u8],
@@ -112,7 +112,7 @@ fn mset(data: &[u8]) -> Test {
     Test { title: format!("MSET ({MSET_KEYS} keys)"), request: Request::Words(words) }
 }
 
-/// A command of the user's own.
+/// A custom command from the command line.
 pub fn custom(words: &[String], data: &[u8], last: Option<Vec<u8>>, keys: Placeholders) -> Test {
     let title = words.join(" ");
     let words = words.iter().map(|word| word.as_bytes().to_vec());
@@ -120,8 +120,7 @@ pub fn custom(words: &[String], data: &[u8], last: Option<Vec<u8>>, keys: Placeh
     Test { title, request }
 }
 
-/// Replaces the placeholders of values and scores. A score is a random number if there are keys,
-/// else 0.
+/// Substitutes the value and score placeholders. The score is random with `-r`, and 0 without.
 pub fn fill(words: Vec<Vec<u8>>, data: &[u8], keys: Placeholders) -> Vec<Vec<u8>> {
     let score: &[u8] = match keys {
         Placeholders::Literal => b"0",
@@ -135,14 +134,14 @@ pub fn fill(words: Vec<Vec<u8>>, data: &[u8], keys: Placeholders) -> Vec<Vec<u8>
     words.into_iter().map(filled).collect()
 }
 
-/// A request of words, as it goes over the wire.
+/// Encodes a command as a RESP array.
 pub fn encode(words: &[String]) -> Vec<u8> {
     let words: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
     mayfly::client::encode(&words)
 }
 
-/// A value of `len` bytes: printable, without a pattern that a compressor could use, the same in
-/// every run.
+/// A printable, pseudo-random value of `len` bytes. It is hard to compress, and the same in every
+/// run.
 pub fn data(len: usize) -> Vec<u8> {
     let mut rng = fastrand::Rng::with_seed(1234);
     std::iter::repeat_with(|| rng.alphanumeric() as u8).take(len).collect()
@@ -170,7 +169,7 @@ mod tests {
         let all = titles(None);
         assert_eq!((all.len(), &all[0][..], &all[20][..]), (21, "PING_INLINE", "XADD"));
         let unknown = select(Some("set,nope"), b"", Placeholders::Literal).unwrap_err();
-        assert!(unknown.to_string().starts_with("there is no test 'nope'"), "{unknown}");
+        assert!(unknown.to_string().starts_with("unknown test 'nope'"), "{unknown}");
     }
 
     #[test]

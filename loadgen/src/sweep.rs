@@ -1,5 +1,5 @@
-//! Several rates in one run: a sweep over given ones, and the search for the highest that keeps an
-//! objective. PURE: the caller measures, and reports the results.
+//! Rate sweeps, and the search for the highest rate that meets a latency objective. PURE: the
+//! caller runs the measurements and passes in the results.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -8,20 +8,20 @@ use hdrhistogram::Histogram;
 
 use crate::cli::{OptionError, parse_rate, parse_time};
 
-/// Rates of one sweep: more are a mistake, or should be several runs.
+/// Maximum rates in a sweep. More than this is probably a typo, or should be several runs.
 const STEPS_MAX: usize = 1000;
 
-/// Share of a rate that must be achieved. It is less than 1, since the last requests of a run may
-/// end after it.
+/// Fraction of the target rate that must be achieved. It is below 1 because the last requests may
+/// complete after the run ends.
 const ACHIEVED_MIN: f64 = 0.99;
 
-/// The search ends when it knows the rate to this share.
+/// Relative precision at which the search stops.
 const PRECISION: f64 = 0.02;
 
 /// The lowest rate that is tried, as a share of the highest.
 const LOWEST: f64 = 1.0 / 256.0;
 
-/// Rates in requests a second, from the first to the last in equal steps.
+/// Evenly spaced rates, in requests per second.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rates(pub Vec<f64>);
 
@@ -35,7 +35,7 @@ impl FromStr for Rates {
         let (first, last) = range.split_once("..").ok_or_else(bad)?;
         let parse = |text| parse_rate(text).map_err(|_| bad());
         let (first, last, step) = (parse(first)?, parse(last)?, parse(step)?);
-        // The small addend keeps the last rate, as sums of steps are not exact.
+        // The epsilon keeps floating-point error from dropping the last rate.
         let steps = ((last - first) / step + 1e-9).floor();
         if last < first || steps >= STEPS_MAX as f64 {
             return Err(bad());
@@ -44,7 +44,7 @@ impl FromStr for Rates {
     }
 }
 
-/// A goal for latencies: a quantile below a limit.
+/// A latency objective: a quantile that must stay below a limit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Objective {
     text: String,
@@ -67,7 +67,8 @@ impl FromStr for Objective {
                 percent / 100.0
             }
         };
-        // A bare number is seconds in other options, but reports give latencies in milliseconds.
+        // Require a unit: a bare number means seconds in other options, but reports show
+        // milliseconds.
         if !limit.trim().ends_with(char::is_alphabetic) {
             return Err(bad());
         }
@@ -85,10 +86,10 @@ impl std::fmt::Display for Objective {
     }
 }
 
-/// The part that a measurement has in a search.
+/// A measurement's role in a search.
 #[derive(Clone, Debug)]
 pub enum Searched {
-    /// The closed loop that opens the search. It carries the answer.
+    /// The initial closed-loop run, which also carries the search's result.
     Capacity {
         objective: Objective,
         max_rate: Option<f64>,
@@ -121,13 +122,13 @@ impl Objective {
     }
 }
 
-/// Bisects between a rate that is kept and one that is not.
+/// Binary search between a rate that meets the objective and one that does not.
 ///
-/// A single pause of the machine makes any rate fail, so a rate is given up after two failures.
+/// One hiccup of the machine can fail any rate, so a rate is rejected only after two failures.
 #[derive(Clone, Debug)]
 pub struct Search {
     kept: Option<f64>,
-    /// A rate that was not kept, or the server's capacity.
+    /// A rate that missed the objective, or the server's capacity.
     high: f64,
     lowest: f64,
     has_failed: bool,
@@ -145,12 +146,12 @@ impl Search {
             Some(kept) if self.high <= kept * (1.0 + PRECISION) => None,
             Some(kept) => Some((kept + self.high) / 2.0),
             None if self.high <= self.lowest => None,
-            // Halves the rate until one is kept.
+            // Halve the rate until one meets the objective.
             None => Some(self.high / 2.0),
         }
     }
 
-    /// Records whether the rate of [`Self::next`] was kept.
+    /// Records whether the rate from [`Self::next`] met the objective.
     pub fn record(&mut self, is_kept: bool) {
         let Some(rate) = self.next() else { return };
         match (is_kept, self.has_failed) {
@@ -160,7 +161,7 @@ impl Search {
         }
     }
 
-    /// The highest rate that was kept.
+    /// The highest rate that met the objective.
     pub fn best(&self) -> Option<f64> {
         self.kept
     }
@@ -204,7 +205,7 @@ mod tests {
         assert!(!found.is_kept(Trial { response: &nothing, ..good }));
     }
 
-    /// Runs the search against a server that keeps everything below `limit`.
+    /// Runs the search against a server that meets the objective at any rate below `limit`.
     fn search(capacity: f64, limit: f64) -> (Option<f64>, usize) {
         let mut search = Search::new(capacity);
         let mut trials = 0;

@@ -1,9 +1,9 @@
-//! Requests that are encoded once. Their changing parts are patched in when they are sent.
+//! Request templates: encoded once, with the variable parts patched in at send time.
 //!
-//! Placeholders of twelve characters become twelve digits, so a request keeps its length:
-//! `__rand_int__` becomes a key of the distribution, as in redis-benchmark, `__next_int__` a new
-//! key after all others, `__uniq_int__` a number of this operation alone, `__sent_time_` the time
-//! at which the request is sent ([`micros_now`]).
+//! Each twelve-character placeholder becomes twelve digits, so the request's length never changes.
+//! `__rand_int__` becomes a key from the distribution, as in redis-benchmark; `__next_int__` the
+//! next new key; `__uniq_int__` a number unique to the operation; and `__sent_time_` the send time
+//! ([`micros_now`]).
 
 use std::sync::OnceLock;
 use std::time::Instant;
@@ -29,7 +29,7 @@ const PLACEHOLDERS: [(&[u8], Source); 4] = [
     (b"__sent_time_", Source::Time),
 ];
 
-/// Digits of a number: as many as each placeholder has characters.
+/// Digits per number, equal to the length of a placeholder.
 pub const DIGITS: usize = PLACEHOLDERS[0].0.len();
 
 #[derive(Clone, Debug)]
@@ -40,11 +40,11 @@ pub struct Template {
     slots: Vec<(usize, Source)>,
     /// Whether all `__rand_int__` of a request name the same key.
     has_one_key: bool,
-    /// Copies of the request, one after another, so that one copy appends a whole batch.
+    /// The request repeated back to back, so that one memcpy appends a whole batch.
     repeated: Vec<u8>,
 }
 
-/// The numbers that one operation has put in place of its placeholders.
+/// The numbers that an operation has substituted for its placeholders.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Numbers {
     picked: Option<u64>,
@@ -65,8 +65,7 @@ impl Numbers {
 }
 
 impl Template {
-    /// A request of `words`. Placeholders stay as they are unless `keys` says that there are keys
-    /// to choose from.
+    /// Encodes the arguments `words`. Placeholders are substituted only if `keys` enables that.
     pub fn new(words: &[Vec<u8>], keys: Placeholders) -> Self {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         Self::raw(encode(&words), keys)
@@ -101,8 +100,8 @@ impl Template {
         &self.request
     }
 
-    /// Appends `count` requests, each an operation of its own. Each `__rand_int__` gets a key of
-    /// its own, unless the request has one key.
+    /// Appends `count` independent requests. Each `__rand_int__` is drawn separately, unless
+    /// [`Self::with_one_key`] was called.
     #[inline]
     pub fn append(&self, out: &mut Vec<u8>, count: usize, picker: &mut Picker) {
         let start = out.len();
@@ -130,8 +129,8 @@ impl Template {
         }
     }
 
-    /// Appends one request of an operation that sends several. Except for the time, a placeholder
-    /// becomes the same number in all of them.
+    /// Appends one command of a multi-command operation. Each placeholder except the send time has
+    /// the same value in all of its commands.
     pub fn append_step(&self, out: &mut Vec<u8>, numbers: &mut Numbers, picker: &mut Picker) {
         let start = out.len();
         out.extend_from_slice(&self.request);
@@ -156,7 +155,7 @@ pub fn micros_now() -> u64 {
     EPOCH.get_or_init(Instant::now).elapsed().as_micros() as u64
 }
 
-/// Another time on the same clock; 0 before its start.
+/// Converts `time` to the clock of [`micros_now`]; 0 if it precedes that clock's start.
 pub fn micros_since(time: Instant) -> u64 {
     time.saturating_duration_since(*EPOCH.get_or_init(Instant::now)).as_micros() as u64
 }

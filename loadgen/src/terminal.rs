@@ -1,4 +1,4 @@
-//! Prints to standard output and standard error. A reader that goes away costs no result file.
+//! Prints to stdout and stderr. A closed pipe does not prevent result files from being written.
 
 use std::io::{self, ErrorKind, Write};
 use std::sync::OnceLock;
@@ -8,12 +8,12 @@ static HAS_FILES: AtomicBool = AtomicBool::new(false);
 
 static FAILURE: OnceLock<io::Error> = OnceLock::new();
 
-/// Lets the run go on without standard output, since results are due in files.
+/// Lets the run continue after stdout is closed, because result files still have to be written.
 pub fn outlive_reader() {
     HAS_FILES.store(true, Ordering::Relaxed);
 }
 
-/// Prints a text and a line end. If that fails and no file waits for results, the program exits.
+/// Prints a line. If that fails and there are no result files to write, exits the process.
 pub fn print(text: &str) {
     let mut out = io::stdout().lock();
     let Err(error) = writeln!(out, "{text}").and_then(|()| out.flush()) else { return };
@@ -26,12 +26,12 @@ pub fn print(text: &str) {
     }
 }
 
-/// Prints a text and a line end to standard error. `eprintln!` would panic on a closed pipe.
+/// Prints a line to stderr. `eprintln!` would panic on a closed pipe.
 pub fn tell(text: &str) {
     let _nobody_to_tell = writeln!(io::stderr(), "{text}");
 }
 
-/// Whether output was lost for another reason than a reader that had enough.
+/// Whether writing to stdout failed for a reason other than a closed pipe.
 pub fn has_failed() -> bool {
     FAILURE.get().is_some()
 }

@@ -1,4 +1,4 @@
-//! TLS towards the servers, with the options that redis-benchmark has for it.
+//! TLS connections to the servers, with redis-benchmark's TLS options.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -10,34 +10,35 @@ use mayfly::tls::{ClientOptions, Dialler, Session, Stream, TlsError};
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct TlsOptions {
-    /// Speak TLS
+    /// Connect over TLS
     #[arg(long)]
     pub tls: bool,
-    /// Trust this authority [default: those of the system, for the host that -h names]
+    /// CA certificate to verify the server with [default: the system's CAs, also checking the -h
+    /// host name]
     #[arg(long, value_name = "FILE", requires = "tls")]
     pub cacert: Option<PathBuf>,
-    /// Trust the authorities in this folder
+    /// Directory of CA certificates to verify the server with
     #[arg(long, value_name = "DIR", requires = "tls")]
     pub cacertdir: Option<PathBuf>,
-    /// Certificate of the client
+    /// Client certificate to authenticate with
     #[arg(long, value_name = "FILE", requires_all = ["tls", "key"])]
     pub cert: Option<PathBuf>,
-    /// Private key of the client
+    /// Private key for --cert
     #[arg(long, value_name = "FILE", requires_all = ["tls", "cert"])]
     pub key: Option<PathBuf>,
-    /// Ask the server for this name, and demand it of its certificate
+    /// Send this server name (SNI), and require the server's certificate to match it
     #[arg(long, value_name = "HOST", requires = "tls")]
     pub sni: Option<String>,
-    /// Do not check the server's certificate
+    /// Skip verification of the server's certificate
     #[arg(long, requires = "tls")]
     pub insecure: bool,
 }
 
-/// The way to the servers: plain TCP by default, or TLS.
+/// How to connect to the servers: plain TCP (the default) or TLS.
 #[derive(Clone, Debug, Default)]
 pub struct Transport {
     dialler: Option<Dialler>,
-    /// The names by which the user knows the addresses, and which certificates have.
+    /// The host name given for each address, to check certificates against.
     names: Vec<(SocketAddr, String)>,
 }
 
@@ -59,7 +60,7 @@ impl Transport {
         self.dialler.is_some()
     }
 
-    /// The session for a new connection of a ring; `None` without TLS.
+    /// The TLS session for a worker's new connection; `None` without TLS.
     pub fn session(&self, address: SocketAddr) -> Option<Session> {
         Some(self.dialler.as_ref()?.session(&self.name(address)))
     }
@@ -68,7 +69,7 @@ impl Transport {
         Client::connect_with(address, timeout, self.dialler.as_ref(), &self.name(address))
     }
 
-    /// A blocking connection whose reads end after `timeout`.
+    /// A blocking connection with a read timeout.
     pub fn stream(&self, address: SocketAddr, timeout: Duration) -> io::Result<Stream> {
         let socket = TcpStream::connect_timeout(&address, timeout)?;
         socket.set_read_timeout(Some(timeout))?;

@@ -1,4 +1,4 @@
-//! Lengths of values. PURE: no I/O, no clock, no randomness.
+//! Value sizes. PURE: no I/O, no clock, no randomness.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,11 +10,10 @@ use crate::cli::OptionError;
 /// Redis's longest string.
 pub const VALUE_BYTES_MAX: usize = 512 << 20;
 
-/// Number of lengths that stand for a range, at equal distances and equally often.
+/// A range is approximated by this many evenly spaced sizes, used equally often.
 const SIZES_OF_RANGE: usize = 16;
 
-/// Number of lengths that stand for a distribution, each in the middle of an equal share of the
-/// values.
+/// A distribution is approximated by this many sizes, each the median of an equally likely slice.
 const SIZES_OF_DISTRIBUTION: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
@@ -24,7 +23,7 @@ pub enum ValueSizes {
         min: usize,
         max: usize,
     },
-    /// The logarithm of the length has a normal distribution around that of the median.
+    /// The logarithm of the size is normally distributed around the logarithm of the median.
     LogNormal {
         median: f64,
         sigma: f64,
@@ -75,8 +74,7 @@ impl ValueSizes {
     }
 }
 
-/// The points of the normal distribution below which `(k + 0.5) / count` of it lie, found by adding
-/// up its density.
+/// The `(k + 0.5) / count` quantiles of the normal distribution, found by numerical integration.
 fn normal_middles(count: usize) -> Vec<f64> {
     const STEP: f64 = 1e-4;
     let density = |z: f64| (-z * z / 2.0).exp() / (2.0 * std::f64::consts::PI).sqrt();

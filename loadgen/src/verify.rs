@@ -1,10 +1,10 @@
-//! Checks whether a server keeps what it has acknowledged: each connection has a counter that no
-//! other connection changes.
+//! Checks that a server keeps acknowledged writes. Each connection has a counter that only it
+//! changes.
 //!
-//! A counter with `acked` acknowledged increments, and `unknown` ones whose fate is unknown (the
-//! connection was lost, or the reply was an error), is at least `acked` and at most `acked +
-//! unknown`, at every later read through any node. Less means a lost write or a stale read; more
-//! means an increment that ran twice.
+//! Suppose a counter has `acked` acknowledged increments, and `unknown` ones that ended in an error
+//! or a lost connection. Every later read, through any node, must return between `acked` and
+//! `acked + unknown`. Less means a lost write or a stale read; more means that an increment ran
+//! twice.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use mayfly::client::{Client, Reply};
 
 use crate::server::Login;
 
-/// Limit on the time until a server returns the value of a counter.
+/// Timeout for reading a counter.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One connection's record of its counter.
@@ -25,12 +25,12 @@ pub struct Counter {
     pub faults: Faults,
 }
 
-/// Replies that a correct server never gives.
+/// Consistency violations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Faults {
     /// Acknowledged increments that were missing later.
     pub lost: u64,
-    /// Increments that ran once more than they were sent.
+    /// Increments that were applied twice.
     pub doubled: u64,
     /// Reads that did not see an increment acknowledged before them.
     pub stale: u64,
@@ -42,7 +42,7 @@ pub struct Verified {
     pub acked: u64,
     pub unknown: u64,
     pub faults: Faults,
-    /// Counters that no server returned at the end: they are judged by earlier replies only.
+    /// Counters that could not be read at the end, and were checked only against earlier replies.
     pub untold: u64,
 }
 
@@ -57,14 +57,14 @@ impl Counter {
         self.look(value);
     }
 
-    /// The fate of `count` increments is not known.
+    /// The outcome of `count` increments is unknown.
     pub fn on_unknown(&mut self, count: u64) {
         self.unknown += count;
     }
 
     /// A read found `value`; 0 where it found nothing.
     pub fn on_read(&mut self, value: u64) {
-        // An increment that a stale read misses may still be there.
+        // The read may be stale, so the missing increments are not necessarily lost.
         if value < self.acked {
             self.faults.stale += 1;
         } else {
@@ -77,7 +77,8 @@ impl Counter {
         self.look(value);
     }
 
-    /// Compares `value` with the record and corrects the record, so that each fault counts once.
+    /// Compares `value` with the expected range and then adjusts the range, so that each violation
+    /// counts once.
     fn look(&mut self, value: u64) {
         let most = self.acked + self.unknown;
         if value < self.acked {
@@ -152,7 +153,7 @@ fn log_in(server: SocketAddr, login: &Login) -> Option<Client> {
     Some(client)
 }
 
-/// The number of an integer reply, or of a value.
+/// Parses the number in an integer or bulk string reply.
 pub fn parse(text: &[u8]) -> Option<u64> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }

@@ -1,5 +1,5 @@
-//! Mixes of commands: those of the command line, those of workload files, and presets, which are
-//! workload files too (`loadgen/workloads`).
+//! Command mixes from `--mix`, workload files and presets. Presets are the workload files in
+//! `loadgen/workloads`.
 
 use std::fs;
 use std::path::Path;
@@ -38,9 +38,9 @@ pub struct Share {
 
 #[derive(Debug, thiserror::Error)]
 pub enum MixError {
-    #[error("'{0}' is no part of a mix: WEIGHT:COMMAND, as in '80:GET key:__rand_int__'")]
+    #[error("invalid mix entry '{0}': expected WEIGHT:COMMAND, e.g. '80:GET key:__rand_int__'")]
     Share(String),
-    #[error("there is no preset '{name}'; there are {}", names())]
+    #[error("unknown preset '{name}'; available presets: {}", names())]
     Preset { name: String },
     #[error("cannot read {path}: {source}")]
     Read { path: String, source: std::io::Error },
@@ -48,7 +48,7 @@ pub enum MixError {
     File { path: String, source: toml::de::Error },
     #[error("{path}: line {line}: {reason}")]
     Part { path: String, line: usize, reason: &'static str },
-    #[error("{path}: there is no operation")]
+    #[error("{path}: no operations are defined")]
     NoOperation { path: String },
 }
 
@@ -83,7 +83,7 @@ pub struct FileValues {
     pub bytes: ValueSizes,
 }
 
-/// Further connections, which listen to a channel.
+/// Extra connections that subscribe to a channel.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct FileSubscribers {
@@ -132,14 +132,15 @@ struct FileOperation {
 impl FileSubscribers {
     fn check(&self) -> Result<(), &'static str> {
         if !(1..=SUBSCRIBERS_MAX).contains(&self.count) {
-            return Err("subscribers are from 1 to 1000");
+            return Err("subscriber count must be from 1 to 1000");
         }
-        // A subscriber knows a message by the digits at its start.
+        // Subscribers recognize messages by their leading digits, so a channel name must not start
+        // with one.
         match self.channel.bytes().next() {
             Some(first) if !first.is_ascii_digit() && !self.channel.contains(['\r', '\n']) => {
                 Ok(())
             }
-            _ => Err("a channel is one line of text that does not begin with a digit"),
+            _ => Err("channel must be one line of text that does not start with a digit"),
         }
     }
 }
@@ -161,20 +162,20 @@ impl FileOperation {
     /// Checks the weight, and the rules that concern several fields.
     fn check(&self) -> Result<(), &'static str> {
         if !(1..=WEIGHT_MAX).contains(&self.weight) {
-            return Err("a weight is from 1 to 1000000");
+            return Err("weight must be from 1 to 1000000");
         }
         let has_both = self.command.is_some() && self.commands.is_some();
         if has_both || self.commands().is_empty() {
-            return Err("an operation has a command, or a list of commands");
+            return Err("an operation needs either `command` or a non-empty `commands`");
         }
         if self.next.is_some() && self.commands().len() == 1 {
-            return Err("next is about operations with several commands");
+            return Err("`next` applies only to operations with several commands");
         }
         Ok(())
     }
 }
 
-/// The words of a command, not empty.
+/// A command's name and arguments; never empty.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 struct Command(Vec<String>);
@@ -192,11 +193,11 @@ fn key_count<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u64, D::Error>
     let count = u64::deserialize(from)?;
     match (1..=KEYS_MAX).contains(&count) {
         true => Ok(count),
-        false => Err(serde::de::Error::custom(format!("keys are from 1 to {KEYS_MAX}"))),
+        false => Err(serde::de::Error::custom(format!("key count must be from 1 to {KEYS_MAX}"))),
     }
 }
 
-/// Words are separated by spaces; those with spaces stand in single or double quotes.
+/// Splits a command at spaces. Single or double quotes group an argument that contains spaces.
 fn split(text: &str) -> Result<Vec<String>, &'static str> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -226,8 +227,8 @@ impl WorkloadFile {
         }
     }
 
-    /// A cache and its users: the share `hit_rate` of the operations reads a key that was filled,
-    /// the rest a new key. A key that is not found is written, as users of a cache do.
+    /// A cache-aside workload: a fraction `hit_rate` of the operations reads a prefilled key, and
+    /// the rest read a new key. A miss is followed by a write.
     ///
     /// Precondition: `hit_rate` is from 0 to 1.
     pub fn cache(hit_rate: f64) -> Result<Self, MixError> {
@@ -271,8 +272,8 @@ impl WorkloadFile {
         Ok(file)
     }
 
-    /// The requests, with one value of each length. Within an operation `__rand_int__` is the same
-    /// key everywhere.
+    /// Builds the requests, given one value of each size. All `__rand_int__` in an operation are
+    /// the same key.
     ///
     /// Precondition: there is a value.
     pub fn workload(&self, values: &[Vec<u8>], keys: Placeholders) -> Workload {
@@ -290,8 +291,7 @@ impl WorkloadFile {
         Workload::new(operations.map(operation).collect()).named(names).heard_by(subscription)
     }
 
-    /// Writes the data of this workload: one request for each key. `None` if the file has no
-    /// command for it.
+    /// The load for `--fill`: one write per key. `None` if the file has no fill command.
     pub fn fill(&self, values: &[Vec<u8>]) -> Option<Workload> {
         let command = std::slice::from_ref(self.fill.as_ref()?);
         let variants = variants(command, values, Placeholders::Patched);
@@ -299,8 +299,8 @@ impl WorkloadFile {
     }
 }
 
-/// The commands of an operation: one variant for each value and each length of a scan, if the
-/// commands have them.
+/// Expands an operation into one variant per value and scan length, if its commands use those
+/// placeholders.
 fn variants(commands: &[Command], values: &[Vec<u8>], keys: Placeholders) -> Vec<Vec<Template>> {
     let names = |place: &str| commands.iter().any(|command| command.0.iter().any(|w| w == place));
     let values = if names(DATA) { values } else { &values[..1] };
@@ -320,7 +320,7 @@ fn variants(commands: &[Command], values: &[Vec<u8>], keys: Placeholders) -> Vec
     values.iter().flat_map(of_value).collect()
 }
 
-/// A ready-made mix.
+/// A built-in workload.
 #[derive(Clone, Copy, Debug)]
 pub struct Preset {
     pub name: &'static str,
@@ -352,8 +352,8 @@ const PRESETS: [Preset; 12] = presets!(
 /// The command of `--fill` where the workload has none.
 const FILL: &str = "SET key:__rand_int__ __data__";
 
-/// Expiry of keys that are written after a planned miss: they are not read again, and must not fill
-/// the server for ever.
+/// TTL for keys written after a deliberate miss. They are never read again, and would otherwise
+/// pile up.
 const MISSED_EXPIRY: &str = " EX 60";
 
 fn names() -> String {
@@ -389,14 +389,14 @@ impl Preset {
         WorkloadFile::parse(self.name, self.text)
     }
 
-    /// A command that some servers lack, and the preset that does without it.
+    /// A command that this preset needs but some servers lack, and the preset to use instead.
     pub fn substitute(&self) -> Option<(&'static str, Self)> {
         let without = PRESETS.into_iter().find(|preset| preset.name == "lock-eval")?;
         (self.name == "lock").then_some(("DELIFEQ", without))
     }
 }
 
-/// The requests of a mix. Words are separated by spaces.
+/// Builds the requests of a mix. Arguments are separated by spaces.
 ///
 /// Precondition: there is a share, and a value.
 pub fn workload(shares: &[Share], values: &[Vec<u8>], keys: Placeholders) -> Workload {
@@ -409,13 +409,13 @@ pub fn workload(shares: &[Share], values: &[Vec<u8>], keys: Placeholders) -> Wor
     Workload::new(shares.iter().map(operation).collect()).named(names)
 }
 
-/// The same request in several variants, equally often.
+/// A workload that picks uniformly among variants of one request.
 ///
-/// Precondition: there is one.
+/// Precondition: `variants` is not empty.
 pub fn of_variants(variants: impl Iterator<Item = Template>, pipeline: usize) -> Workload {
     let variants: Vec<Vec<Template>> = variants.map(|template| vec![template]).collect();
     match &variants[..] {
-        // Without a choice of variants, a batch is appended by one copy.
+        // With a single variant, a whole batch can be appended with one memcpy.
         [only] => Workload::of_one(only[0].clone().repeat(pipeline)),
         _ => Workload::new(vec![Operation { weight: 1, variants, next: Next::Always }]),
     }
@@ -548,11 +548,11 @@ command = "EVAL 'return 1' 0 __scan_len__"
         let cases = [
             ("fill = \"SET", "fil = \"SET", "line 3", "unknown field `fil`"),
             ("clients = 7", "clients = 'x'", "line 4", "expected usize"),
-            ("\"20k\"", "\"fast\"", "line 6", "'fast' is no rate"),
-            ("1_000", "0", "line 9", "keys are from 1"),
+            ("\"20k\"", "\"fast\"", "line 6", "invalid rate 'fast'"),
+            ("1_000", "0", "line 9", "key count must be from 1"),
             ("sequential", "zipf", "line 10", "unknown key distribution 'zipf'"),
-            ("\"1-2\"", "\"2-1\"", "line 13", "'2-1' is no length"),
-            ("weight = 3", "weight = 0", "line 15", "a weight is from 1"),
+            ("\"1-2\"", "\"2-1\"", "line 13", "invalid value size '2-1'"),
+            ("weight = 3", "weight = 0", "line 15", "weight must be from 1"),
             ("next = \"hit\"", "next = \"hot\"", "line 19", "unknown variant `hot`"),
             ("\"GET k:__rand_int__\"", "\" \"", "line 18", "a command is empty"),
             ("'return 1' 0", "'return 1 0", "line 23", "a quote is not closed"),
@@ -560,15 +560,15 @@ command = "EVAL 'return 1' 0 __scan_len__"
                 "[values]",
                 "[subscribers]\ncount = 0\nchannel = 'c'\n[values]",
                 "line 12",
-                "subscribers are",
+                "subscriber count must be",
             ),
             (
                 "[values]",
                 "[subscribers]\ncount = 1\nchannel = '1'\n[values]",
                 "line 12",
-                "a channel is",
+                "channel must be",
             ),
-            ("command = \"EVAL", "# \"", "line 21", "an operation has a command"),
+            ("command = \"EVAL", "# \"", "line 21", "an operation needs either"),
         ];
         for (from, to, line, reason) in cases {
             let text = FILE.replacen(from, to, 1);
@@ -578,7 +578,7 @@ command = "EVAL 'return 1' 0 __scan_len__"
             assert!(is_told && error.contains(reason), "{from}: {error}");
         }
         let error = WorkloadFile::parse("x", "name = \"x\"\noperations = []").unwrap_err();
-        assert!(error.to_string().contains("there is no operation"), "{error}");
+        assert!(error.to_string().contains("no operations are defined"), "{error}");
         let error = WorkloadFile::read(Path::new("/nowhere/mine.toml")).unwrap_err();
         assert!(error.to_string().starts_with("cannot read /nowhere/mine.toml: "), "{error}");
     }

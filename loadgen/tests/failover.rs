@@ -1,6 +1,6 @@
-//! A whole failover: a cluster of processes is started, loaded, and loses its leader.
+//! End-to-end failover: starts a cluster, puts it under load, and kills or pauses its leader.
 //!
-//! Takes half a minute and needs the server: `MAYFLY_BIN`, else the one beside the generator.
+//! Takes half a minute. Needs the server binary, in `MAYFLY_BIN` or next to the generator.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]

@@ -1,4 +1,4 @@
-//! The CSV of redis-benchmark, column for column.
+//! CSV output with the same columns as redis-benchmark.
 
 use super::{Outcome, ms};
 

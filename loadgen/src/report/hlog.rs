@@ -1,5 +1,6 @@
-//! An interval log of HdrHistogram, version 1.3: one compressed histogram about every second, each
-//! with the name of its test as its tag. Microseconds; the maximum of a line is in milliseconds.
+//! Writes an HdrHistogram interval log, version 1.3: about one compressed histogram per second,
+//! tagged with the test's name. Values are in microseconds, except each line's maximum, which is in
+//! milliseconds.
 
 use std::io::{self, Write};
 use std::time::{Duration, SystemTime};
@@ -32,7 +33,7 @@ impl<W: Write> HistogramLog<W> {
         Ok(Self { out, start, test_start: Duration::ZERO })
     }
 
-    /// Begins a test that is measured after `warmup` from now.
+    /// Starts a test whose measurement begins `warmup` from now.
     pub fn begin_test(&mut self, warmup: Duration) {
         let now = SystemTime::now().duration_since(self.start).unwrap_or_default();
         self.test_start = now + warmup;
@@ -52,7 +53,7 @@ impl<W: Write> HistogramLog<W> {
         log.write_histogram(histogram, start, length, Tag::new(&tag))
             .map_err(|error| io::Error::other(format!("{error:?}")))?;
         drop(log);
-        // The builder begins a new log each time; only the line of the interval is needed.
+        // The builder starts a new log each time; keep only the interval line.
         let lines = String::from_utf8_lossy(&lines);
         let line = lines.lines().rfind(|line| !line.starts_with('#') && !line.starts_with('"'));
         writeln!(self.out, "{}", line.unwrap_or_default())

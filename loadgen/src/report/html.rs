@@ -1,6 +1,6 @@
-//! One file for people: plots, tables and the environment, without anything from a network.
+//! A self-contained HTML report with plots, tables and the environment.
 //!
-//! The page holds the results as [`super::json`] has them; its own script draws them.
+//! The page embeds the [`super::json`] results, and an inline script draws them.
 
 use super::{Run, json};
 
@@ -17,11 +17,11 @@ pub fn page(run: &Run<'_>, head: &Head<'_>) -> String {
 }
 
 pub(crate) fn page_of(results: &serde_json::Value, head: &Head<'_>) -> String {
-    // Within a script element "</" ends it and "<!--" changes what ends it. In JSON every "<" is
-    // part of a string, which knows it escaped as well.
+    // Inside a script element, "</" can close it and "<!--" changes how it is parsed. In JSON, "<"
+    // occurs only in strings, where it can safely be escaped.
     let results = results.to_string().replace('<', "\\u003c");
     let mut page = String::with_capacity(PAGE.len() + results.len());
-    // Fills all places in one pass, so that inserted text is not searched for places.
+    // Substitute all placeholders in one pass, so that inserted text is never scanned for more.
     let mut rest = PAGE;
     while let Some(at) = rest.find("__") {
         page.push_str(&rest[..at]);

@@ -1,5 +1,4 @@
-//! The results as JSON, for programs. Latencies are milliseconds, times seconds since the measuring
-//! began.
+//! JSON output. Latencies are in milliseconds, and times in seconds since measurement began.
 
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};

@@ -20,8 +20,8 @@ use crate::subscribers::Deliveries;
 use crate::sweep::Searched;
 use crate::verify::Verified;
 
-/// An outage that begins later than this after a fault is not attributed to it. Most faults end all
-/// success at once, but a shell command may take a while on a busy machine.
+/// An outage that starts more than this long after a fault is not attributed to it. Most faults
+/// take effect at once, but a shell command may be slow on a busy machine.
 const FAULT_REACH_NS: u64 = 1_000_000_000;
 
 /// One test of a run.
@@ -57,9 +57,9 @@ impl Outcome {
         outages(&totals.timeline, totals.bucket_ns, self.measured.elapsed_ns)
     }
 
-    /// The places in [`Self::outages`] of `first` and of those close behind it.
+    /// The indexes in [`Self::outages`] of `first` and of the outages soon after it.
     pub fn series(&self, first: Outage) -> Range<usize> {
-        // At least the margin that the page draws behind an outage, so that it cuts none.
+        // At least the margin that the page plots after an outage, so that no outage is cut off.
         let length_ns = first.len_ns(self.measured.elapsed_ns);
         let margin_ns = (10 * self.measured.totals.bucket_ns).max(2 * length_ns);
         series(&self.outages(), first, margin_ns.max(FAULT_REACH_NS))

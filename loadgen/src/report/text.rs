@@ -1,4 +1,4 @@
-//! The results for a terminal: the lines of redis-benchmark, and further ones.
+//! Terminal output: redis-benchmark's lines, plus our own.
 
 use std::fmt::{self, Display, Formatter, Write};
 
@@ -13,7 +13,7 @@ use crate::subscribers::Deliveries;
 use crate::sweep::Searched;
 use crate::verify::{Faults, Verified};
 
-/// Columns of the longest bar.
+/// Width of the longest bar, in columns.
 const BAR_COLUMNS: f64 = 50.0;
 
 /// The line of one test with `-q`.
@@ -66,7 +66,7 @@ fn tail(histogram: &Histogram<u64>) -> String {
     [0.5, 0.99, 0.999, 1.0].map(column).join(" ")
 }
 
-/// The line of one second, printed during the run.
+/// The progress line printed once per second.
 pub fn live(interval: &Interval) -> String {
     let histogram = &interval.latencies.response;
     let quantile = |quantile| ms(histogram.value_at_quantile(quantile));
@@ -96,7 +96,7 @@ pub fn live(interval: &Interval) -> String {
     line
 }
 
-/// Everything about one test.
+/// The full report for one test.
 pub struct Full<'a>(pub &'a Outcome);
 
 impl Display for Full<'_> {
@@ -174,7 +174,7 @@ fn percentiles(f: &mut Formatter<'_>, histogram: &Histogram<u64>) -> fmt::Result
     writeln!(f)
 }
 
-/// Bars over ranges that grow as 1, 2, 5, 10.
+/// A bar chart with bucket edges in a 1, 2, 5, 10 series.
 fn histogram(f: &mut Formatter<'_>, histogram: &Histogram<u64>) -> fmt::Result {
     let rows = rows(histogram);
     let most = rows.iter().map(|row| row.2).max().unwrap_or(1).max(1) as f64;
@@ -188,8 +188,7 @@ fn histogram(f: &mut Formatter<'_>, histogram: &Histogram<u64>) -> fmt::Result {
     writeln!(f)
 }
 
-/// Ranges in microseconds, from the one of the shortest latency to the one of the longest, and how
-/// many latencies fall in each.
+/// The chart's rows, from the lowest latency to the highest: a range in microseconds and its count.
 fn rows(histogram: &Histogram<u64>) -> Vec<(u64, u64, u64)> {
     let edges = std::iter::successors(Some(1u64), |edge| edge.checked_mul(10))
         .take(9)
@@ -197,7 +196,7 @@ fn rows(histogram: &Histogram<u64>) -> Vec<(u64, u64, u64)> {
     let edges: Vec<u64> = edges.collect();
     let mut rows: Vec<(u64, u64, u64)> =
         edges.windows(2).map(|pair| (pair[0], pair[1], 0)).collect();
-    // A value of a histogram is a range itself, and counts in one row only.
+    // Each histogram value stands for a range, but is counted in only one row.
     for step in histogram.iter_recorded() {
         let value = step.value_iterated_to();
         let row = rows.partition_point(|(from, _, _)| *from <= value).saturating_sub(1);
@@ -382,7 +381,7 @@ pub fn deliveries(deliveries: &Deliveries, published: u64) -> String {
     )
 }
 
-/// Outages that the text lists; the JSON has all of them.
+/// Maximum outages listed in the text report; the JSON has all of them.
 const OUTAGES_SHOWN: usize = 10;
 
 /// The result of a verification in one line.
@@ -394,12 +393,13 @@ pub fn verified(verified: &Verified) -> String {
         verified.acked, verified.unknown
     );
     if verified.untold > 0 {
-        let _infallible = write!(line, "; {} counters were not told at the end", verified.untold);
+        let _infallible =
+            write!(line, "; {} counters could not be read at the end", verified.untold);
     }
     line
 }
 
-/// The facts of the environment, a line each.
+/// The environment, one item per line.
 pub fn environment(environment: &Environment) -> String {
     let mut text = String::from("Environment:\n");
     for (name, value) in &environment.facts {

@@ -1,7 +1,7 @@
-//! One loading thread: a ring of sockets, and the connections on it.
+//! A worker thread: an I/O ring and its connections.
 //!
-//! Like a core of the server, it works pass by pass and sleeps in its ring, without async code. It
-//! reports over a channel, one message per bucket of time.
+//! Like a server core, it runs an event loop and sleeps in the ring, without async code. It sends
+//! one report per time bucket over a channel.
 
 mod prepare;
 mod wait;
@@ -26,20 +26,20 @@ use crate::reply::{Kind, Reply, Scanner};
 use crate::schedule::{Backlog, Schedule};
 use crate::verify::Counter;
 
-/// Submissions that the ring takes before it enters the kernel early.
+/// Submission queue depth. A full queue is submitted to the kernel early.
 const RING_DEPTH: u32 = 2048;
 
-/// Receive buffers of a thread: replies are short or come in pieces.
+/// Receive buffers per thread. They can be small, since long replies are scanned in pieces.
 const BUFFERS: BufferShape = BufferShape { count: 512, bytes: 16 * 1024 };
 
-/// Pause between two attempts to connect. Short beside a leader's election, so that the return of a
-/// server is seen, and long enough for a thousand connections to cost little meanwhile.
+/// Delay between connection attempts. Much shorter than an election, so that recovery is noticed
+/// promptly, but long enough that a thousand retrying connections cost little.
 const RECONNECT_WAIT_NS: u64 = 20_000_000;
 
-/// Pause after a connection was lost, not refused: the next server is probably there.
+/// Delay after losing an established connection. It is short, since the next server is probably up.
 const NEXT_SERVER_WAIT_NS: u64 = 1_000_000;
 
-/// Limit on the end of a run, in which due requests are still sent and replies awaited.
+/// Timeout for the drain at the end of a run, which sends the backlog and waits for replies.
 const DRAIN_NS: u64 = 5_000_000_000;
 
 /// Starts the threads together, and tells them to stop.
@@ -52,7 +52,7 @@ pub struct Control {
 }
 
 impl Control {
-    /// Ends the load. Requests that are due are still sent, and replies awaited.
+    /// Stops the load after sending the backlog and waiting for replies.
     pub fn stop(&self) {
         self.stop.fetch_max(1, Ordering::Relaxed);
     }
@@ -60,7 +60,7 @@ impl Control {
     /// Ends the threads without waiting for replies.
     pub fn abandon(&self) {
         self.stop.fetch_max(2, Ordering::Relaxed);
-        // Frees the threads that wait for one that has failed.
+        // Release the threads that are waiting for one that failed to start.
         self.epoch.get_or_init(Instant::now);
     }
 
@@ -69,7 +69,7 @@ impl Control {
         *self.epoch.wait()
     }
 
-    /// The last of `threads` callers starts the clock.
+    /// A barrier: the last of `threads` threads to arrive starts the clock.
     fn arrive(&self, threads: usize) -> Instant {
         if self.arrived.fetch_add(1, Ordering::Relaxed) + 1 == threads {
             self.epoch.get_or_init(Instant::now);
@@ -91,7 +91,7 @@ pub enum Message {
     Sample(Sample),
     /// The last message of a thread.
     Finished(Finish),
-    /// The last message of a thread that could not go on.
+    /// The last message of a thread that failed.
     Failed(String),
 }
 
@@ -106,8 +106,8 @@ pub struct Finish {
     pub unsent_ns: u64,
     /// Requests that became due, warm-up included; 0 in a closed loop.
     pub due: u64,
-    /// When sending ended, counted from the start of the measuring; `None` if the number of
-    /// requests ended it.
+    /// When sending stopped, relative to the start of measurement; `None` if the request limit was
+    /// reached.
     pub stopped_ns: Option<u64>,
     pub usage: Usage,
     /// The first error reply.
@@ -120,7 +120,7 @@ pub struct Finish {
     pub operations: Vec<OperationTotals>,
 }
 
-/// CPU time of a thread while it measured.
+/// A thread's CPU usage during the measurement.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
     pub wall_ns: u64,
@@ -168,8 +168,7 @@ impl Report {
 }
 
 fn run(load: &Load, epoch: Instant, control: &Control, report: Report) {
-    // Lets a wait end when it is due, not up to 50 us later. If this is refused, requests are a
-    // little late.
+    // Remove the default 50 us timer slack. If this fails, requests are sent slightly late.
     let _refused = rustix::thread::set_current_timer_slack(NonZeroU64::new(1));
     let ring = match ring(load.io) {
         Ok(ring) => ring,
@@ -178,9 +177,7 @@ fn run(load: &Load, epoch: Instant, control: &Control, report: Report) {
     let worker = Worker::new(load, epoch, report.part);
     let message = match worker.run(ring, control, &report) {
         Ok(finish) => Message::Finished(finish),
-        Err(error) => {
-            Message::Failed(format!("the kernel refuses the sockets of a thread: {error}"))
-        }
+        Err(error) => Message::Failed(format!("socket I/O failed in a worker thread: {error}")),
     };
     report.send(message);
 }
@@ -201,7 +198,7 @@ struct Worker<'a> {
     owners: Vec<usize>,
     picker: Picker,
     recorder: Recorder,
-    /// Clients that can take a request, in turn.
+    /// Round-robin queue of clients that can take a request.
     ready: VecDeque<usize>,
     /// Clients to be connected, and when.
     waiting: VecDeque<(u64, usize)>,
@@ -211,7 +208,7 @@ struct Worker<'a> {
     outstanding: u64,
     measure_ns: u64,
     end_ns: u64,
-    /// The time since which no new requests are sent.
+    /// When the worker stopped issuing new requests.
     stopped_ns: Option<u64>,
     first_error: Option<String>,
 }
@@ -298,7 +295,8 @@ impl<'a> Worker<'a> {
     fn look_for_the_end(&mut self, now: u64, control: &Control) {
         if self.stopped_ns.is_none() && (now >= self.end_ns || control.is_stopped()) {
             self.stopped_ns = Some(now.min(self.end_ns));
-            // Requests that became due since the last pass keep the run from ending without them.
+            // Count the requests that became due since the last iteration, so that the run does not
+            // end without them.
             if let Some(backlog) = &mut self.backlog {
                 backlog.arrive(now.min(self.end_ns));
             }
@@ -321,8 +319,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Time until something is due: a request, the end of a bucket, the end of the run, a
-    /// connection.
+    /// Time until the next request, bucket boundary, reconnect or the end of the run.
     fn sleep(&self, now: u64) -> Duration {
         let drain = self.stopped_ns.map(|since| since + DRAIN_NS);
         let due = self.backlog.as_ref().filter(|_| !self.ready.is_empty());
@@ -465,8 +462,8 @@ impl<'a> Worker<'a> {
         self.take_requests(ring, number, now);
     }
 
-    /// The connection has room: in a closed loop it gets its next batch, in an open loop it waits
-    /// for its turn.
+    /// Called when a connection has room. In a closed loop it sends the next batch; in an open loop
+    /// it joins the ready queue.
     fn take_requests(&mut self, ring: &mut Ring, number: usize, now: u64) {
         if !self.has_started {
             return;
@@ -515,7 +512,7 @@ impl<'a> Worker<'a> {
         let is_left = client.leaving_for.is_some() && client.in_flight.is_empty();
         let is_used_up = client.outstanding == 0 && self.load.connections == Connections::Renewed;
         if scanned.is_err() || heard.strays > 0 {
-            self.first_error.get_or_insert_with(|| "replies that nobody asked for".to_owned());
+            self.first_error.get_or_insert_with(|| "unsolicited reply from the server".to_owned());
             ring.close(connection);
         } else if is_left || is_used_up {
             ring.close(connection);
@@ -595,14 +592,14 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// The connection is closed or was never made: its requests on their way are lost, and the next
-    /// attempt, at `retry_ns`, goes to the next server.
+    /// Handles a closed or failed connection. Its in-flight requests are lost, and the client tries
+    /// the next server at `retry_ns`.
     fn on_gone(&mut self, connection: Connection, now: u64, retry_ns: u64) {
         let number = self.owners[connection.index()];
         let client = &mut self.clients[number];
         client.connection = None;
         client.is_connected = false;
-        // A redirection is followed only when nothing else is on its way.
+        // Follow a redirection only when nothing else is in flight.
         let leaving_for = client.leaving_for.take().filter(|_| client.in_flight.is_empty());
         let lost = if leaving_for.is_some() { 0 } else { u64::from(client.outstanding) };
         let is_renewed = lost == 0 && self.load.connections == Connections::Renewed;
@@ -616,7 +613,7 @@ impl<'a> Worker<'a> {
             self.outstanding -= lost;
             client.forget(now);
             if !is_renewed {
-                // Back from the target of a redirection to the servers of the options.
+                // Drop the redirection and return to the configured servers.
                 client.redirected = None;
                 client.server = (client.server + 1) % self.load.servers.len();
             }
@@ -627,23 +624,24 @@ impl<'a> Worker<'a> {
     }
 }
 
-/// The results of the replies in one piece of input.
+/// The results of the replies in one read.
 #[derive(Default)]
 struct Heard {
-    /// Successes of the batch that is the oldest now.
+    /// Successes in the oldest in-flight batch.
     succeeded: u64,
     /// Replies without a request.
     strays: u64,
     has_more_to_send: bool,
 }
 
-/// What a server has said, for terminals and reports.
+/// Converts a server's reply to text for terminals and reports.
 fn text_of(head: &[u8]) -> String {
     String::from_utf8_lossy(head).replace(char::is_control, " ")
 }
 
 /// Nanoseconds that this thread has run, and has waited for a CPU
-/// (<https://docs.kernel.org/scheduler/sched-stats.html>). `None` where the kernel does not say.
+/// (<https://docs.kernel.org/scheduler/sched-stats.html>). `None` if the kernel does not report
+/// them.
 fn scheduled() -> Option<(u64, u64)> {
     let text = fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     let mut numbers = text.split_whitespace().map(str::parse);

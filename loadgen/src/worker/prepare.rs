@@ -1,5 +1,5 @@
-//! Makes the connections of a thread before the clock of the run starts, so that no latency holds
-//! the generator's own start.
+//! Opens a worker's connections before the run's clock starts, so that latencies exclude the
+//! generator's startup.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -10,17 +10,17 @@ use super::{Control, Worker};
 use crate::client::Client;
 use crate::load::Connections;
 
-/// The run starts without the missing connections when nothing has happened for this time. It
-/// outlasts the second after which the kernel repeats a dropped SYN.
+/// After this long without progress, the run starts without the missing connections. It exceeds the
+/// kernel's one-second SYN retransmission delay.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
-/// Interval at which a request to stop is noticed.
+/// How often to check for a stop request.
 const TICK: Duration = Duration::from_millis(50);
 
 impl Worker<'_> {
     /// Connects, waits for the other threads, and lets each connection take its first requests.
     pub(super) fn prepare(&mut self, ring: &mut OwnedRing, control: &Control) -> io::Result<()> {
-        // With a connection for each batch, connecting is a part of the load.
+        // With `-k 0`, connecting is part of the measured load.
         if self.load.connections == Connections::Kept {
             self.connect_all(ring, control)?;
         }

@@ -1,5 +1,5 @@
-//! Counts the replies of a load whose pipelines end with WAIT. A request succeeds when the WAIT
-//! behind it reports enough replicas; WAIT itself counts as no request.
+//! Counts replies for pipelines that end with WAIT. A request succeeds when the WAIT after it
+//! reports enough replicas. WAIT itself is not counted as a request.
 
 use super::{Heard, Worker};
 use crate::client::Purpose;

@@ -1,4 +1,4 @@
-//! Checks the files that the generator writes by independent readers.
+//! Checks the generator's output files with independent parsers.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -13,7 +13,7 @@ use mayfly_loadgen::report::{csv, hgrm};
 
 use crate::server::{Answer, serve};
 
-/// Latencies in microseconds, with how often each occurs: all are told apart by three digits.
+/// Latencies in microseconds, with their counts. All are distinct at three significant digits.
 const RECORDED: [(u64, u64); 6] =
     [(1, 3), (700, 1000), (1024, 7), (5000, 90), (1_000_448, 2), (59_998_208, 1)];
 
@@ -104,7 +104,7 @@ fn an_interval_log_holds_every_histogram() {
     }
 }
 
-/// Counts by value of a compressed histogram of format V2, read as its specification says
+/// Decodes a compressed V2 histogram into counts by value, following the specification
 /// (<https://github.com/HdrHistogram/HdrHistogram>, `AbstractHistogram.java`).
 fn decode(text: &str) -> BTreeMap<u64, u64> {
     let bytes = base64::engine::general_purpose::STANDARD.decode(text).unwrap();
@@ -123,7 +123,7 @@ fn decode(text: &str) -> BTreeMap<u64, u64> {
         loop {
             let byte = payload[at];
             at += 1;
-            // The ninth byte has all its eight bits.
+            // The ninth byte uses all eight bits.
             if shift == 56 {
                 coded |= u64::from(byte) << shift;
                 break;

@@ -1,4 +1,4 @@
-//! The generator against servers of the tests' own, and the files that it writes.
+//! Tests the generator and its output files against servers that the tests start.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]

@@ -1,4 +1,4 @@
-//! Operations of several commands, redirections and histories, against servers of the test's own.
+//! Multi-command operations, redirections and histories, tested against mock servers.
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ use crate::server::{Answer, serve};
 
 const KEYS: u64 = 10;
 
-/// Two commands of the same length: the server of the tests takes requests of one length.
+/// Both commands have the same length, since the mock server reads fixed-size requests.
 const READ: &str = "GET1 key:__rand_int__";
 const WRITE: &str = "SET2 key:__rand_int__";
 
@@ -77,8 +77,8 @@ fn errors(measured: &Measured) -> HashMap<String, u64> {
     measured.totals.errors.iter().map(|(code, count)| (code.to_owned(), count)).collect()
 }
 
-/// Runs operations of two commands on a server where every second first command finds nothing, and
-/// one in ten fails. Returns the numbers of successes, of nil replies, and of second commands.
+/// Runs two-command operations against a server where half of the first commands return nil and one
+/// in ten fails. Returns the counts of successes, nil replies and second commands.
 fn two_commands(next: Next, pipeline: usize) -> (u64, u64, u64) {
     let firsts = AtomicU64::new(0);
     let (seconds, last) = (Arc::new(AtomicU64::new(0)), Mutex::new(HashMap::new()));
@@ -134,7 +134,7 @@ fn the_latency_of_an_operation_is_that_of_all_its_commands() {
     assert!(least >= 2 * DELAY.as_micros() as u64 - 100, "{least} us");
 }
 
-/// A server that redirects, the server that it names, and the requests that the latter has got.
+/// Returns a redirecting server, its target, and the requests that the target has received.
 fn redirecting() -> (SocketAddr, SocketAddr, Arc<Mutex<Vec<Vec<u8>>>>) {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let there = serve(request_len(), {
@@ -212,8 +212,8 @@ fn read_edn(line: &str) -> HashMap<String, Vec<String>> {
     fields
 }
 
-/// Serves GET and SET of registers, line by line. Of ten writes, one ends with the connection, and
-/// one with an error that leaves its fate open.
+/// A mock register server for GET and SET. One write in ten closes the connection, and another gets
+/// an error with an unknown outcome.
 fn registers() -> SocketAddr {
     use std::io::{BufRead, BufReader, Write};
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,4 +1,4 @@
-//! The program as its users run it: options, output and files.
+//! End-to-end tests of the binary: options, output and files.
 
 use std::fs;
 use std::path::PathBuf;
@@ -135,6 +135,6 @@ fn two_runs_stand_side_by_side() {
         assert!(words.contains(part), "{part}: {said}");
     }
     assert!(folder.run("compare a.json c.json", 1).contains("no test in common"));
-    assert!(folder.run("compare a.json both.html", 1).contains("holds no results"));
+    assert!(folder.run("compare a.json both.html", 1).contains("is not a results file"));
     assert!(folder.run("compare a.json d.json", 1).contains("cannot read d.json"));
 }

@@ -1,4 +1,4 @@
-//! A redis-server of a test's own.
+//! Starts a private redis-server for a test.
 
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener};

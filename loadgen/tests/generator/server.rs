@@ -1,4 +1,4 @@
-//! A server for tests, which answers as each test says.
+//! A mock server whose replies are scripted by each test.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -42,7 +42,7 @@ fn converse(
     answer: &(dyn Fn(u64, &[u8]) -> Answer + Send + Sync),
     number: &AtomicU64,
 ) -> std::io::Result<()> {
-    // Several replies are on their way at once, and none is to wait for the one before it.
+    // Disable Nagle's algorithm, so that pipelined replies do not wait for each other.
     stream.set_nodelay(true)?;
     let mut request = vec![0; request_len];
     loop {

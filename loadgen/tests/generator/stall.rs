@@ -58,7 +58,7 @@ fn stalling_server(stall_at: u64) -> SocketAddr {
     serve(PING.len(), move |number, _| {
         let _passed = gate.lock().unwrap();
         if number == stall_at {
-            // A message that never comes, waited for with the gate closed.
+            // Block, while holding the gate, on a message that never arrives.
             let (_sender, receiver) = mpsc::channel::<()>();
             let _timed_out = receiver.recv_timeout(STALL);
         }
@@ -81,7 +81,8 @@ fn a_stall_is_in_the_latency_of_all_requests_that_were_due_in_it() {
     // Half of the thousand that were due in the stall had to wait for half of it or longer.
     let due = longer_than(&totals.latencies.response, STALL / 2);
     assert!(due >= 450, "{due} requests were due in the first half of the stall");
-    // Of those that were sent, only the ones on their way did; a slow machine may add some.
+    // Measured from the send time, only the in-flight requests were slow. A slow machine may add
+    // some.
     let sent = longer_than(service, STALL / 2);
     assert!((1..due / 4).contains(&sent), "{sent} requests were on their way");
     assert!(totals.latencies.response.value_at_quantile(0.99) >= 900_000);
@@ -196,7 +197,7 @@ fn a_server_that_loses_or_doubles_what_it_acknowledged_is_found_out() {
     assert_eq!(sum(|counter| counter.faults.doubled), 1);
     assert_eq!(sum(|counter| counter.faults.lost), 3);
     assert_eq!((sum(|counter| counter.faults.stale), measured.totals.ok), (0, 999));
-    // The one that was doubled is known to be more than was acknowledged, too.
+    // The duplicated increment is also counted as unknown.
     assert_eq!(sum(|counter| counter.unknown), 2);
 }
 

@@ -1,4 +1,4 @@
-//! The program against a redis-server that speaks only TLS and demands a certificate.
+//! Tests against a TLS-only redis-server that requires a client certificate.
 
 use mayfly::tls::authority::{self, Order};
 use serde_json::json;
@@ -8,7 +8,7 @@ use crate::redis::Redis;
 
 const IDENTITY: &str = "--cert own/client.crt --key own/client.key";
 
-/// The folder has the server's authority in `own`, and another in `other`.
+/// The folder has the server's CA in `own`, and an unrelated CA in `other`.
 fn start(name: &str) -> (Folder, Redis) {
     let folder = Folder::new(name);
     for authority in ["own", "other"] {
