@@ -58,7 +58,7 @@ fn a_user_made_on_one_node_works_on_all_through_a_leader_kill_and_a_join(layout:
     cluster.nodes[leader].kill();
     let mut client = login(&cluster, follower, "worker", "secret");
     wait::until_true("the others go on", LONG, || client.call("SET jobs:2 y") == Value::ok());
-    // The new process gets the users by the log or by a snapshot.
+    // The new process gets the users from the log or a snapshot.
     cluster.restart(leader, layout.option());
     cluster.nodes[leader].wait_ready();
     let mut client = login(&cluster, leader, "worker", "secret");
@@ -134,11 +134,11 @@ fn a_script_can_do_what_its_user_may(layout: Layout) {
     wait::until_true("the others go on", LONG, || client.call("SET app:1 x") == Value::ok());
     check_scripts(&mut client);
     check_same_digests(&cluster, &survivors);
-    // A node that got the user by the log or by a snapshot denies the same commands.
+    // A node that got the user from the log or a snapshot denies the same commands.
     cluster.restart(leader, layout.option());
     cluster.nodes[leader].wait_ready();
     check_scripts(&mut login(&cluster, leader, "worker", "p"));
-    // A transaction that was queued with more rights runs with the rights that are left.
+    // EXEC checks the user's current permissions, not those at the time of queuing.
     let mut admin = cluster.client(leader);
     assert_eq!(client.call("MULTI"), Value::ok());
     let script: [&[u8]; 3] = [b"EVAL", b"return redis.pcall('SET', 'app:1', 'late')", b"0"];
@@ -180,7 +180,7 @@ fn check_scripts(client: &mut Client) {
     assert_eq!(client.call("EXEC"), Value::Array(vec![Value::Error(key)]));
 }
 
-/// Checks that the node of the client logs what [`check_scripts`] was denied.
+/// Checks that the client's node logs the denials from [`check_scripts`].
 fn check_log_of_scripts(cluster: &Cluster, position: usize) {
     let Value::Array(log) = cluster.client(position).call("ACL LOG") else { panic!("no log") };
     let told: Vec<String> = log
@@ -204,8 +204,8 @@ fn check_log_of_scripts(cluster: &Cluster, position: usize) {
     assert_eq!((&*info("acl_access_denied_cmd"), &*info("acl_access_denied_key")), ("2", "4"));
 }
 
-/// The reply to a command that was allowed when it was queued. A change of users takes its own way
-/// to the role that has the client, so EXEC may overtake it; then the attempt is repeated.
+/// Returns EXEC's reply for a command that was allowed when queued. ACL changes reach the net role
+/// asynchronously, so EXEC may overtake one; if so, this retries.
 fn denied_at_exec(cluster: &Cluster, client: &mut Client) -> String {
     let mut admin = cluster.client(1);
     wait::until("EXEC comes behind the change", LONG, || {
@@ -246,8 +246,8 @@ fn who_loses_a_user_or_its_channels_is_closed_on_every_node(layout: Layout) {
     assert_eq!(admin.call("ACL DELUSER a"), Value::Integer(1));
     assert!(idle.read_to_end().is_empty());
     assert!(waiting.read_to_end().is_empty());
-    // A new user of the same name does not bring the connections back. A change of the channels of
-    // `b` closes only the client that listens to a lost one.
+    // Recreating the user does not restore its connections. Changing the channels of `b`
+    // disconnects only the client subscribed to a revoked channel.
     assert_eq!(admin.call("ACL SETUSER a on >p"), Value::ok());
     assert_eq!(admin.call("ACL SETUSER b resetchannels &y"), Value::ok());
     assert!(listening.read_to_end().is_empty());

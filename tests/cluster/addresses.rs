@@ -1,4 +1,4 @@
-//! Nodes that are reached by name, by IPv6, and at another address than before.
+//! Nodes addressed by host name or IPv6, and nodes whose address changes.
 
 use crate::client::{Client, Value};
 use crate::cluster::start_node;
@@ -28,7 +28,7 @@ fn slots(client: &mut Client) -> Vec<(String, String)> {
     places
 }
 
-/// Tests a cluster of three whose nodes call each other `host`, which is bound to `bound` here.
+/// Tests a three-node cluster whose nodes bind to `bound` and reach each other at `host`.
 fn check_host(host: &str, bound: &str) {
     let first = free_ports(3);
     let at = |port| match host.contains(':') {

@@ -1,5 +1,5 @@
-//! Administration by the commands of Redis's own cluster: the leader, the members, the keys of a
-//! slot; and commands that concern one node alone.
+//! Redis Cluster's admin commands for the leader, the members and a slot's keys, and node-local
+//! admin commands.
 
 use std::time::Duration;
 
@@ -44,10 +44,10 @@ fn operators_of_redis_change_who_leads() {
     assert_eq!(forced.call("GET k"), Value::bulk("v"));
 }
 
-/// The target is paused: it cannot take over, and the leader goes on.
+/// The target is paused and cannot take over, so the leader stays.
 #[test]
 fn a_failover_to_who_does_not_answer_ends_with_its_time_or_when_it_is_called_off() {
-    // The long time-out keeps the links to the paused target open.
+    // The long timeout keeps the links to the paused target open.
     let cluster = Cluster::start_with(Layout::Folded, "--raft.election-timeout 5000");
     let leader = cluster.leader();
     let target = cluster.followers()[0];
@@ -63,8 +63,8 @@ fn a_failover_to_who_does_not_answer_ends_with_its_time_or_when_it_is_called_off
     wait::until_true("the failover is called off", Duration::from_secs(20), aborted);
     assert_eq!(client.receive().unwrap(), error("ERR failover aborted"));
     assert_eq!(client.call("SET k w"), Value::ok());
-    // The target had been told to stand for election. When it resumes, it learns that the failover
-    // was called off.
+    // The target was told to start an election. When it resumes, it learns that the failover was
+    // aborted.
     let term = cluster.nodes[leader].info("raft_current_term");
     cluster.nodes[target].resume();
     assert_eq!(client.call("SET k x"), Value::ok());
@@ -142,7 +142,7 @@ fn commands_run_explicitly_or_on_one_node_alone() {
     client.call("RAFT");
     let aborted = "EXECABORT Transaction discarded because of previous errors.";
     assert_eq!(client.call("EXEC"), error(aborted));
-    // Without a quorum no reply is certain, but this node's own data can still be inspected.
+    // Without a quorum no read is linearizable, but the node's local data can still be inspected.
     let leader = cluster.leader();
     cluster.nodes[leader].kill();
     cluster.nodes[other].kill();

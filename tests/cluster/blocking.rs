@@ -1,4 +1,4 @@
-//! Commands that wait, through any node: a push on one node serves a client that waits on another.
+//! Blocking commands through any node: a push on one node unblocks a client on another.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
@@ -246,8 +246,8 @@ fn the_waits_of_a_node_that_is_replaced_are_gone(layout: Layout) {
     assert_eq!(pushing.call("LRANGE l 0 -1"), Value::Array(vec![Value::bulk("b")]));
 }
 
-/// When a node dies, only elements that were pushed before its silence was noticed are lost with
-/// it. Clients of a node that was paused go on waiting.
+/// When a node dies, only elements pushed before the failure was detected are lost. Clients of a
+/// paused node stay blocked.
 fn the_waits_of_a_node_that_is_silent_are_passed_over(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let leader = cluster.leader();
@@ -271,8 +271,8 @@ fn the_waits_of_a_node_that_is_silent_are_passed_over(layout: Layout) {
     assert_eq!(client.call("BLPOP l 0"), pair("l", "b"));
 }
 
-/// A client may be told that the outcome of its command is unknown, and the command may run after
-/// all. It is then taken back.
+/// A blocking command may still run after its client was told that the outcome is unknown. It is
+/// then cancelled.
 fn a_wait_that_was_given_up_takes_nothing_later(layout: Layout) {
     let cluster = Cluster::start_with(layout, "--no-leader-timeout 2s");
     let leader = cluster.leader();
@@ -297,7 +297,7 @@ fn a_node_that_stops_lets_its_clients_go(layout: Layout) {
         client.send_command("BLPOP l 0");
         wait_for_blocked(&cluster, position, 1);
         cluster.nodes[position].signal(Signal::TERM);
-        // A library would connect and wait again here, unnoticed by its user.
+        // A client library would transparently reconnect and block again here.
         assert!(client.read_to_end().is_empty());
         assert!(cluster.nodes[position].wait("the end of the node").success());
         cluster.restart(position, layout.option());

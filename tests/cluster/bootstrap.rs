@@ -21,8 +21,8 @@ fn the_lines_of_the_manual_are_run_again_and_nothing_is_lost() {
         nodes.wait_until_complete();
         assert_eq!(nodes.cluster_id(position), cluster);
     }
-    // The first node is now the oldest of the three. After its crash it is the newest, and older
-    // members expect it to call them.
+    // The first node is now the oldest member. After its crash it is the newest, so the older
+    // members expect it to connect to them.
     for _ in 0..2 {
         nodes.kill(0);
         nodes.start(0);
@@ -60,7 +60,7 @@ fn a_bare_line_in_the_place_of_a_member_joins_and_founds_nothing() {
     assert_eq!(nodes.cluster_id(2), cluster);
 }
 
-/// Of four, one that ends is dropped at once, since three survive as many deaths.
+/// With four nodes, one that exits is removed at once, since three tolerate as many failures.
 #[test]
 fn the_founder_comes_back_by_its_line_after_it_was_dropped() {
     let mut nodes = ManualNodes::new(4, |position, ports| match position {
@@ -78,7 +78,7 @@ fn the_founder_comes_back_by_its_line_after_it_was_dropped() {
     assert_eq!(nodes.client(0).call("GET k"), Value::bulk("v"));
 }
 
-/// The names of these nodes do not contain the addresses for clients.
+/// These nodes' names do not contain their client addresses.
 #[test]
 fn who_is_called_and_cannot_find_the_caller_says_so_until_an_operator_decides() {
     let mut nodes = ManualNodes::new(3, |position, ports| match position {
@@ -116,7 +116,7 @@ fn who_calls(nodes: &ManualNodes) -> Option<String> {
     waiting.contains("lists this node as a member").then_some(waiting)
 }
 
-/// The voters die while a new member receives their data, so that it has only a part.
+/// The voters die while a new member is receiving their data, leaving it with a partial copy.
 #[test]
 fn a_member_that_is_left_half_way_begins_anew_and_the_others_do_not_wait_for_it() {
     let mut nodes = ManualNodes::listed(3, "--no-leader-timeout 1s --enable-debug-command local");
@@ -171,8 +171,7 @@ fn a_node_that_nobody_admits_says_why_and_may_give_up() {
     assert!(last.contains("connection refused"), "{last}");
 }
 
-/// From the isolated node it looks as if all others had ended. Its advice must not lead to a loss
-/// of data.
+/// To the isolated node, all others appear dead. Its advice must not lead to data loss.
 #[test]
 fn a_single_node_that_is_cut_off_advises_no_recovery() {
     let mut nodes = ManualNodes::listed(3, "--no-leader-timeout 1s");

@@ -1,4 +1,4 @@
-//! A command that takes long changes no leader, however few cores a node has.
+//! A long-running command does not trigger an election, however few cores a node has.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use crate::wait::LONG;
 
 on_both_layouts!(a_command_that_takes_long_changes_no_leader, a_leader_that_sleeps_is_replaced,);
 
-/// A script that takes some tenths of a second.
+/// A script that takes a few hundred milliseconds.
 const WORK: &str = "for i = 1, 4000000 do end";
 
 /// Many times as long as an election takes.
@@ -36,7 +36,7 @@ fn a_command_that_takes_long_changes_no_leader(layout: Layout) {
     let before = terms(&cluster);
     let once = work(&mut cluster.client(leader), "EVAL_RO", 1).max(Duration::from_millis(1));
     let times = LONG_WORK.div_duration_f64(once).ceil() as u32;
-    // A script that may write runs on all nodes, one that only reads on that of its client.
+    // A script that may write runs on all nodes; a read-only script runs only on its client's node.
     for (node, command) in
         [(leader, "EVAL"), (followers[0], "EVAL"), (leader, "EVAL_RO"), (followers[0], "EVAL_RO")]
     {
@@ -56,13 +56,13 @@ fn a_command_that_takes_long_changes_no_leader(layout: Layout) {
     check_same_digests(&cluster, &[0, 1, 2]);
 }
 
-/// Only a core that works counts as busy, not one that sleeps.
+/// A core counts as busy only while it runs, not while it sleeps.
 fn a_leader_that_sleeps_is_replaced(layout: Layout) {
     let cluster = Cluster::start_with(layout, "--enable-debug-command local");
     let leader = cluster.leader();
     let mut sleeper = cluster.client(leader);
     if matches!(layout, Layout::Split) {
-        // In this layout the core of the client sleeps, and that of consensus does not.
+        // In this layout the client's core sleeps, but the raft role's core does not.
         assert_eq!(sleeper.call("DEBUG SLEEP 1"), Value::ok());
         assert_eq!(cluster.leader(), leader);
         return;

@@ -1,5 +1,4 @@
-//! A wall clock that a test moves, seen by one process only: Debian's libfaketime stands between
-//! that process and the clock of the machine.
+//! A fake wall clock for one process, controlled by the test through Debian's libfaketime.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,7 +8,7 @@ pub struct WallClock {
 }
 
 impl WallClock {
-    /// `name` differs between all clocks of a test program.
+    /// `name` must be unique within the test binary.
     pub fn new(name: &str, seconds_ahead: i64) -> Self {
         let name = format!("clock-{}-{name}", std::process::id());
         let clock = Self { file: PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name) };
@@ -17,8 +16,8 @@ impl WallClock {
         clock
     }
 
-    /// `NAME=value` words for `env`. The library reads `file` each time it is asked for the wall
-    /// clock, and leaves all other clocks alone.
+    /// `NAME=value` arguments for `env`. The library rereads `file` on every wall clock call, and
+    /// leaves other clocks alone.
     pub fn environment(file: &str) -> String {
         let libraries = fs::read_dir("/usr/lib").unwrap().flatten();
         let library = libraries
@@ -32,12 +31,12 @@ impl WallClock {
         )
     }
 
-    /// The words for a process that has this clock.
+    /// The `env` arguments for a process that uses this clock.
     pub fn own_environment(&self) -> String {
         Self::environment(&self.file.display().to_string())
     }
 
-    /// The new time counts at once.
+    /// Takes effect immediately.
     pub fn set(&self, seconds_ahead: i64) {
         let new = self.file.with_extension("new");
         fs::write(&new, format!("{seconds_ahead:+}s\n")).unwrap();
@@ -51,7 +50,7 @@ impl WallClock {
 
 impl Drop for WallClock {
     fn drop(&mut self) {
-        // A file that stays is removed with the target folder.
+        // A leftover file is removed with the target folder.
         let _ = fs::remove_file(&self.file);
     }
 }

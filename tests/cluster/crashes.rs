@@ -45,7 +45,7 @@ fn count(ports: &[u16], acknowledged: &AtomicI64, stops: &AtomicBool) {
     }
 }
 
-/// Stops the writer when the test ends, also by a failure.
+/// Stops the writer when the test ends, even if it fails.
 struct Stop<'a>(&'a AtomicBool);
 
 impl Drop for Stop<'_> {
@@ -58,7 +58,7 @@ impl Drop for Stop<'_> {
 fn a_supervised_cluster_outlives_crashes_with_every_acknowledged_write() {
     let _permit = permit::light();
     let rounds = std::env::var("MAYFLY_CRASH_ROUNDS").ok().map(|it| it.parse::<usize>().unwrap());
-    // A long run measures the default time-out.
+    // A long run measures the default timeout.
     let timeout = if rounds.is_some() { "5s" } else { "1s" };
     let options = "--respawn --on-majority-loss recover --enable-debug-command yes";
     let mut local = local::start(3, &format!("{options} --no-leader-timeout {timeout}"));

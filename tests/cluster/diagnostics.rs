@@ -56,7 +56,7 @@ fn slow_commands_are_logged_where_their_client_is(layout: Layout) {
     client.call("rpush other x");
     client.call("BLPOP other 0");
     let found = logged(&mut client, "SLOWLOG GET 20");
-    // Words are logged as they were sent.
+    // Arguments are logged as they were sent.
     let lines = [
         "SORT list DESC LIMIT 0 5",
         "KEYS *",
@@ -101,7 +101,7 @@ fn large_commands_are_logged(client: &mut Client) {
 fn spikes_are_remembered(client: &mut Client) {
     assert_eq!(client.call("CONFIG SET latency-monitor-threshold 1"), Value::ok());
     wait::until_true("a command that takes a millisecond", LONG, || {
-        // Ten million instructions take any machine long enough for an event.
+        // Ten million instructions are slow enough to record an event on any machine.
         client.call_words(&[b"EVAL", b"for i = 1, 10000000 do end", b"0"]);
         let latest = client.call("LATENCY LATEST");
         array(&latest).iter().any(|event| array(event)[0].text() == "command")
@@ -238,7 +238,7 @@ fn a_pause_of_writes_lets_reads_go_and_other_nodes_write(layout: Layout) {
     cluster.check_alive();
 }
 
-/// A client that waits for the end of a pause counts as blocked.
+/// A client held by a pause counts as blocked.
 fn pauses_of_writes_hold_scripts(cluster: &mut Cluster) {
     let (mut admin, mut client) = (cluster.client(0), cluster.client(0));
     let mut blocked = |expected: &str| {
@@ -284,8 +284,8 @@ fn logs_tell_no_secrets_and_only_what_was_sent(layout: Layout) {
         "config set requirepass (redacted)",
     ];
     assert_eq!(names, expected);
-    // A node that lags behind asks for the password that was set for a moment. A read that it
-    // answers has waited until both changes were applied.
+    // A lagging node may still require the temporary password. Once it answers a read, it has
+    // applied both changes.
     wait::until_true("the users on all nodes", LONG, || {
         (0..3).all(|position| cluster.client(position).call("GET none") == Value::Null)
     });
@@ -384,8 +384,7 @@ fn replies_can_be_turned_off(layout: Layout) {
     assert_eq!(next(), Value::Integer(5));
     client.set_patience(Duration::from_secs(5)).unwrap();
     assert_eq!(client.call("PING").text(), "PONG");
-    // CLIENT REPLY does not concern messages or confirmations of subscriptions, and ON cancels
-    // SKIP.
+    // CLIENT REPLY does not affect messages or subscription confirmations, and ON cancels SKIP.
     let lines = ["CLIENT REPLY OFF", "SUBSCRIBE c", "UNSUBSCRIBE c", "CLIENT REPLY ON"];
     client.send_command("CLIENT REPLY SKIP");
     for line in lines {

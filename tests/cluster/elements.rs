@@ -1,5 +1,5 @@
-//! Elements that were taken for waiting clients which did not get them, since they or their nodes
-//! were gone.
+//! Elements popped for blocked clients that never received them, because the client or its node was
+//! gone.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ on_both_layouts!(
 
 const CLIENTS: usize = 50;
 
-/// Lets clients wait at a node.
+/// Blocks several clients on a node.
 fn waiting_clients(cluster: &Cluster, position: usize) -> Vec<Client> {
     let mut clients: Vec<Client> = (0..CLIENTS).map(|_| cluster.client(position)).collect();
     clients.iter_mut().for_each(|client| client.send_command("BLPOP jobs 0"));
@@ -45,7 +45,7 @@ pub fn received(clients: &mut [Client]) -> Vec<usize> {
     clients.iter_mut().map(number).collect()
 }
 
-/// Whether each of `count` elements is in one place.
+/// Checks that each of `count` elements is in exactly one place.
 pub fn check_all_there(count: usize, left: &[usize], received: &[usize]) {
     let all: BTreeSet<usize> = left.iter().chain(received).copied().collect();
     let missing: Vec<usize> = (0..count).filter(|number| !all.contains(number)).collect();
@@ -84,7 +84,7 @@ fn a_killed_node_takes_no_element_along(layout: Layout) {
         let clients = waiting_clients(&cluster, dies);
         let mut lasting = cluster.client(lives);
         let mut pushing = cluster.client(lives);
-        // The leader has applied the waits when it answers.
+        // Once the leader answers, it has applied the blocking commands.
         list(&mut cluster.client(leader));
         cluster.nodes[dies].kill();
         (0..PUSHED).for_each(|number| push(&mut pushing, number));
@@ -98,10 +98,11 @@ fn a_killed_node_takes_no_element_along(layout: Layout) {
     }
 }
 
-/// An element that BLMOVE moves for a dead client does not return, so the wait must end soon.
+/// An element that BLMOVE moves for a dead client is not put back, so the client must be unblocked
+/// quickly.
 fn the_clients_of_a_killed_node_are_passed_over_without_a_time_out(layout: Layout) {
     for kills_leader in [false, true] {
-        // Silence counts after two of these time-outs, which is longer than this test waits.
+        // A silent node is detected after two election timeouts, longer than this test waits.
         let options = format!("--raft.election-timeout {}", LONG.as_millis());
         let mut cluster = Cluster::start_with(layout, &options);
         let followers = cluster.followers();
@@ -119,7 +120,7 @@ fn the_clients_of_a_killed_node_are_passed_over_without_a_time_out(layout: Layou
     }
 }
 
-/// Its clients get what it had learned of, or wait on.
+/// The paused node's clients get the elements that it already knew about, or stay blocked.
 fn a_node_that_stood_still_hands_no_element_over_twice(layout: Layout) {
     const PUSHED: usize = 60;
     let cluster = Cluster::start(layout);
@@ -129,14 +130,14 @@ fn a_node_that_stood_still_hands_no_element_over_twice(layout: Layout) {
     let mut pushing = cluster.client(leader);
     (0..PUSHED / 6).for_each(|number| push(&mut pushing, number));
     cluster.nodes[stops].pause();
-    // The paused node keeps the elements that it has acknowledged. The others return.
+    // The paused node keeps the elements that it acknowledged. The rest go back to the list.
     let mut rest = PUSHED / 6..PUSHED;
     wait::until_true("elements that return", LONG, || {
         rest.next().inspect(|number| push(&mut pushing, *number)).is_none()
             && list(&mut pushing).len() > PUSHED - CLIENTS
     });
     cluster.nodes[stops].resume();
-    // Those whose elements have returned wait anew, and get them.
+    // Clients whose elements were put back block again, and receive them.
     let received = received(&mut clients);
     check_all_there(PUSHED, &list(&mut pushing), &received);
 }

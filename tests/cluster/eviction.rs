@@ -1,5 +1,5 @@
-//! `maxmemory`: when a follower's clients write more than the limit, the cluster evicts by its
-//! policy, all nodes evict the same keys, and eviction goes on when the leader dies.
+//! `maxmemory`: when writes through a follower exceed the limit, all nodes evict the same keys
+//! according to the policy, and eviction continues after the leader dies.
 
 use std::collections::HashSet;
 
@@ -106,7 +106,7 @@ fn eviction_goes_on_when_the_leader_dies(layout: Layout) {
         bytes().is_some_and(|all| all.iter().all(|bytes| *bytes <= LIMIT))
     });
     check_same_digests(&cluster, &survivors);
-    // A node that joins by a snapshot counts the same memory and evicts the same keys.
+    // A node that joins from a snapshot counts the same memory and evicts the same keys.
     cluster.restart_through(leader, &survivors, &format!("{} {options}", layout.option()));
     cluster.wait_until_complete();
     let replies = write(&mut client, 20_000, 500);

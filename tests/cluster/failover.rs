@@ -24,7 +24,7 @@ pub struct Count {
     pub longest_gap: Duration,
 }
 
-/// Counts through `port` with `pipeline` commands in flight, until told to stop.
+/// Increments a counter through `port` with `pipeline` commands in flight, until stopped.
 fn count(port: u16, pipeline: usize, stop: &AtomicBool) -> Count {
     let mut client = Client::connect(port);
     let commands = vec!["INCR counter".to_owned(); pipeline];
@@ -44,8 +44,8 @@ fn count(port: u16, pipeline: usize, stop: &AtomicBool) -> Count {
     count
 }
 
-/// Runs clients of `ports` while `event` happens, and until all of them count again after it.
-/// Checks that the counter is exact.
+/// Runs clients on `ports` during `event`, until all of them make progress again. Checks that the
+/// counter is exact.
 pub fn count_during(
     cluster: &mut Cluster,
     ports: &[u16],
@@ -59,7 +59,7 @@ pub fn count_during(
             .flat_map(|port| [(*port, 1), (*port, 1), (*port, 16)])
             .map(|(port, pipeline)| scope.spawn(move || count(port, pipeline, stop)))
             .collect();
-        // Stops the clients also after a failure here; they would go on for ever.
+        // Stop the clients even if this panics, or they would run forever.
         let _end = SetOnDrop(stop);
         let mut observer = Client::connect(ports[0]);
         let mut value = || observer.call("INCRBY counter 0").text().parse::<i64>().unwrap();
@@ -93,8 +93,8 @@ fn a_leader_kill_is_a_pause_and_every_command_runs_once(layout: Layout) {
 
 fn a_follower_kill_is_not_even_a_pause(layout: Layout) {
     let _permit = permit::heavy();
-    // Far longer than a client ever waits for the CPU. A pause of that length would show a wait for
-    // a time-out of consensus.
+    // Far longer than any scheduling delay, so a pause this long means that the cluster waited for
+    // an election timeout.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
     let leader = cluster.leader();
     let term = cluster.nodes[leader].term();
@@ -129,8 +129,7 @@ fn without_a_leader_requests_wait_and_then_say_so(layout: Layout) {
         assert_eq!(reply, Value::Error("CLUSTERDOWN No raft leader".into()), "{command}");
         assert!(waited > NO_LEADER_TIMEOUT * 9 / 10, "{command} waited only {waited:?}");
     }
-    // Commands that do not need the cluster are answered as usual, and in order after those that
-    // wait.
+    // Node-local commands are answered as usual, in order after those that are waiting.
     assert_eq!(node.client().call("PING").text(), "PONG");
     let replies = node.client().pipeline(&["SET k w".into(), "ECHO after".into()]).unwrap();
     assert_eq!(replies[0].text(), "CLUSTERDOWN No raft leader");
@@ -138,8 +137,7 @@ fn without_a_leader_requests_wait_and_then_say_so(layout: Layout) {
 }
 
 fn a_write_in_flight_at_the_loss_of_the_quorum_is_of_unknown_outcome(layout: Layout) {
-    // An election time-out that is long beside the steps of the test: the leader must not have
-    // stepped down when it gets the write.
+    // The long election timeout keeps the leader from stepping down before it gets the write.
     let options = "--no-leader-timeout 2s --raft.election-timeout 6000";
     let mut cluster = Cluster::start_with(layout, options);
     let leader = cluster.leader();
@@ -158,7 +156,8 @@ fn a_write_in_flight_at_the_loss_of_the_quorum_is_of_unknown_outcome(layout: Lay
 }
 
 fn leadership_moves_on_request_and_every_command_runs_once(layout: Layout) {
-    // A transfer has as much time as this time-out, and no other election may come before it ends.
+    // The election timeout also limits the transfer, and no other election may start before it
+    // ends.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();
     let before = cluster.leader();

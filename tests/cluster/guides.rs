@@ -1,6 +1,5 @@
-//! Commands from the guides of other projects: RedisRaft's pages, its tests and Prez's page, with
-//! the name of this server in place of theirs. Each line works as it stands, or the node says what
-//! it lacks.
+//! Runs commands from RedisRaft's docs and tests and from Prez's page, with this server's name
+//! substituted. Each works as written, or the node says what is unsupported.
 
 use std::fs;
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
@@ -208,8 +207,7 @@ fn prezs_page_forms_a_cluster() {
     assert!(log.contains("have no effect in Mayfly: cluster-node-timeout"), "{log}");
 }
 
-/// Forwards connections from one port to another one of this machine until the test ends, as a
-/// published port of a container does.
+/// Forwards one local port to another until the test ends, like a container's published port.
 fn publish(published: u16, bound: u16) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, published)).unwrap();
     thread::spawn(move || {
@@ -231,12 +229,12 @@ fn publish(published: u16, bound: u16) {
 #[test]
 fn nodes_are_reached_by_published_ports() {
     let _permit = permit::light();
-    // The bound port of each node, followed by the ports under which clients and peers know it.
+    // Each node's bound port, followed by the ports that it announces to clients and peers.
     let first = free_ports(9);
     let bound = [first, first + 3, first + 6];
     let list = bound.map(|port| format!("127.0.0.1:{}", port + 1)).join(",");
     let announced = |port: u16| match port == first {
-        // One of the nodes gets the same settings by Redis's names.
+        // One node gets the same settings under Redis's names.
         true => format!(
             "--cluster-announce-ip 127.0.0.1 --cluster-announce-port {} \
              --cluster-announce-bus-port {}",
@@ -269,7 +267,7 @@ fn a_port_that_is_taken_for_a_moment_is_waited_for() {
     let _permit = permit::light();
     let port = free_ports(1);
     for taken in [port, port + PEER_PORT_OFFSET] {
-        // The kernel frees the ports of the previous node shortly after its end.
+        // The kernel frees the previous node's ports shortly after it exits.
         let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, taken)).ok();
         let listener = wait::until("a free port", LONG, bind);
         let node = start_node(port, "--init");

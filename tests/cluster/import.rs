@@ -1,5 +1,5 @@
-//! REPLICAOF: a cluster copies all data of a running redis-server and follows it exactly, through
-//! the loss of leaders and of the source, until it is made independent.
+//! REPLICAOF: a cluster copies a running redis-server and replicates it exactly, across the loss of
+//! leaders and of the source, until it is detached.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -110,7 +110,7 @@ fn check_same(client: &mut Client, source: &Source) {
     assert_eq!(client.info("import_errors").as_deref(), Some("0"), "{last_error:?}");
 }
 
-/// Writes a key of each type, in its small and its large form, in two databases.
+/// Writes a key of each type, in its compact and its full encoding, to two databases.
 fn fill(client: &mut Client) {
     let words = |count: usize, word: &str| {
         (0..count).map(|number| format!("{word}{number} {number}")).collect::<Vec<_>>().join(" ")
@@ -186,7 +186,7 @@ fn all_that_a_source_has_is_taken_over_and_followed(layout: Layout) {
     check_followed(&cluster, &mut here, &source);
 }
 
-/// Checks that writes of the source arrive here, until the cluster is made independent.
+/// Checks that the source's writes are replicated until the cluster is detached.
 fn check_followed(cluster: &Cluster, here: &mut Client, source: &Source) {
     let mut there = source.client();
     // All nodes follow, and all refuse writes.
@@ -269,7 +269,7 @@ fn large_values_come_in_parts(layout: Layout) {
     check_same_digests(&cluster, &[0, 1, 2]);
 }
 
-/// Writes until it is told to stop. Each write shows if it is applied twice or left out.
+/// Writes until stopped. Any duplicated or missing write shows in the data.
 fn write_until(stop: &AtomicBool, port: u16) {
     let mut client = Client::connect(port);
     let mut number = 0;

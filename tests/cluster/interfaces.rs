@@ -1,4 +1,4 @@
-//! Nodes with different interfaces to their sockets in one cluster: io_uring and epoll.
+//! Clusters that mix the io_uring and epoll backends.
 
 use crate::client::Value;
 use crate::cluster::{Cluster, NODES};
@@ -49,8 +49,8 @@ fn nodes_with_epoll_and_with_io_uring_are_one_cluster() {
     }
 }
 
-/// Whether nodes can use io_uring here. The node gets an address that no interface has, so it ends
-/// when it tries to listen.
+/// Whether nodes can use io_uring here. The probe node gets an unassigned address, so it exits when
+/// it tries to listen.
 fn has_uring() -> bool {
     let (_, printed) = run_tool(&binary(), "node --io uring --bind 192.0.2.1");
     let is_refused = printed.contains("io_uring");

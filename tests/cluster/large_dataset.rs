@@ -1,8 +1,8 @@
 //! Rolling restarts of a large dataset under load, with weak or no readiness checks. Each new
 //! process takes seconds to load its snapshot, and no data is lost meanwhile.
 //!
-//! `MAYFLY_ROLLING_KEYS` sets how many keys there are: else 3 million, or a tenth of that where
-//! `MAYFLY_BIN` names no release build.
+//! `MAYFLY_ROLLING_KEYS` sets the number of keys. The default is 3 million, or a tenth of that
+//! unless `MAYFLY_BIN` is a release build.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! Nodes that are told to stop give up their place: to a successor at once, to a newcomer under
-//! another name, or for good. They stay while the others could not go on without them.
+//! A stopping node yields its membership to a restarted process or a differently named node, or
+//! leaves for good. It keeps running as long as the cluster depends on it.
 
 use std::time::{Duration, Instant};
 
@@ -53,7 +53,7 @@ fn restarts_upon_restarts_without_a_probe_lose_nothing() {
 
 #[test]
 fn a_successor_need_not_wait_for_the_slot_of_a_node_that_was_stopped() {
-    // A slot whose process may still live counts as taken for four times the election timeout.
+    // A node name whose process may still be alive stays reserved for four election timeouts.
     let mut cluster = Cluster::start_with(Layout::Folded, "--raft.election-timeout 5000");
     let victim = cluster.followers()[0];
     cluster.nodes[victim].signal(Signal::TERM);
@@ -102,7 +102,7 @@ fn who_leaves_is_no_member_any_more() {
     leaver.client().send_command("SHUTDOWN LEAVE");
     assert!(leaver.wait("the node stops").success());
     wait_for_voters(&cluster.nodes[0], 2);
-    // The second to last node leaves the cluster because of the option, so that the last can go on.
+    // The option makes the second-to-last node leave the cluster, so that the last keeps a quorum.
     assert_eq!(cluster.client(1).call("CONFIG SET leave-on-terminate yes"), Value::ok());
     let mut leaver = cluster.nodes.pop().unwrap();
     leaver.signal(Signal::TERM);
@@ -111,7 +111,7 @@ fn who_leaves_is_no_member_any_more() {
     assert_eq!(cluster.client(0).call("SET k v"), Value::ok());
 }
 
-/// The leader has not missed the dead one yet when the next node is told to stop.
+/// The next node is asked to stop before the leader has noticed the first one's death.
 #[test]
 fn a_stop_right_after_a_death_waits_for_the_successor() {
     let mut cluster = Cluster::start_with(Layout::Folded, "--shutdown-timeout 60");
@@ -147,7 +147,8 @@ fn a_node_that_cannot_be_missed_serves_on_until_its_time_is_over() {
     assert!((Duration::from_secs(3)..Duration::from_secs(3) + STOP).contains(&took), "{took:?}");
 }
 
-/// Two of four are stopped while a third is suspended: each was free to go by itself.
+/// Two of four nodes are stopped while a third is suspended. Either stop alone would have been
+/// safe.
 #[test]
 fn a_node_without_a_leader_waits_for_others_that_may_live() {
     let mut cluster = Cluster::start_many(4, Layout::Folded, "");
@@ -200,7 +201,7 @@ fn commands_of_the_leader_work_at_any_node() {
     wait_for_voters(&cluster.nodes[followers[0]], 2);
 }
 
-/// Clients wait at a healthy node, in a loop, while other nodes die and are replaced.
+/// Clients repeatedly block on a healthy node while other nodes die and are replaced.
 #[test]
 fn a_wait_that_times_out_is_told_nothing_of_members_that_are_replaced() {
     const CLIENTS: usize = 20;
@@ -216,8 +217,7 @@ fn a_wait_that_times_out_is_told_nothing_of_members_that_are_replaced() {
             scope.spawn(move || {
                 let mut client = Client::connect(port);
                 while !done.load(std::sync::atomic::Ordering::Relaxed) {
-                    // The time-outs end at different moments, some of them together with the entry
-                    // that changes the members.
+                    // Stagger the timeouts, so that some coincide with the membership change.
                     let reply = client.call(&format!("BRPOP q 0.0{}", 11 + 4 * number));
                     assert_eq!(reply, Value::Null);
                 }

@@ -1,4 +1,4 @@
-//! The level of the cluster, and nodes that compare their data.
+//! The cluster's feature level, and divergence detection between nodes.
 
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
@@ -22,8 +22,8 @@ fn the_level_is_held_as_long_as_the_leader_is_told_so() {
     assert_eq!(field(leader, "raft_level_held_by"), "");
 }
 
-/// First a follower gets other data than the rest, then the leader. Clients go on writing, and the
-/// others name the wrong node.
+/// First a follower diverges, then the leader. Clients keep writing, and the other nodes identify
+/// the diverged one.
 fn a_node_that_holds_other_data_begins_anew(layout: Layout) {
     let cluster = Cluster::start_with(layout, "--enable-debug-command yes");
     let mut client = cluster.client(cluster.leader());

@@ -1,5 +1,5 @@
-//! Many clients, and clients that do not read their replies or finish their requests: every limit
-//! has its stated behaviour.
+//! Checks the documented behaviour of each client limit, with many clients, unread replies and
+//! incomplete requests.
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
@@ -22,7 +22,7 @@ fn thousands_of_clients_work_beside_thousands_of_idle_ones(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let port = cluster.nodes[1].port;
     let mut idle: Vec<Client> = (0..IDLE).map(|_| Client::connect(port)).collect();
-    // A reply shows that the node has accepted the client, and not only the kernel.
+    // A reply proves that the node, not just the kernel, has accepted the client.
     for client in &mut idle {
         assert_eq!(client.call("PING").text(), "PONG");
     }
@@ -66,7 +66,7 @@ fn a_client_that_never_reads_cannot_grow_memory(layout: Layout) {
     cluster.check_alive();
 }
 
-/// The number of bytes that a client still gets if it reads only after the node has closed it.
+/// How many bytes a client still receives if it reads only after being disconnected.
 fn greedy_share(greedy: &mut Client, admin: &mut Client) -> usize {
     wait::until_true("the node closes the client that does not read", LONG, || {
         let clients = admin.call("CLIENT LIST").text();
@@ -90,7 +90,7 @@ fn a_client_over_maxclients_is_told_so(layout: Layout) {
         assert!(within.len() < 20, "more clients than maxclients");
     };
     assert_eq!(refused, Value::Error("ERR max number of clients reached".into()));
-    // Clients that are connected stay so, and a place that becomes free can be taken again.
+    // Existing clients stay connected, and a freed connection can be reused.
     assert!(within.iter_mut().all(|client| client.call("PING").text() == "PONG"));
     within.truncate(5);
     wait::until_true("a place for a new client", LONG, || {
@@ -107,7 +107,7 @@ fn a_client_that_goes_away_takes_its_memory_along(layout: Layout) {
     let half = [&encode(&[b"SET", b"k"])[..], b"$8388608\r\n", &vec![b'x'; MIB]].concat();
     let round = |cluster: &Cluster| {
         let mut client = cluster.client(0);
-        // "*3" announces two words and a value, which never comes whole.
+        // "*3" announces three arguments, but the last never arrives in full.
         client.send(&[b"*3", &half[2..]].concat()).unwrap();
         assert_eq!(cluster.client(0).call("PING").text(), "PONG");
     };

@@ -1,5 +1,5 @@
-//! Links between nodes: over IPv6 and by name, to nodes that come back, and to removed ones that
-//! must not.
+//! Peer links: over IPv6, by host name, to returning nodes, and to removed nodes that must stay
+//! out.
 
 use rustix::process::Signal;
 
@@ -45,7 +45,7 @@ fn who_is_removed_while_it_is_away_learns_it_when_it_is_back(layout: Layout) {
     let (away, id) = (&cluster.nodes[0], 1);
     wait::until_true("another leader", LONG, || {
         cluster.leader() != 0 || {
-            // Refused while another transfer is under way.
+            // Refused while another transfer is in progress.
             away.client().call("RAFT.TRANSFER_LEADER");
             false
         }
@@ -78,7 +78,7 @@ fn a_restarted_node_disturbs_nobody_and_no_log(layout: Layout) {
     let former = cluster.nodes[follower].info("raft_node_id");
     cluster.nodes[follower].kill();
     cluster.restart(follower, layout.option());
-    // Until its predecessor is swapped out, the node shares its address with that member.
+    // Until its predecessor is removed, the node shares its address with that member.
     cluster.wait_until_complete();
     assert_ne!(cluster.nodes[follower].info("raft_node_id"), former);
     check_replication(&cluster);

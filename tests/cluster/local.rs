@@ -1,4 +1,4 @@
-//! `mayfly local`: its output, and that it leaves nothing behind.
+//! `mayfly local`: its output and its cleanup.
 
 use std::collections::HashMap;
 use std::sync::mpsc::Receiver;
@@ -51,7 +51,7 @@ pub fn start_confined(confinement: &str, nodes: u16, options: &str) -> Local {
 }
 
 impl Local {
-    /// Waits for the line that reports a new process in the place of one that has ended.
+    /// Waits for the line that reports a respawned node.
     pub fn wait_for_respawn(&mut self) {
         let line = self.lines.recv_timeout(LONG).expect("a line for a new process");
         let words: Vec<&str> = line.split(' ').collect();
@@ -61,14 +61,14 @@ impl Local {
         self.pids.insert(port.parse().unwrap(), pid.parse().unwrap());
     }
 
-    /// Stops the cluster, and checks that all of it ends, with success.
+    /// Stops the cluster, and checks that it exits completely and successfully.
     pub fn stop(mut self) {
         self.supervisor.signal(Signal::TERM);
         assert!(self.supervisor.wait("the supervisor ends").success());
         self.check_all_gone();
     }
 
-    /// Kills the supervisor, and checks that the nodes end with it.
+    /// Kills the supervisor, and checks that the nodes exit too.
     pub fn kill_supervisor(&mut self) {
         self.supervisor.kill();
         self.check_all_gone();
@@ -79,8 +79,7 @@ impl Local {
             wait::until_true("the end of a node", LONG, || !is_alive(*pid));
         }
         for port in &self.ports {
-            // The kernel closes an io_uring, and the sockets that it holds, shortly after its
-            // process ends.
+            // The kernel closes an io_uring and its sockets shortly after the process exits.
             wait::until_true("a closed port", LONG, || Client::try_connect(*port).is_err());
         }
     }
@@ -117,7 +116,7 @@ fn stopping_signals_stop_every_node_and_leave_nothing() {
         let mut local = start(3, "");
         local.supervisor.signal(signal);
         let status = local.supervisor.wait("the supervisor ends");
-        // The nodes must have ended before the supervisor, not some time later.
+        // The nodes must exit before the supervisor does.
         assert!(local.pids.values().all(|pid| !is_alive(*pid)));
         assert_eq!(status.code(), Some(0), "{signal:?}");
         local.check_all_gone();
@@ -137,10 +136,10 @@ fn a_node_that_dies_stays_away_unless_asked_for() {
     let mut local = start(3, "");
     let victim = local.ports[2];
     kill_node(&local, victim);
-    // The other nodes go on.
+    // The other nodes keep serving.
     assert_eq!(Client::connect(local.ports[0]).call("SET k v"), Value::ok());
     assert!(local.supervisor.is_running());
-    // The kernel closes an io_uring, and the sockets that it holds, shortly after its process ends.
+    // The kernel closes an io_uring and its sockets shortly after the process exits.
     wait::until_true("nobody at the port", LONG, || Client::try_connect(victim).is_err());
     assert!(local.lines.try_recv().is_err(), "nothing more to say on standard output");
 }

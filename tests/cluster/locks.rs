@@ -22,7 +22,7 @@ fn token(reply: &Value) -> i64 {
     }
 }
 
-/// Waits until clients of the node wait for this many locks.
+/// Waits until `count` clients of the node are blocked on locks.
 fn wait_for_blocked(cluster: &Cluster, position: usize, count: usize) {
     wait::until_true("clients that wait", LONG, || {
         cluster.nodes[position].info("blocked_clients") == Some(count.to_string())
@@ -39,7 +39,7 @@ fn who_waits_gets_the_lock_in_order_through_any_node(layout: Layout) {
         client.send_command(&format!("LOCK l {number} 60000 WAIT 0"));
         wait_for_blocked(&cluster, number % 3, number / 3 + 1);
     }
-    // One that hangs up is passed over.
+    // A client that disconnects is skipped.
     let mut clients: Vec<Option<Client>> = clients.into_iter().map(Some).collect();
     clients[4] = None;
     wait_for_blocked(&cluster, 1, 2);
@@ -53,7 +53,7 @@ fn who_waits_gets_the_lock_in_order_through_any_node(layout: Layout) {
         assert_eq!(first.call("GET l"), Value::bulk(&number.to_string()));
         assert_eq!(client.call(&format!("UNLOCK l {number}")), Value::Integer(1));
     }
-    // The end of a lease serves who waits, too.
+    // Lease expiry also unblocks a waiting client.
     first.call("LOCK l first 50");
     assert!(token(&first.call("LOCK l second 60000 WAIT 0")) > last);
 }
@@ -79,7 +79,7 @@ fn a_lock_can_end_with_its_connection(layout: Layout) {
         assert_eq!(other.call("RESET"), Value::Simple("RESET".into()));
         assert_eq!(other.call("EXISTS bound"), Value::Integer(0));
     }
-    // A node that stops in order closes its connections.
+    // A graceful stop closes the node's connections.
     let (mut owner, mut other) = (cluster.client(follower), cluster.client(leader));
     owner.call("LOCK bound ann 600000 ONCLOSE");
     cluster.nodes[follower].signal(Signal::TERM);
@@ -121,7 +121,7 @@ fn tokens_grow_across_the_death_of_nodes(layout: Layout) {
         assert_eq!(waiting.call("LOCK l bob 60000"), Value::Integer(last));
         cluster.restart(victim, layout.option());
         cluster.wait_until_complete();
-        // The new node has the locks by a snapshot or by the log.
+        // The new node gets the locks from a snapshot or the log.
         assert_eq!(cluster.client(victim).call("LOCK l bob 60000"), Value::Integer(last));
         assert_eq!(waiting.call("UNLOCK l bob"), Value::Integer(1));
     }

@@ -1,5 +1,5 @@
-//! The loss of a majority at once: with `on-majority-loss recover`, a survivor goes on by itself
-//! once other processes answer at the addresses of all lost voters, and not before.
+//! Losing a majority at once. With `on-majority-loss recover`, a survivor recovers automatically,
+//! but only after new processes answer at the addresses of all lost voters.
 
 use crate::client::{Client, Value};
 use crate::cluster::{Node, start_node};
@@ -8,10 +8,10 @@ use crate::permit;
 use crate::process::{free_ports, is_free};
 use crate::wait::{self, LONG};
 
-/// Options for recovery, with a short time-out so that a lost quorum is noticed soon.
+/// Options for recovery, with a short timeout so that a lost quorum is noticed soon.
 const RECOVER: &str = "--on-majority-loss recover --no-leader-timeout 1s";
 
-/// `count` nodes that all have the list of all.
+/// `count` nodes, each with the full peer list.
 fn listed(count: u16, options: &str) -> (Vec<Node>, String) {
     let first = free_ports(count);
     let list = (first..first + count).map(|port| format!("127.0.0.1:{port}"));

@@ -29,7 +29,7 @@ impl ManualNodes {
         Self { ports, lines, processes, _permit: permit }
     }
 
-    /// The lines of the manual: the first node founds, the others join through it.
+    /// The manual's command lines: the first node bootstraps, and the others join through it.
     pub fn manual(options: &str) -> Self {
         Self::new(3, |position, ports| match position {
             0 => format!("--init {options}"),
@@ -37,7 +37,7 @@ impl ManualNodes {
         })
     }
 
-    /// Each node gets the list of all.
+    /// Each node gets the full peer list.
     pub fn listed(count: u16, options: &str) -> Self {
         Self::new(count, |_, ports| {
             let list: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
@@ -69,7 +69,7 @@ impl ManualNodes {
         self.process(position).kill();
     }
 
-    /// Sends SIGTERM and waits for the end.
+    /// Sends SIGTERM and waits for the node to exit.
     pub fn stop(&mut self, position: usize) {
         self.signal(position, Signal::TERM);
         assert!(self.process(position).wait("the node ends").success());
@@ -79,8 +79,8 @@ impl ManualNodes {
         Client::connect(self.ports[position])
     }
 
-    /// Creates this many thousand keys and drops them from the log, so that a joining node needs a
-    /// snapshot. It writes a thousand at a time, for slow builds and machines.
+    /// Writes `thousands` thousand keys and compacts the log, so that a joining node needs a
+    /// snapshot. It writes a thousand at a time, to allow for slow builds and machines.
     pub fn fill(&self, thousands: usize) {
         let mut client = self.client(0);
         for part in 0..thousands {

@@ -1,5 +1,5 @@
-//! Members are removed and added, and leadership is handed over, by command: the replies, the
-//! errors, and the effect on other clients.
+//! Commands that add and remove members and transfer leadership: their replies, errors and effect
+//! on other clients.
 
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
@@ -27,7 +27,7 @@ fn error(text: &str) -> Value {
 
 fn a_follower_removed_in_its_sleep_disturbs_nobody(layout: Layout) {
     let _permit = permit::heavy();
-    // The long time-out prevents elections on a slow machine.
+    // The long timeout prevents elections on a slow machine.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
     let leader = cluster.leader();
     let term = cluster.nodes[leader].term();
@@ -93,7 +93,7 @@ fn a_cluster_shrinks_to_one_voter_and_grows_again(layout: Layout) {
     cluster.nodes[followers[0]].kill();
     assert_eq!(admin.call(&format!("RAFT.NODE REMOVE {}", ids[0])), Value::ok());
     let mut remove = || admin.call(&format!("RAFT.NODE REMOVE {}", ids[1]));
-    // The previous change is committed, but may not have ended.
+    // The previous change is committed, but may not have finished.
     let reply = wait::until("a change", LONG, || {
         let reply = remove();
         (reply != error("ERR one voting change only")).then_some(reply)
@@ -131,8 +131,8 @@ fn removals_are_refused_in_words(layout: Layout) {
     assert_eq!(cluster.nodes[leader].voters(), 3);
 }
 
-/// Election time-outs that are long beside the steps of a test: a leader whose followers are paused
-/// must not step down yet.
+/// A long election timeout, so that a leader with paused followers does not step down during a
+/// test.
 const PATIENT: &str = "--raft.election-timeout 3000";
 
 fn one_change_of_the_voters_at_a_time(layout: Layout) {

@@ -36,7 +36,7 @@ fn who_has_no_memory_left_refuses_what_takes_more(layout: Layout) {
     assert!(refusal.starts_with("OOM command not allowed"), "{refusal}");
     assert!(cluster.nodes[0].log().contains("close to the memory limit of 250 MB (memory-limit)"));
     for position in 0..3 {
-        // This peak includes the memory of the program itself.
+        // This peak includes the memory of the binary itself.
         let taken = memory(&cluster, position, "used_memory_peak");
         assert!((100 * MB..300 * MB).contains(&taken), "{taken}");
     }

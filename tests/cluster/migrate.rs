@@ -63,7 +63,7 @@ fn error(text: &str) -> Value {
     Value::Error(text.to_owned())
 }
 
-/// Sends MIGRATE with an empty third word.
+/// Sends MIGRATE with an empty key argument.
 fn send_migrate(client: &mut Client, port: u16, rest: &str) {
     let port = port.to_string();
     let mut words: Vec<&[u8]> = vec![b"MIGRATE", b"127.0.0.1", port.as_bytes(), b""];
@@ -116,7 +116,7 @@ fn keys_go_from_one_cluster_to_another(layout: Layout) {
     other.wait_ready();
     let (mut here, mut there) = (cluster.client(cluster.followers()[0]), other.client());
     let values = fill(&mut here);
-    // Fields that expire, which older servers cannot restore.
+    // Fields with a TTL, which older servers cannot restore.
     here.call("HPEXPIRE hash 500000 FIELDS 1 f");
     assert_eq!(migrate(&mut here, port, &format!("0 5000 KEYS {KEYS}")), Value::ok());
     assert_eq!(here.call("DBSIZE"), Value::Integer(0));
@@ -168,7 +168,7 @@ fn what_is_refused_or_cannot_be_reached_stays(layout: Layout) {
     assert!(here.call("EXEC").text().starts_with("EXECABORT"));
 }
 
-/// Reads the words of a request.
+/// Reads the arguments of a request.
 fn request(stream: &mut BufReader<TcpStream>) -> Vec<Vec<u8>> {
     let mut number = || {
         let mut line = String::new();

@@ -70,8 +70,8 @@ impl Namespaces {
             format!("-n {name} link set lo up"),
             format!("-n {hub} link add v{place} type veth peer name eth0 netns {name}"),
             format!("-n {hub} link set v{place} master br0 up"),
-            // Packets must be as small as on a wire. Else data that is sent at once would arrive as
-            // one piece.
+            // Disable segmentation offload, or a large write would arrive as one packet, unlike on
+            // a real network.
             format!("-n {name} link set eth0 gso_max_segs 1"),
             format!("-n {name} address add {address}/24 dev eth0"),
             format!("-n {name} link set eth0 up"),
@@ -92,7 +92,7 @@ impl Namespaces {
         thread::spawn(connect).join().unwrap()
     }
 
-    /// Gives rules to nftables on a machine.
+    /// Loads nftables rules on a machine.
     pub fn filter(&self, place: usize, rules: &str) {
         let mut nft = Command::new("ip");
         nft.args(["netns", "exec", &self.name(place), "nft", "-f", "-"]).stdin(Stdio::piped());

@@ -26,7 +26,7 @@ fn notify(cluster: &Cluster, classes: &str) {
     }
 }
 
-/// A client that gets all events by their channels, and the message that ends the test.
+/// A client subscribed to all event channels, and to the message that ends the test.
 fn listener(cluster: &Cluster, position: usize) -> Client {
     let mut client = cluster.client(position);
     client.call("PSUBSCRIBE __keyevent@*");
@@ -34,7 +34,8 @@ fn listener(cluster: &Cluster, position: usize) -> Client {
     client
 }
 
-/// The events until the end, each as `event key`, after its database unless that is 0.
+/// The events up to the end marker, each as `event key`, prefixed with its database unless that is
+/// 0.
 fn events_until_end(client: &mut Client) -> Vec<String> {
     let mut events = Vec::new();
     loop {

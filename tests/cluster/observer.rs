@@ -1,5 +1,4 @@
-//! Roles of processes: observers, second processes of a slot, and members that were away for a long
-//! time.
+//! Observers, duplicate processes for one node name, and members that return after a long absence.
 
 use rustix::process::Signal;
 
@@ -170,7 +169,7 @@ fn a_process_that_asks_again_for_its_admission_gets_the_same_answer() {
     let first = admin.call(&add("ghost", 77, "OBSERVER"));
     assert!(matches!(first, Value::Array(_)), "{first:?}");
     assert_eq!(admin.call(&add("ghost", 77, "OBSERVER")), first);
-    // No process runs there, but the slot belongs to the observer until it is removed.
+    // No process runs there, but the name belongs to the observer until it is removed.
     wait::until_true("the slot counts as dead", LONG, || {
         let refused = admin.call(&add("ghost", 78, "")).text();
         assert!(

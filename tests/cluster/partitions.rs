@@ -17,11 +17,11 @@ use crate::wait::{self, LONG};
 
 const PORT: u16 = 21_000;
 
-/// Limit on the pause that clients may notice when a path breaks: the time until the link is given
-/// up, and a margin for a busy machine.
+/// The longest pause that clients may see when a path breaks: the link timeout, plus a margin for a
+/// busy machine.
 const PAUSE: Duration = Duration::from_millis(3500);
 
-/// Nodes on machines of their own.
+/// Nodes in separate network namespaces.
 struct Net {
     nodes: Vec<Process>,
     places: Namespaces,
@@ -153,7 +153,7 @@ fn a_path_that_loses_large_packets_delays_and_fails_nobody() {
     let large = [format!("SET large {}", "x".repeat(40_000)), "STRLEN large".to_owned()];
     let pause = longest_answer(&mut client, &large, 2 * PAUSE);
     assert!(pause < PAUSE, "{pause:?}");
-    // A connection of small packets works on this path, too.
+    // The path still carries small packets, so the link reconnects.
     wait::until_true("the path is used again", LONG, || {
         net.link(follower, leader).contains("state=connected")
     });
@@ -185,7 +185,8 @@ fn a_node_that_was_cut_off_hands_no_element_over_twice() {
     };
     (0..CLIENTS / 3).for_each(|number| push(&mut pushing, number));
     (0..3).filter(|node| *node != follower).for_each(|node| net.cut(follower, node));
-    // What it is sent within two heartbeats is for its clients. The rest returns.
+    // Elements pushed within two heartbeats go to the isolated node's clients. The rest go back to
+    // the list.
     let mut rest = CLIENTS / 3..PUSHED;
     wait::until_true("elements that return", LONG, || {
         let is_pushed = rest.next().inspect(|number| push(&mut pushing, *number)).is_none();

@@ -1,4 +1,5 @@
-//! Commands with very long arguments: others are served meanwhile, and all nodes have the same.
+//! Commands with very large arguments: other clients are served meanwhile, and all nodes get the
+//! same data.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -66,7 +67,7 @@ fn long_values_stop_nobody(layout: Layout) {
             let long = value(LEN, node);
             let set = [b"SET", key.as_bytes(), &long];
             assert_eq!(client.call_words(&set), Value::ok());
-            // It is changed in place after it was shared.
+            // Modify the value in place after it has been shared.
             assert_eq!(client.call(&format!("SETRANGE {key} 3 xyz")).text(), LEN.to_string());
             assert_eq!(client.call("MULTI"), Value::ok());
             for number in 0..20 {
@@ -92,7 +93,7 @@ fn long_values_stop_nobody(layout: Layout) {
     check_same_digests(&cluster, &[0, 1, 2]);
 }
 
-/// The others do not read while the value is on its way to them, and its node dies.
+/// The sending node dies while the value is in flight and the other nodes are not reading.
 fn what_a_dying_node_has_half_sent_is_dropped(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = start(layout);

@@ -1,4 +1,4 @@
-//! Replies to probes, load balancers and scripts of a rolling restart, in each state of a node.
+//! Replies to health probes, load balancers and rolling-restart scripts, in each node state.
 
 use std::time::Duration;
 

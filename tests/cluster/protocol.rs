@@ -58,7 +58,7 @@ fn protocol_errors_are_told_and_close_the_connection(layout: Layout) {
     cluster.check_alive();
 }
 
-/// What a page in a browser can send to a local port.
+/// Requests that a web page can make a browser send to a local port.
 fn a_web_page_changes_nothing(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let form = "Origin: null\r\nContent-Type: text/plain\r\nContent-Length: 16\r\n";
@@ -73,7 +73,7 @@ fn a_web_page_changes_nothing(layout: Layout) {
         let mut client = cluster.client(0);
         client.send(lines.as_bytes()).unwrap();
         let told = String::from_utf8(client.read_to_end()).unwrap();
-        // What was answered may be lost with the connection.
+        // Earlier replies may be lost when the connection closes.
         assert!(told.is_empty() || !answered.is_empty() && told.starts_with(answered), "{told}");
     }
     assert_eq!(cluster.client(1).call("EXISTS by-a-page"), Value::Integer(0));
@@ -115,7 +115,7 @@ fn garbage_on_the_client_port_harms_nobody(layout: Layout) {
 }
 
 fn garbage_on_the_peer_port_harms_nobody(layout: Layout) {
-    // The long time-out prevents elections on a slow machine.
+    // The long timeout prevents elections on a slow machine.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
     let leader = cluster.leader();
     let term = cluster.nodes[leader].term();

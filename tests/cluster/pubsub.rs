@@ -20,7 +20,7 @@ on_both_layouts!(
     a_removed_or_outrun_node_closes_its_subscribers,
 );
 
-/// A log so small that a few MiB of messages outrun a node.
+/// A log so small that a few MiB of messages leave a lagging node needing a snapshot.
 const SMALL_LOG: &str = "--raft.log-max-cache-size 1mb --raft.append-req-max-size 256kb";
 
 fn array(words: &[&str]) -> Value {
@@ -111,8 +111,8 @@ fn texts_until_end(client: &mut Client) -> Vec<String> {
     }
 }
 
-/// Publishers on the surviving nodes go on while the leader dies. Acknowledged messages must have
-/// arrived; those of unknown outcome may have.
+/// Publishers on the surviving nodes continue while the leader dies. Acknowledged messages must
+/// arrive; those with an unknown outcome may.
 fn subscribers_everywhere_see_one_order_across_a_leader_kill(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let leader = cluster.leader();
@@ -146,7 +146,7 @@ fn subscribers_everywhere_see_one_order_across_a_leader_kill(layout: Layout) {
     assert_eq!(arrived.len(), seen[0].len(), "none comes twice");
     let missing: Vec<&String> = acknowledged.difference(&arrived).collect();
     assert!(missing.is_empty(), "{missing:?}");
-    // Messages of one client arrive in its order.
+    // Each publisher's messages arrive in order.
     for publisher in 0..ports.len() {
         let own = |text: &&String| text.starts_with(&format!("{publisher}:"));
         let numbers = seen[0].iter().filter(own).map(|text| text[2..].parse::<usize>().unwrap());
@@ -196,7 +196,7 @@ fn a_client_of_resp3_listens_beside_its_commands(layout: Layout) {
     client.send_command("PUBLISH a x");
     assert_eq!(client.receive().unwrap(), array(&["message", "a", "x"]));
     assert_eq!(client.receive().unwrap(), Value::Integer(1));
-    // Messages also come while the client waits.
+    // Messages also arrive while the client is blocked.
     client.send_command("BLPOP l 0");
     let mut other = cluster.client(2);
     wait::until_true("the client waits", LONG, || {
@@ -206,7 +206,7 @@ fn a_client_of_resp3_listens_beside_its_commands(layout: Layout) {
     assert_eq!(client.receive().unwrap(), array(&["message", "a", "y"]));
     other.call("RPUSH l element");
     assert_eq!(client.receive().unwrap(), array(&["l", "element"]));
-    // After the return to RESP2 the client can only listen.
+    // Back in RESP2, the client is restricted to subscriber commands.
     assert!(matches!(client.call("HELLO 2"), Value::Array(_)));
     assert!(matches!(client.call("GET k"), Value::Error(_)));
     assert_eq!(client.call("UNSUBSCRIBE"), confirmation("unsubscribe", "a", 0));
@@ -282,7 +282,7 @@ fn a_subscriber_that_never_reads_is_closed_at_its_limit(layout: Layout) {
             break;
         }
         published += 1;
-        // Sockets buffer some MiB themselves.
+        // The socket buffers absorb a few MiB.
         assert!(published < 200, "it was never closed");
     }
     assert!(slow.read_to_end().len() < published * (MIB + 100), "it got everything");

@@ -1,6 +1,5 @@
-//! Clusters that form from a list of nodes, and clusters that have lost their majority or all
-//! nodes: which steps the nodes take by themselves, which they leave to an operator, and which they
-//! refuse.
+//! Bootstrapping from a peer list, and recovering from the loss of a majority or all nodes: what
+//! nodes do automatically, what they leave to an operator, and what they refuse.
 
 use std::fs;
 use std::path::PathBuf;
@@ -98,7 +97,7 @@ fn error(text: &str) -> Value {
     Value::Error(text.into())
 }
 
-/// A short time-out, so that a lost quorum is noticed soon.
+/// A short timeout, so that a lost quorum is noticed soon.
 const QUICK: &str = "--no-leader-timeout 1s";
 
 fn listed_nodes_form_one_cluster_whatever_the_order(layout: Layout) {
@@ -111,7 +110,7 @@ fn listed_nodes_form_one_cluster_whatever_the_order(layout: Layout) {
         assert_eq!(listed.client(position).call("GET k"), Value::bulk("v"));
         assert_eq!(listed.info(position, "raft_waiting_for"), None);
     }
-    // Started by the same line again, the node finds the cluster of the others and replaces its
+    // Restarted with the same command line, the node finds the cluster and replaces its
     // predecessor.
     listed.kill(1);
     listed.start(1);
@@ -186,7 +185,7 @@ fn a_fresh_majority_waits_for_its_survivor_until_an_operator_decides(layout: Lay
     [1, 2].into_iter().for_each(|position| listed.start(position));
     listed.wait_for(0, "raft_state", "quorum_lost");
     assert_eq!(listed.client(0).call("GET k"), error("CLUSTERDOWN No raft leader"));
-    // The survivor reports the members that it knew, and the processes that ask for their places.
+    // The survivor reports its known members, and the processes that ask to replace them.
     for position in [1, 2] {
         let slot = format!("slot=127.0.0.1:{},", listed.ports[position]);
         wait::until_true("the fresh node is seen to ask", LONG, || {
@@ -243,7 +242,7 @@ fn a_majority_that_was_only_silent_never_mixes_with_what_was_recovered() {
     assert!(recovered.starts_with("OK "), "{recovered}");
     assert_eq!(listed.client(0).call("SET k survivor"), Value::ok());
     [1, 2].into_iter().for_each(|position| listed.signal(position, Signal::CONT));
-    // The two are a majority of the former cluster and go on with it, without the third.
+    // The two are a majority of the old cluster, and continue it without the third.
     wait::until_true("the former cluster serves", LONG, || {
         listed.client(1).call("SET k majority") == Value::ok()
     });
@@ -319,7 +318,7 @@ fn when_all_are_lost_the_nodes_of_a_file_found_a_new_empty_cluster() {
     assert_eq!(listed.client(0).call("GET k"), Value::bulk("w"));
 }
 
-/// Starts a node that must refuse, and returns the one line with its reason.
+/// Starts a node that must refuse to start, and returns its one-line error.
 fn refusal(arguments: &str) -> String {
     let mut process = Process::start(&binary(), arguments);
     let status = process.wait("the node refuses to start");

@@ -1,4 +1,4 @@
-//! Lines of a `redis.conf` do on a node what they do on a redis-server.
+//! `redis.conf` directives have the same effect on a node as on a redis-server.
 
 use std::fs;
 use std::os::linux::net::SocketAddrExt;

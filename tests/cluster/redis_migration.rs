@@ -19,7 +19,7 @@ fn start_redis(port: u16, options: &str) -> (Process, Client) {
     (process, wait::until("redis-server", LONG, || Client::try_connect(port).ok()))
 }
 
-/// Has the node follow a source that sends an empty snapshot with this head.
+/// Makes the node replicate from a mock source that sends `head` and an empty snapshot.
 fn follow_script(here: &mut Client, head: &str) -> TcpStream {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -155,7 +155,7 @@ fn a_cluster_begins_with_all_of_a_file_and_only_once() {
     assert_eq!(client.call("SET key:1 newer GET"), Value::bulk("value:1"));
     client.call("SELECT 9");
     assert_eq!(client.call("PEXPIRETIME brief"), Value::Integer(4_000_000_000_000));
-    // The same line joins the living cluster, whose data are newer than the file.
+    // The same command line now joins the running cluster, whose data is newer than the file.
     cluster.nodes[0].kill();
     cluster.nodes[0] = start(first);
     cluster.wait_until_complete();

@@ -34,7 +34,7 @@ fn a_write_through_any_node_is_read_at_once_through_every_other(layout: Layout) 
 fn reads_beside_concurrent_writes_never_go_back(layout: Layout) {
     const CALLS: usize = 1500;
     let cluster = Cluster::start(layout);
-    // The largest value that any client has got.
+    // The largest value that any client has seen.
     let told = AtomicI64::new(0);
     let told = &told;
     let replies: Vec<Vec<i64>> = thread::scope(|scope| {
@@ -82,7 +82,7 @@ fn a_pipeline_keeps_its_order_of_reads_and_writes(layout: Layout) {
         let mut commands = Vec::new();
         let mut expected = Vec::new();
         for number in 1..=500i64 {
-            // Reads, writes and commands that the node answers alone, in one pipeline.
+            // Reads, writes and node-local commands in one pipeline.
             commands.push(format!("RPUSH list {number}"));
             expected.push(Value::Integer(number));
             commands.push("LLEN list".into());

@@ -1,4 +1,4 @@
-//! Replies of any size arrive whole, and clients that do not read them hold little.
+//! Replies of any size arrive intact, and clients that do not read them use little memory.
 
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
@@ -36,7 +36,7 @@ fn replies_of_any_size_arrive_whole(layout: Layout) {
     assert_eq!(client.call_words(&[b"SET", b"v", &value]), Value::ok());
     get(&mut client, "GETDEL v");
     assert_eq!(client.call("EXISTS v"), Value::Integer(0));
-    // Of many parts, which are copied.
+    // A reply of many smaller elements, which are copied.
     let parts: Vec<Value> = value.chunks(MIB).map(|part| Value::Bulk(part.to_vec())).collect();
     for part in value.chunks(MIB) {
         client.call_words(&[b"RPUSH", b"l", part]);
@@ -84,7 +84,8 @@ fn a_long_pipeline_is_answered_in_order_while_its_client_reads(layout: Layout) {
     cluster.check_alive();
 }
 
-/// Every kind of long reply: of a value, of many elements, of a script, and of the node itself.
+/// Every kind of large reply: one value, many elements, a script's result, and one that the node
+/// generates itself.
 fn clients_that_never_read_hold_little(layout: Layout) {
     const CLIENTS: usize = 10;
     const COMMANDS: usize = 300;
@@ -131,7 +132,7 @@ fn clients_that_never_read_hold_little(layout: Layout) {
     assert!(held.iter().all(|bytes| *bytes < 4 * MIB), "{held:?}");
     let grown = peak_memory(pid).saturating_sub(before) as usize;
     assert!(grown < 6 * silent.len() * MIB, "grew by {} MiB", grown / MIB);
-    // Whoever reads after all gets everything.
+    // A client that eventually reads gets everything.
     for client in silent.iter_mut().step_by(CLIENTS) {
         for _ in 0..COMMANDS / 10 {
             assert!(!matches!(client.receive().unwrap(), Value::Error(_)));

@@ -2,8 +2,7 @@
 //! kernels, unprivileged, and with parts of the file system hidden. A missing feature costs only
 //! speed.
 //!
-//! `tests/confine` takes away what a test wants to be missing. Where this machine does not allow
-//! that, the test is skipped.
+//! `tests/confine` applies the restrictions. A test is skipped if this machine cannot apply them.
 
 use crate::client::{Client, Value};
 use crate::cluster::{CONFINE, Cluster, NODES};
@@ -13,8 +12,8 @@ use crate::process::run_tool;
 use crate::skip;
 use crate::wait::{self, LONG};
 
-/// All restrictions together: another user with one CPU, who may lock no memory, sees nothing of
-/// the kernel and writes nowhere, and to whom every call is refused that a node can do without.
+/// All restrictions at once: an unprivileged user, one CPU, no locked memory, hidden kernel file
+/// systems, no writable paths, and every optional system call denied.
 const EVERYTHING: &str = "--cpus 1 --locked-kib 0 --read-only --hide /proc --hide /sys \
                           --hide /dev/shm --user 65534 --refuse io_uring=ENOSYS \
                           --refuse rlimit=EPERM --refuse prctl=EPERM --refuse membarrier=ENOSYS \
@@ -33,9 +32,8 @@ fn can_confine(confinement: &str) -> bool {
     success
 }
 
-/// A cluster forms under `confinement`, loses its leader and takes a new process in its place. Its
-/// nodes use one of `interfaces`, and the log of each names what is missing by the words in `told`,
-/// once.
+/// Under `confinement`, bootstraps a cluster, kills its leader and replaces it. Each node must use
+/// one of `interfaces`, and log each phrase in `told` exactly once.
 fn check(confinement: &str, options: &str, interfaces: &[&str], told: &[&str]) {
     if !can_confine(confinement) {
         return;
@@ -81,8 +79,7 @@ fn on_linux_5_4() {
 
 #[test]
 fn without_memory_that_may_be_locked() {
-    // Locked memory counts for all processes of a user together, so some of the nodes may get what
-    // a ring needs.
+    // The locked memory limit is per user, so only some nodes may get enough for a ring.
     check("--locked-kib 64 --user 65534", "", &["io_uring", "epoll"], &[]);
 }
 
@@ -114,7 +111,7 @@ fn a_local_cluster_with_next_to_nothing_is_ready_and_leaves_nothing() {
     let _permit = permit::light();
     let mut local = local::start_confined(EVERYTHING, 3, "");
     assert_eq!(Client::connect(local.ports[1]).call("SET k v"), Value::ok());
-    // Only the nodes themselves can notice that the supervisor is gone, since the kernel refuses to
-    // watch it.
+    // The nodes must detect the supervisor's death themselves, since the kernel refuses to notify
+    // them.
     local.kill_supervisor();
 }

@@ -1,6 +1,6 @@
-//! A rolling restart under load: every node in turn by SIGTERM, then one by SIGKILL, each started
-//! again by the same line. Clients of the other nodes notice nothing, and nothing is lost or done
-//! twice.
+//! A rolling restart under load: SIGTERM for each node in turn, then SIGKILL for one, each
+//! restarted with the same command line. Clients of the other nodes notice nothing, and no write is
+//! lost or duplicated.
 
 use rustix::process::Signal;
 

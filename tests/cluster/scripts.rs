@@ -31,14 +31,14 @@ const LIBRARY: &str = "#!lua name=counters
 const SCRIPT: &str = "redis.call('SADD', KEYS[1], 1, 2, 3, 4, 5, 6, 7, 8)
     return {redis.call('SPOP', KEYS[1]), redis.call('TIME'), math.random(1000000)}";
 
-/// A script that checks that the operator and the library function agree: the linker chooses the
-/// implementation of the former.
+/// Checks that the `^` operator agrees with the library function, since the linker chooses the
+/// operator's implementation.
 const POWERS: &str = "for i = 1, 2000 do
         local base, exponent = math.random() * 100, math.random() * 40 - 20
         if base ^ exponent ~= math.pow(base, exponent) then return 'they differ' end
     end return 'they agree'";
 
-/// Each level of the reply takes stack.
+/// Each nesting level of the reply uses stack space.
 fn a_reply_without_end_is_cut_and_hurts_no_node(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
@@ -87,7 +87,7 @@ fn what_one_node_loads_all_run_through_a_leader_kill_and_a_join(layout: Layout) 
     check_same_digests(&cluster, &survivors);
     cluster.restart_through(leader, &survivors, layout.option());
     cluster.wait_until_complete();
-    // The joining node runs what it got by the snapshot.
+    // The joining node runs the scripts from its snapshot.
     let mut joined = cluster.client(leader);
     run_both(&mut joined, &sha);
     assert_eq!(joined.info("number_of_functions").as_deref(), Some("2"));
@@ -119,7 +119,7 @@ fn a_script_is_one_step_of_its_transaction_and_serves_who_waits(layout: Layout) 
 
     second.send_command("BLPOP queue 0");
     wait::until_true("a client that waits", LONG, || {
-        // All nodes know the keys that clients wait for.
+        // All nodes know which keys clients are blocked on.
         let clients = first.info("total_blocking_keys").or_else(|| first.info("blocked_clients"));
         clients.is_some_and(|count| count != "0")
     });

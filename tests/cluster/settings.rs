@@ -58,7 +58,7 @@ fn a_setting_of_the_cluster_changes_on_all_nodes(layout: Layout) {
     ]);
     assert_eq!(client.call("EXEC"), expected);
     await_everywhere(&cluster, "maxmemory", "5368709120");
-    // A new leader, or a node that restarts without data, changes no setting.
+    // Settings survive a leader change, and a restart without data.
     let leader = cluster.leader();
     cluster.nodes[leader].kill();
     cluster.restart(leader, &format!("{} --maxmemory 1mb", layout.option()));

@@ -1,4 +1,4 @@
-//! A log of bounded size, and members that need entries which it has dropped.
+//! Log compaction, and members that need compacted entries.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -30,10 +30,11 @@ on_one_layout!(
     long_keys_and_odd_rules_reach_a_newcomer_at_linear_size,
 );
 
-/// A log much smaller than the data, and several times larger than the entries of one pass.
+/// A log much smaller than the data, but several times larger than one event-loop iteration's
+/// entries.
 const SMALL_LOG: &str = "--raft.log-max-cache-size 1mb --raft.append-req-max-size 256kb";
 
-/// The long time-out keeps the leader in office, even if it gets little CPU time.
+/// The long timeout prevents elections, even if the leader gets little CPU time.
 const STEADY: &str = "--raft.election-timeout 10000";
 
 /// The largest log of these tests: the limit, one batch, and entries that are not applied yet.
@@ -139,7 +140,7 @@ fn a_follower_that_stands_still_costs_no_log_and_comes_back_by_a_snapshot(layout
     let leader = cluster.leader();
     let [still, other] = cluster.followers()[..] else { panic!("three nodes") };
     cluster.nodes[still].signal(Signal::STOP);
-    // More than may be in flight to a follower, so that it needs entries which are dropped by then.
+    // Exceed the follower's in-flight window, so that it needs entries that have been compacted.
     fill(&cluster, other, 90, &[leader, other]);
     assert_eq!(number(&cluster, leader, "raft_snapshots_created"), 0, "none for who is not heard");
     cluster.nodes[still].signal(Signal::CONT);
@@ -152,7 +153,7 @@ fn a_follower_that_stands_still_costs_no_log_and_comes_back_by_a_snapshot(layout
 fn a_log_compacted_on_request_is_no_obstacle_to_a_newcomer(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let victim = cluster.followers()[0];
-    // Small beside the usual size of the log.
+    // Small compared with the default log size.
     fill(&cluster, victim, 3, &[]);
     for node in 0..3 {
         wait::until_true("an empty log", LONG, || {
@@ -198,7 +199,7 @@ fn change_all(cluster: &Cluster, through: usize, stop: &AtomicBool) -> i64 {
     rounds
 }
 
-/// Tells clients to stop when it is dropped, also by a failed test.
+/// Stops the clients on drop, even if the test fails.
 struct StopAtEnd<'a>(&'a AtomicBool);
 
 impl Drop for StopAtEnd<'_> {
@@ -223,7 +224,7 @@ fn while_clients_write(cluster: &Cluster, through: &[usize], event: impl FnOnce(
             assert_eq!(counter, Value::bulk(&rounds.to_string()));
         }
     });
-    // Due keys are removed by entries of their own; this waits for them.
+    // Expired keys are removed by separate log entries; wait for those.
     let index = || digest(cluster, through[0]).0;
     wait::until_true("nothing left to expire", LONG, || index() == index());
 }
@@ -248,7 +249,7 @@ fn a_newcomer_loads_while_clients_write(layout: Layout) {
     cluster.check_alive();
 }
 
-/// The value is larger than all former values together that a snapshot may hold.
+/// The value alone exceeds the snapshot's copy-on-write limit.
 fn a_newcomer_loads_while_a_large_value_changes(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
@@ -312,7 +313,7 @@ fn leave_behind(cluster: &Cluster) -> (usize, usize, usize) {
     let leader = cluster.leader();
     let [still, other] = cluster.followers()[..] else { panic!("three nodes") };
     cluster.nodes[still].signal(Signal::STOP);
-    // More than may be in flight to a follower.
+    // Exceed the follower's in-flight window.
     fill(cluster, other, 80, &[leader, other]);
     (still, leader, other)
 }
@@ -345,8 +346,8 @@ fn a_member_that_stops_reading_its_snapshot_costs_no_memory(layout: Layout) {
     cluster.nodes[still].signal(Signal::CONT);
     wait::until_true("a transfer", LONG, || in_progress(&cluster, leader));
     cluster.nodes[still].signal(Signal::STOP);
-    // The snapshot has 80 MB. The leader holds no more of it than the window of the transfer, and
-    // drops its log once it waits no longer.
+    // The snapshot is 80 MB. The leader buffers only the transfer window, and compacts its log once
+    // it stops waiting.
     let after = peak_memory(cluster.nodes[leader].pid());
     assert!(after < before + (30 << 20), "the leader grew from {before} to {after} bytes");
     wait::until_true("an end of the transfer", LONG, || !in_progress(&cluster, leader));
@@ -363,7 +364,7 @@ fn a_log_is_bounded_by_entries_too(layout: Layout) {
     let mut client = cluster.client(cluster.followers()[0]);
     let check = |max: u64| {
         for node in 0..3 {
-            // A node that no quorum needs may lag, and keeps the entries that it has yet to apply.
+            // A node outside the quorum may lag, and keeps the entries that it has not applied yet.
             wait::until_true(&format!("at most {max} entries in node {node}"), LONG, || {
                 number(&cluster, node, "raft_log_entries") <= max
             });

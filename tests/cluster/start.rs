@@ -1,4 +1,5 @@
-//! How nodes start: forming a cluster by hand, and refusing to start with one clear line.
+//! Node startup: bootstrapping a cluster manually, and refusing to start with a clear one-line
+//! error.
 
 use std::net::{Ipv4Addr, TcpListener};
 
@@ -23,7 +24,7 @@ fn a_cluster_is_formed_by_command(layout: Layout) {
         let refused = client.call("SET k v");
         assert_eq!(refused, Value::Error("NOCLUSTER No Raft Cluster".into()));
         assert_eq!(client.info("raft_state").as_deref(), Some("uninitialized"));
-        // The node answers PONG once it is sure that it takes no member's place.
+        // The node answers PONG once it is sure that it is not replacing a member.
         wait::until_true("PONG", LONG, || client.call("PING").text() == "PONG");
     }
     // "OK" and the id of the cluster, 32 hexadecimal digits.
@@ -67,7 +68,7 @@ fn every_node_tells_its_layout(layout: Layout) {
     }
 }
 
-/// Starts a node that must refuse, and returns its output.
+/// Starts a node that must refuse to start, and returns its output.
 fn refusal(arguments: &str) -> String {
     let mut process = Process::start(&binary(), arguments);
     let status = process.wait("the node refuses to start");
@@ -90,7 +91,7 @@ fn what_cannot_work_is_refused_in_one_line() {
     let no_cpu = refusal(&format!("node --port {port} --init --raft-core 1000"));
     assert!(no_cpu.contains("1000"), "{no_cpu}");
     let contradiction = refusal(&format!("node --port {port} --init --join 127.0.0.1:1"));
-    // The node first reports that it retries, and before that, whether it lacks io_uring.
+    // Earlier lines report the retries and, if applicable, the lack of io_uring.
     for complaint in [&in_use, &peer_in_use] {
         let lines = complaint.lines().filter(|line| !line.contains("Falling back to epoll"));
         assert_eq!(lines.count(), 2, "{complaint}");

@@ -1,5 +1,5 @@
-//! Orderly stops: leadership is handed over, accepted commands are answered, and the process ends
-//! in time.
+//! Graceful shutdown: leadership is transferred, accepted commands are answered, and the process
+//! exits in time.
 
 use std::time::{Duration, Instant};
 
@@ -20,12 +20,12 @@ on_both_layouts!(
     a_client_that_sends_no_more_gets_all_its_replies,
 );
 
-/// Limit on a stop with both of its stages, generous enough for a slow machine.
+/// Timeout for both shutdown stages, generous enough for a slow machine.
 const STOP: Duration = Duration::from_secs(10);
 
 fn a_leader_that_stops_is_hardly_missed(layout: Layout) {
     let _permit = permit::heavy();
-    // The long time-out prevents elections on a slow machine.
+    // The long timeout prevents elections on a slow machine.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
     let leader = cluster.leader();
     let ports: Vec<u16> =
@@ -34,8 +34,8 @@ fn a_leader_that_stops_is_hardly_missed(layout: Layout) {
         let term = cluster.nodes[leader].term();
         cluster.nodes[leader].signal(Signal::TERM);
         assert!(cluster.nodes[leader].wait("the leader stops").success());
-        // The term shows that leadership was handed over: an election after a time-out would have
-        // taken at least one more.
+        // The term shows that leadership was transferred: an election after a timeout would have
+        // used at least one more.
         let new_leader = cluster.leader();
         assert_eq!(cluster.nodes[new_leader].term(), term + 1);
     });
@@ -122,8 +122,8 @@ fn with_nobody_to_hand_over_to_it_stops_all_the_same(layout: Layout) {
     }
 }
 
-/// The client ends its requests while replies are still due, and the last commands may not have
-/// run.
+/// The client half-closes its connection while replies are pending and its last commands may not
+/// have run.
 fn a_client_that_sends_no_more_gets_all_its_replies(layout: Layout) {
     let cluster = Cluster::start(layout);
     let mut client = cluster.client(cluster.followers()[0]);

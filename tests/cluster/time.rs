@@ -1,4 +1,4 @@
-//! Wrong clocks of machines: keys, locks and waits still end in time.
+//! Clock skew: keys, locks and blocking commands still expire on time.
 
 use std::time::{Duration, Instant};
 
@@ -43,13 +43,13 @@ fn jumps(node: &Node) -> u64 {
     node.info("raft_clock_jumps").unwrap().parse().unwrap()
 }
 
-/// Seconds by which the clock of the cluster is ahead of that of the node's machine.
+/// How many seconds the cluster's clock is ahead of the node's wall clock.
 fn offset(node: &Node) -> i64 {
     node.info("raft_clock_offset_ms").unwrap().parse::<i64>().unwrap() / 1000
 }
 
-/// Checks that a lock, a key, a field and a wait of a second each end after about that time. The
-/// margins allow for a slow clock and a busy machine.
+/// Checks that a lock, a key, a field and a blocking command each expire after about one second.
+/// The margins allow for a slow clock and a busy machine.
 fn check_ends(client: &mut Client) {
     let since = Instant::now();
     assert_eq!(client.call("SET lock a NX PX 1000"), Value::ok());

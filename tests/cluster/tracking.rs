@@ -17,7 +17,7 @@ on_both_layouts!(
     what_is_not_told_behind_a_large_reply_is_made_up_for,
 );
 
-/// A client of RESP3 that has turned tracking on with these options.
+/// A RESP3 client with tracking enabled using `options`.
 fn tracker(cluster: &Cluster, position: usize, options: &str) -> Client {
     let mut client = cluster.client(position);
     assert!(matches!(client.call("HELLO 3"), Value::Map(_)));
@@ -70,8 +70,7 @@ fn a_client_is_told_of_the_changes_of_all_nodes(layout: Layout) {
     assert_eq!(caching.call("GET brief"), Value::bulk("v"));
     assert_eq!(caching.receive().unwrap(), invalidation(&["brief"]));
     assert_eq!(caching.call("GET brief"), Value::Null);
-    // Within one pass, and within one transaction, the replies come first, followed by the
-    // invalidations.
+    // Within one event-loop iteration or transaction, replies precede invalidations.
     let pass = ["GET k", "SET k 1", "GET k", "MULTI", "GET k", "SET k 2", "EXEC"];
     let replies = caching.pipeline(&pass.map(str::to_owned)).unwrap();
     assert_eq!(replies[2], Value::bulk("1"));
@@ -151,7 +150,7 @@ fn another_client_is_told_in_its_place(layout: Layout) {
     let unknown = caching.call("CLIENT TRACKING ON REDIRECT 987654");
     let text = "ERR The client ID you want redirect to does not exist";
     assert_eq!(unknown, Value::Error(text.to_owned()));
-    // The client learns of the end of the other connection at the next invalidation.
+    // The client learns at the next invalidation that the other connection has closed.
     assert!(matches!(caching.call("HELLO 3"), Value::Map(_)));
     caching.call("GET k");
     drop(listening);
@@ -166,9 +165,8 @@ fn writer_list(cluster: &Cluster) -> String {
     cluster.client(1).call("CLIENT LIST").text()
 }
 
-/// Another node acknowledges a change only so that a tracking client gets the invalidation before
-/// the reply to any later read. So no client can use an outdated copy that it could know to be
-/// outdated.
+/// Once any node acknowledges a change, a tracking client gets the invalidation before the reply to
+/// any later read. So no client can use a cached value that it could know to be stale.
 fn no_cache_outlives_an_acknowledged_change_across_a_leader_kill(layout: Layout) {
     const ROUNDS: usize = 150;
     let mut cluster = Cluster::start(layout);
@@ -201,7 +199,7 @@ fn no_cache_outlives_an_acknowledged_change_across_a_leader_kill(layout: Layout)
     }
 }
 
-/// A log so small that a few MiB of writes outrun a node.
+/// A log so small that a few MiB of writes leave a lagging node needing a snapshot.
 const SMALL_LOG: &str = "--raft.log-max-cache-size 1mb --raft.append-req-max-size 256kb";
 
 fn a_node_that_is_outrun_lets_its_clients_drop_all(layout: Layout) {
@@ -221,14 +219,14 @@ fn a_node_that_is_outrun_lets_its_clients_drop_all(layout: Layout) {
     cluster.nodes[outrun].resume();
     assert_eq!(caching.receive().unwrap(), everything());
     assert_eq!(broadcasting.receive().unwrap(), everything());
-    // Tracking goes on for keys that are read from now on.
+    // Tracking continues for keys read from now on.
     caching.call("GET k");
     client.call("SET k v");
     expect(&mut caching, &[invalidation(&["k"])]);
 }
 
-/// The invalidations up to the reply to EXISTS: whether one was for everything, and the keys of the
-/// others.
+/// Reads invalidations up to the EXISTS reply. Returns whether one flushed the whole cache, and the
+/// keys of the others.
 fn told_until_reply(client: &mut Client) -> (bool, HashSet<Vec<u8>>) {
     let (mut drops_all, mut told) = (false, HashSet::new());
     loop {
@@ -251,8 +249,7 @@ fn a_client_that_does_not_read_is_told_of_all_or_to_drop_all(layout: Layout) {
     let cluster = Cluster::start(layout);
     let mut writer = cluster.client(0);
     let mut caching = tracker(&cluster, 1, "");
-    // The invalidations of the second round are more than sockets buffer, because of their long
-    // keys.
+    // Long keys make the second round's invalidations overflow the socket buffers.
     let key = |number: usize| format!("{number:0>50000}").into_bytes();
     for (count, outruns) in [(20, false), (600, true)] {
         for number in 0..count {
@@ -265,7 +262,7 @@ fn a_client_that_does_not_read_is_told_of_all_or_to_drop_all(layout: Layout) {
         let (drops_all, told) = told_until_reply(&mut caching);
         assert_eq!(drops_all, outruns, "{count}: told of {}", told.len());
         assert!(drops_all || told.len() == count, "{count}: told of {}", told.len());
-        // Tracking goes on as before.
+        // Tracking continues as before.
         caching.call("GET k");
         writer.call("SET k v");
         expect(&mut caching, &[invalidation(&["k"])]);

@@ -1,4 +1,4 @@
-//! MULTI, EXEC and WATCH through any node: a transaction is one step of the whole cluster.
+//! MULTI, EXEC and WATCH through any node: a transaction is atomic across the cluster.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -313,7 +313,7 @@ fn optimistic_counters_are_exact_across_a_leader_kill(layout: Layout) {
     assert_eq!(client.call("LLEN steps"), Value::Integer(total as i64));
 }
 
-/// The watches of a client end with it, and those of a node's clients end with the node.
+/// Watches are removed when their client disconnects or its node dies.
 fn sessions_that_end_leave_nothing_behind(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);

@@ -1,9 +1,7 @@
-//! Clients that keep account of the replies that they got, and the check of these accounts against
-//! the data of the nodes at the end.
+//! Clients that record their replies, and a final check of those records against the nodes' data.
 //!
-//! A command whose connection died with its node has an unknown outcome: it was executed once or
-//! not at all, or may still be executed. Every other command gets a reply, and no error as long as
-//! its node lives.
+//! A command whose node died has an unknown outcome: it ran once, never ran, or may still run.
+//! Every other command gets a reply, and no error while its node is alive.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
@@ -17,11 +15,11 @@ use crate::wait;
 /// A node as its clients see it.
 pub struct Host {
     pub port: u16,
-    /// Even while the node serves and is to go on serving; odd from just before it is killed until
-    /// its successor serves.
+    /// A generation counter: even while the node is serving, odd from just before it is killed
+    /// until its replacement serves.
     life: AtomicU64,
-    /// Whether the node is paused, or was so a short while ago. It lives, but its pending commands
-    /// may be completed without it, and come back to it in a snapshot, which has no replies.
+    /// Whether the node is or was recently paused. Its pending commands may commit without it and
+    /// reach it in a snapshot, which carries no replies.
     is_strained: AtomicBool,
     /// Number of pipelines that the node has answered in full.
     answered: AtomicU64,
@@ -68,7 +66,7 @@ impl Host {
     }
 }
 
-/// The load of a client: it sends a pipeline of `width` commands, and rests after the replies.
+/// A client's pace: it sends a pipeline of `width` commands, and sleeps after the replies.
 #[derive(Clone, Copy)]
 pub struct Pace {
     pub width: usize,
@@ -77,11 +75,11 @@ pub struct Pace {
 
 /// State that all clients of a run share.
 pub struct Load {
-    /// The name of the shared counter, and the start of all other keys.
+    /// The name of the shared counter, and the prefix of all other keys.
     name: String,
     pub hosts: Vec<Host>,
     stop: AtomicBool,
-    /// The largest value of the shared counter that any client has got.
+    /// The largest value of the shared counter that any client has seen.
     told: AtomicI64,
     failures: Mutex<Vec<String>>,
 }
@@ -113,7 +111,7 @@ impl Load {
         });
     }
 
-    /// Checks the data of the node at `port` against all accounts.
+    /// Checks the data on the node at `port` against all clients' records.
     pub fn verify(&self, accounts: &[Account], port: u16) {
         let mut client = Client::connect(port);
         let mut get = |keys: &[&String]| {
@@ -139,7 +137,7 @@ impl Load {
         verify_shared(accounts, &get(&[&self.name])[0], port);
     }
 
-    /// Ends the clients when it is dropped, also by a failed test.
+    /// Returns a guard that stops the clients on drop, even if the test fails.
     pub fn stop_guard(&self) -> StopGuard<'_> {
         StopGuard(&self.stop)
     }
@@ -189,13 +187,13 @@ impl Drop for StopGuard<'_> {
 
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
-    /// Increments a counter of its own and one that all share.
+    /// Increments its own counter and the shared one.
     Counter,
     /// Sets keys that no other client sets, each once, and reads them again later.
     Setter,
     /// Sets a few large values again and again, so that the log is compacted continuously.
     Ballast,
-    /// Only reads the counter that all share.
+    /// Only reads the shared counter.
     Reader,
 }
 
@@ -212,13 +210,13 @@ impl Kind {
     }
 }
 
-/// The account of one client.
+/// One client's record of its writes.
 #[derive(Default)]
 pub struct Account {
     /// The client's own counter: its name, the last value in a reply, and the number of increments
     /// of unknown outcome.
     counter: Option<(String, i64, i64)>,
-    /// Every value of the shared counter in a reply, and the number of its increments without one.
+    /// Every value returned for the shared counter, and the number of increments that got no reply.
     shared: Vec<i64>,
     shared_unknown: i64,
     /// The value that each key must have.
@@ -235,7 +233,7 @@ enum Answer {
     Refused,
 }
 
-/// A connection, and the life of its node when it was made.
+/// A connection, and its node's generation at connect time.
 struct Link {
     client: Client,
     life: u64,
@@ -288,7 +286,7 @@ impl Worker<'_> {
             ["SET".to_owned(), key, value].to_vec()
         };
         let mut commands: Vec<_> = (round * width..(round + 1) * width).map(set).collect();
-        // A key that expires: the log must carry that as well.
+        // A key with a TTL, so that expiry is replicated too.
         let brief = format!("brief:{}:{round}", self.name);
         commands.push(["SET", &brief, "v", "PX", "700"].map(str::to_owned).to_vec());
         // A key from some time ago.
@@ -442,14 +440,14 @@ impl Worker<'_> {
     }
 }
 
-/// Pause before a node that does not serve is asked again.
+/// Delay before retrying a node that is not serving.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// Start of a node's error if it cannot know whether a command was, or will be, executed. Reads
-/// that shared a pass with such a command get it, too.
+/// Prefix of the error for a command with an unknown outcome. Reads batched with such a command get
+/// it too.
 const UNKNOWN_OUTCOME: &str = "TIMEOUT ";
 
-/// The meaning of an error from a node that stops or starts.
+/// Classifies an error from a node that is stopping or starting.
 fn error_of_the_disturbed(text: &str) -> Answer {
     match text.split(' ').next() {
         Some("NOCLUSTER" | "LOADING") => Answer::Refused,
@@ -468,7 +466,7 @@ fn verify_shared(accounts: &[Account], value: &Value, port: u16) {
     assert!(fits, "the counter is {value} at {port}: {least} answered, {unknown} unknown");
 }
 
-/// Number of keys that were set for certain, for the test's own checks.
+/// Number of keys known to be set, for the test's sanity checks.
 pub fn keys(accounts: &[Account]) -> usize {
     accounts.iter().map(|account| account.set.len()).sum()
 }

@@ -1,11 +1,10 @@
-//! Nodes are killed, stopped and paused at random under load, and started again by the same command
-//! line, never more than a minority at a time. Nothing acknowledged is lost, nothing is done twice,
-//! and clients of live nodes see no error.
+//! Under load, a random minority of nodes is killed, stopped or paused, and restarted with the same
+//! command line. No acknowledged write is lost, nothing runs twice, and clients of live nodes see
+//! no errors.
 //!
-//! `MAYFLY_CHAOS_KILLS=100 cargo test --test cluster chaos -- --nocapture` does 100 kills over
-//! three nodes and 50 over five, half of them in each layout, and prints each; without the variable
-//! it is a fifth of that. `MAYFLY_CHAOS_SEED` chooses other faults. The seed decides what is done
-//! to which node; the timing depends on the machine.
+//! `MAYFLY_CHAOS_KILLS=100 cargo test --test cluster chaos -- --nocapture` does 100 kills on three
+//! nodes and 50 on five, half in each layout, and prints each one. The default is a fifth of that.
+//! `MAYFLY_CHAOS_SEED` selects the faults and their targets; timing depends on the machine.
 
 mod load;
 pub mod random;
@@ -121,24 +120,24 @@ struct Chaos<'a> {
     done: usize,
 }
 
-/// One act of chaos, after which the cluster settles again.
+/// One chaos step, after which the cluster settles again.
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// A blow at any node.
+    /// A fault on a random node.
     Any,
     Leader(Blow),
     Follower(Blow),
-    /// A blow at as many nodes at once as the data survives.
+    /// Simultaneous faults on as many nodes as the cluster tolerates.
     Minority,
-    /// A node dies again soon after its start: while it loads, or while it is swapped in.
+    /// A node dies again soon after starting, while it loads or replaces its predecessor.
     Twice,
-    /// A node is paused while it comes back.
+    /// A node is paused while it rejoins.
     Stall,
-    /// The leader is struck while another node comes back.
+    /// The leader fails while another node rejoins.
     LeaderDuringSwap,
 }
 
-/// The first steps, so that even a run with few kills has them. Later ones come at random.
+/// These steps run first, so that even a short run covers them. Later steps are random.
 const FIRST: [Step; 9] = [
     Step::Leader(Blow::Kill),
     Step::Twice,
@@ -229,8 +228,8 @@ impl Chaos<'_> {
     fn strike_twice(&mut self, again: Blow) {
         let victim = self.random.below(self.swarm.len());
         self.strike_and_restart(victim, Blow::Kill);
-        // The next blow comes before the node is admitted, while it gets its snapshot, or while it
-        // is promoted.
+        // The next fault hits before the node is admitted, during its snapshot, or during its
+        // promotion.
         if self.random.below(3) > 0 {
             self.swarm.wait_until_admitted(self.load, victim);
         }
@@ -238,7 +237,8 @@ impl Chaos<'_> {
         self.strike_and_restart(victim, again);
     }
 
-    /// Two nodes are away at that time, so with three the leader only hands leadership on.
+    /// This takes two nodes down at once, so in a three-node cluster the leader only transfers
+    /// leadership.
     fn strike_leader_during_swap(&mut self, leader: usize) {
         let victim = self.other_than(leader);
         self.strike_and_restart(victim, Blow::Kill);
@@ -264,7 +264,7 @@ fn nodes_rejoin_under_full_load(layout: Layout) {
     swarm.stop();
 }
 
-/// Clients of the two others send as much as they can while a node is killed and comes back.
+/// Clients saturate the other two nodes while one is killed and rejoins.
 fn rejoin_under_full_load(swarm: &mut Swarm, victim: usize, name: &str) {
     const PIPELINE: Pace = Pace { width: 64, rest: Duration::ZERO };
     const LARGE: Pace = Pace { width: 16, rest: Duration::from_millis(5) };

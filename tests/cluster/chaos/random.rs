@@ -1,5 +1,4 @@
-//! The random choices of a run: the same seed makes the same choices. Their effect still depends on
-//! the timing of the machine.
+//! Seeded random choices. The same seed makes the same choices, but their effect depends on timing.
 
 pub struct Random(mayfly::random::Random);
 

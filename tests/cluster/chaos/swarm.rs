@@ -1,4 +1,4 @@
-//! A cluster under chaos: its state by INFO, and the blows against it.
+//! A cluster under chaos: reads its state from INFO, and injects faults.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,17 +10,17 @@ use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout};
 use crate::wait;
 
-/// Pause between two checks of a busy cluster: each check costs CPU time, which is scarce there.
+/// Polling interval. Each poll costs CPU time, which is scarce under load.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Limit on a death, a start, a snapshot and a swap together, on a slow machine under load.
+/// Timeout for a node to die, restart, load a snapshot and replace its predecessor, on a slow
+/// machine under load.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Length of a pause of a node: too short for its connections to die, and long enough for the
-/// others to elect.
+/// How long a node is paused: too short to break its connections, but long enough for an election.
 const STANDSTILL: Duration = Duration::from_secs(3);
 
-/// A way to strike a node.
+/// A fault to inject into a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blow {
     Kill,
@@ -66,7 +66,7 @@ impl Info {
             && self.get("leader_id").parse::<u64>().is_ok_and(|id| id > 0)
     }
 
-    /// Whether all others follow this leader's log closely.
+    /// Whether all followers have nearly caught up with this leader.
     pub fn is_followed(&self, count: usize) -> bool {
         let lines = self.0.iter().filter(|(name, _)| {
             name.strip_prefix("raft_node").is_some_and(|rest| rest.parse::<u32>().is_ok())
@@ -104,7 +104,7 @@ pub fn settle(load: &Load) {
 /// Precondition: there are no clients.
 pub fn check_digests(ports: &[u16]) {
     let mut clients: Vec<Client> = ports.iter().map(|port| Client::connect(*port)).collect();
-    // The expiry of keys still moves the index on for a while.
+    // Key expiry keeps advancing the index for a while.
     let digests = wait::until("an equal index on all nodes", PATIENCE, || {
         wait::rest(LOOK);
         let states = clients.iter_mut().map(|client| match client.call("RAFT.DEBUG DIGEST") {
@@ -171,7 +171,7 @@ impl Swarm {
         self.cluster.restart(position, &self.options.clone());
     }
 
-    /// Waits until a restarted node is a member beside its predecessor, or already in its place.
+    /// Waits until a restarted node is a member, alongside its predecessor or in its place.
     pub fn wait_until_admitted(&self, load: &Load, position: usize) {
         let port = self.cluster.nodes[position].port;
         wait(load, "a restarted node is admitted", || {
@@ -180,13 +180,13 @@ impl Swarm {
         });
     }
 
-    /// Hands leadership on. It may fail because of other events.
+    /// Transfers leadership. Concurrent faults may make this fail.
     pub fn move_leadership(&mut self, leader: usize) {
         let reply = self.cluster.client(leader).call("RAFT.TRANSFER_LEADER").text();
         println!("chaos: node {leader} is asked to hand leadership on: {reply}");
     }
 
-    /// Stops every node, and checks that each ends by itself and with success.
+    /// Stops every node, and checks that each exits successfully.
     pub fn stop(mut self) {
         for node in &mut self.cluster.nodes {
             node.signal(Signal::TERM);

@@ -1,8 +1,8 @@
-//! Clients that write and count all the time at any node, and remember what was acknowledged.
+//! Clients that continuously write keys and increment counters on any node, and record what was
+//! acknowledged.
 //!
-//! They accept errors that give the reason, and connections that end. They fail if a later read
-//! does not find an acknowledged write, if an increment ran twice, at any other error, and if a
-//! node never answers.
+//! They tolerate the expected errors and closed connections. They fail on a lost write, a
+//! duplicated increment, any other error, or a node that never answers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,17 +12,17 @@ use crate::chaos::random::Random;
 use crate::client::{Client, Value};
 use crate::wait;
 
-/// Longer than any promised time and any pause of a node together.
+/// Longer than any documented timeout plus any pause of a node.
 const ANSWER_TIME: Duration = Duration::from_secs(25);
 
 /// The pause between two commands of a client, so that the machine is idle most of the time.
 const REST: Duration = Duration::from_millis(30);
 
-/// The beginnings of errors that say that a command did not run.
+/// Prefixes of errors that mean the command did not run.
 const REFUSALS: [&str; 4] = ["LOADING ", "CLUSTERDOWN ", "NOCLUSTER ", "MASTERDOWN "];
 
 pub struct Clients {
-    /// The ports at which there are nodes, or were a moment ago.
+    /// Ports of current and recent nodes.
     ports: Arc<Mutex<Vec<u16>>>,
     pub done: AtomicBool,
     pub accounts: Vec<Mutex<Account>>,
@@ -35,7 +35,7 @@ pub struct Account {
     /// Numbers of the keys whose write was acknowledged.
     pub keys: Vec<u64>,
     counted: i64,
-    /// Increments that had no answer, or none that tells whether they ran.
+    /// Increments with an unknown outcome.
     open: i64,
 }
 
@@ -76,7 +76,7 @@ impl Clients {
         random: &mut Random,
     ) -> Result<(), String> {
         let key = key(number, round);
-        // Half of the keys have a deadline, but none expires during the test, whatever clocks do.
+        // Half of the keys have a TTL, long enough to outlast any clock change in the test.
         let time = if round.is_multiple_of(2) { "" } else { " EX 100000" };
         let set = self.call(link, &format!("SET {key} {round}{time}"), random)?;
         if set == Answer::Is(Value::ok()) {
@@ -108,7 +108,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Asks the node that `link` leads to, or any node if there is no link.
+    /// Sends a command over `link`, or to any node if there is no link.
     fn call(
         &self,
         link: &mut Option<Link>,
@@ -144,8 +144,8 @@ impl Clients {
         }
     }
 
-    /// Checks that the node at `port` has the acknowledged keys of each client, except for the
-    /// first ones, whose number is in `from`.
+    /// Checks that the node at `port` has each client's acknowledged keys, starting at that
+    /// client's offset in `from`.
     pub fn verify(&self, port: u16, from: &[usize]) {
         let mut client = Client::connect(port);
         for (number, account) in self.accounts.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! Machines with a node each. Each step is done to the real process, and printed as the line that
-//! an operator would type into bash.
+//! Simulated machines, each with one node. Every step acts on the real process, and is printed as
+//! the equivalent bash command.
 
 use std::collections::VecDeque;
 use std::os::unix::process::ExitStatusExt;
@@ -15,15 +15,15 @@ use crate::permit::{self, Permit};
 use crate::process::{Process, binary, free_ports, is_free};
 use crate::wait::{self, LONG};
 
-/// The longest time for an answer that needs no other node, on a machine that has other work.
+/// Timeout for a node-local reply on a busy machine.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
-/// Ports for all machines of a cluster and for some that move.
+/// Enough ports for all machines, plus spares for address changes.
 const PORTS: u16 = 12;
 
 pub struct Fleet {
     pub machines: Vec<Machine>,
-    /// Ports that no machine has, the longest unused first.
+    /// Unused ports, least recently used first.
     spare: VecDeque<u16>,
     /// The ports at which clients look for a node.
     pub served: Arc<Mutex<Vec<u16>>>,
@@ -34,26 +34,26 @@ pub struct Machine {
     /// The number of the machine in the printed lines.
     pub name: usize,
     pub port: u16,
-    /// The words behind `mayfly node --port P`.
+    /// The arguments after `mayfly node --port P`.
     pub line: String,
     clock: WallClock,
     process: Option<Process>,
 }
 
-/// The ways to end a node.
+/// Ways to stop a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Terminate,
     Shutdown,
     Leave,
-    /// From here on, the node does not wait until the others can go on without it.
+    /// This and the following variants do not wait until the cluster can spare the node.
     Interrupt,
     ShutdownNow,
     Kill,
 }
 
 impl End {
-    /// Whether the node waits until the others can go on without it.
+    /// Whether the node waits until the cluster can spare it.
     pub fn is_careful(self) -> bool {
         matches!(self, End::Terminate | End::Shutdown | End::Leave)
     }
@@ -92,7 +92,7 @@ impl Machine {
         self.process.as_mut().expect("it runs")
     }
 
-    /// Tells the node to end, which may take a while.
+    /// Asks the node to exit, without waiting for it.
     pub fn ask_to_end(&mut self, end: End) {
         let (name, port) = (self.name, self.port);
         let signal = match end {
@@ -123,7 +123,7 @@ impl Machine {
     pub fn wait_for_end(&mut self, end: End) {
         say(&format!("wait $p{}", self.name));
         let status = self.process().wait("the node ends");
-        // A node that was started just now does not handle signals yet, and ends by them.
+        // A node that just started has no signal handlers yet, so the signal kills it.
         let signal = status.signal();
         let is_early = [Signal::TERM, Signal::INT].iter().any(|it| signal == Some(it.as_raw()));
         assert_eq!(status.success() || is_early, end != End::Kill, "{status} after {end:?}");
@@ -177,7 +177,7 @@ impl Fleet {
         say(&format!("  env {environment} mayfly node \"$@\" 2>> log$name & }}"));
     }
 
-    /// Adds a machine, which has no line yet.
+    /// Adds a machine, without a command line yet.
     pub fn add(&mut self) {
         let name = (1..).find(|name| self.machines.iter().all(|it| it.name != *name)).unwrap();
         let port = self.spare.pop_front().unwrap();
@@ -185,7 +185,7 @@ impl Fleet {
         self.publish();
     }
 
-    /// Removes a machine whose node has ended.
+    /// Removes a machine whose node has exited.
     pub fn give_up(&mut self, position: usize) {
         let machine = self.machines.remove(position);
         assert!(!machine.is_up());
@@ -193,7 +193,7 @@ impl Fleet {
         self.publish();
     }
 
-    /// Starts a node that is not in the cluster. It ends when the returned process is dropped.
+    /// Starts a node outside the cluster. Dropping the returned process stops it.
     pub fn visitor(&self, port: u16, line: &str) -> Process {
         say(&format!("start 0 --port {port} {line}; p0=$!"));
         Process::start(&binary(), &format!("node --port {port} {line}"))
@@ -231,7 +231,7 @@ impl Fleet {
         others.map(address).collect::<Vec<_>>().join(",")
     }
 
-    /// Ends all nodes at once, and with them the data.
+    /// Stops all nodes at once, losing the data.
     pub fn end_all(&mut self) {
         self.machines.iter_mut().for_each(|machine| machine.ask_to_end(End::Terminate));
         self.machines.iter_mut().for_each(|machine| machine.wait_for_end(End::Terminate));

@@ -1,11 +1,11 @@
-//! Everyday operations on a cluster, drawn by chance: operators start, stop, kill and restart nodes
-//! with the same or another address, add some and take some away, set clocks, suspend machines, and
-//! mistake one line for another. Clients write all the time. Nothing that was acknowledged is lost,
-//! a node that cannot serve says why, and in the end all nodes have the same data.
+//! Random everyday operations under write load. Operators start, stop, kill, add and remove nodes,
+//! restart them at the same or a new address, change clocks, suspend machines and mix up command
+//! lines. No acknowledged write is lost, a node that cannot serve says why, and all nodes end up
+//! with the same data.
 //!
 //! `MAYFLY_EVERYDAY_OPERATIONS=1000 cargo test --test cluster everyday -- --nocapture` runs more
-//! operations than usual, and `MAYFLY_EVERYDAY_SEED=7` runs others. The printed lines can be pasted
-//! into bash.
+//! operations, and `MAYFLY_EVERYDAY_SEED=7` picks different ones. The printed commands can be
+//! pasted into bash.
 
 mod clients;
 mod fleet;
@@ -26,7 +26,7 @@ use settled::Watch;
 
 const CLIENTS: usize = 3;
 
-/// How many operations a cluster sees before the next one is founded.
+/// Operations per cluster, before a new one is bootstrapped.
 const LIFE: usize = 20;
 
 /// The options of all nodes: a test cannot wait a minute for each dead voter.
@@ -35,13 +35,13 @@ const OPTIONS: &str = "--silent-voter-timeout 5s";
 /// The way in which an operator starts the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Style {
-    /// The first node founds the cluster, and the others join it.
+    /// The first node bootstraps the cluster, and the others join it.
     ByHand,
     /// All nodes have the list of all nodes.
     Listed,
-    /// As by hand, and each node has a name that it keeps.
+    /// Like `ByHand`, with a stable name for each node.
     Named,
-    /// As by hand, and a node has another address at each start.
+    /// Like `ByHand`, with a new address at each start.
     Pods,
 }
 
@@ -107,7 +107,7 @@ fn found(fleet: &mut Fleet, style: Style, random: &mut Random) {
     }
 }
 
-/// The options of a node that are the same in each of its lines.
+/// The options common to all of a node's command lines.
 fn options(style: Style, name: usize) -> String {
     match style {
         Style::ByHand | Style::Listed => OPTIONS.to_owned(),

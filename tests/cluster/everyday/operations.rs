@@ -1,6 +1,5 @@
-//! The operations, each from the first line that is typed to the last. Operations that the manual
-//! calls safe at any moment follow each other directly. Before the others, the operator waits as
-//! the manual says.
+//! The operations, as an operator would type them. Those that the manual calls safe at any time run
+//! back to back; before the others, the operator waits as the manual says.
 
 use std::time::Duration;
 
@@ -58,23 +57,23 @@ enum Operation {
     /// The cluster grows from three nodes to five or shrinks back, by one or two at a time.
     Scale,
     Clock,
-    /// Any number of machines stand still at the same time.
+    /// Any number of machines are suspended at once.
     Pause,
     RestartDuringPause,
     Transfer,
     RemoveLiving,
-    /// A node is told to found a cluster again, and a second process tries to found one at its
-    /// port.
+    /// A node is told to bootstrap again, and a second process tries to bootstrap on its port.
     FoundAgain,
     WrongPort,
 }
 
-/// The line with which a node comes back.
+/// The command line that a node restarts with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Return {
     SameLine,
     Elsewhere,
-    /// By mistake, with the line of a founder, or with none of its role.
+    /// Operator mistakes: restarting with the bootstrap command line, or (`Bare`) with no cluster
+    /// options.
     Founding,
     Bare,
 }
@@ -143,7 +142,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         rest(Duration::from_millis(self.random.pick(&[0, 0, 0, 0, 200, 200, 1000, 6000])));
     }
 
-    /// Ends a node. Before an end that is not careful, waits until the manual allows it.
+    /// Stops a node. Before an ungraceful stop, waits until the manual allows it.
     fn end(&mut self, position: usize, end: End) {
         if !end.is_careful() {
             self.settle();
@@ -217,13 +216,14 @@ impl<'a, 'b> Operator<'a, 'b> {
         self.start_again(position);
     }
 
-    /// Starts a node with its last line, unless that cannot lead to the others.
+    /// Restarts a node with its last command line, unless that would not find the cluster.
     fn start_again(&mut self, position: usize) {
         let others = self.fleet.others_of(position);
         let line = &self.fleet.machines[position].line;
         let leads_somewhere = others.split(',').any(|other| line.contains(other));
         let is_out_of_date = line.contains("127.0.0.1:") && !leads_somewhere;
-        // A node that founds under a name cannot find out which node of its host calls it.
+        // A named node started with `--init` cannot tell which node on its host is connecting to
+        // it.
         if is_out_of_date || self.style == Style::Named && line.contains("--init") {
             self.fleet.machines[position].line = self.join_line(position);
         }
@@ -265,7 +265,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         }
     }
 
-    /// Pauses end well before a silent voter counts as dead: that one would have to be restarted.
+    /// Pauses end well before a silent voter is declared dead, which would require a restart.
     fn pause(&mut self) {
         let (first, count) = (self.any(), 1 + self.any());
         let paused: Vec<_> = (0..count).map(|next| (first + next) % self.fleet.len()).collect();
@@ -278,7 +278,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         }
     }
 
-    /// A node that is told to stop meanwhile waits for the one that stands still.
+    /// A node that is asked to stop meanwhile waits for the paused one.
     fn restart_during_pause(&mut self) {
         let paused = self.any();
         let victim = self.other_than(paused);
@@ -299,7 +299,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         say(&format!("# {answer}"));
     }
 
-    /// Removes a living member. It says that it is no member, and is one again after a restart.
+    /// Removes a live member. It reports that it is not a member, and rejoins after a restart.
     fn remove_living(&mut self) {
         self.settle();
         let victim = self.any();
@@ -330,7 +330,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         assert!(!status.success() && second.complaints().contains(&port.to_string()), "{status}");
     }
 
-    /// Starts a node that joins through a wrong port. It says what is wrong, again and again.
+    /// Starts a node that joins through a wrong port. It keeps reporting the problem.
     fn join_wrong_port(&mut self) {
         let (port, node) = (self.fleet.unused_port(), self.any());
         let nobody = port - 1;

@@ -1,5 +1,5 @@
-//! The state after an operation: all nodes serve again, have all acknowledged keys, and let keys
-//! expire. Until then a node that does not serve says what it waits for.
+//! Checks after each operation that all nodes serve again, have all acknowledged keys, and expire
+//! keys. Until then, a node that is not serving must report what it is waiting for.
 
 use std::time::{Duration, Instant};
 
@@ -10,14 +10,14 @@ use crate::chaos::swarm::{Info, check_digests};
 use crate::client::{Client, Value};
 use crate::wait;
 
-/// The pause between two checks, which cost CPU time.
+/// Polling interval; each poll costs CPU time.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// The longest time until a cluster has settled. It may have to drop a dead voter, start a node or
-/// send a snapshot.
+/// Timeout for the cluster to settle. It may have to remove a dead voter, start a node or send a
+/// snapshot.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A node that does not serve for longer must have said why.
+/// A node that is unavailable for longer than this must report why.
 const SILENCE: Duration = Duration::from_secs(8);
 
 pub struct Watch<'a> {
@@ -36,7 +36,7 @@ fn explains(info: &Info) -> bool {
 }
 
 /// Whether this node is a voter in a complete cluster of `count` nodes. A fifth voter that has
-/// ended may stay a member: without it, the other four would survive no more deaths.
+/// exited may remain a member, since removing it would not improve fault tolerance.
 fn is_well(info: &Info, count: usize) -> bool {
     let members = info.get("num_nodes").parse().unwrap_or(0);
     let is_complete = members == count || members == NODES_MAX && members == count + 1;
@@ -57,7 +57,7 @@ impl<'a> Watch<'a> {
         Self { clients, checked: clients.progress() }
     }
 
-    /// Waits until every node is a voter that has caught up, and none is on its way in or out.
+    /// Waits until every node is a caught-up voter, and none is joining or leaving.
     pub fn settle(&mut self, fleet: &Fleet) {
         let ports = fleet.ports().iter().map(u16::to_string).collect::<Vec<_>>().join(" ");
         say(&format!("for p in {ports}; do redis-cli -p $p RAFT.WAIT_READY 60000; done"));
@@ -99,7 +99,7 @@ impl<'a> Watch<'a> {
 
     /// Checks that each node has all acknowledged keys, and that all nodes have the same data.
     ///
-    /// Precondition: the clients have ended.
+    /// Precondition: the clients have stopped.
     pub fn check_all(&self, fleet: &Fleet) {
         let none = vec![0; self.checked.len()];
         for port in fleet.ports() {

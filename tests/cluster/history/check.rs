@@ -1,6 +1,6 @@
-//! The verdict on a history. Two checkers from other projects judge each key. Further checks need
-//! no search: nothing acknowledged is lost, nothing is there twice, counters are exact, and lists
-//! are in the order of real time.
+//! Checks a history. Two third-party linearizability checkers check each key. Cheaper direct checks
+//! verify that no acknowledged write is lost or duplicated, counters are exact, and lists are in
+//! real-time order.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -70,7 +70,7 @@ pub fn is_linearizable(operations: &[&Operation]) -> bool {
     for (number, operation) in operations.iter().enumerate().filter(|(_, one)| counts(one)) {
         let step: Step = (operation.op, reply(operation).cloned());
         let ends = if step.1.is_some() { operation.returned_ns } else { u64::MAX };
-        // Of two events at the same time the call comes first, which allows more orders.
+        // On a tie, order the call first, which allows more linearizations.
         events.push((operation.invoked_ns, 0, number, Action::Call(step.clone())));
         events.push((ends, 1, number, Action::Response(step)));
     }
@@ -81,13 +81,12 @@ pub fn is_linearizable(operations: &[&Operation]) -> bool {
         || WGLChecker::<KeyRules>::is_linearizable(CheckedHistory::from_actions(actions))
 }
 
-/// The verdict of `stateright` on the start of the history. Operations without a reply by then
-/// count as in flight. If a part of a history is wrong, all of it is.
+/// Checks a prefix of the history with `stateright`, treating operations unanswered by then as in
+/// flight. If a prefix is not linearizable, neither is the whole.
 pub fn is_linearizable_to_stateright(operations: &[&Operation]) -> bool {
     let considered: Vec<&&Operation> =
         operations.iter().filter(|one| counts(one)).take(SECOND_OPINION_OPERATIONS).collect();
-    // A reply after the last considered call adds nothing: the operation can as well stay in
-    // flight.
+    // A reply after the prefix's last call adds no constraint, so the operation can stay in flight.
     let end_ns = considered.last().map_or(0, |last| last.invoked_ns);
     let is_whole = considered.len() < SECOND_OPINION_OPERATIONS;
     let mut events = Vec::new();
@@ -114,8 +113,8 @@ fn last_read<'a>(operations: &[&'a Operation]) -> Option<(&'a Operation, &'a Rep
     reads.filter_map(|read| Some((*read, reply(read)?))).max_by_key(|(read, _)| read.invoked_ns)
 }
 
-/// Every increment with a reply returns another value, and the counter ends at their number, plus
-/// at most the increments of unknown outcome.
+/// Acknowledged increments return distinct values. The final count is their number, plus at most
+/// the increments with an unknown outcome.
 fn check_counts(operations: &[&Operation]) -> Result<(), String> {
     let increments = || operations.iter().filter(|one| one.op == Op::Increment);
     let told: Vec<&Reply> = increments().filter_map(|one| reply(one)).collect();
@@ -138,7 +137,7 @@ fn check_counts(operations: &[&Operation]) -> Result<(), String> {
     Ok(())
 }
 
-/// Lists grow only at their end, by the appended values, each once, in the order of real time.
+/// Lists are append-only, contain each appended value once, and are in real-time order.
 fn check_lists(operations: &[&Operation]) -> Result<(), String> {
     let appends: HashMap<i64, &Operation> = operations
         .iter()
@@ -184,7 +183,7 @@ fn check_lists(operations: &[&Operation]) -> Result<(), String> {
     }
 }
 
-/// The last read returns no value that was replaced before it by an acknowledged write.
+/// The last read must not return a value that an earlier acknowledged write overwrote.
 fn check_last_read(operations: &[&Operation]) -> Result<(), String> {
     let Some((read, last)) = last_read(operations) else { return Ok(()) };
     let value = match last {

@@ -14,7 +14,7 @@ use crate::chaos::random::Random;
 use crate::chaos::swarm::check_digests;
 use crate::cluster::Layout;
 
-/// The process of `record.py`. It ends with its input, and is killed when this is dropped.
+/// The `record.py` process. It exits when its stdin closes, and is killed on drop.
 struct Recorder(Child);
 
 impl Recorder {
@@ -38,7 +38,7 @@ impl Recorder {
         Self(child)
     }
 
-    /// Ends the recorder and returns its history.
+    /// Stops the recorder and returns its history.
     fn finish(mut self) -> History {
         drop(self.0.stdin.take());
         let mut text = String::new();
@@ -50,7 +50,7 @@ impl Recorder {
 
 impl Drop for Recorder {
     fn drop(&mut self) {
-        // Fails only if the process has ended.
+        // Fails only if the process has exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -1,6 +1,5 @@
-//! Negative controls: builds without one of the safety rules. The checks must find them guilty
-//! under schedules that hit the rule, and must find the true build not guilty under the same
-//! schedules.
+//! Negative controls: builds with one safety rule removed. Under a schedule that exercises the
+//! rule, the checks must reject the patched build and accept the real one.
 //!
 //! The patches of `controls.txt` are applied to a copy of the sources in `target/controls`, which
 //! is built once. An environment variable that only the copy reads chooses the patch.
@@ -22,12 +21,12 @@ use crate::cluster::Layout;
 use crate::permit;
 use crate::wait;
 
-/// Attempts to convict a control. One is enough unless the machine stalls.
+/// Attempts to detect a control's bug. One is enough unless the machine stalls.
 const ROUNDS_MAX: usize = 4;
 
 const TESTS: &str = "tests/cluster/main.rs";
 
-/// Code of the copy that chooses the patch, by its place in the list.
+/// Code added to the copy that selects a patch by its index.
 const SWITCH: &str = "
 pub mod control {
     pub fn is_on(number: usize) -> bool {
@@ -72,7 +71,7 @@ fn patched_binary() -> &'static str {
     })
 }
 
-/// The patched copy with one of its patches in force.
+/// The patched copy with one patch enabled.
 struct Control {
     environment: String,
 }
@@ -88,7 +87,7 @@ impl Control {
     }
 }
 
-/// Runs `schedule` on the patched build until it is convicted, and on the true build once.
+/// Runs `schedule` on the patched build until a violation is detected, and once on the real build.
 fn check_control(name: &str, schedule: Schedule) {
     let control = control(name);
     let build = control.build();
@@ -103,11 +102,11 @@ fn check_control(name: &str, schedule: Schedule) {
     }
 }
 
-/// A leader that does not know of its successor is asked for a value that was written since.
+/// Reads a newer value from a deposed leader that does not know about its successor.
 fn ask_a_deposed_leader(stage: &mut Stage<'_>) {
     let former = stage.fleet.leader();
     let others = stage.fleet.others(&[former]);
-    // The long time-out keeps it in the belief that it leads.
+    // The long timeout keeps it from stepping down.
     stage.set_election_timeout(former, NEVER_MS);
     stage.acknowledged(former, "register:0:0", Op::Set(1));
     stage.fleet.network.set_between(&[former], &others, Passage::Stalled);
@@ -116,11 +115,12 @@ fn ask_a_deposed_leader(stage: &mut Stage<'_>) {
     stage.perform(former, "register:0:0", Op::Get);
 }
 
-/// A follower does not hear that its command is done, and sends it again.
+/// A follower misses the commit of its command, and resends it.
 fn send_a_command_again(stage: &mut Stage<'_>) {
     let leader = stage.fleet.leader();
     let follower = stage.fleet.others(&[leader])[0];
-    // The follower has just heard the leader, so the new time-out keeps it from an election.
+    // The follower just heard from the leader, so the new timeout keeps it from starting an
+    // election.
     stage.set_election_timeout(follower, NEVER_MS);
     stage.acknowledged(follower, "counter:0:0", Op::Increment);
     wait::rest(Duration::from_millis(300));
@@ -133,12 +133,12 @@ fn send_a_command_again(stage: &mut Stage<'_>) {
     stage.acknowledged(leader, "counter:0:0", Op::Get);
 }
 
-/// A voter acknowledges a write, dies, and comes back without it. The one voter that never had the
-/// write asks it for its vote, while neither hears the leader, which has it.
+/// A voter acknowledges a write, dies, and restarts without it. The voter that never had the write
+/// then asks for its vote, while both are cut off from the leader, which has it.
 fn vote_after_amnesia(stage: &mut Stage<'_>) {
     let leader = stage.fleet.leader();
     let [witness, stranger] = stage.fleet.others(&[leader])[..] else { unreachable!("of three") };
-    // The long time-out keeps it in the belief that it leads, so it answers requests for admission.
+    // The long timeout keeps it from stepping down, so it still answers join requests.
     stage.set_election_timeout(leader, NEVER_MS);
     stage.fleet.network.set_between(&[stranger], &[leader, witness], Passage::Stalled);
     stage.acknowledged(leader, "register:0:0", Op::Set(1));
@@ -155,7 +155,7 @@ fn vote_after_amnesia(stage: &mut Stage<'_>) {
         }
         wait::rest(Duration::from_millis(100));
     }
-    // Nobody has admitted the new process, and by now it asks only rarely.
+    // The new process has not been admitted, and by now retries only rarely.
     stage.fleet.kill(witness);
 }
 
@@ -174,8 +174,7 @@ fn a_build_whose_processes_keep_their_identity_is_convicted_of_losing_writes() {
     check_control("same-identity-after-restart", vote_after_amnesia);
 }
 
-/// Runs the clients and faults of the ordinary histories, from `fault` on, until the build is
-/// convicted.
+/// Runs the regular clients and faults, starting at `fault`, until a violation is detected.
 fn convict_by_the_ordinary_history(build: &Build<'_>, options: &str, fault: Fault) {
     let options = format!("{} {options}", super::OPTIONS);
     let mut fleet = Fleet::start(3, Layout::Folded, &options, build);
@@ -195,7 +194,7 @@ fn convict_by_the_ordinary_history(build: &Build<'_>, options: &str, fault: Faul
     assert!(convicted, "stale reads were not noticed in {ROUNDS_MAX} windows");
 }
 
-/// An option of the product allows these stale reads.
+/// A server option allows these stale reads.
 #[test]
 fn reads_without_a_quorum_are_convicted_by_the_ordinary_history() {
     let fault = Fault::Isolate(Who::Leader);

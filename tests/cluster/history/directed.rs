@@ -1,4 +1,4 @@
-//! Schedules for faults that other systems had, and that random faults may miss.
+//! Directed schedules for bugs found in other systems, which random faults may miss.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -29,7 +29,7 @@ fn remove_all_others_from_an_island(stage: &mut Stage<'_>) {
         .iter()
         .map(|node| stage.fleet.info(*node).unwrap().get("node_id").to_owned())
         .collect();
-    // The long time-out keeps it in the belief that it leads.
+    // The long timeout keeps it from stepping down.
     stage.set_election_timeout(former, NEVER_MS);
     stage.acknowledged(former, "register:0:0", Op::Set(1));
     stage.fleet.network.set_between(&[former], &others, Passage::Stalled);

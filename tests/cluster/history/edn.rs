@@ -1,19 +1,19 @@
 //! Writes and reads histories as EDN, in the form of Jepsen's checkers.
 //!
-//! The file has one map a line, two for each operation: its invocation and its completion (`:ok`,
-//! `:fail` or `:info`), in the order of time. Registers use Knossos's words `:read`, `:write` and
-//! `:cas`, with the key and the value as a tuple; a SET NX is a `:cas` from nil, a DEL a `:write`
-//! of nil, and a `:cas` whose condition did not hold a `:fail`. Counters are `:add` and `:read`.
-//! Lists are Elle's list-append: `:txn` of `[:append k v]` and `[:r k [..]]`. Further fields, which
-//! those checkers ignore, hold what these words cannot express: `:command`, `:args`, `:reply`,
-//! `:client`, `:node`. They are all that reading back needs.
+//! The file has one map per line and two per operation, in time order: the invocation and the
+//! completion (`:ok`, `:fail` or `:info`). Registers use Knossos's `:read`, `:write` and `:cas`
+//! with a key-value tuple. SET NX is a `:cas` from nil, DEL is a `:write` of nil, and a `:cas`
+//! whose condition fails is a `:fail`. Counters use `:add` and `:read`. Lists use Elle's
+//! list-append: a `:txn` of `[:append k v]` and `[:r k [..]]`. The extra fields `:command`,
+//! `:args`, `:reply`, `:client` and `:node` are ignored by those checkers, and are enough to read
+//! the history back.
 
 use std::collections::HashMap;
 use std::fmt::Write;
 
 use super::record::{History, Op, Operation, Outcome, Reply};
 
-/// Jepsen's model for a kind of keys. Each needs a checker of its own.
+/// Jepsen's model for a kind of key. Each needs its own checker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Model {
     Register,

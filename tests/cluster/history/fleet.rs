@@ -14,13 +14,14 @@ use crate::permit::{self, Permit};
 use crate::process::{Process, free_ports, is_free, run_tool};
 use crate::wait;
 
-/// Limit on a death, a start, a snapshot and a swap together, on a slow machine under load.
+/// Timeout for a node to die, restart, load a snapshot and replace its predecessor, on a slow
+/// machine under load.
 pub const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Limit on a reply: a running node answers within it, a paused one does not.
+/// Reply timeout: a running node answers within it, a paused one does not.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 
-/// Pause between two checks of a busy cluster.
+/// Polling interval.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// Whether a node has a process, and whether that runs.
@@ -37,16 +38,16 @@ pub struct Fleet {
     pub network: Network,
     clocks: Vec<Clock>,
     binary: String,
-    /// `NAME=value` words for `env`.
+    /// `NAME=value` arguments for `env`.
     environment: String,
     options: String,
     _permit: Permit,
 }
 
-/// The program under test.
+/// The binary under test.
 pub struct Build<'a> {
     pub binary: &'a str,
-    /// `NAME=value` words, or nothing.
+    /// `NAME=value` arguments; may be empty.
     pub environment: &'a str,
 }
 
@@ -131,8 +132,8 @@ impl Fleet {
             && infos.iter().flatten().any(|info| info.leads() && info.is_followed(self.len()))
     }
 
-    /// Opens the network, resumes paused nodes, starts dead ones, and waits until every node is a
-    /// voter that has caught up.
+    /// Heals the network, resumes paused nodes, restarts dead ones, and waits until every node is a
+    /// caught-up voter.
     pub fn settle(&mut self) {
         self.network.heal();
         for position in 0..self.nodes.len() {
@@ -251,7 +252,7 @@ fn shifted_clock() -> &'static PathBuf {
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/history/clock.c");
         let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
         let library = folder.join("clock.so");
-        // A name of its own, since another run may be using the library now.
+        // Build under a unique name, since another run may be using the library.
         let fresh = folder.join(format!("clock-{}.so", std::process::id()));
         let arguments = format!("-shared -fPIC -O1 -o {} {source}", fresh.display());
         let (built, printed) = run_tool("cc", &arguments);

@@ -1,8 +1,8 @@
 //! Histories of locks under SIGTERM, connection resets and renewals.
 //!
-//! Leases outlast the test. So a client owns a lock from the moment it receives the token until it
-//! begins to release it, whatever happens to its connection or its node meanwhile. These spans must
-//! not overlap, and their tokens must grow.
+//! Leases outlast the test, so a client owns a lock from receiving the token until it starts to
+//! release it, whatever happens to its connection or node. These spans must not overlap, and their
+//! tokens must increase.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread;
@@ -52,7 +52,7 @@ impl Contender<'_> {
         })
     }
 
-    /// Repeats a command until it has a reply that is no error.
+    /// Retries a command until it gets a non-error reply.
     fn call(&mut self, command: &str) -> Value {
         wait::until(command, PATIENCE, || {
             let reply = self.connected().try_call(command).ok();
@@ -68,7 +68,7 @@ impl Contender<'_> {
     fn abandon(&mut self, command: &str) {
         let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
         let client = self.connected();
-        // Either fails only if the node has closed the connection, which serves as well.
+        // These fail only if the node has closed the connection, which has the same effect.
         let _ = client.send(&encode(&words));
         let _ = SockRef::from(client.socket()).set_linger(Some(Duration::ZERO));
         self.client = None;
@@ -96,7 +96,7 @@ impl Contender<'_> {
     }
 }
 
-/// Stops the clients, also if the test has failed.
+/// Stops the clients, even if the test fails.
 struct StopOnDrop<'a>(&'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
@@ -105,8 +105,8 @@ impl Drop for StopOnDrop<'_> {
     }
 }
 
-/// Frees the locks of owners that have finished. An abandoned renewal may commit after the UNLOCK
-/// of its owner, and then takes the lock again for nobody.
+/// Frees the locks of finished owners. An abandoned renewal may commit after its owner's UNLOCK,
+/// leaving an orphaned lock.
 fn free_leftovers(janitor: &mut Contender<'_>, rounds: &[AtomicUsize]) {
     for key in 0..KEYS {
         let reply = janitor.call(&format!("GET lock:{key}"));

@@ -1,13 +1,13 @@
-//! Checks that a running cluster is linearizable. Clients of all nodes record their requests and
-//! replies while processes die, are paused and lose contact. Checkers from other projects must find
-//! an order that explains the history, or the test fails.
+//! Checks that a running cluster is linearizable. Clients on all nodes record their requests and
+//! replies while processes are killed, paused and partitioned. Third-party checkers must then find
+//! a valid order for the history.
 //!
 //! `MAYFLY_HISTORY_SECONDS=600 MAYFLY_HISTORY_SEED=7 cargo test --test cluster history --
-//! --nocapture` runs each history for ten minutes of faults, by another seed. Without the variables
-//! it takes a quarter of a minute, or the time of a quarter of all faults. The seed decides what is
-//! done to which node; the timing depends on the machine. A history without such an order is
-//! written to `target/histories/` as EDN (see [`edn`]). With `MAYFLY_HISTORY_DIR` all histories are
-//! written, to that folder.
+//! --nocapture` runs each history for ten minutes with a different seed. By default each runs for
+//! 15 seconds, or until it has covered a quarter of all faults. The seed selects the faults and
+//! their targets; timing depends on the machine. A non-linearizable history is written to
+//! `target/histories/` as EDN (see [`edn`]). If `MAYFLY_HISTORY_DIR` is set, all histories are
+//! written there.
 
 mod check;
 mod clients;
@@ -78,8 +78,7 @@ fn five_split_nodes_are_linearizable_under_faults() {
     run("five-split", 5, Layout::Split, 3);
 }
 
-/// Runs and checks a history of several windows. It begins with the first fault of this quarter of
-/// the list.
+/// Runs and checks a history of several windows, starting at the given quarter of the fault list.
 fn run(name: &str, count: u16, layout: Layout, quarter: usize) {
     let seed = variable("MAYFLY_HISTORY_SEED", 1);
     let seconds = variable("MAYFLY_HISTORY_SECONDS", 15);
@@ -91,7 +90,7 @@ fn run(name: &str, count: u16, layout: Layout, quarter: usize) {
     let mut next = first;
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut windows: Vec<(Window<'_>, History)> = Vec::new();
-    // The four quarters together have every fault, even on a slow machine.
+    // Together the four quarters cover every fault, even on a slow machine.
     while next - first < FAULTS.len() / 4 || Instant::now() < end {
         let number = windows.len();
         let window = Window::new(&format!("{name}-{seed}"), number, 5, fleet.ports(), &names);
@@ -112,8 +111,8 @@ fn this_build() -> Build<'static> {
     Build { binary: BINARY.get_or_init(binary), environment: "" }
 }
 
-/// Runs clients on all nodes and the nemesis, until a few faults are over, or until the first fault
-/// after `end` is.
+/// Runs the nemesis and clients on all nodes for a few faults, stopping early once `end` has
+/// passed.
 fn disturb(
     window: &Window<'_>,
     fleet: &mut Fleet,
@@ -148,7 +147,7 @@ fn disturb(
     window.check();
 }
 
-/// Stops the clients of a window, also if the test has failed.
+/// Stops a window's clients, even if the test fails.
 struct StopGuard<'a>(&'a Window<'a>);
 
 impl Drop for StopGuard<'_> {
@@ -157,7 +156,7 @@ impl Drop for StopGuard<'_> {
     }
 }
 
-/// Fails the test if no order explains `history`.
+/// Fails the test if `history` is not linearizable.
 fn verify(name: &str, history: &[Operation]) {
     let began = Instant::now();
     let verdict = check::check(history);

@@ -1,6 +1,5 @@
-//! Faults of a cluster while its clients go on: drawn from a seed, one or two at a time, each
-//! undone after a while. At most a minority of the nodes is dead at any time, since more would end
-//! the data. There is no other limit.
+//! Injects seeded random faults under load, one or two at a time, and undoes each after a while.
+//! The only constraint is that at most a minority of nodes is dead, since more would lose the data.
 
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ pub enum Who {
 pub enum Fault {
     /// SIGKILL, and a fresh process in the same place.
     Kill(Who),
-    /// As many nodes at once as the data survives.
+    /// Kills as many nodes at once as the cluster tolerates.
     KillMinority,
     /// SIGTERM and a fresh process: a planned replacement.
     Swap(Who),
@@ -30,14 +29,14 @@ pub enum Fault {
     PauseMajority,
     /// One node is cut off from all others.
     Isolate(Who),
-    /// A leader is cut off and slow to notice it, as if its clock hardly moved: it believes that it
-    /// leads long after the others have elected another.
+    /// The leader is isolated and slow to notice, as if its clock had nearly stopped. It acts as
+    /// leader long after the others have elected a new one.
     Stubborn,
     /// A minority and a majority cannot reach each other.
     Halves,
-    /// The leader hears all others, and none hears it.
+    /// The leader can receive, but not send.
     MuteLeader,
-    /// The leader hears no other node, and all hear it.
+    /// The leader can send, but not receive.
     DeafLeader,
     /// Two groups with only one node that reaches both; or a ring, in which each node reaches two
     /// others, and so each has a different majority.
@@ -71,7 +70,7 @@ const CUTS: [Fault; 7] = [
     Fault::Bridge,
 ];
 
-/// Second faults for [`Fault::Compound`]. They kill no more nodes than the data survives.
+/// Second faults for [`Fault::Compound`]. They kill no more nodes than the cluster tolerates.
 const BESIDES: [Fault; 7] = [
     Fault::Kill(Who::Leader),
     Fault::Kill(Who::Follower),
@@ -82,13 +81,13 @@ const BESIDES: [Fault; 7] = [
     Fault::Clocks,
 ];
 
-/// The default of the product.
+/// The server's default.
 const ELECTION_MS: u64 = 400;
 
 /// Election timeout for [`Fault::Stubborn`].
 const STUBBORN_MS: u64 = 60_000;
 
-/// Every kind of fault. Neighbours in the list differ, so that a few in a row have variety.
+/// Every kind of fault, ordered so that any short stretch has variety.
 pub const FAULTS: [Fault; 24] = [
     Fault::Isolate(Who::Leader),
     Fault::Kill(Who::Leader),
@@ -136,11 +135,11 @@ impl Nemesis<'_> {
         }
         self.begin(fault, leader);
         self.hold();
-        // During the fault, the leader may be asked to hand leadership on.
+        // Sometimes request a leadership transfer during the fault.
         if self.random.below(4) == 0 {
             self.transfer();
         }
-        // For a while, the network alone may be whole again.
+        // Sometimes heal only the network for a while.
         self.fleet.network.heal();
         if self.random.below(3) == 0 {
             self.hold();
@@ -161,7 +160,7 @@ impl Nemesis<'_> {
         }
     }
 
-    /// The clients of `node` only read from here on. Waits until their writes are answered.
+    /// Makes the clients of `node` read-only, and waits until their writes are answered.
     fn quieten(&mut self, node: usize) {
         self.window.set_quiet(node, true);
         wait::rest(ANSWER_TIME);
@@ -228,7 +227,7 @@ impl Nemesis<'_> {
                 self.set_election_timeout(leader, STUBBORN_MS);
                 self.quieten(leader);
                 self.cut(&[leader], &rest);
-                // This leaves time for the others to elect and for clients to go on.
+                // Leave time for an election, and for clients to make progress.
                 self.hold();
             }
             Fault::Halves => {
@@ -295,8 +294,8 @@ impl Nemesis<'_> {
         }
     }
 
-    /// A passage that can be closed in one direction. `Refused` cannot: it breaks the connection
-    /// for both.
+    /// A [`Passage`] that can block one direction only. `Refused` cannot, since it closes the
+    /// connection.
     fn one_way(&mut self) -> Passage {
         self.random.pick(&[Passage::Stalled, Passage::Lost])
     }
@@ -358,7 +357,7 @@ impl Nemesis<'_> {
         self.fleet.restart(victim);
     }
 
-    /// Asks the leader to hand leadership on. It may fail because of other faults.
+    /// Asks the leader to transfer leadership. Other faults may make this fail.
     fn transfer(&mut self) {
         let Some(leader) = self.fleet.try_leader() else { return };
         let reply = self.fleet.ask(leader, "RAFT.TRANSFER_LEADER");

@@ -1,13 +1,13 @@
-//! The network between the nodes of a cluster, under the control of the test.
+//! A proxy that lets a test control the network between nodes.
 //!
-//! Nodes listen on 127.0.0.1 and announce [`ANNOUNCED`], another address of the loopback, with the
-//! same ports. There a proxy accepts every connection that a node makes to another, to its peer
-//! port or to its client port (where a process asks for its admission). It identifies the caller
-//! and passes the bytes on, or not: each direction of each pair of nodes has a [`Passage`]. Clients
-//! of the test do not use the proxy. Nothing here needs root.
+//! Nodes listen on 127.0.0.1 but announce [`ANNOUNCED`], another loopback address, with the same
+//! ports. There the proxy accepts all connections between nodes, both to peer ports and to client
+//! ports (for join requests). It identifies the source node, and forwards or blocks the bytes
+//! according to the [`Passage`] for that pair and direction. Test clients bypass the proxy. Root is
+//! not required.
 //!
-//! The proxy identifies a caller by its first bytes: the slot in the HELLO of a link, or in the
-//! RAFT.NODE ADD of a process that wants to join.
+//! The source is identified by the node name in the connection's first bytes: a peer's HELLO, or a
+//! joining node's RAFT.NODE ADD.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
@@ -24,20 +24,20 @@ use crate::wait;
 /// The address that the nodes announce.
 pub const ANNOUNCED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
-/// Limit on the time until a caller identifies itself.
+/// Timeout for a connecting node to identify itself.
 const GREETING_TIME: Duration = Duration::from_secs(10);
 
-/// The treatment of the bytes that one node sends to another.
+/// What happens to the bytes that one node sends to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passage {
     Open,
-    /// They wait, and arrive after the passage is open again, as after a short outage of a network.
+    /// Bytes are held until the route reopens, as in a short network outage.
     Stalled,
-    /// They are lost, and with them the connection, once the network is back.
+    /// Bytes are dropped, and the connection breaks once the network heals.
     Lost,
-    /// Connections are closed at once, and new ones as well.
+    /// Existing and new connections are closed at once.
     Refused,
-    /// They are delayed by this time.
+    /// Bytes are delayed by this much.
     Slow(Duration),
 }
 
@@ -47,7 +47,7 @@ struct Connection {
     called: usize,
     near: TcpStream,
     far: TcpStream,
-    /// Whether bytes of it were lost.
+    /// Whether any of its bytes were dropped.
     spoiled: AtomicBool,
 }
 
@@ -64,7 +64,7 @@ impl Connection {
 pub enum Traffic {
     /// Between the peer ports: consensus and snapshots.
     Links,
-    /// To the client port: a process that asks to be admitted.
+    /// Join requests, to the client port.
     Requests,
 }
 
@@ -87,7 +87,7 @@ impl Shared {
     }
 }
 
-/// All proxies of a cluster. They end when it is dropped.
+/// All proxies of a cluster. They stop on drop.
 pub struct Network {
     shared: Arc<Shared>,
 }
@@ -163,7 +163,7 @@ impl Drop for Network {
         self.shared.changed.notify_all();
         for port in &self.shared.ports {
             for port in [*port, port + PEER_PORT_OFFSET] {
-                // Wakes the listener, so that it sees the end.
+                // Wake the listener so that it notices the shutdown.
                 let _ = TcpStream::connect((ANNOUNCED, port));
             }
         }
@@ -261,7 +261,7 @@ fn pass_on(
             Err(_) => break,
         }
     }
-    // The end of a connection is delayed like its bytes.
+    // Closing a connection is delayed like its data.
     wait_for_passage(shared, connection.traffic, route, false);
     connection.close();
 }
@@ -272,7 +272,7 @@ enum Verdict {
     Break,
 }
 
-/// Waits until bytes may pass. Without `may_lose`, waits until the end of the connection may.
+/// Waits until data may be forwarded or, without `may_lose`, until a close may be.
 fn wait_for_passage(
     shared: &Shared,
     traffic: Traffic,
@@ -298,7 +298,7 @@ fn wait_for_passage(
     }
 }
 
-/// The slot of the node that opens a link, and the bytes that were read to find it.
+/// Returns the name of the node that opens a link, and the bytes read to find it.
 fn read_hello(near: &mut TcpStream) -> Option<(String, Vec<u8>)> {
     let mut greeting = Vec::new();
     let mut reader = FrameReader::for_hello();
@@ -314,7 +314,7 @@ fn read_hello(near: &mut TcpStream) -> Option<(String, Vec<u8>)> {
     }
 }
 
-/// The slot of the process that asks for its admission, and the bytes that were read to find it.
+/// Returns the name of the node that asks to join, and the bytes read to find it.
 fn read_request(near: &mut TcpStream) -> Option<(String, Vec<u8>)> {
     let mut greeting = Vec::new();
     let mut chunk = [0; 4096];
@@ -323,7 +323,7 @@ fn read_request(near: &mut TcpStream) -> Option<(String, Vec<u8>)> {
         greeting.extend_from_slice(&chunk[..count]);
         let text = String::from_utf8_lossy(&greeting);
         let mut words = text.split("\r\n").skip_while(|word| *word != "SLOT").skip(2);
-        // A word is complete when another one follows.
+        // An argument is complete once another follows it.
         if let (Some(slot), Some(_)) = (words.next(), words.next()) {
             return Some((slot.to_owned(), greeting));
         }

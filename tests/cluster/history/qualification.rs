@@ -1,5 +1,5 @@
-//! Tests of the checkers themselves: each checker rejects the kinds of wrong histories that it can
-//! recognise and accepts right ones. A history is unchanged after it was written as EDN and read.
+//! Tests the checkers themselves: each accepts valid histories and rejects the invalid ones that it
+//! can recognise. Histories also survive a round trip through EDN.
 
 use super::check::{check, is_linearizable, is_linearizable_to_stateright};
 use super::edn;
@@ -16,7 +16,7 @@ use Op::{
 use Outcome::{Fail, Ok as Answer, Unknown};
 use Reply::{List, Nil, Number, Ok as Done};
 
-/// An operation by a process of its own.
+/// An operation with its own process number.
 fn at(times: (u64, u64), op: Op, outcome: Outcome) -> Operation {
     let (invoked_ns, returned_ns) = times;
     let key = "register:0:0".to_owned();
@@ -322,8 +322,8 @@ fn the_checks_without_a_search_reject_what_they_are_for() {
     }
 }
 
-/// A correct history: `clients` run at the same time against one true key, and each operation takes
-/// effect at a moment within its time.
+/// A linearizable history: `clients` run concurrently against one model key, and each operation
+/// takes effect between its call and its return.
 fn true_history(seed: u64, operations: usize, clients: usize) -> History {
     let mut random = Random::new(seed);
     let mut state = State::default();
@@ -332,8 +332,7 @@ fn true_history(seed: u64, operations: usize, clients: usize) -> History {
     let mut moment = 0;
     for number in 0..operations {
         let client = random.below(clients);
-        // Effects are in the order of their moments; the start and the end of each operation lie
-        // around its moment.
+        // Linearization points increase, and each operation starts before and ends after its own.
         moment = (moment + 1 + random.below(20) as u64).max(free_at[client] + 1);
         let invoked_ns =
             free_at[client].max(moment.saturating_sub(random.below(60) as u64 + 1)) + 1;

@@ -1,7 +1,7 @@
-//! The history of a run: requests and replies with their times and clients, and the clock that all
-//! recorders on this machine share.
+//! The history of a run: timestamped requests and replies by client, and the clock that all
+//! recorders share.
 //!
-//! It knows operations and replies, but neither how they are sent nor which are right.
+//! It defines operations and replies, but not how they are transported or which are correct.
 
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 
@@ -54,8 +54,8 @@ pub enum Outcome {
 /// One operation of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Number of a process in the sense of the checkers: a client, until one of its operations has
-    /// an unknown outcome. Then it goes on under another number.
+    /// The process number, as the checkers use it. A client gets a new number after an operation
+    /// with an unknown outcome.
     pub process: u32,
     pub client: u32,
     /// Position of the node that got the request.
@@ -156,8 +156,7 @@ impl Names {
     }
 }
 
-/// The outcome that an error reply stands for. `before`: the replies to earlier commands of the
-/// same operation.
+/// Classifies an error reply. `before` has the replies to the operation's earlier commands.
 fn outcome_of_error(text: &str, before: &[Value]) -> Result<Outcome, String> {
     match text.split(' ').next() {
         Some("NOCLUSTER" | "LOADING" | "CLUSTERDOWN" | "EXECABORT") => {

@@ -1,5 +1,4 @@
-//! The correct behaviour of a key, one operation after the other, in the form that each of the two
-//! checkers needs.
+//! The sequential specification of a key, in the form that each of the two checkers needs.
 
 use stateright::semantics::SequentialSpec;
 use todc_utils::specifications::Specification;
@@ -99,7 +98,7 @@ impl Specification for KeyRules {
     }
 }
 
-/// The rules for `stateright`, which treats operations without a reply itself.
+/// The rules for `stateright`, which handles unanswered operations itself.
 impl SequentialSpec for State {
     type Op = Op;
     type Ret = Reply;

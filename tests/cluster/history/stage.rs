@@ -1,5 +1,5 @@
-//! Schedules: steps against a cluster of three that are to hit one certain fault. One client
-//! records them, and the history is checked like all others.
+//! Schedules: scripted steps that provoke one specific bug in a three-node cluster. One client
+//! records them, and the history is checked like any other.
 
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::client::{Client, Value};
 use crate::cluster::Layout;
 use crate::wait::{self, LONG};
 
-/// Limit on a reply. Schedules also send requests that get none.
+/// Reply timeout. Some requests in a schedule are never answered.
 const ANSWER_TIME: Duration = Duration::from_millis(700);
 
 /// An election timeout that never ends within a test.
@@ -52,7 +52,7 @@ pub struct Stage<'a> {
 }
 
 impl Stage<'_> {
-    /// Runs an operation as a process of its own, on a connection of its own.
+    /// Runs an operation with a new process number, on a new connection.
     pub fn perform(&mut self, node: usize, key: &str, op: Op) -> Outcome {
         self.perform_within(ANSWER_TIME, node, key, op)
     }
@@ -112,7 +112,7 @@ impl Stage<'_> {
         })
     }
 
-    /// Sends a command that is no operation on a key; `None` if there was no reply in time.
+    /// Sends an admin command, which is not recorded. Returns `None` on timeout.
     pub fn administer(&self, node: usize, command: &str) -> Option<Value> {
         self.fleet.ask(node, command)
     }
@@ -147,5 +147,5 @@ impl Drop for Stage<'_> {
     }
 }
 
-/// An operation whose reply a thread of its own awaits.
+/// An operation whose reply is awaited on a separate thread.
 pub struct Aside(JoinHandle<Operation>);

@@ -12,19 +12,18 @@ use crate::chaos::random::Random;
 use crate::client::Client;
 use crate::wait;
 
-/// Limit on each reply: shorter than most faults, so that some operations during a fault have an
-/// unknown outcome.
+/// Reply timeout. It is shorter than most faults, so that some operations end with an unknown
+/// outcome.
 pub const ANSWER_TIME: Duration = Duration::from_millis(500);
 
-/// Limit on the operations on one key within a window: the search for an order takes their number
-/// squared.
+/// Maximum operations per key and window, since checking takes quadratic time.
 pub const OPERATIONS_MAX: usize = 300;
 
-/// Limit on the writes of unknown outcome on one key within a window: each may take effect at any
-/// later time, which multiplies the possible orders.
+/// Maximum writes with an unknown outcome per key and window. Each may take effect at any later
+/// time, which multiplies the possible orders.
 const UNKNOWN_MAX: usize = 6;
 
-/// Pause before a node that does not serve is asked again.
+/// Delay before retrying a node that is not serving.
 const RETRY: Duration = Duration::from_millis(30);
 
 /// A key, and the number of operations on it so far.
@@ -47,11 +46,11 @@ pub struct Window<'a> {
     pub keys: Vec<Key>,
     pub ports: Vec<u16>,
     pub names: &'a Names,
-    /// Whether the nodes know MULTI.
+    /// Whether the nodes support MULTI.
     pub transactions: bool,
     pub stop: AtomicBool,
-    /// For each node, whether its clients write nothing at the moment. A read waits for writes
-    /// before it that cannot be committed, so a node without such writes reveals other faults.
+    /// For each node, whether its clients are currently read-only. Reads queue behind writes that
+    /// cannot commit, so a node without writes exposes different bugs.
     quiet: Vec<AtomicBool>,
     complaints: Mutex<Vec<String>>,
     journal: Mutex<History>,
@@ -185,7 +184,7 @@ struct Worker<'a> {
 }
 
 impl Worker<'_> {
-    /// Runs one operation and rests.
+    /// Runs one operation, then sleeps.
     fn step(&mut self) -> Result<(), String> {
         wait::rest(Duration::from_millis(self.random.below(24) as u64));
         let window = self.window;
@@ -214,14 +213,14 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Goes on as another process, on a new connection.
+    /// Continues with a new process number and connection.
     fn end_process(&mut self, key: &Key, operation: &Operation) {
         self.link = None;
         self.process = self.window.names.process();
         if !operation.op.is_read() {
             key.unknown.fetch_add(1, Ordering::Relaxed);
         }
-        // Gives other clients time to go on.
+        // Give other clients time to make progress.
         wait::rest(RETRY * 4);
     }
 

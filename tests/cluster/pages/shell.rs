@@ -1,5 +1,5 @@
-//! Shells on machines of their own. All ports are free there, and the program under test is
-//! installed as the pages expect it.
+//! Shells in separate network namespaces, where all ports are free and the binary is installed as
+//! the pages expect.
 
 use std::cell::Cell;
 use std::fs;
@@ -14,8 +14,7 @@ use crate::permit::{self, Permit};
 use crate::process::{Process, binary, unique_name};
 use crate::wait::{self, LONG};
 
-/// Takes the place of cargo, which would build for minutes: it runs the program that is built
-/// already.
+/// A fake cargo that runs the existing binary instead of building for minutes.
 const CARGO: &str = r#"#!/bin/sh
 case "$*" in
 "run --release -- "*) shift 3; exec mayfly "$@" ;;
@@ -24,17 +23,17 @@ esac
 "#;
 
 pub struct Shells {
-    /// The folder in which the shells begin. It has the programs in `bin`.
+    /// The shells' working directory. The binaries are in its `bin`.
     folder: PathBuf,
     pub places: Namespaces,
-    /// How many lines were started.
+    /// Number of commands started so far.
     started: Cell<u32>,
     _permit: Permit,
 }
 
 impl Shells {
-    /// Opens a shell on each of three machines, from 10.0.0.1 on. `None` if there can be no such
-    /// machines.
+    /// Opens a shell on each of three machines, starting at 10.0.0.1. `None` if namespaces are
+    /// unavailable.
     pub fn open() -> Option<Self> {
         let permit = permit::light();
         let places = Namespaces::new(Ipv4Addr::new(10, 0, 0, 1), 3)?;
@@ -61,7 +60,7 @@ impl Shells {
         format!("{}:{}", self.folder.join("bin").display(), std::env::var("PATH").unwrap())
     }
 
-    /// Runs a line to its end, and returns what it prints.
+    /// Runs a command to completion, and returns its output.
     pub fn run(&self, place: usize, line: &str) -> String {
         let mut shell = Command::new("ip");
         shell.args(["netns", "exec", &self.places.name(place), "sh", "-c", line]);
@@ -71,7 +70,7 @@ impl Shells {
         String::from_utf8_lossy(&text).trim_end().to_owned()
     }
 
-    /// Runs a line again and again until it prints `expected`.
+    /// Retries a command until it prints `expected`.
     pub fn run_until(&self, place: usize, line: &str, expected: &str) {
         let mut last = String::new();
         wait::until_true(&format!("{line}: {expected}"), LONG, || {
@@ -84,11 +83,10 @@ impl Shells {
         });
     }
 
-    /// Starts a line that runs until it is stopped. Returns the process and the lines that it
-    /// prints.
+    /// Starts a long-running command. Returns the process and its output lines.
     pub fn start(&self, place: usize, line: &str) -> (Process, Receiver<String>) {
         println!("$ {line}");
-        // `Process` splits its arguments at spaces and knows no quotes, so the line is in a file.
+        // `Process` splits arguments at spaces and ignores quotes, so put the command in a file.
         let number = self.started.replace(self.started.get() + 1);
         let script = self.folder.join(format!("line-{number}"));
         fs::write(&script, format!("cd {}\nexec {line}\n", self.folder.display())).unwrap();
@@ -100,7 +98,7 @@ impl Shells {
 
 impl Drop for Shells {
     fn drop(&mut self) {
-        // A folder that stays is removed with the target folder.
+        // A leftover folder is removed with the target folder.
         let _ = fs::remove_dir_all(&self.folder);
     }
 }
