@@ -1,5 +1,5 @@
-//! Clients that wait without a time-out. Other connections serve them, or they are unblocked when
-//! their own connection is needed.
+//! Clients that block without a timeout. They are unblocked by other connections' writes, or when
+//! the test needs their connection.
 
 use std::io;
 
@@ -10,7 +10,7 @@ use super::wire::{Connection, Value};
 
 type Result<T = ()> = std::result::Result<T, Failure>;
 
-/// One side of a twin: the connection that waits, and another one that asks about it.
+/// One side of a twin: the blocking connection, and a second one to inspect it.
 struct Side<'a> {
     of: &'a mut Connection,
     control: &'a mut Connection,
@@ -108,7 +108,7 @@ impl Waiting {
         Ok(())
     }
 
-    /// Whether redis-server has served the client by now.
+    /// Whether redis-server has unblocked the client by now.
     pub fn is_served(
         &self,
         twin: &mut Twin,
@@ -123,7 +123,7 @@ impl Waiting {
         Ok(mayfly.unblock()?)
     }
 
-    /// Compares the replies, which have come or are on their way.
+    /// Compares the replies, which have arrived or are in flight.
     pub fn end(&self, twin: &mut Twin) -> Result<u64> {
         let redis = twin.redis.reply()?;
         let mayfly = match twin.mayfly.reply() {

@@ -11,7 +11,7 @@ type Result<T = ()> = std::result::Result<T, Failure>;
 /// The default of redis-server.
 const DATABASES: u8 = 16;
 
-/// Compares every database. Returns how many differences are explained.
+/// Compares every database. Returns the number of known differences.
 pub fn compare_all(twin: &mut Twin) -> Result<u64> {
     let mut explained = 0;
     for database in 0..DATABASES {

@@ -1,18 +1,17 @@
 //! Sends the same random commands to a redis-server 7.0 and to a cluster of three nodes: every
 //! reply must be the same, and so must all data afterwards.
 //!
-//! `cargo test --test differential -- --nocapture` and `tests/run full` run it. `excluded.txt`
-//! lists the commands that are left out, with the reason. In `tests/support/differential`,
-//! `grammar.txt` and `words.rs` have the commands, and [`differences`] lists the replies that may
-//! differ, with the reason.
+//! Run it with `cargo test --test differential -- --nocapture` or `tests/run full`. `excluded.txt`
+//! lists the excluded commands, with reasons. In `tests/support/differential`, `grammar.txt` and
+//! `words.rs` define the commands, and [`differences`] lists the known differences, with reasons.
 //!
-//! `MAYFLY_DIFF_COMMANDS` is the number of commands, `MAYFLY_DIFF_SEED` the first sequence, and
-//! `MAYFLY_DIFF_FAMILY` limits the commands to families whose name begins so. A sequence that shows
-//! a difference is shortened and printed as lines for redis-cli. With `MAYFLY_DIFF_SECONDS` the run
-//! lasts at least so long, and fails if there was an election.
+//! `MAYFLY_DIFF_COMMANDS` sets the number of commands, `MAYFLY_DIFF_SEED` the first sequence, and
+//! `MAYFLY_DIFF_FAMILY` a name prefix that selects command families. With `MAYFLY_DIFF_SECONDS`,
+//! the run lasts at least that long, and fails if there is an election. A failing sequence is
+//! shrunk and printed as redis-cli commands.
 //!
-//! After each sequence the digests of all nodes are equal; at the end the logs are compacted, and a
-//! node that joins by a snapshot has the same digest again.
+//! All nodes must have the same digest after each sequence. At the end the logs are compacted, and
+//! a node that joins from a snapshot must have that digest too.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]
@@ -39,8 +38,7 @@ use reference::Reference;
 use wait::LONG;
 use wire::Connection;
 
-/// Number of commands by default. They take 60 to 90 seconds with the optimised program on two
-/// cores.
+/// Default number of commands: 60 to 90 seconds with an optimised build on two cores.
 const COMMANDS: u64 = 150_000;
 
 /// Commands of one sequence: enough that the few keys are used often, and few enough to shrink.
@@ -96,8 +94,8 @@ impl Sides {
         }
     }
 
-    /// Runs a sequence on empty servers and compares the data that it leaves. Returns how many
-    /// differences are explained, and how many waiting commands were served.
+    /// Runs a sequence on empty servers and compares the resulting data. Returns the number of
+    /// known differences and of unblocked commands.
     fn run(&self, steps: &[Step]) -> Result<(u64, u64), Failure> {
         let at_end = |failure: Failure| match failure {
             Failure::Differs(mut difference) => {
@@ -128,7 +126,7 @@ impl Sides {
     }
 }
 
-/// Payloads that redis-server makes of values of every type, for RESTORE.
+/// DUMP payloads from redis-server for every type, for RESTORE.
 fn payloads(redis: u16) -> Vec<Vec<u8>> {
     let long = "x".repeat(70);
     let lines = [
@@ -157,8 +155,8 @@ fn payloads(redis: u16) -> Vec<Vec<u8>> {
     (1..=12).map(dump).collect()
 }
 
-/// Payloads that redis-server makes of libraries, for FUNCTION RESTORE: of each library that it
-/// accepts, of several, and of none.
+/// FUNCTION DUMP payloads from redis-server, for FUNCTION RESTORE: with each library that it
+/// accepts, with several, and with none.
 fn libraries(redis: u16) -> Vec<Vec<u8>> {
     let mut connection = Connection::open(redis).unwrap();
     if Reference::current() == Reference::Redis8 {

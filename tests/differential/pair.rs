@@ -17,7 +17,7 @@ use super::wire::{Connection, Value, encode};
 /// Commands that are sent before their replies are read.
 const BATCH_MAX: usize = 200;
 
-/// Longer than the short times to live of the grammar take to end on both sides.
+/// Long enough for the grammar's short TTLs to expire on both sides.
 const REST: Duration = Duration::from_millis(15);
 
 /// Commands that undo the effects of earlier sequences before the next one.
@@ -57,7 +57,7 @@ impl Difference {
         Self { step: 0, command: vec![what.as_bytes().to_vec()], redis, mayfly }
     }
 
-    /// Two differences of the same kind count as one find.
+    /// Differences of the same kind are reported once.
     pub fn kind(&self) -> String {
         let name = self.command.first().map_or(&[][..], Vec::as_slice);
         String::from_utf8_lossy(name).to_ascii_uppercase()
@@ -76,7 +76,7 @@ impl fmt::Display for Difference {
     }
 }
 
-/// The words as one line for redis-cli.
+/// Formats the arguments as a redis-cli command.
 pub fn line(words: &[Vec<u8>]) -> String {
     let word = |word: &Vec<u8>| {
         let is_plain =
@@ -165,7 +165,7 @@ impl Twin {
         self.queued.clear();
     }
 
-    /// Compares replies, and follows the transaction.
+    /// Compares replies, and tracks the transaction state.
     pub fn check(
         &mut self,
         words: &[Vec<u8>],
@@ -194,7 +194,7 @@ impl Twin {
         };
         match name.as_slice() {
             b"MULTI" if redis.is("OK") => self.in_transaction = true,
-            // A wrong EXEC also ends the transaction.
+            // A failed EXEC also ends the transaction.
             b"EXEC" => self.end_transaction(),
             b"DISCARD" | b"RESET" if words.len() == 1 => self.end_transaction(),
             _ if redis.is("QUEUED") => self.queued.push_back(words.to_vec()),
@@ -211,7 +211,7 @@ impl Twin {
 pub struct Pair {
     pub twins: Vec<Twin>,
     ports: Ports,
-    /// Number of differences that a row of the table explains.
+    /// Number of known differences seen.
     pub explained: u64,
     published: bool,
     /// Whether events are on, so that any command may publish one.
@@ -219,14 +219,14 @@ pub struct Pair {
     /// A connection to each node.
     readers: Vec<Connection>,
     redis_reader: Connection,
-    /// For each connection, the command that it waits for.
+    /// The command on which each connection is blocked, if any.
     waiting: Vec<Option<Waiting>>,
-    /// Number of waiting commands that were served.
+    /// Number of blocked commands that were unblocked by a write.
     pub served: u64,
 }
 
 impl Pair {
-    /// Opens fresh connections to servers that it empties.
+    /// Opens new connections, and empties both servers.
     pub fn open(ports: &Ports) -> Result<Self, Failure> {
         let mut twins = Vec::new();
         for at in 0..CONNECTIONS {
@@ -271,8 +271,8 @@ impl Pair {
                 false => steps[at..].iter().take(BATCH_MAX).take_while(together).count(),
             };
             let batch = &steps[at..at + len];
-            // XADD may trim the entry that it has just added. That serves no waiting client since
-            // Redis 7.2, and serves it with nothing in 7.0.
+            // XADD may trim the entry that it just added. Since Redis 7.2 that unblocks no client;
+            // 7.0 unblocks it with an empty reply.
             let frees_all = batch.iter().any(|step| trims_as_it_adds(&step.words));
             let mut freed = (0..CONNECTIONS).filter(|each| frees_all || *each == connection);
             freed.try_for_each(|each| self.free(each)).map_err(|failure| within(failure, at))?;
@@ -307,7 +307,7 @@ impl Pair {
         Ok(())
     }
 
-    /// Compares the replies of clients that were served.
+    /// Compares the replies of unblocked clients.
     fn served(&mut self) -> Result<(), Failure> {
         for at in 0..CONNECTIONS {
             let node = at % self.readers.len();
@@ -322,7 +322,7 @@ impl Pair {
         Ok(())
     }
 
-    /// Unblocks a connection that waits.
+    /// Unblocks a blocked connection.
     fn free(&mut self, at: usize) -> Result<(), Failure> {
         let node = at % self.readers.len();
         let Some(waiting) = self.waiting[at].take() else { return Ok(()) };
@@ -358,8 +358,8 @@ impl Pair {
         first.map_or(Ok(()), Err)
     }
 
-    /// Runs a command that needs a step of the test's own before or after it. That is impossible
-    /// within a transaction, so most of these commands are left out there, on both sides.
+    /// Runs a command that needs extra setup or cleanup. That is impossible inside a transaction,
+    /// so there most of these commands are skipped on both sides.
     fn alone(&mut self, step: &Step) -> Result<(), Failure> {
         let twin = &mut self.twins[step.connection];
         self.notifies |= special::sets_events(&step.words);
@@ -435,8 +435,8 @@ impl Pair {
         Ok(())
     }
 
-    /// Compares the messages of subscribers, if any were published since. They do not come in step
-    /// with replies, so the number at redis-server says how many to wait for.
+    /// Compares subscribers' messages, if any were published since the last call. Messages arrive
+    /// asynchronously, so redis-server's count determines how many to wait for.
     fn messages(&mut self, at_end: bool) -> Result<(), Failure> {
         if !std::mem::take(&mut self.published) && !self.notifies && !at_end {
             return Ok(());
@@ -506,7 +506,7 @@ fn none(side: &str, step: &Step, error: &io::Error) -> Failure {
     Failure::Broken(format!("{side}: {error}: {}", line(&step.words)))
 }
 
-/// Adds to a failure how much of the sequence had run.
+/// Records in a failure how much of the sequence had run.
 fn within(failure: Failure, end: usize) -> Failure {
     let Failure::Differs(mut difference) = failure else { return failure };
     difference.step = end;

@@ -1,5 +1,5 @@
-//! Commands without a single right reply: they choose at random, use the clock, walk in parts, or
-//! return a dump. Each runs by itself, and afterwards both sides have the same data again.
+//! Commands with more than one correct reply, because they are random, use the clock, scan
+//! incrementally or return a dump. Each runs alone, and leaves both sides with the same data.
 
 use std::io;
 
@@ -13,7 +13,7 @@ use super::wire::Value;
 /// The key to which payloads are restored.
 const SCRATCH: &[u8] = b"restored";
 
-/// Limit on the parts of a walk, higher than any walk here needs.
+/// Maximum calls per scan, more than any scan here needs.
 const PARTS_MAX: usize = 10_000;
 
 type Words = [Vec<u8>];
@@ -46,7 +46,7 @@ pub fn is_special(words: &Words) -> bool {
     }
 }
 
-/// Runs such a command. Returns how many of its differences are explained.
+/// Runs such a command. Returns the number of known differences.
 pub fn run(twin: &mut Twin, words: &Words) -> Result<u64> {
     match upper(words).as_slice() {
         b"SPOP" => pop(twin, words),
@@ -69,8 +69,8 @@ pub fn run(twin: &mut Twin, words: &Words) -> Result<u64> {
     }
 }
 
-/// Queues such a command in a transaction, if its reply can be compared in that of EXEC. A DEL
-/// after SPOP removes the rest of the set, which differs.
+/// Queues such a command in a transaction, if its part of the EXEC reply can be compared. SPOP is
+/// followed by a DEL, since the remaining members differ.
 pub fn queue(twin: &mut Twin, words: &Words) -> Result<u64> {
     if !is_by_chance(words) {
         return Ok(0);
@@ -89,7 +89,7 @@ fn is_by_chance(words: &Words) -> bool {
     names.iter().any(|each| each.as_bytes() == name)
 }
 
-/// Whether replies in a transaction agree as far as chance and the version of the format allow.
+/// Whether replies in a transaction agree, allowing for randomness and the dump format version.
 pub fn is_alike(words: &Words, redis: &Value, mayfly: &Value) -> bool {
     is_by_chance(words) && same_shape(redis, mayfly)
 }
@@ -133,8 +133,8 @@ fn pop(twin: &mut Twin, words: &Words) -> Result<u64> {
     Ok(0)
 }
 
-/// Redis stores the counted number in the value, but for us PFCOUNT is a read. This clears the
-/// stored number.
+/// Redis caches the cardinality in the value, but Mayfly's PFCOUNT is read-only. This clears the
+/// cache.
 fn count(twin: &mut Twin, words: &Words) -> Result<u64> {
     let (redis, mayfly) = twin.call(words)?;
     let (there, _) = twin.call(&[&b"EXISTS"[..], &words[1]])?;
@@ -144,8 +144,8 @@ fn count(twin: &mut Twin, words: &Words) -> Result<u64> {
     twin.check(words, &redis, &mayfly)
 }
 
-/// The pick must have as many elements as that of redis-server, all from the value, and none twice
-/// if the command promises that.
+/// The random selection must be the same size as redis-server's, come from the value, and have no
+/// duplicates if the command promises that.
 fn pick(twin: &mut Twin, words: &Words, read: &[&[u8]]) -> Result<u64> {
     let (redis, mayfly) = twin.call(words)?;
     if redis.is_error() || mayfly.is_error() || !same_shape(&redis, &mayfly) {
@@ -185,7 +185,7 @@ fn random_key(twin: &mut Twin, words: &Words) -> Result<u64> {
     }
 }
 
-/// Complete walks must return the same elements on both sides, in any number of parts.
+/// Full scans must return the same elements on both sides, in any number of calls.
 fn walk(twin: &mut Twin, words: &Words, cursor: usize) -> Result<u64> {
     let (redis, mayfly) = twin.call(words)?;
     if redis.is_error() || mayfly.is_error() {
@@ -280,16 +280,16 @@ fn sort(twin: &mut Twin, words: &Words) -> Result<u64> {
     twin.check(words, &redis, &mayfly)
 }
 
-/// If HELLO fails, Redis 7.0 keeps a client name from earlier words, and 7.2 does not. This clears
-/// the name.
+/// If HELLO fails, Redis 7.0 keeps a client name set by earlier arguments, but 7.2 does not. This
+/// clears the name.
 fn hello(twin: &mut Twin, words: &Words) -> Result<u64> {
     let explained = plain(twin, words)?;
     twin.call(&["CLIENT", "SETNAME", ""])?;
     Ok(explained)
 }
 
-/// Members with different scores have no order by name, and Redis leaves the reply open. Then the
-/// command is not sent.
+/// Lexicographic ranges are unspecified if members have different scores, so the command is then
+/// skipped.
 fn range_by_name(twin: &mut Twin, words: &Words) -> Result<u64> {
     let source = usize::from(upper(words) == b"ZRANGESTORE") + 1;
     let Some(key) = words.get(source) else { return plain(twin, words) };
@@ -359,7 +359,7 @@ fn dump_libraries(twin: &mut Twin, words: &Words) -> Result<u64> {
     Ok(explained + plain(twin, &list)?)
 }
 
-/// Whether there may be events from now on.
+/// Whether the command may enable keyspace notifications.
 pub fn sets_events(words: &Words) -> bool {
     words.iter().any(|word| word.eq_ignore_ascii_case(b"notify-keyspace-events"))
 }
@@ -385,7 +385,7 @@ fn readable(payload: &[u8]) -> Vec<u8> {
     payload
 }
 
-/// The checksum at the end of a payload: CRC-64 of Jones, reflected.
+/// A payload's trailing checksum: CRC-64/Jones, reflected.
 fn crc64(bytes: &[u8]) -> u64 {
     const POLYNOMIAL: u64 = 0x95ac_9329_ac4b_c9b5;
     bytes.iter().fold(0, |crc, byte| {

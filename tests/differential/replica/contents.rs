@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::compare::{pairs, sorted};
 use crate::wire::{Connection, Value};
 
-/// Value and deadline of each key, and the code of each library, as text.
+/// The value and expiry time of each key, and the code of each library, as text.
 pub type Contents = BTreeMap<String, String>;
 
 pub fn read(port: u16, with_field_deadlines: bool) -> Contents {
@@ -13,7 +13,7 @@ pub fn read(port: u16, with_field_deadlines: bool) -> Contents {
     let mut all = Contents::new();
     for database in 0..16 {
         server.call(&["SELECT", &database.to_string()]).unwrap();
-        // A replica hides a due key by itself, but counts it until it is told to remove it.
+        // A replica hides an expired key, but counts it until the master deletes it.
         all.insert(format!("size of {database}"), server.call(&["DBSIZE"]).unwrap().text());
         for key in server.call(&["KEYS", "*"]).unwrap().elements() {
             let mut reader = KeyReader { server: &mut server, key: key.bytes() };
@@ -84,7 +84,7 @@ impl KeyReader<'_> {
         pairs(&all).into_iter().map(of_field).collect()
     }
 
-    /// Servers write one score with different digits, and zero with or without its sign.
+    /// Normalises scores, since servers differ in their digits and in the sign of zero.
     fn sorted_set(&mut self) -> String {
         let all = self.ask_with("ZRANGE", &[b"0", b"-1", b"WITHSCORES"]);
         let score = |value: &Value| value.text().parse::<f64>().unwrap() + 0.0;
@@ -92,8 +92,8 @@ impl KeyReader<'_> {
         all.elements().chunks(2).map(of_member).collect()
     }
 
-    /// Without the idle times, which each server takes from its own clock. Servers that have
-    /// deadlines of fields also lower a count of read entries that is set too high.
+    /// Omits idle times, which depend on each server's clock. Servers with hash field expiry also
+    /// clamp an entries-read count that is too high.
     fn stream(&mut self, with_entries_read: bool) -> String {
         let counters = ["last-generated-id", "max-deleted-entry-id", "entries-added"];
         let mut all = text([&self.ask_with("XRANGE", &[b"-", b"+"])]);

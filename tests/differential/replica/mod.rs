@@ -1,7 +1,7 @@
-//! A redis-server as the replica of a node, and `redis-cli --rdb`: the copy has the same keys,
-//! values and deadlines as the cluster.
+//! A redis-server replicating from a node, and `redis-cli --rdb`: the copy has the same keys,
+//! values and expiry times as the cluster.
 //!
-//! `MAYFLY_DIFF_SERVER` names another server, and `MAYFLY_REPLICA_LEADERS` a longer run.
+//! `MAYFLY_DIFF_SERVER` selects another server, and `MAYFLY_REPLICA_LEADERS` makes the run longer.
 
 mod contents;
 mod random;
@@ -80,7 +80,7 @@ impl Drop for Server {
     }
 }
 
-/// A second cluster beside that of the test.
+/// Starts a second, single-node cluster.
 fn lone_node(options: &str) -> Node {
     let port = free_ports(1);
     let node = Node::new(port, start_node(port, &format!("--init-now {options}")));
@@ -117,7 +117,7 @@ fn fill(client: &mut Client) {
     run(client, &["EXPIRE list 9000", "SELECT 9", "SET 12 34 EX 9000", "SELECT 0"]);
 }
 
-/// Reads a snapshot as a client does that needs its length first.
+/// Reads a snapshot like a client that needs the length up front.
 fn plain_sync(port: u16) -> Vec<u8> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     stream.set_read_timeout(Some(LONG)).unwrap();

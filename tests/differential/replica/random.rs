@@ -16,8 +16,8 @@ const SEQUENCES_PER_LEADER: u64 = 2;
 /// Families that change no data, and may lock the test out.
 const LEFT_OUT: [&str; 2] = ["users", "connections"];
 
-/// Sends the commands to all nodes. A command that may wait for ever gets a connection of its own,
-/// which ends with the sequence.
+/// Sends the commands to all nodes. A command that may block forever gets its own connection, which
+/// closes when the sequence ends.
 fn send(ports: &[u16], steps: &[Step]) {
     let open = |number: usize| {
         let mut connection = Connection::open(ports[number % ports.len()]).unwrap();
