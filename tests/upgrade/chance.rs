@@ -1,4 +1,4 @@
-//! Random commands of the differential test, sent to all nodes of a cluster.
+//! Sends the differential test's random commands to all nodes of a cluster.
 
 use crate::client::{Client, encode};
 use crate::generate::{CONNECTIONS, Generator, SUBSCRIBERS, Step, is_resp3};
@@ -20,7 +20,7 @@ pub fn run(ports: &[u16], generator: &Generator<'_>, seed: u64, count: usize) {
     for (at, client) in clients.iter_mut().enumerate().filter(|(at, _)| is_resp3(*at)) {
         client.try_call("HELLO 3").unwrap_or_else(|error| panic!("client {at}: {error}"));
     }
-    // Commands that wait for others, or have no reply of their own, are left out.
+    // Skip commands that block or have no reply of their own.
     let is_answered = |step: &Step| !step.blocks && !SUBSCRIBERS.contains(&step.connection);
     let steps: Vec<Step> =
         generator.sequence(seed, count).into_iter().filter(is_answered).collect();

@@ -1,4 +1,4 @@
-//! Data of every kind that a cluster can have, and its reads by clients.
+//! Test data of every type, and the commands that read it back.
 
 use crate::client::{Client, Value};
 use crate::lines::words;
@@ -91,7 +91,7 @@ pub fn read(client: &mut Client) -> Vec<Value> {
     read
 }
 
-/// Payloads that DUMP makes of keys of every type.
+/// DUMP payloads for keys of every type.
 pub fn payloads(client: &mut Client) -> Vec<Vec<u8>> {
     let keys = ["string", "list", "members", "numbers", "hash", "scores", "stream", "counted"];
     let mut dump = |key: &str| match call(client, &format!("DUMP {key}")) {

@@ -1,4 +1,4 @@
-//! A cluster whose nodes run the released program, today's, or both.
+//! A cluster whose nodes run the released binary, the current one, or a mix.
 
 use rustix::process::Signal;
 
@@ -11,14 +11,14 @@ use crate::writers::Nodes;
 
 pub struct Fleet {
     pub cluster: Cluster,
-    /// The options of each node, for either program.
+    /// The options of each node, for either binary.
     options: String,
-    /// The level of the program that the nodes began with.
+    /// The level of the binary that the nodes started with.
     pub first_level: String,
 }
 
 impl Fleet {
-    /// Starts nodes with the same list and program.
+    /// Starts nodes with the same peer list and binary.
     pub fn start(program: &str, count: u16) -> Self {
         let permit = permit::exclusive();
         let first = free_ports(count);
@@ -36,8 +36,8 @@ impl Fleet {
         Self { cluster, options, first_level: highest.unwrap_or_else(|| "1".to_owned()) }
     }
 
-    /// Ends a node and starts `program` in its place, by the same line. Clients of the others that
-    /// wait, watch and subscribe meanwhile are served through the new node.
+    /// Stops a node and starts `program` with the same arguments. Checks that writes through the
+    /// new node reach the other nodes' blocked, watching and subscribed clients.
     pub fn replace(&mut self, position: usize, signal: Signal, program: &str, nodes: &Nodes) {
         let is_other = |other: &usize| *other != position;
         let others = (0..self.cluster.nodes.len()).filter(is_other);
@@ -53,8 +53,8 @@ impl Fleet {
         self.cluster.wait_until_complete();
     }
 
-    /// Ends a node and starts `program` in its place, without clients and without a wait for the
-    /// new process. `program` may be followed by options of its own.
+    /// Stops a node and starts `program` in its place, without clients and without waiting for it.
+    /// `program` may include extra options.
     pub fn end_and_start(&mut self, position: usize, signal: Signal, program: &str) {
         self.cluster.nodes[position].signal(signal);
         self.cluster.nodes[position].wait("the node ends");
@@ -67,16 +67,16 @@ impl Fleet {
         self.cluster.nodes[position] = start(program, port, &self.options);
     }
 
-    /// Replaces a node by one with today's program.
+    /// Restarts a node with the current binary.
     pub fn upgrade(&mut self, position: usize, signal: Signal, nodes: &Nodes) {
         self.replace(position, signal, &binary(), nodes);
     }
 
-    /// Hands leadership to a node.
+    /// Transfers leadership to a node.
     pub fn let_lead(&self, position: usize) {
         let id = self.cluster.nodes[position].id();
         wait::until_true("the chosen leader", LONG, || {
-            // Refused while another transfer is under way, or while the node is behind.
+            // Refused while another transfer is in progress, or while the node lags.
             let leader = self.cluster.leader();
             leader == position || {
                 self.cluster.client(leader).call(&format!("RAFT.TRANSFER_LEADER {id}"));

@@ -1,4 +1,4 @@
-//! Clients of one node with open waits, watches and subscriptions while another node is replaced.
+//! Clients that stay blocked, watching or subscribed on one node while another is replaced.
 
 use crate::client::{Client, Value};
 use crate::cluster::Node;

@@ -1,9 +1,8 @@
-//! Clusters of released programs are upgraded node by node under load, completely, or half-way and
-//! back.
+//! Rolling upgrades from released binaries under load, either completed or rolled back halfway.
 //!
-//! `cargo test --test upgrade` runs this, and so does `tests/run full`. `released.txt` lists the
-//! released commits. Each is built once, which takes some minutes, and kept in `target/released`.
-//! Today's program is `MAYFLY_BIN`, else the one that cargo built for this test.
+//! Run with `cargo test --test upgrade` or `tests/run full`. `released.txt` lists the released
+//! commits. Each is built once, which takes a few minutes, and cached in `target/released`. The
+//! current binary is `MAYFLY_BIN`, or else the one that cargo built for this test.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]
@@ -41,8 +40,8 @@ fn check_all(fleet: &Fleet, before: &[client::Value], done: &[writers::Done]) {
     check_same_digests(&fleet.cluster, &fleet.all());
 }
 
-/// Waits until the new nodes report the highest level of today's program, or that of the
-/// release.
+/// Waits until the new nodes report the current binary's highest level if `is_raised`, otherwise
+/// the release's level.
 fn wait_for_level(fleet: &Fleet, is_raised: bool) {
     wait::until_true("the level of the cluster", wait::LONG, || {
         fleet.cluster.nodes.iter().all(|node| {
@@ -53,8 +52,8 @@ fn wait_for_level(fleet: &Fleet, is_raised: bool) {
     });
 }
 
-/// Tries to go back to the released program after the level has risen. The cluster refuses the
-/// node, which logs the reason, and goes on.
+/// Tries a rollback after the level has risen. The old node is rejected and logs why, and the
+/// cluster keeps serving.
 fn check_that_the_former_is_refused(fleet: &mut Fleet, program: &str) {
     let is_told = |node: &cluster::Node| node.log().contains("start it with a newer release");
     fleet.end_and_start(2, Signal::TERM, program);
@@ -117,8 +116,8 @@ fn three_nodes_are_upgraded_leader_last() {
     }
 }
 
-/// After two nodes are upgraded, the upgrade is taken back. Until then all nodes behave the same,
-/// whichever leads.
+/// Upgrades two nodes, then rolls back. Meanwhile all nodes behave the same, whichever is the
+/// leader.
 #[test]
 fn an_upgrade_is_taken_back_half_way() {
     for program in released::programs() {
@@ -160,7 +159,7 @@ fn run_by_chance(fleet: &Fleet) {
     }
 }
 
-/// `raft.upgrade hold` keeps the way back open when all nodes are new.
+/// `raft.upgrade hold` keeps rollback possible after all nodes are upgraded.
 #[test]
 fn an_upgrade_is_taken_back_as_a_whole_while_the_level_is_held() {
     for program in released::programs() {

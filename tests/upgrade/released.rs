@@ -1,6 +1,6 @@
-//! Released commits, and what is built once of each from the history of this repository.
+//! The released commits, and their binaries, built once from this repository's history.
 //!
-//! `MAYFLY_RELEASED` names a program that stands in for those of all releases.
+//! `MAYFLY_RELEASED` names a binary to use in place of all releases.
 
 use std::env;
 use std::fs;
@@ -11,11 +11,11 @@ use std::sync::OnceLock;
 
 const RELEASES: &str = include_str!("released.txt");
 
-/// How to get a history that lacks a commit.
+/// Advice for fetching a missing commit.
 const HOW_TO_GET: &str =
     "get the whole history (git fetch --unshallow, or a clone in place of an unpacked archive)";
 
-/// The programs; none where the history is not there, which is said.
+/// The released binaries. If the git history is missing, reports that and returns none.
 pub fn programs() -> &'static [String] {
     static PROGRAMS: OnceLock<Vec<String>> = OnceLock::new();
     PROGRAMS.get_or_init(|| match env::var("MAYFLY_RELEASED") {
@@ -24,7 +24,7 @@ pub fn programs() -> &'static [String] {
     })
 }
 
-/// The first release; none where the history is not there, which is said.
+/// The first release. If the git history is missing, reports that and returns `None`.
 pub fn first() -> Option<&'static str> {
     let commit = commits().next().expect("a release");
     is_known(commit, "what it promised is not tested").then_some(commit)
@@ -35,7 +35,7 @@ fn commits() -> impl Iterator<Item = &'static str> {
     lines.filter_map(|line| line.split(' ').next())
 }
 
-/// `lost` is what cannot be done without the commit.
+/// `lost` describes what is skipped without the commit.
 fn is_known(commit: &str, lost: &str) -> bool {
     let known = git(&["cat-file", "-e", &format!("{commit}^{{commit}}")]);
     if !known {
@@ -44,13 +44,13 @@ fn is_known(commit: &str, lost: &str) -> bool {
     known
 }
 
-/// Where things of all releases lie.
+/// The build folder shared by all releases.
 pub fn target() -> PathBuf {
-    // Beside the folder that cargo gives to tests for their files.
+    // Next to cargo's temporary folder for tests.
     Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("released")
 }
 
-/// Where things of a release lie.
+/// The folder of one release.
 pub fn folder(commit: &str) -> PathBuf {
     target().join(commit)
 }
@@ -79,11 +79,11 @@ pub fn unpack(commit: &str, place: &Path) {
     assert!(git(&["archive", "--format=tar", &output, commit]), "git archive {commit}");
     run(Command::new("tar").args(["-xf", &path(&archive), "-C", &path(&unpacked)]));
     fs::remove_file(archive).unwrap();
-    // It says that all is there.
+    // Rename last, so that `place` exists only when it is complete.
     fs::rename(unpacked, place).unwrap();
 }
 
-/// Builds the program into `place`. What it depends on stays in `build`, for the next release.
+/// Builds the binary into `place`. Dependencies stay in `build`, for reuse by the next release.
 fn build(commit: &str, place: &Path, build: &Path) {
     say(&format!("building {commit} into {}, once", place.display()));
     let source = place.join("source");
@@ -91,10 +91,10 @@ fn build(commit: &str, place: &Path, build: &Path) {
     let mut command = cargo();
     command.args(["build", "--locked", "--profile", "quick", "--package", "mayfly", "--bin"]);
     command.args(["mayfly", "--target-dir"]).arg(build).current_dir(&source);
-    // Fast enough for the load of these tests, and built much sooner.
+    // Fast enough for these tests, and much quicker to build.
     command.envs([("CARGO_PROFILE_QUICK_OPT_LEVEL", "1"), ("CARGO_PROFILE_QUICK_LTO", "off")]);
     run(command.env("CARGO_PROFILE_QUICK_DEBUG", "false"));
-    // It says that the program is whole.
+    // Copy, then rename, so that the binary exists only when it is complete.
     let built: PathBuf = build.join("quick/mayfly");
     fs::copy(built, place.join("copied")).unwrap();
     fs::rename(place.join("copied"), place.join("mayfly")).unwrap();
@@ -116,7 +116,7 @@ pub fn run(command: &mut Command) {
     assert!(status.success(), "{command:?}: {status}");
 }
 
-/// Also where the output of tests that pass is not shown.
+/// Prints to stderr, bypassing the test harness's output capture.
 pub fn say(text: &str) {
     std::io::stderr().write_all(format!("released: {text}\n").as_bytes()).unwrap();
 }
