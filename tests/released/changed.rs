@@ -1,20 +1,19 @@
-//! The list of released expectations that do not hold any more, and why.
+//! Expectations of released tests that no longer hold, with reasons.
 
 use crate::suite::Outcomes;
 
 /// A row of `changed.txt`.
 struct Changed {
     test: &'static str,
-    /// A part of the message of the failure, or [`ENDLESS`].
+    /// A substring of the failure message, or [`ENDLESS`].
     words: &'static str,
     reason: &'static str,
 }
 
-/// Stands in place of words if the test waits for the end of a program that has no reason to end.
-/// Such a test is not run.
+/// Marks a test that would wait forever for a process to exit. Such a test is not run.
 const ENDLESS: &str = "endless";
 
-/// Begins the reason of a test that passes on some machines, or when it is slow.
+/// Prefix of the reason for a test that passes on some machines, or when it runs slowly.
 const AT_TIMES: &str = "at times: ";
 
 fn list() -> Vec<Changed> {
@@ -27,7 +26,7 @@ fn list() -> Vec<Changed> {
     .collect()
 }
 
-/// Takes out the tests that would never end, as if they had failed.
+/// Removes the tests that would never finish, and counts them as failed.
 pub fn take_endless(tests: &mut Vec<String>) -> Outcomes {
     let list = list();
     let is_endless = |test: &mut String| {
@@ -36,7 +35,7 @@ pub fn take_endless(tests: &mut Vec<String>) -> Outcomes {
     tests.extract_if(.., is_endless).map(|test| (test, Some(ENDLESS.to_owned()))).collect()
 }
 
-/// Checks that the failed tests are those of the list, each with its words.
+/// Checks that exactly the listed tests failed, each with its expected message.
 pub fn check(outcomes: &Outcomes) {
     let list = list();
     let mut wrong = Vec::new();

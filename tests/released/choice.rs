@@ -1,7 +1,7 @@
-//! Finds the tests of a released file that today's tests lack.
+//! Finds the released tests that are missing from the current suite.
 //!
-//! A file is taken as items: functions, types, macros. A test is lacking if its text, or that of an
-//! item of its file that it needs, is in no file of today.
+//! A file is split into items: functions, types and macros. A test is missing if its text, or that
+//! of an item it depends on in the same file, appears in no current file.
 
 use std::collections::HashSet;
 
@@ -14,7 +14,7 @@ pub fn items(text: &str) -> Vec<String> {
     let mut items: Vec<String> = Vec::new();
     for part in code.join("\n").replace("pub ", "").replace(REDIS_GUARD, "").split("\n\n") {
         match items.last_mut() {
-            // Behind an empty line within an item, the text is indented.
+            // Indented text after a blank line belongs to the same item.
             Some(item) if part.starts_with(' ') => *item = format!("{item}\n\n{part}"),
             _ => items.push(part.trim().to_owned()),
         }
@@ -27,7 +27,7 @@ fn is_irrelevant(line: &str) -> bool {
     ["//", "let _turn = ", "let _permit = "].iter().any(|start| line.starts_with(start))
 }
 
-/// The names of the tests that `today`, the items of all of today's files, lacks.
+/// The names of the released tests missing from `today`, the items of all current files.
 pub fn lacking(released: &str, today: &HashSet<String>) -> Vec<String> {
     let items = items(released);
     let is_lacking = |name: &str| {
@@ -38,8 +38,8 @@ pub fn lacking(released: &str, today: &HashSet<String>) -> Vec<String> {
     tests(&items).into_iter().filter(|(name, _)| is_lacking(name)).map(|(_, test)| test).collect()
 }
 
-/// The functions that are tests, and how the test program calls them. Of those that run on both
-/// layouts of a node one is enough: what they expect does not depend on it.
+/// The test functions, with their names in the test binary. For tests that run on both layouts, one
+/// is enough, since their expectations are the same.
 fn tests(items: &[String]) -> Vec<(&str, String)> {
     let mut tests = Vec::new();
     for item in items {
@@ -52,7 +52,7 @@ fn tests(items: &[String]) -> Vec<(&str, String)> {
     tests
 }
 
-/// The item of that name, and all items that it names, directly or not.
+/// The named item, and all items that it refers to, transitively.
 fn needed<'a>(name: &str, items: &'a [String]) -> Vec<&'a str> {
     let mut needed: Vec<&str> =
         items.iter().map(String::as_str).filter(|item| names(item) == [name]).collect();

@@ -9,8 +9,8 @@ use support::permit;
 
 use crate::{released, root};
 
-/// The modules that are meant for others. All else is public for the project's own programs, and
-/// hidden from the documentation.
+/// The supported public modules. The rest are public only for the project's own binaries, and
+/// hidden from the docs.
 const OFFERED: [&str; 2] = ["client", "raft"];
 
 /// The format of rustdoc's JSON that `public_api` reads. Each release of Rust may have another.
@@ -42,15 +42,15 @@ fn the_library_offers_what_it_offered() {
     assert!(lost.is_empty(), "the library has lost or changed {lost:#?}");
 }
 
-/// Has rustdoc describe the library whose workspace this is.
+/// Generates rustdoc JSON for the library in `workspace`.
 fn document(workspace: &Path) -> PathBuf {
-    // Both libraries share what they depend on. The file is that of the last one.
+    // Both versions share a target folder, so each call overwrites the JSON file.
     let target = released::target().join("library");
     let mut command = released::cargo();
     command.args(["rustdoc", "--locked", "--quiet", "--package", "mayfly", "--lib"]);
     command.arg("--target-dir").arg(&target).current_dir(workspace);
     command.args(["--", "-Z", "unstable-options", "--output-format", "json"]);
-    // The format is unstable, so a stable rustdoc writes it only if it is told that this is known.
+    // JSON output is unstable, so stable rustdoc needs RUSTC_BOOTSTRAP.
     released::run(command.args(["--cap-lints", "allow"]).env("RUSTC_BOOTSTRAP", "1"));
     target.join("doc/mayfly.json")
 }
@@ -66,7 +66,7 @@ fn items(documentation: &Path) -> BTreeSet<String> {
     let builder = public_api::Builder::from_rustdoc_json(documentation).omit_blanket_impls(true);
     let api = builder.omit_auto_trait_impls(true).build().unwrap();
     let lines = api.items().map(|item| {
-        // What has moved is found at both paths, and other items name it by the new one.
+        // Moved items exist at both paths, but signatures use the new one. Map it back.
         item.to_string().replace("mayfly::numbers::", "mayfly::raft::types::")
     });
     let is_offered = |line: &String| {
@@ -76,7 +76,8 @@ fn items(documentation: &Path) -> BTreeSet<String> {
     lines.filter(is_offered).map(|line| plain(&line)).collect()
 }
 
-/// A constant that stands elsewhere today is an item by that name still.
+/// Normalises a constant and its re-export to the same line, so that a moved constant still
+/// matches.
 fn plain(line: &str) -> String {
     let path = line.strip_prefix("pub use ").or_else(|| line.strip_prefix("pub const "));
     let path = path.and_then(|path| path.split(": ").next());

@@ -1,14 +1,14 @@
-//! Checks that the promises of the first release are kept: its own tests pass with today's program,
-//! which still accepts its settings and options.
+//! Checks compatibility with the first release: its tests pass against the current binary, which
+//! still accepts its settings and options.
 //!
-//! `cargo test --test released`. Today's program is `MAYFLY_BIN`, with the load generator beside
-//! it, else the one that cargo built.
+//! Run with `cargo test --test released`. The binary under test is `MAYFLY_BIN`, with the load
+//! generator next to it, or else the one that cargo built.
 //!
-//! Most released tests are in today's suite word for word, and run there. Only the others run here,
-//! so that a changed test cannot hide a changed promise. Tests of functions (of the engine, of the
-//! load generator) are about the inside, and left out.
+//! Most released tests are still in the current suite verbatim, and run there. The others run here,
+//! so that editing a test cannot hide a breaking change. Tests of internals (of the engine and the
+//! load generator) are excluded.
 
-// A test fails by panicking; clippy knows only of test functions, not of what they call.
+// Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]
 
 mod changed;
@@ -32,7 +32,7 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The items of all files of today that hold tests with programs.
+/// The items of all current end-to-end test files.
 fn today() -> HashSet<String> {
     let folders = ["tests/cluster", "tests/support"].map(|path| root().join(path));
     let entries = folders.into_iter().flat_map(|folder| fs::read_dir(folder).unwrap());

@@ -1,5 +1,4 @@
-//! The settings and options of the released programs are still understood, and have the same
-//! defaults.
+//! Released settings and options are still accepted, and have the same defaults.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -10,7 +9,7 @@ use support::permit;
 use support::process::{Process, binary, free_ports, run_tool};
 use support::wait::{self, LONG};
 
-/// Settings with another default than in the first release.
+/// Settings whose default has changed since the first release.
 const CHANGED: [&str; 1] = [
     // Replies of any size are delivered.
     "client-output-buffer-limit",
@@ -21,8 +20,8 @@ fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter(|line| !line.starts_with('#'))
 }
 
-/// A configuration file with every setting and its default starts a node, which has the same
-/// settings as one without a file, but for those whose default has changed.
+/// A config file with every released default gives the same settings as no file, except for changed
+/// defaults.
 #[test]
 fn released_settings_are_taken_and_have_their_defaults() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/settings.conf");

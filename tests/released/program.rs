@@ -1,5 +1,5 @@
-//! Takes the place of the programs that the released tests start, and runs today's: `MAYFLY_BIN`,
-//! and the load generator beside it.
+//! A shim for the binaries that the released tests start. It runs the current ones: `MAYFLY_BIN`,
+//! and the load generator next to it.
 
 use std::env;
 use std::os::unix::process::CommandExt;

@@ -1,4 +1,4 @@
-//! The tests that came with a release, built from the history and run with today's program.
+//! Builds a release's tests from git history, and runs them against the current binary.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 
 use crate::released;
 
-/// Modules of `tests/cluster` that need the library, because they look at the inside of nodes.
+/// Modules of `tests/cluster` that need the library, because they inspect node internals.
 const INTERNAL: [&str; 2] = ["chaos", "history"];
 
 /// The outcome of each test: `None` if it has passed, else the message of its failure.
 pub type Outcomes = BTreeMap<String, Option<String>>;
 
 pub struct Suite {
-    /// The package that is made of the released tests.
+    /// The package built from the released tests.
     package: PathBuf,
 }
 
@@ -42,7 +42,7 @@ impl Suite {
         fs::read_to_string(self.package.join("source").join(path)).unwrap()
     }
 
-    /// The modules of the tests of clusters.
+    /// The modules of the cluster tests.
     pub fn modules(&self) -> Vec<String> {
         let main = self.read("tests/cluster/main.rs");
         let names = main.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
@@ -64,14 +64,14 @@ impl Suite {
     }
 }
 
-/// Writes a file only if its text has changed, so that nothing is built anew without need.
+/// Writes a file only if its text has changed, to avoid needless rebuilds.
 fn write(path: &Path, text: &str) {
     if fs::read_to_string(path).ok().as_deref() != Some(text) {
         fs::write(path, text).unwrap();
     }
 }
 
-/// The outcome of a test, by the output of the test program. `None` if the test did not run.
+/// Parses a test's outcome from the test binary's output. `None` if it did not run.
 fn outcome(test: &str, printed: &str) -> Option<Option<String>> {
     if printed.contains(&format!("test {test} ... ok\n")) {
         return Some(None);
