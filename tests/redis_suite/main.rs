@@ -1,11 +1,10 @@
 //! Redis's own test suite, unmodified, on a cluster of three.
 //!
-//! The suite is that of Redis 7.0, in Tcl. `tests/run install` fetches it into
-//! `target/redis-suite`; the repository has no part of it. It treats a node of the cluster as an
-//! external server: each unit runs on one node, in turn the leader and a follower. Tests that the
-//! suite leaves out for any external server are left out here, too. `skipped.txt` lists the others
-//! that are left out, with the reasons. A test that fails, and a row of that list without a test,
-//! fail this one.
+//! `tests/run install` fetches the Tcl suite of Redis 7.0 into `target/redis-suite`; none of it is
+//! in this repository. Each unit runs against one node as an external server, alternating between
+//! the leader and a follower. The suite itself skips some tests for external servers, and
+//! `skipped.txt` lists the other skipped tests, with reasons. This test fails if a suite test
+//! fails, or if a row of that list matches no test.
 //!
 //! | Variable | Effect |
 //! |---|---|

@@ -8,9 +8,9 @@ pub enum Outcome {
     Passed,
     /// With the message. The name is empty if a block failed outside its tests.
     Failed(String),
-    /// Left out by its name.
+    /// Skipped by name.
     Skipped,
-    /// Left out because of a tag, with the suite's reason.
+    /// Skipped because of a tag, with the suite's reason.
     Ignored(String),
 }
 
@@ -56,7 +56,7 @@ impl Results {
         self.tests.push(TestResult { name: name.to_owned(), outcome });
     }
 
-    /// A line without a head belongs to the message before it.
+    /// A line without a `[kind]` prefix continues the previous message.
     fn more(&mut self, line: &str) {
         let text = match self.tests.last_mut() {
             Some(TestResult { outcome: Outcome::Failed(complaint), .. }) => complaint,
@@ -66,7 +66,7 @@ impl Results {
         text.push_str(line);
     }
 
-    /// The output that is no result.
+    /// Output other than test results.
     pub fn rest(&self) -> &str {
         &self.rest
     }

@@ -1,10 +1,9 @@
-//! Tests that start servers themselves, with configurations of their own. The suite leaves them out
-//! for an external server. Here each of their servers is a node that is a cluster by itself.
+//! Suite tests that start their own servers, and are therefore skipped for an external server. Here
+//! each such server is a single-node cluster.
 //!
-//! The suite finds the script `redis-server` of this folder in place of Redis's `src/redis-server`.
-//! `failing_own.txt` lists the tests that cannot pass, with the reasons. They run all the same,
-//! since later tests depend on their effects, and a listed test that passes fails this one,
-//! unless chance decides it.
+//! This folder's `redis-server` script replaces Redis's `src/redis-server`. `failing_own.txt` lists
+//! the expected failures, with reasons. They still run, since later tests depend on their effects.
+//! An unexpected pass fails this test, unless the listed test is nondeterministic.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -58,7 +57,7 @@ fn the_suite_passes_on_servers_of_its_own() {
     assert!(complaints.is_empty(), "{complaints:#?}");
 }
 
-/// Puts the programs where the suite expects those of Redis, once for all tests of this process.
+/// Installs the binaries where the suite expects Redis's, once per process.
 pub fn put_programs(folder: &str) {
     static PUT: Once = Once::new();
     PUT.call_once(|| put(folder));
@@ -80,14 +79,14 @@ fn put(folder: &str) {
     }
 }
 
-/// The path of a program of this system.
+/// The path of an installed program.
 fn installed(name: &str) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap();
     let found = std::env::split_paths(&path).map(|folder| folder.join(name));
     found.into_iter().find(|place| Path::exists(place)).unwrap_or_else(|| panic!("no {name}"))
 }
 
-/// Runs one unit, whose servers end with its process.
+/// Runs one unit. Its servers exit with its process.
 fn run(folder: &str, unit: &str) -> Results {
     let arguments = format!(
         "-C {folder} TERM=dumb MAYFLY_BIN={} tclsh tests/test_helper.tcl --clients 1 --single \

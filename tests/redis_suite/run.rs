@@ -25,7 +25,7 @@ const AS_IN_7_0: [(&str, &str); 1] = [("set-max-listpack-entries", "0")];
 const WITHOUT_ENCODINGS: [&str; 4] =
     ["unit/type/list", "unit/type/list-2", "unit/type/list-3", "unit/sort"];
 
-/// Limit on the silence of the suite: longer than any of its tests takes.
+/// Timeout between output lines, longer than any suite test takes.
 pub const SILENCE: Duration = Duration::from_secs(150);
 
 /// Runs all units, or those that `MAYFLY_SUITE_UNITS` names.
@@ -97,8 +97,8 @@ fn set(client: &mut Client, changes: &[(String, String)]) {
     }
 }
 
-/// Restores settings that a unit has changed, on its node or on all: in its own runs, each unit has
-/// a server of its own.
+/// Restores node and cluster settings that a unit changed, since the suite normally gives each unit
+/// a fresh server.
 fn restore(cluster: &Cluster, position: usize, wanted: &[Vec<(String, String)>]) {
     let mut client = cluster.client(position);
     let present = settings(&mut client);
@@ -195,7 +195,7 @@ struct Total {
 }
 
 impl Total {
-    /// Adds the results of a unit, and prints its faults at once.
+    /// Adds a unit's results, and prints its problems immediately.
     fn add(&mut self, unit: &str, results: &Results, rows: &[&Skipped], listed: bool) {
         let passed = results.count(|outcome| *outcome == Outcome::Passed);
         let skipped = results.count(|outcome| *outcome == Outcome::Skipped);
@@ -228,8 +228,8 @@ impl Total {
     }
 }
 
-/// The faults of a unit: tests that fail, rows without a test, and, if the listed tests have run,
-/// rows whose tests all pass.
+/// A unit's problems: failed tests, rows that match no test and, if the listed tests were run, rows
+/// whose tests all pass.
 pub fn judge(results: &Results, rows: &[&Skipped], listed: bool) -> Vec<String> {
     let mut complaints = Vec::new();
     let is_listed = |name: &str| rows.iter().any(|row| name_of(row) == name);

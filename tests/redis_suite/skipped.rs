@@ -33,7 +33,7 @@ impl fmt::Display for Skipped {
 }
 
 impl Skipped {
-    /// Returns true if this listed test may pass: it is only slow, or it fails by chance.
+    /// Whether this listed test may pass, because it is merely slow or fails at random.
     pub fn may_pass(&self) -> bool {
         ["slow: ", "by chance: "].iter().any(|kind| self.reason.starts_with(kind))
     }
