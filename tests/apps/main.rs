@@ -1,14 +1,12 @@
-//! Clients and applications as their users install them, on a cluster that loses its leader.
+//! Runs real client libraries and applications against a cluster that loses its leader.
 //!
-//! Each scenario is a program in the client's own language. It gets the ports of three nodes, the
-//! leader's first, does a bounded amount of work, and asks for the death of the leader when a part
-//! of it is done. The leader is killed by SIGKILL, and started again as a new member at its old
-//! address. Some programs ask for a rolling restart instead. A program succeeds only if all its
-//! work was done.
+//! Each scenario is a program in the client's language. It gets the ports of three nodes, the
+//! leader's first, and does a bounded amount of work. Partway through, it asks the test to kill the
+//! leader with SIGKILL and restart it as a new member at the same address. Some programs ask for a
+//! rolling restart instead. A program passes only if it completes all its work.
 //!
-//! `tests/run install` installs the clients into `target/python` and `target/node`, with the
-//! versions of `requirements.txt` and `package-lock.json`, and all others as packages of
-//! Debian.
+//! `tests/run install` installs the clients pinned in `requirements.txt` and `package-lock.json`
+//! into `target/python` and `target/node`, and the rest as Debian packages.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]

@@ -1,7 +1,7 @@
 //! An application with redis-rs, while the leader dies.
 //!
-//! A connection of redis-rs does not reconnect by itself. On an error that breaks it, the
-//! application asks its `Client` for another one, as [`Durable`] does.
+//! A redis-rs connection does not reconnect by itself. When one breaks, the application gets a new
+//! one from its `Client`, as [`Durable`] does.
 
 use std::collections::HashMap;
 use std::num::NonZero;
@@ -19,7 +19,7 @@ use crate::wait::{self, LONG};
 const WRITES: u32 = 400;
 const WRITERS: u32 = 3;
 
-/// Limit on each reply: longer than any of them takes.
+/// Reply timeout, longer than any reply should take.
 const REPLY_TIME: Duration = Duration::from_secs(30);
 
 fn connect(port: u16) -> RedisResult<Connection> {
@@ -136,7 +136,7 @@ fn write(port: u16, writer: usize, acknowledged: &AtomicU32) {
     }
 }
 
-/// A connection that is made anew when it has broken.
+/// A connection that reconnects when it breaks.
 struct Durable {
     port: u16,
     connection: Option<Connection>,
@@ -152,7 +152,7 @@ impl Durable {
                 Ok(_) => return Some(()),
                 Err(error) => error,
             };
-            // A node that has just started is not ready, and executes nothing of a transaction.
+            // A node that just started is not ready, and runs no part of a transaction.
             let is_early = matches!(error.code(), Some("LOADING" | "EXECABORT" | "CLUSTERDOWN"));
             let is_passing = error.kind() == ErrorKind::Io || is_early;
             assert!(is_passing, "at {}: {error}", self.port);

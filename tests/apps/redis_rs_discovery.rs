@@ -1,8 +1,8 @@
-//! redis-rs where it finds the nodes by itself: its client for clusters and its client of Sentinel,
-//! while the leader dies.
+//! redis-rs's Cluster and Sentinel clients, which discover the nodes themselves, while the leader
+//! dies.
 //!
-//! The application asks both for a new connection when one has broken. The client for clusters
-//! tries other nodes before it reports an error.
+//! With both, the application asks for a new connection when one breaks. The Cluster client tries
+//! other nodes before it reports an error.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
@@ -83,7 +83,7 @@ fn write<C: ConnectionLike>(
     errors
 }
 
-/// Whether no node has answered, or one that has just started.
+/// Whether the error is transient: no node answered, or the node has just started.
 fn is_passing(error: &RedisError) -> bool {
     let is_broken = matches!(error.kind(), ErrorKind::Io | ErrorKind::ClusterConnectionNotFound);
     is_broken || matches!(error.code(), Some("LOADING" | "CLUSTERDOWN"))

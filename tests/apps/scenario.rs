@@ -1,5 +1,4 @@
-//! Runs the program of a scenario beside a cluster, and kills or restarts nodes when the program
-//! asks for it.
+//! Runs a scenario's program against a cluster, and kills or restarts nodes when the program asks.
 
 use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -14,17 +13,17 @@ use crate::wait;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/apps");
 
-/// The line by which a program asks for the death of the leader.
+/// A program prints this to have the leader killed.
 const KILL: &str = "kill the leader";
 
-/// The line by which a program asks for a new process in the place of each node, one after the
-/// other.
+/// A program prints this to request a rolling restart.
 const ROLL: &str = "restart each node";
 
-/// The line by which a program asks for the death of its first node, whatever role that has now.
+/// A program prints this to have its first node killed, whatever that node's role.
 const KILL_FIRST: &str = "kill the first node";
 
-/// The line by which it then asks for a new member there. It finds [`REPLACED`] once that votes.
+/// A program prints this to have that node replaced. [`REPLACED`] is set once the new member is a
+/// voter.
 const REPLACE_FIRST: &str = "replace the first node";
 
 /// The key that tells a program that the rolling restart is done.
@@ -36,15 +35,15 @@ const REPLACED: &str = "replaced";
 /// The last line of a program whose checks have all passed.
 const PASSED: &str = "all passed";
 
-/// Limit on the silence of a program: it reports its progress at least once.
+/// Timeout between output lines. A program must report progress at least this often.
 const SILENCE: Duration = Duration::from_secs(120);
 
-/// A cluster whose nodes each have a port for clients of Sentinel, too.
+/// A cluster whose nodes also have a Sentinel port.
 pub struct Stage {
     cluster: Cluster,
     layout: Layout,
     first_sentinel: u16,
-    /// The node that led when the scenario began, and that it has killed.
+    /// The initial leader, which the scenario kills.
     victim: usize,
 }
 
@@ -89,13 +88,14 @@ impl Stage {
         self.restart(leader);
     }
 
-    /// Hands leadership back to the first leader: on a busy machine another may have been elected.
+    /// Transfers leadership back to the initial leader, since a busy machine may have caused an
+    /// election.
     fn lead_again(&self) {
         let id = self.cluster.nodes[self.victim].id();
         wait::until_true("the first node leads", wait::LONG, || {
             let leader = self.cluster.leader();
             if leader != self.victim {
-                // Refused while another transfer is under way, for example.
+                // May be refused, for example while another transfer is in progress.
                 self.cluster.client(leader).call(&format!("RAFT.TRANSFER_LEADER {id}"));
             }
             leader == self.victim
@@ -159,7 +159,7 @@ pub fn ruby(script: &str, layout: Layout) {
     run(&format!("{} -W1", existing("/usr/bin/ruby")), script, layout);
 }
 
-/// Runs a program that works until it finds [`REPLACED`], by this interpreter.
+/// Uses `interpreter` to run a program that works until it finds [`REPLACED`].
 pub fn steady(interpreter: &str, script: &str, layout: Layout) {
     run_line(&format!("env {interpreter} {FOLDER}/{script}"), layout, true);
 }

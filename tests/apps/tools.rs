@@ -1,4 +1,4 @@
-//! Programs that operators put beside a Redis: an exporter, a proxy, and the modes of redis-cli.
+//! Operational tools for Redis: an exporter, a proxy, and redis-cli's modes.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
