@@ -129,7 +129,7 @@ fn a_certificate_names_the_user() {
     }
 }
 
-/// RSA keys with a password, certificates of version 1 without names, and one that signs itself.
+/// Password-protected RSA keys, X.509 v1 certificates without names, and a self-signed certificate.
 #[test]
 fn the_certificates_of_usual_guides_work() {
     let (_permit, site, other, port) = (permit::light(), Site::new(), Site::new(), free_ports(4));

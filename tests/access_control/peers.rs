@@ -1,4 +1,4 @@
-//! Nodes that prove themselves to each other.
+//! Peer authentication.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -42,7 +42,7 @@ fn write_through_all(cluster: &Cluster) {
     }
 }
 
-/// Starts a node that asks for admission, and waits until it says why it gets none.
+/// Starts a node that tries to join, and waits until it reports why it was rejected.
 fn expect_kept_out(cluster: &Cluster, options: &str, words: &str) {
     let join = format!("--join 127.0.0.1:{} {options}", cluster.nodes[0].port);
     let stranger = start_node(free_ports(1), &join);
@@ -107,7 +107,7 @@ fn a_member_whose_secret_is_withdrawn_loses_its_links_and_founds_no_second_clust
     expect_logged(|| again.complaints(), "lists this node as a member");
 }
 
-/// Passes connections at one port on to another, and records their bytes.
+/// Forwards connections from one port to another, and records their bytes.
 fn tap(port: u16, target: u16, seen: Arc<Mutex<Vec<u8>>>) {
     let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
     let copy = move |mut from: TcpStream, mut to: TcpStream| {
@@ -137,7 +137,7 @@ fn nothing_crosses_the_network_in_the_clear() {
     let (_permit, site) = (permit::light(), Site::new());
     site.shell(&format!("echo {PRESENT} >secret"));
     let secret = format!("--cluster-secret-file {}/secret", site.folder);
-    // Without a lock everything is seen, which shows that the taps work.
+    // Without a secret or TLS everything is visible, which shows that the taps work.
     for lock in ["", &secret, &format!("{} --tls-cluster yes", site.files())] {
         let (first, seen) = (free_ports(4), Arc::<Mutex<Vec<u8>>>::default());
         let start = |port: u16, role: &str| {

@@ -25,18 +25,18 @@ impl Site {
         Self { folder }
     }
 
-    /// The options by which a server finds its files.
+    /// The server options that name the certificate files.
     pub fn files(&self) -> String {
         "--tls-cert-file @/node.crt --tls-key-file @/node.key --tls-ca-cert-file @/ca.crt"
             .replace('@', &self.folder)
     }
 
-    /// Starts a node whose only port for clients has TLS.
+    /// Starts a node whose only client port uses TLS.
     pub fn start(&self, port: u16, options: &str) -> Process {
         start_node(0, &format!("--tls-port {port} {} {options}", self.files()))
     }
 
-    /// The options by which Redis's tools reach a port.
+    /// The options for connecting Redis's tools to a port.
     pub fn reach(&self, port: u16) -> String {
         format!("-p {port} --tls --cacert @/ca.crt --cert @/client.crt --key @/client.key")
             .replace('@', &self.folder)
@@ -59,7 +59,7 @@ impl Site {
         Client::connect_with(address, LONG, Some(&dialler.unwrap()), "localhost").unwrap()
     }
 
-    /// Runs lines of a shell in the folder.
+    /// Runs shell commands in the folder.
     pub fn shell(&self, lines: &str) {
         let output = Command::new("sh").args(["-ec", lines]).current_dir(&self.folder).output();
         assert!(output.as_ref().unwrap().status.success(), "{lines}: {output:?}");
@@ -76,7 +76,7 @@ pub fn cli(arguments: &str) -> String {
     run_tool("timeout", &format!("60 redis-cli {arguments}")).1.trim().to_owned()
 }
 
-/// Waits for a line of the log that has these words and an address.
+/// Waits for a log line that contains `words` and an address.
 pub fn expect_logged(log: impl Fn() -> String, words: &str) {
     let is_it = |line: &str| line.contains(words) && line.contains("127.0.0.1");
     wait::until_true(words, LONG, || log().lines().any(is_it));

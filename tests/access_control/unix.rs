@@ -11,7 +11,7 @@ use crate::site::{Site, cli};
 fn a_unix_socket_serves_and_replaces_only_a_dead_one() {
     let (_permit, site, port) = (permit::light(), Site::new(), free_ports(2));
     let path = format!("{}/socket", site.folder);
-    // The second node finds the file that the first has left.
+    // The second node finds the socket file left by the first.
     for own in ["--layout split", "--io epoll"] {
         let options = format!("--init-now --unixsocket {path} --unixsocketperm 770 {own}");
         let _node = start_node(port, &(options + " --protected-mode yes"));
