@@ -18,7 +18,8 @@ use super::{differ, read};
 
 const FILE: &str = "entries.txt";
 
-/// The first client that leaves something behind. Lines name others by `@` and their number.
+/// The default session, for commands that leave per-client state. A line selects another with `@`
+/// and its number.
 const SESSION: u64 = 1;
 
 /// Digits of a digest in the file.
@@ -98,7 +99,7 @@ fn an_entry_does_what_it_did_on_released_nodes() {
     }
 }
 
-/// The names of all commands that can be in the log, those of subcommands with their container.
+/// The names of all commands that can be in the log. Subcommands include their parent's name.
 fn logged() -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for spec in table::all() {

@@ -1,4 +1,4 @@
-//! One sample of everything that nodes send each other.
+//! A sample of every message that nodes send each other.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -104,7 +104,7 @@ fn configuration() -> Configuration {
     }
 }
 
-/// Every message of consensus.
+/// Every Raft message.
 fn bodies() -> Vec<(&'static str, Body)> {
     let payload = || Payload::new(marked_batch().to_archive());
     let (last_index, last_term) = (Index(300), Term(2));
@@ -153,8 +153,8 @@ fn bodies() -> Vec<(&'static str, Body)> {
     ]
 }
 
-/// Runs a command as the entry at `index`. `session` is the client that is informed if the command
-/// leaves something behind.
+/// Runs a command as the entry at `index`. `session` is the client to notify if the command leaves
+/// per-client state.
 fn run(engine: &mut Engine, index: u64, session: Option<u64>, line: &str) {
     let batch = match session {
         None => batch_of(line),
@@ -175,8 +175,8 @@ fn run(engine: &mut Engine, index: u64, session: Option<u64>, line: &str) {
     assert!(!reply.buffer.starts_with(b"-"), "{line}: {}", reply.buffer.escape_ascii());
 }
 
-/// A state with a value of every type, users, scripts, a library, settings, a client that watches
-/// and one that waits.
+/// A state with a value of every type, users, scripts, a library, settings, a watching client and a
+/// blocked one.
 fn engine() -> Engine {
     let mut engine = Engine::new(7);
     let text = read("snapshot.txt");
@@ -246,7 +246,7 @@ fn samples() -> Samples {
     samples
 }
 
-/// What came with level 2.
+/// Samples of what level 2 added.
 fn raised(samples: &mut Samples) {
     let finding = Finding { number: 0x0102, digest: 1 << 40 };
     samples.frame("level 2: finding", &encode_finding(finding));
@@ -305,7 +305,7 @@ fn raised(samples: &mut Samples) {
     }
     let chunks = write(&mut engine, Index(7));
     samples.payload("level 2: snapshot: elements that may have to return", &chunks[1]);
-    // The settings of a level are in the head of its snapshots.
+    // Each level's settings are in its snapshot header.
     for level in Level::all().skip(1) {
         let mut empty = Engine::new(7);
         empty.set_level(level);
@@ -377,7 +377,7 @@ fn nodes_send_what_released_nodes_read() {
     }
 }
 
-/// Reads the snapshot of the file, and compares the result with the state of which it was made.
+/// Loads the snapshot from the file, and compares it with the state that it was taken from.
 #[test]
 fn the_snapshot_of_a_released_node_is_read() {
     let (mut reader, released) = (Reader::default(), read("frames.txt"));

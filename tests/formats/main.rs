@@ -1,9 +1,9 @@
-//! The formats on which nodes of different releases must agree, byte by byte: from the same input,
-//! this program must make the same output as the released one.
+//! Golden tests for the formats that different releases must agree on: for the same input, this
+//! build must produce the same bytes as the released one.
 //!
-//! `frames.txt` has a sample of everything that nodes send each other. `entries.txt` has entries of
-//! the log, one command each, and the digest of the state after it. The first release of each level
-//! made its part of both files, and that part never changes.
+//! `frames.txt` has a sample of every peer message. `entries.txt` has log entries of one command
+//! each, with the state digest after each. The first release of each level generated its part of
+//! both files, and that part never changes.
 //!
 //! A cluster is upgraded node by node, so nodes of two releases talk to each other and apply the
 //! same log. After a change that fails this test, they would diverge silently or refuse each other.
@@ -31,7 +31,7 @@ fn read(file: &str) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Fails, and writes the output of this program to the build folder.
+/// Writes the actual output to the build folder, and fails the test.
 fn differ(what: &str, file: &str, made: &str) -> ! {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(file);
     fs::write(&path, made).unwrap();
