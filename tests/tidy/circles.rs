@@ -1,11 +1,11 @@
-//! No top-level module of the product depends on itself through others.
+//! Checks that the top-level modules have no dependency cycles.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::rules::modules_named;
 use crate::source::Source;
 
-/// The top-level modules that each of them names.
+/// The dependencies of each top-level module.
 #[derive(Default)]
 pub struct Modules(BTreeMap<String, BTreeSet<String>>);
 
@@ -31,7 +31,7 @@ impl Modules {
         self.0.len()
     }
 
-    /// Modules that form a circle: each needs the next one, and the last the first.
+    /// A dependency cycle: each module needs the next, and the last needs the first.
     pub fn circle(&self) -> Option<Vec<&str>> {
         let mut sound = BTreeSet::new();
         self.0.keys().find_map(|module| self.circle_from(module, &mut Vec::new(), &mut sound))

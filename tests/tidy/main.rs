@@ -1,4 +1,4 @@
-//! The house rules, checked in `cargo test`: what a compiler, rustfmt and clippy do not check.
+//! Project rules that the compiler, rustfmt and clippy do not check. Runs in `cargo test`.
 //!
 //! [`rules`] has the rules for one file, [`circles`] the one for all modules together. [`source`]
 //! splits a Rust file into code and comments. [`samples`] shows that each rule can fail. [`value`]
@@ -109,7 +109,7 @@ fn no_modules_need_each_other() {
     assert_eq!(modules.circle(), None, "each needs the next one, and the last the first");
 }
 
-/// An exception for a place that no longer exists would apply to whatever comes there next.
+/// A stale exception would silently apply to whatever is later created at that path.
 #[test]
 fn the_rules_name_places_that_exist() {
     let paths = tracked(&root());

@@ -1,5 +1,5 @@
-//! Checks that the patches of the mutants fit the sources, which every change of the sources can
-//! break, and that patches are read and applied rightly.
+//! Checks that the mutant patches still apply to the sources, and that patches are parsed and
+//! applied correctly.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use support::mutants::table;
 
 use crate::root;
 
-/// Every patch must fit the sources, and the README must fit the patches.
+/// Every patch must apply, and the README must match the patches.
 #[test]
 fn the_mutants_fit_the_sources_and_the_readme() {
     let root = &root();

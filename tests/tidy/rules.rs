@@ -70,7 +70,7 @@ const PURE_ENOUGH_FOR_TESTS: [&str; 4] = ["RandomState", "DefaultHasher", "HashM
 pub const UNSAFE_ALLOWED: [&str; 4] =
     ["src/net/ring/", "src/sys.rs", "src/sys/", "src/build/lua.rs"];
 
-/// Modules, and the top-level modules that each must not name: dependencies point one way.
+/// Modules, each with the top-level modules that it must not depend on.
 pub const LAYERS: [(&str, &[&str]); 5] = [
     ("src/raft/", &["engine", "wire", "snapshot", "net", "node"]),
     ("src/engine/", &["raft", "wire", "snapshot", "net", "node"]),
@@ -144,13 +144,13 @@ fn check_text(file: &File<'_>, add: &mut impl FnMut(usize, String)) {
     let is_source = ends.iter().any(|end| file.path.ends_with(end));
     let mut in_table = false;
     for (number, line) in file.text.lines().enumerate() {
-        // A table with a layout of its own has one row per line, of any length.
+        // A manually formatted table has one row per line, of any length.
         in_table = match line {
             "#[rustfmt::skip]" => true,
             _ => in_table && !line.starts_with([']', '}']),
         };
         let columns = line.chars().count();
-        // A long address cannot be split.
+        // A long URL cannot be split.
         if is_source && columns > COLUMNS_MAX && !in_table && !line.contains("://") {
             add(number, format!("{columns} columns, at most {COLUMNS_MAX}"));
         }
@@ -306,7 +306,7 @@ fn check_unsafe(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, St
     }
 }
 
-/// Whether a SAFETY comment stands in the comments above the statement of line `number`, or on it.
+/// Whether the statement at line `number` has a SAFETY comment on or above it.
 fn is_justified(source: &Source, number: usize) -> bool {
     let says = |line: usize| {
         ["SAFETY:", "# Safety"].iter().any(|mark| source.comments[line].contains(mark))
@@ -373,8 +373,8 @@ pub fn modules_named(source: &Source) -> Vec<(usize, String)> {
     paths_of("crate", source).into_iter().map(|(number, path)| (number, first(path))).collect()
 }
 
-/// The paths that are used from the crate `name`, without that name, each with its line. Each path
-/// of a group counts by itself.
+/// The paths used from the crate `name`, without that prefix, each with its line. Grouped imports
+/// are expanded.
 pub fn paths_of(name: &str, source: &Source) -> Vec<(usize, String)> {
     let text = source.code.join("\n");
     let mut paths = Vec::new();

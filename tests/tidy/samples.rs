@@ -1,9 +1,9 @@
-//! Small bad files, one for each rule. The rules must find each of them, and accept similar good
-//! ones.
+//! A small violating file for each rule. The rules must reject each one, and accept similar valid
+//! files.
 
 use crate::rules::{File, check};
 
-/// A file of each place that must be pure.
+/// One file from each path that must be pure.
 const PURE_FILES: [&str; 9] = [
     "src/raft/log.rs",
     "src/engine/value.rs",
@@ -23,7 +23,7 @@ fn broken(path: &str, text: &str) -> Vec<String> {
     violations.iter().map(|found| format!("{}: {}", found.line, found.rule)).collect()
 }
 
-/// Asserts that the body, under a proper opening, breaks exactly one rule, on its first line.
+/// Asserts that `body`, after a valid file header, breaks exactly one rule, on its first line.
 fn breaks(path: &str, body: &str, rule: &str) {
     let text = format!("//! A sample.\n{body}\n");
     let found = broken(path, &text);

@@ -98,8 +98,8 @@ fn raw_string_len(bytes: &[u8], position: usize) -> Option<usize> {
     Some(start + find(&rest[start..], &end).map_or(rest.len(), |found| found + end.len()))
 }
 
-/// Whether the byte before `position` makes it the middle of a name. The prefixes `b` and `c` of a
-/// literal do not, unless they end a name themselves.
+/// Whether `position` is in the middle of an identifier. The literal prefixes `b` and `c` do not
+/// count, unless they end an identifier themselves.
 fn continues_a_word(bytes: &[u8], position: usize) -> bool {
     let is_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     match bytes[position - 1] {

@@ -15,7 +15,7 @@ use mayfly::raft::{
     ProgressState, Raft, ReadReady, RoleKind, SnapshotState, Status, TransferError, Watermark,
 };
 
-/// Compiles only for values.
+/// Compiles only for plain value types.
 const fn value<T: Clone + Debug + Eq + Hash + Send + Sync + 'static>() {}
 
 const _: () = {
