@@ -94,6 +94,13 @@ struct Sink {
     file: Option<Mutex<File>>,
 }
 
+/// Without enough locked memory, glommio warns that it cannot register its file I/O buffers. Mayfly
+/// never uses them.
+fn is_about_unused_buffers(record: &Record<'_>) -> bool {
+    record.target().starts_with("glommio")
+        && record.args().to_string().starts_with("Error: registering buffers")
+}
+
 impl Log for Sink {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         // glommio logs details of its rings at every start. Only its warnings matter to an
@@ -102,7 +109,7 @@ impl Log for Sink {
     }
 
     fn log(&self, record: &Record<'_>) {
-        if !self.enabled(record.metadata()) {
+        if !self.enabled(record.metadata()) || is_about_unused_buffers(record) {
             return;
         }
         let line = line(std::process::id(), SystemTime::now(), record);

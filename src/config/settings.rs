@@ -13,7 +13,7 @@ use crate::glob::{glob_match_nocase, is_glob};
 use crate::level::Level as ClusterLevel;
 use crate::limits::CLIENTS_MEMORY_MIN;
 use crate::logging::Level;
-use crate::tls::Locks;
+use crate::tls::SharedKeys;
 
 /// Immutable settings that CONFIG SET still accepts if the value is unchanged.
 const CONFIRMABLE: &[&str] = &["databases", "supervised", "tls-port", "unixsocket"];
@@ -31,7 +31,7 @@ pub struct Settings {
     pub(super) explicit: Explicit,
     pub(super) renames: Renames,
     /// The keys loaded from the TLS directives. Clones of the settings share them.
-    pub locks: Locks,
+    pub locks: SharedKeys,
 }
 
 /// Why CONFIG SET failed, with Redis's messages (without the `ERR`).
@@ -69,7 +69,7 @@ pub struct Tunables {
     /// The user for requests to other nodes; empty for the default user.
     pub masteruser: String,
     pub masterauth: String,
-    pub locks: Locks,
+    pub locks: SharedKeys,
     pub proto_max_bulk_len: usize,
     /// 0: never.
     pub busy_reply_ms: u64,
@@ -127,7 +127,7 @@ impl Default for Settings {
             users: Vec::new(),
             explicit: Explicit::default(),
             renames: Renames::default(),
-            locks: Locks::default(),
+            locks: SharedKeys::default(),
         }
     }
 }
