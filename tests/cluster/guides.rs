@@ -26,7 +26,8 @@ fn pairs(reply: Value) -> Vec<(String, String)> {
 
 /// The warnings in a log, and the lines among them that list settings without effect.
 fn remarks(log: &str) -> (Vec<&str>, Vec<&str>) {
-    let warnings = log.lines().filter(|line| line.contains(" warning ") && line.contains("kept"));
+    let warnings =
+        log.lines().filter(|line| line.contains(" warning ") && line.contains(" is ignored: "));
     let summaries = log.lines().filter(|line| line.contains("have no effect in Mayfly: "));
     (warnings.collect(), summaries.collect())
 }

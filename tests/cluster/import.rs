@@ -10,6 +10,7 @@ use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 use crate::process::{Process, free_ports};
 use crate::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
+use crate::writers::SetOnDrop;
 
 on_both_layouts!(
     large_values_come_in_parts,
@@ -296,6 +297,7 @@ fn a_stream_of_writes_is_applied_exactly_once_across_leaders(layout: Layout) {
     let source = Source::start("--repl-backlog-size 100mb");
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
+        let _end = SetOnDrop(&stop);
         scope.spawn(|| write_until(&stop, source.port));
         let mut here = cluster.client(cluster.leader());
         follow(&mut here, &source);

@@ -8,6 +8,7 @@ use crate::client::{Value, encode};
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
 use crate::permit;
 use crate::wait::{self, LONG};
+use crate::writers::SetOnDrop;
 
 on_both_layouts!(long_values_stop_nobody, what_a_dying_node_has_half_sent_is_dropped,);
 
@@ -50,6 +51,7 @@ fn long_values_stop_nobody(layout: Layout) {
     let before = terms(&cluster);
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
+        let _end = SetOnDrop(&is_over);
         let others = [leader, follower].map(|node| {
             let (mut client, is_over) = (cluster.client(node), &is_over);
             scope.spawn(move || {
