@@ -141,7 +141,7 @@ fn cpus_that_are_not_there_are_refused() {
     );
     check_refused(
         &shell(&format!("taskset -c {own} $MAYFLY node --cores 2")),
-        &["--cores 2 is too high", &format!("1 CPUs ({own})")],
+        &["--cores 2 is more than there is", &format!("1 CPUs ({own})")],
     );
 }
 

@@ -49,7 +49,7 @@ pub enum PlacementError {
     #[error("{option} names CPU {cpu}, but this process may run on CPUs {} only", Cpus(.available))]
     NotAvailable { option: &'static str, cpu: usize, available: Vec<usize> },
     #[error(
-        "--cores {asked} is too high: this process may run on {} CPUs ({})",
+        "--cores {asked} is more than there is: this process may run on {} CPUs ({})",
         .available.len(),
         Cpus(.available)
     )]
@@ -296,7 +296,7 @@ mod tests {
         check(
             &cpus(2),
             &by_count(Some(8), auto),
-            "--cores 8 is too high: this process may run on 2 CPUs (0-1)",
+            "--cores 8 is more than there is: this process may run on 2 CPUs (0-1)",
         );
     }
 
