@@ -7,3 +7,4 @@ pub mod placement;
 pub mod predecessor;
 pub mod process;
 pub mod system_check;
+pub mod tcp_table;

@@ -4,7 +4,7 @@
 //! If so, this node may be the replacement of a cluster member. A first start finds no such
 //! connections.
 
-use std::fs;
+use super::tcp_table::tables;
 
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTENS: &str = "0A";
@@ -12,9 +12,7 @@ const LISTENS: &str = "0A";
 /// Whether any connection has one of these ports at either end. Precondition: nothing listens on
 /// them yet, so such connections belong to a predecessor.
 pub fn are_left(ports: &[u16]) -> bool {
-    // The table is missing without `/proc` or without IPv6.
-    let table = |path| fs::read_to_string(path).unwrap_or_default();
-    ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().any(|path| names_one_of(&table(path), ports))
+    tables().iter().flatten().any(|table| names_one_of(table, ports))
 }
 
 fn names_one_of(table: &str, ports: &[u16]) -> bool {

@@ -4,10 +4,10 @@
 //! seconds. A port in the ephemeral range may also be held by an outgoing connection, and then by
 //! its TIME_WAIT state for a minute.
 
-use std::fs;
 use std::time::{Duration, Instant};
 
 use super::preflight::PreflightError;
+use crate::node::host::tcp_table::tables;
 use crate::signals::Signals;
 
 /// How long to wait for a port that another process listens on.
@@ -44,7 +44,7 @@ pub fn listen_with_retry<T>(
 
 /// Whether the port is held by a listener rather than by a connection, according to `/proc`.
 fn is_listened_on(port: u16) -> bool {
-    let lists = ["/proc/net/tcp", "/proc/net/tcp6"].map(fs::read_to_string);
+    let lists = tables();
     let is_hidden = lists.iter().all(Result::is_err);
     is_hidden || lists.iter().flatten().any(|list| lists_listener(list, port))
 }
