@@ -1,4 +1,4 @@
-//! Released public paths of items that have since been renamed or moved.
+//! Released public items that have since been renamed, moved or replaced.
 
 pub use super::prefetch::{self as ahead, Prefetched as Ahead};
 pub use super::script_log::{self as witness, ScriptLog as Witness};
@@ -13,4 +13,11 @@ pub mod waiting {
         BlockedClients as Waiting, Due, Served, TooManyBlocked as TooManyWait, UNBLOCKED, UNTIL,
         Unserved, WaitEnd, Waiter, end_of_wait,
     };
+}
+
+impl super::acl::Selector {
+    /// [`Self::rules`], joined with spaces.
+    pub fn text(&self) -> Vec<u8> {
+        self.rules().join(&b' ')
+    }
 }

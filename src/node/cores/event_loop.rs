@@ -30,7 +30,7 @@ pub struct Core {
     pub now: Now,
     /// The core has its own CPU and receives work from other cores, so it polls briefly before it
     /// sleeps.
-    pub polls_before_sleep: bool,
+    pub looks_around: bool,
     pub shared: Arc<Shared>,
     pub net: Option<NetRole>,
     pub raft: Option<RaftRole>,
@@ -61,7 +61,7 @@ impl Core {
             if Self::pass(&core, apply.as_mut())
                 || apply.as_mut().is_some_and(ApplyRole::use_idle_time)
             {
-                worked_at = core.borrow().polls_before_sleep.then(Instant::now);
+                worked_at = core.borrow().looks_around.then(Instant::now);
             } else if worked_at.is_some_and(|at| at.elapsed().as_micros() < SPIN_MICROS.into()) {
                 // Another process may be pinned to the same CPU.
                 std::thread::yield_now();

@@ -126,7 +126,7 @@ pub(super) fn assemble(
     let core = Core {
         ring,
         now: clock.now(),
-        polls_before_sleep: core.cpu.is_some() && layout.cores.len() > 1,
+        looks_around: core.cpu.is_some() && layout.cores.len() > 1,
         clock,
         shared,
         net,
