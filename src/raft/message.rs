@@ -68,12 +68,14 @@ pub enum Body {
         stream: Stream,
         expected: Seq,
     },
-    /// A follower asks for a read index. `id` increases with each request from that follower.
+    /// A follower asks for a read index. `id` increases with each request from that follower. An
+    /// id of 2^62 or more asks for a read lease or releases one.
     ReadIndexRequest {
         id: u64,
     },
     /// The reads of all requests up to `id` may run once `index` is applied. `at_ms` is the
-    /// leader's clock at the time of confirmation.
+    /// leader's clock at the time of confirmation. An id of 2^62 or more grants a read lease or
+    /// recalls one.
     ReadIndexResponse {
         id: u64,
         index: Index,

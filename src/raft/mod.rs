@@ -26,6 +26,8 @@
 //!   ([`GivenUp`]).
 //! - A [`ReadReady`] index covers every write that any node acknowledged before the read was
 //!   submitted.
+//! - So does a [`Lease`], as long as the members' clocks run at about the same rate. Leases are
+//!   optional ([`Raft::allow_leases`]), and nothing else depends on clocks for safety.
 //! - No peer message, however malformed, causes a panic. Internal invariants are asserted, so a
 //!   faulty node stops while the cluster continues.
 //!
@@ -61,10 +63,12 @@ mod clock;
 mod dead_members;
 #[cfg(test)]
 mod differential;
+mod early_commit;
 mod election;
 mod evidence;
 mod flow;
 mod keepalive;
+mod lease;
 mod log;
 mod membership;
 pub mod message;
@@ -90,6 +94,7 @@ pub mod types;
 use std::sync::Arc;
 
 use flow::Flow;
+use lease::Leases;
 use log::Log;
 use message::{Body, Message};
 use origin::{Origin, Watermarks};
@@ -111,6 +116,7 @@ pub use bootstrap::{
 pub use clock::LogClock;
 pub use election::CampaignError;
 pub use evidence::{Doubt, Objection, Witness};
+pub use lease::Lease;
 pub use membership::MembershipError;
 pub use origin::{GiveUpReason, GivenUp, Watermark};
 pub use output::{Committed, Output};
@@ -203,6 +209,8 @@ pub struct Raft {
     verified_index: Index,
     /// The acknowledgement waiting to be sent to the current leader.
     unacknowledged: Option<replication::Acknowledgement>,
+    /// The highest index that this member has acknowledged to any leader.
+    acknowledged_index: Index,
     /// Proposal queues whose origin must be sent a `ForwardExpected` at the end of this pass.
     expected_owed: Vec<(MemberId, Stream)>,
     /// Whether, as leader, this member withholds new commit indexes from unresponsive members.
@@ -218,6 +226,9 @@ pub struct Raft {
     /// The first commit index received from a leader, which is this member's catch-up target.
     told_commit_index: Option<Index>,
     rear_guard: RearGuard,
+    /// See [`Raft::commit_early`].
+    is_early_commit_on: bool,
+    leases: Leases,
     /// Whether anything has happened since the last output was taken.
     dirty: bool,
     out: Output,
@@ -283,6 +294,7 @@ impl Raft {
             drop_silent_after_ms: None,
             verified_index: Index::ZERO,
             unacknowledged: None,
+            acknowledged_index: Index::ZERO,
             expected_owed: Vec::new(),
             withholds_commits: false,
             counts_readers: false,
@@ -291,6 +303,8 @@ impl Raft {
             settling: Index::ZERO,
             told_commit_index: None,
             rear_guard: RearGuard::default(),
+            is_early_commit_on: false,
+            leases: Leases::default(),
             dirty: false,
             out: Output::default(),
             config,
@@ -375,7 +389,7 @@ impl Raft {
             Body::ReadIndexRequest { id } => self.on_read_index_request(from, id),
             Body::ReadIndexResponse { id, index, at_ms } => {
                 if self.on_leader_contact(from) {
-                    self.own_reads.ready(id, index, at_ms);
+                    self.on_read_index_response(id, index, at_ms);
                 }
             }
             Body::TimeoutNow => self.on_timeout_now(from),

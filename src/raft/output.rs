@@ -4,13 +4,14 @@ use std::mem;
 use std::sync::Arc;
 
 use super::Raft;
+use super::lease::is_lease_id;
 use super::message::{Body, Message};
 use super::origin::GivenUp;
 use super::quorum::{is_quorum, reached_by_quorum};
 use super::read::ReadReady;
 use super::role::Role;
 use super::transfer::TransferError;
-use super::types::{Configuration, Entry, EntryBody, MemberId, Round, Ticket};
+use super::types::{Configuration, Entry, EntryBody, Index, MemberId, Millis, Round, Ticket};
 
 /// An entry to be applied.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -71,6 +72,7 @@ impl Raft {
         if !mem::take(&mut self.dirty) {
             return;
         }
+        self.release_unwanted_lease();
         self.release_held();
         self.pump_origin();
         // A single voter can commit the entry that leaves a joint configuration as soon as it
@@ -78,6 +80,7 @@ impl Raft {
         while self.advance_commit() {
             self.advance_membership();
         }
+        let has_committed_early = self.commit_own_batches();
         let commits = self.handed_out_index < self.commit_index;
         self.deliver_committed();
         self.ask_for_reads();
@@ -86,7 +89,7 @@ impl Raft {
         self.send_expected();
         if !self.defer_appends(commits) {
             self.send_appends();
-            self.send_acknowledgement();
+            self.send_acknowledgement(has_committed_early);
             self.notify_removed_members();
         }
         mem::swap(&mut self.out, output);
@@ -113,7 +116,7 @@ impl Raft {
                 EntryBody::Batch { origin, .. } => {
                     let peer =
                         peers.iter_mut().flat_map(|p| p.iter_mut()).find(|p| p.id == *origin);
-                    if let Some(peer) = peer {
+                    if let Some(peer) = peer.filter(|peer| entry.index > peer.early_index) {
                         peer.owe_commit(entry.index, released);
                     }
                 }
@@ -155,38 +158,66 @@ impl Raft {
     }
 
     pub(super) fn on_read_index_request(&mut self, from: MemberId, id: u64) {
-        if !self.configuration().may_serve(from) {
-            return;
+        if is_lease_id(id) {
+            self.on_lease_request(from, id);
+        } else if self.configuration().may_serve(from) && self.peer_mut(from).is_some() {
+            // A reader can use the index only once it knows that the index is committed.
+            self.owe_commit_to(from, self.commit_index);
+            self.confirm_read(from, id);
         }
-        let (commit_index, released) = (self.commit_index, self.released_index());
+    }
+
+    /// Responds to the request `id` once it is certain that this member was still the leader when
+    /// the request was sent.
+    pub(super) fn confirm_read(&mut self, reader: MemberId, id: u64) {
         let is_confirmed = self.counts_readers
             && self.has_committed_own_term()
-            && is_quorum(self.configuration(), |voter| voter == self.id || voter == from);
-        let Role::Leader(leader) = &mut self.role else { return };
-        let Some(peer) = leader.peers.iter_mut().find(|peer| peer.id == from) else { return };
-        // A reader can use the index only once it knows that the index is committed.
-        peer.owe_commit(commit_index, released);
+            && is_quorum(self.configuration(), |voter| voter == self.id || voter == reader);
         if is_confirmed {
-            let at_ms = self.log_time_ms();
-            self.send(from, Body::ReadIndexResponse { id, index: commit_index, at_ms });
-        } else {
-            leader.rounds.gather(from, id);
+            self.send_read_index(reader, id, self.read_index_for(reader));
+        } else if let Role::Leader(leader) = &mut self.role {
+            leader.rounds.gather(reader, id);
         }
+    }
+
+    /// `reader` may be the leader itself.
+    pub(super) fn send_read_index(&mut self, reader: MemberId, id: u64, index: Index) {
+        let at_ms = self.log_time_ms();
+        if reader == self.id {
+            return self.on_read_index_response(id, index, at_ms);
+        }
+        // The append requests so far may have carried a lower commit index.
+        if self.rear_guard.is_on && !is_lease_id(id) {
+            self.owe_commit_to(reader, index);
+        }
+        self.send(reader, Body::ReadIndexResponse { id, index, at_ms });
+    }
+
+    pub(super) fn on_read_index_response(&mut self, id: u64, index: Index, at_ms: Millis) {
+        match is_lease_id(id) {
+            true => self.on_lease_response(id, index, at_ms),
+            false => self.own_reads.ready(id, index, at_ms),
+        }
+    }
+
+    fn owe_commit_to(&mut self, id: MemberId, index: Index) {
+        let released = self.released_index();
+        self.peer_mut(id).into_iter().for_each(|peer| peer.owe_commit(index, released));
     }
 
     fn conclude_rounds(&mut self) {
         self.confirm_rounds();
+        let can_begin = matches!(&self.role, Role::Leader(leader) if leader.rounds.can_begin());
         // Dissertation 6.4: a leader does not know which entries are committed until it has
         // committed one in its own term.
-        if !self.has_committed_own_term() {
+        if !can_begin || !self.has_committed_own_term() {
             return;
         }
-        let commit_index = self.commit_index;
+        let index = self.read_index_for(self.id);
         let Role::Leader(leader) = &mut self.role else { return };
-        if leader.rounds.begin(commit_index) {
-            // A single voter is a quorum.
-            self.confirm_rounds();
-        }
+        leader.rounds.begin(index);
+        // A single voter is a quorum.
+        self.confirm_rounds();
     }
 
     /// Answers the requests of every round that a quorum has confirmed.
@@ -203,22 +234,11 @@ impl Raft {
                 leader.peers.iter().find(|p| p.id == id).map_or(0, |p| p.round_acked.0)
             }
         }));
-        let (at_ms, released) = (self.log_time_ms(), self.released_index());
-        let Role::Leader(leader) = &mut self.role else { return };
-        while let Some((index, requests)) = leader.rounds.take_confirmed(answered) {
+        while let Role::Leader(leader) = &mut self.role
+            && let Some((index, requests)) = leader.rounds.take_confirmed(answered)
+        {
             for request in requests {
-                if request.reader == self.id {
-                    self.own_reads.ready(request.id, index, at_ms);
-                } else {
-                    // The round's append requests may have carried a lower commit index.
-                    let reader = leader.peers.iter_mut().find(|peer| peer.id == request.reader);
-                    if let Some(reader) = reader.filter(|_| self.rear_guard.is_on) {
-                        reader.owe_commit(index, released);
-                    }
-                    let body = Body::ReadIndexResponse { id: request.id, index, at_ms };
-                    let (from, term) = (self.id, self.term);
-                    self.out.messages.push(Message { from, to: request.reader, term, body });
-                }
+                self.send_read_index(request.reader, request.id, index);
             }
         }
     }

@@ -52,6 +52,8 @@ pub(crate) struct Progress {
     pub(crate) commit_owed: Index,
     /// The last commit index actually sent to the peer. May be lower than `commit_sent`.
     pub(crate) commit_told: Index,
+    /// The peer is expected to commit the entries up to here by itself.
+    pub(crate) early_index: Index,
     /// New commit indexes are withheld from the peer until this index is committed.
     pub(crate) withheld_until: Index,
     /// An AppendRequest must be sent in this pass, even if it carries only the commit index.
@@ -83,6 +85,7 @@ impl Progress {
             commit_sent: Index::ZERO,
             commit_owed: Index::ZERO,
             commit_told: Index::ZERO,
+            early_index: Index::ZERO,
             withheld_until: Index::ZERO,
             owed: false,
             catch_up: None,

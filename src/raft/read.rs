@@ -8,6 +8,7 @@
 use std::collections::VecDeque;
 use std::mem;
 
+use super::lease::is_lease_id;
 use super::origin::{GiveUpReason, GivenUp};
 use super::types::{Index, MemberId, Millis, Round, Stream, Ticket};
 
@@ -61,6 +62,16 @@ impl OwnReads {
     /// Marks the pending reads for resending, after a leader change or a reconnect.
     pub(crate) fn ask_again(&mut self) {
         self.wanted = !self.queue.is_empty();
+    }
+
+    /// Makes the confirmed reads wait for a new read index. Their current one may refer to an
+    /// uncommitted entry ([`Raft::commit_early`](super::Raft::commit_early)) that a new leader
+    /// drops, so that the log might never reach it.
+    pub(crate) fn forget_indexes(&mut self) {
+        let request_id = self.queue.front().map_or(self.last_request_id, |read| read.request_id);
+        for (ReadReady { stream, ticket, .. }, submitted_ms) in self.confirmed.drain(..).rev() {
+            self.queue.push_front(OwnRead { request_id, stream, ticket, submitted_ms });
+        }
     }
 
     /// Marks the request for resending if the response is so late that it or the request must have
@@ -146,7 +157,7 @@ struct PendingRound {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Rounds {
     current: Round,
-    /// At most one request per reader, since a later request covers the earlier ones.
+    /// At most one read and one lease per reader, since a later request covers the earlier ones.
     gathering: Vec<Request>,
     inflight: VecDeque<PendingRound>,
 }
@@ -167,26 +178,29 @@ impl Rounds {
     }
 
     pub(crate) fn gather(&mut self, reader: MemberId, id: u64) {
-        match self.gathering.iter_mut().find(|request| request.reader == reader) {
+        let is_alike =
+            |it: &&mut Request| it.reader == reader && is_lease_id(it.id) == is_lease_id(id);
+        match self.gathering.iter_mut().find(is_alike) {
             Some(request) => request.id = request.id.max(id),
             None => self.gathering.push(Request { reader, id }),
         }
     }
 
-    /// Starts a round for all collected requests, if there are any and the in-flight limit allows
-    /// it. `commit_index` must cover every entry that was committed when they were collected.
+    /// Whether requests have been collected, and the in-flight limit allows another round.
+    pub(crate) fn can_begin(&self) -> bool {
+        !self.gathering.is_empty() && self.inflight.len() < ROUNDS_INFLIGHT_MAX
+    }
+
+    /// Starts a round for all collected requests, if it [can](Self::can_begin). `index` must cover
+    /// every entry that was committed when they were collected.
     /// Precondition: an entry of this term is committed (dissertation 6.4, step 1).
-    pub(crate) fn begin(&mut self, commit_index: Index) -> bool {
-        if self.gathering.is_empty() || self.inflight.len() >= ROUNDS_INFLIGHT_MAX {
+    pub(crate) fn begin(&mut self, index: Index) -> bool {
+        if !self.can_begin() {
             return false;
         }
         self.current = self.current.next();
         let requests = mem::take(&mut self.gathering);
-        self.inflight.push_back(PendingRound {
-            round: self.current,
-            index: commit_index,
-            requests,
-        });
+        self.inflight.push_back(PendingRound { round: self.current, index, requests });
         true
     }
 

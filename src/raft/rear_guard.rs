@@ -5,6 +5,8 @@
 //! no quorum is left to commit it. The remaining voters have every acknowledged write and can
 //! recover without that entry ([`Raft::force_recover_skipping`]). The protocol is unchanged: the
 //! leader just reports a lower commit index, which is always safe.
+//!
+//! A follower may take the leader's place for its own batches ([`Raft::commit_early`]).
 
 use super::Raft;
 use super::role::Role;
@@ -14,9 +16,9 @@ use super::types::Index;
 pub(super) struct RearGuard {
     pub(super) is_on: bool,
     /// The last entry that the caller has applied.
-    applied_index: Index,
-    /// The last entry that this member committed as leader, and is therefore the first to apply.
-    tried_index: Index,
+    pub(super) applied_index: Index,
+    /// The last entry that this member committed by itself, and is therefore the first to apply.
+    pub(super) tried_index: Index,
     /// Whether the previous output deferred its append requests to the next one.
     has_deferred: bool,
 }

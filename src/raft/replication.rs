@@ -6,9 +6,12 @@
 
 use std::sync::Arc;
 
+use smallvec::SmallVec;
+
 use super::message::{Body, Message};
 use super::progress::{Progress, ProgressState};
 use super::quorum::reached_by_quorum;
+use super::rear_guard::RearGuard;
 use super::role::{Leader, Role};
 use super::types::{
     Configuration, Entry, EntryBody, Index, MemberId, Millis, Payload, Round, Seq, Stream, Term,
@@ -25,6 +28,8 @@ pub(crate) struct Acknowledgement {
     leader_id: MemberId,
     match_index: Index,
     round: Round,
+    /// No response at all has been sent since the last request.
+    is_awaited: bool,
 }
 
 impl Raft {
@@ -75,6 +80,7 @@ impl Raft {
         self.configurations.push((index, configuration));
         self.prune_shutdown_notices();
         self.sync_peers();
+        self.review_leases();
     }
 
     /// Whether this member accepts batches and membership changes: it is the leader, and no
@@ -142,8 +148,10 @@ impl Raft {
             leader_id: from,
             match_index,
             round,
+            is_awaited: true,
         });
         due.leader_id = from;
+        due.is_awaited = true;
         due.match_index = due.match_index.max(match_index);
         due.round = due.round.max(round);
     }
@@ -293,6 +301,7 @@ impl Raft {
         let reached = Index(reached_by_quorum(self.configuration(), |id| {
             if id == self.id { last_index.0 } else { leader.match_index(id).0 }
         }));
+        let reached = reached.min(leader.lease_limit(self.id));
         // Raft 5.4.2: only entries of the current term commit by counting replicas. Earlier entries
         // commit along with them.
         if reached <= self.commit_index || self.log.term_at(reached) != Some(self.term) {
@@ -311,6 +320,8 @@ impl Raft {
         let confirmers = if asking { self.round_confirmers() } else { 0 };
         let released = self.released_index();
         let Role::Leader(leader) = &mut self.role else { return };
+        let sent_before: SmallVec<[_; 4]> =
+            leader.peers.iter().map(|peer| (peer.id, peer.next_index.previous())).collect();
         let (round, before) = (leader.rounds.current(), leader.noop_index.previous());
         let (now, patience_ms) =
             (self.now.monotonic_ms, SILENT_HEARTBEATS * self.config.heartbeat_interval_ms);
@@ -357,6 +368,7 @@ impl Raft {
                 self.out.messages.push(Message { from, to, term, body });
             }
         }
+        self.expect_early_commits(&sent_before);
     }
 
     /// A bitmask of the peers to contact just to confirm a read round: the fewest that form a
@@ -389,15 +401,36 @@ impl Raft {
     }
 
     /// Acknowledges all requests of this pass at once.
-    pub(super) fn send_acknowledgement(&mut self) {
+    pub(super) fn send_acknowledgement(&mut self, has_committed_early: bool) {
         // Every commit quorum must include a follower that will survive a fatal entry.
         if self.rear_guard.is_at_risk() {
-            return;
+            return self.acknowledge_survived(has_committed_early);
         }
-        if let Some(due) = self.unacknowledged.take() {
-            let Acknowledgement { leader_id, match_index, round } = due;
-            self.send(leader_id, Body::AppendAccepted { match_index, round });
+        if let Some(Acknowledgement { leader_id, match_index, round, .. }) =
+            self.unacknowledged.take()
+        {
+            self.acknowledge(leader_id, match_index, round);
         }
+    }
+
+    /// A follower that is applying entries that it committed early acknowledges only the earlier
+    /// ones. It still responds, so that it counts as alive if that takes long.
+    fn acknowledge_survived(&mut self, has_committed_early: bool) {
+        let RearGuard { applied_index, tried_index, .. } = self.rear_guard;
+        let is_former_leader = self.log.term_at(tried_index) != Some(self.term);
+        let Some(due) = self.unacknowledged.as_mut().filter(|_| !is_former_leader) else { return };
+        let (leader_id, match_index) = (due.leader_id, due.match_index.min(applied_index));
+        // After an early commit, the full acknowledgement usually follows in the same pass.
+        if match_index > self.acknowledged_index || due.is_awaited && !has_committed_early {
+            due.is_awaited = false;
+            let round = due.round;
+            self.acknowledge(leader_id, match_index, round);
+        }
+    }
+
+    fn acknowledge(&mut self, leader_id: MemberId, match_index: Index, round: Round) {
+        self.acknowledged_index = self.acknowledged_index.max(match_index);
+        self.send(leader_id, Body::AppendAccepted { match_index, round });
     }
 }
 

@@ -2,6 +2,7 @@
 //! that outlives a role (term, vote, log) is stored in the member.
 
 use super::Raft;
+use super::lease::Grantor;
 use super::progress::Progress;
 use super::quorum::Votes;
 use super::read::Rounds;
@@ -25,6 +26,7 @@ pub(crate) struct Leader {
     /// Removed members, each with the last commit index sent to it.
     pub(crate) departed: Vec<(MemberId, Index)>,
     pub(crate) rounds: Rounds,
+    pub(crate) grantor: Grantor,
     /// The index of this term's no-op. Reads, and commits of entries from earlier terms, wait for
     /// it.
     pub(crate) noop_index: Index,
@@ -104,6 +106,7 @@ impl Raft {
             peers: Vec::new(),
             departed: Vec::new(),
             rounds: Rounds::default(),
+            grantor: Grantor::new(self.announced_lease_ms()),
             noop_index: self.log.last_index().next(),
             elected_ms: self.now.monotonic_ms,
             heartbeat_ms: self.now.monotonic_ms,
@@ -127,7 +130,11 @@ impl Raft {
         // Batches sent to the previous leader may be lost, so resend them. Duplicates are filtered
         // out by sequence number.
         self.origin.rewind();
+        if self.commits_early() && before.0 != self.term {
+            self.own_reads.forget_indexes();
+        }
         self.own_reads.ask_again();
+        self.forget_lease();
         match leader_id {
             Some(leader_id) => {
                 self.leaderless_ms = None;

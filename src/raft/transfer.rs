@@ -49,6 +49,7 @@ impl Raft {
         let deadline_ms = self.now.monotonic_ms + self.config.election_timeout_ms;
         self.transfer = Some(Transfer { target, deadline_ms });
         self.dirty = true;
+        self.review_leases();
         self.send_timeout_now();
         Ok(())
     }
@@ -70,6 +71,10 @@ impl Raft {
     pub(super) fn send_timeout_now(&mut self) {
         let Some(Transfer { target, deadline_ms }) = self.transfer else { return };
         if self.now.monotonic_ms + self.transfer_margin_ms() >= deadline_ms {
+            return;
+        }
+        // Otherwise the target would have to wait for the leases to expire.
+        if self.announced_lease_ms() > 0 {
             return;
         }
         let last_index = self.log.last_index();
