@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use super::fleet::Fleet;
 use super::record::{History, Names};
 use super::workload::Window;
-use super::{CLIENTS_MAX, OPTIONS, disturb, edn, summary, this_build, variable, verify};
+use super::{
+    CLIENTS_MAX, OPTIONS, disturb, edn, summary, this_build, variable, verify, verify_transactions,
+};
 use crate::chaos::random::Random;
 use crate::chaos::swarm::check_digests;
 use crate::cluster::Layout;
@@ -74,5 +76,6 @@ fn redis_py_records_a_linearizable_history_beside_other_clients() {
     let mut history = [window.finish(CLIENTS_MAX as u32), theirs].concat();
     history.sort_by_key(|operation| (operation.invoked_ns, operation.process));
     verify(window.name(), &history);
+    verify_transactions(&window);
     check_digests(&fleet.ports());
 }

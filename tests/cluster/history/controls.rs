@@ -14,6 +14,9 @@ use super::patch;
 use super::proxy::{Passage, Traffic};
 use super::record::{Names, Op, Outcome};
 use super::stage::{DEFAULT_MS, NEVER_MS, Schedule, Stage, play};
+use super::transactions::check::Anomaly;
+use super::transactions::request::{Connection, Form, Request};
+use super::transactions::{self, Step};
 use super::workload::Window;
 use super::{CLIENTS_MAX, check, disturb, this_build};
 use crate::chaos::random::Random;
@@ -174,7 +177,8 @@ fn a_build_whose_processes_keep_their_identity_is_convicted_of_losing_writes() {
     check_control("same-identity-after-restart", vote_after_amnesia);
 }
 
-/// Runs the regular clients and faults, starting at `fault`, until a violation is detected.
+/// Runs the regular clients and `fault` until the check of each key and the check across keys have
+/// both detected a violation.
 fn convict_by_the_ordinary_history(build: &Build<'_>, options: &str, fault: Fault) {
     let options = format!("{} {options}", super::OPTIONS);
     let mut fleet = Fleet::start(3, Layout::Folded, &options, build);
@@ -182,6 +186,7 @@ fn convict_by_the_ordinary_history(build: &Build<'_>, options: &str, fault: Faul
     let mut random = Random::new(1);
     let is_wanted = |known: &Fault| *known == fault;
     let first = FAULTS.iter().position(is_wanted).unwrap();
+    let (mut by_key, mut across_keys) = (false, false);
     let convicted = (0..ROUNDS_MAX).any(|round| {
         let window = Window::new("convicted", round, 5, fleet.ports(), &names);
         let mut next = first;
@@ -189,9 +194,15 @@ fn convict_by_the_ordinary_history(build: &Build<'_>, options: &str, fault: Faul
         disturb(&window, &mut fleet, &mut random, &mut next, end);
         let verdict = check::check(&window.finish(CLIENTS_MAX as u32));
         println!("history: {verdict:?}");
-        verdict.is_err()
+        by_key |= verdict.is_err();
+        let verdict = transactions::check::check(&window.transactions.history());
+        if let Err(anomaly @ Anomaly::AcrossKeys(_)) = verdict {
+            println!("history: {anomaly}");
+            across_keys = true;
+        }
+        by_key && across_keys
     });
-    assert!(convicted, "stale reads were not noticed in {ROUNDS_MAX} windows");
+    assert!(convicted, "stale reads went unnoticed: by key {by_key}, across keys {across_keys}");
 }
 
 /// A server option allows these stale reads.
@@ -205,4 +216,26 @@ fn reads_without_a_quorum_are_convicted_by_the_ordinary_history() {
 fn reads_without_a_round_are_convicted_by_the_ordinary_history() {
     let build = control("read-without-round");
     convict_by_the_ordinary_history(&build.build(), "", Fault::Stubborn);
+}
+
+/// The bug is in the client here. Like a careless connection pool, it spreads a pipeline over two
+/// nodes, so that a read overtakes the write before it.
+#[test]
+fn a_pipeline_that_is_spread_over_two_nodes_is_convicted_of_reordering() {
+    let fleet = Fleet::start(3, Layout::Folded, "", &this_build());
+    let leader = fleet.leader();
+    let [mut writer, mut reader] = [fleet.others(&[leader])[0], leader].map(|node| Connection {
+        client: fleet.nodes[node].client(),
+        number: 0,
+        node,
+    });
+    let single = |step| vec![Request { form: Form::Single, steps: vec![step] }];
+    let key = || "text".to_owned();
+    fleet.network.set(&[writer.node], &fleet.all(), Passage::Stalled);
+    let write = writer.send(single(Step::Append { key: key(), value: 1 }), None);
+    let read = reader.send(single(Step::Read { key: key(), values: Vec::new() }), None);
+    let read = reader.receive(read).unwrap();
+    fleet.network.heal();
+    let verdict = transactions::check::check(&[writer.receive(write).unwrap(), read].concat());
+    assert!(matches!(verdict, Err(Anomaly::PipelineOrder(_))), "{verdict:?}");
 }

@@ -1,6 +1,7 @@
 //! Checks that a running cluster is linearizable. Clients on all nodes record their requests and
 //! replies while processes are killed, paused and partitioned. Third-party checkers must then find
-//! a valid order for the history.
+//! a valid order for the history of each key, and [`transactions`] one across keys that also keeps
+//! the order of pipelines.
 //!
 //! `MAYFLY_HISTORY_SECONDS=600 MAYFLY_HISTORY_SEED=7 cargo test --test cluster history --
 //! --nocapture` runs each history for ten minutes with a different seed. By default each runs for
@@ -22,6 +23,7 @@ mod qualification;
 mod record;
 mod spec;
 mod stage;
+mod transactions;
 mod workload;
 
 use std::fs;
@@ -40,6 +42,7 @@ use edn::Model;
 use fleet::{Build, Fleet};
 use nemesis::{FAULTS, Nemesis};
 use record::{History, Names, Operation, Outcome};
+use transactions::Status;
 use workload::Window;
 
 /// A log that is compacted continuously, and enough time for an election.
@@ -97,6 +100,7 @@ fn run(name: &str, count: u16, layout: Layout, quarter: usize) {
         disturb(&window, &mut fleet, &mut random, &mut next, end);
         let history = window.finish(CLIENTS_MAX as u32);
         verify(window.name(), &history);
+        verify_transactions(&window);
         check_digests(&fleet.ports());
         windows.push((window, history));
     }
@@ -123,12 +127,16 @@ fn disturb(
     let nodes = fleet.len();
     thread::scope(|scope| {
         let guard = StopGuard(window);
-        let clients: Vec<_> = (0..CLIENTS_MAX.min(3 * nodes))
+        let mut clients: Vec<_> = (0..CLIENTS_MAX.min(3 * nodes))
             .map(|client| {
                 let random = Random::new(random.below(1 << 30) as u64);
                 scope.spawn(move || window.run_client(client as u32, client % nodes, random))
             })
             .collect();
+        clients.extend((0..nodes).map(|node| {
+            let random = Random::new(random.below(1 << 30) as u64);
+            scope.spawn(move || window.run_transactions(node, random))
+        }));
         let seed = random.below(1 << 30) as u64;
         let mut nemesis = Nemesis { fleet, window, random: Random::new(seed), next: *next };
         for fault in 0..FAULTS_A_WINDOW {
@@ -169,14 +177,40 @@ fn verify(name: &str, history: &[Operation]) {
     }
 }
 
+/// Fails the test if the window's transactions have no valid order. No clients may run.
+fn verify_transactions(window: &Window<'_>) {
+    let name = window.name();
+    window.transactions.read_all(&window.ports);
+    let history = window.transactions.history();
+    let began = Instant::now();
+    let verdict = transactions::check::check(&history);
+    let [answered, refused, unknown] = [Status::Answered, Status::Refused, Status::Unknown]
+        .map(|status| history.iter().filter(|one| one.status == status).count());
+    println!(
+        "history: {name}: transactions: {answered} answered, {refused} refused, {unknown} unknown \
+         ({:?})",
+        began.elapsed()
+    );
+    if let Err(anomaly) = verdict {
+        let path = failures_folder().join(format!("{name}-transactions.txt"));
+        let lines: Vec<String> = history.iter().map(ToString::to_string).collect();
+        fs::create_dir_all(failures_folder()).unwrap();
+        fs::write(&path, lines.join("\n")).unwrap();
+        panic!("{name}, kept in {path:?}: {anomaly}");
+    }
+}
+
+fn failures_folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("target/histories")
+}
+
 /// Writes a history if it is wrong, or if all histories are wanted.
 fn keep(name: &str, history: &[Operation], is_wrong: bool) {
     if let Ok(folder) = std::env::var("MAYFLY_HISTORY_DIR") {
         export(Path::new(&folder), name, history);
     }
     if is_wrong {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/histories");
-        println!("history: {name} is kept: {:?}", export(&folder, name, history));
+        println!("history: {name} is kept: {:?}", export(&failures_folder(), name, history));
     }
 }
 

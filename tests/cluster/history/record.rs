@@ -157,7 +157,7 @@ impl Names {
 }
 
 /// Classifies an error reply. `before` has the replies to the operation's earlier commands.
-fn outcome_of_error(text: &str, before: &[Value]) -> Result<Outcome, String> {
+pub fn outcome_of_error(text: &str, before: &[Value]) -> Result<Outcome, String> {
     match text.split(' ').next() {
         Some("NOCLUSTER" | "LOADING" | "CLUSTERDOWN" | "EXECABORT") => {
             Ok(Outcome::Fail(text.to_owned()))

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::edn::Model;
 use super::record::{History, Names, Op, Operation, Outcome, Reply, perform};
+use super::transactions::workload::Workload;
 use crate::chaos::random::Random;
 use crate::client::Client;
 use crate::wait;
@@ -24,7 +25,7 @@ pub const OPERATIONS_MAX: usize = 300;
 const UNKNOWN_MAX: usize = 6;
 
 /// Delay before retrying a node that is not serving.
-const RETRY: Duration = Duration::from_millis(30);
+pub const RETRY: Duration = Duration::from_millis(30);
 
 /// A key, and the number of operations on it so far.
 pub struct Key {
@@ -46,8 +47,8 @@ pub struct Window<'a> {
     pub keys: Vec<Key>,
     pub ports: Vec<u16>,
     pub names: &'a Names,
-    /// Whether the nodes support MULTI.
-    pub transactions: bool,
+    /// The history across keys, which has keys and clients of its own.
+    pub transactions: Workload,
     pub stop: AtomicBool,
     /// For each node, whether its clients are currently read-only. Reads queue behind writes that
     /// cannot commit, so a node without writes exposes different bugs.
@@ -69,7 +70,6 @@ impl<'a> Window<'a> {
                 unknown: AtomicUsize::new(0),
             })
         });
-        let transactions = knows_transactions(ports[0]);
         let stop = AtomicBool::new(false);
         let quiet = ports.iter().map(|_| AtomicBool::new(false)).collect();
         Self {
@@ -77,7 +77,7 @@ impl<'a> Window<'a> {
             keys: keys.collect(),
             ports,
             names,
-            transactions,
+            transactions: Workload::new(number),
             stop,
             quiet,
             complaints: Mutex::default(),
@@ -132,6 +132,14 @@ impl<'a> Window<'a> {
         }
     }
 
+    /// Runs a client that sends transactions to the node at `node` until the window is closed.
+    pub fn run_transactions(&self, node: usize, random: Random) {
+        let (target, quiet) = ((node, self.ports[node]), &self.quiet[node]);
+        if let Err(complaint) = self.transactions.run_client(target, random, quiet, &self.stop) {
+            self.complaints.lock().unwrap().push(complaint);
+        }
+    }
+
     /// Reads every key once at every node, one after the other. No other clients may run.
     pub fn read_all(&self, client: u32) -> History {
         let mut history = Vec::new();
@@ -165,11 +173,6 @@ impl Drop for Window<'_> {
             super::keep(&format!("{}-unfinished", self.name), &journal, true);
         }
     }
-}
-
-fn knows_transactions(port: u16) -> bool {
-    let mut client = Client::connect(port);
-    client.call("MULTI").text() == "OK"
 }
 
 struct Worker<'a> {
@@ -243,8 +246,8 @@ impl Worker<'_> {
             Model::Counter if percent < 70 => Op::Increment,
             Model::Counter => Op::Get,
             Model::List => match percent {
-                0..30 if self.window.transactions => Op::AppendAndRange(value),
-                0..60 => Op::Append(value),
+                0..30 => Op::AppendAndRange(value),
+                30..60 => Op::Append(value),
                 _ => Op::Range,
             },
             Model::Register => {
