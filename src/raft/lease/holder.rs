@@ -7,13 +7,6 @@ use crate::raft::types::{Index, Millis};
 /// A lease is renewed at least this often per election timeout, which is twice its duration.
 const RENEWALS_PER_TIMEOUT: Millis = 8;
 
-/// The log clock runs at most `1 / LOG_CLOCK_LEAD_SHARE` faster than a lease clock: 10% for
-/// slewing, compounded with 10% of drift.
-const LOG_CLOCK_LEAD_SHARE: Millis = 4;
-
-/// Both clocks are rounded to whole milliseconds, and the log clock may round up by two.
-const ROUNDING_MS: Millis = 4;
-
 /// What a valid lease guarantees to the reads that have arrived so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -21,10 +14,8 @@ pub struct Lease {
     /// No later entry is committed, and this member's log has all entries up to here. A read may
     /// run before these are applied if none of them affects its result.
     pub through: Index,
-    /// An estimate of the leader's log clock.
+    /// An estimate of the leader's log clock, as in [`ReadReady`](crate::raft::ReadReady).
     pub at_ms: Millis,
-    /// The leader's log clock is no later than this.
-    pub latest_ms: Millis,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -94,12 +85,8 @@ impl Raft {
         let received_ms = *grant.received_ms.get_or_insert(clock_ms);
         let age_ms = clock_ms.saturating_sub(grant.asked_ms);
         let is_valid = is_wanted && age_ms < grant.duration_ms && grant.index <= through;
-        let lead_ms = age_ms + age_ms / LOG_CLOCK_LEAD_SHARE + ROUNDING_MS;
-        is_valid.then(|| Lease {
-            through,
-            at_ms: grant.at_ms.saturating_add(clock_ms.saturating_sub(received_ms)),
-            latest_ms: grant.at_ms.saturating_add(lead_ms).max(self.log.last_at_ms()),
-        })
+        let at_ms = grant.at_ms.saturating_add(clock_ms.saturating_sub(received_ms));
+        is_valid.then_some(Lease { through, at_ms })
     }
 
     /// Gives back the lease, including any grant that is still in flight.

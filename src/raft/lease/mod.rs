@@ -50,8 +50,8 @@ impl Raft {
     /// Grants, expires and renews leases. Returns this member's lease, if it is valid for the reads
     /// that arrived before `clock_ms`.
     ///
-    /// `clock_ms` and the time given to [`Self::set_now`] must have been read after the arrival of
-    /// every message that was passed to [`Self::step`]. The clock must start near 0.
+    /// `clock_ms` must have been read after the arrival of every message that was passed to
+    /// [`Self::step`]. It must be below 2^42.
     pub fn advance_leases(&mut self, clock_ms: Millis) -> Option<Lease> {
         self.renew_lease(clock_ms);
         self.grant_leases(clock_ms);
