@@ -30,14 +30,21 @@ pub enum ClusterError {
 
 pub struct Cluster {
     binary: String,
-    /// Added to the command line of every node.
-    options: String,
     nodes: Vec<Node>,
 }
 
 struct Node {
     port: u16,
+    /// Added to its command line.
+    options: String,
     process: Option<Guard>,
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        // Nodes that are stopped one by one would wait for replacements to copy their data.
+        self.kill_all();
+    }
 }
 
 impl Cluster {
@@ -49,27 +56,28 @@ impl Cluster {
     /// Like [`Cluster::start`], on consecutive ports from `first`. The next `room` ports are
     /// reserved for nodes that [`Cluster::launch`] adds.
     pub fn start_at(first: u16, nodes: u16, room: u16) -> Result<Self, ClusterError> {
-        Self::assemble(first, nodes, room, "")
+        Self::assemble(first, nodes, vec![String::new(); usize::from(nodes + room)])
     }
 
     /// Like [`Cluster::start`], with further options. Also waits until the cluster has reached its
     /// highest level.
     pub fn start_with(nodes: u16, options: &str) -> Result<Self, ClusterError> {
-        let cluster = Self::assemble(free_ports(nodes)?, nodes, 0, options)?;
-        let is_upgraded = |port: &u16| {
-            raft_info(*port).is_some_and(|it| it.count("raft_level") == it.count("raft_level_max"))
-        };
-        wait_for("rise to the highest level", START_TIME, || {
-            cluster.live_ports().iter().all(is_upgraded).then_some(())
-        })?;
+        Self::start_each_with(free_ports(nodes)?, vec![options.to_owned(); nodes.into()])
+    }
+
+    /// Like [`Cluster::start_with`], with one node for each item of `options`, on consecutive ports
+    /// from `first`.
+    pub fn start_each_with(first: u16, options: Vec<String>) -> Result<Self, ClusterError> {
+        let cluster = Self::assemble(first, options.len() as u16, options)?;
+        await_highest_level(&cluster.live_ports())?;
         Ok(cluster)
     }
 
-    fn assemble(first: u16, nodes: u16, room: u16, options: &str) -> Result<Self, ClusterError> {
-        let ports = first..first + nodes + room;
-        let nodes_of = ports.map(|port| Node { port, process: None }).collect();
-        let mut cluster =
-            Self { binary: mayfly_binary()?, options: options.to_owned(), nodes: nodes_of };
+    /// Starts the first `nodes` nodes.
+    fn assemble(first: u16, nodes: u16, options: Vec<String>) -> Result<Self, ClusterError> {
+        let node = |(options, port)| Node { port, options, process: None };
+        let all = options.into_iter().zip(first..).map(node).collect();
+        let mut cluster = Self { binary: mayfly_binary()?, nodes: all };
         cluster.run(first, "--init-now")?;
         for port in first + 1..first + nodes {
             cluster.launch(port)?;
@@ -114,7 +122,7 @@ impl Cluster {
         // The kernel closes an io_uring, and the sockets that it holds, shortly after its process
         // ends.
         wait_for("free ports", START_TIME, || is_free(port).then_some(()))?;
-        let options = &self.options;
+        let options = &self.node(port).options;
         let arguments = words(&format!("node --port {port} --loglevel warning {role} {options}"));
         let process = Guard::start(&self.binary, &arguments, Printed::Discarded)?;
         self.node(port).process = Some(process);
@@ -211,6 +219,16 @@ impl Cluster {
         let node = self.nodes.iter_mut().find(|node| node.port == port);
         node.expect("invariant: one of our nodes")
     }
+}
+
+/// Waits until the nodes at `ports` run at the highest level that they support.
+pub fn await_highest_level(ports: &[u16]) -> Result<(), ProcessError> {
+    let is_upgraded = |port: &u16| {
+        raft_info(*port).is_some_and(|it| it.count("raft_level") == it.count("raft_level_max"))
+    };
+    wait_for("rise to the highest level", START_TIME, || {
+        ports.iter().all(is_upgraded).then_some(())
+    })
 }
 
 /// Whether the node at `port` is one of exactly `voters` voters, knows a leader, and has no

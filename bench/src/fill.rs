@@ -6,7 +6,7 @@ use crate::client::{Client, ClientError};
 use crate::interrupt;
 use crate::process::ProcessError;
 
-/// Keys in one MSET.
+/// Keys, fields or members in one command.
 const KEYS_PER_COMMAND: u32 = 500;
 
 /// The pipeline depth: enough to keep the server busy, but small enough for the replies to fit into
@@ -35,6 +35,16 @@ pub fn long_key(number: impl Into<u64>) -> String {
 
 /// Sets the keys with the numbers below `count`, each to `value(number)`.
 pub fn fill(port: u16, count: u32, value: impl Fn(u32) -> String) -> Result<(), FillError> {
+    fill_pairs(port, &["MSET"], count, |number| [key(number), value(number)])
+}
+
+/// Sends `command` repeatedly, followed by `pair(number)` for the numbers below `count`.
+pub fn fill_pairs(
+    port: u16,
+    command: &[&str],
+    count: u32,
+    pair: impl Fn(u32) -> [String; 2],
+) -> Result<(), FillError> {
     let mut client = Client::connect(port)?;
     let mut next = 0;
     while next < count {
@@ -44,9 +54,9 @@ pub fn fill(port: u16, count: u32, value: impl Fn(u32) -> String) -> Result<(), 
         let mut commands = 0;
         while commands < COMMANDS_IN_FLIGHT && next < count {
             let end = count.min(next.saturating_add(KEYS_PER_COMMAND));
-            let pairs = (next..end).flat_map(|number| [key(number), value(number)]);
-            let words: Vec<String> = std::iter::once("MSET".to_owned()).chain(pairs).collect();
-            client.queue(&words.iter().map(String::as_str).collect::<Vec<_>>());
+            let pairs: Vec<String> = (next..end).flat_map(&pair).collect();
+            let arguments = command.iter().copied().chain(pairs.iter().map(String::as_str));
+            client.queue(&arguments.collect::<Vec<_>>());
             next = end;
             commands += 1;
         }

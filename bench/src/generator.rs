@@ -7,9 +7,10 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::machine;
+use crate::peers::{PeerError, RedisOption};
 use crate::process::{ProcessError, children_cpu_time};
 use crate::redis_benchmark::{self, BenchmarkError, Keys, Load};
-use crate::server::{LocalCluster, RedisServer, ServerError, leader_among, loadgen_binary};
+use crate::server::{LocalCluster, ServerError, leader_among, loadgen_binary};
 use crate::stats::Summary;
 use crate::table::{Table, csv_line};
 
@@ -40,12 +41,16 @@ pub struct Options {
     /// Print CSV instead of the table
     #[arg(long)]
     csv: bool,
+    #[command(flatten)]
+    redis: RedisOption,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum GeneratorError {
     #[error(transparent)]
     Server(#[from] ServerError),
+    #[error(transparent)]
+    Peer(#[from] PeerError),
     #[error(transparent)]
     Process(#[from] ProcessError),
     #[error("{generator}: {source}")]
@@ -65,7 +70,7 @@ struct Sample {
 pub fn run(options: &Options) -> Result<(), GeneratorError> {
     let loadgen = loadgen_binary()?;
     let programs = [&loadgen[..], "redis-benchmark"];
-    let redis = RedisServer::start()?;
+    let redis = options.redis.find()?.start()?;
     let cluster = LocalCluster::start(3, "")?;
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();
     let servers = [("redis-server", redis.endpoint.port), ("cluster", leader_among(&ports)?)];

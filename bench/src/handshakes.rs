@@ -9,6 +9,7 @@ use clap::{Args, value_parser};
 
 use crate::client::{Client, ClientError};
 use crate::machine;
+use crate::peers::{Peer, PeerError, RedisOption};
 use crate::probe::{self, Latencies, Sample};
 use crate::redis_benchmark::{self, BenchmarkError};
 use crate::server::{
@@ -42,15 +43,19 @@ pub struct Options {
     /// Niceness of the connecting clients; at 19, their handshakes take no CPU from the servers
     #[arg(long, default_value_t = 0, value_parser = value_parser!(u8).range(0..=19))]
     nice: u8,
-    /// Compare with this binary, which must accept redis-server's options
-    #[arg(long, value_name = "PATH", default_value = "redis-server")]
-    server: String,
+    /// Compare with this binary, which must accept redis-server's options, instead of Redis
+    #[arg(long, value_name = "PATH", conflicts_with = "redis")]
+    server: Option<String>,
+    #[command(flatten)]
+    redis: RedisOption,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakesError {
     #[error(transparent)]
     Server(#[from] ServerError),
+    #[error(transparent)]
+    Peer(#[from] PeerError),
     #[error(transparent)]
     Client(#[from] ClientError),
     #[error("the connecting clients: {0}")]
@@ -64,10 +69,14 @@ pub fn run(options: &Options) -> Result<(), HandshakesError> {
     let generator = loadgen_binary()?;
     let certificates = Certificates::new()?;
     let room = room_for(options.clients + options.others);
-    let redis = RedisServer::start_rival(&options.server, &room, Some(&certificates))?;
+    let Peer { name, program } = match &options.server {
+        Some(program) => Peer { name: program.clone(), program: program.clone() },
+        None => options.redis.find()?,
+    };
+    let redis = RedisServer::start_rival(&program, &room, Some(&certificates))?;
     let cluster = LocalCluster::start_with_tls(3, &room, &certificates, Links::Plain)?;
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();
-    let names = [&options.server[..], "mayfly, leader", "mayfly, follower"];
+    let names = [&name[..], "mayfly, leader", "mayfly, follower"];
     let mut rows = Vec::new();
     for (way, tls) in [("plain", None), ("TLS", Some(&certificates))] {
         rows.extend((0..names.len()).map(|at| (format!("{way}: {}", names[at]), at, tls, vec![])));

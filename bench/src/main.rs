@@ -11,6 +11,7 @@ mod compare;
 mod consensus;
 mod failover;
 mod fill;
+mod floor;
 mod footprint;
 mod generator;
 mod guard;
@@ -25,6 +26,7 @@ mod peers;
 mod probe;
 mod process;
 mod redis_benchmark;
+mod relay;
 mod repeat;
 mod replicated;
 mod roles;
@@ -53,8 +55,12 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Compare the throughput of a local cluster and redis-server in interleaved runs
-    Compare(compare::Options),
+    /// Compare a local cluster with Redis and Valkey: throughput, CPU time, and latency over slow
+    /// links
+    Compare(Box<compare::Options>),
+    /// Run one process of the relay floor, which `compare` starts
+    #[command(hide = true)]
+    Floor(floor::Options),
     /// Build another commit, and fail if a request costs over 5 % more CPU time or instructions now
     Guard(guard::Options),
     /// Measure a node joining a loaded cluster, compared with a redis-server replica's full sync
@@ -85,10 +91,15 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    interrupt::listen();
+    let command = Arguments::parse().command;
+    // The floor has nothing to clean up, so signals end it at once.
+    if !matches!(command, Command::Floor(_)) {
+        interrupt::listen();
+    }
     process::allow_all_files();
-    let outcome = match Arguments::parse().command {
+    let outcome = match command {
         Command::Compare(options) => compare::run(&options).map_err(|error| error.to_string()),
+        Command::Floor(options) => floor::run(&options).map_err(|error| format!("floor: {error}")),
         Command::Guard(options) => guard::run(&options).map_err(|error| error.to_string()),
         Command::Join(options) => join::run(&options).map_err(|error| error.to_string()),
         Command::Failover(options) => failover::run(&options).map_err(|error| error.to_string()),

@@ -1,4 +1,4 @@
-//! Finds, or installs, the versions of Redis and Valkey that `memory` and `cache` compare with.
+//! Finds, or installs, the versions of Redis and Valkey that the benchmarks compare with.
 
 use clap::Args;
 
@@ -8,11 +8,17 @@ use crate::server::{RedisServer, ServerError, words};
 const INSTALL_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/peers");
 
 #[derive(Args)]
-pub struct PeerOptions {
+pub struct RedisOption {
     /// Path of redis-server [default: version 8.8 from PATH, or else installed into target/peers
     /// with micromamba]
     #[arg(long, value_name = "PATH")]
     redis: Option<String>,
+}
+
+#[derive(Args)]
+pub struct PeerOptions {
+    #[command(flatten)]
+    redis: RedisOption,
     /// Path of valkey-server [default: version 9.1, found or installed in the same way]
     #[arg(long, value_name = "PATH")]
     valkey: Option<String>,
@@ -32,12 +38,17 @@ pub enum PeerError {
 pub struct Peer {
     /// With its version, such as `redis 8.8.0`.
     pub name: String,
-    program: String,
+    pub program: String,
 }
 
 impl Peer {
     pub fn start(&self) -> Result<RedisServer, ServerError> {
-        RedisServer::start_program(&self.program, free_ports(1)?, &[])
+        self.start_at(free_ports(1)?, "")
+    }
+
+    /// Starts it with further options. Returns when it answers.
+    pub fn start_at(&self, port: u16, options: &str) -> Result<RedisServer, ServerError> {
+        RedisServer::start_program(&self.program, port, &words(options))
     }
 
     fn find(
@@ -76,10 +87,15 @@ impl Peer {
     }
 }
 
+impl RedisOption {
+    pub fn find(&self) -> Result<Peer, PeerError> {
+        Peer::find("redis", "8.8", self.redis.as_ref())
+    }
+}
+
 impl PeerOptions {
     pub fn find(&self) -> Result<[Peer; 2], PeerError> {
-        let redis = Peer::find("redis", "8.8", self.redis.as_ref())?;
-        Ok([redis, Peer::find("valkey", "9.1", self.valkey.as_ref())?])
+        Ok([self.redis.find()?, Peer::find("valkey", "9.1", self.valkey.as_ref())?])
     }
 }
 

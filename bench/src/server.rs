@@ -65,15 +65,6 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
-    pub fn start() -> Result<Self, ServerError> {
-        Self::start_at(free_ports(1)?, "")
-    }
-
-    /// Starts it with further options. Returns when it answers.
-    pub fn start_at(port: u16, options: &str) -> Result<Self, ServerError> {
-        Self::start_program("redis-server", port, &words(options))
-    }
-
     /// Starts `program` at a free port, and with certificates at a TLS port as well.
     pub fn start_rival(
         program: &str,
@@ -290,6 +281,7 @@ fn the_lines_of_a_local_cluster_are_understood() {
 #[test]
 fn a_redis_server_that_cannot_start_is_an_error() {
     let port = free_ports(1).unwrap();
-    let error = RedisServer::start_at(port, "--no-such-option x").map(|it| it.endpoint);
+    let options = words("--no-such-option x");
+    let error = RedisServer::start_program("redis-server", port, &options).map(|it| it.endpoint);
     assert!(matches!(error, Err(ServerError::RedisEnded(at)) if at == port), "{error:?}");
 }

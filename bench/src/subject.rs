@@ -30,15 +30,6 @@ pub enum Subject {
     Peer(RedisServer),
 }
 
-impl Drop for Subject {
-    fn drop(&mut self) {
-        // Nodes that are stopped one by one would wait for replacements to copy their data.
-        if let Self::Mayfly(cluster) = self {
-            cluster.kill_all();
-        }
-    }
-}
-
 impl Subject {
     /// Starts `peer`, or else a cluster of `nodes` nodes at its highest level.
     pub fn start(peer: Option<&Peer>, nodes: u16) -> Result<Self, SubjectError> {

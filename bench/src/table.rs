@@ -35,6 +35,12 @@ impl Table {
         }
         text
     }
+
+    pub fn to_markdown(&self) -> String {
+        let mut lines = vec![markdown_line(&self.head), "|---".repeat(self.head.len()) + "|"];
+        lines.extend(self.rows.iter().map(|row| markdown_line(row)));
+        lines.join("\n") + "\n"
+    }
 }
 
 /// One row of a Markdown table.
@@ -92,5 +98,5 @@ fn columns_are_as_wide_as_their_widest_cell() {
     let mut table = Table::new(&["work", "µs"]);
     table.push(vec!["a".into(), "12345".into()]);
     assert_eq!(table.to_text(), "work     µs\na     12345\n");
-    assert_eq!(markdown_line(&["a".into(), "5".into()]), "| a | 5 |");
+    assert_eq!(table.to_markdown(), "| work | µs |\n|---|---|\n| a | 12345 |\n");
 }

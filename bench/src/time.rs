@@ -25,8 +25,27 @@ pub fn parse_seconds(text: &str) -> Result<Duration, String> {
     Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
 }
 
+/// Parses a duration with a unit, such as `1ms` or `250us`.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    let in_unit = |(unit, per_second)| {
+        let number: f64 = text.strip_suffix::<&str>(unit)?.parse().ok()?;
+        Duration::try_from_secs_f64(number / f64::from(per_second)).ok()
+    };
+    let parsed = [("us", 1_000_000u32), ("ms", 1000), ("s", 1)].into_iter().find_map(in_unit);
+    parsed.ok_or_else(|| "expected a duration such as 1ms or 250us".to_owned())
+}
+
 pub fn as_ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
+}
+
+#[test]
+fn a_duration_needs_a_unit() {
+    assert_eq!(parse_duration("0.5ms"), Ok(Duration::from_micros(500)));
+    assert_eq!(parse_duration("250us"), Ok(Duration::from_micros(250)));
+    for bad in ["1", "-1ms", "ms", "infs"] {
+        assert!(parse_duration(bad).is_err(), "{bad}");
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use mayfly::engine::script::Sha;
 
 use crate::client::Client;
-use crate::fill::{FillError, fill};
+use crate::fill::{FillError, fill, fill_pairs};
 use crate::redis_benchmark::{self, Keys, Load};
 
 /// The length of values that redis-benchmark has by default.
@@ -27,6 +27,23 @@ pub struct Work {
     pub load: Load,
     pub value_bytes: u32,
     pub is_tls: bool,
+    /// Replaces the name that is derived from the other fields.
+    pub label: Option<&'static str>,
+}
+
+/// The data that a workload runs on. Workloads with equal datasets can share one fill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Dataset {
+    shape: Shape,
+    keys: Keys,
+    value_bytes: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shape {
+    Strings,
+    Hash,
+    SortedSet,
 }
 
 /// Checks the name of a test on the command line.
@@ -51,7 +68,7 @@ impl Work {
         if let Keys::Random(count) = &mut load.keys {
             *count = (DATA_BYTES_MAX / value_bytes).min(*count).max(1);
         }
-        Self { load, value_bytes, is_tls: false }
+        Self { load, value_bytes, is_tls: false, label: None }
     }
 
     fn many_keys(&self) -> Option<(&str, u32)> {
@@ -88,6 +105,11 @@ impl Work {
 
     /// The display name of the test that a generator calls `title`, without default options.
     pub fn name_of(&self, title: &str) -> String {
+        let name = self.label.map_or_else(|| self.describe(title), str::to_owned);
+        if self.is_tls { name + " TLS" } else { name }
+    }
+
+    fn describe(&self, title: &str) -> String {
         let mut name = match self.many_keys() {
             Some((command, count)) => format!("{} of {count}", command.to_uppercase()),
             None if self.is_limiter() => "limiter in Lua".to_owned(),
@@ -102,9 +124,6 @@ impl Work {
         }
         if self.load.clients != redis_benchmark::CLIENTS_DEFAULT {
             name += &format!(" -c {}", self.load.clients);
-        }
-        if self.is_tls {
-            name += " TLS";
         }
         name
     }
@@ -134,12 +153,31 @@ impl Work {
         Ok(())
     }
 
-    /// Gives a value to every key that the work can name, so that each read finds one.
+    pub fn dataset(&self) -> Dataset {
+        let shape = match self.load.test.as_deref() {
+            Some("hset") => Shape::Hash,
+            Some("zadd") => Shape::SortedSet,
+            _ => Shape::Strings,
+        };
+        Dataset { shape, keys: self.load.keys, value_bytes: self.value_bytes }
+    }
+
+    /// Creates every key, field or member that the work can name, so that each read finds a value
+    /// and no table grows during a measurement.
     pub fn fill(&self, port: u16) -> Result<(), FillError> {
         let value = "x".repeat(self.value_bytes as usize);
-        match self.load.keys {
-            Keys::One => Ok(Client::connect(port)?.call(&["SET", KEY, &value]).map(drop)?),
-            Keys::Random(count) => fill(port, count, |_| value.clone()),
+        let Keys::Random(count) = self.load.keys else {
+            return Ok(Client::connect(port)?.call(&["SET", KEY, &value]).map(drop)?);
+        };
+        let element = |number: u32| format!("element:{number:012}");
+        match self.dataset().shape {
+            Shape::Strings => fill(port, count, |_| value.clone()),
+            Shape::Hash => {
+                fill_pairs(port, &["HSET", "myhash"], count, |at| [element(at), value.clone()])
+            }
+            Shape::SortedSet => {
+                fill_pairs(port, &["ZADD", "myzset"], count, |at| [at.to_string(), element(at)])
+            }
         }
     }
 }

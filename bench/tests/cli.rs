@@ -36,6 +36,14 @@ fn bad_arguments_are_refused_by_name() {
         ("compare --clients 10,0", "--clients"),
         ("compare --sizes 0", "--sizes"),
         ("compare -P 0", "--pipeline"),
+        ("compare --rows sets", "set-64k"),
+        ("compare --rows set --sizes 9", "--rows"),
+        ("compare --delay 1", "1ms"),
+        ("compare --delay 1s", "at most"),
+        ("compare --delay 1ms --tests get", "--delay"),
+        ("compare --delay 1ms --csv x", "--delay"),
+        ("compare --server a --valkey b", "--valkey"),
+        ("compare --seconds NaN", "--seconds"),
         ("guard", "BASE"),
         ("guard HEAD --rounds 0", "--rounds"),
         ("compare --tls-cluster", "--tls"),
@@ -81,10 +89,12 @@ fn help_names_every_command_and_event() {
 
 #[test]
 fn a_missing_peer_is_reported_with_its_option() {
-    let output = bench("memory --redis /nonexistent/redis-server");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains("--redis /nonexistent/redis-server"), "{said}");
+    for command in ["memory", "compare", "compare --delay 1ms", "join", "uses"] {
+        let output = bench(&format!("{command} --redis /nonexistent/redis-server"));
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{command}: {said}");
+        assert!(said.contains("--redis /nonexistent/redis-server"), "{command}: {said}");
+    }
 }
 
 #[test]

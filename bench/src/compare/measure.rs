@@ -37,6 +37,8 @@ pub struct Run {
 pub struct Sample {
     pub work: String,
     pub target: String,
+    /// Whether the target is a lone server. Ratios compare with the fastest of those.
+    pub is_lone: bool,
     pub round: u32,
     pub requests: u64,
     pub row: Row,
@@ -49,6 +51,8 @@ pub struct Sample {
 pub struct CpuTime {
     /// The process that the clients talk to.
     pub node_us: f64,
+    /// The process that used the most. On separate machines, it limits the throughput.
+    pub busiest_us: f64,
     /// All processes of the server: the cost of the whole cluster.
     pub all_us: f64,
 }
@@ -56,15 +60,17 @@ pub struct CpuTime {
 pub fn measure(servers: &Servers, work: &Work, run: &Run) -> Result<Vec<Sample>, CompareError> {
     let name = work.name();
     let mut requests = Vec::new();
-    for target in servers.targets()? {
+    for target in servers.targets(work)? {
         eprintln!("{name}, {}: warming up", target.name);
         work.prepare(target.endpoint.port)?;
-        requests.push(warm_up(&target, work, run)?);
+        servers.select(&target)?;
+        requests.push(warm_up(servers, &target, work, run)?);
     }
     let mut samples = Vec::new();
     for round in 1..=run.rounds {
-        for (target, requests) in servers.targets()?.iter().zip(&requests) {
-            let taken = sample(target, work, run, *requests, round)?;
+        for (target, requests) in servers.targets(work)?.iter().zip(&requests) {
+            servers.select(target)?;
+            let taken = sample(servers, target, work, run, *requests, round)?;
             if work.load.test.is_some() {
                 let rate = taken[0].row.requests_per_second / 1e3;
                 eprintln!("{name}, {}: round {round}: {rate:.0} k/s", target.name);
@@ -76,18 +82,23 @@ pub fn measure(servers: &Servers, work: &Work, run: &Run) -> Result<Vec<Sample>,
 }
 
 /// Runs the workload once as a warm-up, and returns how many requests a measurement should send.
-fn warm_up(target: &Target, work: &Work, run: &Run) -> Result<u64, CompareError> {
+fn warm_up(
+    servers: &Servers,
+    target: &Target,
+    work: &Work,
+    run: &Run,
+) -> Result<u64, CompareError> {
     let in_flight = work.requests_in_flight();
     if let Some(requests) = run.requests {
         let requests = requests.max(in_flight);
-        send(target, work, run, requests, None)?;
+        send(servers, target, work, run, requests, None)?;
         return Ok(requests);
     }
     // A first run of a few tens of milliseconds finds the order of magnitude, and a second one the
     // rate. More follow as long as startup costs, such as handshakes, dominate.
     let mut requests = in_flight * (FIRST_RUN_BYTES / work.bytes_in_flight()).clamp(1, 100);
     for number in 0..WARM_UP_RUNS_MAX {
-        let rows = send(target, work, run, requests, None)?;
+        let rows = send(servers, target, work, run, requests, None)?;
         let wanted = rows[0].requests_per_second * run.seconds;
         let last = requests;
         requests = (wanted as u64 / in_flight).max(10) * in_flight;
@@ -99,6 +110,7 @@ fn warm_up(target: &Target, work: &Work, run: &Run) -> Result<u64, CompareError>
 }
 
 fn send(
+    servers: &Servers,
     target: &Target,
     work: &Work,
     run: &Run,
@@ -121,11 +133,12 @@ fn send(
     let rows = redis_benchmark::run(&run.generator, &arguments).map_err(|source| {
         CompareError::Benchmark { load: work.name(), target: target.name.clone(), source }
     })?;
-    target.settle()?;
+    servers.settle(target)?;
     Ok(rows)
 }
 
 fn sample(
+    servers: &Servers,
     target: &Target,
     work: &Work,
     run: &Run,
@@ -134,7 +147,7 @@ fn sample(
 ) -> Result<Vec<Sample>, CompareError> {
     let before = cpu_times(target)?;
     let rate = run.is_at_half_load.then(|| requests as f64 / run.seconds / 2.0);
-    let rows = send(target, work, run, requests, rate)?;
+    let rows = send(servers, target, work, run, requests, rate)?;
     let after = cpu_times(target)?;
     let spent = |pid: u32| -> Duration {
         let of = |times: &[(u32, Duration)]| times.iter().find(|(at, _)| *at == pid).map(|t| t.1);
@@ -143,6 +156,9 @@ fn sample(
     let per_request = |time: Duration| time.as_secs_f64() * 1e6 / requests as f64;
     let cpu = CpuTime {
         node_us: per_request(spent(target.endpoint.pid)),
+        busiest_us: per_request(
+            target.pids.iter().map(|pid| spent(*pid)).max().unwrap_or_default(),
+        ),
         all_us: per_request(target.pids.iter().map(|pid| spent(*pid)).sum()),
     };
     let cpu = (rows.len() == 1).then_some(cpu);
@@ -151,6 +167,7 @@ fn sample(
         .map(|row| Sample {
             work: work.name_of(&row.test),
             target: target.name.clone(),
+            is_lone: target.kind == Kind::Rival(Against::Alone),
             round,
             requests,
             cpu,
@@ -168,9 +185,9 @@ fn cpu_times(target: &Target) -> Result<Vec<(u32, Duration)>, CompareError> {
 /// keys.
 pub fn fill_all(servers: &Servers, work: &Work) -> Result<(), CompareError> {
     let mut filled: Vec<Vec<u32>> = Vec::new();
-    for target in servers.targets()? {
-        // All nodes of a cluster share one keyspace, so one fill is enough.
-        if filled.contains(&target.pids) {
+    for target in servers.targets(work)? {
+        // All nodes of a cluster share one keyspace, so one fill is enough. The floor has none.
+        if filled.contains(&target.pids) || target.kind == Kind::Rival(Against::Floor) {
             continue;
         }
         eprintln!("{}: setting the keys", target.name);
@@ -178,7 +195,7 @@ pub fn fill_all(servers: &Servers, work: &Work) -> Result<(), CompareError> {
             Client::connect(target.endpoint.port)?.call(&["FLUSHALL"])?;
         }
         work.fill(target.endpoint.port)?;
-        target.settle()?;
+        servers.settle(&target)?;
         filled.push(target.pids);
     }
     Ok(())

@@ -1,43 +1,66 @@
-//! Compares Mayfly with redis-server. The runs are interleaved (A B C A B C …), so a temporary
+//! Compares Mayfly with Redis and Valkey. The runs are interleaved (A B C A B C …), so a temporary
 //! slowdown of the machine affects all servers alike.
 //!
-//! [`servers`] starts them, [`measure`] takes the samples, [`report`] turns them into tables.
+//! [`workloads`] chooses the rows, [`servers`] starts the servers, [`measure`] takes the samples,
+//! and [`report`] turns them into tables. [`delay`] measures latency over slow links instead.
 
+mod delay;
+mod leases;
 mod measure;
 mod report;
 mod servers;
+mod workloads;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum};
 use mayfly::net::ring::Io;
 
 use crate::client::ClientError;
+use crate::cluster::ClusterError;
 use crate::fill::FillError;
-use crate::process::ProcessError;
-use crate::redis_benchmark::{BenchmarkError, Keys, Load};
-use crate::server::{ServerError, loadgen_binary};
+use crate::peers::{Peer, PeerError, PeerOptions};
+use crate::process::{ProcessError, run_tool};
+use crate::redis_benchmark::BenchmarkError;
+use crate::server::{ServerError, loadgen_binary, words};
+use crate::time::{parse_duration, parse_seconds};
 use crate::tls::Certificates;
-use crate::work::{Work, parse_test};
+use crate::work::Work;
 
 use measure::{Run, Sample};
 use servers::Servers;
+use workloads::Workloads;
 
-/// A workload with more bytes in flight is skipped, since it would only measure buffer and memory
-/// limits.
-const IN_FLIGHT_BYTES_MAX: u64 = 256 << 20;
+/// redis-benchmark's default, with which each test takes between 0.1 s and a few seconds.
+const SUITE_REQUESTS: u64 = 100_000;
+
+/// With slower links, round trips approach the election timeout.
+const DELAY_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Args)]
 pub struct Options {
-    /// Configurations of the other server to compare with, separated by commas
-    #[arg(long, value_delimiter = ',', default_value = "alone")]
+    /// What to compare with, separated by commas [default: alone,replicas,floor; alone for custom
+    /// workloads]
+    #[arg(long, value_delimiter = ',')]
     against: Vec<Against>,
-    /// Compare with this binary, which must accept redis-server's options, such as valkey-server
+    #[command(flatten)]
+    peers: PeerOptions,
+    /// Compare with this binary instead of Redis and Valkey; it must accept redis-server's options
     /// (repeatable)
-    #[arg(long, value_name = "PATH", default_value = "redis-server")]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["redis", "valkey"])]
     server: Vec<String>,
+    /// The workloads to measure with read leases as well as without
+    #[arg(long, value_name = "WHICH", default_value = "reads")]
+    leases: Leases,
+    /// Delay each link between nodes by this much one way, as in 1ms, and measure one client's
+    /// latency and the traffic on the links instead of throughput
+    #[arg(long, value_name = "TIME", value_parser = parse_delay)]
+    #[arg(conflicts_with_all = ["rows", "Custom", "against", "loadgen", "half_load", "tls"])]
+    #[arg(conflicts_with_all = ["requests", "target", "csv"])]
+    delay: Option<Duration>,
     /// Load all servers with mayfly-loadgen instead of redis-benchmark; --against wait, mget_N and
     /// mset_N imply it
     #[arg(long)]
@@ -57,34 +80,9 @@ pub struct Options {
     /// Requests per measurement [default: enough for --seconds; 100000 with --suite]
     #[arg(long)]
     requests: Option<u64>,
-    /// Seconds per measurement
-    #[arg(long, default_value_t = 1.5)]
-    seconds: f64,
-    /// Numbers of connections, as in 10,1000,5000
-    #[arg(long, value_delimiter = ',', default_value = "50")]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-    clients: Vec<u32>,
-    /// Value sizes in bytes, as in 1024,65536
-    #[arg(long, short = 'd', value_delimiter = ',', default_value = "3")]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=64 << 20))]
-    sizes: Vec<u32>,
-    /// Commands in flight on each connection [default: 1,16,64; 16 with --suite]
-    #[arg(long, short = 'P', value_delimiter = ',')]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
-    pipeline: Vec<u32>,
-    /// Tests to run: those of redis-benchmark, mget_N and mset_N (N keys), or limiter (a Lua
-    /// script)
-    #[arg(long, value_delimiter = ',', default_value = "set,get", value_parser = parse_test)]
-    tests: Vec<String>,
-    /// Whether requests use a single key or random keys
-    #[arg(long, value_delimiter = ',', default_value = "one,random")]
-    keys: Vec<KeyChoice>,
-    /// Number of different keys for --keys random; fewer where the values would exceed 128 MiB
-    #[arg(long, default_value_t = 1_000_000)]
-    keyspace: u32,
-    /// Run redis-benchmark's whole default suite instead of single tests
-    #[arg(long)]
-    suite: bool,
+    /// Seconds per measurement [default: 0.6; 1.5 for custom workloads]
+    #[arg(long, value_parser = parse_seconds)]
+    seconds: Option<Duration>,
     /// Measure briefly: at most 3 rounds of half a second
     #[arg(long)]
     quick: bool,
@@ -102,22 +100,74 @@ pub struct Options {
     /// Write every sample to this file
     #[arg(long, value_name = "FILE")]
     csv: Option<PathBuf>,
+    #[command(flatten)]
+    workloads: Workloads,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum KeyChoice {
-    One,
-    Random,
+enum Leases {
+    None,
+    /// Those that only read; with --delay, all
+    Reads,
+    All,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Against {
-    /// One process
+    /// Each of the other servers as one process
     Alone,
-    /// A master with two asynchronous replicas
+    /// Redis, or each --server, with two asynchronous replicas
     Replicas,
-    /// A master with two replicas, and WAIT 1 after each pipeline of writes
+    /// The same, with WAIT 1 after each pipeline of writes
     Wait,
+    /// Three processes that only relay the bytes; for SET without TLS
+    Floor,
+}
+
+impl Options {
+    fn against(&self) -> &[Against] {
+        match (&self.against[..], self.workloads.are_standard()) {
+            ([], true) => &[Against::Alone, Against::Replicas, Against::Floor],
+            ([], false) => &[Against::Alone],
+            (chosen, _) => chosen,
+        }
+    }
+
+    fn rounds(&self) -> u32 {
+        if self.quick { self.rounds.min(3) } else { self.rounds }
+    }
+
+    fn seconds(&self) -> f64 {
+        let default = if self.workloads.are_standard() { 0.6 } else { 1.5 };
+        let seconds = self.seconds.map_or(default, |given| given.as_secs_f64());
+        if self.quick { seconds.min(0.5) } else { seconds }
+    }
+
+    /// Empty for the default, which previous versions of the server cannot be given.
+    fn io_option(&self) -> String {
+        if self.io == Io::Auto.name() { String::new() } else { format!("--io {}", self.io) }
+    }
+
+    /// The servers to compare with: those of `--server`, or else Redis and Valkey.
+    fn rivals(&self) -> Result<Vec<Peer>, PeerError> {
+        if self.server.is_empty() {
+            return Ok(self.peers.find()?.into());
+        }
+        let peer = |program: &String| {
+            let file = Path::new(program).file_name().unwrap_or_default();
+            let namesakes = self.server.iter().filter(|it| Path::new(it).ends_with(file)).count();
+            let name = if namesakes > 1 { program.into() } else { file.to_string_lossy() };
+            Peer { name: name.into_owned(), program: program.clone() }
+        };
+        Ok(self.server.iter().map(peer).collect())
+    }
+}
+
+fn parse_delay(text: &str) -> Result<Duration, String> {
+    match parse_duration(text)? {
+        delay if delay > DELAY_MAX => Err(format!("at most {}ms", DELAY_MAX.as_millis())),
+        delay => Ok(delay),
+    }
 }
 
 fn running_server(text: &str) -> Result<(String, u16), String> {
@@ -130,6 +180,10 @@ pub enum CompareError {
     #[error(transparent)]
     Server(#[from] ServerError),
     #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    #[error(transparent)]
+    Peer(#[from] PeerError),
+    #[error(transparent)]
     Client(#[from] ClientError),
     #[error(transparent)]
     Fill(#[from] FillError),
@@ -139,6 +193,8 @@ pub enum CompareError {
     Gone(u32),
     #[error(transparent)]
     Process(#[from] ProcessError),
+    #[error("cannot relay the links between the nodes: {0}")]
+    Relay(std::io::Error),
     #[error("no workload is left to measure")]
     NoWork,
     #[error("{path}: {source}")]
@@ -146,96 +202,62 @@ pub enum CompareError {
 }
 
 pub fn run(options: &Options) -> Result<(), CompareError> {
-    let works = works(options);
+    if let Some(delay) = options.delay {
+        return delay::run(options, delay);
+    }
+    let works = options.workloads.list(options.tls);
     if works.is_empty() {
         return Err(CompareError::NoWork);
     }
+    write_csv(options, &[])?;
+    let rivals = options.rivals()?;
     let needs_loadgen = options.loadgen
         || options.half_load
-        || options.against.contains(&Against::Wait)
+        || options.against().contains(&Against::Wait)
         || works.iter().any(Work::needs_loadgen);
-    write_csv(options, &[])?;
-    let servers = Servers::start(options)?;
+    let generator = if needs_loadgen { loadgen_binary()? } else { redis_benchmark(&rivals[0]) };
+    let generator_version = run_tool(&generator, &words("--version"))?;
+    let clients = works.iter().map(|work| work.load.clients).max().unwrap_or_default();
+    let servers = Servers::start(options, &rivals, clients)?;
     let tls = servers.certificates.as_ref().map(Certificates::generator_options);
     let run = Run {
         is_at_half_load: options.half_load,
         tls_options: tls.unwrap_or_default(),
-        generator: if needs_loadgen { loadgen_binary()? } else { "redis-benchmark".to_owned() },
-        rounds: if options.quick { options.rounds.min(3) } else { options.rounds },
-        seconds: if options.quick { options.seconds.min(0.5) } else { options.seconds },
-        requests: options.requests.or(options.suite.then_some(SUITE_REQUESTS)),
+        generator,
+        rounds: options.rounds(),
+        seconds: options.seconds(),
+        requests: options.requests.or(options.workloads.is_suite().then_some(SUITE_REQUESTS)),
     };
     print!("{}", report::head(&servers.versions()?, servers.layout()?.as_deref()));
-    let clients: Vec<String> = options.clients.iter().map(u32::to_string).collect();
-    println!("{} clients, {} rounds, {}", clients.join(", "), run.rounds, run.generator);
+    let (generator, rounds) = (generator_version.trim(), run.rounds);
+    println!("{generator}, 50 clients unless noted, medians of {rounds} rounds");
     let mut samples = Vec::new();
     let mut filled = None;
     // If a long run fails, the rows measured so far are still printed.
     let outcome = works.iter().try_for_each(|work| {
-        let data = (work.load.keys, work.value_bytes);
-        if filled.replace(data) != Some(data) {
+        if filled.replace(work.dataset()) != Some(work.dataset()) {
             measure::fill_all(&servers, work)?;
         }
         samples.extend(measure::measure(&servers, work, &run)?);
         write_csv(options, &samples)
     });
     if !samples.is_empty() {
-        print!("\n{}\n{}", report::table(&samples).to_text(), report::overview(&samples));
+        print!("\n{}", report::tables(&samples));
     }
     outcome
+}
+
+/// The redis-benchmark on PATH, or else the one that is installed with `peer`.
+fn redis_benchmark(peer: &Peer) -> String {
+    const NAME: &str = "redis-benchmark";
+    match run_tool(NAME, &words("--version")) {
+        Ok(_) => NAME.to_owned(),
+        Err(_) => Path::new(&peer.program).with_file_name(NAME).display().to_string(),
+    }
 }
 
 fn write_csv(options: &Options, samples: &[Sample]) -> Result<(), CompareError> {
     let Some(path) = &options.csv else { return Ok(()) };
     fs::write(path, report::csv(samples))
         .map_err(|source| CompareError::Csv { path: path.clone(), source })
-}
-
-/// redis-benchmark's default, with which each test takes between 0.1 s and a few seconds.
-const SUITE_REQUESTS: u64 = 100_000;
-
-/// The workloads in the order in which they run, grouped by dataset.
-fn works(options: &Options) -> Vec<Work> {
-    let choices =
-        [(KeyChoice::One, Keys::One), (KeyChoice::Random, Keys::Random(options.keyspace))];
-    let chosen = if options.suite { &[KeyChoice::One][..] } else { &options.keys };
-    let mut works = Vec::new();
-    for (_, keys) in choices.into_iter().filter(|(choice, _)| chosen.contains(choice)) {
-        for size in &options.sizes {
-            for load in loads(options, keys) {
-                let work = Work::new(load, *size);
-                works.push(work.clone());
-                works.extend(options.tls.then_some(Work { is_tls: true, ..work }));
-            }
-        }
-    }
-    works.retain(|work| {
-        let fits = work.bytes_in_flight() <= IN_FLIGHT_BYTES_MAX;
-        if !fits {
-            let limit = IN_FLIGHT_BYTES_MAX >> 20;
-            eprintln!("{}: skipped, with more than {limit} MiB in flight", work.name());
-        }
-        fits
-    });
-    works
-}
-
-fn loads(options: &Options, keys: Keys) -> Vec<Load> {
-    let pipelines = match (&options.pipeline[..], options.suite) {
-        ([], true) => vec![16],
-        ([], false) => vec![1, 16, 64],
-        (chosen, _) => chosen.to_vec(),
-    };
-    let tests = match options.suite {
-        true => vec![None],
-        false => options.tests.iter().cloned().map(Some).collect(),
-    };
-    let mut loads = Vec::new();
-    for test in tests {
-        for &clients in &options.clients {
-            let of = |&pipeline| Load { test: test.clone(), pipeline, clients, keys };
-            loads.extend(pipelines.iter().map(of));
-        }
-    }
-    loads
 }

@@ -1,21 +1,96 @@
-//! Formats samples as text tables and as CSV.
+//! Formats samples as Markdown and as CSV.
 
 use crate::machine;
 use crate::stats::Summary;
-use crate::table::{Table, csv_line, markdown_line};
+use crate::table::{Table, csv_line};
 
-use super::measure::Sample;
+use super::measure::{CpuTime, Sample};
 
 /// The machine, the date, the versions of the servers, and the layout of the cluster.
 pub fn head(versions: &[String], layout: Option<&str>) -> String {
     let mut lines = vec![format!("{}, {}", machine::describe(), machine::date())];
-    lines.push(versions.join("; "));
+    lines.push(versions.join(", "));
     lines.extend(layout.map(str::to_owned));
     lines.join("\n") + "\n"
 }
 
-/// One row for each load and target. The column `ratio` compares with the first target of the load.
-pub fn table(samples: &[Sample]) -> Table {
+/// The samples of one target under one workload.
+struct Cell<'a> {
+    work: &'a str,
+    target: &'a str,
+    samples: Vec<&'a Sample>,
+    /// The median rate relative to the fastest lone server, or else to the first target.
+    ratio: f64,
+}
+
+impl Cell<'_> {
+    fn summary(&self, of: fn(&Sample) -> f64) -> Summary {
+        Summary::of(self.samples.iter().copied().map(of)).expect("invariant: a cell has samples")
+    }
+
+    /// In thousands of requests per second.
+    fn rate(&self) -> Summary {
+        self.summary(|sample| sample.row.requests_per_second / 1e3)
+    }
+
+    fn cpu(&self, of: fn(CpuTime) -> f64) -> String {
+        let summary = Summary::of(self.samples.iter().filter_map(|sample| sample.cpu.map(of)));
+        summary.map_or("-".into(), |it| format!("{:.2}", it.median))
+    }
+}
+
+/// Grouped by workload, in order of first appearance.
+fn cells(samples: &[Sample]) -> Vec<Cell<'_>> {
+    let mut cells = Vec::new();
+    for work in distinct(samples.iter().map(|sample| &sample.work[..])) {
+        let of_work = || samples.iter().filter(|sample| sample.work == work);
+        let cell = |target| {
+            let samples = of_work().filter(|sample| sample.target == target).collect();
+            Cell { work, target, samples, ratio: 1.0 }
+        };
+        let targets = distinct(of_work().map(|sample| &sample.target[..]));
+        let row: Vec<Cell> = targets.into_iter().map(cell).collect();
+        let lone = row.iter().filter(|cell| cell.samples[0].is_lone);
+        let fastest = lone.map(|cell| cell.rate().median).max_by(f64::total_cmp);
+        let base = fastest.unwrap_or(row[0].rate().median);
+        cells.extend(row.into_iter().map(|cell| Cell { ratio: cell.rate().median / base, ..cell }));
+    }
+    cells
+}
+
+fn distinct<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+    let mut distinct = Vec::new();
+    for name in names {
+        if !distinct.contains(&name) {
+            distinct.push(name);
+        }
+    }
+    distinct
+}
+
+/// The details of each measurement, then the rates and the CPU times with one column per target.
+pub fn tables(samples: &[Sample]) -> String {
+    let cells = cells(samples);
+    let base = match samples.iter().any(|sample| sample.is_lone) {
+        true => "the fastest lone server",
+        false => "the first column",
+    };
+    let rates = overview(&cells, |cell| format!("{:.1} ({:.2})", cell.rate().median, cell.ratio));
+    let mut text = format!(
+        "```text\n{}```\n\nThousands of requests per second (ratio to {base}):\n\n{rates}",
+        details(&cells).to_text()
+    );
+    if samples.iter().any(|sample| sample.cpu.is_some()) {
+        text += "\nCPU time per request in µs, of all server processes (of the busiest one):\n\n";
+        text += &overview(&cells, |cell| match cell.samples[0].is_lone {
+            true => cell.cpu(|cpu| cpu.all_us),
+            false => format!("{} ({})", cell.cpu(|cpu| cpu.all_us), cell.cpu(|cpu| cpu.busiest_us)),
+        });
+    }
+    text
+}
+
+fn details(cells: &[Cell]) -> Table {
     let mut table = Table::new(&[
         "work",
         "target",
@@ -27,81 +102,33 @@ pub fn table(samples: &[Sample]) -> Table {
         "node µs/req",
         "all µs/req",
     ]);
-    for (work, target) in pairs(samples) {
-        let chosen = || samples.iter().filter(|s| s.work == work && s.target == target);
-        let rate = summary(chosen().map(|s| s.row.requests_per_second / 1e3));
-        let first =
-            &samples.iter().find(|s| s.work == work).expect("invariant: has samples").target;
-        let base = summary(
-            samples
-                .iter()
-                .filter(|s| s.work == work && s.target == *first)
-                .map(|s| s.row.requests_per_second / 1e3),
-        );
-        let cpu = |of: fn(&Sample) -> Option<f64>| {
-            Summary::of(chosen().filter_map(of)).map_or("-".into(), |s| format!("{:.2}", s.median))
-        };
+    for cell in cells {
+        let rate = cell.rate();
         table.push(vec![
-            work.to_owned(),
-            target.to_owned(),
+            cell.work.to_owned(),
+            cell.target.to_owned(),
             format!("{:.1}", rate.median),
             format!("{:.0}-{:.0}", rate.min, rate.max),
-            format!("{:.2}", rate.median / base.median),
-            format!("{:.3}", summary(chosen().map(|s| s.row.p50_ms)).median),
-            format!("{:.3}", summary(chosen().map(|s| s.row.p99_ms)).median),
-            cpu(|s| s.cpu.map(|cpu| cpu.node_us)),
-            cpu(|s| s.cpu.map(|cpu| cpu.all_us)),
+            format!("{:.2}", cell.ratio),
+            format!("{:.3}", cell.summary(|sample| sample.row.p50_ms).median),
+            format!("{:.3}", cell.summary(|sample| sample.row.p99_ms).median),
+            cell.cpu(|cpu| cpu.node_us),
+            cell.cpu(|cpu| cpu.all_us),
         ]);
     }
     table
 }
 
-/// A Markdown table with one row per workload and one column per target.
-pub fn overview(samples: &[Sample]) -> String {
-    let pairs = pairs(samples);
-    let mut lines = Vec::new();
-    for row in pairs.chunk_by(|one, next| one.0 == next.0) {
-        if lines.is_empty() {
-            let head = ["work"].into_iter().chain(row.iter().map(|(_, target)| *target));
-            lines.push(markdown_line(&head.map(str::to_owned).collect::<Vec<_>>()));
-            lines.push("|---".repeat(1 + row.len()) + "|");
-        }
-        let mut cells = vec![row[0].0.to_owned()];
-        for &(work, target) in row {
-            let chosen = || samples.iter().filter(|s| s.work == work && s.target == target);
-            let rate = summary(chosen().map(|s| s.row.requests_per_second / 1e3)).median;
-            cells.push(match Summary::of(chosen().filter_map(|s| Some(s.cpu?.all_us))) {
-                Some(cpu) => format!("{rate:.1} ({:.2})", cpu.median),
-                None => format!("{rate:.1}"),
-            });
-        }
-        lines.push(markdown_line(&cells));
+/// One row per workload. A target that does not run a workload has an empty cell.
+fn overview(cells: &[Cell], show: fn(&Cell) -> String) -> String {
+    let targets = distinct(cells.iter().map(|cell| cell.target));
+    let mut table = Table::new(&[&["workload"], &targets[..]].concat());
+    for row in cells.chunk_by(|one, next| one.work == next.work) {
+        let of = |target: &&str| row.iter().find(|cell| cell.target == *target).map(show);
+        let shown = targets.iter().map(of).map(Option::unwrap_or_default);
+        table.push([row[0].work.to_owned()].into_iter().chain(shown).collect());
     }
-    format!("k req/s (CPU µs per request of all server processes)\n\n{}\n", lines.join("\n"))
-}
-
-fn summary(values: impl Iterator<Item = f64>) -> Summary {
-    Summary::of(values).expect("invariant: every pair has samples")
-}
-
-/// The distinct pairs of workload and target, grouped by workload, in order of first appearance.
-fn pairs(samples: &[Sample]) -> Vec<(&str, &str)> {
-    let mut works: Vec<&str> = Vec::new();
-    let mut pairs = Vec::new();
-    for sample in samples {
-        if !works.contains(&sample.work.as_str()) {
-            works.push(&sample.work);
-        }
-    }
-    for work in works {
-        for sample in samples.iter().filter(|sample| sample.work == work) {
-            let pair = (work, sample.target.as_str());
-            if !pairs.contains(&pair) {
-                pairs.push(pair);
-            }
-        }
-    }
-    pairs
+    table.to_markdown()
 }
 
 /// A header, then one line per sample.
@@ -116,6 +143,7 @@ pub fn csv(samples: &[Sample]) -> String {
         "p99_ms",
         "node_cpu_us_per_request",
         "all_cpu_us_per_request",
+        "busiest_cpu_us_per_request",
     ];
     let mut text = csv_line(&head.map(str::to_owned));
     for sample in samples {
@@ -130,6 +158,7 @@ pub fn csv(samples: &[Sample]) -> String {
             format!("{:.3}", sample.row.p99_ms),
             cpu(sample.cpu.map(|cpu| cpu.node_us)),
             cpu(sample.cpu.map(|cpu| cpu.all_us)),
+            cpu(sample.cpu.map(|cpu| cpu.busiest_us)),
         ]));
     }
     text
@@ -143,7 +172,7 @@ mod tests {
     fn sample(target: &str, round: u32, requests_per_second: f64) -> Sample {
         let row = Row { test: "SET".into(), requests_per_second, p50_ms: 0.5, p99_ms: 1.0 };
         let (work, target) = ("SET P=1".into(), target.into());
-        Sample { work, target, round, requests: 10, row, cpu: None }
+        Sample { work, target, is_lone: false, round, requests: 10, row, cpu: None }
     }
 
     #[test]
@@ -156,7 +185,7 @@ mod tests {
             sample("a", 3, 500e3),
             sample("b", 3, 30e3),
         ];
-        let text = table(&samples).to_text();
+        let text = details(&cells(&samples)).to_text();
         let rows: Vec<Vec<&str>> =
             text.lines().map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(
@@ -167,8 +196,34 @@ mod tests {
             rows[2],
             ["SET", "P=1", "b", "25.0", "20-30", "0.25", "0.500", "1.000", "-", "-"]
         );
-        let expected = "| work | a | b |\n|---|---|---|\n| SET P=1 | 100.0 | 25.0 |\n";
-        assert!(overview(&samples).ends_with(expected));
+        let expected = "|---|---|---|\n| SET P=1 | 100.0 (1.00) | 25.0 (0.25) |\n";
+        assert!(tables(&samples).ends_with(expected));
         assert_eq!(csv(&samples).lines().count(), 7);
+    }
+
+    #[test]
+    fn each_row_compares_with_its_fastest_lone_server_and_may_lack_a_target() {
+        let cpu = Some(CpuTime { node_us: 1.0, busiest_us: 2.0, all_us: 4.0 });
+        let samples = [
+            ("SET", "a", 50e3),
+            ("SET", "b", 100e3),
+            ("SET", "floor", 200e3),
+            ("GET", "a", 80e3),
+            ("GET", "b", 40e3),
+            ("GET", "leases", 20e3),
+        ]
+        .map(|(work, target, rate)| {
+            let is_lone = ["a", "b"].contains(&target);
+            Sample { work: work.into(), is_lone, cpu, ..sample(target, 1, rate) }
+        });
+        let text = tables(&samples);
+        for line in [
+            "| workload | a | b | floor | leases |",
+            "| SET | 50.0 (0.50) | 100.0 (1.00) | 200.0 (2.00) |  |",
+            "| GET | 80.0 (1.00) | 40.0 (0.50) |  | 20.0 (0.25) |",
+            "| GET | 4.00 | 4.00 |  | 4.00 (2.00) |",
+        ] {
+            assert!(text.lines().any(|it| it == line), "{line} is missing from {text}");
+        }
     }
 }

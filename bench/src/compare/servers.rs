@@ -1,17 +1,19 @@
 //! Starts the servers of a comparison, and lists the targets to load.
 
-use std::path::Path;
-
-use mayfly::net::ring::Io;
+use std::cell::Cell;
 
 use crate::client::Client;
+use crate::cluster::await_highest_level;
+use crate::floor::Floor;
+use crate::peers::Peer;
 use crate::replicated::{Replicated, await_replicas};
 use crate::server::{
     Endpoint, Links, LocalCluster, RedisServer, leader_among, mayfly_binary, room_for, words,
 };
 use crate::tls::Certificates;
+use crate::work::Work;
 
-use super::{Against, CompareError, Options};
+use super::{Against, CompareError, Leases, Options, leases};
 
 /// The servers of one comparison. Dropping it stops those that it started.
 #[derive(Default)]
@@ -20,7 +22,11 @@ pub struct Servers {
     fixed: Vec<Target>,
     alone: Vec<RedisServer>,
     replicated: Vec<Replicated>,
+    floor: Option<Floor>,
     cluster: Option<LocalCluster>,
+    /// The workloads that are also measured with leases; `None` if there are none.
+    leases: Option<Leases>,
+    are_leases_on: Cell<bool>,
     pub certificates: Option<Certificates>,
 }
 
@@ -37,99 +43,136 @@ pub struct Target {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Rival(Against),
-    Node,
+    Node {
+        has_leases: bool,
+    },
     /// A server given with `--target`.
     Running,
 }
 
-impl Target {
-    /// Waits for replicas to catch up, so that their work is charged to this target and does not
-    /// slow down the next one.
-    pub fn settle(&self) -> Result<(), CompareError> {
-        if let Kind::Rival(Against::Replicas | Against::Wait) = self.kind {
-            await_replicas(self.endpoint.port)?;
-        }
-        Ok(())
-    }
-}
-
 impl Servers {
-    pub fn start(options: &Options) -> Result<Self, CompareError> {
+    /// `clients` is the most connections that a workload opens.
+    pub fn start(options: &Options, rivals: &[Peer], clients: u32) -> Result<Self, CompareError> {
         let certificates = options.tls.then(Certificates::new).transpose()?;
         let mut servers = Self { certificates, ..Self::default() };
-        let room = room_for(options.clients.iter().copied().max().unwrap_or_default());
-        for program in &options.server {
-            servers.start_rivals(program, &room, options)?;
-        }
+        let room = room_for(clients);
+        servers.start_rivals(rivals, &room, options)?;
         for (name, port) in &options.target {
             let endpoint = Endpoint::of_running(*port)?;
             let (name, pids) = (name.clone(), vec![endpoint.pid]);
             servers.fixed.push(Target { name, endpoint, pids, kind: Kind::Running });
         }
         if options.target.is_empty() {
-            let mut arguments = room;
-            // Older servers do not know the option.
-            if options.io != Io::Auto.name() {
-                arguments.extend(words(&format!("--io {}", options.io)));
-            }
+            let arguments = [room, words(&options.io_option())].concat();
             let links = if options.tls_cluster { Links::Tls } else { Links::Plain };
             servers.cluster = Some(match &servers.certificates {
                 Some(tls) => LocalCluster::start_with_tls(options.nodes, &arguments, tls, links)?,
                 None => LocalCluster::start_program(&mayfly_binary()?, options.nodes, &arguments)?,
             });
+            let ports = servers.node_ports();
+            await_highest_level(&ports)?;
+            if options.leases != Leases::None && leases::are_supported(ports[0])? {
+                servers.leases = Some(options.leases);
+            }
         }
         Ok(servers)
     }
 
     fn start_rivals(
         &mut self,
-        program: &str,
+        rivals: &[Peer],
         arguments: &[String],
         options: &Options,
     ) -> Result<(), CompareError> {
-        let file = Path::new(program).file_name().unwrap_or_default();
-        let namesakes = options.server.iter().filter(|it| Path::new(it).ends_with(file)).count();
-        let name = if namesakes > 1 { program.into() } else { file.to_string_lossy() };
-        let mut add = |against, suffix: &str, endpoint, pids| {
-            if options.against.contains(&against) {
-                let name = format!("{name}{suffix}");
+        let is_wanted = |against| options.against().contains(&against);
+        let mut add = |against, name: String, endpoint, pids| {
+            if is_wanted(against) {
                 self.fixed.push(Target { name, endpoint, pids, kind: Kind::Rival(against) });
             }
         };
-        if options.against.contains(&Against::Alone) {
-            let server = RedisServer::start_rival(program, arguments, self.certificates.as_ref())?;
-            add(Against::Alone, "", server.endpoint, vec![server.endpoint.pid]);
-            self.alone.push(server);
+        let tls = self.certificates.as_ref();
+        if is_wanted(Against::Alone) {
+            for Peer { name, program } in rivals {
+                let server = RedisServer::start_rival(program, arguments, tls)?;
+                add(Against::Alone, name.clone(), server.endpoint, vec![server.endpoint.pid]);
+                self.alone.push(server);
+            }
         }
-        if options.against.iter().any(|against| *against != Against::Alone) {
-            let group = Replicated::start(program, arguments, self.certificates.as_ref())?;
-            add(Against::Replicas, ", 2 replicas", group.master.endpoint, group.pids());
-            add(Against::Wait, ", 2 replicas, WAIT 1", group.master.endpoint, group.pids());
-            self.replicated.push(group);
+        if is_wanted(Against::Replicas) || is_wanted(Against::Wait) {
+            // Of the default peers, only Redis runs with replicas.
+            for Peer { name, program } in rivals.iter().take(options.server.len().max(1)) {
+                let group = Replicated::start(program, arguments, tls)?;
+                let (master, name) = (group.master.endpoint, format!("{name}, 2 replicas"));
+                add(Against::Replicas, name.clone(), master, group.pids());
+                add(Against::Wait, name + ", WAIT 1", master, group.pids());
+                self.replicated.push(group);
+            }
+        }
+        if is_wanted(Against::Floor) {
+            let floor = Floor::start()?;
+            add(Against::Floor, "floor".to_owned(), floor.leader, floor.pids());
+            self.floor = Some(floor);
         }
         Ok(())
     }
 
-    /// The targets, with the other servers first. Call this every round, since the leader can
-    /// change.
-    pub fn targets(&self) -> Result<Vec<Target>, CompareError> {
+    fn nodes(&self) -> &[Endpoint] {
+        self.cluster.as_ref().map_or(&[], |cluster| &cluster.nodes)
+    }
+
+    fn node_ports(&self) -> Vec<u16> {
+        self.nodes().iter().map(|node| node.port).collect()
+    }
+
+    /// The targets that can run `work`, with the other servers first. Call this every round, since
+    /// the leader can change.
+    pub fn targets(&self, work: &Work) -> Result<Vec<Target>, CompareError> {
         let mut targets = self.fixed.clone();
-        let Some(cluster) = &self.cluster else { return Ok(targets) };
-        let pids: Vec<u32> = cluster.nodes.iter().map(|node| node.pid).collect();
-        let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();
-        let leader = leader_among(&ports)?;
-        let find = |name: &str, wanted: &dyn Fn(u16) -> bool| {
-            let endpoint = cluster.nodes.iter().find(|node| wanted(node.port))?;
-            Some(Target {
-                name: name.to_owned(),
-                endpoint: *endpoint,
-                pids: pids.clone(),
-                kind: Kind::Node,
-            })
-        };
-        targets.extend(find("mayfly, leader", &|port| port == leader));
-        targets.extend(find("mayfly, follower", &|port| port != leader));
+        if work.is_tls || work.load.test.as_deref() != Some("set") {
+            targets.retain(|target| target.kind != Kind::Rival(Against::Floor));
+        }
+        if self.cluster.is_none() {
+            return Ok(targets);
+        }
+        let leader = leader_among(&self.node_ports())?;
+        let with_leases = self.leases.is_some_and(|it| it == Leases::All || work.only_reads());
+        for &has_leases in if with_leases { &[false, true][..] } else { &[false] } {
+            for (role, is_leader) in [("leader", true), ("follower", false)] {
+                let node = self.nodes().iter().find(|node| (node.port == leader) == is_leader);
+                targets.extend(node.map(|endpoint| Target {
+                    name: node_name(role, has_leases),
+                    endpoint: *endpoint,
+                    pids: self.nodes().iter().map(|node| node.pid).collect(),
+                    kind: Kind::Node { has_leases },
+                }));
+            }
+        }
         Ok(targets)
+    }
+
+    /// Switches leases on if `target` is measured with them, and off otherwise.
+    pub fn select(&self, target: &Target) -> Result<(), CompareError> {
+        let is_on = target.kind == Kind::Node { has_leases: true };
+        if self.are_leases_on.replace(is_on) != is_on {
+            leases::switch(&self.node_ports(), is_on)?;
+        }
+        Ok(())
+    }
+
+    /// Waits for replicas and followers to catch up, so that their work is charged to this target
+    /// and does not slow down the next one.
+    pub fn settle(&self, target: &Target) -> Result<(), CompareError> {
+        match target.kind {
+            Kind::Rival(Against::Replicas | Against::Wait) => await_replicas(target.endpoint.port)?,
+            Kind::Node { .. } => {
+                // A linearizable read waits until its node has applied all completed writes.
+                for port in self.node_ports() {
+                    Client::connect(port)?.call(&["DBSIZE"])?;
+                }
+            }
+            Kind::Rival(Against::Alone | Against::Floor) | Kind::Running => {}
+        }
+        Ok(())
     }
 
     /// The line of INFO that names the layout of the nodes.
@@ -139,16 +182,27 @@ impl Servers {
         Ok(info.line_naming("layout").map(str::to_owned))
     }
 
-    /// One version line for each target.
+    /// The distinct versions of the servers.
     pub fn versions(&self) -> Result<Vec<String>, CompareError> {
+        let stores = self.fixed.iter().filter(|it| it.kind != Kind::Rival(Against::Floor));
         let mut versions = Vec::new();
-        for target in self.targets()? {
-            let info = Client::connect(target.endpoint.port)?.info("server")?;
-            let field = |name: &str| info.field(name).map(|version| format!("{name}:{version}"));
-            let version =
-                ["mayfly_version", "valkey_version", "redis_version"].into_iter().find_map(field);
-            versions.push(format!("{} {}", target.name, version.unwrap_or_default()));
+        for endpoint in stores.map(|target| &target.endpoint).chain(self.nodes()) {
+            let version = version(endpoint.port)?;
+            if !versions.contains(&version) {
+                versions.push(version);
+            }
         }
         Ok(versions)
     }
+}
+
+pub fn node_name(role: &str, has_leases: bool) -> String {
+    format!("mayfly, {role}{}", if has_leases { ", leases" } else { "" })
+}
+
+/// The product and version of the server at `port`, such as `valkey 9.1.0`.
+pub fn version(port: u16) -> Result<String, CompareError> {
+    let info = Client::connect(port)?.info("server")?;
+    let of = |name| Some(format!("{name} {}", info.field(&format!("{name}_version"))?));
+    Ok(["mayfly", "valkey", "redis"].into_iter().find_map(of).unwrap_or_default())
 }

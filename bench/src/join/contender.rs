@@ -7,6 +7,7 @@ use crate::client::{Client, Info};
 use crate::cluster::{Cluster, is_complete, raft_info};
 use crate::fill::{fill, key, value_of_64_bytes};
 use crate::memory::resident;
+use crate::peers::Peer;
 use crate::redis_benchmark::Background;
 use crate::server::{Endpoint, RedisServer};
 
@@ -85,6 +86,7 @@ redis-server: no persistence; repl-diskless-sync yes with delay 0, repl-diskless
 
 /// A redis-server and, after [`Contender::launch`], its replica.
 pub struct RedisPair {
+    peer: Peer,
     master: RedisServer,
     replica_port: u16,
     replica: Option<RedisServer>,
@@ -98,9 +100,9 @@ impl RedisPair {
     pub const PORTS: u16 = 2;
 
     /// Takes [`Self::PORTS`] ports from `port` on.
-    pub fn start(port: u16) -> Result<Self, JoinError> {
-        let master = RedisServer::start_at(port, REDIS_OPTIONS)?;
-        Ok(Self { master, replica_port: port + 1, replica: None })
+    pub fn start(peer: Peer, port: u16) -> Result<Self, JoinError> {
+        let master = peer.start_at(port, REDIS_OPTIONS)?;
+        Ok(Self { peer, master, replica_port: port + 1, replica: None })
     }
 }
 
@@ -115,7 +117,7 @@ impl Contender for RedisPair {
 
     fn launch(&mut self) -> Result<Instant, JoinError> {
         let port = self.replica_port;
-        self.replica = Some(RedisServer::start_at(port, REDIS_OPTIONS)?);
+        self.replica = Some(self.peer.start_at(port, REDIS_OPTIONS)?);
         let mut client = Client::connect(port)?;
         let start = Instant::now();
         client.call(&["REPLICAOF", "127.0.0.1", &self.master.endpoint.port.to_string()])?;

@@ -20,6 +20,7 @@ use crate::fill::FillError;
 use crate::machine;
 use crate::memory::MemoryError;
 use crate::meter::MeterError;
+use crate::peers::{PeerError, RedisOption};
 use crate::process::{ProcessError, free_ports};
 use crate::redis_benchmark::{Background, BenchmarkError};
 use crate::server::ServerError;
@@ -49,6 +50,8 @@ pub struct Options {
     /// Number of redis-benchmark connections
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     clients: u32,
+    #[command(flatten)]
+    redis: RedisOption,
 }
 
 /// Shortest window in which every kind of sample occurs.
@@ -67,6 +70,8 @@ pub enum JoinError {
     Cluster(#[from] ClusterError),
     #[error(transparent)]
     Server(#[from] ServerError),
+    #[error(transparent)]
+    Peer(#[from] PeerError),
     #[error(transparent)]
     Process(#[from] ProcessError),
     #[error(transparent)]
@@ -89,7 +94,8 @@ pub enum JoinError {
 
 pub fn run(options: &Options) -> Result<(), JoinError> {
     let Options { keys, rounds, rate, clients, window, .. } = options;
-    println!("join, {}, {}", machine::describe(), machine::date());
+    let peer = options.redis.find()?;
+    println!("join, {}, {}, {}", peer.name, machine::describe(), machine::date());
     let (pipeline, value_bytes) = (Background::PIPELINE, Background::VALUE_BYTES);
     println!("{keys} keys of 16 bytes with values of {value_bytes}, {rounds} rounds in turns");
     println!(
@@ -105,7 +111,7 @@ pub fn run(options: &Options) -> Result<(), JoinError> {
     println!("{REDIS_SETTINGS}");
     // One search for both, since the fresh nodes' ports look free until those nodes start.
     let port = free_ports(RedisPair::PORTS + GrowingCluster::PORTS)?;
-    let mut redis = RedisPair::start(port)?;
+    let mut redis = RedisPair::start(peer, port)?;
     let mut mayfly = GrowingCluster::start(port + RedisPair::PORTS)?;
     let mut sides = Vec::new();
     for contender in [&mut redis as &mut dyn Contender, &mut mayfly] {

@@ -16,8 +16,9 @@ use clap::Args;
 
 use crate::cluster::{Cluster, ClusterError, raft_info};
 use crate::machine;
+use crate::peers::{PeerError, RedisOption};
 use crate::process::{ProcessError, free_ports};
-use crate::server::{RedisServer, ServerError};
+use crate::server::ServerError;
 use crate::table::markdown_line;
 use crate::watch::{alongside, pause};
 
@@ -32,6 +33,8 @@ pub struct Options {
     /// Skip redis-server
     #[arg(long)]
     alone: bool,
+    #[command(flatten)]
+    redis: RedisOption,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -40,6 +43,8 @@ pub enum StallError {
     Cluster(#[from] ClusterError),
     #[error(transparent)]
     Server(#[from] ServerError),
+    #[error(transparent)]
+    Peer(#[from] PeerError),
     #[error(transparent)]
     Process(#[from] ProcessError),
     #[error("the data for '{name}': {source}")]
@@ -89,9 +94,7 @@ pub fn run(options: &Options) -> Result<(), StallError> {
     let mut cluster = Cluster::start_at(free_ports(4)?, 3, 1)?;
     let redis = match options.alone {
         true => None,
-        false => RedisServer::start()
-            .inspect_err(|error| eprintln!("without redis-server: {error}"))
-            .ok(),
+        false => Some(options.redis.find()?.start()?),
     };
     // Each row is printed at once: the whole takes minutes.
     println!("{}\n|{}", markdown_line(&HEAD.map(str::to_owned)), "---|".repeat(HEAD.len()));

@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::client::{Client, ClientError};
 use crate::cluster::{Cluster, ClusterError};
 use crate::machine;
+use crate::peers::{Peer, PeerError, RedisOption};
 use crate::process::{ProcessError, free_ports, wait_for};
 use crate::server::{Endpoint, RedisServer, START_TIME, ServerError};
 use crate::table::Table;
@@ -31,6 +32,8 @@ pub struct Options {
     /// Seconds per measurement; the leader is killed halfway through
     #[arg(long, default_value = "4", value_parser = parse_seconds)]
     seconds: Duration,
+    #[command(flatten)]
+    redis: RedisOption,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +42,8 @@ pub enum UsesError {
     Cluster(#[from] ClusterError),
     #[error(transparent)]
     Server(#[from] ServerError),
+    #[error(transparent)]
+    Peer(#[from] PeerError),
     #[error(transparent)]
     Process(#[from] ProcessError),
     #[error(transparent)]
@@ -58,18 +63,18 @@ enum Target {
 }
 
 impl Target {
-    fn start(dialect: Dialect) -> Result<Self, UsesError> {
+    fn start(dialect: Dialect, redis: &Peer) -> Result<Self, UsesError> {
         Ok(match dialect {
             Dialect::Mayfly => Self::Mayfly(Cluster::start(3)?),
-            Dialect::Redis => Self::Redis(RedisServer::start()?),
+            Dialect::Redis => Self::Redis(redis.start()?),
             Dialect::RedisAndReplica => {
                 let first = free_ports(3)?;
-                let master = RedisServer::start_at(first, "--repl-diskless-sync-delay 0")?;
+                let master = redis.start_at(first, "--repl-diskless-sync-delay 0")?;
                 let replicaof =
                     format!("--replicaof 127.0.0.1 {first} --repl-diskless-load swapdb");
                 let replicas = [
-                    RedisServer::start_at(first + 1, &replicaof)?,
-                    RedisServer::start_at(first + 2, &replicaof)?,
+                    redis.start_at(first + 1, &replicaof)?,
+                    redis.start_at(first + 2, &replicaof)?,
                 ];
                 wait_for("replicas", START_TIME, || {
                     let info = Client::connect(first).ok()?.info("replication").ok()?;
@@ -123,8 +128,10 @@ fn kill(server: Endpoint) -> Result<(), UsesError> {
 }
 
 pub fn run(options: &Options) -> Result<(), UsesError> {
+    let redis = options.redis.find()?;
     println!(
-        "uses, {} clients, {} s each, {}, {}",
+        "uses, {}, {} clients, {} s each, {}, {}",
+        redis.name,
         options.clients,
         options.seconds.as_secs_f64(),
         machine::describe(),
@@ -149,7 +156,7 @@ pub fn run(options: &Options) -> Result<(), UsesError> {
             (Dialect::RedisAndReplica, "redis-server, two replicas, WAIT 1"),
         ] {
             let mut row = vec![format!("{work:?}, {name}").to_lowercase()];
-            row.extend(measure(*work, dialect, options)?);
+            row.extend(measure(*work, dialect, &redis, options)?);
             table.push(row);
         }
         Ok::<_, UsesError>(())
@@ -160,8 +167,13 @@ pub fn run(options: &Options) -> Result<(), UsesError> {
 }
 
 /// The cells of a row after its name.
-fn measure(work: Use, dialect: Dialect, options: &Options) -> Result<Vec<String>, UsesError> {
-    let mut target = Target::start(dialect)?;
+fn measure(
+    work: Use,
+    dialect: Dialect,
+    redis: &Peer,
+    options: &Options,
+) -> Result<Vec<String>, UsesError> {
+    let mut target = Target::start(dialect, redis)?;
     let quiet = Measured::of(work, dialect, options, &mut target, false)?;
     let mut cells = vec![format!("{:.0}", quiet.rate), format!("{:.2}", as_ms(quiet.p99))];
     if dialect == Dialect::Redis {
