@@ -8,6 +8,7 @@ pub mod allocator;
 pub(crate) mod counting;
 pub mod lua;
 mod prefetch;
+mod threads;
 
 use std::cell::Cell;
 use std::env;
@@ -24,6 +25,7 @@ use mlua::ffi::{self, lua_State};
 use mlua::{Function, Lua, Value};
 use smallvec::SmallVec;
 
+pub use self::threads::{available_cpus, run_on, spawn, unpinned};
 pub use prefetch::prefetch;
 
 /// A resource limit of this process: the current (soft) value and the maximum (hard) value.
@@ -72,30 +74,6 @@ pub fn set_limit(resource: Resource, limit: Limit) -> io::Result<()> {
     let limit = libc::rlimit { rlim_cur: limit.soft, rlim_max: limit.hard };
     // SAFETY: the pointer is to a live rlimit, which the call only reads.
     result(unsafe { libc::setrlimit(resource.number(), &limit) })
-}
-
-/// The CPUs this process may run on, in ascending order.
-pub fn available_cpus() -> io::Result<Vec<usize>> {
-    // SAFETY: a cpu_set_t is a plain array of bits, for which all zeroes is the empty set.
-    let mut set: libc::cpu_set_t = unsafe { mem::zeroed() };
-    // SAFETY: the pointer is to a live set of the given size. Pid 0 means the calling thread.
-    result(unsafe { libc::sched_getaffinity(0, mem::size_of_val(&set), &mut set) })?;
-    let cpus = 0..libc::CPU_SETSIZE as usize;
-    // SAFETY: every CPU number is below CPU_SETSIZE, the size of the set.
-    Ok(cpus.filter(|cpu| unsafe { libc::CPU_ISSET(*cpu, &set) }).collect())
-}
-
-/// Restricts the calling thread, and threads that it starts, to these CPUs.
-pub fn run_on(cpus: &[usize]) -> io::Result<()> {
-    // SAFETY: a cpu_set_t is a plain array of bits, for which all zeroes is the empty set.
-    let mut set: libc::cpu_set_t = unsafe { mem::zeroed() };
-    for cpu in cpus {
-        assert!(*cpu < libc::CPU_SETSIZE as usize);
-        // SAFETY: the number is below CPU_SETSIZE, the size of the set.
-        unsafe { libc::CPU_SET(*cpu, &mut set) }
-    }
-    // SAFETY: the pointer is to a live set of the given size. Pid 0 means the calling thread.
-    result(unsafe { libc::sched_setaffinity(0, mem::size_of_val(&set), &set) })
 }
 
 /// Fills `bytes` with random bytes from the kernel.
@@ -217,16 +195,20 @@ pub fn die_with_parent() -> io::Result<()> {
 pub struct Forked(libc::pid_t);
 
 /// Runs `work` in a forked child, which has only the calling thread and exits when `work` returns.
+/// The child may run on all CPUs of this process.
 ///
 /// `work` must not take any lock that other threads use, since that lock may be held forever in the
 /// child. Allocating is safe because the allocator uses thread-local pages.
 pub fn fork(work: impl FnOnce()) -> io::Result<Forked> {
+    // In the child, the main thread is the copy of the calling one.
+    let cpus = available_cpus();
     // SAFETY: the child has a private copy of the memory. It never returns from this function, so
     // it neither runs the event loop nor drops anything that the parent owns in the kernel.
     match unsafe { libc::fork() } {
         -1 => Err(io::Error::last_os_error()),
         0 => {
-            // Both calls are best effort. The child is expected to crash, so it needs no core dump.
+            // These are best effort. The child is expected to crash, so it needs no core dump.
+            let _ = cpus.and_then(|cpus| run_on(&cpus));
             let _ = die_with_parent();
             let _ = set_limit(Resource::CoreFile, Limit { soft: 0, hard: 0 });
             let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));

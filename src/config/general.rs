@@ -410,16 +410,16 @@ pub(super) static GENERAL: &[D] = &[
         "auto",
         Kind::OneOf(LAYOUTS),
         "Assign the net, raft and apply roles to threads: all on one thread (folded), or one \
-         thread each (split), unpinned if there are too few CPUs. auto splits if the CPU quota \
-         covers at least three CPUs and they wake up quickly",
+         thread each (split), pinned unless CPUs are too few or shared under a quota. auto splits \
+         if the CPU quota covers at least three CPUs and they wake up quickly",
     ),
     D::at_start(
         Cores,
         "cores",
         "0",
         number(0, NET_CORES_MAX as i64 + 2),
-        "Use at most this many threads for the roles, each pinned to a CPU; 0 chooses \
-         automatically",
+        "Use at most this many threads for the roles, each pinned to a CPU unless CPUs are shared \
+         under a quota; 0 chooses automatically",
     ),
     D::at_start(
         Cores,

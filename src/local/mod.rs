@@ -18,10 +18,10 @@ use child::Child;
 
 use crate::config::cli::{LocalConfig, Respawn};
 use crate::config::{HttpPort, PlacementRequest};
-use crate::node::host::cpu::within_quota;
+use crate::node::host::cpu;
+use crate::node::host::topology::Topology;
 use crate::node::lifecycle::preflight;
 use crate::signals::Signals;
-use crate::sys;
 
 /// How long nodes have to shut down before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -86,7 +86,7 @@ enum Progress {
 struct Supervisor<'a> {
     config: &'a LocalConfig,
     signals: Signals,
-    cpus: Vec<usize>,
+    cpus: Topology,
     nodes: Vec<Node>,
 }
 
@@ -110,8 +110,7 @@ enum State {
 impl<'a> Supervisor<'a> {
     fn new(config: &'a LocalConfig) -> Result<Self, LocalError> {
         let signals = Signals::of_stop_and_children().map_err(failed("handle signals"))?;
-        // Without this list, the nodes share all CPUs. Each reports the error itself.
-        let cpus = within_quota(&sys::available_cpus().unwrap_or_default()).to_vec();
+        let cpus = cpu::topology();
         Ok(Self { config, signals, cpus, nodes: Vec::with_capacity(config.nodes.len()) })
     }
 
@@ -312,7 +311,7 @@ fn join_others(config: &LocalConfig, position: usize) -> String {
 
 fn arguments(
     config: &LocalConfig,
-    cpus: &[usize],
+    cpus: &Topology,
     position: usize,
     start: String,
 ) -> Vec<OsString> {
@@ -341,13 +340,17 @@ fn arguments(
     arguments.into_iter().map(OsString::from).collect()
 }
 
-/// The placement options for one node: dedicated CPUs if there are enough.
-fn placement(cpus: &[usize], nodes: usize, position: usize) -> Vec<String> {
-    let share = cpus.len() / nodes;
-    if share < CPUS_PER_NODE_MIN {
-        return vec!["--layout=folded".to_owned()];
+/// The placement options for one node: physical cores of its own if there are enough. Under a CPU
+/// quota, it gets its part of that instead, as unpinned threads.
+fn placement(cpus: &Topology, nodes: usize, position: usize) -> Vec<String> {
+    let folded = vec!["--layout=folded".to_owned()];
+    match cpus.quota().map(|quota| quota / nodes) {
+        Some(..CPUS_PER_NODE_MIN) => return folded,
+        Some(share) => return vec![format!("--cores={}", share.min(2 + NET_CPUS_MAX))],
+        None => {}
     }
-    let own = &cpus[position * share..][..share];
+    let Some(shares) = cpus.divide(nodes, CPUS_PER_NODE_MIN) else { return folded };
+    let own = shares[position].by_preference(&[]);
     let nets: Vec<_> = own[2..].iter().take(NET_CPUS_MAX).map(usize::to_string).collect();
     vec![
         format!("--raft-core={}", own[0]),
@@ -360,6 +363,7 @@ fn placement(cpus: &[usize], nodes: usize, position: usize) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::config::cli::{self, Command};
+    use crate::node::host::topology::machines::{flat, machine, two_sockets};
 
     fn config(line: &str) -> LocalConfig {
         match cli::parse(line.split(' ').map(OsString::from)).unwrap() {
@@ -368,7 +372,7 @@ mod tests {
         }
     }
 
-    fn shown(config: &LocalConfig, cpus: &[usize], position: usize) -> String {
+    fn shown(config: &LocalConfig, cpus: &Topology, position: usize) -> String {
         let arguments = arguments(config, cpus, position, first_start(config, position));
         let words: Vec<_> = arguments.iter().filter_map(|word| word.to_str()).collect();
         words.join(" ").replace(&format!(" --supervisor={}", std::process::id()), "")
@@ -378,11 +382,11 @@ mod tests {
     fn the_first_node_makes_the_cluster_and_the_others_know_all_peers() {
         let config = config("mayfly local --port 7001 --http-port 0");
         assert_eq!(
-            shown(&config, &[0, 1], 0),
+            shown(&config, &flat(2, None), 0),
             "node --port=7001 --init-now --loglevel=warning --layout=folded"
         );
         assert_eq!(
-            shown(&config, &[0, 1], 1),
+            shown(&config, &flat(2, None), 1),
             "node --port=7002 --join=127.0.0.1:7001,127.0.0.1:7003 --loglevel=warning \
              --layout=folded"
         );
@@ -393,7 +397,7 @@ mod tests {
     fn options_are_handed_on_as_they_are() {
         let config = config("mayfly local --nodes 1 --maxclients 50 --loglevel debug --cores 1");
         assert_eq!(
-            shown(&config, &[0, 1], 0),
+            shown(&config, &flat(2, None), 0),
             "node --port=5001 --init-now --maxclients=50 --cores=1 --loglevel=debug \
              --preferred-http-port=25001"
         );
@@ -403,7 +407,7 @@ mod tests {
     fn each_node_has_a_discovery_port_of_its_own() {
         let config = config("mayfly local --port 7001 --sentinel-port 8001");
         for (position, port) in [8001, 8002, 8003].iter().enumerate() {
-            let shown = shown(&config, &[0, 1], position);
+            let shown = shown(&config, &flat(2, None), position);
             assert!(shown.contains(&format!(" --sentinel-port={port} ")), "{shown}");
         }
     }
@@ -415,21 +419,33 @@ mod tests {
             ("--port 7001", " --preferred-http-port=27002"),
             ("--sentinel-port 25000", " --preferred-http-port=0"),
         ] {
-            let shown = shown(&config(&format!("mayfly local {options}")), &[0, 1], 1);
+            let shown = shown(&config(&format!("mayfly local {options}")), &flat(2, None), 1);
             assert!(shown.ends_with(expected), "{shown}");
         }
     }
 
     #[test]
     fn nodes_get_cpus_of_their_own_from_three_for_each_on() {
-        assert_eq!(placement(&[0, 1, 2, 3, 4, 5, 6, 7], 3, 0), ["--layout=folded"]);
-        let cpus: Vec<_> = (10..20).collect();
+        assert_eq!(placement(&flat(8, None), 3, 0), ["--layout=folded"]);
+        let cpus = Topology::new(&[], &Vec::from_iter(10..20), None);
         assert_eq!(placement(&cpus, 3, 1), ["--raft-core=13", "--apply-core=14", "--net-cores=15"]);
         assert_eq!(
             placement(&cpus, 2, 1),
             ["--raft-core=15", "--apply-core=16", "--net-cores=17,18,19"]
         );
-        let many: Vec<_> = (0..64).collect();
-        assert_eq!(placement(&many, 1, 0)[2], "--net-cores=2,3,4,5,6,7,8,9");
+        assert_eq!(placement(&flat(64, None), 1, 0)[2], "--net-cores=2,3,4,5,6,7,8,9");
+    }
+
+    #[test]
+    fn nodes_get_whole_cores_of_one_numa_node() {
+        let options = placement(&machine(16, two_sockets), 3, 2);
+        assert_eq!(options, ["--raft-core=4", "--apply-core=5", "--net-cores=12,13"]);
+    }
+
+    #[test]
+    fn nodes_divide_a_quota_and_name_no_cpus() {
+        assert_eq!(placement(&flat(64, Some(8)), 3, 1), ["--layout=folded"]);
+        assert_eq!(placement(&flat(64, Some(13)), 3, 1), ["--cores=4"]);
+        assert_eq!(placement(&flat(64, Some(40)), 1, 0), ["--cores=10"]);
     }
 }

@@ -136,8 +136,14 @@ pub mod outgoing {
 }
 
 pub mod placement {
+    use crate::config::PlacementRequest;
     pub use crate::limits::NET_CORES_MAX;
-    pub use crate::node::host::placement::{CorePlan, Layout, PlacementError, Roles, plan};
+    pub use crate::node::host::placement::{CorePlan, Layout, PlacementError, Roles};
+    use crate::node::host::{placement::place, topology::Topology};
+
+    pub fn plan(available: &[usize], request: &PlacementRequest) -> Result<Layout, PlacementError> {
+        place(&Topology::new(&[], available, None), request, |_| false)
+    }
 }
 
 pub mod preflight {

@@ -51,6 +51,7 @@ mod observer;
 mod pages;
 mod partitions;
 mod payloads;
+mod placement;
 mod probes;
 mod protected_mode;
 mod protocol;

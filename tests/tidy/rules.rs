@@ -82,6 +82,9 @@ pub const LAYERS: [(&str, &[&str]); 5] = [
 /// The places that may print to the terminal, or to cargo.
 pub const PRINTS: [&str; 5] = ["src/main.rs", "src/local/", "src/build", "bench/", "loadgen/"];
 
+/// The places in `src` that may start a thread other than with `sys::spawn`.
+const STARTS_THREADS: [&str; 2] = ["src/sys", "src/node/cores/mod.rs"];
+
 /// The only test file that may wait for a fixed time.
 pub const SLEEPS: [&str; 1] = ["tests/support/wait.rs"];
 
@@ -284,6 +287,14 @@ fn check_words(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, Str
         }
         if is_test && !file.is_under(&SLEEPS) && has_word(line, "thread::sleep") {
             add(number, "a test waits for a condition, not for the clock".into());
+        }
+        if ["thread::spawn", "thread::Builder", "thread::scope"].iter().any(|it| has_word(line, it))
+            && !is_test
+            && file.is_under(&["src/"])
+            && !file.is_under(&STARTS_THREADS)
+            && !file.is_under(&PURE)
+        {
+            add(number, "use sys::spawn: a thread inherits the CPU of a pinned core".into());
         }
         let import = line.trim();
         if import.starts_with("use ") && import.ends_with("::*;") && !is_test {

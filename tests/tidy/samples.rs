@@ -189,6 +189,14 @@ fn libraries_do_not_print() {
 }
 
 #[test]
+fn helper_threads_are_started_unpinned() {
+    breaks("src/node/a.rs", "    thread::Builder::new().spawn(work)", "sys::spawn");
+    breaks("src/net/a.rs", "    std::thread::spawn(work);", "sys::spawn");
+    keeps("src/node/a.rs", "    sys::spawn(\"name\", work)");
+    keeps("bench/src/a.rs", "    thread::spawn(work);");
+}
+
+#[test]
 fn errors_are_enums() {
     breaks("src/a.rs", "use anyhow::Result;", "anyhow");
     breaks("bench/src/a.rs", "fn f() -> Result<(), Box<dyn Error>> { g() }", "boxed error");

@@ -19,8 +19,8 @@ resources:
 
 # Settings from `mayfly node --help`, written as in a configuration file.
 config:
-  # `folded` runs a single unpinned thread. `auto` pins threads to the first available CPUs, so use
-  # it only if the static CPU manager gives the pod exclusive CPUs.
+  # `folded` runs a single unpinned thread. `auto` runs more, and needs exclusive CPUs from the
+  # static CPU manager or a CPU limit. With neither, all pods on a machine pin the same CPUs.
   layout: folded
 
 auth:

@@ -9,10 +9,10 @@ use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
-use std::thread;
 
 use crate::net::frame::Purpose;
 use crate::numbers::MemberId;
+use crate::sys;
 
 type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 
@@ -77,7 +77,7 @@ impl Resolver {
             // The node may have left its cluster meanwhile.
             let _ = sender.send(Answer { id, purpose, address, found });
         };
-        thread::Builder::new().name("resolve".to_owned()).spawn(look).map(drop)
+        sys::spawn("resolve", look).map(drop)
     }
 }
 

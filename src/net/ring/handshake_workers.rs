@@ -1,11 +1,12 @@
 //! TLS handshake workers. They keep public-key cryptography off the cores, since one signature
 //! takes as long as hundreds of commands.
 
-use std::{io, thread};
+use std::io;
 
 use super::layer::SharedSession;
 use super::{Connection, Doorbell};
 use crate::limits::PENDING_HELLOS_MAX;
+use crate::sys;
 use crate::tls::{Port, Refusal};
 
 /// Maximum queued client handshake steps. Connections beyond this are closed. It is enough for the
@@ -36,7 +37,6 @@ pub(super) struct Stepped {
 }
 
 impl HandshakeWorkers {
-    /// Precondition: the calling thread's affinity includes all of the node's CPUs.
     pub fn start() -> io::Result<Self> {
         Ok(Self {
             clients: start("tls-clients", CLIENT_STEPS_MAX)?,
@@ -53,7 +53,7 @@ impl HandshakeWorkers {
 
 fn start(name: &str, steps_max: usize) -> io::Result<flume::Sender<Step>> {
     let (sender, steps) = flume::bounded(steps_max);
-    thread::Builder::new().name(name.to_owned()).spawn(move || {
+    sys::spawn(name, move || {
         for Step { connection, session, bytes, results, bell } in steps {
             let mut plain = Vec::new();
             let plain = session.lock().receive(&bytes, &mut plain).map(|()| plain);

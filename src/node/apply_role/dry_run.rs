@@ -7,7 +7,6 @@
 use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use super::outbox::Outbox;
@@ -71,7 +70,7 @@ fn fork_and_watch(
     })?;
     drop(reports);
     let raft = outbox.raft.clone();
-    thread::Builder::new().name("dry-run".to_owned()).spawn(move || {
+    sys::spawn("dry-run", move || {
         let last_step = watch(child, steps, bytes_max);
         let result = last_step.map_or_else(DryRun::Failed, |step| result_of(&entries, step));
         raft.send(ToRaft::DryRun(result));

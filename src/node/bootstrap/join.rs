@@ -12,6 +12,7 @@ use crate::node::runtime::mailbox::{Admission, JoinError, Mailbox, ToRaft};
 use crate::node::runtime::refusal::NodeRefusal;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{MemberId, Millis};
+use crate::sys;
 
 /// How long to keep trying while no cluster admits this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +48,7 @@ const NAME_IN_USE_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Starts the thread that joins. It ends by sending [`ToRaft::Joined`].
 pub fn start(request: JoinRequest, shared: Arc<Shared>, raft: Mailbox<ToRaft>) {
-    let started = thread::Builder::new().name("join".to_owned()).spawn({
+    let started = sys::spawn("join", {
         let raft = raft.clone();
         move || {
             let result = Attempt::new(request, shared).join();

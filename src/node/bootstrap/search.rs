@@ -9,7 +9,6 @@
 //! evaluate them, and the result goes to [`super::Bootstrap`].
 
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use super::discovery::understand;
@@ -23,6 +22,7 @@ use crate::node::runtime::shared::{Shared, random_id};
 use crate::raft::{
     Alone, Answer, Decision, FreshNode, Listened, OnTotalLoss, decide, decide_alone, seen,
 };
+use crate::sys;
 
 /// The pause between two rounds over all nodes.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -131,7 +131,7 @@ impl Search {
                 }
             }
         };
-        if let Err(error) = thread::Builder::new().name("search".to_owned()).spawn(body) {
+        if let Err(error) = sys::spawn("search", body) {
             log::error!("cannot start the thread that searches for a cluster: {error}");
         }
     }

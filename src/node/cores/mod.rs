@@ -134,13 +134,15 @@ impl Cores {
 const NO_PREEMPTION: Duration = Duration::from_secs(3600);
 
 fn executor(number: usize) -> Result<LocalExecutor, GlommioError<()>> {
-    // If the layout pins this core, the thread is already pinned.
-    LocalExecutorBuilder::new(Placement::Unbound)
+    // The thread is pinned already if the layout says so. `Placement::Fixed` would panic without
+    // sysfs, and cannot pin a core that has no executor.
+    let builder = LocalExecutorBuilder::new(Placement::Unbound)
         .name(&format!("core-{number}"))
         .ring_depth(EXECUTOR_RING_DEPTH)
         .io_memory(0)
-        .preempt_timer(NO_PREEMPTION)
-        .make()
+        .preempt_timer(NO_PREEMPTION);
+    // An executor starts a helper thread for blocking calls.
+    sys::unpinned(|| builder.make())
 }
 
 /// Starts a core's thread, which creates its ring and then, once all cores are ready, its roles. It

@@ -6,7 +6,6 @@
 //! it stays here, and the target may hold its older value. No write is lost, and every key is
 //! always on at least one side.
 
-use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::client::{Client, ClientError, Reply};
@@ -20,6 +19,7 @@ use crate::node::runtime::payloads::transfer::{SendError, Sent};
 
 use crate::node::runtime::contact::Credentials;
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
+use crate::sys;
 
 /// A MIGRATE command and its progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,7 +118,7 @@ pub fn start(
         let sent = send(&target, replaces, &values);
         net.send(ToNet::Migrated { connection, sent });
     };
-    thread::Builder::new().name("migrate".to_owned()).spawn(work).map(drop)
+    sys::spawn("migrate", work).map(drop)
 }
 
 fn send(target: &Target, replaces: bool, values: &[Dumped]) -> Sent {

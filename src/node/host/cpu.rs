@@ -1,9 +1,13 @@
-//! The inputs of `--layout auto`: the CPU quota and the cross-core wake-up latency.
+//! Reads the inputs of placement from the machine: its topology, the CPU quota, and the cross-core
+//! wake-up latency.
 
 use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use glommio::CpuSet;
+
+use super::topology::Topology;
 use crate::sys;
 
 /// A request crosses cores four times, so slower wake-ups would add a millisecond on an idle node.
@@ -14,11 +18,14 @@ const ROUNDS: usize = 21;
 /// Long enough for a CPU to enter an idle state.
 const REST: Duration = Duration::from_micros(200);
 
-/// Returns as many of the CPUs as the cgroup's quota can keep busy. Exceeding the quota would
-/// throttle all cores for the rest of the period.
-pub fn within_quota(cpus: &[usize]) -> &[usize] {
-    let count = thread::available_parallelism().map_or(usize::MAX, usize::from);
-    &cpus[..count.min(cpus.len())]
+/// The CPUs of this process. Without sysfs, siblings and NUMA nodes are unknown; without the
+/// affinity mask, so are the CPU numbers.
+pub fn topology() -> Topology {
+    // The smaller of the affinity mask and the cgroup's quota.
+    let usable = thread::available_parallelism().ok().map(usize::from);
+    let allowed = sys::available_cpus().unwrap_or_else(|_| (0..usable.unwrap_or(1)).collect());
+    let online = CpuSet::online().map(Vec::from_iter).unwrap_or_default();
+    Topology::new(&online, &allowed, usable)
 }
 
 /// Whether a wake-up between the two CPUs takes longer than `WAKE_MAX`; false if it cannot be
@@ -32,7 +39,7 @@ pub fn is_slow(cpus: [usize; 2]) -> bool {
 /// The median time that it takes a message to reach a sleeping thread.
 fn time_of_a_wake([from, to]: [usize; 2]) -> io::Result<Duration> {
     let (sender, receiver) = flume::bounded(ROUNDS);
-    let waking = thread::Builder::new().spawn(move || {
+    let waking = sys::spawn("wake-probe", move || {
         sys::run_on(&[from])?;
         for _ in 0..ROUNDS {
             thread::sleep(REST);
@@ -40,7 +47,7 @@ fn time_of_a_wake([from, to]: [usize; 2]) -> io::Result<Duration> {
         }
         io::Result::Ok(())
     })?;
-    let woken = thread::Builder::new().spawn(move || {
+    let woken = sys::spawn("wake-probe", move || {
         sys::run_on(&[to]).map(|()| Vec::from_iter(receiver.iter().map(|sent| sent.elapsed())))
     })?;
     waking.join().expect("invariant: a panic aborts")?;
@@ -52,9 +59,10 @@ fn time_of_a_wake([from, to]: [usize; 2]) -> io::Result<Duration> {
 #[test]
 fn a_wake_is_measured_on_the_cpus_that_the_process_has() {
     let cpus = sys::available_cpus().unwrap();
-    let usable = within_quota(&cpus);
+    let usable = topology().cpus();
+    assert_eq!(usable, cpus);
     assert!(time_of_a_wake([usable[0], usable[usable.len() - 1]]).unwrap() > Duration::ZERO);
-    assert_eq!(sys::available_cpus().unwrap(), cpus, "the caller is not pinned");
+    assert_eq!(sys::available_cpus().unwrap(), cpus, "the process is not pinned");
     if let Some(foreign) = (0..1024).rev().find(|cpu| !cpus.contains(cpu)) {
         assert!(!is_slow([usable[0], foreign]));
     }

@@ -8,3 +8,4 @@ pub mod predecessor;
 pub mod process;
 pub mod system_check;
 pub mod tcp_table;
+pub mod topology;

@@ -1,13 +1,14 @@
-//! Decides which role runs on which CPU. A pure function from the available CPUs and the options to
+//! Decides which role runs on which CPU. A pure function from the [`Topology`] and the options to
 //! a [`Layout`].
 //!
 //! A node has one raft role, one apply role and one or more net roles. A core is a thread that runs
 //! one or more of them. With three or more CPUs, each role gets its own core. With fewer, all roles
 //! share one, because waking another core costs more than the work that it would take over. Cores
-//! are pinned if the node has its CPUs to itself or the options name them.
+//! are pinned if the options name their CPUs, or if no quota shows that those are shared.
 
 use std::fmt;
 
+use super::topology::Topology;
 use crate::config::{LayoutStyle, PlacementRequest};
 use crate::numbers::Stream;
 
@@ -67,41 +68,43 @@ pub enum PlacementError {
 /// Displays CPU numbers in the syntax of the options.
 struct Cpus<'a>(&'a [usize]);
 
-/// Precondition: `available` is sorted and has no duplicates.
-pub fn plan(available: &[usize], request: &PlacementRequest) -> Result<Layout, PlacementError> {
-    if available.is_empty() {
+/// `is_slow` tells whether one CPU is slow to wake another. It is called at most once, and only if
+/// the options leave the layout open.
+pub fn place(
+    topology: &Topology,
+    request: &PlacementRequest,
+    is_slow: impl FnOnce([usize; 2]) -> bool,
+) -> Result<Layout, PlacementError> {
+    if topology.cpus().is_empty() {
         return Err(PlacementError::NoCpu);
     }
     let by_name = request.raft_core.is_some()
         || request.apply_core.is_some()
         || !request.net_cores.is_empty();
-    let layout = if by_name { named(available, request)? } else { counted(available, request)? };
+    let layout =
+        if by_name { named(topology, request)? } else { counted(topology, request, is_slow)? };
     layout.check();
     Ok(layout)
 }
 
 /// Places each role on the CPU that was named for it. Other roles take free CPUs, or share one.
-fn named(available: &[usize], request: &PlacementRequest) -> Result<Layout, PlacementError> {
+fn named(topology: &Topology, request: &PlacementRequest) -> Result<Layout, PlacementError> {
     if request.cores_max.is_some() || request.style != LayoutStyle::Auto {
         return Err(PlacementError::TwoWays);
     }
     let choices = (request.raft_core.iter().map(|cpu| ("--raft-core", *cpu)))
         .chain(request.apply_core.iter().map(|cpu| ("--apply-core", *cpu)))
         .chain(request.net_cores.iter().map(|cpu| ("--net-cores", *cpu)));
-    let mut taken = Vec::new();
+    let (available, mut taken) = (topology.cpus(), Vec::new());
     for (option, cpu) in choices {
         if !available.contains(&cpu) {
-            return Err(PlacementError::NotAvailable {
-                option,
-                cpu,
-                available: available.to_vec(),
-            });
+            return Err(PlacementError::NotAvailable { option, cpu, available });
         }
         taken.push(cpu);
     }
     // Invariant: at least one role is named, so a role that finds no free CPU has one to share.
     let shared = taken[0];
-    let mut free = available.iter().copied().filter(|cpu| !taken.contains(cpu));
+    let mut free = topology.by_preference(&taken).into_iter().filter(|cpu| !taken.contains(cpu));
     let raft = request.raft_core.or_else(|| free.next()).unwrap_or(shared);
     let apply = request.apply_core.or_else(|| free.next()).unwrap_or(shared);
     let nets = match request.net_cores.as_slice() {
@@ -115,31 +118,53 @@ fn named(available: &[usize], request: &PlacementRequest) -> Result<Layout, Plac
 }
 
 /// Uses as many cores as are useful, allowed and available.
-fn counted(available: &[usize], request: &PlacementRequest) -> Result<Layout, PlacementError> {
-    let usable = match request.cores_max {
-        Some(asked) if asked > available.len() => {
-            return Err(PlacementError::TooFew { asked, available: available.to_vec() });
+fn counted(
+    topology: &Topology,
+    request: &PlacementRequest,
+    is_slow: impl FnOnce([usize; 2]) -> bool,
+) -> Result<Layout, PlacementError> {
+    let cpus = topology.by_preference(&[]);
+    let count = match request.cores_max {
+        Some(asked) if asked > cpus.len() => {
+            return Err(PlacementError::TooFew { asked, available: topology.cpus() });
         }
-        Some(asked) => &available[..asked],
-        None => available,
+        Some(asked) => asked,
+        // Exceeding the quota would throttle all cores for the rest of the period.
+        None => topology.quota().unwrap_or(cpus.len()),
     };
-    let enough = usable.len() >= SPLIT_CORES_MIN;
-    match request.style {
-        LayoutStyle::Folded => Ok(folded(request.cores_max.map(|_| usable[0]))),
-        LayoutStyle::Auto if !enough => Ok(folded(request.cores_max.map(|_| usable[0]))),
-        LayoutStyle::Split if !enough => match request.cores_max {
-            Some(asked) => Err(PlacementError::SplitNeedsThree(asked)),
-            None => Ok(split_unpinned()),
-        },
-        LayoutStyle::Auto | LayoutStyle::Split => {
-            let nets_max = match request.cores_max {
-                Some(_) => NET_CORES_MAX,
-                None => NET_CORES_DEFAULT_MAX,
-            };
-            let nets_max = request.nets_max.map_or(nets_max, |asked| asked.min(NET_CORES_MAX));
-            let nets = &usable[2..];
-            Ok(pinned(usable[0], usable[1], &nets[..nets.len().min(nets_max)]))
+    let is_enough = count >= SPLIT_CORES_MIN;
+    let is_split = match (request.style, request.cores_max) {
+        (LayoutStyle::Folded, _) => false,
+        (LayoutStyle::Auto, Some(_)) => is_enough,
+        (LayoutStyle::Auto, None) => is_enough && !is_slow([cpus[0], cpus[1]]),
+        (LayoutStyle::Split, Some(asked)) if !is_enough => {
+            return Err(PlacementError::SplitNeedsThree(asked));
         }
+        (LayoutStyle::Split, _) => true,
+    };
+    let mut layout = match is_split {
+        false => folded(request.cores_max.map(|_| cpus[0])),
+        true if !is_enough => split_unpinned(),
+        true => {
+            let nets = &cpus[2..count];
+            pinned(cpus[0], cpus[1], &nets[..nets.len().min(nets_max(topology, request))])
+        }
+    };
+    if topology.quota().is_some() {
+        layout.unpin();
+    }
+    Ok(layout)
+}
+
+/// Unless the options ask for more net roles, pinned roles stay within one NUMA node if that has a
+/// CPU for each kind.
+fn nets_max(topology: &Topology, request: &PlacementRequest) -> usize {
+    let local = topology.local_cpu_count();
+    match (request.nets_max, request.cores_max) {
+        (Some(asked), _) => asked.min(NET_CORES_MAX),
+        (None, Some(_)) => NET_CORES_MAX,
+        _ if local < SPLIT_CORES_MIN || topology.quota().is_some() => NET_CORES_DEFAULT_MAX,
+        _ => NET_CORES_DEFAULT_MAX.min(local - 2),
     }
 }
 
@@ -149,12 +174,9 @@ fn folded(cpu: Option<usize>) -> Layout {
 }
 
 fn split_unpinned() -> Layout {
-    let roles = [
-        Roles { raft: true, ..Roles::default() },
-        Roles { apply: true, ..Roles::default() },
-        Roles { net: Some(0), ..Roles::default() },
-    ];
-    Layout { cores: roles.map(|roles| CorePlan { cpu: None, roles }).to_vec() }
+    let mut layout = pinned(0, 1, &[2]);
+    layout.unpin();
+    layout
 }
 
 /// Places each role on its CPU. Roles on the same CPU share a core.
@@ -180,6 +202,11 @@ impl Layout {
     /// The number of net roles, which are numbered from 0.
     pub fn net_count(&self) -> usize {
         self.cores.iter().filter(|core| core.roles.net.is_some()).count()
+    }
+
+    /// Leaves the choice of CPUs to the scheduler.
+    pub fn unpin(&mut self) {
+        self.cores.iter_mut().for_each(|core| core.cpu = None);
     }
 
     fn check(&self) {
@@ -243,7 +270,17 @@ impl fmt::Display for Cpus<'_> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::topology::machines::{adjacent, flat, machine, part_of, two_sockets};
     use super::*;
+
+    fn plan(available: &[usize], request: &PlacementRequest) -> Result<Layout, PlacementError> {
+        place(&Topology::new(&[], available, None), request, |_| false)
+    }
+
+    /// The CPUs of the raft, apply and net roles.
+    fn chosen(topology: &Topology, request: &PlacementRequest) -> Vec<Option<usize>> {
+        place(topology, request, |_| false).unwrap().cores.iter().map(|core| core.cpu).collect()
+    }
 
     fn cpus(count: usize) -> Vec<usize> {
         (0..count).collect()
@@ -347,6 +384,66 @@ mod tests {
             &by_name(None, None, &[0, 1]),
             "--net-cores names CPU 1, but this process may run on CPUs 0 only",
         );
+    }
+
+    #[test]
+    fn roles_take_distinct_physical_cores_of_one_numa_node() {
+        let (auto, cores) = (PlacementRequest::default(), |n| by_count(Some(n), LayoutStyle::Auto));
+        assert_eq!(chosen(&machine(8, adjacent), &cores(4)), [0, 2, 4, 6].map(Some));
+        assert_eq!(chosen(&machine(4, adjacent), &auto), [0, 2, 1, 3].map(Some));
+        let sockets = machine(16, two_sockets);
+        assert_eq!(chosen(&sockets, &auto), [0, 1, 2, 3, 10, 11, 8, 9].map(Some));
+        assert_eq!(chosen(&sockets, &cores(9))[8], Some(4));
+        let threads = PlacementRequest { nets_max: Some(7), ..PlacementRequest::default() };
+        assert_eq!(chosen(&sockets, &threads)[8], Some(4));
+        assert_eq!(chosen(&part_of(16, two_sockets, &[3, 4, 6, 15]), &auto), [4, 6, 15].map(Some));
+        assert_eq!(chosen(&part_of(16, two_sockets, &[0, 1, 4]), &auto), [0, 1, 4].map(Some));
+    }
+
+    #[test]
+    fn roles_without_a_name_stay_near_a_named_one_and_off_its_core() {
+        let request = by_name(Some(12), None, &[5]);
+        assert_eq!(chosen(&machine(16, two_sockets), &request), [12, 6, 5].map(Some));
+    }
+
+    #[test]
+    fn under_a_quota_only_named_cpus_are_pinned() {
+        let (auto, split) = (LayoutStyle::Auto, LayoutStyle::Split);
+        let cases = [
+            (1, by_count(None, auto), 1),
+            (2, by_count(None, auto), 1),
+            (4, by_count(None, auto), 4),
+            (40, by_count(None, auto), 2 + NET_CORES_DEFAULT_MAX),
+            (2, by_count(None, split), 3),
+            (5, by_count(None, split), 5),
+            (4, by_count(Some(1), auto), 1),
+            (4, by_count(Some(6), auto), 6),
+        ];
+        for (quota, request, threads) in cases {
+            assert_eq!(
+                chosen(&flat(64, Some(quota)), &request),
+                vec![None; threads],
+                "{request:?}"
+            );
+        }
+        let request = by_name(Some(7), Some(8), &[9]);
+        assert_eq!(chosen(&flat(64, Some(4)), &request), [7, 8, 9].map(Some));
+    }
+
+    #[test]
+    fn a_quota_that_covers_the_cpuset_changes_nothing() {
+        let exclusive = Topology::new(&[], &[8, 9, 10], Some(3));
+        assert_eq!(chosen(&exclusive, &PlacementRequest::default()), [8, 9, 10].map(Some));
+    }
+
+    #[test]
+    fn slow_wake_ups_fold_the_roles_unless_the_layout_is_chosen() {
+        let topology = machine(8, adjacent);
+        let layout = place(&topology, &PlacementRequest::default(), |cpus| cpus == [0, 2]);
+        assert_eq!(layout, Ok(folded(None)));
+        for request in [by_count(Some(3), LayoutStyle::Auto), by_count(None, LayoutStyle::Split)] {
+            assert!(place(&topology, &request, |_| true).unwrap().cores.len() >= 3);
+        }
     }
 
     #[test]

@@ -16,10 +16,10 @@ mod timeline;
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{io, thread};
 
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -31,6 +31,7 @@ use tokio::task::JoinHandle;
 use self::routes::Routes;
 pub use self::source::Source;
 use crate::config::HttpConfig;
+use crate::sys;
 
 /// Maximum connections per listening address. At the limit the oldest is closed, so that idle
 /// connections cannot block a probe and get the node killed by its supervisor.
@@ -46,9 +47,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Starts the HTTP thread, which runs until the process exits.
-///
-/// Precondition: the calling thread is not pinned to one core's CPU, because the new thread
-/// inherits its affinity.
 pub fn begin(sockets: Vec<Socket>, config: &HttpConfig, source: Source) -> io::Result<()> {
     if sockets.is_empty() {
         return Ok(());
@@ -66,7 +64,7 @@ pub fn begin(sockets: Vec<Socket>, config: &HttpConfig, source: Source) -> io::R
     }
     drop(context);
     let run = move || runtime.block_on(timeline::record(source));
-    thread::Builder::new().name("http".to_owned()).spawn(run).map(drop)
+    sys::spawn("http", run).map(drop)
 }
 
 async fn accept(listener: TcpListener, routes: Arc<Routes>) {

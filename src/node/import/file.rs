@@ -19,6 +19,7 @@ use crate::node::runtime::importing::Loading;
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::shared::{Ending, Shared};
 use crate::node::runtime::state::NodeState;
+use crate::sys;
 
 /// Starts a thread that loads the file.
 ///
@@ -27,7 +28,7 @@ pub fn begin_loading(shared: &Arc<Shared>, path: &str) {
     shared.importing.lock().loading = Loading::InProgress;
     let (own, own_path) = (Arc::clone(shared), path.to_owned());
     let work = move || run(&own, &own_path);
-    if let Err(error) = thread::Builder::new().name("load".to_owned()).spawn(work) {
+    if let Err(error) = sys::spawn("load", work) {
         shared.end(Ending::NotLoaded(format!("{path}: {error}")));
     }
 }

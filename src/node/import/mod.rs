@@ -36,7 +36,6 @@ mod stream;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread;
 use std::time::{Duration, Instant};
 
 pub use super::compat::import::*;
@@ -44,6 +43,7 @@ use crate::engine::import::Import;
 use crate::node::runtime::importing::Loading;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
+use crate::sys;
 
 pub use file::begin_loading;
 
@@ -70,7 +70,7 @@ pub fn adopt(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, import: &Impo
     if is_unattended {
         let (shared, settings) = (Arc::clone(shared), Arc::clone(settings));
         let run_sessions = move || run_sessions(&shared, &settings);
-        if let Err(error) = thread::Builder::new().name("import".to_owned()).spawn(run_sessions) {
+        if let Err(error) = sys::spawn("import", run_sessions) {
             log::error!("cannot start the import thread: {error}");
             importing.lock().is_running = false;
         }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use socket2::Socket;
 
 use super::ports::listen_with_retry;
-use crate::config::{BindAddress, HttpPort, NodeConfig, PlacementRequest, Presence, SystemCheck};
+use crate::config::{BindAddress, HttpPort, NodeConfig, Presence, SystemCheck};
 use crate::logging;
 use crate::net::ring::{self, Interface, Io, NoUring};
 use crate::net::{socket, unix};
@@ -191,29 +191,17 @@ fn listen_http(config: &mut NodeConfig) -> Result<Vec<Socket>, PreflightError> {
 /// Places the roles on the CPUs that this process may use. Cores are not pinned where the machine
 /// does not permit it.
 fn plan_layout(config: &NodeConfig) -> Result<Layout, PreflightError> {
-    let available = sys::available_cpus();
-    let cpus = match &available {
-        Ok(cpus) => cpus.clone(),
-        Err(_) => (0..thread::available_parallelism().map_or(1, usize::from)).collect(),
-    };
-    let PlacementRequest { nets_max, .. } = config.placement;
-    let is_chosen = config.placement != PlacementRequest { nets_max, ..Default::default() };
-    let useful = match cpu::within_quota(&cpus) {
-        _ if is_chosen => &cpus[..],
-        &[one, other, _, ..] if cpu::is_slow([one, other]) => &cpus[..1],
-        within_quota => within_quota,
-    };
-    let mut layout = placement::plan(useful, &config.placement)?;
+    let mut layout = placement::place(&cpu::topology(), &config.placement, cpu::is_slow)?;
     if layout.cores.iter().all(|core| core.cpu.is_none()) {
         return Ok(layout);
     }
     // Setting the current affinity again is a harmless test of whether pinning is permitted.
-    if let Err(error) = available.and_then(|cpus| sys::run_on(&cpus)) {
+    if let Err(error) = sys::available_cpus().and_then(|cpus| sys::run_on(&cpus)) {
         log::warn!(
             "cannot set the CPU affinity ({error}); cores are not pinned, which may increase \
              latency"
         );
-        layout.cores.iter_mut().for_each(|core| core.cpu = None);
+        layout.unpin();
     }
     Ok(layout)
 }
@@ -264,7 +252,7 @@ fn tie_to(supervisor: u32) -> Result<(), PreflightError> {
             }
             std::process::exit(1)
         };
-        let thread = thread::Builder::new().name("supervisor".to_owned()).spawn(watch);
+        let thread = sys::spawn("supervisor", watch);
         thread.map_err(failed("watch the supervisor"))?;
     }
     // The parent may have exited before the call above took effect.

@@ -27,6 +27,7 @@ use crate::node::runtime::refusal::NodeRefusal;
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::{NodeEvent, NodeState};
+use crate::sys;
 
 /// The pause between two requests for permission to exit.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -211,7 +212,7 @@ impl Shutdown {
                 // The receiver is gone after the timeout.
                 let _ = done.send(());
             };
-            if let Err(error) = thread::Builder::new().name("farewell".to_owned()).spawn(notify) {
+            if let Err(error) = sys::spawn("farewell", notify) {
                 log::warn!("cannot start a thread to announce the shutdown: {error}");
             }
         }

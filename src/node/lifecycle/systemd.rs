@@ -14,6 +14,7 @@ use std::{env, io, thread};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
+use crate::sys;
 
 /// How often readiness is polled during startup.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -51,7 +52,7 @@ pub fn begin(shared: &Arc<Shared>, settings: &SharedSettings) -> io::Result<()> 
             log::warn!("cannot notify systemd at {}: {error}", socket.display());
         }
     };
-    thread::Builder::new().name("supervised".to_owned()).spawn(work).map(drop)
+    sys::spawn("supervised", work).map(drop)
 }
 
 fn tell_ready(socket: &OsStr) -> io::Result<()> {

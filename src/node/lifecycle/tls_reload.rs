@@ -3,12 +3,12 @@
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use signal_hook::consts::SIGHUP;
 
 use crate::node::runtime::settings::SharedSettings;
+use crate::sys;
 use crate::tls::SharedKeys;
 
 /// How often the interval is read, since CONFIG SET may change it at any time.
@@ -33,7 +33,7 @@ pub fn begin(settings: Arc<SharedSettings>) -> io::Result<()> {
             }
         }
     };
-    thread::Builder::new().name("reload".to_owned()).spawn(watch).map(drop)
+    sys::spawn("reload", watch).map(drop)
 }
 
 /// Returns the error text, or an empty string. The same error is not logged twice in a row.

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use flume::{Receiver, RecvTimeoutError, Sender};
@@ -13,6 +12,7 @@ use flume::{Receiver, RecvTimeoutError, Sender};
 use super::info::Info;
 use crate::client::{Client, Reply};
 use crate::node::runtime::contact::Unreachable;
+use crate::sys;
 
 /// The INFO sections that an overview needs.
 pub const SECTIONS: &[&str] =
@@ -64,7 +64,7 @@ fn spawn(address: &str, dial: &Dial) -> Sender<Query> {
     let (sender, queries) = flume::bounded(1);
     let (address, dial) = (address.to_owned(), Arc::clone(dial));
     let run = move || serve(&address, &dial, &queries);
-    if let Err(error) = thread::Builder::new().name("survey".to_owned()).spawn(run) {
+    if let Err(error) = sys::spawn("survey", run) {
         log::debug!("cannot start a thread to query another node for INFO: {error}");
     }
     sender

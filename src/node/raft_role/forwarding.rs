@@ -1,7 +1,6 @@
 //! Forwards administrative commands that only the leader can carry out, and relays its replies.
 
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use crate::client::Reply;
@@ -12,6 +11,7 @@ use crate::node::runtime::contact::{Credentials, try_contact};
 use crate::node::runtime::mailbox::AdminCommand;
 use crate::node::runtime::refusal::NodeRefusal;
 use crate::raft::Raft;
+use crate::sys;
 
 /// Timeout for the leader's reply. It is longer than any transfer or membership change takes.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -87,7 +87,7 @@ impl Forwarder {
                 _ => reply.error_text("TIMEOUT no reply from leader"),
             });
         };
-        if let Err(error) = thread::Builder::new().name("leader".to_owned()).spawn(forward) {
+        if let Err(error) = sys::spawn("leader", forward) {
             log::error!("cannot start a thread to forward a command to the leader: {error}");
             answers.error(admin, "ERR cannot forward the command to the leader");
         }

@@ -4,7 +4,6 @@
 //! A client waits only for members that are responsive and behind. Acknowledged writes are safe
 //! anyway, and a lost member may never return.
 
-use std::thread;
 use std::time::Duration;
 
 use crate::client::{Client, Reply};
@@ -15,6 +14,7 @@ use crate::node::runtime::contact::{self, Credentials, Unreachable};
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
 use crate::numbers::{Index, Millis};
 use crate::raft::{PeerStatus, Raft, Status};
+use crate::sys;
 
 /// The thread that asks the leader exits after this long without a query.
 const IDLE: Duration = Duration::from_secs(10);
@@ -131,7 +131,7 @@ impl ReplicaWaits {
         let (sender, queries) = flume::bounded(REPLICA_WAITERS_MAX);
         // The new queue has room and a receiver.
         let _ = sender.send(query);
-        match thread::Builder::new().name("wait".to_owned()).spawn(|| serve(queries)) {
+        match sys::spawn("wait", || serve(queries)) {
             Ok(_) => self.queries = Some(sender),
             Err(error) => {
                 log::error!("cannot start the thread that forwards WAIT to the leader: {error}");

@@ -4,7 +4,6 @@
 //!
 //! [`crate::raft::Raft::judge`] evaluates the answers, on the raft role.
 
-use std::thread;
 use std::time::Duration;
 
 use crate::client::Reply;
@@ -15,6 +14,7 @@ use crate::node::runtime::payloads::membership::{ProbeAnswers, ProbeNews, Verdic
 use crate::numbers::{ClusterId, MemberId};
 use crate::raft::types::Member;
 use crate::raft::{LogId, Witness};
+use crate::sys;
 
 /// Timeout for connecting to another node, and for each request.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ impl LivenessProbe {
             let end = self.run(&raft).map_or(ProbeNews::Inconclusive, ProbeNews::Clear);
             raft.send(ToRaft::Witnesses(end));
         };
-        if let Err(error) = thread::Builder::new().name("liveness-probe".to_owned()).spawn(body) {
+        if let Err(error) = sys::spawn("liveness-probe", body) {
             log::error!("cannot start the thread that probes the other voters: {error}");
             own_raft.send(ToRaft::Witnesses(ProbeNews::Inconclusive));
         }

@@ -22,6 +22,7 @@ use crate::node::runtime::shared::Shared;
 use crate::numbers::{Index, Millis, Term};
 use crate::raft::message::Body;
 use crate::raft::{Config, Raft};
+use crate::sys;
 use crate::sys::CpuClock;
 
 /// What the raft role's core publishes for the keepalive thread.
@@ -114,14 +115,9 @@ impl Watch {
 }
 
 /// Starts the thread, which exits with the node.
-///
-/// Precondition: the calling thread is not pinned, since the new thread inherits its affinity.
 pub fn begin(shared: &Arc<Shared>, clock: Clock) -> io::Result<()> {
     let shared = Arc::downgrade(shared);
-    thread::Builder::new()
-        .name("keepalive".to_owned())
-        .spawn(move || watch(&shared, clock))
-        .map(drop)
+    sys::spawn("keepalive", move || watch(&shared, clock)).map(drop)
 }
 
 fn watch(shared: &Weak<Shared>, clock: Clock) {

@@ -3,9 +3,9 @@
 //! These ports are not part of the cluster configuration. A process never changes its port, so a
 //! background thread asks each new member once (RAFT.CLUSTER SENTINEL).
 
+use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use std::{io, thread};
 
 use super::contact::{Credentials, ask};
 use super::settings::{Live, SharedSettings};
@@ -13,6 +13,7 @@ use super::shared::Shared;
 use crate::client::Reply;
 use crate::numbers::Boot;
 use crate::raft::types::Member;
+use crate::sys;
 
 /// How long a member may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -67,7 +68,7 @@ pub fn begin(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) -> io::Result
     }
     let (shared, settings) = (Arc::clone(shared), Live::new(Arc::clone(settings)));
     let work = move || ask_members(&shared, settings);
-    thread::Builder::new().name("sentinels".to_owned()).spawn(work).map(drop)
+    sys::spawn("sentinels", work).map(drop)
 }
 
 fn ask_members(shared: &Shared, mut settings: Live) {
