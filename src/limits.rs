@@ -213,6 +213,10 @@ pub const TURNS_PER_PASS: usize = 8;
 /// proposals from this node's clients.
 pub const APPLY_LAG_MAX: u64 = 4096;
 
+/// The most bytes of uncommitted entries that a read under a lease is checked against. With a
+/// larger backlog, it gets a read index instead.
+pub const LEASE_PENDING_BYTES_MAX: usize = 4 << 20;
+
 /// Maximum snapshot bytes produced but not yet read by the slowest receiver. That is on the order
 /// of ten milliseconds on a 10 Gbit/s link: enough to keep it busy, but little memory.
 pub const SNAPSHOT_WINDOW_BYTES: usize = 4 << 20;

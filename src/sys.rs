@@ -147,6 +147,15 @@ pub fn register_membarrier() -> io::Result<()> {
     result(returned as libc::c_int)
 }
 
+/// The time since boot. It includes the time that the machine was suspended, unless a sandbox
+/// provides only the monotonic clock.
+pub fn since_boot() -> Duration {
+    match clock(libc::CLOCK_BOOTTIME) {
+        Duration::ZERO => clock(libc::CLOCK_MONOTONIC),
+        time => time,
+    }
+}
+
 /// The total time that the machine has been suspended since boot, which the monotonic clock does
 /// not count. 0 if unknown.
 pub fn suspended() -> Duration {

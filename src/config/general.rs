@@ -488,6 +488,15 @@ pub(super) static GENERAL: &[D] = &[
     .alias("quorum-reads"),
     D::at_run_time(
         Consensus,
+        "raft.read-leases",
+        "no",
+        Kind::YesNo,
+        "Serve linearizable reads without a round trip. Assumes that clock rates differ by at \
+         most 10%. Writes then wait for this node, for up to one lease if it fails",
+    )
+    .alias("read-leases"),
+    D::at_run_time(
+        Consensus,
         "raft.log-max-cache-size",
         "256mb",
         bytes(MB),

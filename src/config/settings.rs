@@ -94,6 +94,7 @@ pub struct Tunables {
     /// The time between heartbeats.
     pub request_timeout: Duration,
     pub quorum_reads: bool,
+    pub read_leases: bool,
     pub log_max_cache_size: usize,
     /// `None`: no limit.
     pub log_max_entries: Option<u64>,
@@ -364,6 +365,7 @@ impl Settings {
             election_timeout: self.milliseconds("raft.election-timeout"),
             request_timeout: self.milliseconds("raft.request-timeout"),
             quorum_reads: self.boolean("raft.quorum-reads"),
+            read_leases: self.boolean("raft.read-leases"),
             log_max_cache_size: self.size("raft.log-max-cache-size"),
             log_max_entries: NonZeroU64::new(self.size("raft.log-max-entries") as u64)
                 .map(u64::from),

@@ -25,6 +25,7 @@ pub mod locks;
 mod long_double;
 pub mod notifications;
 pub mod number;
+pub mod pending_writes;
 pub mod prefetch;
 pub mod pubsub;
 pub mod quarantine;

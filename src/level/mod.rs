@@ -29,6 +29,7 @@
 //! | | | | HOTKEYS, DELMATCH, expiry of set members |
 //! | | | | caches evict instead of refusing writes, and spare locks |
 //! | | | usage reports | LRU/LFU data in snapshots |
+//! | | | compact frames | read leases, early commit at followers |
 //!
 //! # What needs a level
 //!
@@ -160,6 +161,13 @@ pub enum Feature {
     PatternDeletes,
     /// Members report their reads to each other for eviction, and snapshots include LRU/LFU data.
     SharedUsage,
+    /// Members may hold read leases, which every leader respects.
+    ReadLeases,
+    /// A follower commits its own batches without waiting for the leader's commit index.
+    EarlyCommit,
+    /// The most frequent Raft messages have a shorter header, and a forwarded batch is not sent back
+    /// to its origin.
+    CompactFrames,
 }
 
 /// The announcement channel for the cluster level.
@@ -174,6 +182,9 @@ pub const RETURNS: Stream = 2;
 
 /// The announcement channel for the highest index that all members have.
 pub const RECEIVED: Stream = 3;
+
+/// The announcement channel for the duration of read leases ([`Feature::ReadLeases`]).
+pub const LEASES: Stream = 4;
 
 /// The announcement channel for the requests that a recovery has quarantined.
 pub const QUARANTINED: Stream = 8;
@@ -270,6 +281,7 @@ impl Feature {
                 Level(4)
             }
             Self::MemberExpiry | Self::PatternDeletes => Level(4),
+            Self::ReadLeases | Self::EarlyCommit | Self::CompactFrames => Level(4),
         }
     }
 }

@@ -38,6 +38,13 @@ impl Keyspace {
         Some(key.min(self.fields_due_ms)).filter(|next| *next != fields::NEVER)
     }
 
+    /// Whether a live key, or one of its fields, has expired by the time `at_ms`.
+    pub fn expires_by(&self, database: u8, key: &[u8], at_ms: Millis) -> bool {
+        let entry = self.has_database(database).then(|| self.peek(database, key)).flatten();
+        let deadlines = entry.map_or([0; 2], |it| [it.deadline_ms, it.value.field_deadline()]);
+        deadlines.iter().any(|deadline_ms| (1..=at_ms).contains(deadline_ms))
+    }
+
     /// While expired keys are kept, the time at which the next key or field becomes hidden from
     /// reads. The log clock must advance for that too.
     #[cold]

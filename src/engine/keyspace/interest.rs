@@ -241,6 +241,12 @@ impl Interest {
         }
     }
 
+    #[inline]
+    pub fn has_waiters(&self, hash: u64) -> bool {
+        let is_awaited = |it: &Interested| it.hash == hash && it.waiters > u32::from(it.is_lock);
+        !self.keys.is_empty() && self.keys.find(hash, is_awaited).is_some()
+    }
+
     pub fn is_lock(&self, database: u8, hash: u64, key: &[u8]) -> bool {
         let is_it = |known: &Interested| known.database == database && *known.key == *key;
         self.keys.find(hash, is_it).is_some_and(|known| known.is_lock)

@@ -110,6 +110,12 @@ impl Keyspace {
         self.interest.lock_count()
     }
 
+    /// Whether clients are blocked on a key with this hash, in any database.
+    #[inline]
+    pub fn has_blocked_clients(&self, hash: u64) -> bool {
+        self.interest.has_waiters(hash)
+    }
+
     /// Whether any key with blocked clients has changed.
     #[inline]
     pub fn has_ready(&self) -> bool {

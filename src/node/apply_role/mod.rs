@@ -6,6 +6,7 @@
 //!
 //! - `responder` answers passes: the commands that a net role collected in one iteration of its
 //!   event loop. It owns a `pass_queue` per net role, `blocked_clients` and `push_messages`.
+//! - `leased_reads` decides which reads a read lease covers.
 //! - `background` runs the `snapshot_builder`, `digests` and Redis replicas between entries.
 //! - `snapshot_loader` reads an incoming snapshot.
 //! - `eviction` chooses keys to evict on the leader.
@@ -23,6 +24,7 @@ mod dry_run;
 mod eviction;
 mod execution;
 mod hotkeys;
+mod leased_reads;
 mod outbox;
 mod pace;
 mod pass_queue;
@@ -42,6 +44,7 @@ use self::defragmenter::Defragmenter;
 use self::eviction::Eviction;
 use self::execution::OUTCOME_UNKNOWN;
 use self::hotkeys::Hotkeys;
+use self::leased_reads::LeaseCheck;
 use self::outbox::Outbox;
 use self::pass_queue::Verdict;
 use self::responder::Responder;
@@ -52,7 +55,7 @@ use self::usage::UsageSender;
 use crate::engine::command::Crash;
 use crate::engine::keyspace::Part;
 use crate::engine::reply::Reply;
-use crate::level::{CHECKS, Level, QUARANTINED, RECEIVED, RETURNS};
+use crate::level::{CHECKS, LEASES, Level, QUARANTINED, RECEIVED, RETURNS};
 use crate::net::frame::Finding;
 use crate::node::host::clock::{nanoseconds, unix_seconds};
 use crate::node::memory::REPLY_BOUND;
@@ -77,6 +80,7 @@ pub struct ApplyRole {
     inbox: flume::Receiver<ToApply>,
     outbox: Outbox,
     responder: Responder,
+    lease_check: LeaseCheck,
     background: Background,
     loader: SnapshotLoader,
     eviction: Eviction,
@@ -106,6 +110,7 @@ impl ApplyRole {
         engine.runtime.show_scripts_to(long_script::look);
         Self {
             responder: Responder::new(nets.len(), shared.boot as u64),
+            lease_check: LeaseCheck::default(),
             background: Background::new(Arc::clone(&settings)),
             loader: SnapshotLoader::Idle,
             defragmenter: Defragmenter::new(),
@@ -261,7 +266,7 @@ impl ApplyRole {
         for committed in run.committed {
             self.apply(committed);
         }
-        let Self { machine, outbox, responder, eviction, .. } = self;
+        let Self { machine, outbox, responder, lease_check, eviction, .. } = self;
         outbox.publish_survival(machine.applied_index());
         outbox.publish_users(&machine.engine);
         responder.blocked.report_members(&machine.engine, outbox);
@@ -272,6 +277,10 @@ impl ApplyRole {
         responder.blocked.settled_index = run.settled;
         responder.blocked.send_replies(outbox);
         responder.send_pushes(&mut machine.engine, outbox);
+        if let Some(leased) = run.leased {
+            lease_check.update(machine, &leased);
+            responder.on_lease(machine, outbox, lease_check, &leased);
+        }
         responder.answer_ready(machine, outbox);
         responder.send_pushes(&mut machine.engine, outbox);
         if responder.take_eviction_ended() {
@@ -341,8 +350,8 @@ impl ApplyRole {
                 let digest = self.machine.engine.digest_of_part(Part::of_number(number.0));
                 self.outbox.raft.send(ToRaft::Finding(Finding { number: number.0, digest }));
             }
-            // The raft role handles this one.
-            RECEIVED => {}
+            // The raft role handles these.
+            RECEIVED | LEASES => {}
             // A recovery has removed this entry's command.
             RETURNS | QUARANTINED => {}
             // A leader uses a new channel only once all members support it.

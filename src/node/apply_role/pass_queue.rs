@@ -1,7 +1,8 @@
 //! The unanswered passes of one net role, in ticket order.
 //!
 //! A pass is answered once it is at the head of its queue and Raft has decided it: its entry is
-//! committed, its read index is applied, or it is aborted.
+//! committed, its read index is applied, or it is aborted. Under a read lease, an independent pass
+//! need not wait for its turn.
 
 use std::collections::VecDeque;
 
@@ -42,9 +43,23 @@ impl PassQueue {
 
     /// Ignores an unknown ticket: reads that ran ahead of a later entry are already answered.
     pub fn decide(&mut self, ticket: Ticket, verdict: Verdict) {
-        if let Ok(position) = self.0.binary_search_by_key(&ticket, |queued| queued.pass.ticket) {
+        if let Some(position) = self.position(ticket) {
             self.0[position].verdict = verdict;
         }
+    }
+
+    pub fn get(&self, ticket: Ticket) -> Option<&Pending> {
+        self.position(ticket).map(|position| &self.0[position].pass)
+    }
+
+    /// Removes a pass wherever it is in the queue, if it [may overtake](Pending::is_independent).
+    pub fn remove_independent(&mut self, ticket: Ticket) -> Option<Pending> {
+        let position = self.position(ticket).filter(|at| self.0[*at].pass.is_independent)?;
+        self.0.remove(position).map(|queued| queued.pass)
+    }
+
+    fn position(&self, ticket: Ticket) -> Option<usize> {
+        self.0.binary_search_by_key(&ticket, |queued| queued.pass.ticket).ok()
     }
 
     /// Lowers all read indexes to at most `limit`.

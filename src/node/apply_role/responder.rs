@@ -1,9 +1,12 @@
 //! Answers this node's clients, and orders each reply with the messages that must precede it.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::blocked_clients::LocalBlockedClients;
 use super::execution::{self, Execution};
+use super::leased_reads::LeaseCheck;
 use super::outbox::Outbox;
-use super::pass_queue::{Action, PassQueue};
+use super::pass_queue::{Action, PassQueue, Verdict};
 use super::push_messages::PushMessages;
 use super::state_machine::StateMachine;
 use crate::engine::Engine;
@@ -16,7 +19,7 @@ use crate::engine::timing::Notable;
 use crate::net::ring::Connection;
 use crate::node::host::clock::unix_seconds;
 use crate::node::memory::REPLY_BOUND;
-use crate::node::runtime::mailbox::{ClientHandle, Pending, Replies, ToNet};
+use crate::node::runtime::mailbox::{ClientHandle, LeasedReads, Pending, Replies, ToNet, ToRaft};
 use crate::node::stats::latency::{COMMAND, FAST_COMMAND};
 use crate::node::stats::monitor::{SCRIPT, write_line};
 use crate::numbers::{Millis, Stream, Ticket};
@@ -55,6 +58,32 @@ impl Responder {
     /// Answers the passes of each net role, up to its first undecided one.
     pub fn answer_ready(&mut self, machine: &mut StateMachine, outbox: &mut Outbox) {
         (0..self.queues.len()).for_each(|net| self.answer_ready_of(machine, outbox, net));
+    }
+
+    /// Decides the passes that arrived under a read lease, and answers the independent ones.
+    pub fn on_lease(
+        &mut self,
+        machine: &mut StateMachine,
+        outbox: &mut Outbox,
+        check: &mut LeaseCheck,
+        leased: &LeasedReads,
+    ) {
+        let (index, at_ms) = (machine.applied_index(), leased.at_ms);
+        for (stream, ticket) in leased.passes.iter().copied() {
+            let queue = &mut self.queues[usize::from(stream)];
+            let Some(pass) = queue.get(ticket) else { continue };
+            if !check.allows(machine, pass) {
+                outbox.raft.send(ToRaft::ReadIndex { stream, ticket });
+                continue;
+            }
+            outbox.shared.apply.lease_reads.fetch_add(1, Relaxed);
+            match queue.remove_independent(ticket) {
+                Some(pass) => {
+                    self.answer(&mut machine.engine, outbox, pass, Action::Read { at_ms })
+                }
+                None => queue.decide(ticket, Verdict::Readable { index, at_ms }),
+            }
+        }
     }
 
     /// Answers all passes that precede `ticket`, whose entry is about to be applied.

@@ -16,6 +16,12 @@ pub fn nanoseconds() -> u64 {
     ORIGIN.elapsed().as_nanos() as u64
 }
 
+/// The clock for read leases. Unlike the monotonic clock, it keeps counting while the machine is
+/// suspended.
+pub fn lease_clock_ms() -> Millis {
+    sys::since_boot().as_millis() as u64
+}
+
 /// Seconds since the Unix epoch.
 pub fn unix_seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()

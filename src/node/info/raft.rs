@@ -214,6 +214,9 @@ fn links(raft: &RaftReport, engine: &EngineReport) -> Fields {
     fields![
         ("transfer_target", optional_id(transfer)),
         ("pending_reads", status.map_or(0, |status| status.pending_reads)),
+        ("read_lease", raft.lease.name()),
+        ("lease_reads", raft.lease_reads),
+        ("lease_holders", raft.lease_holders),
         ("outstanding_batches", status.map_or(0, |it| it.outstanding_batches)),
         ("bad_frames", raft.counters.bad_frames),
         ("dropped_messages", raft.counters.dropped_messages),

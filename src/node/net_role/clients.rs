@@ -6,7 +6,7 @@ use crate::net::resp::{Authentication, ParseState};
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::Wait;
 use crate::node::session::Session;
-use crate::numbers::Millis;
+use crate::numbers::{Millis, Ticket};
 
 use super::attachments::PartialArgument;
 use super::cleanup::SubmittedLock;
@@ -35,6 +35,8 @@ pub(super) struct Client {
     pub is_pre_replicated: bool,
     /// The number of its steps in passes that are not answered yet.
     pub outstanding: u32,
+    /// The last pass in which it had independent reads, and the number of their steps.
+    pub independent: (Ticket, u32),
     pub window: PipelineWindow,
     pub hold: Hold,
     /// Its most recent blocking command, if that was a LOCK.
@@ -138,6 +140,7 @@ impl Client {
             partial_argument: None,
             is_pre_replicated: false,
             outstanding: 0,
+            independent: Default::default(),
             window: PipelineWindow::default(),
             hold: Hold::None,
             lock: None,

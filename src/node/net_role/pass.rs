@@ -7,6 +7,10 @@
 //!
 //! A pass is submitted even while an earlier one is in flight. Holding it back would save no
 //! wake-ups and would slow down reads.
+//!
+//! With read leases, a read need not wait for other clients' writes. The reads of clients that have
+//! nothing else in flight are then *independent*: they are submitted separately, just before the
+//! rest of the pass, and may be answered before earlier passes.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -17,7 +21,7 @@ use crate::engine::reply::Protocol;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_WRITTEN_BYTES_MAX, SPARE_PASSES_MAX};
 use crate::net::ring::Connection;
 use crate::node::host::clock::nanoseconds;
-use crate::node::runtime::mailbox::{Pending, Source, Step, ToApply, ToRaft, Wants};
+use crate::node::runtime::mailbox::{Pending, Source, ToApply, ToRaft, Wants};
 use crate::numbers::Ticket;
 use crate::raft::types::Payload;
 
@@ -32,6 +36,8 @@ pub(super) struct Pass {
     pub writes: Batch,
     /// The part that goes to the apply role: steps, reads and canned replies.
     pub pending: Pending,
+    /// The independent reads. Their ticket is the one before `ticket`.
+    independent: Pending,
     ticket: Ticket,
     /// Commands not yet added to `total_commands_processed`.
     processed: u64,
@@ -54,7 +60,8 @@ impl Pass {
         Self {
             writes: Batch::default(),
             pending: Pending::default(),
-            ticket: Ticket(1),
+            independent: Pending::default(),
+            ticket: Ticket(2),
             processed: 0,
             subscription_changes: Vec::new(),
             in_flight_bytes: 0,
@@ -121,14 +128,40 @@ impl Pass {
             // Keep reading from the socket, to notice a disconnect.
             client.hold = Hold::Blocking;
         } else {
-            let batch = if is_write { &mut self.writes } else { &mut self.pending.reads };
+            let is_independent = !is_write && env.settings.read_leases && self.is_idle(client);
+            let batch = match (is_write, is_independent) {
+                (true, _) => &mut self.writes,
+                (false, false) => &mut self.pending.reads,
+                (false, true) => &mut self.independent.reads,
+            };
             let called = Called::by(argv[0], id);
             batch.push_of(client.session.sender(spec), called, database, &argv[1..]);
             if pipeline::is_limited(env) && spec.gives_data() {
                 client.window.add(is_write, self.ticket);
             }
+            if is_independent {
+                return self.assign_independent(client, env);
+            }
         }
         self.assign(client, source, env);
+    }
+
+    /// Whether the client has nothing in flight, except for independent reads in this pass.
+    #[inline]
+    fn is_idle(&self, client: &Client) -> bool {
+        client.outstanding == 0 || client.independent == (self.ticket, client.outstanding)
+    }
+
+    fn assign_independent(&mut self, client: &mut Client, env: &Env) {
+        let (connection, protocol) = (client.connection, client.session.protocol);
+        let tracks = client.session.tracks_next();
+        let pending = &mut self.independent;
+        client.outstanding += pending.add_step(connection, protocol, Source::Reads, 1, tracks);
+        client.independent = (self.ticket, client.outstanding);
+        if client.window.may_defer(self.ticket) {
+            pending.allow_deferral();
+        }
+        self.submit_if_full(env);
     }
 
     /// Assigns the command that was just pushed to `client`, and submits the pass if it is full.
@@ -136,9 +169,9 @@ impl Pass {
     pub fn assign(&mut self, client: &mut Client, source: Source, env: &Env) {
         let (connection, protocol) = (client.connection, client.session.protocol);
         let tracks = client.session.tracks_next();
-        client.outstanding += self.add_step(connection, protocol, source, 1, tracks);
+        client.outstanding += self.pending.add_step(connection, protocol, source, 1, tracks);
         if source == Source::Reads && client.window.may_defer(self.ticket) {
-            self.allow_deferral();
+            self.pending.allow_deferral();
         }
         if self.writes.bytes() >= BATCH_WRITTEN_BYTES_MAX || self.bytes() >= BATCH_BYTES_MAX {
             self.submit(env);
@@ -149,12 +182,12 @@ impl Pass {
     /// Client-side caching does not track its keys.
     pub fn assign_untracked(&mut self, client: &mut Client, source: Source) {
         let (connection, protocol) = (client.connection, client.session.protocol);
-        client.outstanding += self.add_step(connection, protocol, source, 1, false);
+        client.outstanding += self.pending.add_step(connection, protocol, source, 1, false);
     }
 
     /// Records that the last `count` writes belong to no client, so their replies are dropped.
     pub fn assign_to_node(&mut self, count: u32) {
-        self.add_step(Connection::NONE, Protocol::Resp2, Source::Quiet, count, false);
+        self.pending.add_step(Connection::NONE, Protocol::Resp2, Source::Quiet, count, false);
     }
 
     /// Adds a write of the node itself, and submits the pass if it is full.
@@ -167,39 +200,15 @@ impl Pass {
     /// Queues a finished reply after the client's outstanding ones.
     #[inline]
     pub fn add_canned(&mut self, client: &mut Client, reply: &[u8]) {
-        self.pending.canned.extend_from_slice(reply);
+        // If the client's reads are deferred, this reply must be deferred with them.
+        let is_independent = client.outstanding > 0 && self.is_idle(client);
+        let pending = if is_independent { &mut self.independent } else { &mut self.pending };
+        pending.canned.extend_from_slice(reply);
         let (connection, protocol) = (client.connection, client.session.protocol);
         let count = reply.len() as u32;
-        client.outstanding += self.add_step(connection, protocol, Source::Canned, count, false);
-    }
-
-    /// Extends the last step or starts a new one. Returns the number of steps started: 0 or 1.
-    #[inline]
-    pub fn add_step(
-        &mut self,
-        connection: Connection,
-        protocol: Protocol,
-        source: Source,
-        count: u32,
-        tracks: bool,
-    ) -> u32 {
-        if let Some(last) = self.pending.steps.last_mut()
-            && (last.connection, last.protocol, last.source) == (connection, protocol, source)
-            && last.tracks == tracks
-        {
-            last.count += count;
-            return 0;
-        }
-        let may_stay = false;
-        self.pending.steps.push(Step { connection, protocol, source, count, tracks, may_stay });
-        1
-    }
-
-    /// Lets the apply role defer the reads of the last step; see [`pipeline`].
-    #[inline]
-    pub fn allow_deferral(&mut self) {
-        if let Some(last) = self.pending.steps.last_mut() {
-            last.may_stay = true;
+        client.outstanding += pending.add_step(connection, protocol, Source::Canned, count, false);
+        if is_independent {
+            client.independent.1 = client.outstanding;
         }
     }
 
@@ -232,20 +241,35 @@ impl Pass {
         if processed > 0 {
             env.shared.clients.commands.fetch_add(processed, Relaxed);
         }
-        if self.pending.steps.is_empty() {
-            return false;
+        let has_independent = !self.independent.steps.is_empty();
+        let has_others = !self.pending.steps.is_empty();
+        if has_independent {
+            let spare = self.spare.pop().unwrap_or_default();
+            let mut pending = std::mem::replace(&mut self.independent, spare);
+            (pending.ticket, pending.is_independent) = (Ticket(self.ticket.0 - 1), true);
+            (pending.bytes, pending.write_bytes) = (pending.own_bytes(), 0);
+            self.send(pending, false, env);
         }
-        let spare = self.spare.pop().unwrap_or_default();
-        let mut pending = std::mem::replace(&mut self.pending, spare);
-        let (stream, ticket) = (env.stream, self.ticket);
-        self.ticket = ticket.next();
+        if has_others {
+            let spare = self.spare.pop().unwrap_or_default();
+            let mut pending = std::mem::replace(&mut self.pending, spare);
+            pending.ticket = self.ticket;
+            pending.bytes = self.writes.bytes() + pending.own_bytes();
+            pending.write_bytes = self.writes.bytes() - std::mem::take(&mut self.exempt_bytes);
+            self.send(pending, !self.writes.is_empty(), env);
+        }
+        if has_independent || has_others {
+            self.ticket = self.ticket.next().next();
+        }
+        has_independent || has_others
+    }
+
+    fn send(&mut self, mut pending: Pending, has_writes: bool, env: &Env) {
+        let (stream, ticket) = (env.stream, pending.ticket);
         pending.stream = stream;
-        pending.ticket = ticket;
-        pending.bytes = self.writes.bytes() + pending.reads.bytes() + pending.canned.len();
-        pending.write_bytes = self.writes.bytes() - std::mem::take(&mut self.exempt_bytes);
         self.submitted_write_bytes += pending.write_bytes as u64;
         pending.reply_bytes_max = env.settings.client_output_buffer_limit.normal.hard as usize;
-        pending.wants = if !self.writes.is_empty() {
+        pending.wants = if has_writes {
             Wants::Commit
         } else if pending.reads.is_empty() || !env.settings.quorum_reads {
             Wants::Turn
@@ -269,7 +293,6 @@ impl Pass {
             Wants::ReadIndex => env.mailboxes.raft.send(ToRaft::Read { stream, ticket }),
             Wants::Turn => {}
         }
-        true
     }
 
     /// Records that a submitted pass is no longer in flight.
@@ -289,6 +312,6 @@ impl Pass {
 
     #[inline]
     fn bytes(&self) -> usize {
-        self.writes.bytes() + self.pending.reads.bytes() + self.pending.canned.len()
+        self.writes.bytes() + self.pending.own_bytes() + self.independent.own_bytes()
     }
 }

@@ -162,9 +162,10 @@ pub(super) fn resubmit_deferred(client: &mut Client, pass: &mut Pass, env: &Env)
     pass.pending.reads.append(&reads);
     pass.pending.canned.extend_from_slice(&canned);
     for Step { protocol, source, count, tracks, .. } in steps {
-        client.outstanding += pass.add_step(client.connection, protocol, source, count, tracks);
+        let pending = &mut pass.pending;
+        client.outstanding += pending.add_step(client.connection, protocol, source, count, tracks);
         if source == Source::Reads {
-            pass.allow_deferral();
+            pending.allow_deferral();
         }
     }
     pass.submit_if_full(env);

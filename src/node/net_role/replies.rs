@@ -69,7 +69,10 @@ impl NetRole {
             }
             self.deliver_to(ring, pending.ticket, segment, &replies);
         }
-        self.cleanup.settle_orphans(pending.ticket);
+        // An independent pass says nothing about the earlier ones.
+        if !pending.is_independent {
+            self.cleanup.settle_orphans(pending.ticket);
+        }
         for reads in undone {
             if let Some(client) = self.clients.get_mut(reads.connection) {
                 pipeline::defer(ring, client, reads, &mut self.pass, &self.env);

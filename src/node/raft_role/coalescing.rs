@@ -57,6 +57,8 @@ impl Coalescer {
             .iter()
             .filter(|it| it.state == ProgressState::Replicate && voters.contains(&it.id));
         self.choose(following.map(|peer| (peer.id, peer.match_index)).collect(), voters.len() / 2);
+        // Every commit waits for the holders of read leases.
+        self.delayed.retain(|id| raft.lease_holders().all(|holder| holder != *id));
     }
 
     /// The voters that are furthest ahead form the quorum. If one of them falls behind a delayed

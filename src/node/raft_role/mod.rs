@@ -19,6 +19,7 @@ mod departures;
 mod failover;
 mod forwarding;
 mod leadership;
+mod leases;
 mod log_clock;
 pub mod member;
 pub mod membership;
@@ -44,6 +45,7 @@ use self::departures::Departures;
 use self::failover::{Failover, hand_over};
 use self::forwarding::Forwarder;
 use self::leadership::LeaderWatch;
+use self::leases::LeaseKeeper;
 use self::log_clock::Timekeeper;
 use self::member::MemberState;
 use self::memory_pressure::MemoryWatch;
@@ -108,6 +110,7 @@ pub struct RaftRole {
     commit_notifier: CommitNotifier,
     apply_watch: ApplyWatch,
     leader_watch: LeaderWatch,
+    leases: LeaseKeeper,
     silent_members: SilentMembers,
     consistency: ConsistencyChecker,
     upgrade: Upgrade,
@@ -158,6 +161,7 @@ impl RaftRole {
             commit_notifier: CommitNotifier::default(),
             apply_watch: ApplyWatch::default(),
             leader_watch: LeaderWatch::default(),
+            leases: LeaseKeeper::default(),
             silent_members: SilentMembers::default(),
             consistency: ConsistencyChecker::default(),
             upgrade: Upgrade::default(),
@@ -216,6 +220,7 @@ impl RaftRole {
             self.timekeeper.pass_deadlines(member, &self.shared.apply);
             rear_guard::report_applied(&mut member.raft, &self.shared);
             self.commit_notifier.poll(&mut member.raft, now_ms);
+            self.leases.poll(&mut member.raft, is_tick_due);
         }
         worked |= self.drain_output(ring);
         if let Some(member) = &mut self.member {
@@ -278,6 +283,9 @@ impl RaftRole {
                 member.raft.submit(stream, ticket, payload);
             }
             (ToRaft::Read { stream, ticket }, Some(member)) => {
+                self.leases.on_read(&mut member.raft, stream, ticket);
+            }
+            (ToRaft::ReadIndex { stream, ticket }, Some(member)) => {
                 member.raft.submit_read(stream, ticket);
             }
             (ToRaft::HandOut { client, attachments }, Some(member)) => {
@@ -375,6 +383,8 @@ impl RaftRole {
         self.next_tick_ms = now_ms + TICK_MS;
         member.raft.withhold_commits(shared.level().has(Feature::Returns));
         member.raft.count_readers(true);
+        let may_lease = shared.level().has(Feature::ReadLeases) && !self.is_stopping;
+        member.raft.want_lease(settings.wants_lease && may_lease);
         member.raft.tick();
         self.coalescer.tick(&member.raft, now_ms);
         member.links.tick(ring, now_ms);
@@ -425,9 +435,8 @@ impl RaftRole {
     /// Carries out the output of consensus. Returns whether there was any.
     fn drain_output(&mut self, ring: &mut Ring) -> bool {
         let now_ms = self.now.monotonic_ms;
-        let Some(member) = self.member.as_mut().filter(|it| it.raft.has_output()) else {
-            return false;
-        };
+        let has_work = |it: &&mut MemberState| it.raft.has_output() || self.leases.has_reads();
+        let Some(member) = self.member.as_mut().filter(has_work) else { return false };
         let mut output = mem::take(&mut self.output);
         member.raft.take_output_into(&mut output);
         self.shared.keepalive.publish(&member.raft);
@@ -438,7 +447,8 @@ impl RaftRole {
             self.coalescer.offer(message, now_ms, |it| member.links.send(ring, it));
         }
         output.snapshots_wanted.drain(..).for_each(|id| member.outgoing.want(id));
-        let ended_transfer = output.transfer.take();
+        let (ended_transfer, leased) =
+            (output.transfer.take(), self.leases.take_reads(&member.raft));
         let (settled, cluster) = (member.raft.settled_index().max(self.settled), member.cluster());
         for Committed { entry, .. } in &output.committed {
             let EntryBody::Configuration(configuration) = &entry.body else { continue };
@@ -452,6 +462,7 @@ impl RaftRole {
             committed: mem::take(&mut output.committed),
             reads: mem::take(&mut output.reads),
             given_up: mem::take(&mut output.given_up),
+            leased,
             settled,
         };
         let settles = mem::replace(&mut self.settled, settled) < settled;
@@ -530,6 +541,7 @@ impl RaftRole {
         self.readiness.stop(&self.answers);
         if let Some(member) = &mut self.member {
             member.raft.set_config(self.settings.raft.clone());
+            member.raft.want_lease(false);
             hand_over(&mut member.raft);
         }
     }

@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering::SeqCst;
 
 use super::failover::hand_over;
+use crate::level::{Feature, LEVELS, Level};
 use crate::limits::BUSY_MS_MAX;
 use crate::net::peer::Links;
 use crate::net::ring::Ring;
@@ -17,6 +18,8 @@ use crate::raft::message::{Body, Message};
 /// Called in each pass, before the output of consensus is taken.
 pub(super) fn report_applied(raft: &mut Raft, shared: &Shared) {
     raft.set_rear_guard(has_rear_guard(raft));
+    // The level in the log counts, so that no follower turns this on before its leader.
+    raft.commit_early(Level::announced(raft.announced(LEVELS)).has(Feature::EarlyCommit));
     raft.set_applied(Index(shared.apply.survived_index.load(SeqCst)));
     if raft.awaits_applied() {
         shared.raft.is_survival_awaited.store(true, SeqCst);

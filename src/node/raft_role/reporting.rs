@@ -1,5 +1,7 @@
 //! Reports the raft role's status: for INFO, the HTTP port and RAFT.WAIT_READY.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::member::MemberState;
 use super::{RaftRole, applied_index};
 use crate::engine::reply::Protocol;
@@ -72,6 +74,9 @@ impl RaftRole {
             waiting: self.waiting_for(member),
             is_cut_off: member.raft.leaderless_for_ms().is_some_and(|ms| ms >= cut_off_ms),
             lost_quorum: self.recovery.report(&member.raft),
+            lease: self.leases.state(&member.raft),
+            lease_reads: self.shared.apply.lease_reads.load(Relaxed),
+            lease_holders: member.raft.lease_holders().count(),
         }
     }
 

@@ -11,6 +11,7 @@ use crate::raft;
 #[derive(Clone, Debug)]
 pub(super) struct RaftSettings {
     pub raft: raft::Config,
+    pub wants_lease: bool,
     pub silent_voter_ms: Option<Millis>,
     pub reconnect_ms: Millis,
     /// The log is compacted when it exceeds this.
@@ -31,6 +32,7 @@ impl RaftSettings {
                 no_leader_timeout_ms: ms(tunables.no_leader_timeout.min(no_leader_max)),
                 seed: boot as u64,
             },
+            wants_lease: tunables.read_leases && tunables.quorum_reads,
             silent_voter_ms: tunables.silent_voter_timeout.map(ms),
             reconnect_ms: ms(tunables.reconnect_interval),
             log_budget: LogBudget {

@@ -25,7 +25,7 @@ use crate::limits::REPLIES_KEPT_BYTES;
 use crate::net::frame::{Finding, UsageBatch};
 use crate::net::ring::{Connection, Doorbell};
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Stream, Ticket};
-use crate::raft::types::{Applicant, Payload};
+use crate::raft::types::{Applicant, Entry, Payload};
 use crate::raft::{Committed, FreshNode, GivenUp, LogId, ReadReady};
 use crate::snapshot::SnapshotError;
 
@@ -78,8 +78,10 @@ pub enum ToRaft {
     /// Pre-replicate these attachments to the other members before their batch is submitted;
     /// answered by [`ToNet::HandedOut`].
     HandOut { client: ClientHandle, attachments: Vec<Attachment> },
-    /// A pass that has only reads needs a read index.
+    /// A pass that has only reads needs a read lease or a read index.
     Read { stream: Stream, ticket: Ticket },
+    /// The reads of this pass conflict with pending writes, so a lease does not cover them.
+    ReadIndex { stream: Stream, ticket: Ticket },
     /// An administrator's command; answered by [`ToNet::Answer`].
     Admin { client: ClientHandle, protocol: Protocol, command: AdminCommand },
     /// A client needs a report on the node, as for INFO. The raft role adds its part and forwards
@@ -283,7 +285,7 @@ pub enum ToApply {
     Recovered { index: Index },
     /// Test in a forked copy whether these entries, which follow the last run, can be applied
     /// without a crash.
-    DryRun(Vec<crate::raft::types::Entry>),
+    DryRun(Vec<Entry>),
     /// This node has been removed, and may never receive the entry that removes it.
     Removed,
     /// On the leader: the members that are unreachable or have left, each with the highest commit
@@ -326,6 +328,8 @@ pub struct Pending {
     pub stream: Stream,
     pub ticket: Ticket,
     pub wants: Wants,
+    /// Its clients have no commands in earlier passes, so it may be answered before those.
+    pub is_independent: bool,
     /// Runs of commands to be answered, in order.
     pub steps: Vec<Step>,
     /// The commands that only read, in the order of their steps.
@@ -355,6 +359,42 @@ pub struct Pending {
 }
 
 impl Pending {
+    /// Extends the last step or starts a new one. Returns the number of steps started: 0 or 1.
+    #[inline]
+    pub fn add_step(
+        &mut self,
+        connection: Connection,
+        protocol: Protocol,
+        source: Source,
+        count: u32,
+        tracks: bool,
+    ) -> u32 {
+        if let Some(last) = self.steps.last_mut()
+            && (last.connection, last.protocol, last.source) == (connection, protocol, source)
+            && last.tracks == tracks
+        {
+            last.count += count;
+            return 0;
+        }
+        let may_stay = false;
+        self.steps.push(Step { connection, protocol, source, count, tracks, may_stay });
+        1
+    }
+
+    /// Lets the apply role defer the reads of the last step ([`Step::may_stay`]).
+    #[inline]
+    pub fn allow_deferral(&mut self) {
+        if let Some(last) = self.steps.last_mut() {
+            last.may_stay = true;
+        }
+    }
+
+    /// The size of its reads and canned replies.
+    #[inline]
+    pub fn own_bytes(&self) -> usize {
+        self.reads.bytes() + self.canned.len()
+    }
+
     /// Returns an empty reply that writes into the reused buffer.
     pub fn reply_room(&mut self) -> Reply {
         Reply::borrowing(std::mem::take(&mut self.replied))
@@ -377,6 +417,7 @@ impl Pending {
         self.canned.clear();
         self.ended.clear();
         self.returned.clear();
+        self.is_independent = false;
         self.evicts = false;
         self.imports = false;
     }
@@ -388,7 +429,7 @@ pub enum Wants {
     /// Its entry is committed.
     #[default]
     Commit,
-    /// Its read index is confirmed and applied.
+    /// A read lease covers it, or its read index is confirmed and applied.
     ReadIndex,
     /// All earlier passes of its net role have run.
     Turn,
@@ -457,14 +498,31 @@ pub struct Run {
     pub committed: Vec<Committed>,
     pub reads: Vec<ReadReady>,
     pub given_up: Vec<GivenUp>,
+    pub leased: Option<LeasedReads>,
     /// Clients that were unblocked by entries up to this index may be sent their elements.
     pub settled: Index,
 }
 
 impl Run {
     pub fn is_empty(&self) -> bool {
-        self.committed.is_empty() && self.reads.is_empty() && self.given_up.is_empty()
+        self.committed.is_empty()
+            && self.reads.is_empty()
+            && self.given_up.is_empty()
+            && self.leased.is_none()
     }
+}
+
+/// Read passes that arrived while this node held a read lease.
+pub struct LeasedReads {
+    pub passes: Vec<(Stream, Ticket)>,
+    /// No later entry was committed when they arrived.
+    pub through: Index,
+    /// The uncommitted entries up to `through`, except those that an earlier run listed.
+    pub pending: Vec<Entry>,
+    /// The entries that earlier runs listed may have been replaced.
+    pub is_new_term: bool,
+    /// An estimate of the leader's log clock.
+    pub at_ms: Millis,
 }
 
 /// Messages to a net role.

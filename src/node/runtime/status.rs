@@ -60,6 +60,8 @@ pub struct ApplyStatus {
     pub applied_index: AtomicU64,
     /// Like `applied_index`, but published after every run, because followers wait for it.
     pub survived_index: AtomicU64,
+    /// The read passes that were answered under a read lease.
+    pub lease_reads: AtomicU64,
     /// The earliest expiry time, in Unix milliseconds; `u64::MAX` if there is none. The leader
     /// appends an entry that advances the log clock past it.
     pub next_deadline_ms: AtomicU64,
@@ -98,6 +100,7 @@ impl Default for ApplyStatus {
         Self {
             applied_index: AtomicU64::new(0),
             survived_index: AtomicU64::new(0),
+            lease_reads: AtomicU64::new(0),
             next_deadline_ms: AtomicU64::new(u64::MAX),
             data_bytes: AtomicUsize::new(0),
             footprint: AtomicUsize::new(0),

@@ -32,6 +32,31 @@ pub struct RaftReport {
     pub is_cut_off: bool,
     /// Set while the quorum is lost.
     pub lost_quorum: Option<LostQuorum>,
+    pub lease: LeaseState,
+    /// The read passes that were answered under a lease.
+    pub lease_reads: u64,
+    /// On the leader, the number of members that may hold a lease.
+    pub lease_holders: usize,
+}
+
+/// Whether this node has a read lease.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LeaseState {
+    #[default]
+    Off,
+    /// The node has asked for a lease, and uses read indexes until it gets one.
+    Waiting,
+    Held,
+}
+
+impl LeaseState {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::Waiting => "waiting",
+            Self::Held => "held",
+        }
+    }
 }
 
 impl RaftReport {

@@ -81,6 +81,8 @@ pub static FIELDS: &[(&str, &str, &str)] = &[
     ("raft_cache_memory_size", "mayfly_log_bytes", "Size of the Raft log."),
     ("raft_outstanding_batches", "mayfly_proposals_pending", "This node's write batches waiting to be committed."),
     ("raft_pending_reads", "mayfly_reads_pending", "Read batches waiting for a read index."),
+    ("raft_lease_reads", "mayfly_lease_reads_total", "Read batches answered under a read lease."),
+    ("raft_lease_holders", "mayfly_lease_holders", "On the leader, the nodes that hold a read lease."),
     ("raft_snapshots_created", "mayfly_snapshots_created_total", "Snapshots created for other members."),
     ("raft_snapshots_received", "mayfly_snapshots_received_total", "Snapshots received from other members."),
     ("raft_snapshot_in_progress", "mayfly_snapshot_in_progress", "1 while a snapshot is being created, sent or received."),
