@@ -167,6 +167,9 @@ pub const ATTACHMENTS_KEPT_BYTES: usize = 2 * FRAME_BYTES_MAX;
 /// How long unreferenced attachments are retained after their sender's last piece.
 pub const ATTACHMENT_KEPT_MS: u64 = 5000;
 
+/// How long after its last forwarded batch a node still expects the leader to refer to them.
+pub const FORWARDED_KEPT_MS: u64 = 5000;
+
 /// The size of the MTU check frame, which is larger than any packet.
 pub const MTU_CHECK_BYTES: usize = 16 << 10;
 

@@ -4,12 +4,15 @@
 //! entries that the header describes, each padded to 16 bytes. Payloads are never copied or decoded
 //! in transit: the sender writes them from the buffer they were archived in, and the receiver keeps
 //! them in the frame's buffer. The prefix contains a checksum of the header. Each payload has its
-//! own checksum, computed once by the originating node and verified by every receiver.
+//! own checksum, computed once by the originating node and verified by every receiver. The most
+//! frequent Raft messages also have a `compact` form.
 //!
 //! PURE. All input is untrusted: lengths are checked before allocating, and archives are validated
 //! before they are read. An invalid frame yields a [`FrameError`] and closes its link.
 
 mod attached;
+mod compact;
+mod message;
 mod usage;
 
 use std::sync::Arc;
@@ -21,13 +24,14 @@ use crate::attachment::{Attachment, AttachmentId};
 use crate::engine::batch::ArchivedBatch;
 use crate::level::Level;
 use crate::limits::{APPEND_ENTRIES_MAX, FRAME_BYTES_MAX, FRAME_HEADER_BYTES_MAX, HELLO_BYTES_MAX};
-use crate::numbers::{Boot, ClusterId, Index, MemberId, Round, Seq, Term};
+use crate::numbers::{Boot, ClusterId, Index, MemberId, Term};
 use crate::raft::message::{Body, Message};
-use crate::raft::types::{Entry, EntryBody, PAYLOAD_ALIGNMENT, Payload};
-use crate::wire::WireConfiguration;
+use crate::raft::types::{PAYLOAD_ALIGNMENT, Payload};
 
 use self::attached::WireAttachment;
 pub use self::attached::{AttachmentMessage, encode_attachment};
+pub use self::compact::encode_direct;
+use self::message::{WireBody, unwire_body, wire_body};
 pub use self::usage::{UsageBatch, encode_usage};
 pub use super::compat::{ArchivedPulse, Pulse, PulseResolver, encode_pulse};
 
@@ -161,6 +165,11 @@ pub enum Frame {
         cluster: ClusterId,
         message: Message,
     },
+    /// A Raft message between the two ends of the link ([`encode_direct`]).
+    Compact {
+        term: Term,
+        body: Body,
+    },
     Snapshot {
         cluster: ClusterId,
         message: SnapshotMessage,
@@ -234,88 +243,6 @@ enum WireSnapshotBody {
     Chunk { sequence: u64, payload: WirePayload },
     Read { chunks: u64 },
     Refused,
-}
-
-#[derive(Archive, Serialize, Deserialize)]
-enum WireBody {
-    PreVoteRequest {
-        last_index: u64,
-        last_term: u64,
-    },
-    PreVoteResponse {
-        granted: bool,
-    },
-    VoteRequest {
-        last_index: u64,
-        last_term: u64,
-        transfer: bool,
-    },
-    VoteResponse {
-        granted: bool,
-    },
-    Append {
-        prev_index: u64,
-        prev_term: u64,
-        commit_index: u64,
-        round: u64,
-        entries: Vec<WireEntry>,
-    },
-    AppendAccepted {
-        match_index: u64,
-        round: u64,
-    },
-    AppendRejected {
-        prev_index: u64,
-        hint_index: u64,
-        hint_term: u64,
-        round: u64,
-    },
-    Forward {
-        stream: u16,
-        seq: u64,
-        payload: WirePayload,
-    },
-    ForwardExpected {
-        stream: u16,
-        expected: u64,
-    },
-    ReadIndexRequest {
-        id: u64,
-    },
-    ReadIndexResponse {
-        id: u64,
-        index: u64,
-        at_ms: u64,
-    },
-    TimeoutNow,
-    SnapshotOffer {
-        last_index: u64,
-        last_term: u64,
-    },
-    SnapshotInstalled {
-        last_index: u64,
-    },
-    Busy {
-        leads: bool,
-        commit_index: u64,
-    },
-}
-
-#[derive(Archive, Serialize, Deserialize)]
-struct WireEntry {
-    index: u64,
-    term: u64,
-    at_ms: u64,
-    seed: u64,
-    body: WireEntryBody,
-}
-
-#[derive(Archive, Serialize, Deserialize)]
-enum WireEntryBody {
-    Noop,
-    Batch { origin: u64, stream: u16, seq: u64, payload: WirePayload },
-    Configuration(WireConfiguration),
-    Tick,
 }
 
 /// Describes one payload. Payloads follow the header in the order in which it lists them.
@@ -414,6 +341,9 @@ fn encode(header: &Header, payloads: Vec<Payload>) -> Encoded {
 
 /// The length in bytes of the frame that begins with `prefix`.
 pub fn frame_bytes(prefix: &[u8; PREFIX_BYTES]) -> Result<usize, FrameError> {
+    if compact::is_compact(prefix) {
+        return compact::frame_bytes(prefix);
+    }
     let word = |at: usize| u32::from_le_bytes(prefix[at..at + 4].try_into().expect("4 bytes"));
     if word(0) != MAGIC {
         return Err(FrameError::Magic);
@@ -450,10 +380,20 @@ pub fn decode_with(
     if frame_bytes(prefix)? != frame.len() {
         return Err(FrameError::Payload);
     }
-    let header_len = u32::from_le_bytes(prefix[4..8].try_into().expect("4 bytes")) as usize;
-    let checksum = u32::from_le_bytes(prefix[16..20].try_into().expect("4 bytes"));
-    let level = u32::from_le_bytes(prefix[LEVEL_AT..].try_into().expect("4 bytes"));
+    let is_compact = compact::is_compact(prefix);
     let frame = Arc::new(frame);
+    let mut payloads = Payloads { frame: &frame, next: 0, find };
+    let decoded = match is_compact {
+        true => compact::decode(&mut payloads)?,
+        false => decode_archived(&mut payloads)?,
+    };
+    if payloads.next == frame.len() { Ok(decoded) } else { Err(FrameError::Payload) }
+}
+
+fn decode_archived(payloads: &mut Payloads<'_>) -> Result<Frame, FrameError> {
+    let frame = payloads.frame;
+    let word = |at: usize| u32::from_le_bytes(frame[at..at + 4].try_into().expect("4 bytes"));
+    let (header_len, checksum, level) = (word(4) as usize, word(16), word(LEVEL_AT));
     let archive = &frame[PREFIX_BYTES..PREFIX_BYTES + header_len];
     if crc32fast::hash(archive) != checksum {
         return Err(FrameError::Checksum);
@@ -465,17 +405,16 @@ pub fn decode_with(
     if level != 0 && !matches!(header, Header::Hello(_)) {
         return Err(FrameError::Level);
     }
-    let next = PREFIX_BYTES + padded(header_len);
-    let mut payloads = Payloads { frame: &frame, next, find };
-    let decoded = match header {
+    payloads.next = PREFIX_BYTES + padded(header_len);
+    Ok(match header {
         Header::Hello(hello) => Frame::Hello(hello, Level::from_hello(level)),
         Header::Pulse(ping) => Frame::Pulse(ping),
         Header::Finding(finding) => Frame::Finding(finding),
-        Header::Attachment(wire) => Frame::Attachment(attached::unwire(wire, &mut payloads)?),
-        Header::Usage(wire) => Frame::Usage(usage::unwire(&wire, &mut payloads)?),
+        Header::Attachment(wire) => Frame::Attachment(attached::unwire(wire, payloads)?),
+        Header::Usage(wire) => Frame::Usage(usage::unwire(&wire, payloads)?),
         Header::Refused(refusal) => Frame::Refused(refusal),
         Header::Raft { cluster, from, to, term, body } => {
-            let body = unwire_body(body, &mut payloads)?;
+            let body = unwire_body(body, payloads)?;
             let message =
                 Message { from: MemberId(from), to: MemberId(to), term: Term(term), body };
             Frame::Raft { cluster, message }
@@ -492,8 +431,7 @@ pub fn decode_with(
             let message = SnapshotMessage { from, to, last_index: Index(last_index), body };
             Frame::Snapshot { cluster, message }
         }
-    };
-    if payloads.next == frame.len() { Ok(decoded) } else { Err(FrameError::Payload) }
+    })
 }
 
 /// Reads a frame's payloads in order.
@@ -551,164 +489,6 @@ fn wire_payload(payload: Payload, payloads: &mut Vec<Payload>) -> WirePayload {
     wire
 }
 
-fn wire_body(body: Body, payloads: &mut Vec<Payload>) -> WireBody {
-    match body {
-        Body::PreVoteRequest { last_index, last_term } => {
-            WireBody::PreVoteRequest { last_index: last_index.0, last_term: last_term.0 }
-        }
-        Body::PreVoteResponse { granted } => WireBody::PreVoteResponse { granted },
-        Body::VoteRequest { last_index, last_term, transfer } => {
-            WireBody::VoteRequest { last_index: last_index.0, last_term: last_term.0, transfer }
-        }
-        Body::VoteResponse { granted } => WireBody::VoteResponse { granted },
-        Body::AppendRequest { prev_index, prev_term, commit_index, round, entries } => {
-            WireBody::Append {
-                prev_index: prev_index.0,
-                prev_term: prev_term.0,
-                commit_index: commit_index.0,
-                round: round.0,
-                entries: entries.into_iter().map(|entry| wire_entry(entry, payloads)).collect(),
-            }
-        }
-        Body::AppendAccepted { match_index, round } => {
-            WireBody::AppendAccepted { match_index: match_index.0, round: round.0 }
-        }
-        Body::AppendRejected { prev_index, hint_index, hint_term, round } => {
-            WireBody::AppendRejected {
-                prev_index: prev_index.0,
-                hint_index: hint_index.0,
-                hint_term: hint_term.0,
-                round: round.0,
-            }
-        }
-        Body::Forward { stream, seq, payload } => {
-            WireBody::Forward { stream, seq: seq.0, payload: wire_payload(payload, payloads) }
-        }
-        Body::ForwardExpected { stream, expected } => {
-            WireBody::ForwardExpected { stream, expected: expected.0 }
-        }
-        Body::ReadIndexRequest { id } => WireBody::ReadIndexRequest { id },
-        Body::ReadIndexResponse { id, index, at_ms } => {
-            WireBody::ReadIndexResponse { id, index: index.0, at_ms }
-        }
-        Body::TimeoutNow => WireBody::TimeoutNow,
-        Body::SnapshotOffer { last_index, last_term } => {
-            WireBody::SnapshotOffer { last_index: last_index.0, last_term: last_term.0 }
-        }
-        Body::SnapshotInstalled { last_index } => {
-            WireBody::SnapshotInstalled { last_index: last_index.0 }
-        }
-        Body::Busy { leads, commit_index } => {
-            WireBody::Busy { leads, commit_index: commit_index.0 }
-        }
-    }
-}
-
-fn unwire_body(body: WireBody, payloads: &mut Payloads<'_>) -> Result<Body, FrameError> {
-    Ok(match body {
-        WireBody::PreVoteRequest { last_index, last_term } => {
-            Body::PreVoteRequest { last_index: Index(last_index), last_term: Term(last_term) }
-        }
-        WireBody::PreVoteResponse { granted } => Body::PreVoteResponse { granted },
-        WireBody::VoteRequest { last_index, last_term, transfer } => Body::VoteRequest {
-            last_index: Index(last_index),
-            last_term: Term(last_term),
-            transfer,
-        },
-        WireBody::VoteResponse { granted } => Body::VoteResponse { granted },
-        WireBody::Append { prev_index, prev_term, commit_index, round, entries } => {
-            if entries.len() > APPEND_ENTRIES_MAX {
-                return Err(FrameError::TooManyEntries(entries.len()));
-            }
-            let entries = entries.into_iter().map(|entry| unwire_entry(entry, payloads));
-            Body::AppendRequest {
-                prev_index: Index(prev_index),
-                prev_term: Term(prev_term),
-                commit_index: Index(commit_index),
-                round: Round(round),
-                entries: entries.collect::<Result<_, _>>()?,
-            }
-        }
-        WireBody::AppendAccepted { match_index, round } => {
-            Body::AppendAccepted { match_index: Index(match_index), round: Round(round) }
-        }
-        WireBody::AppendRejected { prev_index, hint_index, hint_term, round } => {
-            Body::AppendRejected {
-                prev_index: Index(prev_index),
-                hint_index: Index(hint_index),
-                hint_term: Term(hint_term),
-                round: Round(round),
-            }
-        }
-        WireBody::Forward { stream, seq, payload } => {
-            Body::Forward { stream, seq: Seq(seq), payload: payloads.take(&payload)? }
-        }
-        WireBody::ForwardExpected { stream, expected } => {
-            Body::ForwardExpected { stream, expected: Seq(expected) }
-        }
-        WireBody::ReadIndexRequest { id } => Body::ReadIndexRequest { id },
-        WireBody::ReadIndexResponse { id, index, at_ms } => {
-            Body::ReadIndexResponse { id, index: Index(index), at_ms }
-        }
-        WireBody::TimeoutNow => Body::TimeoutNow,
-        WireBody::SnapshotOffer { last_index, last_term } => {
-            Body::SnapshotOffer { last_index: Index(last_index), last_term: Term(last_term) }
-        }
-        WireBody::SnapshotInstalled { last_index } => {
-            Body::SnapshotInstalled { last_index: Index(last_index) }
-        }
-        WireBody::Busy { leads, commit_index } => {
-            Body::Busy { leads, commit_index: Index(commit_index) }
-        }
-    })
-}
-
-fn wire_entry(entry: Entry, payloads: &mut Vec<Payload>) -> WireEntry {
-    let body = match entry.body {
-        EntryBody::Noop => WireEntryBody::Noop,
-        EntryBody::Tick => WireEntryBody::Tick,
-        EntryBody::Batch { origin, stream, seq, payload } => WireEntryBody::Batch {
-            origin: origin.0,
-            stream,
-            seq: seq.0,
-            payload: wire_payload(payload, payloads),
-        },
-        EntryBody::Configuration(configuration) => {
-            WireEntryBody::Configuration(WireConfiguration::from(&*configuration))
-        }
-    };
-    WireEntry {
-        index: entry.index.0,
-        term: entry.term.0,
-        at_ms: entry.at_ms,
-        seed: entry.seed,
-        body,
-    }
-}
-
-fn unwire_entry(wire: WireEntry, payloads: &mut Payloads<'_>) -> Result<Entry, FrameError> {
-    let body = match wire.body {
-        WireEntryBody::Noop => EntryBody::Noop,
-        WireEntryBody::Tick => EntryBody::Tick,
-        WireEntryBody::Batch { origin, stream, seq, payload } => EntryBody::Batch {
-            origin: MemberId(origin),
-            stream,
-            seq: Seq(seq),
-            payload: payloads.take(&payload)?,
-        },
-        WireEntryBody::Configuration(configuration) => {
-            EntryBody::Configuration(Arc::new(configuration.into()))
-        }
-    };
-    Ok(Entry {
-        index: Index(wire.index),
-        term: Term(wire.term),
-        at_ms: wire.at_ms,
-        seed: wire.seed,
-        body,
-    })
-}
-
 impl Frame {
     /// The frame type's name, for error messages.
     pub fn name(&self) -> &'static str {
@@ -716,6 +496,7 @@ impl Frame {
             Self::Hello(..) => "hello",
             Self::Refused(_) => "refusal",
             Self::Raft { .. } => "Raft message",
+            Self::Compact { .. } => "compact Raft message",
             Self::Snapshot { .. } => "snapshot message",
             Self::Pulse(_) => "ping",
             Self::Finding(_) => "consistency check",

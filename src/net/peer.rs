@@ -43,11 +43,13 @@
 mod attachments;
 mod authentication;
 mod broadcast;
+mod echoes;
 mod error;
 mod handshake;
 mod keepalive;
 mod link;
 mod member;
+mod messages;
 mod relay;
 mod report;
 mod resolve;
@@ -58,23 +60,23 @@ use std::sync::Arc;
 use rkyv::util::AlignedVec;
 
 use self::attachments::AttachmentStore;
+use self::echoes::Forwarded;
 use self::error::{Address, LinkError};
 use self::handshake::{Committed, check, refusal};
 use self::link::{Link, MtuCheck};
 use self::member::Peer;
-use self::relay::{Pings, Routing};
+use self::relay::Pings;
 use self::resolve::{Next, Resolver};
 use self::warnings::Warnings;
 use super::frame::{
     self, Encoded, Finding, Frame, FrameError, FrameReader, Hello, Purpose, Refusal, RefusalKind,
-    SnapshotMessage, UsageBatch, encode_message, encode_snapshot,
+    SnapshotMessage, UsageBatch, encode_snapshot,
 };
 use super::ring::{Connection, Ring};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::limits::{
     HANDSHAKE_MS_MAX, LEAVING_MS, LINK_SILENCE_MS, MISSED_PEERS_MAX, OLDER_DIALS_MS,
-    PEER_QUEUE_BYTES_MAX, PENDING_HELLOS_MAX, SNAPSHOT_LINK_IDLE_MS, SNAPSHOT_QUEUE_BYTES_MAX,
-    UNNAMED_PEERS_MAX,
+    PENDING_HELLOS_MAX, SNAPSHOT_LINK_IDLE_MS, SNAPSHOT_QUEUE_BYTES_MAX, UNNAMED_PEERS_MAX,
 };
 use crate::numbers::{ClusterId, MemberId, Millis, Stream};
 use crate::raft::message::{Body, Message};
@@ -134,6 +136,7 @@ pub struct Links {
     /// The connections that the keepalive thread uses while this member's core is busy.
     sockets: Option<KeepaliveSockets>,
     store: AttachmentStore,
+    forwarded: Forwarded,
     shared_keys: SharedKeys,
     /// The TLS keys that all current links were checked against.
     keys: Arc<Keys>,
@@ -169,6 +172,7 @@ impl Links {
             pings: Pings::default(),
             sockets: None,
             store: AttachmentStore::default(),
+            forwarded: Forwarded::default(),
             shared_keys: SharedKeys::default(),
             keys: Arc::default(),
             counters: LinkCounters::default(),
@@ -250,6 +254,7 @@ impl Links {
         self.close_removed_peers(ring);
         self.send_pings(ring);
         self.expire_attachments(ring);
+        self.forwarded.expire(now_ms);
         self.peers.retain(|peer| !peer.is_unlisted() || peer.is_linked());
         let is_dialled = |peer: &&mut Peer| {
             (peer.leaving_since_ms.is_none() || peer.is_missed) && !peer.is_unlisted()
@@ -626,11 +631,13 @@ impl Links {
                 self.on_ping(ring, position, purpose, ping);
             }
             (Frame::Raft { cluster, message }, Purpose::Consensus) if link.open().is_some() => {
-                match self.routing_of(position, cluster, &message)? {
-                    Routing::Here => self.events.push(LinkEvent::Message(message)),
-                    Routing::Forward => self.forward(ring, message),
-                    Routing::Drop => self.counters.dropped_messages += 1,
-                }
+                self.on_message(ring, position, cluster, message)?;
+            }
+            (Frame::Compact { term, body }, Purpose::Consensus)
+                if link.open().is_some() && link.level.has(Feature::CompactFrames) =>
+            {
+                let message = Message { from: peer.id, to: self.identity.member, term, body };
+                self.on_message(ring, position, self.identity.cluster, message)?;
             }
             (Frame::Finding(finding), Purpose::Consensus) if peer.check_connection().is_some() => {
                 self.events.push(LinkEvent::Finding(peer.id, finding));
@@ -690,20 +697,6 @@ impl Links {
         match (cluster, from, to) == (self.identity.cluster, peer.id, self.identity.member) {
             true => Ok(()),
             false => Err(self.not_for_me(peer, Address { cluster, from, to })),
-        }
-    }
-
-    /// Sends a message, or drops it if the link is down or its queue is full. Raft retransmits lost
-    /// messages.
-    pub fn send(&mut self, ring: &mut Ring, message: Message) {
-        let peer = self.peers.iter().find(|peer| peer.id == message.to);
-        match peer.and_then(|peer| peer.consensus.open()) {
-            Some(connection) if ring.queued_bytes(connection) < PEER_QUEUE_BYTES_MAX => {
-                self.send_attached(ring, connection, &message);
-                send(ring, connection, encode_message(self.identity.cluster, message));
-            }
-            Some(_) => self.counters.dropped_messages += 1,
-            None => self.send_via_relay(ring, message),
         }
     }
 

@@ -14,8 +14,8 @@ use mayfly::engine::reply::{Protocol, Reply};
 use mayfly::level::{CHECKS, LEVELS, Level};
 use mayfly::net::frame::{
     AttachmentMessage, Encoded, Finding, Hello, PREFIX_BYTES, Purpose, Refusal, RefusalKind,
-    SnapshotBody, SnapshotMessage, UsageBatch, encode_attachment, encode_finding, encode_hello,
-    encode_message, encode_refused, encode_snapshot, encode_usage,
+    SnapshotBody, SnapshotMessage, UsageBatch, encode_attachment, encode_direct, encode_finding,
+    encode_hello, encode_message, encode_refused, encode_snapshot, encode_usage,
 };
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{
@@ -315,6 +315,27 @@ fn raised(samples: &mut Samples) {
     samples_of_safety(samples);
     samples_of_linear_snapshots(samples);
     samples_of_usage(samples);
+    samples_of_compact_frames(samples);
+}
+
+fn samples_of_compact_frames(samples: &mut Samples) {
+    let payload = Payload::new(batch_of("set a 1").to_archive());
+    let (stream, seq, term, round) = (1, Seq(300), Term(3), Round(8));
+    let entry = |index, body| Entry { index: Index(index), term, at_ms: 1 << 40, seed: 6, body };
+    let batch = EntryBody::Batch { origin: MemberId(2), stream, seq, payload: payload.clone() };
+    let entries = vec![entry(201, batch), entry(202, EntryBody::Tick)];
+    let (prev_index, commit_index) = (Index(200), Index(199));
+    for (name, body) in [
+        (
+            "append",
+            Body::AppendRequest { prev_index, prev_term: term, commit_index, round, entries },
+        ),
+        ("accepted", Body::AppendAccepted { match_index: Index(202), round }),
+        ("forward", Body::Forward { stream, seq, payload }),
+    ] {
+        let message = Message { from: MemberId(1), to: MemberId(2), term, body };
+        samples.frame(&format!("level 4: compact {name}"), &encode_direct(CLUSTER, message));
+    }
 }
 
 fn samples_of_usage(samples: &mut Samples) {

@@ -1,7 +1,9 @@
 use super::*;
 use crate::engine::batch::Batch;
-use crate::raft::types::{Configuration, Member};
+use crate::numbers::{Round, Seq};
+use crate::raft::types::{Configuration, Entry, EntryBody, Member};
 
+mod compact;
 mod golden;
 
 fn payload() -> Payload {

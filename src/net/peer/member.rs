@@ -2,6 +2,7 @@
 
 use super::LinkEvent;
 use super::attachments::PeerAttachments;
+use super::echoes::Received;
 use super::link::Link;
 use super::resolve::Route;
 use crate::level::Feature;
@@ -35,6 +36,7 @@ pub(super) struct Peer {
     /// logged.
     pub(super) relay: Option<(MemberId, bool)>,
     pub(super) attachments: PeerAttachments,
+    pub(super) received: Received,
 }
 
 /// A peer's identity according to the log. Its hello must match this.
@@ -66,6 +68,7 @@ impl Peer {
             reaches: Vec::new(),
             relay: None,
             attachments: PeerAttachments::default(),
+            received: Received::default(),
         }
     }
 
@@ -154,6 +157,7 @@ impl Peer {
                 self.connected_at_ms = None;
                 self.reaches.clear();
                 self.attachments.interrupt();
+                self.received = Received::default();
                 self.snapshot.is_wanted = false;
                 Some(LinkEvent::Down(self.id))
             }

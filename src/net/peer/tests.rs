@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use super::*;
 use crate::limits::{HELLO_BYTES_MAX, REFUSED_DIAL_MS_MAX};
-use crate::net::frame::{Purpose, SnapshotBody};
+use crate::net::frame::{Purpose, SnapshotBody, encode_message};
 use crate::net::ring::{Event, OwnedRing};
 use crate::numbers::{Index, Term};
 use crate::raft::message::Body;
 use crate::raft::types::{Member, Payload};
 
 mod attachments;
+mod echoes;
 mod handshake;
 mod keepalive;
 mod names;

@@ -8,8 +8,8 @@ use mayfly::level::Level;
 use mayfly::net::frame::{
     AttachmentMessage, Encoded, Frame, FrameReader, Hello, PREFIX_BYTES, Purpose, Refusal,
     RefusalKind, SnapshotBody, SnapshotMessage, UsageBatch, decode, encode_attachment,
-    encode_finding, encode_hello, encode_message, encode_ping, encode_refused, encode_snapshot,
-    encode_usage,
+    encode_direct, encode_finding, encode_hello, encode_message, encode_ping, encode_refused,
+    encode_snapshot, encode_usage,
 };
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{EntryBody, Index, MemberId, Payload, Round, Seq, Term};
@@ -42,6 +42,12 @@ fn seal(bytes: &[u8]) -> Vec<u8> {
     let real =
         bytes_of(&encode_refused(Refusal { kind: RefusalKind::Slot, reason: String::new() }));
     if sealed.len() < PREFIX_BYTES + 16 {
+        return sealed;
+    }
+    if sealed.starts_with(b"Mc") {
+        let header_len = usize::from(u16::from_le_bytes([sealed[2], sealed[3]]));
+        let checksum = sealed.get(12..12 + header_len).map_or(0, crc32fast::hash);
+        sealed[8..12].copy_from_slice(&checksum.to_le_bytes());
         return sealed;
     }
     // The correct magic number, group and version.
@@ -102,6 +108,12 @@ pub fn peer_frame(data: &[u8]) {
                 let members = members.get_or_insert_with(three_voters);
                 say_to_all(members, &message);
             }
+            Frame::Compact { term, body } => {
+                let sent = Message { term, ..message(body.clone()) };
+                let told = read_back(&encode_direct(CLUSTER, sent.clone()));
+                assert_eq!(told, Frame::Compact { term, body });
+                say_to_all(members.get_or_insert_with(three_voters), &sent);
+            }
             Frame::Snapshot { cluster, message } => {
                 let told = read_back(&encode_snapshot(cluster, message.clone()));
                 assert_eq!(told, Frame::Snapshot { cluster, message });
@@ -159,6 +171,7 @@ pub fn handshake(data: &[u8]) {
                 assert_eq!(read_back(&encode_refused(refusal.clone())), frame);
             }
             Frame::Raft { .. }
+            | Frame::Compact { .. }
             | Frame::Snapshot { .. }
             | Frame::Pulse(_)
             | Frame::Finding(_)
@@ -251,7 +264,9 @@ pub fn peer_frame_seeds() -> Vec<Vec<u8>> {
         Body::Busy { leads: true, commit_index: last_index },
     ];
     let mut encoded: Vec<Encoded> =
-        bodies.into_iter().map(|body| encode_message(CLUSTER, message(body))).collect();
+        bodies.iter().map(|body| encode_message(CLUSTER, message(body.clone()))).collect();
+    let direct = bodies.into_iter().map(|body| encode_direct(CLUSTER, message(body)));
+    encoded.extend(direct.filter(|it| it.head.starts_with(b"Mc")));
     encoded.push(encode_usage(UsageBatch::new(&[[1; 12], [0; 12]])));
     let id = AttachmentId(1 << 80);
     encoded.extend(
