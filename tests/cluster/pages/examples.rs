@@ -18,6 +18,9 @@ fn the_examples_for_a_local_cluster_can_be_typed() {
     let guarantees = Page::read_blocks("src/manual/guarantees.md");
     assert_eq!(shells.run(0, guarantees.command("redis-cli -p 5001 set")), "OK");
     assert_eq!(shells.run(0, guarantees.command("redis-cli -p 5003 get")), "green");
+    assert_eq!(shells.run(0, guarantees.command("redis-cli -p 5002 config set")), "OK");
+    let lease = guarantees.command("redis-cli -p 5002 info");
+    wait::until_true("a lease", LONG, || shells.run(0, lease).contains("raft_read_lease:held"));
 
     let recipes = Page::read_blocks("src/manual/recipes.md");
     let token = shells.run(0, recipes.command("redis-cli -p 5001 LOCK"));
