@@ -30,10 +30,10 @@ impl Raft {
         let may_commit = self.verified_index > self.commit_index
             && self.acknowledged_index <= self.commit_index
             && self.may_commit_early(leader_id, self.id, self.commit_index);
-        let end = match may_commit {
-            true => self.end_of_batches(self.id, self.commit_index, self.verified_index),
-            false => return false,
-        };
+        if !may_commit {
+            return false;
+        }
+        let end = self.end_of_batches(self.id, self.commit_index, self.verified_index);
         if end == self.commit_index {
             return false;
         }
@@ -84,8 +84,10 @@ impl Raft {
 
     /// The last of the consecutive batches from `origin` that follow `after`, up to `through`.
     pub(super) fn end_of_batches(&self, origin: MemberId, after: Index, through: Index) -> Index {
-        let is_own = |body: &EntryBody| matches!(body, EntryBody::Batch { origin: from, .. } if *from == origin);
-        let batches = self.log.range(after, through).take_while(|entry| is_own(&entry.body));
+        let batches = self.log.range(after, through).take_while(|entry| match entry.body {
+            EntryBody::Batch { origin: from, .. } => from == origin,
+            _ => false,
+        });
         batches.last().map_or(after, |entry| entry.index)
     }
 
@@ -109,3 +111,6 @@ fn are_quorum(configuration: &Configuration, leader: MemberId, follower: MemberI
     configuration.is_voter(follower)
         && is_quorum(configuration, |id| id == leader || id == follower)
 }
+
+#[cfg(test)]
+mod tests;

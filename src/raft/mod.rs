@@ -43,9 +43,9 @@
 //! Only voters and observers serve clients. On a joining process, or a learner awaiting promotion,
 //! submitted requests are aborted immediately, and the leader accepts none from it. An observer is
 //! a permanent learner. It is never promoted and never counts toward a quorum, so it can be slow or
-//! offline without delaying anyone. Like any follower, it gets read indexes from the leader and
-//! numbers its batches. A node name belongs to either a voter or an observer until its member is
-//! removed.
+//! offline without delaying anyone, unless it holds a lease. Like any follower, it gets read
+//! indexes from the leader and numbers its batches. A node name belongs to either a voter or an
+//! observer until its member is removed.
 //!
 //! # Specification and terms
 //! The [`specification`] covers the state, the messages, the rules for each event, the correctness

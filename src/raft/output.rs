@@ -194,10 +194,12 @@ impl Raft {
     }
 
     pub(super) fn on_read_index_response(&mut self, id: u64, index: Index, at_ms: Millis) {
-        match is_lease_id(id) {
-            true => self.on_lease_response(id, index, at_ms),
-            false => self.own_reads.ready(id, index, at_ms),
+        if is_lease_id(id) {
+            return self.on_lease_response(id, index, at_ms);
         }
+        // The leader leaves out the entries that this follower has committed early.
+        let own = if self.is_leader() { Index::ZERO } else { self.rear_guard.tried_index };
+        self.own_reads.ready(id, index.max(own), at_ms);
     }
 
     fn owe_commit_to(&mut self, id: MemberId, index: Index) {

@@ -114,7 +114,8 @@ impl Raft {
 
     /// Makes this member the only voter of a new cluster, keeping its entire log. Uncommitted
     /// entries are kept, since the goal is to save as much data as possible. Returns the index of
-    /// the new configuration, which is committed in the next output.
+    /// the new configuration, which is committed in the next output, or once any
+    /// [leases](Self::allow_leases) of the old cluster have expired.
     ///
     /// This node's pending batches are appended unless they are already in the log, so each
     /// sequence number appears at most once in the new cluster.

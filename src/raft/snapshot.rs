@@ -75,6 +75,7 @@ impl Raft {
         } else {
             self.log = Log::after_snapshot(last_index, last_term, last_at_ms);
             self.configurations = vec![(last_index, configuration)];
+            self.verified_index = Index::ZERO;
         }
         self.watermarks = base.clone();
         for entry in self.log.range(last_index, self.log.last_index()) {

@@ -56,7 +56,9 @@ struct Record {
     asked_ms: Millis,
     is_unanswered: bool,
     /// The end of the log at the previous request. The member keeps up if it has that by now.
-    expected_index: Option<Index>,
+    expected_index: Index,
+    /// From this time on, the previous request is too old to show that the member keeps up.
+    stale_ms: Millis,
     /// Until this time, the member may be using a lease.
     held_until_ms: Option<Millis>,
     is_recalled: bool,
@@ -92,7 +94,7 @@ impl Grantor {
     pub(super) fn on_release(&mut self, id: MemberId, asked_ms: Millis) {
         let is_covered = |record: &&mut Record| record.id == id && record.asked_ms <= asked_ms;
         if let Some(record) = self.records.iter_mut().find(is_covered) {
-            *record = Record { id, asked_ms, ..Record::default() };
+            *record = Record { asked_ms, is_unanswered: false, held_until_ms: None, ..*record };
             self.has_news = true;
         }
     }
@@ -149,6 +151,11 @@ impl Raft {
         }
     }
 
+    /// The duration of the leases that this member grants when it leads.
+    pub(super) fn configured_lease_ms(&self) -> Millis {
+        (self.config.election_timeout_ms / TIMEOUT_SHARE).min((1 << DURATION_BITS) - 1)
+    }
+
     fn grantor(&self) -> Option<&Grantor> {
         match &self.role {
             Role::Leader(leader) => Some(&leader.grantor),
@@ -169,7 +176,7 @@ impl Raft {
         }
         let will_lead = self.transfer.is_none() && configuration.voters.contains(&self.id);
         let duration_ms = match will_lead && clock_ms < grantor.wanted_until_ms {
-            true => (self.config.election_timeout_ms / TIMEOUT_SHARE).min((1 << DURATION_BITS) - 1),
+            true => self.configured_lease_ms(),
             false => 0,
         };
         let grants = duration_ms == announced_ms && self.may_grant_leases();
@@ -200,9 +207,14 @@ impl Raft {
         let Leader { grantor, peers, .. } = &mut **leader;
         for record in &mut grantor.records {
             let is_new = mem::take(&mut record.is_unanswered);
-            let expected_index = record.expected_index.unwrap_or(self.commit_index);
+            // A member that returns after a pause would stall commits again while it catches up.
+            let expected_index = match clock_ms < record.stale_ms {
+                true => record.expected_index,
+                false => record.expected_index.max(self.commit_index),
+            };
             if is_new {
-                record.expected_index = Some(self.log.last_index());
+                record.expected_index = self.log.last_index();
+                record.stale_ms = clock_ms + duration_ms.unwrap_or(0);
             }
             let peer = peers.iter().find(|peer| peer.id == record.id);
             let keeps_up = record.id == self.id

@@ -4,8 +4,8 @@ use super::message::Request;
 use crate::raft::Raft;
 use crate::raft::types::{Index, Millis};
 
-/// A lease is renewed at least this often per election timeout, which is twice its duration.
-const RENEWALS_PER_TIMEOUT: Millis = 8;
+/// A lease is renewed at least this often within its duration.
+const RENEWALS_PER_LEASE: Millis = 4;
 
 /// What a valid lease guarantees to the reads that have arrived so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -69,7 +69,12 @@ impl Raft {
     }
 
     pub(super) fn renew_lease(&mut self, clock_ms: Millis) {
-        let longest_ms = self.config.election_timeout_ms / RENEWALS_PER_TIMEOUT;
+        // The leader's election timeout may differ from this member's.
+        let duration_ms = match self.announced_lease_ms() {
+            0 => self.configured_lease_ms(),
+            announced_ms => announced_ms,
+        };
+        let longest_ms = duration_ms / RENEWALS_PER_LEASE;
         let interval_ms = self.config.heartbeat_interval_ms.min(longest_ms).max(1);
         let is_due = self.leases.holder.asked_ms.is_none_or(|ms| clock_ms >= ms + interval_ms);
         if is_due && self.wants_lease() && self.leader_id().is_some() && !self.is_leader_stalled() {

@@ -23,10 +23,10 @@ pub(super) use self::message::is_lease_id;
 
 use self::holder::Holder;
 use self::message::{DURATION_BITS, Request, Response};
-use super::Raft;
 use super::message::Body;
 use super::role::Role;
 use super::types::{Index, MemberId, Millis, Stream};
+use super::{NUMBER_MAX, Raft};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Leases {
@@ -66,10 +66,10 @@ impl Raft {
 
     /// Precondition: [`is_lease_id`].
     pub(super) fn on_lease_request(&mut self, from: MemberId, id: u64) {
-        let may_serve = self.configuration().may_serve(from);
+        let may_hold = self.leases.channel.is_some() && self.configuration().may_serve(from);
         let Role::Leader(leader) = &mut self.role else { return };
         match Request::from_id(id) {
-            Some(Request::Acquire { asked_ms }) if may_serve => {
+            Some(Request::Acquire { asked_ms }) if may_hold => {
                 leader.grantor.on_acquire(from, asked_ms);
             }
             Some(Request::Release { asked_ms }) => leader.grantor.on_release(from, asked_ms),
@@ -80,11 +80,11 @@ impl Raft {
     /// Precondition: [`is_lease_id`], and the response is from the current leader.
     pub(super) fn on_lease_response(&mut self, id: u64, index: Index, at_ms: Millis) {
         match Response::from_id(id) {
-            Some(Response::Grant { asked_ms, duration_ms }) => {
+            Some(Response::Grant { asked_ms, duration_ms }) if at_ms < NUMBER_MAX => {
                 self.leases.holder.on_grant(asked_ms, duration_ms, index, at_ms);
             }
             Some(Response::Recall) => self.release_lease(),
-            None => {}
+            Some(Response::Grant { .. }) | None => {}
         }
     }
 
@@ -98,3 +98,6 @@ impl Raft {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
