@@ -26,7 +26,7 @@ use mlua::{Function, Lua, Value};
 use smallvec::SmallVec;
 
 pub use self::threads::{available_cpus, run_on, spawn, unpinned};
-pub use prefetch::prefetch;
+pub use prefetch::{prefetch, prefetch_all, prefetch_start};
 
 /// A resource limit of this process: the current (soft) value and the maximum (hard) value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -58,14 +58,15 @@ impl SmallBytes {
 #[inline(always)]
 pub fn are_same(one: &[u8], other: &[u8]) -> bool {
     #[inline(always)]
-    fn ends<const N: usize>(bytes: &[u8]) -> [Option<&[u8; N]>; 2] {
-        [bytes.first_chunk(), bytes.last_chunk()]
+    fn have_same_ends<const N: usize>(one: &[u8], other: &[u8]) -> bool {
+        let last = one.len() - N;
+        (one[..N] == other[..N]) & (one[last..][..N] == other[last..][..N])
     }
     match one.len() {
         len if len != other.len() => false,
-        4..8 => ends::<4>(one) == ends(other),
-        8..16 => ends::<8>(one) == ends(other),
-        16..=32 => ends::<16>(one) == ends(other),
+        8..=16 => have_same_ends::<8>(one, other),
+        17..=32 => have_same_ends::<16>(one, other),
+        4..8 => have_same_ends::<4>(one, other),
         _ => one == other,
     }
 }

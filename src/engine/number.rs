@@ -18,7 +18,8 @@ pub fn parse_integer(bytes: &[u8]) -> Option<i64> {
         if !digit.is_ascii_digit() {
             return None;
         }
-        value = value.checked_mul(10)?.checked_add(u64::from(digit - b'0'))?;
+        // 19 digits always fit.
+        value = value * 10 + u64::from(digit - b'0');
     }
     if negative { 0i64.checked_sub_unsigned(value) } else { i64::try_from(value).ok() }
 }

@@ -130,11 +130,11 @@ fn set(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     if options.answer == Answer::OldValue {
         get(context, &[key])?;
     }
-    let is_present = context.keyspace.peek(context.database, key).is_some();
+    let is_present = || context.keyspace.peek(context.database, key).is_some();
     let applies = match options.condition {
         Condition::Always => true,
-        Condition::IfAbsent => !is_present,
-        Condition::IfPresent => is_present,
+        Condition::IfAbsent => !is_present(),
+        Condition::IfPresent => is_present(),
         Condition::If(comparison) => {
             comparison.holds(context.keyspace.get(context.database, key))?
         }

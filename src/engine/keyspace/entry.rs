@@ -19,7 +19,7 @@ const FIELD_DEADLINE_BYTES: usize = 28;
 
 /// An entry's version and its node-local usage data. The version is the index of the log entry that
 /// last modified the key. It has 44 bits, enough for 11 years at 50,000 entries per second.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Stamp(Cell<u64>);
 
 impl Stamp {

@@ -216,7 +216,7 @@ impl Keyspace {
         self.databases[usize::from(database)].field_deadlines.len()
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn hash(&self, key: &[u8]) -> u64 {
         self.hasher.hash(key)
     }
@@ -535,10 +535,22 @@ impl Keyspace {
 
     /// The position of a live key. Removes the key or its fields if they have expired, so only
     /// writes may call this.
-    #[inline]
+    #[inline(always)]
     fn live_position(&mut self, database: u8, hash: u64, key: &[u8]) -> Option<Position> {
+        let position = self.databases[usize::from(database)].table.position(hash, key)?;
+        self.keep_live(database, hash, position, key)
+    }
+
+    /// Removes whatever has expired of an entry. Returns its position if it remains.
+    #[inline(always)]
+    fn keep_live(
+        &mut self,
+        database: u8,
+        hash: u64,
+        position: Position,
+        key: &[u8],
+    ) -> Option<Position> {
         let table = &self.databases[usize::from(database)].table;
-        let position = table.position(hash, key)?;
         let is_due = (1..=self.clock_ms).contains(&table.deadline(position));
         match is_due || self.fields_are_due() {
             true => self.remove_due(database, hash, position, key),
@@ -577,7 +589,7 @@ impl Keyspace {
         None
     }
 
-    #[inline]
+    #[inline(always)]
     fn change_at<K: Kind>(
         &mut self,
         database: u8,
@@ -585,7 +597,7 @@ impl Keyspace {
         position: Position,
         notify: Notify,
     ) -> Result<&mut K, CommandError> {
-        K::read(self.databases[usize::from(database)].table.at(position).value)?;
+        K::read(self.databases[usize::from(database)].table.value(position))?;
         self.begin_change(database, hash, position, notify);
         K::of_mut(self.databases[usize::from(database)].table.value_mut(&self.hasher, position))
     }
@@ -642,7 +654,7 @@ impl Keyspace {
     }
 
     /// Like [`Keyspace::touch`], for the key at a position.
-    #[inline]
+    #[inline(always)]
     fn touch_at(&mut self, database: u8, hash: u64, position: Position) {
         if !self.interest.is_empty() {
             let key = self.databases[usize::from(database)].table.key(position);
@@ -651,7 +663,7 @@ impl Keyspace {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn snapshot_needs(&self, database: u8, hash: u64, position: Position) -> bool {
         self.snapshot_iter.as_ref().is_some_and(|snapshot_iter| {
             let stamp = self.databases[usize::from(database)].table.stamp(position);
@@ -660,7 +672,7 @@ impl Keyspace {
     }
 
     /// Lets the snapshot iterator preserve an entry that is about to be modified or removed.
-    #[inline]
+    #[inline(always)]
     fn before_change(&mut self, database: u8, hash: u64, position: Position) {
         if self.snapshot_needs(database, hash, position)
             && let Some(snapshot_iter) = &mut self.snapshot_iter

@@ -3,39 +3,31 @@
 use smallvec::SmallVec;
 
 use super::Keyspace;
-use super::table::{Position, Table};
+use super::table::Probe;
 
 /// Keys prefetched at a time: enough to keep the memory bus busy, and few enough for their data to
-/// stay in the L1 cache.
-pub const WARM_RUN: usize = 32;
+/// stay in the L1 cache and their pages in the first-level TLB.
+pub const WARM_RUN: usize = 16;
 
 /// Nothing is prefetched if the data is smaller than this, which is half of the smallest expected
 /// L2 cache.
 const CACHE_BYTES: usize = 256 << 10;
 
 /// Prefetching more keys would evict the first ones from that cache.
-const RUNS_OF_A_COMMAND: usize = 32;
+const RUNS_OF_A_COMMAND: usize = 64;
 
 impl Keyspace {
     /// Prefetches the data for up to [`WARM_RUN`] keys, one stage of the lookup at a time, so that
     /// the cache misses overlap instead of occurring one command at a time.
     pub fn warm<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
-        let mut hashes: SmallVec<[(&Table, u64); WARM_RUN]> = SmallVec::new();
+        let mut probes: SmallVec<[Probe<'_>; WARM_RUN]> = SmallVec::new();
         for (database, key) in keys.take(WARM_RUN) {
             let Some(home) = self.databases.get(usize::from(database)) else { continue };
-            let hash = self.hash(key);
-            home.table.prefetch_index(hash);
-            hashes.push((&home.table, hash));
+            probes.push(home.table.probe(self.hash(key)));
         }
-        let mut positions: SmallVec<[(&Table, Position); WARM_RUN]> = SmallVec::new();
-        for (table, hash) in &hashes {
-            if let Some(position) = table.likely_position(*hash) {
-                table.prefetch_chunk(position);
-                positions.push((table, position));
-            }
-        }
-        positions.iter().for_each(|(table, position)| table.prefetch_slot(*position));
-        positions.iter().for_each(|(table, position)| table.prefetch_record(*position));
+        probes.iter().for_each(Probe::prefetch_index);
+        probes.iter_mut().for_each(Probe::prefetch_slot);
+        probes.iter().for_each(|probe| _ = probe.prefetch_record());
     }
 
     /// Whether all entries fit in the CPU cache, in which case prefetching is pointless.

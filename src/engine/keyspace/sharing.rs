@@ -120,7 +120,7 @@ impl Keyspace {
                 let home = self.databases.get(usize::from(database));
                 accesses.extend(home.map(|home| (&home.table, hash, bits)));
             }
-            accesses.iter().for_each(|(table, hash, _)| table.prefetch_index(*hash));
+            accesses.iter().for_each(|(table, hash, _)| table.probe(*hash).prefetch_index());
             let mut found = SmallVec::<[_; WARM_RUN]>::new();
             for (table, hash, bits) in accesses {
                 // The index compares 22 bits of the hash, so a single candidate is accepted without

@@ -14,20 +14,25 @@ impl Keyspace {
             return self.store_long(database, key, bytes, deadline);
         }
         let hash = self.hash(key);
-        let content = Content::String(bytes);
-        match self.live_position(database, hash, key) {
-            Some(at) if deadline == Deadline::Clear && self.overwrite(database, at, key, bytes) => {
-                self.touch(database, hash, key);
-            }
-            Some(position) => self.replace(database, (hash, key), position, content, deadline),
-            None => self.insert_new(database, (hash, key), content, deadline),
+        let Some(position) = self.live_position(database, hash, key) else {
+            return self.insert_new(database, (hash, key), Content::String(bytes), deadline);
+        };
+        if !self.overwrite(database, (hash, key), position, bytes, deadline) {
+            self.replace(database, (hash, key), position, Content::String(bytes), deadline);
         }
     }
 
-    /// The fast path for a typical SET: the old string is not needed, and neither the entry's size
-    /// nor its TTL changes. In any other case, does nothing and returns false.
+    /// The fast path for a typical SET or INCR: the old string is not needed, and the entry's size
+    /// does not change. In any other case, does nothing and returns false.
     #[inline(always)]
-    fn overwrite(&mut self, database: u8, position: Position, key: &[u8], bytes: &[u8]) -> bool {
+    fn overwrite(
+        &mut self,
+        database: u8,
+        (hash, key): (u64, &[u8]),
+        position: Position,
+        bytes: &[u8],
+        deadline: Deadline,
+    ) -> bool {
         if self.snapshot_iter.is_some()
             | self.journal.is_some()
             | self.undo.is_on
@@ -36,11 +41,22 @@ impl Keyspace {
             return false;
         }
         let table = &mut self.databases[usize::from(database)].table;
-        let is_done = table.deadline(position) == 0 && table.overwrite(position, key, bytes);
-        if is_done {
-            self.mark_written(database, position);
+        let keeps_size = match deadline {
+            Deadline::Keep => true,
+            Deadline::Clear => table.deadline(position) == 0,
+            Deadline::At(_) => table.deadline(position) != 0,
+        };
+        if !keeps_size {
+            return false;
         }
-        is_done
+        let Some(stamp) = table.overwrite(position, key, bytes) else { return false };
+        stamp.set_version(self.version);
+        self.usage.note(stamp);
+        self.touch(database, hash, key);
+        if let Deadline::At(_) = deadline {
+            self.move_deadline(database, position, deadline);
+        }
+        true
     }
 
     /// Adds to the integer in a string, and returns the sum; `Ok(None)` when there is no such key.
@@ -53,15 +69,21 @@ impl Keyspace {
     ) -> Result<Option<i64>, CommandError> {
         let hash = self.hash(key);
         let Some(position) = self.live_position(database, hash, key) else { return Ok(None) };
-        let value = self.databases[usize::from(database)].table.at(position).value;
+        let value = self.databases[usize::from(database)].table.value(position);
         let old = StringValue::read(value)?.integer();
-        // A failed increment changes the version too, which digests cover.
-        self.begin_change(database, hash, position, Notify::No);
-        let sum = old.ok_or(CommandError::NotInteger)?.checked_add(delta);
-        let (sum, mut digits) = (sum.ok_or(CommandError::Overflow)?, itoa::Buffer::new());
-        let content = Content::String(digits.format(sum).as_bytes());
-        self.databases[usize::from(database)].table.set(&self.hasher, position, key, content);
-        self.touch(database, hash, key);
+        let Some(sum) = old.and_then(|old| old.checked_add(delta)) else {
+            // A failed increment changes the version too, which digests cover.
+            self.begin_change(database, hash, position, Notify::No);
+            return Err(old.map_or(CommandError::NotInteger, |_| CommandError::Overflow));
+        };
+        let mut digits = itoa::Buffer::new();
+        let digits = digits.format(sum).as_bytes();
+        if !self.overwrite(database, (hash, key), position, digits, Deadline::Keep) {
+            self.begin_change(database, hash, position, Notify::No);
+            let table = &mut self.databases[usize::from(database)].table;
+            table.set(&self.hasher, position, key, Content::String(digits));
+            self.touch(database, hash, key);
+        }
         Ok(Some(sum))
     }
 

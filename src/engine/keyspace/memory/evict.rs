@@ -1,7 +1,7 @@
 //! Removes evicted keys: those that the leader chose, and as a last resort, arbitrary ones.
 
 use crate::engine::bytes::SmallBytes;
-use crate::engine::keyspace::Keyspace;
+use crate::engine::keyspace::{Keyspace, Position};
 use crate::engine::notifications::EventClasses;
 use crate::engine::random::Random;
 use crate::engine::settings::Policy;
@@ -24,22 +24,23 @@ impl Keyspace {
         let Some(policy) = self.eviction_policy().filter(|_| self.needs_victims()) else {
             return false;
         };
-        let is_eligible = self.peek(database, key).is_some_and(|entry| {
-            entry.version() <= index && (!policy.is_volatile() || entry.deadline_ms != 0)
-        });
-        is_eligible
+        let (hash, table) = (self.hash(key), &self.databases[usize::from(database)].table);
+        let Some(position) = table.position(hash, key) else { return false };
+        let entry = table.at(position);
+        self.is_live(entry)
+            && entry.version() <= index
+            && (!policy.is_volatile() || entry.deadline_ms != 0)
             && !(self.account.limit.protects_locks() && self.is_lock(database, key))
-            && self.remove_evicted(database, key)
+            && self.remove_evicted(database, (hash, key), position)
     }
 
     /// Returns false if the key had expired, in which case it is removed as an expired key.
-    fn remove_evicted(&mut self, database: u8, key: &[u8]) -> bool {
-        let was_live = self.remove(database, key);
-        if was_live {
-            self.count_eviction();
-            self.notify(EventClasses::EVICTED, "evicted", database, key);
-        }
-        was_live
+    fn remove_evicted(&mut self, database: u8, (hash, key): (u64, &[u8]), at: Position) -> bool {
+        let Some(position) = self.keep_live(database, hash, at, key) else { return false };
+        self.remove_at(database, hash, position);
+        self.count_eviction();
+        self.notify(EventClasses::EVICTED, "evicted", database, key);
+        true
     }
 
     /// Evicts some keys without the leader, unless the data is within `bytes_max`. Returns how many
@@ -61,8 +62,11 @@ impl Keyspace {
             let mut next = Some(start).filter(|_| self.candidates(database) > 0);
             while let Some(from) = next {
                 let (keys, end) = self.evictable_from(database, from, policy);
-                for key in keys {
-                    self.remove_evicted(database, &key);
+                for (hash, key) in keys {
+                    let table = &self.databases[usize::from(database)].table;
+                    if let Some(position) = table.position(hash, &key) {
+                        self.remove_evicted(database, (hash, &key), position);
+                    }
                     removed += 1;
                     if removed == FORCED_PER_STEP || !is_needed(self) {
                         return removed;
@@ -86,13 +90,13 @@ impl Keyspace {
     }
 
     /// The first [`FORCED_PER_STEP`] evictable keys in hash order between `from` and the end of its
-    /// segment, and the first hash after that segment.
+    /// segment, with their hashes, and the first hash after that segment.
     fn evictable_from(
         &self,
         database: u8,
         from: u64,
         policy: Policy,
-    ) -> (Vec<SmallBytes>, Option<u64>) {
+    ) -> (Vec<(u64, SmallBytes)>, Option<u64>) {
         let (entries, end) = self.databases[usize::from(database)].table.range_of(from);
         if policy.is_volatile() && entries.volatile_len() == 0 {
             return (Vec::new(), end);
@@ -104,6 +108,7 @@ impl Keyspace {
             .filter(|(hash, key)| *hash >= from && !self.is_lock(database, key))
             .collect();
         found.sort_unstable();
-        (found.iter().take(FORCED_PER_STEP).map(|(_, key)| SmallBytes::new(key)).collect(), end)
+        found.truncate(FORCED_PER_STEP);
+        (found.iter().map(|(hash, key)| (*hash, SmallBytes::new(key))).collect(), end)
     }
 }

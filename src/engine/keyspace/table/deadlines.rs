@@ -62,7 +62,7 @@ impl Table {
         self.schedule.segments.first().map(|(deadline_ms, _)| *deadline_ms)
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn deadline(&self, position: Position) -> Millis {
         self.segments[position.segment as usize].deadline(position.number)
     }

@@ -21,7 +21,7 @@ const WORDS_MIN: usize = 8;
 const SHRINK_BELOW: usize = 2;
 
 /// The bits of a hash that determine its home position. They do not select the segment.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Home(u16);
 
 impl Home {
@@ -58,6 +58,11 @@ impl Index {
         Self { words: vec![EMPTY; words].into(), len: 0, number_mask: NUMBER_MASK_MIN }
     }
 
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.len as usize
+    }
+
     /// The length at which the load factor reaches three quarters.
     fn capacity(&self) -> usize {
         self.words.len() * 3 / 4
@@ -86,6 +91,12 @@ impl Index {
         let probed = from.iter().chain(before).take_while(|word| **word != EMPTY);
         let mask = self.number_mask;
         probed.filter(move |word| **word ^ hash as u32 <= mask).map(move |word| (word & mask) - 1)
+    }
+
+    /// The first of [`Index::with_hash`], which is almost always the only one.
+    #[inline(always)]
+    pub fn first(&self, hash: u64) -> Option<u32> {
+        self.find(hash, |_| true)
     }
 
     /// The first of [`Index::with_hash`] that satisfies `is_it`. Written as a loop so that it

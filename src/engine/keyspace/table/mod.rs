@@ -11,6 +11,7 @@
 mod deadlines;
 mod detached;
 mod index;
+mod probe;
 mod segment;
 mod slabs;
 #[cfg(test)]
@@ -27,6 +28,7 @@ use crate::numbers::Millis;
 use deadlines::Schedule;
 pub(super) use detached::Detached;
 use index::{Home, Index};
+pub(super) use probe::Probe;
 use segment::{Segment, Slot};
 use slabs::{Shape, Slabs};
 
@@ -60,7 +62,7 @@ impl Hasher {
         Self(RapidSecrets::seed(seed))
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn hash(&self, key: &[u8]) -> u64 {
         rapidhash_v3_micro_inline::<true, true>(key, &self.0)
     }
@@ -149,7 +151,13 @@ impl<'a> Entries<'a> {
         deadlines.map(move |(_, number)| Position { segment, number })
     }
 
+    /// Records are scattered over the slabs, so reading each would be a cache miss.
+    fn prefetch_records(self) {
+        self.positions().for_each(|position| self.table.prefetch_record(position));
+    }
+
     pub fn iter(self) -> impl Iterator<Item = EntryRef<'a>> {
+        self.prefetch_records();
         self.positions().map(move |position| self.table.at(position))
     }
 }
@@ -200,7 +208,7 @@ impl Table {
         (keys, short / self.len.max(1) * keys + long)
     }
 
-    #[inline]
+    #[inline(always)]
     fn segment_of(&self, hash: u64) -> u32 {
         self.directory[place_of(hash, self.depth)]
     }
@@ -216,38 +224,60 @@ impl Table {
         self.slabs.record(slot.shape, slot.record).0
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn key(&self, position: Position) -> &[u8] {
         self.key_in(&self.segments[position.segment as usize], position.number)
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn stamp(&self, position: Position) -> &Stamp {
         &self.slot(position).stamp
     }
 
     #[inline(always)]
     pub fn at(&self, position: Position) -> EntryRef<'_> {
-        let Slot { stamp, record, shape, .. } = self.slot(position);
+        self.entry_in(&self.segments[position.segment as usize], position.number)
+    }
+
+    #[inline(always)]
+    fn entry_in<'a>(&'a self, segment: &'a Segment, number: u32) -> EntryRef<'a> {
+        let Slot { stamp, record, shape, .. } = segment.slot(number);
         let (key, value) = self.slabs.get(*shape, *record);
-        EntryRef { key, value, deadline_ms: self.deadline(position), stamp }
+        EntryRef { key, value, deadline_ms: segment.deadline(number), stamp }
+    }
+
+    /// Like `at(position).value`, but does not read the record of an object.
+    #[inline(always)]
+    pub fn value(&self, position: Position) -> ValueRef<'_> {
+        let &Slot { record, shape, .. } = self.slot(position);
+        self.slabs
+            .object(shape, record)
+            .map_or_else(|| self.slabs.get(shape, record).1, Value::view)
     }
 
     #[inline(always)]
     pub fn find(&self, hash: u64, key: &[u8]) -> Option<EntryRef<'_>> {
-        self.position(hash, key).map(|position| self.at(position))
+        let segment = &self.segments[self.segment_of(hash) as usize];
+        let entry = self.entry_in(segment, segment.index.first(hash)?);
+        if are_same(entry.key, key) {
+            Some(entry)
+        } else {
+            self.search(hash, key).map(|at| self.at(at))
+        }
     }
 
     #[inline(always)]
     pub fn position(&self, hash: u64, key: &[u8]) -> Option<Position> {
         let segment = self.segment_of(hash);
-        let within = &self.segments[segment as usize];
-        let number = within.index.find(
-            hash,
-            #[inline(always)]
-            |number| are_same(self.key_in(within, number), key),
-        )?;
-        Some(Position { segment, number })
+        let number = self.segments[segment as usize].index.first(hash)?;
+        let first = Position { segment, number };
+        if are_same(self.key(first), key) { Some(first) } else { self.search(hash, key) }
+    }
+
+    /// Compares the key with all candidates, for when the first one is a different key.
+    #[cold]
+    fn search(&self, hash: u64, key: &[u8]) -> Option<Position> {
+        self.positions_of(hash).find(|position| self.key(*position) == key)
     }
 
     /// The positions of all entries with this hash, and rarely of others. Reads no entry.
@@ -278,35 +308,10 @@ impl Table {
         (entries, entries.segment().end())
     }
 
-    /// The first stage of a lookup. Each of the other `prefetch` methods reads what the one before
-    /// it has loaded.
-    #[inline(always)]
-    pub fn prefetch_index(&self, hash: u64) {
-        self.segments[self.segment_of(hash) as usize].index.prefetch(hash);
-    }
-
-    #[inline(always)]
-    pub fn prefetch_chunk(&self, position: Position) {
-        self.segments[position.segment as usize].prefetch_chunk(position.number);
-    }
-
-    #[inline(always)]
-    pub fn prefetch_slot(&self, position: Position) {
-        self.segments[position.segment as usize].prefetch_slot(position.number);
-    }
-
     #[inline(always)]
     pub fn prefetch_record(&self, position: Position) {
         let slot = self.slot(position);
         self.slabs.prefetch(slot.shape, slot.record);
-    }
-
-    /// The first position that may have this hash, which is almost always the only one.
-    #[inline(always)]
-    pub fn likely_position(&self, hash: u64) -> Option<Position> {
-        let segment = self.segment_of(hash);
-        let number = self.segments[segment as usize].index.find(hash, |_| true)?;
-        Some(Position { segment, number })
     }
 
     /// Adds an entry without a deadline. Precondition: no entry has this key.
@@ -342,19 +347,19 @@ impl Table {
         }
     }
 
-    /// Replaces an entry's value with a string only if that changes nothing but its bytes. Returns
-    /// whether it did. Precondition: `key` is the entry's key.
+    /// Replaces an entry's value with a string only if that changes nothing but its bytes. If so,
+    /// returns its stamp. Precondition: `key` is the entry's key.
     #[inline(always)]
-    pub fn overwrite(&mut self, position: Position, key: &[u8], string: &[u8]) -> bool {
-        let &Slot { record, shape, .. } = self.slot(position);
-        if Shape::of_string(key, string) == Some(shape) {
-            self.slabs.set_string(shape, record, string);
-            return true;
+    pub fn overwrite(&mut self, position: Position, key: &[u8], string: &[u8]) -> Option<&Stamp> {
+        let slot = self.segments[position.segment as usize].slot(position.number);
+        if slot.shape.holds(key, string) {
+            self.slabs.set_string(slot.shape, slot.record, string);
+            return Some(&slot.stamp);
         }
-        match self.slabs.object_mut(shape, record) {
-            Some(Value::String(old)) => old.len() == string.len() && old.overwrite(string),
-            _ => false,
-        }
+        let Value::String(old) = self.slabs.object_mut(slot.shape, slot.record)? else {
+            return None;
+        };
+        (old.len() == string.len() && old.overwrite(string)).then_some(&slot.stamp)
     }
 
     /// Replaces an entry's value. Precondition: `key` is the entry's key.
@@ -394,14 +399,14 @@ impl Table {
     }
 
     /// An entry's value, unless it is a string inside its record.
-    #[inline]
+    #[inline(always)]
     pub fn object_mut(&mut self, position: Position) -> Option<&mut Value> {
         let slot = self.slot(position);
         self.slabs.object_mut(slot.shape, slot.record)
     }
 
     /// An entry's value. A string is first moved out of its record.
-    #[inline]
+    #[inline(always)]
     pub fn value_mut(&mut self, hasher: &Hasher, position: Position) -> &mut Value {
         if !self.slot(position).shape.has_object() {
             self.make_object(hasher, position);
@@ -458,8 +463,7 @@ impl Table {
             self.depth += 1;
         }
         let high = u32::try_from(self.segments.len()).expect("invariant: memory ends before");
-        let positions = Entries { table: self, segment: low }.positions();
-        positions.for_each(|position| self.prefetch_record(position));
+        Entries { table: self, segment: low }.prefetch_records();
         let whole = std::mem::take(&mut self.segments[low as usize]);
         let (first, middle) = (whole.first_deadline(), start | 1 << (63 - depth));
         let mut halves = [start, middle].map(|at| Segment::new(at, depth + 1, whole.len() / 2));
@@ -480,8 +484,9 @@ impl Table {
 
     /// Relocates heap blocks until the budget is spent. Returns true at the end of the table.
     pub fn defragment(&mut self, cursor: &mut DefragCursor, defrag: &mut Defrag<'_>) -> bool {
+        let has_objects = self.slabs.has_objects();
         while let Some(segment) = self.segments.get_mut(cursor.segment) {
-            while (cursor.number as usize) < segment.len() {
+            while has_objects && (cursor.number as usize) < segment.len() {
                 let slot = segment.slot(cursor.number);
                 if let Some(value) = self.slabs.object_mut(slot.shape, slot.record) {
                     if !defrag.key(|defrag| value.defragment(&mut cursor.in_value, defrag)) {

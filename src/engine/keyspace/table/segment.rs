@@ -2,7 +2,12 @@
 //!
 //! All segments of a table fill at about the same rate, between half and completely full, so spare
 //! capacity in a segment is wasted across the whole table. The hash index therefore holds only slot
-//! numbers, and the slots are stored densely in small chunks.
+//! numbers, and the slots are stored densely in small chunks. The pointers to those are inline,
+//! which saves a lookup one cache miss.
+
+use std::{array, mem};
+
+use smallvec::SmallVec;
 
 use super::index::{Home, Index};
 use super::slabs::Shape;
@@ -13,10 +18,12 @@ use crate::sys::prefetch;
 
 const CHUNK_SLOTS: usize = 64;
 
-const _: () = assert!(size_of::<Slot>() == 16);
+const INLINE_CHUNKS: usize = super::SEGMENT_ENTRIES_MAX / CHUNK_SLOTS;
+
+const _: () = assert!(size_of::<Slot>() == 16 && size_of::<Segment>() == 192);
 
 /// The part of an entry that has a fixed size. The key and the value are in the slabs.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Slot {
     pub stamp: Stamp,
     pub record: u32,
@@ -24,13 +31,19 @@ pub(super) struct Slot {
     pub home: Home,
 }
 
-#[derive(Debug)]
-struct Chunk {
-    slots: Vec<Slot>,
+type Chunk = [Slot; CHUNK_SLOTS];
+
+fn empty_chunk() -> Chunk {
+    array::from_fn(|_| Slot::default())
+}
+
+/// The deadlines of one chunk.
+#[derive(Debug, Default)]
+struct Deadlines {
     /// Present only while one of the slots has a deadline. The others have 0.
-    deadlines: Option<Box<[Millis; CHUNK_SLOTS]>>,
-    /// The earliest of `deadlines`, or 0.
-    first_deadline: Millis,
+    all: Option<Box<[Millis; CHUNK_SLOTS]>>,
+    /// The earliest of them, or 0.
+    first: Millis,
 }
 
 /// The earliest of some deadlines, where 0 stands for none.
@@ -42,10 +55,13 @@ fn earliest(deadlines: impl IntoIterator<Item = Millis>) -> Millis {
 
 /// Methods that take the number of a slot require that it exists.
 #[derive(Debug, Default)]
+#[repr(align(64))]
 pub(super) struct Segment {
     pub index: Index,
-    /// Invariant: all chunks but the last are full, and none is empty.
-    chunks: Vec<Chunk>,
+    /// Invariant: there are just enough for the numbers in `index`, which are consecutive from 0.
+    chunks: SmallVec<[Box<Chunk>; INLINE_CHUNKS]>,
+    /// Indexed like `chunks`, but may be shorter or longer. Empty while no slot has a deadline.
+    deadlines: Vec<Deadlines>,
     /// The lowest hash of the range.
     pub start: u64,
     /// The number of top bits shared by all hashes in the range.
@@ -62,8 +78,7 @@ impl Segment {
 
     #[inline]
     pub fn len(&self) -> usize {
-        let last = self.chunks.last().map_or(0, |chunk| chunk.slots.len());
-        self.chunks.len().saturating_sub(1) * CHUNK_SLOTS + last
+        self.index.len()
     }
 
     pub fn capacity(&self) -> usize {
@@ -84,72 +99,89 @@ impl Segment {
         (self.start | u64::MAX >> self.depth).checked_add(1)
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn slot(&self, number: u32) -> &Slot {
-        &self.chunks[number as usize / CHUNK_SLOTS].slots[number as usize % CHUNK_SLOTS]
-    }
-
-    #[inline]
-    pub fn slot_mut(&mut self, number: u32) -> &mut Slot {
-        &mut self.chunks[number as usize / CHUNK_SLOTS].slots[number as usize % CHUNK_SLOTS]
+        debug_assert!((number as usize) < self.len());
+        &self.chunks[number as usize / CHUNK_SLOTS][number as usize % CHUNK_SLOTS]
     }
 
     #[inline(always)]
-    pub fn prefetch_chunk(&self, number: u32) {
-        let chunk = &self.chunks[number as usize / CHUNK_SLOTS];
-        prefetch(&chunk.slots);
-        prefetch(&chunk.deadlines);
+    pub fn slot_mut(&mut self, number: u32) -> &mut Slot {
+        &mut self.chunks[number as usize / CHUNK_SLOTS][number as usize % CHUNK_SLOTS]
     }
 
-    /// Prefetches a slot and its deadline.
+    /// Prefetches a slot, which may be the next free one, and what leads to its deadline.
     #[inline(always)]
     pub fn prefetch_slot(&self, number: u32) {
-        prefetch(self.slot(number));
-        if let Some(deadlines) = &self.chunks[number as usize / CHUNK_SLOTS].deadlines {
-            prefetch(&deadlines[number as usize % CHUNK_SLOTS]);
+        if let Some(chunk) = self.chunks.get(number as usize / CHUNK_SLOTS) {
+            prefetch(&chunk[number as usize % CHUNK_SLOTS]);
+        }
+        if let Some(deadlines) = self.deadlines.get(number as usize / CHUNK_SLOTS) {
+            prefetch(deadlines);
         }
     }
 
-    #[inline]
+    #[inline(always)]
+    pub fn prefetch_deadline(&self, number: u32) {
+        if let Some(deadline_ms) = self.stored_deadline(number) {
+            prefetch(deadline_ms);
+        }
+    }
+
+    #[inline(always)]
+    fn stored_deadline(&self, number: u32) -> Option<&Millis> {
+        let all = self.deadlines.get(number as usize / CHUNK_SLOTS)?.all.as_ref()?;
+        Some(&all[number as usize % CHUNK_SLOTS])
+    }
+
+    #[inline(always)]
     pub fn deadline(&self, number: u32) -> Millis {
-        let deadlines = self.chunks[number as usize / CHUNK_SLOTS].deadlines.as_ref();
-        deadlines.map_or(0, |deadlines| deadlines[number as usize % CHUNK_SLOTS])
+        self.stored_deadline(number).copied().unwrap_or(0)
     }
 
     /// The deadlines up to `last_ms`, with the numbers of their slots.
     pub fn deadlines_until(&self, last_ms: Millis) -> impl Iterator<Item = (Millis, u32)> {
         let is_due = move |deadline_ms| (1..=last_ms).contains(&deadline_ms);
-        let chunks = self.chunks.iter().zip((0..).step_by(CHUNK_SLOTS));
+        let chunks = self.deadlines.iter().zip((0..).step_by(CHUNK_SLOTS));
         chunks
-            .filter(move |(chunk, _)| is_due(chunk.first_deadline))
-            .filter_map(|(chunk, first)| {
-                Some(chunk.deadlines.as_ref()?.iter().copied().zip(first..))
-            })
+            .filter(move |(chunk, _)| is_due(chunk.first))
+            .filter_map(|(chunk, first)| Some(chunk.all.as_ref()?.iter().copied().zip(first..)))
             .flatten()
             .filter(move |(deadline_ms, _)| is_due(*deadline_ms))
     }
 
     /// Sets a slot's deadline, or clears it with 0. Returns the old one.
+    #[inline]
     pub fn set_deadline(&mut self, number: u32, new: Millis) -> Millis {
-        let chunk = &mut self.chunks[number as usize / CHUNK_SLOTS];
-        if new == 0 && chunk.deadlines.is_none() {
-            return 0;
+        let old = self.deadline(number);
+        if old != new {
+            self.change_deadline(number as usize, old, new);
         }
-        let deadlines = chunk.deadlines.get_or_insert_with(|| Box::new([0; CHUNK_SLOTS]));
-        let old = std::mem::replace(&mut deadlines[number as usize % CHUNK_SLOTS], new);
-        self.volatile = self.volatile + u32::from(new != 0) - u32::from(old != 0);
-        chunk.first_deadline = match old != 0 && old == chunk.first_deadline {
-            true => earliest(**deadlines),
-            false => earliest([chunk.first_deadline, new]),
+        old
+    }
+
+    fn change_deadline(&mut self, number: usize, old: Millis, new: Millis) {
+        if self.deadlines.len() <= number / CHUNK_SLOTS {
+            self.deadlines.resize_with(number / CHUNK_SLOTS + 1, Deadlines::default);
+        }
+        let chunk = &mut self.deadlines[number / CHUNK_SLOTS];
+        let all = chunk.all.get_or_insert_with(|| Box::new([0; CHUNK_SLOTS]));
+        all[number % CHUNK_SLOTS] = new;
+        chunk.first = match old != 0 && old == chunk.first {
+            true => earliest(**all),
+            false => earliest([chunk.first, new]),
         };
-        if chunk.first_deadline == 0 {
-            chunk.deadlines = None;
+        if chunk.first == 0 {
+            chunk.all = None;
         }
         self.first_deadline = match old != 0 && old == self.first_deadline {
-            true => earliest(self.chunks.iter().map(|chunk| chunk.first_deadline)),
+            true => earliest(self.deadlines.iter().map(|chunk| chunk.first)),
             false => earliest([self.first_deadline, new]),
         };
-        old
+        self.volatile = self.volatile + u32::from(new != 0) - u32::from(old != 0);
+        if self.volatile == 0 {
+            self.deadlines = Vec::new();
+        }
     }
 
     /// Adds a slot without a deadline, and returns its number.
@@ -159,11 +191,9 @@ impl Segment {
         let number = u32::try_from(self.len()).ok().filter(|number| *number < Index::MAX);
         let number = number.expect("invariant: so many hashes never agree");
         if (number as usize).is_multiple_of(CHUNK_SLOTS) {
-            // The first chunk grows by doubling, so that a small table stays small.
-            let slots = Vec::with_capacity(if number == 0 { 0 } else { CHUNK_SLOTS });
-            self.chunks.push(Chunk { slots, deadlines: None, first_deadline: 0 });
+            self.chunks.push(Box::new(empty_chunk()));
         }
-        self.chunks[number as usize / CHUNK_SLOTS].slots.push(slot);
+        *self.slot_mut(number) = slot;
         self.index.insert(hash, number);
         number
     }
@@ -171,45 +201,41 @@ impl Segment {
     /// Removes a slot with its deadline, and gives its number to the last slot.
     pub fn swap_remove(&mut self, number: u32) -> Slot {
         let last = self.len() as u32 - 1;
-        self.index.remove(self.slot(number).home, number);
+        let (home, home_of_last) = (self.slot(number).home, self.slot(last).home);
+        self.index.remove(home, number);
         if number != last {
-            self.index.renumber(self.slot(last).home, last, number);
+            self.index.renumber(home_of_last, last, number);
             self.set_deadline(number, self.deadline(last));
         }
         self.set_deadline(last, 0);
-        let slots = &mut self.chunks[last as usize / CHUNK_SLOTS].slots;
-        let moved = slots.pop().expect("invariant: no chunk is empty");
-        if slots.is_empty() {
+        let moved = mem::take(self.slot_mut(last));
+        if (last as usize).is_multiple_of(CHUNK_SLOTS) {
             self.chunks.pop();
         }
-        if number == last { moved } else { std::mem::replace(self.slot_mut(number), moved) }
+        if number == last { moved } else { mem::replace(self.slot_mut(number), moved) }
     }
 
     /// The slots with their deadlines, in order of their numbers.
-    pub fn into_slots(self) -> impl Iterator<Item = (Slot, Millis)> {
-        self.chunks.into_iter().flat_map(|chunk| {
-            chunk.slots.into_iter().zip(chunk.deadlines.map_or([0; CHUNK_SLOTS], |it| *it))
-        })
+    pub fn into_slots(mut self) -> impl Iterator<Item = (Slot, Millis)> {
+        let numbers = 0..self.len() as u32;
+        numbers.map(move |number| (mem::take(self.slot_mut(number)), self.deadline(number)))
     }
 
     pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {
         self.index.defragment(defrag);
-        defrag.vec(&mut self.chunks);
-        for Chunk { slots, deadlines, .. } in &mut self.chunks {
-            defrag.vec(slots);
-            if let Some(deadlines) = deadlines {
-                defrag.boxed_with(deadlines, || [0; CHUNK_SLOTS]);
-            }
+        self.chunks.iter_mut().for_each(|chunk| defrag.boxed_with(chunk, empty_chunk));
+        defrag.vec(&mut self.deadlines);
+        for all in self.deadlines.iter_mut().filter_map(|chunk| chunk.all.as_mut()) {
+            defrag.boxed_with(all, || [0; CHUNK_SLOTS]);
         }
     }
 
     #[cfg(test)]
     pub fn heap_bytes(&self) -> usize {
-        let of_chunk = |chunk: &Chunk| {
-            let of_deadlines = chunk.deadlines.as_deref().map_or(0, size_of_val);
-            chunk.slots.capacity() * size_of::<Slot>() + of_deadlines
-        };
-        let of_chunks: usize = self.chunks.iter().map(of_chunk).sum();
-        self.index.heap_bytes() + self.chunks.capacity() * size_of::<Chunk>() + of_chunks
+        let of_deadlines = |chunk: &Deadlines| chunk.all.as_deref().map_or(0, size_of_val);
+        self.index.heap_bytes()
+            + self.chunks.len() * size_of::<Chunk>()
+            + self.deadlines.capacity() * size_of::<Deadlines>()
+            + self.deadlines.iter().map(of_deadlines).sum::<usize>()
     }
 }

@@ -9,12 +9,13 @@
 //! fragment, and any class can reuse the pages that another has freed.
 
 use std::mem;
+use std::num::NonZeroU32;
 
 use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
 use crate::engine::types::string::StringRef;
 use crate::engine::value::{Value, ValueRef};
-use crate::sys::prefetch;
+use crate::sys::{prefetch, prefetch_start};
 
 const PAGE_BYTES: usize = 64 << 10;
 
@@ -50,19 +51,20 @@ const fn size_of_record(len: usize) -> usize {
 struct Geometry {
     /// The distance between records in a page.
     stride: u16,
-    per_page: u16,
+    per_page: NonZeroU32,
     /// A record's share of its page.
     footprint: u16,
 }
 
-static GEOMETRY: [Geometry; SIZES] = {
-    let mut all = [Geometry { stride: 0, per_page: 1, footprint: 0 }; SIZES];
+/// Indexed by size. It is padded, so that an index taken from a [`Shape`] needs no bounds check.
+static GEOMETRY: [Geometry; SIZES.next_power_of_two()] = {
+    let mut all = [Geometry { stride: 0, per_page: NonZeroU32::MIN, footprint: 0 }; _];
     let mut len = 8;
     while len <= RECORD_BYTES_MAX {
         let per_page = PAGE_BYTES / len;
         let footprint = (PAGE_BYTES / per_page) as u16;
-        all[size_of_record(len)] =
-            Geometry { stride: len as u16, per_page: per_page as u16, footprint };
+        let per_page = NonZeroU32::new(per_page as u32).expect("a record is smaller than a page");
+        all[size_of_record(len)] = Geometry { stride: len as u16, per_page, footprint };
         len += 8;
     }
     all
@@ -70,50 +72,66 @@ static GEOMETRY: [Geometry; SIZES] = {
 
 /// The length of a record, and whether it has an object. Length 0 stands for a key that is too long
 /// for a record and has a page to itself, without a header.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Shape(u16);
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Shape {
+    /// Twice the size, plus one if there is an object.
+    class: u8,
+    /// By how much the record is shorter than its stride.
+    slack: u8,
+}
 
 impl Shape {
-    const OBJECT: u16 = 1 << 15;
+    /// Precondition: `len` is at most [`RECORD_BYTES_MAX`].
+    #[inline]
+    fn of_len(len: usize) -> Self {
+        let size = size_of_record(len);
+        Self { class: 2 * size as u8, slack: (usize::from(GEOMETRY[size].stride) - len) as u8 }
+    }
 
     /// The shape of a record with this key and string, if they fit in one.
     #[inline]
     pub fn of_string(key: &[u8], string: &[u8]) -> Option<Self> {
         let len = HEADER_BYTES + key.len() + string.len();
-        (len <= RECORD_BYTES_MAX).then_some(Self(len as u16))
+        (len <= RECORD_BYTES_MAX).then(|| Self::of_len(len))
     }
 
     #[inline]
     pub fn of_object(key: &[u8]) -> Self {
-        Self(Self::of_string(key, &[]).map_or(0, |shape| shape.0) | Self::OBJECT)
+        let Self { class, slack } = Self::of_string(key, &[]).unwrap_or_default();
+        Self { class: class + 1, slack }
+    }
+
+    /// Whether this is the shape of a record with this key and string.
+    #[inline(always)]
+    pub fn holds(self, key: &[u8], string: &[u8]) -> bool {
+        !self.has_object() && self.len() == HEADER_BYTES + key.len() + string.len()
     }
 
     #[inline(always)]
     pub fn has_object(self) -> bool {
-        self.0 & Self::OBJECT != 0
+        !self.class.is_multiple_of(2)
     }
 
     #[inline(always)]
     fn len(self) -> usize {
-        usize::from(self.0 & !Self::OBJECT)
+        usize::from(self.geometry().stride) - usize::from(self.slack)
     }
 
     #[inline(always)]
-    fn geometry(self) -> Geometry {
-        GEOMETRY[size_of_record(self.len())]
+    fn geometry(self) -> &'static Geometry {
+        &GEOMETRY[self.class() / 2]
     }
 
     #[inline(always)]
     pub fn class(self) -> usize {
-        2 * size_of_record(self.len()) + usize::from(self.has_object())
+        self.class.into()
     }
 
     /// The page of a record, and its offset there.
     #[inline(always)]
     fn locate(self, number: u32) -> (usize, usize) {
-        let Geometry { stride, per_page, .. } = self.geometry();
-        let (page, place) = (number / u32::from(per_page), number % u32::from(per_page));
-        (page as usize, place as usize * usize::from(stride))
+        let Geometry { stride, per_page, .. } = *self.geometry();
+        ((number / per_page) as usize, (number % per_page) as usize * usize::from(stride))
     }
 }
 
@@ -246,25 +264,32 @@ impl Slabs {
     #[inline(always)]
     pub fn get(&self, shape: Shape, number: u32) -> (&[u8], ValueRef<'_>) {
         let (key, string) = self.record(shape, number);
-        match shape.has_object() {
-            true => (key, self.classes[shape.class()].object(number).view()),
-            false => (key, ValueRef::String(StringRef::from_bytes(string))),
+        match self.object(shape, number) {
+            Some(object) => (key, object.view()),
+            None => (key, ValueRef::String(StringRef::from_bytes(string))),
         }
     }
 
-    /// Prefetches the first two cache lines of a record, and its object.
     #[inline(always)]
-    pub fn prefetch(&self, shape: Shape, number: u32) {
-        let (class, (page, offset)) = (&self.classes[shape.class()], shape.locate(number));
-        let start = class.pages[page].as_ptr().wrapping_add(offset);
+    pub fn object(&self, shape: Shape, number: u32) -> Option<&Value> {
+        shape.has_object().then(|| self.classes[shape.class()].object(number))
+    }
+
+    /// Prefetches the first two cache lines of a record, and its object, which it returns.
+    #[inline(always)]
+    pub fn prefetch(&self, shape: Shape, number: u32) -> Option<&Value> {
+        let (page, offset) = shape.locate(number);
+        let start = self.classes[shape.class()].pages[page].as_ptr().wrapping_add(offset);
         prefetch(start);
         prefetch(start.wrapping_add(shape.len().saturating_sub(1).min(64)));
-        if shape.has_object() {
-            prefetch(class.object(number));
-        }
+        self.object(shape, number).inspect(|object| prefetch_start(*object))
     }
 
-    #[inline]
+    pub fn has_objects(&self) -> bool {
+        self.classes.iter().any(|class| !class.objects.is_empty())
+    }
+
+    #[inline(always)]
     pub fn object_mut(&mut self, shape: Shape, number: u32) -> Option<&mut Value> {
         shape.has_object().then(|| self.classes[shape.class()].object_mut(number))
     }
@@ -327,7 +352,7 @@ impl Slabs {
 
     fn compact(&mut self, shape: Shape, mut on_move: impl FnMut(&[u8], u32, u32)) {
         // Records of one class differ in length. The longest shape covers the key of each.
-        let shape = Shape(shape.geometry().stride | shape.0 & Shape::OBJECT);
+        let shape = Shape { slack: 0, ..shape };
         let class = &mut self.classes[shape.class()];
         let mut holes = mem::take(&mut class.holes);
         holes.sort_unstable();
@@ -388,11 +413,12 @@ impl Slabs {
 #[test]
 fn every_record_fits_its_class_and_wastes_little() {
     for len in 1..=RECORD_BYTES_MAX {
-        let Geometry { stride, per_page, footprint } = Shape(len as u16).geometry();
-        let stride = usize::from(stride);
+        let Geometry { stride, per_page, footprint } = *Shape::of_len(len).geometry();
+        let (stride, per_page) = (usize::from(stride), per_page.get() as usize);
+        assert_eq!(Shape::of_len(len).len(), len);
         assert!(len <= stride && stride < len + 8.max(len / 16), "{len}: {stride}");
         assert_eq!(size_of_record(stride), size_of_record(len));
-        assert!(stride * usize::from(per_page) <= PAGE_BYTES && usize::from(footprint) >= stride);
+        assert!(stride * per_page <= PAGE_BYTES && usize::from(footprint) >= stride);
     }
     assert_eq!(size_of_record(RECORD_BYTES_MAX), SIZES - 1);
 }

@@ -28,7 +28,7 @@ impl Bench {
     fn store(&mut self, key: &[u8], string: &[u8], deadline_ms: Millis) {
         let content = Content::String(string);
         let position = match self.position(key) {
-            Some(position) if self.table.overwrite(position, key, string) => position,
+            Some(position) if self.table.overwrite(position, key, string).is_some() => position,
             Some(position) => {
                 self.table.set(&self.hasher, position, key, content);
                 position
@@ -106,6 +106,19 @@ proptest! {
             }
         }
         bench.check();
+    }
+}
+
+#[test]
+fn keys_with_the_same_hash_are_told_apart() {
+    let (mut table, hasher) = (Table::default(), Hasher::new(1));
+    for key in [b"one", b"two"] {
+        table.insert(&hasher, (7, key), Content::String(key), Stamp::new(1, 0));
+    }
+    for key in [&b"one"[..], b"two", b"six"] {
+        let expected = Some(key).filter(|key| *key != b"six");
+        assert_eq!(table.find(7, key).map(|entry| entry.key), expected);
+        assert_eq!(table.position(7, key).map(|position| table.key(position)), expected);
     }
 }
 

@@ -1,0 +1,51 @@
+//! A lookup that only prefetches, split into stages. Each stage reads what the one before it has
+//! prefetched, so a caller runs one stage for many keys before it starts the next.
+
+use super::Table;
+use super::segment::Segment;
+use super::slabs::Slabs;
+use crate::engine::value::Value;
+use crate::sys::prefetch_all;
+
+#[derive(Clone, Copy)]
+pub(in crate::engine::keyspace) struct Probe<'a> {
+    slabs: &'a Slabs,
+    segment: &'a Segment,
+    hash: u64,
+    /// The first slot that may have the hash.
+    number: Option<u32>,
+}
+
+impl Table {
+    /// The first stage, which prefetches the segment.
+    #[inline(always)]
+    pub fn probe(&self, hash: u64) -> Probe<'_> {
+        let segment = &self.segments[self.segment_of(hash) as usize];
+        prefetch_all(segment);
+        Probe { slabs: &self.slabs, segment, hash, number: None }
+    }
+}
+
+impl<'a> Probe<'a> {
+    #[inline(always)]
+    pub fn prefetch_index(&self) {
+        self.segment.index.prefetch(self.hash);
+    }
+
+    /// If the key is missing, prefetches the slot that it would get.
+    #[inline(always)]
+    pub fn prefetch_slot(&mut self) {
+        self.number = self.segment.index.first(self.hash);
+        self.segment.prefetch_slot(self.number.unwrap_or(self.segment.len() as u32));
+    }
+
+    /// Returns the entry's object, if it has one. Keys are not compared, so on rare occasions it is
+    /// that of another key.
+    #[inline(always)]
+    pub fn prefetch_record(&self) -> Option<&'a Value> {
+        let number = self.number?;
+        self.segment.prefetch_deadline(number);
+        let slot = self.segment.slot(number);
+        self.slabs.prefetch(slot.shape, slot.record)
+    }
+}
