@@ -32,6 +32,10 @@ pub fn integer(bytes: &[u8]) -> Result<i64, CommandError> {
 /// Parses a double as Redis does: decimal, hexadecimal or infinity, with no surrounding text.
 /// Rejects NaN, overflow and underflow.
 pub fn parse_float(bytes: &[u8]) -> Option<f64> {
+    // Most scores are counts or timestamps. A double holds any integer of 15 digits exactly.
+    if (1..=15).contains(&bytes.len()) && bytes.iter().all(u8::is_ascii_digit) {
+        return Some(bytes.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0')) as f64);
+    }
     let unsigned = bytes.strip_prefix(b"-").or(bytes.strip_prefix(b"+")).unwrap_or(bytes);
     if let [b'0', b'x' | b'X', hexadecimal @ ..] = unsigned {
         let magnitude = parse_hexadecimal(hexadecimal)?;
@@ -175,6 +179,9 @@ mod tests {
         }
         for (text, value) in [
             ("+1", 1.0),
+            ("007", 7.0),
+            ("999999999999999", 999_999_999_999_999.0),
+            ("99999999999999999999", 1e20),
             ("1.", 1.0),
             (".5", 0.5),
             ("1.e2", 100.0),

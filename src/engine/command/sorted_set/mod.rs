@@ -13,6 +13,7 @@ mod tests;
 use smallvec::SmallVec;
 
 use super::Context;
+use super::options::is_word;
 use crate::engine::error::CommandError;
 use crate::engine::notifications::EventClasses;
 use crate::engine::number::float;
@@ -59,12 +60,12 @@ fn add(
 ) -> Result<(), CommandError> {
     let (key, words) = (arguments[0], &arguments[1..]);
     let (options, pairs) = options.parse(words)?;
-    let scores = pairs
-        .chunks_exact(2)
-        .map(|pair| float(pair[0]))
-        .collect::<Result<SmallVec<[f64; 4]>, _>>()?;
+    let mut scores = SmallVec::<[f64; 4]>::new();
+    for pair in pairs.chunks_exact(2) {
+        scores.push(float(pair[0])?);
+    }
     let members = pairs.chunks_exact(2).map(|pair| pair[1]);
-    add_scored(context, key, options, members.zip(scores))
+    add_scored(context, key, options, members.zip(scores.iter().copied()))
 }
 
 /// Adds members with their scores. Precondition: there is at least one.
@@ -124,14 +125,14 @@ impl AddOptions {
     ) -> Result<(Self, &'a [&'b [u8]]), CommandError> {
         let mut pairs = words;
         while let Some((word, rest)) = pairs.split_first() {
-            let option = match word.to_ascii_lowercase().as_slice() {
-                b"nx" => &mut self.absent_only,
-                b"xx" => &mut self.present_only,
-                b"gt" => &mut self.greater_only,
-                b"lt" => &mut self.less_only,
-                b"ch" => &mut self.count_changes,
-                b"incr" => &mut self.increment,
-                _ => break,
+            let option = match () {
+                () if is_word(word, "NX") => &mut self.absent_only,
+                () if is_word(word, "XX") => &mut self.present_only,
+                () if is_word(word, "GT") => &mut self.greater_only,
+                () if is_word(word, "LT") => &mut self.less_only,
+                () if is_word(word, "CH") => &mut self.count_changes,
+                () if is_word(word, "INCR") => &mut self.increment,
+                () => break,
             };
             *option = true;
             pairs = rest;

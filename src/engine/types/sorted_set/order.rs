@@ -10,12 +10,13 @@
 //! Names are compared only when scores are equal. Invariants: no chunk is empty; `fences[i]` is the
 //! first item of `chunks[i]`; items are strictly ascending by (score, member).
 
+use std::hint::select_unpredictable;
 use std::ops::Range;
 
 use super::ordered::Names;
-use super::precedes;
 use crate::engine::defrag::Defrag;
 use crate::engine::types::capacity::{Lean, buffer_footprint};
+use crate::sys::prefetch_all;
 
 const CHUNK_LEN_MAX: usize = 256;
 
@@ -131,8 +132,7 @@ impl Order {
 
     /// Precondition: the item is absent.
     pub fn insert(&mut self, names: &Names, score: f64, name: &[u8], member: u32) {
-        let before = |s, m| precedes(s, names.name(m), score, name);
-        let mut at = self.seek_in_chunk(before);
+        let mut at = self.seek_in_chunk(|s, m| names.precedes(s, m, score, name));
         if self.chunks.is_empty() {
             self.chunks = vec![Chunk { scores: vec![score], members: vec![member] }];
             self.index_chunks();
@@ -160,7 +160,7 @@ impl Order {
         let near = equals.iter().take(EQUALS_PASSED_MAX).position(|&other| other == member);
         match near {
             Some(distance) => Position { offset: first.offset + distance, ..first },
-            None => self.seek(|s, m| precedes(s, names.name(m), score, name)),
+            None => self.seek(|s, m| names.precedes(s, m, score, name)),
         }
     }
 
@@ -179,9 +179,8 @@ impl Order {
         if at.offset == 0 || at.offset + 1 == chunk.len() {
             return false;
         }
-        let (left, right) = (at.offset - 1, at.offset + 1);
-        let stays = precedes(chunk.scores[left], names.name(chunk.members[left]), score, name)
-            && precedes(score, name, chunk.scores[right], names.name(chunk.members[right]));
+        let before = |at: usize| names.precedes(chunk.scores[at], chunk.members[at], score, name);
+        let stays = before(at.offset - 1) & !before(at.offset + 1);
         if stays {
             chunk.scores[at.offset] = score;
         }
@@ -278,16 +277,17 @@ impl Order {
             return Position { chunk: 0, offset: 0 };
         };
         let chunk = &self.chunks[index];
-        let (mut low, mut high) = (1, chunk.len());
-        while low < high {
-            let middle = (low + high) / 2;
-            if before(chunk.scores[middle], chunk.members[middle]) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
+        // Each step of the search, and then the caller, would wait for another cache line.
+        prefetch_all(&chunk.scores[..]);
+        prefetch_all(&chunk.members[..]);
+        let (mut last_before, mut len) = (0, chunk.len());
+        while len > 1 {
+            let middle = last_before + len / 2;
+            let is_before = before(chunk.scores[middle], chunk.members[middle]);
+            last_before = select_unpredictable(is_before, middle, last_before);
+            len -= len / 2;
         }
-        Position { chunk: index, offset: low }
+        Position { chunk: index, offset: last_before + 1 }
     }
 
     /// Splits a full chunk and returns the new position of `at`.
@@ -357,7 +357,7 @@ impl Order {
         let items: Vec<_> = self.range(0..before).collect();
         for pair in items.windows(2) {
             let [(left_score, left), (right_score, right)] = [pair[0], pair[1]];
-            assert!(precedes(left_score, names.name(left), right_score, names.name(right)));
+            assert!(super::precedes(left_score, names.name(left), right_score, names.name(right)));
         }
         for (score, member) in items {
             assert_eq!(names.score(member), score);

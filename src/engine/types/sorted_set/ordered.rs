@@ -8,7 +8,7 @@
 use std::ops::Range;
 
 use super::order::{Items, Order};
-use crate::engine::bytes::SmallBytes;
+use crate::engine::bytes::{SmallBytes, are_same};
 use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
 use crate::engine::types::indexed::{Indexed, Named, hash_of};
@@ -30,7 +30,7 @@ struct Member {
 impl Named for Member {
     #[inline]
     fn is(&self, name: &[u8], _: u32) -> bool {
-        *self.name == *name
+        are_same(&self.name, name)
     }
 
     #[inline]
@@ -43,6 +43,13 @@ impl Names {
     /// Precondition: `member` is a position in the map.
     pub fn name(&self, member: u32) -> &[u8] {
         self.entry(member).0
+    }
+
+    /// Whether an item comes before a score and name. Its own name is likely a cache miss, so it is
+    /// read only to break a tie.
+    #[inline(always)]
+    pub fn precedes(&self, score: f64, member: u32, other_score: f64, other: &[u8]) -> bool {
+        if score == other_score { self.name(member) < other } else { score < other_score }
     }
 
     #[cfg(test)]
