@@ -22,6 +22,8 @@
 //! `shape` is a single column, rather than one per field, because it is read once from front to
 //! back. Several commands then share a cache line.
 
+mod preview;
+
 use std::borrow::Cow;
 
 use rkyv::rend::u32_le;
@@ -33,6 +35,7 @@ use smallvec::SmallVec;
 use super::command::{CommandId, command_count, spec};
 use super::reply::Protocol;
 use crate::attachment::{Attachment, AttachmentId};
+pub use preview::{Preview, Previews};
 
 #[derive(Archive, Serialize, Clone, Debug, Default)]
 pub struct Batch {
@@ -555,28 +558,16 @@ impl<'a> Commands<'a> {
         self.shape.len() >= 8
     }
 
-    /// Yields the database and first argument (usually the key) of each command that has arguments.
-    /// For an attachment it yields the id.
-    pub fn first_arguments(&self) -> impl Iterator<Item = (u8, &'a [u8])> {
-        let Self { mut shape, mut blob, .. } = *self;
-        std::iter::from_fn(move || {
-            loop {
-                let (head, rest) = shape.split_first()?;
-                let (argc, rest) = rest.split_first().expect("invariant: validated shape");
-                let (lens, rest) = rest.split_at(argc.to_native() as usize);
-                shape = &rest[marked_words(head.to_native())..];
-                let place = |len: &u32_le| match len.to_native() {
-                    len if len & ATTACHED != 0 => ID_BYTES,
-                    len => len as usize,
-                };
-                let first = lens.first().map(|len| &blob[..place(len)]);
-                let len: usize = lens.iter().map(place).sum();
-                blob = &blob[len..];
-                if let Some(first) = first {
-                    return Some(((head.to_native() >> 16) as u8, first));
-                }
-            }
-        })
+    /// A position in the batch, counted from its end.
+    #[inline]
+    pub fn remaining_words(&self) -> usize {
+        self.shape.len()
+    }
+
+    /// Skims the remaining commands, including those of transactions.
+    #[inline]
+    pub fn previews(&self) -> Previews<'a> {
+        Previews { shape: self.shape, blob: self.blob }
     }
 }
 
@@ -612,6 +603,10 @@ mod tests {
         batch
     }
 
+    fn first_arguments<'a>(commands: &Commands<'a>) -> Vec<(u8, &'a [u8])> {
+        commands.previews().filter_map(|it| Some((it.database, it.arguments().next()?))).collect()
+    }
+
     const UNNOTICED: Sender<'static> = Sender { hides_usage: true, user: None };
 
     fn caller(protocol: Protocol) -> Caller {
@@ -641,7 +636,7 @@ mod tests {
             (archived[7].caller, archived[7].group),
             (Some(caller(Protocol::Resp2)), Some(2))
         );
-        let firsts: Vec<_> = batch.commands().first_arguments().collect();
+        let firsts: Vec<_> = first_arguments(&batch.commands());
         let expected: [(u8, &[u8]); 6] =
             [(0, b"k"), (3, b""), (1, b"k"), (2, b"in"), (2, b"in"), (7, b"seen")];
         assert_eq!(firsts[..6], expected);
@@ -708,7 +703,7 @@ mod tests {
         assert_eq!(commands[1].arguments.as_slice(), [b"k", &long.buffer[..], b"NX"]);
         assert_eq!(commands[1].arguments[1].as_ptr(), long.buffer.as_ptr());
         assert_eq!(commands[2].arguments.as_slice(), [&b"short"[..]]);
-        let firsts: Vec<_> = ArchivedBatch::commands(&archive).first_arguments().collect();
+        let firsts: Vec<_> = first_arguments(&ArchivedBatch::commands(&archive));
         assert_eq!(firsts, [(1, &b"k"[..]), (2, b"short")]);
     }
 

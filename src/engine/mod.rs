@@ -54,5 +54,5 @@ pub use compat::{ahead, random, waiting, witness};
 
 pub use keyspace::WARM_RUN;
 pub use replicated::Replicated;
-pub use run::{Engine, Panics, Ran};
+pub use run::{Engine, Panics, Progress, Quota, Ran};
 pub use stats::{CommandStats, EngineStats, count_error};

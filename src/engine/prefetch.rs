@@ -1,26 +1,39 @@
-//! Runs the commands of a batch while prefetching the data of upcoming commands into the CPU cache.
+//! Prefetches the data of a batch's upcoming commands into the CPU cache: their first keys, and
+//! then the fields and members that they name.
+//!
+//! It only reads, and passes nothing on to the commands. If an earlier command changes a key, the
+//! worst that happens is a cache miss.
 
-use super::Engine;
-use super::batch::{Batch, Commands};
-use super::keyspace::WARM_RUN;
-use super::random::Random;
-use super::reply::Reply;
-use super::run::Ran;
-use crate::numbers::Millis;
+use smallvec::SmallVec;
+
+use super::batch::{Batch, Commands, Preview, Previews};
+use super::bytes::are_same;
+use super::command::{Members, spec};
+use super::keyspace::{Keyspace, WARM_RUN};
+use super::types::lookup::MemberProbes;
 
 #[doc(hidden)]
 pub use super::compat::Ahead;
 
+/// The most arguments of one command that are searched for members. With more, a run of such
+/// commands would evict its first members from the L2 cache.
+const ARGUMENTS_MAX: usize = 128;
+
 /// The commands of a batch, prefetched up to [`WARM_RUN`] at a time.
 pub struct Prefetched<'a> {
-    commands: Commands<'a>,
-    /// Calls remaining until the next prefetch.
-    left: usize,
+    pub(super) commands: Commands<'a>,
+    /// The [`Commands::remaining_words`] at the first command that has not been prefetched.
+    cold_words: usize,
 }
 
 impl<'a> Prefetched<'a> {
     pub fn new(commands: Commands<'a>) -> Self {
-        Self { commands, left: 0 }
+        Self { commands, cold_words: usize::MAX }
+    }
+
+    /// Commands that are not prefetched.
+    pub(super) fn never(commands: Commands<'a>) -> Self {
+        Self { commands, cold_words: 0 }
     }
 
     /// See [`Commands::skip_next`].
@@ -32,59 +45,58 @@ impl<'a> Prefetched<'a> {
     pub fn move_next(&mut self, count: usize, to: &mut Batch) {
         self.commands.move_next(count, to);
     }
+
+    /// Call before each command, once the keyspace is settled.
+    #[inline(always)]
+    pub(super) fn look_ahead(&mut self, keyspace: &Keyspace) {
+        if self.commands.remaining_words() <= self.cold_words {
+            self.cold_words = match self.commands.may_be_several() && !keyspace.fits_cache() {
+                true => prefetch_run(keyspace, self.commands.previews()),
+                false => 0,
+            };
+        }
+    }
 }
 
-impl Engine {
-    /// Like [`Engine::run_next`], but prefetches so that the cache misses of upcoming commands
-    /// overlap.
-    #[inline]
-    pub fn run_ahead(
-        &mut self,
-        ahead: &mut Prefetched<'_>,
-        reply: &mut Reply,
-        now_ms: Millis,
-        random: &mut Random,
-    ) -> Option<Ran> {
-        if ahead.left == 0 {
-            ahead.left = WARM_RUN;
-            self.warm(&ahead.commands);
+/// Prefetches for the next [`WARM_RUN`] commands. Returns the position after them.
+#[inline(never)]
+fn prefetch_run(keyspace: &Keyspace, mut previews: Previews<'_>) -> usize {
+    let (mut keys, mut len) = ([(0, &[][..]); WARM_RUN], 0);
+    // The commands that name members, each with the position of its key in `keys`.
+    let mut naming: SmallVec<[(usize, Members, Preview<'_>); WARM_RUN]> = SmallVec::new();
+    for command in previews.by_ref().take(WARM_RUN) {
+        let spec = spec(command.id);
+        let key = match spec.keys.first {
+            1 => command.arguments().next(),
+            // The script and the number of keys come first.
+            _ if spec.runs_script() => command.arguments().nth(2),
+            _ => None,
+        };
+        let Some(key) = key else { continue };
+        let is_same = |last: &(u8, &[u8])| last.0 == command.database && are_same(last.1, key);
+        if !keys[..len].last().is_some_and(is_same) {
+            keys[len] = (command.database, key);
+            len += 1;
         }
-        ahead.left -= 1;
-        self.run_next(&mut ahead.commands, reply, now_ms, random)
+        if let Some(members) = spec.members {
+            naming.push((len - 1, members, command));
+        }
     }
+    let objects = keyspace.warm_objects(keys[..len].iter().copied());
+    let mut probes = MemberProbes::default();
+    for (key, members, command) in &naming {
+        let Some(index) = objects[*key].and_then(|object| object.member_index()) else { continue };
+        let arguments = command.arguments();
+        let last = arguments.len() - 1;
+        for (at, argument) in arguments.take(ARGUMENTS_MAX).enumerate() {
+            if at > 0 && members.includes(last - at) {
+                probes.add(index, argument);
+            }
+        }
+    }
+    probes.flush();
+    previews.remaining_words()
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::engine::command::lookup;
-
-    #[test]
-    fn looking_ahead_changes_no_reply() {
-        let id = |name: &str| lookup(name.as_bytes()).unwrap();
-        let (mut engine, mut batch) = (Engine::new(1), Batch::default());
-        let key = |number: usize| format!("a key of more than 22 bytes {}", number % 4000);
-        for number in 0..9000 {
-            match number % 5 {
-                0 | 1 => batch.push(id("append"), 0, &[key(number).as_bytes(), &[b'v'; 50]]),
-                2 => batch.push(id("del"), 0, &[key(number * 7).as_bytes()]),
-                3 => batch.push(id("get"), (number % 16) as u8, &[key(number * 3).as_bytes()]),
-                _ => {
-                    let mut queued = Batch::default();
-                    queued.push(id("dbsize"), 0, &[]);
-                    queued.push(id("strlen"), 0, &[key(number).as_bytes()]);
-                    batch.push_transaction(None, id("exec"), &queued, 2);
-                }
-            }
-        }
-        let mut other = Engine::new(1);
-        let mut replies = [Reply::default(), Reply::default()];
-        let (mut one, mut random) = (batch.commands(), Random::new(1));
-        while engine.run_next(&mut one, &mut replies[0], 1, &mut random).is_some() {}
-        let (mut ahead, mut random) = (Prefetched::new(batch.commands()), Random::new(1));
-        while other.run_ahead(&mut ahead, &mut replies[1], 1, &mut random).is_some() {}
-        assert!(!other.keyspace.fits_cache(), "it did look ahead");
-        assert_eq!(replies[0].buffer, replies[1].buffer);
-        assert_eq!(engine.digest(), other.digest());
-    }
-}
+mod tests;

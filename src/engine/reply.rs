@@ -245,9 +245,12 @@ impl Reply {
         self.buffer.extend_from_slice(b"\r\n");
     }
 
-    /// `+OK`
+    /// `+OK`, which is written regardless of the limit, unless replies are discarded.
+    #[inline]
     pub fn ok(&mut self) {
-        self.buffer.extend_from_slice(b"+OK\r\n");
+        if self.limit != 0 {
+            self.buffer.extend_from_slice(b"+OK\r\n");
+        }
     }
 
     /// A status line. Precondition: `text` has no line break.

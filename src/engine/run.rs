@@ -1,5 +1,6 @@
 //! [`Engine`] and its command loop: dispatch, error replies and statistics.
 
+mod batches;
 mod overshoot;
 mod panics;
 mod rejection;
@@ -12,6 +13,7 @@ use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+pub use self::batches::{Progress, Quota};
 pub use self::panics::Panics;
 use self::unit::is_unit;
 use super::acl::Acl;
@@ -19,8 +21,8 @@ use super::batch::{Command, Commands};
 use super::blocked::{BlockedClients, Served};
 use super::ceiling::Ceiling;
 use super::command::{
-    CommandId, Context, Crash, Handler, cost, is_heavy, keys_of, resolve, spec, stat_count,
-    stat_slot,
+    CommandId, Context, Crash, Handler, Traits, cost, keys_of, resolve, spec, stat_count,
+    stat_slot, traits,
 };
 use super::effects::{self, Cause};
 use super::error::CommandError;
@@ -29,7 +31,6 @@ use super::import::Import;
 use super::keyspace::{Keyspace, SessionId};
 use super::locks::Locks;
 use super::notifications::publish_events;
-use super::prefetch::Prefetched;
 use super::pubsub::{Subscriber, Subscribers};
 use super::random::Random;
 use super::replicated::Replicated;
@@ -44,9 +45,6 @@ use super::tracking::{self, Tracking};
 use super::work::{Scope, Work};
 use crate::level::Level;
 use crate::numbers::{MemberId, Millis};
-
-/// The capacity that the scratch buffer for discarded replies keeps between batches.
-const DISCARDED_REPLY_BYTES_MAX: usize = 64 << 10;
 
 /// The state machine of one node: the [`Replicated`] state, to which it dereferences, and the
 /// node-local state around it.
@@ -395,17 +393,6 @@ impl Engine {
         self.replicated.waiting.take_served()
     }
 
-    /// Prefetches the keys of the next commands, so that their cache misses overlap. Call once
-    /// every [`WARM_RUN`] commands of a batch.
-    ///
-    /// [`WARM_RUN`]: super::keyspace::WARM_RUN
-    #[inline]
-    pub fn warm(&self, commands: &Commands<'_>) {
-        if commands.may_be_several() && !self.replicated.keyspace.fits_cache() {
-            self.replicated.keyspace.warm(commands.first_arguments());
-        }
-    }
-
     /// Runs one command and appends its reply. Precondition: the id is in the command table.
     #[inline]
     pub fn run(
@@ -422,42 +409,6 @@ impl Engine {
         if !(refuses_some && context.rejects(command, &mut Commands::default())) {
             context.run(command);
         }
-    }
-
-    /// Runs the next command of a batch, or the next whole transaction, and appends its reply. Then
-    /// retries the clients blocked on keys that it changed. Returns `None` at the end of the batch.
-    #[inline]
-    pub fn run_next(
-        &mut self,
-        commands: &mut Commands<'_>,
-        reply: &mut Reply,
-        now_ms: Millis,
-        random: &mut Random,
-    ) -> Option<Ran> {
-        let mut command = Command::blank();
-        commands.read_into(&mut command)?;
-        self.replicated.keyspace.settle();
-        let data_bytes = self.replicated.keyspace.memory();
-        let refuses_some =
-            self.replicated.keyspace.refuses_some() | self.replicated.quarantine.is_active();
-        let mut context = self.context(reply, now_ms, random);
-        match command.group {
-            _ if refuses_some && context.rejects(&command, commands) => {}
-            None => context.run_timed(&command),
-            Some(count) => {
-                let ahead = commands.clone().take(count as usize);
-                let queued = commands.by_ref().take(count as usize);
-                context.run_transaction(&command, count, ahead, queued);
-            }
-        }
-        let waiting = context.session.filter(|_| context.waits);
-        if self.replicated.keyspace.has_ready() {
-            self.unblock_ready(now_ms, random);
-        }
-        if data_bytes > self.replicated.keyspace.hard_bound() {
-            self.limit_overshoot(data_bytes);
-        }
-        Some(waiting.map_or(Ran::Replied, Ran::Waits))
     }
 
     #[inline]
@@ -520,26 +471,6 @@ impl Engine {
             ReplyBound::Discard
         }
     }
-
-    /// Runs another node's batch: its replies are discarded, and its lookups do not count as hits
-    /// or misses. `reply` is scratch space.
-    pub fn apply_batch(
-        &mut self,
-        commands: Commands<'_>,
-        seed: u64,
-        at_ms: Millis,
-        reply: &mut Reply,
-    ) {
-        let mut random = Random::new(seed);
-        let mut commands = Prefetched::new(commands);
-        reply.set_bound(self.discarded_reply_bound());
-        let counted = self.replicated.keyspace.count_lookups(false);
-        while self.run_ahead(&mut commands, reply, at_ms, &mut random).is_some() {
-            reply.truncate(0);
-        }
-        self.replicated.keyspace.count_lookups(counted);
-        reply.buffer.shrink_to(DISCARDED_REPLY_BYTES_MAX);
-    }
 }
 
 /// Propagates the last command's changes: effects for Redis replicas, keyspace notifications, and
@@ -567,11 +498,12 @@ impl Context<'_> {
     #[inline(always)]
     fn run_timed(&mut self, command: &Command<'_>) {
         let start = self.reply.written();
-        let alone = self.stats.is_timed_alone(command);
-        self.run(command);
+        let traits = traits(command.id);
+        let alone = self.stats.is_timed_alone(command, traits);
+        self.run_with(command, traits);
         if !self.waits {
             let reply_bytes = self.reply.written() - start;
-            self.stats.record_command(command, alone, reply_bytes);
+            self.stats.record_command(command, traits, alone, reply_bytes);
             if alone && self.stats.timing.counts_keys {
                 self.count_keys(command, reply_bytes);
             }
@@ -586,12 +518,17 @@ impl Context<'_> {
         timing.skip_elapsed();
     }
 
-    #[inline]
+    #[inline(never)]
     fn run(&mut self, command: &Command<'_>) {
+        self.run_with(command, traits(command.id));
+    }
+
+    #[inline(always)]
+    fn run_with(&mut self, command: &Command<'_>, traits: &Traits) {
         if command.sender.hides_usage || command.sender.user.is_some() {
             return self.run_as_sender(command);
         }
-        self.run_counted(command);
+        self.run_counted(command, traits);
     }
 
     #[cold]
@@ -599,19 +536,20 @@ impl Context<'_> {
         let hidden = self.keyspace.hide_usage(command.sender.hides_usage);
         let user = command.sender.user.map(|name| self.acl.user_of_script(name));
         let outer = std::mem::replace(&mut self.user, user);
-        self.run_counted(command);
+        self.run_counted(command, traits(command.id));
         self.user = outer;
         self.keyspace.hide_usage(hidden);
     }
 
-    #[inline]
-    fn run_counted(&mut self, command: &Command<'_>) {
+    #[inline(always)]
+    fn run_counted(&mut self, command: &Command<'_>, traits: &Traits) {
         let start = self.reply.buffer.len();
-        self.count(command);
+        self.count(command, traits);
         // A panic removes the open key, so close the one that an earlier command opened.
         self.keyspace.settle();
         let depth = self.checkpoints.depth();
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.run_and_reply(command, start))) {
+        let run = AssertUnwindSafe(|| self.run_and_reply(command, traits, start));
+        if let Err(panic) = catch_unwind(run) {
             let error = self.recover_from_panic(command, depth, panic);
             self.reply.truncate(start);
             self.fail(command, &error);
@@ -622,8 +560,8 @@ impl Context<'_> {
     }
 
     #[inline(always)]
-    fn run_and_reply(&mut self, command: &Command<'_>, start: usize) {
-        match self.dispatch(command) {
+    fn run_and_reply(&mut self, command: &Command<'_>, traits: &Traits, start: usize) {
+        match self.dispatch(command, traits) {
             Ok(()) if self.waits => {
                 self.reply.truncate(start);
                 // A blocked command is counted when it completes.
@@ -693,14 +631,14 @@ impl Context<'_> {
     }
 
     #[inline(always)]
-    fn count(&mut self, command: &Command<'_>) {
-        self.stats.commands[slot_of(command)].calls += 1;
+    fn count(&mut self, command: &Command<'_>, traits: &Traits) {
+        self.stats.commands[usize::from(traits.stat_slot(command.arguments.first()))].calls += 1;
         self.stats.total_commands += 1;
     }
 
     #[inline(always)]
-    fn dispatch(&mut self, command: &Command<'_>) -> Result<(), CommandError> {
-        let (spec, arguments) = resolve(spec(command.id), &command.arguments)?;
+    fn dispatch(&mut self, command: &Command<'_>, traits: &Traits) -> Result<(), CommandError> {
+        let (spec, arguments) = resolve(traits.spec, &command.arguments)?;
         if !self.keyspace.has_database(command.database) {
             return Err(CommandError::DatabaseOutOfRange);
         }
@@ -709,7 +647,7 @@ impl Context<'_> {
         self.caller = command.caller;
         self.command = command.id;
         self.keyspace.set_write_lookups(spec.is_write() && !spec.tells_misses);
-        if is_heavy(command.id) || self.work.scope == Scope::Transaction {
+        if traits.is_heavy || self.work.scope == Scope::Transaction {
             self.admit(command)?;
         }
         match spec.handler {

@@ -11,7 +11,7 @@
 use std::borrow::Cow;
 
 use super::batch::Command;
-use super::command::{brief, stat_slot};
+use super::command::{Traits, stat_slot};
 use super::histogram::Histogram;
 use super::hotkeys::{Session, Tracker};
 use super::stats::{CommandStats, EngineStats};
@@ -160,10 +160,10 @@ impl EngineStats {
     }
 
     /// Whether the next command is timed individually. If so, ends the current run.
-    #[inline]
-    pub(super) fn is_timed_alone(&mut self, command: &Command<'_>) -> bool {
+    #[inline(always)]
+    pub(super) fn is_timed_alone(&mut self, command: &Command<'_>, traits: &Traits) -> bool {
         let timing = &self.timing;
-        let alone = !brief(command.id)
+        let alone = !traits.is_brief
             || command.arguments.len() > ARGUMENTS_BRIEF_MAX
             || timing.is_all_alone
             || timing.alone_left > 0;
@@ -177,10 +177,11 @@ impl EngineStats {
     }
 
     /// Records a command that has just run.
-    #[inline]
+    #[inline(always)]
     pub(super) fn record_command(
         &mut self,
         command: &Command<'_>,
+        traits: &Traits,
         alone: bool,
         reply_bytes: usize,
     ) {
@@ -188,7 +189,7 @@ impl EngineStats {
         if timing.clock.is_none() {
             return;
         }
-        let slot = stat_slot(command.id, command.arguments.first());
+        let slot = traits.stat_slot(command.arguments.first());
         if alone {
             self.record_alone(command, slot, reply_bytes);
         } else {

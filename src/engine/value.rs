@@ -6,6 +6,7 @@ use std::ops::Range;
 use super::defrag::Defrag;
 use super::error::CommandError;
 use super::types::list::{End, List};
+use super::types::lookup::MemberIndex;
 use super::types::sorted_set::SortedSet;
 use super::types::stream::Stream;
 use super::types::string::{Digits, StringRef, StringValue};
@@ -75,6 +76,29 @@ impl Value {
             Self::Hash(hash) => ValueRef::Hash(hash),
             Self::SortedSet(sorted_set) => ValueRef::SortedSet(sorted_set),
             Self::Stream(stream) => ValueRef::Stream(stream),
+        }
+    }
+
+    /// Prefetches the first block of a collection.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        match self {
+            Self::String(_) | Self::Stream(_) => {}
+            Self::List(list) => list.prefetch(),
+            Self::Set(set) => set.prefetch(),
+            Self::Hash(hash) => hash.prefetch(),
+            Self::SortedSet(sorted_set) => sorted_set.prefetch(),
+        }
+    }
+
+    /// The hash table of a large hash, set or sorted set.
+    #[inline]
+    pub(super) fn member_index(&self) -> Option<&dyn MemberIndex> {
+        match self {
+            Self::String(_) | Self::List(_) | Self::Stream(_) => None,
+            Self::Set(set) => set.member_index(),
+            Self::Hash(hash) => hash.member_index(),
+            Self::SortedSet(sorted_set) => sorted_set.member_index(),
         }
     }
 

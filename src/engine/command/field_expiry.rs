@@ -5,7 +5,7 @@
 
 use super::collection::notify_taken;
 use super::options::{TimeForm, is_word};
-use super::{CommandSpec, Context, Docs, Flags, Keys, access};
+use super::{CommandSpec, Context, Docs, Flags, Keys, Members, access};
 use crate::engine::error::CommandError;
 use crate::engine::notifications::EventClasses;
 use crate::engine::number::{integer, parse_integer};
@@ -566,7 +566,7 @@ const fn command(
     summary: &'static str,
 ) -> CommandSpec {
     let docs = Docs::new("hash", since, "O(N) where N is the number of fields given.", summary);
-    CommandSpec::engine(name, arity, flags, Keys::FIRST, handler, docs)
+    CommandSpec::engine(name, arity, flags, Keys::FIRST, handler, docs).members(Members::Each)
 }
 
 #[rustfmt::skip]
@@ -625,7 +625,8 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
             unix-time-seconds:time='EXAT' unix-time-milliseconds:time='PXAT' \
             keepttl:token='KEEPTTL') fields:block='FIELDS'(numfields:integer \
             data:block*(field:string value:string))")
-        .uses(access::UPDATE).notifies(&["hset", "hexpire", "hdel", "del"]),
+        .uses(access::UPDATE).notifies(&["hset", "hexpire", "hdel", "del"])
+        .members(Members::BeforeValues),
     command("httl", -5, READ_FAST, httl, "7.4.0", "Returns the TTL of hash fields in seconds.")
         .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)"),
 ];

@@ -2,7 +2,7 @@
 
 use super::collection::{Picks, ScanOptions, notify_taken, parse_cursor, write_scan};
 use super::options::is_word;
-use super::{CommandSpec, Context, Docs, Flags, Keys, access};
+use super::{CommandSpec, Context, Docs, Flags, Keys, Members, access};
 use crate::engine::error::CommandError;
 use crate::engine::long_double::LongDouble;
 use crate::engine::notifications::EventClasses;
@@ -278,22 +278,25 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
     command("hdel", -3, WRITE_FAST, hdel, "2.0.0", PER_FIELD,
         "Deletes fields, and the hash once it is empty.")
         .takes("key:key#0 field:string*")
-        .uses(access::DELETE).notifies(&["hdel", "del"]),
+        .uses(access::DELETE).notifies(&["hdel", "del"]).members(Members::Each),
     command("hexists", 3, READ_FAST, hexists, "2.0.0", "O(1)", "Checks whether a field exists.")
         .takes("key:key#0 field:string")
-        .uses(access::LOOK),
+        .uses(access::LOOK).members(Members::Each),
     command("hget", 3, READ_FAST, hget, "2.0.0", "O(1)", "Reads the value of a field.")
-        .takes("key:key#0 field:string"),
+        .takes("key:key#0 field:string")
+        .members(Members::Each),
     command("hgetall", 2, Flags::READONLY, hgetall, "2.0.0", PER_SIZE,
         "Reads all fields with their values.")
         .takes("key:key#0")
         .unordered(),
     command("hincrby", 4, GROW_FAST, hincrby, "2.0.0", "O(1)",
         "Adds an integer to the value of a field.")
-        .takes("key:key#0 field:string increment:integer").notifies(&["hincrby"]),
+        .takes("key:key#0 field:string increment:integer").notifies(&["hincrby"])
+        .members(Members::BeforeValues),
     command("hincrbyfloat", 4, GROW_FAST, hincrbyfloat, "2.6.0", "O(1)",
         "Adds a float to the value of a field.")
-        .takes("key:key#0 field:string increment:double").notifies(&["hincrbyfloat"]),
+        .takes("key:key#0 field:string increment:double").notifies(&["hincrbyfloat"])
+        .members(Members::BeforeValues),
     command("hkeys", 2, Flags::READONLY, hkeys, "2.0.0", PER_SIZE, "Reads all fields.")
         .takes("key:key#0")
         .unordered(),
@@ -302,11 +305,12 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         .uses(access::LOOK),
     command("hmget", -3, READ_FAST, hmget, "2.0.0", PER_FIELD,
         "Reads the values of several fields.")
-        .takes("key:key#0 field:string*"),
+        .takes("key:key#0 field:string*")
+        .members(Members::Each),
     command("hmset", -4, GROW_FAST, hmset, "2.0.0", PER_FIELD, "Sets several fields.")
         .takes("key:key#0 field_value:block*(field:string value:string)")
         .uses(access::UPDATE).superseded("4.0.0", "`HSET` with multiple field-value pairs")
-        .notifies(&["hset"]),
+        .notifies(&["hset"]).members(Members::BeforeValues),
     command("hrandfield", -2, Flags::READONLY, hrandfield, "6.2.0", PER_RETURNED,
         "Picks fields at random.")
         .takes("key:key#0 options:block?(count:integer withvalues:token?='WITHVALUES')")
@@ -317,14 +321,14 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
     command("hset", -4, GROW_FAST, hset, "2.0.0", PER_FIELD,
         "Sets fields, creating the hash if needed.")
         .takes("key:key#0 field_value:block*(field:string value:string)")
-        .uses(access::UPDATE).notifies(&["hset"]),
+        .uses(access::UPDATE).notifies(&["hset"]).members(Members::BeforeValues),
     command("hsetnx", 4, GROW_FAST, hsetnx, "2.0.0", "O(1)", "Sets a field unless it exists.")
         .takes("key:key#0 field:string value:string")
-        .uses(access::INSERT).notifies(&["hset"]),
+        .uses(access::INSERT).notifies(&["hset"]).members(Members::BeforeValues),
     command("hstrlen", 3, READ_FAST, hstrlen, "3.2.0", "O(1)",
         "Returns the length of a field's value.")
         .takes("key:key#0 field:string")
-        .uses(access::LOOK),
+        .uses(access::LOOK).members(Members::Each),
     command("hvals", 2, Flags::READONLY, hvals, "2.0.0", PER_SIZE, "Reads all values.")
         .takes("key:key#0")
         .unordered(),

@@ -6,7 +6,7 @@ use super::field_expiry::{
     reply_deadlines, unknown_argument, write_integers,
 };
 use super::options::{TimeForm, is_word};
-use super::{CommandSpec, Context, Docs, EngineHandler, Flags, Keys, access};
+use super::{CommandSpec, Context, Docs, EngineHandler, Flags, Keys, Members, access};
 use crate::engine::error::CommandError;
 use crate::engine::notifications::EventClasses;
 use crate::engine::number::parse_integer;
@@ -171,7 +171,9 @@ const fn command(
     summary: &'static str,
 ) -> CommandSpec {
     let docs = Docs::new("set", "8.12.0", "O(N) where N is the number of members given.", summary);
-    CommandSpec::engine(name, arity, flags, Keys::FIRST, handler, docs).since(Level::FOURTH_RELEASE)
+    CommandSpec::engine(name, arity, flags, Keys::FIRST, handler, docs)
+        .members(Members::Each)
+        .since(Level::FOURTH_RELEASE)
 }
 
 /// The row of SEXPIRE or one of its variants.

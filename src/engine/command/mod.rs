@@ -100,13 +100,13 @@ pub use debug::Crash;
 use keys::access;
 pub use keys::{Begin, Find, KeyAccess, KeySpec, key_accesses, keys_of};
 pub use reach::{Reach, reach};
-pub(in crate::engine) use row::Channels;
+pub(in crate::engine) use row::{Channels, Members};
 pub use row::{CommandSpec, Docs, Superseded};
 pub(in crate::engine) use stream::stream_id;
+pub(in crate::engine) use table::{Traits, cost, traits};
 pub use table::{
     brief, command_count, fingerprint, lookup, resolve, spec, stat_count, stat_name, stat_slot,
 };
-pub(in crate::engine) use table::{cost, is_heavy};
 
 /// The number that nodes exchange instead of a command's name. It never changes once released; see
 /// [`table`].

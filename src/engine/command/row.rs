@@ -32,6 +32,8 @@ pub struct CommandSpec {
     /// The lowest cluster level at which the command may appear in the log.
     pub level: Level,
     pub docs: Docs,
+    /// Which arguments name fields or members of the first key, for prefetching.
+    pub(in crate::engine) members: Option<Members>,
     /// The command is too fast to be timed individually. This is true of all FAST commands.
     pub is_brief: bool,
     /// The command counts hits and misses and raises `keymiss`, even though it is a write.
@@ -89,6 +91,30 @@ pub(in crate::engine) enum Channels {
     Patterns,
 }
 
+/// Where a command has its fields or members. They are counted from the last argument, since
+/// options may come first. An option that is taken for a member costs only a needless prefetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Members {
+    /// Every argument.
+    Each,
+    /// The first of each pair, as in HSET.
+    BeforeValues,
+    /// The second of each pair, as in ZADD.
+    AfterScores,
+}
+
+impl Members {
+    /// Whether the argument that is followed by this many others is a member.
+    #[inline]
+    pub fn includes(self, following: usize) -> bool {
+        match self {
+            Self::Each => true,
+            Self::BeforeValues => !following.is_multiple_of(2),
+            Self::AfterScores => following.is_multiple_of(2),
+        }
+    }
+}
+
 /// The replacement for a deprecated command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Superseded {
@@ -124,6 +150,7 @@ impl CommandSpec {
             arity,
             keys: Keys::NONE,
             docs,
+            members: None,
             level: Level::FIRST,
             is_brief: flags.contains(Flags::FAST),
             tells_misses: false,
@@ -234,6 +261,12 @@ impl CommandSpec {
     pub(super) const fn awaits(mut self, awaited: Awaited) -> Self {
         self.awaits = Some(awaited);
         self.flags = self.flags.union(Flags::BLOCKING);
+        self
+    }
+
+    /// Sets which arguments are fields or members of the first key.
+    pub(super) const fn members(mut self, members: Members) -> Self {
+        self.members = Some(members);
         self
     }
 

@@ -6,7 +6,7 @@ use super::collection::{Picks, ScanOptions, notify_taken, parse_cursor, write_sc
 use super::cost::is_merged;
 use super::field_expiry::Family;
 use super::options::is_word;
-use super::{CommandSpec, Context, Docs, Flags, KeySpec, Keys, access};
+use super::{CommandSpec, Context, Docs, Flags, KeySpec, Keys, Members, access};
 use crate::engine::budget::Room;
 use crate::engine::error::CommandError;
 use crate::engine::keyspace::Keyspace;
@@ -404,7 +404,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("sadd", -3, GROW_FAST, Keys::FIRST, sadd,
         docs("1.0.0", PER_MEMBER, "Adds members, creating the set if needed."))
         .takes("key:key#0 member:string*")
-        .uses(access::INSERT).notifies(&["sadd"]),
+        .uses(access::INSERT).notifies(&["sadd"]).members(Members::Each),
     CommandSpec::engine("scard", 2, READ_FAST, Keys::FIRST, scard,
         docs("1.0.0", "O(1)", "Counts the members."))
         .takes("key:key#0")
@@ -436,14 +436,15 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("sismember", 3, READ_FAST, Keys::FIRST, sismember,
         docs("1.0.0", "O(1)", "Checks whether a member is in the set."))
         .takes("key:key#0 member:string")
-        .uses(access::LOOK),
+        .uses(access::LOOK).members(Members::Each),
     CommandSpec::engine("smembers", 2, Flags::READONLY, Keys::FIRST, smembers,
         docs("1.0.0", PER_SIZE, "Reads all members."))
         .takes("key:key#0")
         .unordered(),
     CommandSpec::engine("smismember", -3, READ_FAST, Keys::FIRST, smismember,
         docs("6.2.0", PER_MEMBER, "Checks which of several members are in the set."))
-        .takes("key:key#0 member:string*"),
+        .takes("key:key#0 member:string*")
+        .members(Members::Each),
     CommandSpec::engine("smove", 4, WRITE_FAST, TWO_KEYS, smove,
         docs("1.0.0", "O(1)", "Moves a member from one set to another."))
         .takes("source:key#0 destination:key#1 member:string")
@@ -462,7 +463,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("srem", -3, WRITE_FAST, Keys::FIRST, srem,
         docs("1.0.0", PER_MEMBER, "Removes members, and the set once it is empty."))
         .takes("key:key#0 member:string*")
-        .uses(access::DELETE).notifies(&["srem", "del"]),
+        .uses(access::DELETE).notifies(&["srem", "del"]).members(Members::Each),
     CommandSpec::engine("sscan", -3, Flags::READONLY, Keys::FIRST, sscan,
         docs("2.8.0", PER_CALL, "Scans a set with a cursor."))
         .takes("key:key#0 cursor:integer pattern:pattern?='MATCH' count:integer?='COUNT'")

@@ -81,13 +81,26 @@ struct Table {
 }
 
 /// Properties precomputed from a [`CommandSpec`].
-#[derive(Clone, Copy)]
-struct Traits {
+pub(in crate::engine) struct Traits {
+    pub spec: &'static CommandSpec,
+    id: CommandId,
     /// The position of the first subcommand in `stats`, or 0 if there are none.
     subcommands_at: u16,
-    is_brief: bool,
+    pub is_brief: bool,
     cost: Cost,
-    is_heavy: bool,
+    /// Whether a single call can exceed a memory or work budget.
+    pub is_heavy: bool,
+}
+
+impl Traits {
+    /// See [`stat_slot`].
+    #[inline(always)]
+    pub fn stat_slot(&self, next: Option<&&[u8]>) -> u16 {
+        match self.subcommands_at {
+            0 => self.id.0,
+            at => slot_of_subcommand(self.id, at, next),
+        }
+    }
 }
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| {
@@ -116,10 +129,12 @@ fn traits_of(
 ) -> (Vec<Traits>, Vec<(&'static CommandSpec, Option<&'static CommandSpec>)>) {
     let mut stats: Vec<_> = specs.iter().map(|spec| (*spec, None)).collect();
     let mut traits = Vec::with_capacity(specs.len());
-    for spec in specs {
+    for (spec, id) in specs.iter().zip(0..) {
         let first = if spec.shown_subcommands().is_empty() { 0 } else { stats.len() as u16 };
         let cost = Cost::of(spec.name);
         traits.push(Traits {
+            spec,
+            id: CommandId(id),
             subcommands_at: first,
             is_brief: spec.is_brief,
             cost,
@@ -187,27 +202,23 @@ pub fn spec(id: CommandId) -> &'static CommandSpec {
 /// Whether the command is too fast to be worth timing individually.
 #[inline]
 pub fn brief(id: CommandId) -> bool {
-    TABLE.traits[usize::from(id.0)].is_brief
+    traits(id).is_brief
 }
 
 #[inline]
 pub(in crate::engine) fn cost(id: CommandId) -> Cost {
-    TABLE.traits[usize::from(id.0)].cost
+    traits(id).cost
 }
 
-/// Whether a single call of this command can exceed a memory or work budget.
-#[inline]
-pub(in crate::engine) fn is_heavy(id: CommandId) -> bool {
-    TABLE.traits[usize::from(id.0)].is_heavy
+#[inline(always)]
+pub(in crate::engine) fn traits(id: CommandId) -> &'static Traits {
+    &TABLE.traits[usize::from(id.0)]
 }
 
 /// The statistics slot for a command, or for its subcommand if `next` names one.
 #[inline(always)]
 pub fn stat_slot(id: CommandId, next: Option<&&[u8]>) -> u16 {
-    match TABLE.traits[usize::from(id.0)].subcommands_at {
-        0 => id.0,
-        at => slot_of_subcommand(id, at, next),
-    }
+    traits(id).stat_slot(next)
 }
 
 #[cold]

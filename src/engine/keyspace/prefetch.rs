@@ -1,9 +1,8 @@
 //! Prefetches the entries of several keys into the CPU cache in parallel.
 
-use smallvec::SmallVec;
-
 use super::Keyspace;
 use super::table::Probe;
+use crate::engine::value::Value;
 
 /// Keys prefetched at a time: enough to keep the memory bus busy, and few enough for their data to
 /// stay in the L1 cache and their pages in the first-level TLB.
@@ -20,17 +19,35 @@ impl Keyspace {
     /// Prefetches the data for up to [`WARM_RUN`] keys, one stage of the lookup at a time, so that
     /// the cache misses overlap instead of occurring one command at a time.
     pub fn warm<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
-        let mut probes: SmallVec<[Probe<'_>; WARM_RUN]> = SmallVec::new();
-        for (database, key) in keys.take(WARM_RUN) {
-            let Some(home) = self.databases.get(usize::from(database)) else { continue };
-            probes.push(home.table.probe(self.hash(key)));
-        }
-        probes.iter().for_each(Probe::prefetch_index);
-        probes.iter_mut().for_each(Probe::prefetch_slot);
-        probes.iter().for_each(|probe| _ = probe.prefetch_record());
+        self.warm_objects(keys);
     }
 
-    /// Whether all entries fit in the CPU cache, in which case prefetching is pointless.
+    /// Like [`Keyspace::warm`]. Returns the likely value of each key, except for strings that are
+    /// stored with their keys. Stops at an invalid database number.
+    #[inline]
+    pub(in crate::engine) fn warm_objects<'a>(
+        &self,
+        keys: impl Iterator<Item = (u8, &'a [u8])>,
+    ) -> [Option<&Value>; WARM_RUN] {
+        let mut probes = [None; WARM_RUN];
+        let mut len = 0;
+        for (probe, (database, key)) in probes.iter_mut().zip(keys) {
+            let Some(home) = self.databases.get(usize::from(database)) else { break };
+            (*probe, len) = (Some(home.table.probe(self.hash(key))), len + 1);
+        }
+        let probes = &mut probes[..len];
+        probes.iter().flatten().for_each(Probe::prefetch_index);
+        probes.iter_mut().flatten().for_each(Probe::prefetch_slot);
+        let mut objects = [None; WARM_RUN];
+        for (object, probe) in objects.iter_mut().zip(probes.iter().flatten()) {
+            *object = probe.prefetch_record();
+        }
+        objects[..len].iter().flatten().for_each(|object| object.prefetch());
+        objects
+    }
+
+    /// Whether all entries fit in the CPU cache, in which case prefetching is pointless. The open
+    /// entry does not count.
     #[inline]
     pub fn fits_cache(&self) -> bool {
         self.account.counted() < CACHE_BYTES

@@ -34,7 +34,6 @@ fn an_invalid_command_from_a_peer_fails_without_a_panic() {
     batch.push(id("ping"), 255, &[]);
     batch.push(id("ping"), 0, &[]);
     batch.push(id("object"), 0, &[b"encoding"]);
-    engine.warm(&batch.commands());
     for command in batch.commands() {
         let mut reply = Reply::default();
         engine.run(&command, &mut reply, 1, &mut Random::new(1));

@@ -3,7 +3,7 @@
 use super::{is_unit, propagate};
 use crate::engine::batch::Command;
 use crate::engine::budget::{Budget, growth_bound};
-use crate::engine::command::{Context, spec};
+use crate::engine::command::{Context, spec, traits};
 use crate::engine::error::CommandError;
 use crate::engine::rollback::Failure;
 use crate::engine::work::Scope;
@@ -12,6 +12,7 @@ use crate::level::Feature;
 impl Context<'_> {
     /// Runs a transaction unless a watched key has changed. Either way, the session's watches are
     /// cleared.
+    #[inline(never)]
     pub(super) fn run_transaction<'b>(
         &mut self,
         exec: &Command<'_>,
@@ -22,7 +23,7 @@ impl Context<'_> {
         if is_unit(exec) {
             return self.run_unit(exec, commands);
         }
-        self.count(exec);
+        self.count(exec, traits(exec.id));
         let began = self.stats.begin_group();
         let session = self.session_of(exec);
         let has_changed = session.is_some_and(|session| !self.keyspace.unwatch(session));

@@ -1,7 +1,7 @@
 //! Runs import units: numbered groups of commands from a Redis source, each applied exactly once.
 
 use crate::engine::batch::Command;
-use crate::engine::command::{Context, spec};
+use crate::engine::command::{Context, spec, traits};
 use crate::engine::import::{UNIT, Unit};
 use crate::engine::reply::{Reply, ReplyBound};
 
@@ -20,7 +20,7 @@ impl Context<'_> {
         command: &Command<'_>,
         commands: impl Iterator<Item = Command<'b>>,
     ) {
-        self.count(command);
+        self.count(command, traits(command.id));
         let unit = Unit::parse(&command.arguments).filter(|unit| self.import.admits(unit));
         let Some(unit) = unit else {
             commands.for_each(drop);

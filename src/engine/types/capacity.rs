@@ -103,6 +103,7 @@ pub(super) fn buffer_footprint(bytes: usize) -> usize {
 
 /// The footprint of the nodes of a `BTreeMap` with `len` items, whose key and value together take
 /// `item_bytes`. Its owner must call [`release_nodes`].
+#[inline]
 pub(super) fn tree_footprint(len: usize, item_bytes: usize) -> usize {
     let leaf_bytes = 16 + NODE_LEN * item_bytes;
     let (leaf, inner) = (allocated(leaf_bytes), allocated(leaf_bytes + (NODE_LEN + 1) * 8));

@@ -36,6 +36,7 @@ impl FieldDeadlines {
         self.payload + self.len() * DEADLINE_OVERHEAD_BYTES
     }
 
+    #[inline]
     pub fn footprint(&self) -> usize {
         self.payload_footprint + 2 * tree_footprint(self.len(), ITEM_BYTES)
     }
@@ -44,6 +45,7 @@ impl FieldDeadlines {
         self.by_field.get(field).copied()
     }
 
+    #[inline]
     pub fn first(&self) -> Option<Millis> {
         self.order.first().map(|(at_ms, _)| *at_ms)
     }

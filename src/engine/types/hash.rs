@@ -20,9 +20,11 @@ use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::defrag::Defrag;
 use crate::engine::error::CommandError;
 use crate::engine::heap::allocated;
+use crate::engine::types::lookup::MemberIndex;
 use crate::engine::types::undo_log::UndoLog;
 use crate::engine::value::{Kind, Value};
 use crate::numbers::Millis;
+use crate::sys::prefetch_all;
 pub use expiry::View;
 use pairs::Pairs;
 use table::Table;
@@ -130,6 +132,21 @@ impl Hash {
             }
             Form::Table(table) => table.footprint(),
         }
+    }
+
+    /// Prefetches the block that the value points to.
+    #[inline]
+    pub(in crate::engine) fn prefetch(&self) {
+        match &self.form {
+            Form::Packed(pairs) => pairs.prefetch(),
+            Form::Table(table) => prefetch_all(&**table),
+        }
+    }
+
+    /// The hash table, unless the encoding is compact.
+    #[inline]
+    pub(in crate::engine) fn member_index(&self) -> Option<&dyn MemberIndex> {
+        if let Form::Table(table) = &self.form { Some(table.member_index()) } else { None }
     }
 
     /// One step of relocating the hash's blocks. Returns true at the end.

@@ -3,21 +3,23 @@
 //!
 //! Both parts shrink when items are removed.
 
-use std::hash::BuildHasher;
 use std::ops::Deref;
 
 use hashbrown::HashTable;
 
 use super::capacity::{Lean, buffer_footprint};
+use super::lookup::MemberIndex;
 use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
-use crate::hashing::SecretState;
+use crate::sys::{prefetch, prefetch_start};
 
 pub(super) trait Named {
     /// Whether the item has this name, whose hash is `hash`.
     fn is(&self, name: &[u8], hash: u32) -> bool;
-    /// [`hash_of`] the item's name.
+    /// The hash of the item's name.
     fn hash(&self) -> u32;
+    /// The bytes that a lookup reads.
+    fn content(&self) -> &[u8];
 }
 
 /// Invariant: `places` holds each item's position once.
@@ -25,11 +27,8 @@ pub(super) trait Named {
 pub(super) struct Indexed<T> {
     items: Vec<T>,
     places: HashTable<u32>,
-}
-
-#[inline]
-pub(super) fn hash_of(name: &[u8]) -> u32 {
-    SecretState.hash_one(name) as u32
+    /// Every write to the collection reads this twice.
+    footprint: usize,
 }
 
 /// The index takes the bucket from the low bits and the tag from the high bits.
@@ -45,14 +44,18 @@ fn index_footprint(len: usize) -> usize {
     allocated(buckets * (size_of::<u32>() + 1) + 16)
 }
 
+/// Near a power of two, the index can have either of two sizes, so their mean is counted.
+fn footprint_of<T>(len: usize) -> usize {
+    buffer_footprint(len * size_of::<T>())
+        + (index_footprint(len) + index_footprint(len + len / 6)) / 2
+}
+
 impl<T: Named> Indexed<T> {
-    /// The heap bytes, excluding what the items own. Near a power of two, the index can have either
-    /// of two sizes, so their mean is counted.
+    /// The heap bytes, excluding what the items own.
     #[inline]
     pub fn footprint(&self) -> usize {
-        let len = self.items.len();
-        buffer_footprint(len * size_of::<T>())
-            + (index_footprint(len) + index_footprint(len + len / 6)) / 2
+        debug_assert_eq!(self.footprint, footprint_of::<T>(self.items.len()));
+        self.footprint
     }
 
     /// The position of the item with this name and hash.
@@ -73,6 +76,7 @@ impl<T: Named> Indexed<T> {
         assert!(self.items.len() < u32::MAX as usize, "invariant: memory ends before");
         self.items.make_room(1);
         self.items.push(item);
+        self.footprint = footprint_of::<T>(self.items.len());
         if self.places.len() == self.places.capacity() {
             self.reindex();
         } else {
@@ -84,6 +88,7 @@ impl<T: Named> Indexed<T> {
     pub fn swap_remove(&mut self, index: usize) -> T {
         self.unlist(index);
         let removed = self.items.swap_remove(index);
+        self.footprint = footprint_of::<T>(self.items.len());
         if let Some(moved) = self.items.get(index) {
             let old = self.items.len() as u32;
             let found = self.places.find_mut(spread(moved.hash()), |other| *other == old);
@@ -113,6 +118,7 @@ impl<T: Named> Indexed<T> {
     /// Keeps the items for which `keep` returns true. It is called with each in order.
     pub fn retain(&mut self, keep: impl FnMut(&T) -> bool) {
         self.items.retain(keep);
+        self.footprint = footprint_of::<T>(self.items.len());
         self.items.release_spare();
         self.reindex();
     }
@@ -154,9 +160,28 @@ impl<T: Named> Indexed<T> {
     }
 }
 
+impl<T: Named> MemberIndex for Indexed<T> {
+    fn prefetch_bucket(&self, hash: u32) -> Option<usize> {
+        // The control bytes are private, so they are read without a prefetch.
+        let bucket = self.places.find_bucket_index(spread(hash), |_| true)?;
+        prefetch(self.places.get_bucket(bucket)?);
+        Some(bucket)
+    }
+
+    fn prefetch_item(&self, bucket: usize) -> Option<usize> {
+        let position = *self.places.get_bucket(bucket)? as usize;
+        prefetch_start(self.items.get(position)?);
+        Some(position)
+    }
+
+    fn prefetch_target(&self, position: usize, _: u32) {
+        prefetch_start(self.items[position].content());
+    }
+}
+
 impl<T> Default for Indexed<T> {
     fn default() -> Self {
-        Self { items: Vec::new(), places: HashTable::new() }
+        Self { items: Vec::new(), places: HashTable::new(), footprint: footprint_of::<T>(0) }
     }
 }
 

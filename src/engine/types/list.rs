@@ -18,6 +18,7 @@ use super::undo_log::UndoLog;
 use crate::engine::defrag::Defrag;
 use crate::engine::error::CommandError;
 use crate::engine::value::{Kind, Value};
+use crate::sys::prefetch_all;
 use chunks::Chunks;
 use compact::Compact;
 
@@ -73,6 +74,15 @@ impl List {
                 Compact::footprint_of(chunks.iter())
             }
             Form::Chunks(chunks) => chunks.footprint(),
+        }
+    }
+
+    /// Prefetches the block that the value points to.
+    #[inline]
+    pub(in crate::engine) fn prefetch(&self) {
+        match &self.0 {
+            Form::Compact(compact) => compact.prefetch(),
+            Form::Chunks(chunks) => prefetch_all(&**chunks),
         }
     }
 

@@ -11,6 +11,7 @@ pub mod hash;
 pub mod hyperloglog;
 mod indexed;
 pub mod list;
+pub(super) mod lookup;
 pub mod packed;
 pub mod set;
 pub mod sorted_set;

@@ -25,8 +25,10 @@ use crate::engine::defrag::Defrag;
 use crate::engine::error::CommandError;
 use crate::engine::heap::allocated;
 use crate::engine::number::parse_integer;
+use crate::engine::types::lookup::MemberIndex;
 use crate::engine::types::undo_log::UndoLog;
 use crate::engine::value::{Kind, Value};
+use crate::sys::prefetch_all;
 use compact::Compact;
 pub use expiry::View;
 use table::Table;
@@ -156,6 +158,25 @@ impl Set {
             Parts::Compact(compact) => compact.footprint(),
             Parts::Table(table) => allocated(size_of::<Large>()) + table.footprint(),
             Parts::Expiring(fields) => allocated(size_of::<Large>()) + fields.footprint(),
+        }
+    }
+
+    /// Prefetches the block that the value points to.
+    #[inline]
+    pub(in crate::engine) fn prefetch(&self) {
+        match &self.form {
+            Form::Compact(compact) => compact.prefetch(),
+            Form::Large(large) => prefetch_all(&**large),
+        }
+    }
+
+    /// The hash table, unless the encoding is compact.
+    #[inline]
+    pub(in crate::engine) fn member_index(&self) -> Option<&dyn MemberIndex> {
+        match self.parts() {
+            Parts::Compact(_) => None,
+            Parts::Table(table) => Some(table),
+            Parts::Expiring(fields) => fields.member_index(),
         }
     }
 

@@ -14,7 +14,7 @@ use crate::engine::random::Random;
 use crate::engine::reply::Reply;
 use crate::engine::script_log::ScriptDenial;
 use crate::engine::timing::Notable;
-use crate::engine::{Engine, Ran};
+use crate::engine::{Engine, Quota, Ran};
 use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::Connection;
 use crate::node::memory::REPLY_BOUND;
@@ -100,11 +100,15 @@ impl<'a> Execution<'a> {
                     let commands =
                         entry.as_mut().expect("invariant: a pass with writes is an entry");
                     let Self { engine, reply, now_ms, random, .. } = self;
-                    for _ in 0..step.count {
-                        let ran = engine.run_ahead(commands, reply, *now_ms, random);
+                    let mut left = step.count;
+                    while left > 0
+                        && let Some(ran) =
+                            engine.run_some(commands, Quota::of(left), reply, *now_ms, random)
+                    {
+                        left -= ran.requests;
                         // A blocking command is its client's last in the pass, since the net role
                         // stops parsing there.
-                        if let Some(Ran::Waits(session)) = ran {
+                        if let Ran::Waits(session) = ran.last {
                             self.blocked.push((session, step.connection));
                             waits = true;
                         }
@@ -151,12 +155,16 @@ impl<'a> Execution<'a> {
             (false, 0) => (0, usize::MAX),
             (false, max) => (0, max),
         };
-        for done in 0..step.count {
-            if owed + self.reply.written() - start > bytes_max {
-                return self.defer(step, step.count - done, reads);
-            }
+        let mut requests = step.count;
+        while requests > 0 {
+            let Some(reply_bytes) = bytes_max.checked_sub(owed + self.reply.written() - start)
+            else {
+                return self.defer(step, requests, reads);
+            };
             let Self { engine, reply, now_ms, .. } = self;
-            engine.run_ahead(reads, reply, *now_ms, read_random);
+            let quota = Quota { requests, reply_bytes };
+            let ran = engine.run_some(reads, quota, reply, *now_ms, read_random);
+            requests -= ran.map_or(requests, |ran| ran.requests);
         }
         if step.may_stay {
             *self.owed.entry(step.connection).or_default() += self.reply.written() - start;

@@ -1,6 +1,6 @@
 //! The table of geospatial commands.
 
-use super::super::{CommandSpec, Docs, Flags, KeySpec, Keys, access};
+use super::super::{CommandSpec, Docs, Flags, KeySpec, Keys, Members, access};
 use super::search::{
     georadius, georadius_ro, georadiusbymember, georadiusbymember_ro, geosearch, geosearchstore,
 };
@@ -32,13 +32,16 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("geodist", -4, Flags::READONLY, Keys::FIRST, geodist,
         docs("3.2.0", "O(1)", "Measures the distance between two members."))
         .takes("key:key#0 member1:string member2:string unit:oneof?(m:token='M' km:token='KM' \
-            ft:token='FT' mi:token='MI')"),
+            ft:token='FT' mi:token='MI')")
+        .members(Members::Each),
     CommandSpec::engine("geohash", -2, Flags::READONLY, Keys::FIRST, geohash,
         docs("3.2.0", PER_MEMBER, "Returns members' positions as geohashes."))
-        .takes("key:key#0 member:string*"),
+        .takes("key:key#0 member:string*")
+        .members(Members::Each),
     CommandSpec::engine("geopos", -2, Flags::READONLY, Keys::FIRST, geopos,
         docs("3.2.0", PER_MEMBER, "Returns members' longitude and latitude."))
-        .takes("key:key#0 member:string*"),
+        .takes("key:key#0 member:string*")
+        .members(Members::Each),
     CommandSpec::engine("georadius", -6, GROW_MOVABLE, Keys::FIRST, georadius,
         docs("3.2.0", PER_FOUND, "Finds or stores the members within a radius of a point."))
         .returns_data()

@@ -1,6 +1,6 @@
 //! The table of the sorted set commands.
 
-use super::super::{Awaited, CommandSpec, Docs, Flags, KeySpec, Keys, access};
+use super::super::{Awaited, CommandSpec, Docs, Flags, KeySpec, Keys, Members, access};
 use super::combine::{zdiff, zdiffstore, zinter, zintercard, zinterstore, zunion, zunionstore};
 use super::pick::{bzmpop, bzpopmax, bzpopmin, zmpop, zpopmax, zpopmin, zrandmember, zscan};
 use super::range::{
@@ -72,7 +72,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 condition:oneof?^3.0.2(nx:token='NX' xx:token='XX') \
             comparison:oneof?^6.2.0(gt:token='GT' lt:token='LT') change:token?^3.0.2='CH' \
             increment:token?^3.0.2='INCR' score_member:block*(score:double member:string)")
-        .uses(access::UPDATE).notifies(&["zadd", "zincr"]),
+        .uses(access::UPDATE).notifies(&["zadd", "zincr"]).members(Members::AfterScores),
     CommandSpec::engine("zcard", 2, READ_FAST, Keys::FIRST, zcard,
         docs("1.2.0", "O(1)", "Counts the members of a sorted set."))
         .takes("key:key#0")
@@ -94,7 +94,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         .amplifies(),
     CommandSpec::engine("zincrby", 4, GROW_FAST, Keys::FIRST, zincrby,
         docs("1.2.0", PER_SEARCH, "Adds to the score of a member."))
-        .takes("key:key#0 increment:integer member:string").notifies(&["zincr"]),
+        .takes("key:key#0 increment:integer member:string").notifies(&["zincr"])
+        .members(Members::AfterScores),
     CommandSpec::engine("zinter", -3, READ_MOVABLE, Keys::NONE, zinter,
         docs("6.2.0", INTERSECTION, "Reads the members that all sorted sets have."))
         .takes("numkeys:integer key:key#0* weight:integer?*='WEIGHTS' \
@@ -126,7 +127,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys_at(&[KeySpec::counted(1, access::TAKE)]).notifies(&["zpopmin", "zpopmax", "del"]),
     CommandSpec::engine("zmscore", -3, READ_FAST, Keys::FIRST, zmscore,
         docs("6.2.0", PER_MEMBER, "Reads the scores of several members."))
-        .takes("key:key#0 member:string*"),
+        .takes("key:key#0 member:string*")
+        .members(Members::Each),
     CommandSpec::engine("zpopmax", -2, WRITE_FAST, Keys::FIRST, zpopmax,
         docs("5.0.0", POP, "Pops the members with the highest scores."))
         .returns_data()
@@ -167,11 +169,12 @@ pub static COMMANDS: &[CommandSpec] = &[
         .amplifies(),
     CommandSpec::engine("zrank", -3, READ_FAST, Keys::FIRST, zrank,
         docs("2.0.0", "O(log(N))", "Returns a member's rank, counted from the lowest score."))
-        .takes("key:key#0 member:string"),
+        .takes("key:key#0 member:string")
+        .members(Members::Each),
     CommandSpec::engine("zrem", -3, WRITE_FAST, Keys::FIRST, zrem,
         docs("1.2.0", PER_REMOVED, "Removes members."))
         .takes("key:key#0 member:string*")
-        .uses(access::DELETE).notifies(&["zrem", "del"]),
+        .uses(access::DELETE).notifies(&["zrem", "del"]).members(Members::Each),
     CommandSpec::engine("zremrangebylex", 4, Flags::WRITE, Keys::FIRST, zremrangebylex,
         docs("2.8.9", RANGE_REMOVED, "Removes the members in a lexicographic range."))
         .takes("key:key#0 min:string max:string")
@@ -204,14 +207,16 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("zrevrank", -3, READ_FAST, Keys::FIRST, zrevrank,
         docs("2.0.0", "O(log(N))",
             "Returns a member's rank, counted from the highest score."))
-        .takes("key:key#0 member:string"),
+        .takes("key:key#0 member:string")
+        .members(Members::Each),
     CommandSpec::engine("zscan", -3, Flags::READONLY, Keys::FIRST, zscan,
         docs("2.8.0", PER_CALL, "Scans a sorted set with a cursor."))
         .takes("key:key#0 cursor:integer pattern:pattern?='MATCH' count:integer?='COUNT'")
         .varies(),
     CommandSpec::engine("zscore", 3, READ_FAST, Keys::FIRST, zscore,
         docs("1.2.0", "O(1)", "Reads the score of a member."))
-        .takes("key:key#0 member:string"),
+        .takes("key:key#0 member:string")
+        .members(Members::Each),
     CommandSpec::engine("zunion", -3, READ_MOVABLE, Keys::NONE, zunion,
         docs("6.2.0", UNION, "Reads the members that are in any of the sorted sets."))
         .takes("numkeys:integer key:key#0* weight:integer?*='WEIGHTS' \

@@ -18,6 +18,7 @@ use crate::engine::defrag::Defrag;
 use crate::engine::types::COMPACT_LEN_MAX;
 use crate::engine::types::capacity::{edit, resize_gap};
 use crate::engine::types::deadlines::DEADLINE_OVERHEAD_BYTES;
+use crate::engine::types::lookup::prefetch_compact;
 use crate::numbers::Millis;
 
 /// In the field-length nibble, indicates that the lengths follow in separate bytes.
@@ -246,6 +247,11 @@ impl Pairs {
     #[inline]
     pub fn bytes(&self) -> usize {
         Header::read(&self.bytes).accounted
+    }
+
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        prefetch_compact(&self.bytes);
     }
 
     pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {

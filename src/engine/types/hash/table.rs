@@ -3,10 +3,12 @@
 use std::ops::Range;
 use std::slice;
 
+use crate::engine::bytes::are_same;
 use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
 use crate::engine::types::deadlines::FieldDeadlines;
-use crate::engine::types::indexed::{Indexed, Named, hash_of};
+use crate::engine::types::indexed::{Indexed, Named};
+use crate::engine::types::lookup::{Lookahead, MemberIndex, hash_of};
 use crate::engine::types::undo_log::UndoLog;
 
 /// The accounted size of a pair in the `hashtable` encoding, excluding its field and value.
@@ -50,12 +52,17 @@ impl Pair {
 impl Named for Pair {
     #[inline]
     fn is(&self, field: &[u8], hash: u32) -> bool {
-        self.hash == hash && self.parts().0 == field
+        self.hash == hash && are_same(self.parts().0, field)
     }
 
     #[inline]
     fn hash(&self) -> u32 {
         self.hash
+    }
+
+    #[inline]
+    fn content(&self) -> &[u8] {
+        &self.bytes
     }
 }
 
@@ -72,9 +79,15 @@ impl Table {
     }
 
     /// The heap bytes, including the box that holds the table.
+    #[inline]
     pub fn footprint(&self) -> usize {
         const BOX_BYTES: usize = 160;
+        const { assert!(size_of::<Self>() <= BOX_BYTES) };
         BOX_BYTES + self.pairs.footprint() + self.payload_footprint + self.deadlines.footprint()
+    }
+
+    pub fn member_index(&self) -> &dyn MemberIndex {
+        &self.pairs
     }
 
     pub fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
@@ -99,12 +112,12 @@ impl Table {
 
     /// All fields with their values, in order.
     pub fn iter(&self) -> Iter<'_> {
-        Iter(self.pairs.iter())
+        self.range(0..self.len())
     }
 
     /// The pairs at these positions. Precondition: the range is within the table.
     pub fn range(&self, range: Range<usize>) -> Iter<'_> {
-        Iter(self.pairs[range].iter())
+        Iter { pairs: self.pairs[range].iter(), ahead: Lookahead::default() }
     }
 
     /// Sets the field, appending it if it is new. Returns whether it is new.
@@ -154,13 +167,17 @@ impl Table {
 
 /// Fields with their values, in order.
 #[derive(Clone, Debug)]
-pub struct Iter<'a>(slice::Iter<'a, Pair>);
+pub struct Iter<'a> {
+    pairs: slice::Iter<'a, Pair>,
+    ahead: Lookahead,
+}
 
 impl<'a> Iterator for Iter<'a> {
     type Item = (&'a [u8], &'a [u8]);
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.next().map(Pair::parts)
+        self.ahead.step(|| self.pairs.clone().map(|pair| pair.bytes.as_ptr()));
+        self.pairs.next().map(Pair::parts)
     }
 }

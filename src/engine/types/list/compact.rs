@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
+use crate::engine::types::lookup::prefetch_compact;
 use crate::engine::types::packed::entry_size;
 
 const LEN_MAX: usize = u8::MAX as usize;
@@ -111,6 +112,11 @@ impl Compact {
     #[inline]
     pub fn footprint(&self) -> usize {
         self.bytes.len()
+    }
+
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        prefetch_compact(&self.bytes);
     }
 
     pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {

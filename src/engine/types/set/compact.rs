@@ -16,6 +16,7 @@ use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
 use crate::engine::number::parse_integer;
 use crate::engine::types::capacity::{edit, resize_gap};
+use crate::engine::types::lookup::prefetch_compact;
 
 /// Higher than any number of strings.
 const INTEGERS: u8 = 0xf0;
@@ -79,6 +80,11 @@ impl Compact {
     #[inline]
     pub fn footprint(&self) -> usize {
         allocated(self.bytes.len())
+    }
+
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        prefetch_compact(&self.bytes);
     }
 
     pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {

@@ -4,13 +4,13 @@
 //! use stays within about a tenth of [`Table::footprint`], however the set has grown and shrunk. A
 //! vector that doubles and an open-addressing index would each vary by a factor of two or more.
 
-use std::hash::BuildHasher;
 use std::ops::Range;
 
-use crate::engine::bytes::SmallBytes;
+use crate::engine::bytes::{SmallBytes, are_same};
 use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
-use crate::hashing::SecretState;
+use crate::engine::types::lookup::{Lookahead, MemberIndex, hash_of};
+use crate::sys::{prefetch, prefetch_start};
 
 /// The accounted size of a member, excluding its heap allocation.
 const MEMBER_OVERHEAD_BYTES: usize = 40;
@@ -45,11 +45,6 @@ struct Slot {
     hash: u32,
     /// The position of the next member of the same bucket.
     next: u32,
-}
-
-#[inline]
-fn hash_of(member: &[u8]) -> u32 {
-    SecretState.hash_one(member) as u32
 }
 
 /// The number of slots that a table of `len` members has.
@@ -134,7 +129,7 @@ impl Table {
         let mut at = *self.buckets.get(self.bucket(hash))?;
         while at != NONE {
             let slot = self.slot(at as usize);
-            if slot.hash == hash && *slot.member == *member {
+            if slot.hash == hash && are_same(&slot.member, member) {
                 return Some(at as usize);
             }
             at = slot.next;
@@ -154,7 +149,7 @@ impl Table {
 
     /// The members at these positions. Precondition: the range is within the table.
     pub fn range(&self, range: Range<usize>) -> Iter<'_> {
-        Iter { table: self, range }
+        Iter { table: self, range, ahead: Lookahead::default() }
     }
 
     /// Appends the member if it is new, and returns whether it is.
@@ -274,11 +269,35 @@ impl Table {
     }
 }
 
+impl MemberIndex for Table {
+    fn prefetch_bucket(&self, hash: u32) -> Option<usize> {
+        let bucket = self.bucket(hash);
+        prefetch(self.buckets.get(bucket)?);
+        Some(bucket)
+    }
+
+    fn prefetch_item(&self, bucket: usize) -> Option<usize> {
+        let first = Some(self.buckets[bucket]).filter(|first| *first != NONE)? as usize;
+        prefetch(self.slot(first));
+        Some(first)
+    }
+
+    fn prefetch_target(&self, position: usize, hash: u32) {
+        let slot = self.slot(position);
+        if slot.hash == hash {
+            prefetch_start(&*slot.member);
+        } else if slot.next != NONE {
+            prefetch(self.slot(slot.next as usize));
+        }
+    }
+}
+
 /// Members in order.
 #[derive(Clone, Debug)]
 pub struct Iter<'a> {
     table: &'a Table,
     range: Range<usize>,
+    ahead: Lookahead,
 }
 
 impl<'a> Iterator for Iter<'a> {
@@ -286,6 +305,9 @@ impl<'a> Iterator for Iter<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
+        if self.table.payload > 0 {
+            self.ahead.step(|| self.range.clone().map(|at| self.table.slot(at).member.as_ptr()));
+        }
         self.range.next().map(|index| &*self.table.slot(index).member)
     }
 }

@@ -20,7 +20,9 @@ use self::packed::{Packed, PackedRange};
 use crate::engine::defrag::Defrag;
 use crate::engine::error::CommandError;
 use crate::engine::heap::allocated;
+use crate::engine::types::lookup::MemberIndex;
 use crate::engine::value::{Kind, Value};
+use crate::sys::prefetch_all;
 
 /// The accounted size of a member of a large set, excluding its length.
 const MEMBER_OVERHEAD_BYTES: usize = 60;
@@ -133,6 +135,21 @@ impl SortedSet {
             Form::Packed(packed) => allocated(packed.size()),
             Form::Ordered(ordered) => ordered.footprint(),
         }
+    }
+
+    /// Prefetches the block that the value points to.
+    #[inline]
+    pub(in crate::engine) fn prefetch(&self) {
+        match &self.0 {
+            Form::Packed(packed) => packed.prefetch(),
+            Form::Ordered(ordered) => prefetch_all(&**ordered),
+        }
+    }
+
+    /// The hash table, unless the encoding is compact.
+    #[inline]
+    pub(in crate::engine) fn member_index(&self) -> Option<&dyn MemberIndex> {
+        if let Form::Ordered(ordered) = &self.0 { Some(ordered.member_index()) } else { None }
     }
 
     /// One step of relocating the set's blocks. Returns true at the end.

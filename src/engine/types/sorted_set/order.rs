@@ -94,6 +94,7 @@ impl Order {
     }
 
     /// The heap bytes for `len` items, in chunks that are three quarters full.
+    #[inline]
     pub fn footprint(len: usize) -> usize {
         const CHUNK_BYTES: usize = 72;
         let chunks = len.div_ceil(CHUNK_LEN_MAX / 4 * 3);
@@ -460,6 +461,7 @@ pub struct Items<'a> {
 impl Iterator for Items<'_> {
     type Item = (f64, u32);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         self.remaining = self.remaining.checked_sub(1)?;
         if self.front.offset == self.chunks[self.front.chunk].len() {
@@ -477,6 +479,7 @@ impl Iterator for Items<'_> {
 }
 
 impl DoubleEndedIterator for Items<'_> {
+    #[inline]
     fn next_back(&mut self) -> Option<Self::Item> {
         self.remaining = self.remaining.checked_sub(1)?;
         if self.back.offset == 0 {

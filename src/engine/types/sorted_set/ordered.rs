@@ -11,7 +11,8 @@ use super::order::{Items, Order};
 use crate::engine::bytes::{SmallBytes, are_same};
 use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
-use crate::engine::types::indexed::{Indexed, Named, hash_of};
+use crate::engine::types::indexed::{Indexed, Named};
+use crate::engine::types::lookup::{Lookahead, MemberIndex, hash_of};
 use crate::engine::types::undo_log::UndoLog;
 
 /// When at least one in this many members is removed at once, a single pass is cheaper than a
@@ -37,6 +38,11 @@ impl Named for Member {
     fn hash(&self) -> u32 {
         hash_of(&self.name)
     }
+
+    #[inline]
+    fn content(&self) -> &[u8] {
+        &self.name
+    }
 }
 
 impl Names {
@@ -60,6 +66,11 @@ impl Names {
     fn entry(&self, member: u32) -> (&[u8], f64) {
         let Member { name, score } = &self.0[member as usize];
         (name, *score)
+    }
+
+    #[inline]
+    fn address(&self, member: u32) -> *const Member {
+        &self.0[member as usize]
     }
 
     fn find(&self, name: &[u8]) -> Option<(u32, f64)> {
@@ -96,9 +107,15 @@ impl Ordered {
     }
 
     /// The heap bytes, including the box that holds the set.
+    #[inline]
     pub(super) fn footprint(&self) -> usize {
         const BOX_BYTES: usize = 160;
+        const { assert!(size_of::<Self>() <= BOX_BYTES) };
         BOX_BYTES + self.names.0.footprint() + self.member_footprint + Order::footprint(self.len())
+    }
+
+    pub(super) fn member_index(&self) -> &dyn MemberIndex {
+        &self.names.0
     }
 
     /// The cursor runs over the chunks of the order, and then over the members.
@@ -227,7 +244,11 @@ impl Ordered {
 
     /// Precondition: the range is in bounds.
     pub fn range(&self, ranks: Range<usize>) -> OrderedRange<'_> {
-        OrderedRange { names: &self.names, items: self.order.range(ranks) }
+        OrderedRange {
+            names: &self.names,
+            items: self.order.range(ranks),
+            ahead: Lookahead::default(),
+        }
     }
 
     #[cfg(test)]
@@ -284,12 +305,14 @@ impl Ordered {
 pub struct OrderedRange<'a> {
     names: &'a Names,
     items: Items<'a>,
+    ahead: Lookahead,
 }
 
 impl<'a> Iterator for OrderedRange<'a> {
     type Item = (&'a [u8], f64);
 
     fn next(&mut self) -> Option<Self::Item> {
+        self.ahead.step(|| self.items.clone().map(|(_, member)| self.names.address(member)));
         self.items.next().map(|(score, member)| (self.names.name(member), score))
     }
 
@@ -300,6 +323,7 @@ impl<'a> Iterator for OrderedRange<'a> {
 
 impl DoubleEndedIterator for OrderedRange<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
+        self.ahead.step(|| self.items.clone().rev().map(|(_, member)| self.names.address(member)));
         self.items.next_back().map(|(score, member)| (self.names.name(member), score))
     }
 }

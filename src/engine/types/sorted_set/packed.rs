@@ -15,6 +15,7 @@ use super::super::capacity::{edit, resize_gap};
 use super::super::{COMPACT_LEN_MAX as LEN_MAX, COMPACT_STRING_BYTES_MAX as MEMBER_BYTES_MAX};
 use super::precedes;
 use crate::engine::defrag::Defrag;
+use crate::engine::types::lookup::prefetch_compact;
 
 const HEADER_BYTES: usize = 3;
 
@@ -55,6 +56,11 @@ impl Packed {
     #[inline]
     pub fn size(&self) -> usize {
         self.bytes.len()
+    }
+
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        prefetch_compact(&self.bytes);
     }
 
     pub(super) fn defragment(&mut self, defrag: &mut Defrag<'_>) {

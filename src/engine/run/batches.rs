@@ -1,0 +1,142 @@
+//! Runs the requests of a batch. A request is a command, or a whole transaction.
+
+use super::{Engine, Ran};
+use crate::engine::batch::{Command, Commands};
+use crate::engine::command::{CommandId, Context};
+use crate::engine::prefetch::Prefetched;
+use crate::engine::random::Random;
+use crate::engine::reply::Reply;
+use crate::engine::work::Work;
+use crate::numbers::Millis;
+
+/// The capacity that the scratch buffer for discarded replies keeps between batches.
+const DISCARDED_REPLY_BYTES_MAX: usize = 64 << 10;
+
+/// When [`Engine::run_some`] must stop.
+#[derive(Clone, Copy, Debug)]
+pub struct Quota {
+    pub requests: u32,
+    /// No further request runs once the replies exceed this size.
+    pub reply_bytes: usize,
+}
+
+impl Quota {
+    pub const fn of(requests: u32) -> Self {
+        Self { requests, reply_bytes: usize::MAX }
+    }
+}
+
+/// What [`Engine::run_some`] has done.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    pub requests: u32,
+    /// The result of the last request. All others have replied.
+    pub last: Ran,
+}
+
+impl Engine {
+    /// Runs the next request of a batch and appends its reply. Then retries the clients blocked on
+    /// keys that it changed. Returns `None` at the end of the batch.
+    pub fn run_next(
+        &mut self,
+        commands: &mut Commands<'_>,
+        reply: &mut Reply,
+        now_ms: Millis,
+        random: &mut Random,
+    ) -> Option<Ran> {
+        let mut rest = Prefetched::never(std::mem::take(commands));
+        let progress = self.run_some(&mut rest, Quota::of(1), reply, now_ms, random);
+        *commands = rest.commands;
+        progress.map(|progress| progress.last)
+    }
+
+    /// Like calling [`Engine::run_next`] at least once, and at most until the quota is used up. The
+    /// requests share one [`Context`], which takes about as long to set up as a GET takes to run.
+    pub fn run_some(
+        &mut self,
+        rest: &mut Prefetched<'_>,
+        quota: Quota,
+        reply: &mut Reply,
+        now_ms: Millis,
+        random: &mut Random,
+    ) -> Option<Progress> {
+        let written_max = reply.written().saturating_add(quota.reply_bytes);
+        let mut context = self.context(reply, now_ms, random);
+        let mut requests = 0;
+        let data_bytes = loop {
+            context.keyspace.settle();
+            rest.look_ahead(context.keyspace);
+            let data_bytes = context.run_request(&mut rest.commands)?;
+            requests += 1;
+            if context.waits
+                || context.keyspace.has_ready()
+                || data_bytes > context.keyspace.hard_bound()
+                || requests >= quota.requests
+                || context.reply.written() > written_max
+                || rest.commands.remaining_words() == 0
+            {
+                break data_bytes;
+            }
+            context.end_request();
+        };
+        let waiting = context.session.filter(|_| context.waits);
+        if self.replicated.keyspace.has_ready() {
+            self.unblock_ready(now_ms, random);
+        }
+        if data_bytes > self.replicated.keyspace.hard_bound() {
+            self.limit_overshoot(data_bytes);
+        }
+        Some(Progress { requests, last: waiting.map_or(Ran::Replied, Ran::Waits) })
+    }
+
+    /// Runs another node's batch: its replies are discarded, and its lookups do not count as hits
+    /// or misses. `reply` is scratch space.
+    pub fn apply_batch(
+        &mut self,
+        commands: Commands<'_>,
+        seed: u64,
+        at_ms: Millis,
+        reply: &mut Reply,
+    ) {
+        const UNTIL_A_REPLY: Quota = Quota { requests: u32::MAX, reply_bytes: 0 };
+        let mut random = Random::new(seed);
+        let mut commands = Prefetched::new(commands);
+        reply.set_bound(self.discarded_reply_bound());
+        let counted = self.replicated.keyspace.count_lookups(false);
+        while self.run_some(&mut commands, UNTIL_A_REPLY, reply, at_ms, &mut random).is_some() {
+            reply.truncate(0);
+        }
+        self.replicated.keyspace.count_lookups(counted);
+        reply.buffer.shrink_to(DISCARDED_REPLY_BYTES_MAX);
+    }
+}
+
+impl Context<'_> {
+    /// Restores the initial state after a request that has not blocked. The other fields are
+    /// restored by whatever changes them, or change only when a blocked command is retried.
+    #[inline(always)]
+    fn end_request(&mut self) {
+        (self.database, self.command, self.work) = (0, CommandId(0), Work::default());
+        (self.session, self.caller) = (None, None);
+    }
+
+    /// Runs the next request, if there is one. Returns the size of the data before it.
+    /// Precondition: the keyspace is settled.
+    #[inline(always)]
+    fn run_request(&mut self, commands: &mut Commands<'_>) -> Option<usize> {
+        let mut command = Command::blank();
+        commands.read_into(&mut command)?;
+        let data_bytes = self.keyspace.memory();
+        let refuses_some = self.keyspace.refuses_some() | self.quarantine.is_active();
+        match command.group {
+            _ if refuses_some && self.rejects(&command, commands) => {}
+            None => self.run_timed(&command),
+            Some(count) => {
+                let ahead = commands.clone().take(count as usize);
+                let queued = commands.by_ref().take(count as usize);
+                self.run_transaction(&command, count, ahead, queued);
+            }
+        }
+        Some(data_bytes)
+    }
+}
