@@ -34,6 +34,7 @@ mod hotkeys;
 mod import;
 mod interfaces;
 mod large_dataset;
+mod leases;
 mod leaving;
 mod levels;
 mod limits;

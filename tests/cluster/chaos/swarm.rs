@@ -57,12 +57,16 @@ impl Info {
 
     /// Whether the node is a voter that knows a leader, in a cluster of `count` settled members.
     pub fn is_settled(&self, count: usize) -> bool {
-        let count = count.to_string();
+        self.is_settled_with_observers(count, 0)
+    }
+
+    /// Like [`Info::is_settled`], where some of the `count` members are observers.
+    pub fn is_settled_with_observers(&self, count: usize, observers: usize) -> bool {
         self.get("state") == "up"
-            && self.get("is_voting") == "yes"
+            && (self.get("is_voting") == "yes" || self.get("is_observer") == "yes")
             && self.get("is_joint") == "no"
-            && self.get("num_nodes") == count
-            && self.get("num_voting_nodes") == count
+            && self.get("num_nodes") == count.to_string()
+            && self.get("num_voting_nodes") == (count - observers).to_string()
             && self.get("leader_id").parse::<u64>().is_ok_and(|id| id > 0)
     }
 

@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::fleet::Fleet;
+use super::nemesis::{FAULTS, Plan};
 use super::record::{History, Names};
 use super::workload::Window;
 use super::{
@@ -68,7 +69,8 @@ fn redis_py_records_a_linearizable_history_beside_other_clients() {
     let window = Window::new(&format!("redis-py-{seed}"), 0, 5, fleet.ports(), &names);
     let recorder = Recorder::start(seed, &window);
     let end = Instant::now() + Duration::from_secs(60);
-    disturb(&window, &mut fleet, &mut random, &mut (seed as usize + 4), end);
+    let mut plan = Plan { faults: &FAULTS, next: seed as usize + 4 };
+    disturb(&window, &mut fleet, &mut random, &mut plan, end);
     let theirs = recorder.finish();
     let answered = summary("redis-py", &theirs);
     println!("history: {answered}");

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::fleet::{Build, Fleet};
-use super::nemesis::{FAULTS, Fault, Who};
+use super::nemesis::{FAULTS, Fault, Plan, Who};
 use super::patch;
 use super::proxy::{Passage, Traffic};
 use super::record::{Names, Op, Outcome};
@@ -189,9 +189,9 @@ fn convict_by_the_ordinary_history(build: &Build<'_>, options: &str, fault: Faul
     let (mut by_key, mut across_keys) = (false, false);
     let convicted = (0..ROUNDS_MAX).any(|round| {
         let window = Window::new("convicted", round, 5, fleet.ports(), &names);
-        let mut next = first;
+        let mut plan = Plan { faults: &FAULTS, next: first };
         let end = Instant::now();
-        disturb(&window, &mut fleet, &mut random, &mut next, end);
+        disturb(&window, &mut fleet, &mut random, &mut plan, end);
         let verdict = check::check(&window.finish(CLIENTS_MAX as u32));
         println!("history: {verdict:?}");
         by_key |= verdict.is_err();

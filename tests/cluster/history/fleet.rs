@@ -1,5 +1,6 @@
 //! Nodes whose network and clocks a test can disturb.
 
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
@@ -36,6 +37,8 @@ pub struct Fleet {
     pub nodes: Vec<Node>,
     pub lives: Vec<Life>,
     pub network: Network,
+    /// The nodes from this position on are observers.
+    voters: usize,
     clocks: Vec<Clock>,
     binary: String,
     /// `NAME=value` arguments for `env`.
@@ -55,7 +58,19 @@ impl Fleet {
     /// Starts `count` nodes that reach each other only through the network of the test, and waits
     /// until all are voters.
     pub fn start(count: u16, layout: Layout, options: &str, build: &Build<'_>) -> Self {
+        Self::start_with_observers(count, 0, layout, options, build)
+    }
+
+    /// Like [`Fleet::start`], with observers after the voters.
+    pub fn start_with_observers(
+        voters: u16,
+        observers: u16,
+        layout: Layout,
+        options: &str,
+        build: &Build<'_>,
+    ) -> Self {
         let permit = permit::heavy();
+        let count = voters + observers;
         let first = free_ports(count);
         let ports: Vec<u16> = (first..first + count).collect();
         let options = format!("--announce-address {ANNOUNCED} {} {options}", layout.option());
@@ -63,6 +78,7 @@ impl Fleet {
             nodes: Vec::new(),
             lives: vec![Life::Running; ports.len()],
             network: Network::start(&ports),
+            voters: voters.into(),
             clocks: ports.iter().map(|port| Clock::new(*port)).collect(),
             binary: build.binary.to_owned(),
             environment: build.environment.to_owned(),
@@ -84,8 +100,10 @@ impl Fleet {
     fn launch(&self, position: usize, port: u16, role: &str) -> Process {
         let Self { binary, environment, options, .. } = self;
         let clock = self.clocks[position].environment();
-        let arguments =
-            format!("{clock} {environment} {binary} node --port {port} {role} {options}");
+        let observer = if position < self.voters { "" } else { "--observer" };
+        let arguments = format!(
+            "{clock} {environment} {binary} node --port {port} {role} {observer} {options}"
+        );
         Process::start("env", &arguments.split_whitespace().collect::<Vec<_>>().join(" "))
     }
 
@@ -128,12 +146,14 @@ impl Fleet {
 
     fn is_settled(&self) -> bool {
         let infos: Vec<_> = (0..self.len()).map(|position| self.info(position)).collect();
-        infos.iter().all(|info| info.as_ref().is_some_and(|info| info.is_settled(self.len())))
+        let observers = self.len() - self.voters;
+        let is_settled = |info: &Info| info.is_settled_with_observers(self.len(), observers);
+        infos.iter().all(|info| info.as_ref().is_some_and(is_settled))
             && infos.iter().flatten().any(|info| info.leads() && info.is_followed(self.len()))
     }
 
-    /// Heals the network, resumes paused nodes, restarts dead ones, and waits until every node is a
-    /// caught-up voter.
+    /// Heals the network, resumes paused nodes, restarts dead ones, and waits until every node has
+    /// caught up, and is a voter unless it is an observer.
     pub fn settle(&mut self) {
         self.network.heal();
         for position in 0..self.nodes.len() {
@@ -205,6 +225,17 @@ impl Fleet {
         let mut client = Client::try_connect(self.nodes[position].port).ok()?;
         client.set_patience(ANSWER_TIME).ok()?;
         client.try_call(command).ok()
+    }
+
+    /// Changes a setting of a running node.
+    pub fn configure(&self, position: usize, name: &str, value: impl Display) {
+        let reply = self.nodes[position].client().call(&format!("CONFIG SET {name} {value}"));
+        assert_eq!(reply, Value::ok(), "{name} at node {position}");
+    }
+
+    /// The number of read batches that the process of a running node has served from a lease.
+    pub fn lease_reads(&self, position: usize) -> u64 {
+        self.nodes[position].info("raft_lease_reads").unwrap().parse().unwrap()
     }
 
     /// Sets the wall clock of a node this far ahead of the true time.

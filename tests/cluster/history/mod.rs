@@ -15,10 +15,11 @@ mod clients;
 mod controls;
 mod directed;
 mod edn;
-mod fleet;
+pub mod fleet;
+mod leases;
 mod locks;
 mod nemesis;
-mod proxy;
+pub mod proxy;
 mod qualification;
 mod record;
 mod spec;
@@ -40,7 +41,7 @@ use crate::process::binary;
 use crate::wait;
 use edn::Model;
 use fleet::{Build, Fleet};
-use nemesis::{FAULTS, Nemesis};
+use nemesis::{FAULTS, Fault, Nemesis, Plan};
 use record::{History, Names, Operation, Outcome};
 use transactions::Status;
 use workload::Window;
@@ -63,41 +64,48 @@ fn variable(name: &str, default: u64) -> u64 {
 
 #[test]
 fn three_folded_nodes_are_linearizable_under_faults() {
-    run("three-folded", 3, Layout::Folded, 0);
+    run("three-folded", Fleet::start(3, Layout::Folded, OPTIONS, &this_build()), &FAULTS, 0);
 }
 
 #[test]
 fn three_split_nodes_are_linearizable_under_faults() {
-    run("three-split", 3, Layout::Split, 1);
+    run("three-split", Fleet::start(3, Layout::Split, OPTIONS, &this_build()), &FAULTS, 1);
 }
 
 #[test]
 fn five_folded_nodes_are_linearizable_under_faults() {
-    run("five-folded", 5, Layout::Folded, 2);
+    run("five-folded", Fleet::start(5, Layout::Folded, OPTIONS, &this_build()), &FAULTS, 2);
 }
 
 #[test]
 fn five_split_nodes_are_linearizable_under_faults() {
-    run("five-split", 5, Layout::Split, 3);
+    run("five-split", Fleet::start(5, Layout::Split, OPTIONS, &this_build()), &FAULTS, 3);
 }
 
-/// Runs and checks a history of several windows, starting at the given quarter of the fault list.
-fn run(name: &str, count: u16, layout: Layout, quarter: usize) {
+/// Runs and checks a history of several windows, starting at the given quarter of `faults`.
+/// Returns how many read batches each node has served from a lease, at least, during the faults.
+fn run(name: &str, mut fleet: Fleet, faults: &'static [Fault], quarter: usize) -> Vec<u64> {
     let seed = variable("MAYFLY_HISTORY_SEED", 1);
     let seconds = variable("MAYFLY_HISTORY_SECONDS", 15);
     println!("history: {name} MAYFLY_HISTORY_SEED={seed} MAYFLY_HISTORY_SECONDS={seconds}");
-    let mut fleet = Fleet::start(count, layout, OPTIONS, &this_build());
     let names = Names::default();
     let mut random = Random::new(seed ^ (quarter as u64) << 32);
-    let first = seed.wrapping_sub(1) as usize % FAULTS.len() + quarter * FAULTS.len() / 4;
-    let mut next = first;
+    let first = seed.wrapping_sub(1) as usize % faults.len() + quarter * faults.len() / 4;
+    let mut plan = Plan { faults, next: first };
+    let mut lease_reads = vec![0; fleet.len()];
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut windows: Vec<(Window<'_>, History)> = Vec::new();
     // Together the four quarters cover every fault, even on a slow machine.
-    while next - first < FAULTS.len() / 4 || Instant::now() < end {
+    while plan.next - first < faults.len() / 4 || Instant::now() < end {
         let number = windows.len();
         let window = Window::new(&format!("{name}-{seed}"), number, 5, fleet.ports(), &names);
-        disturb(&window, &mut fleet, &mut random, &mut next, end);
+        let before: Vec<u64> = (0..fleet.len()).map(|node| fleet.lease_reads(node)).collect();
+        disturb(&window, &mut fleet, &mut random, &mut plan, end);
+        for (node, total) in lease_reads.iter_mut().enumerate() {
+            // The counter starts again with each process.
+            let after = fleet.lease_reads(node);
+            *total += after.checked_sub(before[node]).unwrap_or(after);
+        }
         let history = window.finish(CLIENTS_MAX as u32);
         verify(window.name(), &history);
         verify_transactions(&window);
@@ -108,9 +116,10 @@ fn run(name: &str, count: u16, layout: Layout, quarter: usize) {
     check_digests(&fleet.ports());
     let operations: usize = windows.iter().map(|(_, history)| history.len()).sum();
     println!("history: {name}: {operations} operations in {} windows", windows.len());
+    lease_reads
 }
 
-fn this_build() -> Build<'static> {
+pub fn this_build() -> Build<'static> {
     static BINARY: std::sync::OnceLock<String> = std::sync::OnceLock::new();
     Build { binary: BINARY.get_or_init(binary), environment: "" }
 }
@@ -121,7 +130,7 @@ fn disturb(
     window: &Window<'_>,
     fleet: &mut Fleet,
     random: &mut Random,
-    next: &mut usize,
+    plan: &mut Plan,
     end: Instant,
 ) {
     let nodes = fleet.len();
@@ -138,15 +147,14 @@ fn disturb(
             scope.spawn(move || window.run_transactions(node, random))
         }));
         let seed = random.below(1 << 30) as u64;
-        let mut nemesis = Nemesis { fleet, window, random: Random::new(seed), next: *next };
+        let mut nemesis = Nemesis { fleet, window, random: Random::new(seed) };
         for fault in 0..FAULTS_A_WINDOW {
             if fault > 0 && Instant::now() >= end {
                 break;
             }
-            nemesis.strike();
+            nemesis.strike(plan);
             window.check();
         }
-        *next = nemesis.next;
         // The time after the faults belongs to the history, too.
         wait::rest(Duration::from_millis(300));
         drop(guard);

@@ -34,10 +34,10 @@ pub enum Fault {
     Stubborn,
     /// A minority and a majority cannot reach each other.
     Halves,
-    /// The leader can receive, but not send.
-    MuteLeader,
-    /// The leader can send, but not receive.
-    DeafLeader,
+    /// A node can receive, but not send.
+    Mute(Who),
+    /// A node can send, but not receive.
+    Deaf(Who),
     /// Two groups with only one node that reaches both; or a ring, in which each node reaches two
     /// others, and so each has a different majority.
     Bridge,
@@ -55,6 +55,12 @@ pub enum Fault {
     Clocks,
     /// Every byte is delayed.
     SlowNetwork,
+    /// The links of one follower are slow in one direction.
+    Lag,
+    /// Every node in turn is stopped cleanly and replaced.
+    RollingRestart,
+    /// Nodes turn read leases off and on while a follower lags. All end with leases on.
+    ToggleLeases,
     /// A node is cut off, and a second fault comes on top.
     Compound,
 }
@@ -65,8 +71,8 @@ const CUTS: [Fault; 7] = [
     Fault::Isolate(Who::Leader),
     Fault::Isolate(Who::Follower),
     Fault::Halves,
-    Fault::MuteLeader,
-    Fault::DeafLeader,
+    Fault::Mute(Who::Leader),
+    Fault::Deaf(Who::Leader),
     Fault::Bridge,
 ];
 
@@ -84,10 +90,11 @@ const BESIDES: [Fault; 7] = [
 /// The server's default.
 const ELECTION_MS: u64 = 400;
 
-/// Election timeout for [`Fault::Stubborn`].
-const STUBBORN_MS: u64 = 60_000;
+/// Election timeout for [`Fault::Stubborn`], longer than the fault lasts. It also determines how
+/// long the next leader waits for read leases.
+const STUBBORN_MS: u64 = 5_000;
 
-/// Every kind of fault, ordered so that any short stretch has variety.
+/// The faults for clusters with default settings, ordered so that any short stretch has variety.
 pub const FAULTS: [Fault; 24] = [
     Fault::Isolate(Who::Leader),
     Fault::Kill(Who::Leader),
@@ -98,14 +105,14 @@ pub const FAULTS: [Fault; 24] = [
     Fault::Stubborn,
     Fault::KillMinority,
     Fault::Clocks,
-    Fault::MuteLeader,
+    Fault::Mute(Who::Leader),
     Fault::Swap(Who::Leader),
     Fault::Halves,
     Fault::Compound,
     Fault::Kill(Who::Follower),
     Fault::Island,
     Fault::PauseMajority,
-    Fault::DeafLeader,
+    Fault::Deaf(Who::Leader),
     Fault::Compound,
     Fault::KillBehindPartition,
     Fault::SlowNetwork,
@@ -115,19 +122,24 @@ pub const FAULTS: [Fault; 24] = [
     Fault::Pause(Who::Follower),
 ];
 
+/// The faults that a history goes through, in a cycle.
+pub struct Plan {
+    pub faults: &'static [Fault],
+    /// Position of the next fault. It keeps counting when the cycle repeats.
+    pub next: usize,
+}
+
 pub struct Nemesis<'a> {
     pub fleet: &'a mut Fleet,
     pub window: &'a Window<'a>,
     pub random: Random,
-    /// Position of the next fault in [`FAULTS`].
-    pub next: usize,
 }
 
 impl Nemesis<'_> {
     /// Runs the next fault, from its start until the cluster has settled.
-    pub fn strike(&mut self) {
-        let fault = FAULTS[self.next % FAULTS.len()];
-        self.next += 1;
+    pub fn strike(&mut self, plan: &mut Plan) {
+        let fault = plan.faults[plan.next % plan.faults.len()];
+        plan.next += 1;
         println!("history: {fault:?}");
         let leader = self.fleet.leader();
         if self.random.below(2) == 0 {
@@ -182,15 +194,15 @@ impl Nemesis<'_> {
                 self.fleet.restart(victim);
             }
             Fault::Pause(who) => {
-                let victim = self.victim(who, leader);
+                let victim = self.reading_victim(who, leader);
                 self.fleet.pause(victim);
             }
             Fault::PauseMajority => self.pause_majority(leader),
             Fault::Isolate(_)
             | Fault::Stubborn
             | Fault::Halves
-            | Fault::MuteLeader
-            | Fault::DeafLeader
+            | Fault::Mute(_)
+            | Fault::Deaf(_)
             | Fault::Bridge => self.cut_off(fault, leader),
             Fault::Island => self.island(leader, &rest),
             Fault::KillBehindPartition => self.kill_behind_partition(leader),
@@ -213,6 +225,9 @@ impl Nemesis<'_> {
                 let all = self.fleet.all();
                 self.fleet.network.set(&all, &all, slow);
             }
+            Fault::Lag => self.lag(leader),
+            Fault::RollingRestart => self.rolling_restart(),
+            Fault::ToggleLeases => self.toggle_leases(leader),
         }
     }
 
@@ -220,7 +235,7 @@ impl Nemesis<'_> {
         let rest = self.fleet.others(&[leader]);
         match fault {
             Fault::Isolate(who) => {
-                let victim = self.victim(who, leader);
+                let victim = self.reading_victim(who, leader);
                 self.cut(&[victim], &self.fleet.others(&[victim]));
             }
             Fault::Stubborn => {
@@ -234,13 +249,13 @@ impl Nemesis<'_> {
                 let minority = self.some((self.fleet.len() - 1) / 2);
                 self.cut(&minority, &self.fleet.others(&minority));
             }
-            Fault::MuteLeader => {
-                let way = self.one_way();
-                self.fleet.network.set(&[leader], &rest, way);
+            Fault::Mute(who) => {
+                let (victim, way) = (self.reading_victim(who, leader), self.one_way());
+                self.fleet.network.set(&[victim], &self.fleet.all(), way);
             }
-            Fault::DeafLeader => {
-                let way = self.one_way();
-                self.fleet.network.set(&rest, &[leader], way);
+            Fault::Deaf(who) => {
+                let (victim, way) = (self.reading_victim(who, leader), self.one_way());
+                self.fleet.network.set(&self.fleet.all(), &[victim], way);
             }
             Fault::Bridge if self.fleet.len() > 3 && self.random.below(2) == 0 => self.ring(),
             Fault::Bridge => {
@@ -274,6 +289,16 @@ impl Nemesis<'_> {
         }
     }
 
+    /// A victim whose clients often only read, since a read that queues behind a write cannot be
+    /// stale. [`Nemesis::strike`] has already made that choice for the leader.
+    fn reading_victim(&mut self, who: Who, leader: usize) -> usize {
+        let victim = self.victim(who, leader);
+        if who == Who::Follower && self.random.below(4) > 0 {
+            self.quieten(victim);
+        }
+        victim
+    }
+
     /// `count` neighbouring nodes.
     fn some(&mut self, count: usize) -> Vec<usize> {
         let first = self.random.below(self.fleet.len());
@@ -298,6 +323,35 @@ impl Nemesis<'_> {
     /// connection.
     fn one_way(&mut self) -> Passage {
         self.random.pick(&[Passage::Stalled, Passage::Lost])
+    }
+
+    fn lag(&mut self, leader: usize) {
+        let victim = self.reading_victim(Who::Follower, leader);
+        let slow = Passage::Slow(Duration::from_millis(10 + self.random.below(50) as u64));
+        let (network, all) = (&self.fleet.network, self.fleet.all());
+        match self.random.below(4) {
+            0 => network.set(&[victim], &all, slow),
+            _ => network.set(&all, &[victim], slow),
+        }
+    }
+
+    fn rolling_restart(&mut self) {
+        for node in self.fleet.all() {
+            self.fleet.terminate(node);
+            self.fleet.settle();
+        }
+    }
+
+    fn toggle_leases(&mut self, leader: usize) {
+        self.lag(leader);
+        for _ in 0..20 {
+            let node = self.random.below(self.fleet.len());
+            self.fleet.configure(node, "raft.read-leases", self.random.pick(&["yes", "no"]));
+            wait::rest(Duration::from_millis(self.random.below(150) as u64));
+        }
+        for node in self.fleet.all() {
+            self.fleet.configure(node, "raft.read-leases", "yes");
+        }
     }
 
     fn kill_minority(&mut self) {

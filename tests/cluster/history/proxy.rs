@@ -11,7 +11,7 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
@@ -79,6 +79,7 @@ struct Shared {
     ports: Vec<u16>,
     state: Mutex<State>,
     changed: Condvar,
+    forwarded: AtomicU64,
 }
 
 impl Shared {
@@ -102,6 +103,7 @@ impl Network {
             ports: ports.to_vec(),
             state: Mutex::new(state),
             changed: Condvar::new(),
+            forwarded: AtomicU64::new(0),
         });
         for (called, port) in ports.iter().enumerate() {
             for port in [*port, port + PEER_PORT_OFFSET] {
@@ -142,6 +144,11 @@ impl Network {
     pub fn set_between(&self, some: &[usize], others: &[usize], passage: Passage) {
         self.set(some, others, passage);
         self.set(others, some, passage);
+    }
+
+    /// How often bytes were forwarded so far. Messages that arrive together count once.
+    pub fn forwarded(&self) -> u64 {
+        self.shared.forwarded.load(Ordering::SeqCst)
     }
 
     /// Opens all passages.
@@ -249,6 +256,7 @@ fn pass_on(
                 }
                 Verdict::Break => break,
             }
+            shared.forwarded.fetch_add(1, Ordering::SeqCst);
             if ends.1.write_all(&bytes).is_err() {
                 break;
             }

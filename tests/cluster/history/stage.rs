@@ -80,9 +80,7 @@ impl Stage<'_> {
     }
 
     pub fn set_election_timeout(&self, node: usize, ms: u64) {
-        let mut client = Client::connect(self.fleet.nodes[node].port);
-        let reply = client.call(&format!("CONFIG SET raft.election-timeout {ms}"));
-        assert_eq!(reply, Value::ok());
+        self.fleet.configure(node, "raft.election-timeout", ms);
     }
 
     /// Ends all faults, and reads every key at every node.
