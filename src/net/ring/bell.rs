@@ -1,13 +1,15 @@
-//! Wakes the owner of a ring from other threads.
+//! Wakes the owner of a ring from other threads, or after a delay.
 //!
 //! Ringing the bell at any time after a pass has started makes the next wait return immediately. So
 //! an owner that checks its mailboxes after each pass and then waits never misses a message.
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::{FromRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::ptr::null_mut;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
 
 const AWAKE: u8 = 0;
 const RUNG: u8 = 1;
@@ -20,13 +22,16 @@ pub struct Doorbell(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     state: AtomicU8,
-    /// The eventfd that the ring polls.
+    /// The eventfd that other threads write to.
     file: File,
+    /// A timerfd.
+    timer: OwnedFd,
 }
 
 impl Doorbell {
     pub(super) fn new() -> io::Result<Self> {
-        Ok(Self(Arc::new(Shared { state: AtomicU8::new(AWAKE), file: event_file()? })))
+        let (file, timer) = (event_file()?, timer_file()?);
+        Ok(Self(Arc::new(Shared { state: AtomicU8::new(AWAKE), file, timer })))
     }
 
     /// Precondition: the message for the owner is already in its mailbox.
@@ -39,8 +44,24 @@ impl Doorbell {
         }
     }
 
-    pub(super) fn file(&self) -> &File {
-        &self.0.file
+    /// Wakes the owner after `delay`, instead of at the time that was set before.
+    pub(super) fn ring_after(&self, delay: Duration) -> io::Result<()> {
+        // A time of zero would disarm the timer.
+        let delay = delay.max(Duration::from_nanos(1));
+        let time = |tv_sec, tv_nsec| libc::timespec { tv_sec, tv_nsec };
+        let it_value = time(delay.as_secs() as _, delay.subsec_nanos() as _);
+        let setting = libc::itimerspec { it_value, it_interval: time(0, 0) };
+        // SAFETY: the setting is live and only read, and the previous one is not asked for.
+        match unsafe { libc::timerfd_settime(self.0.timer.as_raw_fd(), 0, &setting, null_mut()) } {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        }
+    }
+
+    /// The files that the driver must poll, edge-triggered. They are never read: the eventfd's
+    /// counter would take centuries to overflow, and setting the timer resets its counter.
+    pub(super) fn files(&self) -> [RawFd; 2] {
+        [self.0.file.as_raw_fd(), self.0.timer.as_raw_fd()]
     }
 
     /// Clears the rung state. The owner must check its mailboxes afterwards.
@@ -70,11 +91,21 @@ impl Doorbell {
 pub(super) struct Rung;
 
 fn event_file() -> io::Result<File> {
-    // SAFETY: the call takes no pointers.
-    let fd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC) };
+    // SAFETY: the call takes no pointers, and returns a new descriptor.
+    unsafe { opened(libc::eventfd(0, libc::EFD_CLOEXEC)) }.map(File::from)
+}
+
+fn timer_file() -> io::Result<OwnedFd> {
+    // SAFETY: as above.
+    unsafe { opened(libc::timerfd_create(libc::CLOCK_MONOTONIC, libc::TFD_CLOEXEC)) }
+}
+
+/// # Safety
+/// `fd` must be negative, or an open descriptor that nothing else owns.
+unsafe fn opened(fd: RawFd) -> io::Result<OwnedFd> {
     if fd < 0 {
         return Err(io::Error::last_os_error());
     }
-    // SAFETY: the descriptor was just opened, and nothing else owns it.
-    Ok(File::from(unsafe { OwnedFd::from_raw_fd(fd) }))
+    // SAFETY: the caller guarantees it.
+    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }

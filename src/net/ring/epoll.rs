@@ -97,9 +97,7 @@ pub(super) struct Epoll {
 impl Epoll {
     pub(super) fn new(shape: BufferShape, bell: &Doorbell) -> io::Result<Self> {
         let file = calls::create()?;
-        // The eventfd is never read: every write triggers an edge, and the counter would take
-        // centuries to overflow.
-        calls::watch(&file, bell.file().as_raw_fd(), EDGES_IN, BELL)?;
+        bell.files().into_iter().try_for_each(|fd| calls::watch(&file, fd, EDGES_IN, BELL))?;
         Ok(Self {
             file,
             events: Vec::new(),

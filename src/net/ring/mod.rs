@@ -164,7 +164,7 @@ pub enum RingError {
     Setup(#[source] io::Error),
     #[error("cannot register the receive buffers of an io_uring: {0}")]
     Buffers(#[source] io::Error),
-    #[error("cannot create an eventfd: {0}")]
+    #[error("cannot create an eventfd or a timerfd: {0}")]
     EventFile(#[source] io::Error),
     #[error("cannot set up epoll: {0}")]
     Epoll(#[source] io::Error),

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::ops::{Deref, DerefMut};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::bell::Doorbell;
 use super::epoll::Epoll;
@@ -51,7 +51,7 @@ impl Ring {
             Interface::Uring => Driver::Uring(Box::new(Uring::new(depth, shape, &bell)?)),
             Interface::Epoll => Driver::Epoll(Epoll::new(shape, &bell).map_err(RingError::Epoll)?),
         };
-        Ok(OwnedRing { driver, ring: Ring::with_bell(bell) })
+        Ok(OwnedRing { driver, ring: Ring::with_bell(bell), alarm: None })
     }
 }
 
@@ -59,6 +59,8 @@ impl Ring {
 pub struct OwnedRing {
     driver: Driver,
     ring: Ring<[(); 0]>,
+    /// When the doorbell's timer expires.
+    alarm: Option<Instant>,
 }
 
 enum Driver {
@@ -99,6 +101,20 @@ impl OwnedRing {
             Driver::Uring(uring) => uring.wait(&mut self.ring, timeout),
             Driver::Epoll(epoll) => epoll.wait(&mut self.ring, timeout),
         }
+    }
+
+    /// Makes sure that a wait ends within `delay`, and possibly earlier.
+    ///
+    /// A short timeout makes the kernel reprogram the CPU's timer twice per wait, which takes
+    /// several microseconds in a virtual machine. An alarm is set once for many waits.
+    pub fn wake_within(&mut self, delay: Duration) -> io::Result<()> {
+        let now = Instant::now();
+        // An alarm that is about to ring too early is cheaper to move than to wake up for.
+        if self.alarm.is_some_and(|alarm| now + delay / 2 < alarm && alarm <= now + delay) {
+            return Ok(());
+        }
+        self.alarm = Some(now + delay);
+        self.ring.bell.ring_after(delay)
     }
 
     pub fn interface(&self) -> Interface {

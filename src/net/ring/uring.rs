@@ -45,7 +45,7 @@ enum Operation {
     CancelAccept,
     /// A listener's backoff timer.
     Backoff,
-    /// Polls the doorbell's eventfd.
+    /// Polls one of the doorbell's files.
     Bell,
 }
 
@@ -140,7 +140,7 @@ impl Uring {
             accepts: Vec::new(),
             starved: Vec::new(),
         };
-        driver.arm_bell(bell);
+        (0..bell.files().len() as u32).for_each(|index| driver.arm_bell(bell, index));
         Ok(driver)
     }
 
@@ -157,12 +157,10 @@ impl Uring {
         waited.map(|_entered| ())
     }
 
-    /// Polls the doorbell's eventfd. It is never read: the poll reports every write, and the
-    /// counter would take centuries to overflow.
-    fn arm_bell(&mut self, bell: &Doorbell) {
-        let fd = Fd(bell.file().as_raw_fd());
+    fn arm_bell(&mut self, bell: &Doorbell, index: u32) {
+        let fd = Fd(bell.files()[index as usize]);
         let poll = opcode::PollAdd::new(fd, libc::POLLIN as u32).multi(true).build();
-        self.push(poll, Operation::Bell, 0);
+        self.push(poll, Operation::Bell, index);
     }
 
     /// Turns the roles' requests since the last pass into submissions.

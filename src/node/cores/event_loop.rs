@@ -73,7 +73,10 @@ impl Core {
 
     fn sleep(&mut self) -> std::io::Result<()> {
         let longest_ms = self.raft.as_ref().map_or(TICK_MS, RaftRole::sleep_ms_max);
-        self.ring.wait(Duration::from_millis(longest_ms))
+        if longest_ms < TICK_MS {
+            self.ring.wake_within(Duration::from_millis(longest_ms))?;
+        }
+        self.ring.wait(Duration::from_millis(TICK_MS))
     }
 
     /// Runs one pass; returns whether there was any work.

@@ -6,6 +6,7 @@ on_every_driver!(
     doorbell_of_another_thread_ends_a_wait,
     bell_rung_before_the_owner_sleeps_is_not_lost,
     wait_ends_at_its_time_limit,
+    the_earliest_alarm_ends_a_wait_every_time,
     dropped_ring_waits_for_the_kernel_to_let_go,
 );
 
@@ -47,6 +48,21 @@ fn bell_rung_before_the_owner_sleeps_is_not_lost(driver: Interface) {
         ring.pass(|_, _| ()).unwrap();
         ring.doorbell().ring();
         ring.wait(PATIENCE).unwrap();
+        assert!(start.elapsed() < PATIENCE);
+    })
+    .join()
+    .unwrap();
+}
+
+fn the_earliest_alarm_ends_a_wait_every_time(driver: Interface) {
+    on_core(driver, |ring| {
+        let start = Instant::now();
+        for millis in [0, 1, 2, 0, 1] {
+            ring.pass(|_, event| panic!("{event:?}")).unwrap();
+            ring.wake_within(2 * PATIENCE).unwrap();
+            ring.wake_within(Duration::from_millis(millis)).unwrap();
+            ring.wait(PATIENCE).unwrap();
+        }
         assert!(start.elapsed() < PATIENCE);
     })
     .join()

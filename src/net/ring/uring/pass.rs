@@ -108,7 +108,7 @@ impl Uring {
             Operation::Bell => {
                 if !cqueue::more(completion.flags()) {
                     self.in_flight -= 1;
-                    self.arm_bell(&ring.bell);
+                    self.arm_bell(&ring.bell, index);
                 }
             }
         }
