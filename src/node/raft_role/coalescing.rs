@@ -2,7 +2,7 @@
 //! that the quorum does not wait for.
 //!
 //! Each message costs a send, a wake-up and an acknowledgement, whatever its size. So the requests
-//! for such a voter are held for a millisecond or two and merged. To consensus this is only a
+//! for such a voter are held for about two milliseconds and merged. To consensus this is only a
 //! slower link, because the leader could have built the merged request itself. Requests to a member
 //! with active clients are never held, and any other message to a member flushes its held request
 //! first.
@@ -13,7 +13,7 @@ use crate::raft::types::Entry;
 use crate::raft::{ProgressState, Raft, Status};
 
 /// The longest that a request is held, measured in whole milliseconds.
-pub const HELD_MS_MAX: Millis = 1;
+pub const HELD_MS_MAX: Millis = 2;
 
 /// A request of this size is sent immediately. Both limits are far below a peer's window.
 const HELD_ENTRIES_MAX: usize = 32;
@@ -104,8 +104,9 @@ impl Coalescer {
         }
     }
 
-    pub fn holds_any(&self) -> bool {
-        !self.held.is_empty()
+    /// The time until the held requests are due, if there are any.
+    pub fn left_ms(&self, now_ms: Millis) -> Option<Millis> {
+        (!self.held.is_empty()).then(|| self.due_ms.saturating_sub(now_ms))
     }
 }
 
@@ -183,7 +184,7 @@ mod tests {
         }
         coalescer.release(7, |it| at_once.push(it));
         coalescer.release(7 + HELD_MS_MAX, |it| later.push(it));
-        assert!(!coalescer.holds_any());
+        assert_eq!(coalescer.left_ms(7), None);
         [at_once, later]
     }
 

@@ -2,7 +2,6 @@
 
 use std::mem;
 
-use crate::level::LEASES;
 use crate::limits::LEASE_PENDING_BYTES_MAX;
 use crate::node::host::clock::lease_clock_ms;
 use crate::node::runtime::mailbox::LeasedReads;
@@ -33,7 +32,6 @@ impl LeaseKeeper {
     /// suspended since the pass read its clock.
     #[inline]
     pub fn poll(&mut self, raft: &mut Raft, is_tick_due: bool) {
-        raft.allow_leases(LEASES);
         if !is_tick_due && self.passes.is_empty() && !raft.awaits_lease_clock() {
             return;
         }

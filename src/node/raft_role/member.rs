@@ -3,6 +3,7 @@
 
 pub use super::compaction::LogBudget;
 use super::compaction::{self, Compactor};
+use crate::level::LEASES;
 use crate::net::peer::Links;
 use crate::net::ring::Ring;
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
@@ -32,7 +33,8 @@ pub struct MemberState {
 }
 
 impl MemberState {
-    pub fn new(raft: Raft, links: Links) -> Self {
+    pub fn new(mut raft: Raft, links: Links) -> Self {
+        raft.allow_leases(LEASES);
         Self {
             raft,
             links,

@@ -188,11 +188,9 @@ impl RaftRole {
 
     /// The longest that the core may sleep.
     pub fn sleep_ms_max(&self) -> Millis {
-        if self.coalescer.holds_any() {
-            coalescing::HELD_MS_MAX
-        } else {
-            self.commit_notifier.left_ms(self.now.monotonic_ms).unwrap_or(TICK_MS)
-        }
+        let now_ms = self.now.monotonic_ms;
+        let due = [self.coalescer.left_ms(now_ms), self.commit_notifier.left_ms(now_ms)];
+        due.into_iter().flatten().min().unwrap_or(TICK_MS)
     }
 
     /// Runs one pass. Returns whether there was anything to do.
