@@ -493,8 +493,7 @@ pub(super) static GENERAL: &[D] = &[
         Kind::YesNo,
         "Serve linearizable reads without a round trip. Assumes that clock rates differ by at \
          most 10%. Writes then wait for this node, for up to one lease if it fails",
-    )
-    .alias("read-leases"),
+    ),
     D::at_run_time(
         Consensus,
         "raft.log-max-cache-size",

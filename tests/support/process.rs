@@ -30,15 +30,17 @@ fn built() -> PathBuf {
     suite.parent().and_then(Path::parent).expect("cargo puts it into a folder").to_owned()
 }
 
-/// The option that `MAYFLY_IO` asks for, unless the test sets the interface itself.
-fn interface_option(program: &str, arguments: &str) -> Vec<String> {
+/// Environment variables that give every node an option, unless the test sets it itself.
+const OPTION_VARIABLES: [(&str, &str); 2] =
+    [("MAYFLY_IO", "--io"), ("MAYFLY_READ_LEASES", "--raft.read-leases")];
+
+fn options_from_environment(program: &str, arguments: &str) -> Vec<String> {
     let is_server = [program, arguments].iter().any(|text| text.contains(&binary()));
-    match std::env::var("MAYFLY_IO") {
-        Ok(io) if is_server && !arguments.contains("--io ") => {
-            vec!["--io".to_owned(), io]
-        }
-        _ => Vec::new(),
-    }
+    let option = |(variable, name): (&str, &str)| {
+        let applies = is_server && !arguments.contains(&format!("{name} "));
+        Some([name.to_owned(), std::env::var(variable).ok().filter(|_| applies)?])
+    };
+    OPTION_VARIABLES.into_iter().filter_map(option).flatten().collect()
 }
 
 /// Lets this process and its children open as many files as the system allows.
@@ -135,7 +137,7 @@ impl Process {
         let log = built().with_file_name("tmp").join(name);
         let child = bound_to_thread(program)
             .args(arguments.split(' ').map(|word| if word == "''" { "" } else { word }))
-            .args(interface_option(program, arguments))
+            .args(options_from_environment(program, arguments))
             .stdin(Stdio::null())
             .stdout(stdout)
             .stderr(File::create(&log).unwrap())
