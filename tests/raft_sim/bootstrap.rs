@@ -196,6 +196,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         // It is now disconnected from its old peers.
         (*outgoing, *incoming) = (Default::default(), None);
         let peer = *id;
+        self.processes[pid].suspension = None;
         self.lineages.push(made);
         self.stats.recovered += 1;
         for at in self.alive.clone() {

@@ -221,6 +221,16 @@ impl Checker {
         index.0 == 0 || holds(raft, index, self.committed[index.0 as usize - 1])
     }
 
+    /// Checks a lease that is valid for reads that arrived when `committed` was committed.
+    pub fn on_lease<C: Consensus>(&self, raft: &C, through: Index, committed: Index) {
+        ensure!(
+            committed <= through && self.holds_committed(raft, committed),
+            LeaseCoversCommits,
+            "{committed} is committed, but there is a lease through {through} at {:?}",
+            raft.view()
+        );
+    }
+
     /// Raft 5.3: two logs with an entry of the same index and term are equal up to there.
     fn check_log<C: Consensus>(
         &mut self,
@@ -451,7 +461,8 @@ impl Checker {
         if let Some((origin, stream, seq)) = batch.filter(|_| self.exactly_once) {
             let last = self.last_seq.insert((origin, stream), seq).unwrap_or_default();
             ensure!(
-                seq == last.next(),
+                // Announcements need only increase.
+                seq == last.next() || origin.is_none() && seq > last,
                 ExactlyOnce,
                 "batch {seq} of stream {stream} of {origin} at {index} follows batch {last}"
             );

@@ -31,13 +31,19 @@ pub struct Clients {
     last_ticket: u64,
     batches: BTreeMap<(Stream, Ticket), PendingBatch>,
     reads: BTreeMap<(Stream, Ticket), PendingRead>,
+    /// Reads that have yet to be tried under a lease.
+    pub arrived: Vec<PendingRead>,
     /// Reads that may run once their index is applied.
     ready: Vec<(ReadReady, PendingRead)>,
 }
 
 impl Clients {
     pub fn wait(&self) -> bool {
-        !self.batches.is_empty() || !self.reads.is_empty() || !self.ready.is_empty()
+        !self.batches.is_empty() || self.read_count() > 0
+    }
+
+    fn read_count(&self) -> usize {
+        self.arrived.len() + self.reads.len() + self.ready.len()
     }
 
     /// Describes the outstanding requests for a failure message.
@@ -50,6 +56,13 @@ impl Clients {
     fn next_ticket(&mut self) -> Ticket {
         self.last_ticket += 1;
         Ticket(self.last_ticket)
+    }
+
+    /// Records a read that needs a read index.
+    pub fn await_index(&mut self, stream: Stream, read: PendingRead) -> Ticket {
+        let ticket = self.next_ticket();
+        self.reads.insert((stream, ticket), read);
+        ticket
     }
 
     /// Removes a completed batch. Returns its number and floor.
@@ -89,12 +102,13 @@ impl Clients {
             read.floor = read.floor.min(through);
         }
         let batches = self.batches.values_mut().map(|batch| &mut batch.floor);
-        let reads = self.reads.values_mut().map(|read| &mut read.floor);
+        let reads = self.reads.values_mut().chain(&mut self.arrived).map(|read| &mut read.floor);
         batches.chain(reads).for_each(|floor| *floor = (*floor).min(through));
     }
 
     /// Called when the member dies. Returns the batches whose outcome is unknown.
     pub fn end_all(&mut self) -> Vec<u64> {
+        self.arrived.clear();
         self.reads.clear();
         self.ready.clear();
         std::mem::take(&mut self.batches).into_values().map(|batch| batch.number).collect()
@@ -123,17 +137,20 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
 
     fn submit_read(&mut self, pid: usize) {
         let Process { clients, raft, lineage, .. } = &mut self.processes[pid];
-        if clients.reads.len() + clients.ready.len() >= OUTSTANDING_MAX {
+        if clients.read_count() >= OUTSTANDING_MAX {
             return;
         }
         let floor = self.lineages[*lineage].oracle.acknowledged();
-        let (stream, ticket) = (self.rng.below(STREAMS) as Stream, clients.next_ticket());
+        let stream = self.rng.below(STREAMS) as Stream;
         let ops = (0..=self.rng.below(2)).map(|_| Op::read(&mut self.rng)).collect();
-        clients.reads.insert((stream, ticket), PendingRead { ops, floor });
-        raft.submit_read(stream, ticket);
+        let read = PendingRead { ops, floor };
+        match self.features.leases {
+            Some(_) => clients.arrived.push(read),
+            None => raft.submit_read(stream, clients.await_index(stream, read)),
+        }
     }
 
-    fn submit_batch(&mut self, pid: usize) {
+    pub fn submit_batch(&mut self, pid: usize) {
         if self.processes[pid].clients.batches.len() < OUTSTANDING_MAX {
             let stream = self.rng.below(STREAMS) as Stream;
             self.submit_batch_to(pid, stream);

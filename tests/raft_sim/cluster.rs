@@ -14,7 +14,9 @@ use crate::checker::{Checker, Peers, Watched};
 use crate::clients::Clients;
 use crate::consensus::{Consensus, Effects};
 use crate::faults::Faults;
+use crate::features::Features;
 use crate::invariants::ensure;
+use crate::leases::{LeaseClock, Suspension};
 use crate::lifecycle::Newcomer;
 use crate::machine::Machine;
 use crate::network::{Event, Network, Pid, delay};
@@ -67,6 +69,9 @@ pub struct Process<C: Consensus, M: Machine> {
     ran_ms: Millis,
     inbox: Vec<Event<C::Message, M::Chunk>>,
     pub clock: Clock,
+    pub lease_clock: LeaseClock,
+    /// The pass in which it was paused.
+    pub suspension: Option<Suspension>,
     log_clock: LogClock,
     /// The time of its last entry at the last check.
     last_at_ms: Millis,
@@ -80,13 +85,15 @@ const EPOCH_MS: i64 = 1_800_000_000_000;
 pub struct Clock {
     pub drift_permille: i64,
     pub skew_ms: i64,
+    /// The time that the monotonic clock has missed while its machine was suspended.
+    pub stopped_ms: Millis,
 }
 
 impl Clock {
     pub fn read(self, now: Millis) -> Now {
-        let now = now as i64;
-        let monotonic = now + now * self.drift_permille / 1000;
-        let unix = EPOCH_MS + now + self.skew_ms;
+        let counted = (now - self.stopped_ms) as i64;
+        let monotonic = counted + counted * self.drift_permille / 1000;
+        let unix = EPOCH_MS + now as i64 + self.skew_ms;
         Now { monotonic_ms: monotonic as Millis, unix_ms: unix as Millis }
     }
 }
@@ -108,6 +115,7 @@ pub struct Lineage {
 pub struct Cluster<C: Consensus, M: Machine> {
     pub rng: Rng,
     pub faults: Faults,
+    pub features: Features,
     pub size: Size,
     pub now: Millis,
     pub processes: Vec<Process<C, M>>,
@@ -147,6 +155,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         Self {
             rng: Rng::new(seed),
             faults: faults.limited(C::SUPPORTS),
+            features: Features::default(),
             size,
             now: 1_000,
             processes: Vec::new(),
@@ -167,7 +176,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
 
     pub fn config(&mut self) -> Config {
         Config {
-            election_timeout_ms: ELECTION_TIMEOUT_MS,
+            election_timeout_ms: self.features.pick_timeout_ms(&mut self.rng),
             heartbeat_interval_ms: HEARTBEAT_MS,
             append_bytes_max: 600,
             inflight_messages_max: 4,
@@ -181,7 +190,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         self.lineages.push(Lineage {
             cluster,
             parent: None,
-            checker: Checker::new(C::SUPPORTS.exactly_once, ELECTION_TIMEOUT_MS),
+            checker: Checker::new(C::SUPPORTS.exactly_once, self.features.longest_timeout_ms()),
             oracle: Oracle::default(),
             pace: Pace::default(),
             pids: BTreeMap::new(),
@@ -193,7 +202,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
     pub fn new_clock(&mut self) -> Clock {
         let drift = self.faults.drift_permille as i64;
         let drift_permille = self.rng.below(2 * drift as u64 + 1) as i64 - drift;
-        Clock { drift_permille, skew_ms: self.rng.below(1_000) as i64 - 500 }
+        Clock { drift_permille, skew_ms: self.rng.below(1_000) as i64 - 500, stopped_ms: 0 }
     }
 
     /// Adds a process to a cluster.
@@ -202,10 +211,12 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         node_index: usize,
         boot: Boot,
         lineage: usize,
-        raft: C,
+        mut raft: C,
         clock: Clock,
     ) -> Pid {
         let (pid, id) = (self.processes.len(), raft.view().id);
+        self.features.enable(&mut raft);
+        let lease_clock = LeaseClock::new(self.features.leases, &mut self.rng);
         let known = &mut self.lineages[lineage];
         known.checker.on_admitted(id, boot);
         known.pids.insert(id, pid);
@@ -226,6 +237,8 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             ran_ms: clock.read(self.now).monotonic_ms,
             inbox: Vec::new(),
             clock,
+            lease_clock,
+            suspension: None,
             log_clock: LogClock::default(),
             last_at_ms: 0,
         });
@@ -274,6 +287,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             if !self.is_paused(pid) {
                 self.processes[pid].raft.tick();
                 self.stream(pid);
+                self.report_applied(pid);
                 self.pass(pid);
             }
         }
@@ -296,12 +310,15 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    fn is_paused(&self, pid: Pid) -> bool {
+    pub fn is_paused(&self, pid: Pid) -> bool {
         self.processes[pid].paused_until_ms > self.now
     }
 
     /// Updates a process's clock and, after a pause, delivers the events that have queued up.
     fn wake(&mut self, pid: Pid) {
+        if !self.is_paused(pid) && self.processes[pid].suspension.is_some() {
+            self.pass(pid);
+        }
         if self.is_paused(pid) {
             return;
         }
@@ -315,7 +332,10 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         process.raft.resume(now.monotonic_ms - process.ran_ms);
         (process.ran_ms, process.is_busy) = (now.monotonic_ms, false);
         for event in mem::take(&mut process.inbox) {
-            self.arrive(pid, event);
+            match self.is_paused(pid) {
+                true => self.processes[pid].inbox.push(event),
+                false => self.arrive(pid, event),
+            }
         }
     }
 
@@ -418,10 +438,14 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
 
     /// Runs passes until there is nothing left to do.
     pub fn pass(&mut self, pid: Pid) {
+        if self.use_lease(pid).is_break() {
+            return;
+        }
         let mut effects = mem::take(&mut self.effects);
         while self.processes[pid].raft.take_effects(&mut effects) {
             self.check(pid);
             self.carry_out(pid, &mut effects);
+            self.report_applied(pid);
         }
         self.effects = effects;
     }
@@ -437,13 +461,16 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         checker.check(&process.raft, &mut watched, local_ms, &roster);
         let news = checker.take_news();
         let last_at_ms = process.raft.last_at_ms();
-        if process.raft.view().is_leader && last_at_ms != process.last_at_ms {
+        let is_leader = process.raft.view().is_leader;
+        // The log clock stops with the leader's monotonic clock.
+        if is_leader && last_at_ms != process.last_at_ms && self.stats.suspensions == 0 {
             pace.look(self.now, last_at_ms);
         }
         let lineage = process.lineage;
         self.processes[pid].watched = watched;
         self.processes[pid].last_at_ms = last_at_ms;
         self.stats.committed += news.committed;
+        self.stats.early_commits += if is_leader { 0 } else { news.committed };
         self.stats.configurations += news.configurations;
         self.stats.promotions += news.promotions;
         if news.elected {

@@ -13,7 +13,9 @@ use mayfly::raft::types::{
     Applicant, ClusterId, Configuration, Entry, Index, Member, MemberId, Millis, Payload, Stream,
     Term, Ticket,
 };
-use mayfly::raft::{Committed, Config, FreshNode, GivenUp, LogId, Now, ReadReady, SnapshotState};
+use mayfly::raft::{
+    Committed, Config, FreshNode, GivenUp, Lease, LogId, Now, ReadReady, SnapshotState,
+};
 
 /// Optional features beyond elections, replication and reads.
 #[derive(Clone, Copy, Debug)]
@@ -164,6 +166,21 @@ pub trait Consensus: Debug + Sized {
     fn is_changing(&self) -> bool {
         false
     }
+
+    // Used only by scenarios with `Features`.
+
+    /// Turns on the rear guard and early commit.
+    fn commit_early(&mut self) {}
+    fn set_applied(&mut self, _index: Index) {}
+    fn allow_leases(&mut self) {}
+    fn want_lease(&mut self, _is_wanted: bool) {}
+    fn awaits_lease_clock(&self) -> bool {
+        false
+    }
+    fn advance_leases(&mut self, _clock_ms: Millis) -> Option<Lease> {
+        None
+    }
+    fn set_config(&mut self, _config: Config) {}
 
     // Needs `Supports::recovery`.
 

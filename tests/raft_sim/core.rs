@@ -8,7 +8,7 @@ use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{
     Applicant, Configuration, Entry, Index, MemberId, Millis, Payload, Stream, Ticket,
 };
-use mayfly::raft::{Config, FreshNode, LogId, Now, Output, Raft, SnapshotState};
+use mayfly::raft::{Config, FreshNode, Lease, LogId, Now, Output, Raft, SnapshotState};
 
 use crate::consensus::{Consensus, Effects, Joining, Supports, View};
 use crate::rng::Fold;
@@ -16,6 +16,8 @@ use crate::rng::Fold;
 /// Timeouts after which a silent voter is considered dead. They differ between members, and the
 /// short ones often give false positives.
 const SILENCES_MS: [Option<Millis>; 4] = [None, Some(150), Some(600), Some(5_000)];
+
+const LEASE_CHANNEL: Stream = 9;
 
 /// The core, and the output that it fills.
 pub struct Core {
@@ -182,6 +184,35 @@ impl Consensus for Core {
         configuration.is_joint()
             || configuration.learners.iter().any(|id| !configuration.is_observer(*id))
             || status.configuration_index > status.commit_index
+    }
+
+    fn commit_early(&mut self) {
+        self.raft.set_rear_guard(true);
+        self.raft.commit_early(true);
+    }
+
+    fn set_applied(&mut self, index: Index) {
+        self.raft.set_applied(index);
+    }
+
+    fn allow_leases(&mut self) {
+        self.raft.allow_leases(LEASE_CHANNEL);
+    }
+
+    fn want_lease(&mut self, is_wanted: bool) {
+        self.raft.want_lease(is_wanted);
+    }
+
+    fn awaits_lease_clock(&self) -> bool {
+        self.raft.awaits_lease_clock()
+    }
+
+    fn advance_leases(&mut self, clock_ms: Millis) -> Option<Lease> {
+        self.raft.advance_leases(clock_ms)
+    }
+
+    fn set_config(&mut self, config: Config) {
+        self.raft.set_config(config);
     }
 
     fn founders(&self) -> Vec<FreshNode> {

@@ -2,7 +2,8 @@
 //!
 //! Entries are applied concurrently with Raft, as on a separate core. So a doomed member keeps
 //! voting and leading while leadership moves, members stall and new processes ask to join. A voter
-//! must survive, and recovery must keep every acknowledged batch.
+//! must survive, and recovery must keep every acknowledged batch. Followers commit their own
+//! batches early, so the first victim need not be a leader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -24,6 +25,8 @@ const FATAL: u64 = 0;
 /// When the first fatal batch is sent, and by when the cluster must have halted.
 const FATAL_FROM_MS: u64 = 1_500;
 const END_MS: u64 = 15_000;
+
+const LAG_MS: u64 = 30;
 
 struct Member {
     raft: Raft,
@@ -50,6 +53,17 @@ struct World {
     vacant: Vec<String>,
     /// The term in which a fatal entry was first committed.
     fatal_term: Option<u64>,
+    /// Whether a follower was the first to commit it.
+    was_committed_early: bool,
+    /// A member submits a batch once in this many passes. Early commits need a quiet log.
+    submit_pause: u64,
+    /// The member whose messages take `LAG_MS` longer, if any.
+    laggard: Option<MemberId>,
+}
+
+struct Outcome {
+    acknowledged: usize,
+    was_committed_early: bool,
 }
 
 fn payload(number: u64) -> Payload {
@@ -79,6 +93,7 @@ impl World {
             };
             let mut raft = Raft::found(config, 1, MemberId(id), &founders, Now::default());
             raft.set_rear_guard(true);
+            raft.commit_early(true);
             raft.withhold_commits(seed.is_multiple_of(2));
             let (unapplied, state) = Default::default();
             Member { raft, unapplied, state, crashes_ms: None, stalls_until_ms: 0 }
@@ -86,6 +101,9 @@ impl World {
         let mut rng = Rng::new(seed);
         Self {
             crash_delay_ms: *rng.pick(&[1, 50, 1_500]).unwrap(),
+            submit_pause: *rng.pick(&[10, 30]).unwrap(),
+            laggard: rng.once_in(3).then_some(MemberId(3)),
+            was_committed_early: false,
             rng,
             now: 0,
             members: (1..=voters as u64).map(member).collect(),
@@ -100,7 +118,9 @@ impl World {
     fn send(&mut self, message: Message) {
         if !self.rng.once_in(50) {
             self.counter += 1;
-            self.messages.insert((self.now + 1 + self.rng.below(4), self.counter), message);
+            let lag_ms = if self.laggard == Some(message.to) { LAG_MS } else { 0 };
+            let due_ms = self.now + 1 + self.rng.below(4) + lag_ms;
+            self.messages.insert((due_ms, self.counter), message);
         }
     }
 
@@ -132,7 +152,7 @@ impl World {
     /// Submits client writes and leadership transfers.
     fn use_member(&mut self, at: usize) {
         let raft = &mut self.members[at].raft;
-        if self.rng.once_in(10) {
+        if self.rng.once_in(self.submit_pause) {
             self.counter += 1;
             let is_fatal = self.now > FATAL_FROM_MS && self.rng.once_in(20);
             let number = if is_fatal { FATAL } else { self.counter };
@@ -171,6 +191,7 @@ impl World {
         let member = &mut self.members[at];
         let output = member.raft.take_output();
         if output.committed.iter().any(|it| number_of(&it.entry) == Some(FATAL)) {
+            self.was_committed_early |= self.fatal_term.is_none() && !member.raft.is_leader();
             self.fatal_term.get_or_insert(member.raft.term().0);
         }
         member.unapplied.extend(output.committed);
@@ -178,7 +199,7 @@ impl World {
         self.apply(at);
     }
 
-    fn run(mut self, loses_a_voter: bool) -> usize {
+    fn run(mut self, loses_a_voter: bool) -> Outcome {
         while !self.members.iter().all(|it| it.raft.is_quorum_lost()) {
             self.now += 1;
             ensure!(self.now < END_MS, EveryCommandEnds, "the cluster neither serves nor halts");
@@ -199,7 +220,7 @@ impl World {
             let is_safe = |member: &Member| member.crashes_ms.is_none();
             ensure!(self.members.iter().any(is_safe), RearGuard, "all voters apply a fatal entry");
         }
-        self.recover()
+        Outcome { was_committed_early: self.was_committed_early, acknowledged: self.recover() }
     }
 
     /// Force-recovers the survivor with the longest log. Returns the number of acknowledged
@@ -235,12 +256,16 @@ fn a_fatal_entry_costs_no_acknowledged_write() {
         Some(seed) => seed..=seed,
         None => 1..=crate::number("MAYFLY_SIM_SEEDS").unwrap_or(40),
     };
-    let mut acknowledged = 0;
+    let (mut acknowledged, mut early) = (0, 0);
     for seed in seeds.clone() {
         let voters = [3, 2, 3, 5, 4][seed as usize % 5];
         let run = || World::new(voters, seed).run(voters > 2 && seed.is_multiple_of(3));
         let outcome = std::panic::catch_unwind(run);
-        acknowledged += outcome.unwrap_or_else(|_| panic!("repeat with MAYFLY_SIM_SEED={seed}"));
+        let outcome = outcome.unwrap_or_else(|_| panic!("repeat with MAYFLY_SIM_SEED={seed}"));
+        acknowledged += outcome.acknowledged;
+        early += usize::from(outcome.was_committed_early);
     }
+    println!("fatal entries: {early} of {} were committed early", seeds.clone().count());
+    assert!(early >= seeds.clone().count() / 10, "only {early} were committed early");
     assert!(acknowledged > 50 * seeds.count(), "only {acknowledged} batches were acknowledged");
 }

@@ -37,6 +37,10 @@ pub struct Faults {
     pub pause: u64,
     /// A process is busy for longer than the election timeout, and sends keepalives.
     pub busy: u64,
+    /// A process is paused in the middle of a pass. The chance is per reading of its lease clock.
+    pub suspend: u64,
+    /// Members start or stop asking for leases, or one changes its election timeout.
+    pub reconfigure: u64,
     /// The wall clock of one process jumps by up to ten seconds, forwards or back.
     pub clock_jump: u64,
     /// The maximum drift of a monotonic clock.
@@ -99,6 +103,9 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             self.remove_one();
         }
         self.strike_leadership(&faults);
+        if self.rng.once_in(faults.reconfigure) {
+            self.reconfigure();
+        }
         if self.rng.once_in(faults.compact)
             && let Some(pid) = self.rng.pick(&self.alive).copied()
         {

@@ -45,6 +45,8 @@ pub enum Invariant {
     /// That position is after everything that was acknowledged before the call, and before the
     /// return.
     Linearizability,
+    /// A member with a valid lease has every committed entry, at or below the lease's index.
+    LeaseCoversCommits,
     /// Every command gets a reply or is aborted. Without faults, it gets a reply.
     EveryCommandEnds,
     /// After an entry that crashes every node that applies it, some voter survives with all

@@ -192,6 +192,12 @@ impl Batches {
         self.0.push(Batch { ops, fate: Fate::Waiting, checksum });
     }
 
+    /// Whether batch `number` writes a key that one of `reads` reads.
+    pub fn conflicts(&self, number: u64, reads: &[Op]) -> bool {
+        let writes = &self.0[number as usize].ops;
+        reads.iter().map(Op::key).any(|key| writes.iter().any(|write| write.key() == key))
+    }
+
     /// The batch's member has died, or has aborted the batch after sending it.
     pub fn unknown(&mut self, number: u64) {
         self.0[number as usize].fate = Fate::Unknown;

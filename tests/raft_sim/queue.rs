@@ -44,6 +44,8 @@ struct Outcome {
     /// Elements lost in delivery, which is allowed.
     lost: usize,
     returned: usize,
+    /// How often a follower was the first to commit an entry.
+    early_commits: usize,
 }
 
 struct World {
@@ -60,6 +62,8 @@ struct World {
     /// The highest commit index that each member may have received.
     told: Vec<u64>,
     leader: Option<(usize, u64)>,
+    /// The highest commit index of any member.
+    committed: Index,
     /// The member and index at which each element was last popped.
     taken: BTreeMap<String, (usize, u64, bool)>,
     outcome: Outcome,
@@ -75,7 +79,7 @@ fn element_of(reply: &[u8]) -> String {
 }
 
 impl World {
-    fn new(count: usize, seed: u64) -> Self {
+    fn new(count: usize, seed: u64, commits_early: bool) -> Self {
         let founders: Vec<FreshNode> =
             (0..count).map(|at| fresh_node(at, at as u128 + 1)).collect();
         let mut next_session = 0;
@@ -95,6 +99,8 @@ impl World {
             });
             let mut raft = Raft::found(config, 1, MemberId(id), &founders, Now::default());
             raft.withhold_commits(true);
+            raft.set_rear_guard(commits_early);
+            raft.commit_early(commits_early);
             // No choice of awaited members may lose or duplicate an element.
             let awaited = (1..=count as u64).filter(|other| seed >> other & 1 == 1);
             raft.await_receipts(awaited.map(MemberId).collect());
@@ -120,6 +126,7 @@ impl World {
             next_element: 0,
             told: vec![0; count],
             leader: None,
+            committed: Index::ZERO,
             taken: BTreeMap::new(),
             outcome: Outcome::default(),
         }
@@ -308,7 +315,13 @@ impl World {
             self.note_leader(at);
             self.send(at, messages);
             for committed in committed {
+                let index = committed.entry.index;
+                let is_first = self.committed < index;
+                self.committed = self.committed.max(index);
+                let is_follower = !self.members[at].raft.is_leader() && committed.ticket.is_some();
+                self.outcome.early_commits += usize::from(is_first && is_follower);
                 self.apply(at, &committed.entry, committed.ticket.is_some());
+                self.members[at].raft.set_applied(index);
             }
             let settled = self.members[at].raft.settled_index().0;
             let held = std::mem::take(&mut self.members[at].held);
@@ -390,13 +403,14 @@ impl World {
 
 #[test]
 fn every_element_is_in_the_queue_or_with_one_client() {
-    let (mut pushed, mut lost, mut returned) = (0, 0, 0);
-    for seed in 1..=5 {
-        let outcome = World::new(if seed % 3 == 0 { 5 } else { 3 }, seed).run();
+    let (mut pushed, mut lost, mut returned, mut early_commits) = (0, 0, 0, 0);
+    for seed in 1..=crate::number("MAYFLY_SIM_SEEDS").unwrap_or(7) {
+        let outcome = World::new(if seed % 3 == 0 { 5 } else { 3 }, seed, seed > 3).run();
+        early_commits += outcome.early_commits;
         pushed += outcome.pushed.len();
         lost += outcome.lost;
         returned += outcome.returned;
     }
     println!("{pushed} elements pushed, {returned} returned, {lost} lost in delivery");
-    assert!(returned > 20 && pushed > 3_000);
+    assert!(returned > 20 && pushed > 3_000 && early_commits > 100);
 }

@@ -5,6 +5,7 @@ use mayfly::raft::types::Millis;
 use crate::cluster::{Cluster, ELECTION_TIMEOUT_MS, Size};
 use crate::consensus::Consensus;
 use crate::faults::Faults;
+use crate::features::Features;
 use crate::invariants::ensure;
 use crate::machine::Machine;
 use crate::network::Pid;
@@ -42,6 +43,7 @@ pub struct Scenario {
     pub disaster: Disaster,
     pub size: fn(seed: u64) -> Size,
     pub faults: fn(seed: u64) -> Faults,
+    pub features: fn(seed: u64) -> Features,
 }
 
 /// How long faults are injected.
@@ -71,7 +73,7 @@ impl Length {
 }
 
 /// Each seed gets its own mix of faults.
-fn mixture(seed: u64) -> Faults {
+pub fn mixture(seed: u64) -> Faults {
     let mut rng = Rng::new(!seed);
     let mut one_of = |choices: &[u64]| *rng.pick(choices).expect("there are choices");
     Faults {
@@ -90,6 +92,8 @@ fn mixture(seed: u64) -> Faults {
         rival: one_of(&[0, 0, 500]),
         pause: one_of(&[0, 0, 400]),
         busy: 0,
+        suspend: 0,
+        reconfigure: 0,
         clock_jump: one_of(&[0, 200]),
         drift_permille: one_of(&[0, 20, 100]),
         chunk_ms: one_of(&[1, 5, 40]),
@@ -119,6 +123,7 @@ const GROWN: Scenario = Scenario {
     disaster: Disaster::None,
     size: three,
     faults: mixture,
+    features: |_| Features::default(),
 };
 
 pub const THREE: Scenario = GROWN;
@@ -220,6 +225,8 @@ pub const EVERYTHING: Scenario = Scenario {
         remove: 900,
         pause: 250,
         busy: 0,
+        suspend: 0,
+        reconfigure: 0,
         clock_jump: 150,
         drift_permille: 50,
         chunk_ms: 20,
@@ -243,6 +250,7 @@ pub const TOTAL_LOSS: Scenario = Scenario {
     disaster: Disaster::TotalLoss,
     size: |seed| voters([3, 5][seed as usize % 2]),
     faults: |seed| Faults { rival: 0, remove: 0, ..mixture(seed) },
+    ..GROWN
 };
 
 /// A majority of the listed peers dies. Their replacements must not bootstrap while a survivor
@@ -260,7 +268,7 @@ pub const FIXED: Scenario = Scenario {
 };
 
 /// The scenarios that campaigns run in turn. The time until mutants of the core fail depends on
-/// this list. So [`RELAY`] and [`BUSY`] have tests of their own.
+/// this list. So [`RELAY`], [`BUSY`] and the scenarios with [`Features`] have tests of their own.
 pub const ALL: [Scenario; 12] = [
     THREE,
     FIVE,
@@ -302,6 +310,7 @@ pub fn run<C: Consensus, M: Machine>(scenario: &Scenario, seed: u64, length: Len
     let _announce = Announce { scenario: scenario.name, seed, length };
     let mut cluster = Cluster::<C, M>::empty(seed, (scenario.size)(seed), Faults::none());
     let chaos = (scenario.faults)(seed).limited(C::SUPPORTS);
+    cluster.features = (scenario.features)(seed);
     cluster.clients_pause_ms = length.clients_pause_ms();
     cluster.faults.drift_permille = chaos.drift_permille;
     match scenario.start {

@@ -41,10 +41,16 @@ stats! {
     committed,
     answered_batches,
     answered_reads,
+    /// Reads that ran under a lease. They count as answered reads too.
+    lease_reads,
+    /// Entries that a follower committed before its leader.
+    early_commits,
     outcomes_unknown,
     never_sent,
     crashes,
     pauses,
+    /// Pauses in the middle of a pass.
+    suspensions,
     /// How often a process was made busy.
     occupied,
     clock_jumps,
