@@ -9,18 +9,22 @@ use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{
     Boot, Configuration, Entry, EntryBody, Index, MemberId, Seq, Stream, Term,
 };
-use mayfly::raft::{Raft, ReadReady, SnapshotState, Status};
+use mayfly::raft::{Lease, Raft, ReadReady, SnapshotState, Status};
 
 /// One member's state at the previous check.
 #[derive(Clone, Default)]
 pub struct Seen {
     term: Term,
     commit_index: Index,
+    /// Whether it was the first to commit an entry in this pass.
+    was_first: bool,
     /// The terms of its log at the last check, from entry 1 on.
     checked: Vec<Term>,
     /// The leadership transfer that it is running: term, target and last log index.
     transfer: Option<(Term, MemberId, Index)>,
     pub applied: Index,
+    /// With the rear guard, the last entry that it has reported as applied.
+    pub reported: Option<Index>,
     /// A digest of the state after the applied entries.
     pub digest: u64,
 }
@@ -58,6 +62,10 @@ pub struct Counts {
     pub snapshots: u64,
     pub crashes: u64,
     pub transfers: u64,
+    /// Entries that a follower committed before its leader.
+    pub early_commits: u64,
+    /// Valid leases that were checked.
+    pub leases: u64,
 }
 
 fn digest(before: u64, entry: &Entry) -> u64 {
@@ -111,19 +119,19 @@ impl Laws {
         assert!(raft.last_log_id().term <= status.term, "a log that is ahead of its member's term");
         seen.term = status.term;
         self.on_log(raft, &status, seen);
+        let index = status.commit_index;
+        let is_first = std::mem::take(&mut seen.was_first);
+        if is_first || raft.is_leader() && index > seen.commit_index {
+            let term = raft.entry(index).map(|entry| entry.term);
+            let on = |id| id == status.id || term.is_none_or(|term| holds(id, index, term));
+            let has_quorum = is_quorum(&status.configuration, on);
+            assert!(has_quorum, "{} committed {index} without a quorum", status.id);
+        }
         if raft.is_leader() {
             self.on_leader(raft);
-            if status.commit_index > seen.commit_index {
-                let index = status.commit_index;
-                let term = raft.entry(index).map(|entry| entry.term);
-                let on = |id| id == status.id || term.is_none_or(|term| holds(id, index, term));
-                assert!(
-                    is_quorum(&status.configuration, on),
-                    "{} committed {index} without a quorum",
-                    status.id
-                );
-            }
-            let is_committed = status.configuration_index <= status.commit_index;
+            let released = seen.reported.unwrap_or(status.commit_index);
+            // The rear guard may defer the end of a pass to the next one.
+            let is_committed = status.configuration_index <= released && !raft.has_output();
             let is_voter = status.configuration.is_voter(status.id);
             assert!(is_voter || !is_committed, "a leader that was removed must step down");
         }
@@ -133,7 +141,12 @@ impl Laws {
         if let (Some((term, target, last)), Some(before)) = (transfer, seen.transfer)
             && (before.0, before.1) == (term, target)
         {
-            assert_eq!(before.2, last, "appended while it hands over");
+            // The end of leases is announced during a transfer.
+            let is_announcement = |index| {
+                let body = raft.entry(Index(index)).map(|entry| &entry.body);
+                matches!(body, None | Some(EntryBody::Batch { origin: MemberId::NONE, .. }))
+            };
+            assert!((before.2.0 + 1..=last.0).all(is_announcement), "appended while it hands over");
         }
         if let (Some((_, target, _)), None) = (transfer, seen.transfer) {
             let is_voter = status.configuration.voters.contains(&target);
@@ -200,7 +213,7 @@ impl Laws {
         let mut earlier = (status.first_index.0..entry.index.0).rev();
         let previous = earlier
             .find_map(|index| Some((Index(index), configuration_of(raft.entry(Index(index))?)?)));
-        let known = self.configuration_at(entry.index.previous()).map(|c| (Index::ZERO, c));
+        let known = self.configuration_at(status.first_index.previous()).map(|c| (Index::ZERO, c));
         let Some((at, previous)) = previous.or(known) else { return };
         assert!(at <= status.commit_index, "a change began before the last was committed");
         let committed = self.committed.get(status.commit_index.0 as usize - 1);
@@ -258,10 +271,15 @@ impl Laws {
         assert_eq!(at, self.committed.len(), "committed out of order");
         self.digests.push(seen.digest);
         self.counts.committed += 1;
+        // The entries of term 1 are those of the bootstrap.
+        seen.was_first = entry.term > Term(1);
+        self.counts.early_commits +=
+            u64::from(seen.was_first && raft.leader_id().is_some_and(|id| id != raft.id()));
         self.counts.swaps += u64::from(configuration_of(entry).is_some_and(|c| c.is_joint()));
         if let EntryBody::Batch { origin, stream, seq, payload } = &entry.body {
             let last = self.last_seq.entry((*origin, *stream)).or_default();
-            assert_eq!(*seq, last.next(), "stream {stream} of {origin} has a gap or a repetition");
+            let is_next = if origin.is_none() { seq > last } else { *seq == last.next() };
+            assert!(is_next, "stream {stream} of {origin} has a gap or a repetition");
             *last = *seq;
             if !payload.is_empty() {
                 let bytes = payload.as_slice().to_vec();
@@ -302,6 +320,14 @@ impl Laws {
         assert!(read.index.0 <= self.committed.len() as u64, "read of what is not committed");
         self.counts.reads += 1;
         self.on_answered(read.index);
+    }
+
+    /// A member with a valid lease has every committed entry, at or below the lease's index.
+    pub fn on_lease(&mut self, raft: &Raft, lease: Lease) {
+        let last = self.committed.last().expect("the bootstrap entries");
+        let has_it = last.index < raft.first_index() || raft.entry(last.index) == Some(last);
+        assert!(has_it && last.index <= lease.through, "{lease:?} misses entry {}", last.index);
+        self.counts.leases += 1;
     }
 
     pub fn on_snapshot(&self, state: &SnapshotState) {

@@ -60,15 +60,16 @@ fn run(scenario: &'static str, count: u64, style: impl Fn(&mut Rng) -> Style) ->
         for _ in 0..style.steps {
             world.step();
         }
-        let Counts { elections, committed, swaps, reads, snapshots, crashes, transfers } =
-            world.laws.counts;
-        total.elections += elections;
-        total.committed += committed;
-        total.swaps += swaps;
-        total.reads += reads;
-        total.snapshots += snapshots;
-        total.crashes += crashes;
-        total.transfers += transfers;
+        let counts = world.laws.counts;
+        total.elections += counts.elections;
+        total.committed += counts.committed;
+        total.swaps += counts.swaps;
+        total.reads += counts.reads;
+        total.snapshots += counts.snapshots;
+        total.crashes += counts.crashes;
+        total.transfers += counts.transfers;
+        total.early_commits += counts.early_commits;
+        total.leases += counts.leases;
     }
     println!("{scenario}: {total:?}");
     total
@@ -100,6 +101,8 @@ fn leaders(rng: &mut Rng) -> Style {
         append_bytes_max: one_of(rng, &[1, 250, 1 << 20]),
         inquire: 0,
         forget: 10,
+        apply: 0,
+        lease: 0,
     }
 }
 
@@ -179,6 +182,57 @@ fn survivors(rng: &mut Rng) -> Style {
         isolate: one_of(rng, &[0, 30, 100]),
         inquire: one_of(rng, &[1, 2, 4]),
         ..members(rng)
+    }
+}
+
+/// Followers commit early, and members take long to apply entries. Early commits need a quiet log.
+fn early_commits(rng: &mut Rng) -> Style {
+    let base = if rng.once_in(2) { leaders(rng) } else { members(rng) };
+    Style {
+        voters: one_of(rng, &[2, 3, 3, 3, 4]),
+        steps: 800,
+        apply: one_of(rng, &[1, 2, 6]),
+        campaign: one_of(rng, &[60, 200]),
+        timeout: one_of(rng, &[15, 40]),
+        compact: one_of(rng, &[0, 0, 30]),
+        submit: one_of(rng, &[5, 15]),
+        read: one_of(rng, &[0, 4]),
+        ..base
+    }
+}
+
+/// Members hold leases while leaders, members and settings change.
+fn leases(rng: &mut Rng) -> Style {
+    let base = early_commits(rng);
+    Style {
+        voters: one_of(rng, &[2, 3, 3, 3, 5]),
+        steps: 1_200,
+        lease: one_of(rng, &[4, 10, 25]),
+        apply: one_of(rng, &[0, 1, 2]),
+        campaign: one_of(rng, &[80, 200]),
+        timeout: one_of(rng, &[30, 80]),
+        transfer: one_of(rng, &[0, 150]),
+        isolate: one_of(rng, &[0, 40, 100]),
+        has_sides: rng.once_in(2),
+        read: 0,
+        forget: one_of(rng, &[2, 10]),
+        ..base
+    }
+}
+
+#[test]
+fn no_schedule_of_early_commits_breaks_a_promise() {
+    let counts = run("early commits", 200, early_commits);
+    if number("MAYFLY_SIM_SEED").is_none() {
+        assert!(counts.early_commits > 100 && counts.reads > 0 && counts.swaps > 0, "{counts:?}");
+    }
+}
+
+#[test]
+fn no_schedule_of_leases_breaks_a_promise() {
+    let counts = run("leases", 150, leases);
+    if number("MAYFLY_SIM_SEED").is_none() {
+        assert!(counts.leases > 1_000 && counts.transfers > 0 && counts.swaps > 0, "{counts:?}");
     }
 }
 

@@ -1,9 +1,11 @@
 //! The members, their messages, and an adversary that decides when each message arrives, whose
 //! clock advances, and which member dies or campaigns.
 //!
-//! There is no global time: each process has its own clock, running at a random speed. Logs are
-//! short and leaders change often, so that unlikely interleavings occur quickly.
+//! Each process has its own clock, running at a random speed; only the lease clocks share a global
+//! time. Logs are short and leaders change often, so that unlikely interleavings occur quickly.
 
+mod leases;
+mod rear_guard;
 mod survivors;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +57,10 @@ pub struct Style {
     pub inquire: u64,
     /// A message blocked by a partition is dropped on average once in this many delivery attempts.
     pub forget: u64,
+    /// A member finishes applying entries. If not 0, the rear guard and early commit are on.
+    pub apply: u64,
+    /// Time passes on the lease clocks. Unless this is 0, members ask for leases.
+    pub lease: u64,
 }
 
 struct Process {
@@ -99,6 +105,10 @@ pub struct World {
     last_payload: u64,
     /// The members whose shutdown was announced, truthfully or not.
     announced: BTreeSet<MemberId>,
+    /// The real time, which only the lease clocks follow.
+    real_ms: Millis,
+    /// Whether some configuration has had a single voter, whom the rear guard cannot protect.
+    had_single_voter: bool,
     pub gone_on: u64,
     pub laws: Laws,
 }
@@ -125,6 +135,8 @@ impl World {
             last_boot: style.voters as Boot,
             last_payload: 0,
             announced: BTreeSet::new(),
+            real_ms: 0,
+            had_single_voter: false,
             gone_on: 0,
             laws: Laws::default(),
         };
@@ -140,6 +152,7 @@ impl World {
             let raft = Raft::found(config, 7, id, &founders, Now::default());
             world.add(raft, slot);
             world.pass(slot);
+            world.apply_all(slot);
         }
         world
     }
@@ -160,6 +173,15 @@ impl World {
         raft.drop_silent_after([None, Some(2 * T), Some(20 * T)][self.rng.below(3) as usize]);
         // One node behaves like an older release.
         raft.count_readers(slot != 2);
+        let is_guarded = self.style.apply > 0;
+        raft.set_rear_guard(is_guarded);
+        raft.commit_early(is_guarded);
+        if self.style.lease > 0 {
+            raft.allow_leases(leases::CHANNEL);
+            raft.want_lease(true);
+        }
+        let mut seen = Seen::default();
+        seen.reported = is_guarded.then_some(Index::ZERO);
         self.processes.push(Process {
             raft,
             slot,
@@ -167,7 +189,7 @@ impl World {
             clock_ms: 0,
             told_ms: 0,
             isolated: false,
-            seen: Seen::default(),
+            seen,
             batches: BTreeMap::new(),
             reads: BTreeMap::new(),
             last_ticket: 0,
@@ -209,7 +231,14 @@ impl World {
             let isolated = self.rng.once_in(2);
             self.processes[at].isolated = isolated;
         }
+        if self.rng.once_in(style.apply) {
+            self.apply_some(at);
+        }
+        if style.lease > 0 {
+            self.disturb_leases(at);
+        }
         if self.rng.once_in(style.compact) {
+            self.apply_all(at);
             let raft = &mut self.processes[at].raft;
             let through = raft.status().handed_out_index.0.saturating_sub(self.rng.below(4));
             raft.compact(Index(through));
@@ -538,6 +567,7 @@ impl World {
                     self.laws.counts.snapshots += 1;
                     let state = process.raft.snapshot_state(last_index).expect("it is its end");
                     self.laws.on_snapshot(&state);
+                    self.apply_all(at);
                 }
                 self.pass(at);
             }
@@ -550,6 +580,8 @@ impl World {
     }
 
     fn pass(&mut self, at: usize) {
+        let committed = self.laws.committed().len();
+        self.advance_leases(at);
         while self.processes[at].raft.has_output() {
             let output = self.processes[at].raft.take_output();
             let mut seen = std::mem::take(&mut self.processes[at].seen);
@@ -563,6 +595,10 @@ impl World {
             self.processes[at].seen = seen;
             self.carry_out(at, output);
             self.check_promotions(at);
+            self.check_rear_guard(at);
+        }
+        if self.laws.committed().len() > committed {
+            self.check_leases();
         }
     }
 
@@ -595,6 +631,8 @@ impl World {
         }
         let from = process.raft.id();
         for to in output.snapshots_wanted {
+            self.apply_all(at);
+            let process = &self.processes[at];
             let state = process.raft.snapshot_state(process.seen.applied).expect("not compacted");
             self.laws.on_snapshot(&state);
             self.loading.push(Loading { from, to, state, digest: process.seen.digest });
