@@ -2,7 +2,7 @@
 //!
 //! The network is the set of all messages ever sent. Any of them may arrive at any time, repeatedly
 //! or never, so loss, delay, reordering and duplication need no separate actions. Time advances
-//! only when an action moves one member's clock.
+//! only when an action moves one member's clock, or the lease clock, which all members share.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard};
@@ -26,7 +26,24 @@ pub struct Budget {
     pub crashes: u8,
     /// A new process is admitted under the dead member's name.
     pub admissions: u8,
+    pub transfers: u8,
+    pub reads: u8,
+    /// A member stops asking for a lease.
+    pub releases: u8,
+    /// The lease clock advances by [`WAIT_MS`].
+    pub waits: u8,
 }
+
+/// The optional features that all members have turned on.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Features {
+    /// The rear guard and early commit. Clients then use followers too.
+    pub early_commit: bool,
+    pub leases: bool,
+}
+
+/// A lease with its margin, so a lease is valid until the next wait and over after it.
+const WAIT_MS: u8 = ELECTION_TIMEOUT_MS as u8 / 2 + 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Seat {
@@ -46,6 +63,7 @@ pub struct State {
     /// The id of the interned history.
     pub past: u32,
     pub left: Budget,
+    pub lease_clock_ms: u8,
 }
 
 /// The history that the properties need.
@@ -69,6 +87,7 @@ pub enum Action {
     },
     /// The new process learns its id and starts.
     Start,
+    Wait,
 }
 
 impl fmt::Debug for Action {
@@ -77,6 +96,7 @@ impl fmt::Debug for Action {
             Self::Member { seat, act } => write!(f, "member {}: {act:?}", seat + 1),
             Self::Crash { seat } => write!(f, "member {} dies", seat + 1),
             Self::Start => write!(f, "the new process starts"),
+            Self::Wait => write!(f, "time passes on the lease clock"),
         }
     }
 }
@@ -90,6 +110,13 @@ pub enum Deed {
     Settle,
     /// The member of this id dies.
     Crash(u64),
+    /// A client of the member of this id submits a batch.
+    Propose(u64),
+    /// The member of this id starts asking for a lease.
+    WantLease(u64),
+    Wait,
+    /// All messages so far are lost, so that their duplicates do not multiply the states.
+    Forget,
 }
 
 /// The interned members, messages and entries that states refer to by id.
@@ -99,6 +126,7 @@ pub struct World {
 }
 
 pub struct Cluster {
+    features: Features,
     budget: Budget,
     before: Vec<Deed>,
     world: Mutex<World>,
@@ -106,7 +134,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// The actions in `before` produce the initial state and do not count against `budget`.
-    pub fn new(budget: Budget, before: &[Deed]) -> Self {
+    pub fn new(features: Features, budget: Budget, before: &[Deed]) -> Self {
         let applicant = Applicant {
             slot: slot(FOUNDERS),
             boot: NEW_BOOT,
@@ -115,11 +143,29 @@ impl Cluster {
             observer: false,
         };
         let world = World { table: Table::new(applicant), pasts: Numbered::new() };
-        Self { budget, before: before.to_vec(), world: Mutex::new(world) }
+        Self { features, budget, before: before.to_vec(), world: Mutex::new(world) }
     }
 
     pub fn world(&self) -> MutexGuard<'_, World> {
         self.world.lock().expect("no other thread panicked")
+    }
+
+    fn equip(&self, mut raft: Raft) -> Local {
+        let Features { early_commit, leases } = self.features;
+        raft.set_rear_guard(early_commit);
+        raft.commit_early(early_commit);
+        raft.count_readers(early_commit || leases);
+        if leases {
+            raft.allow_leases(0);
+        }
+        Local::new(raft)
+    }
+
+    /// The work that a member's caller does at any time, without a budget.
+    fn chores(&self, state: &State) -> impl Iterator<Item = Act> + use<> {
+        let advance = Act::AdvanceLeases(state.lease_clock_ms);
+        let Features { early_commit, leases } = self.features;
+        early_commit.then_some(Act::Apply).into_iter().chain(leases.then_some(advance))
     }
 
     fn found(&self, world: &mut World) -> State {
@@ -135,11 +181,12 @@ impl Cluster {
             network: world.table.networks.number(Vec::new()),
             past: world.pasts.number(Past::default()),
             left: self.budget,
+            lease_clock_ms: 0,
         };
         for seat in 0..FOUNDERS {
             let id = MemberId(seat as u64 + 1);
             let raft = Raft::found(config(), CLUSTER, id, &founders, Now::default());
-            let local = world.table.add(Local::new(raft));
+            let local = world.table.add(self.equip(raft));
             state.seats[seat] = Seat::Alive(local);
             state = world.after(&state, seat, Act::Wake);
         }
@@ -160,13 +207,28 @@ impl Cluster {
         self.before.iter().filter(|deed| matches!(deed, Deed::Campaign(_))).count()
     }
 
+    fn proposals(&self) -> usize {
+        let before = self.before.iter().filter(|deed| matches!(deed, Deed::Propose(_)));
+        before.count() + usize::from(self.budget.proposals)
+    }
+
     fn prepare(&self, world: &mut World) -> State {
         let mut state = self.found(world);
         for deed in &self.before {
             match deed {
                 Deed::Campaign(id) => state = world.after(&state, *id as usize - 1, Act::Campaign),
                 Deed::Crash(id) => state.seats[*id as usize - 1] = Seat::Dead,
-                Deed::Settle => state = world.settle(state),
+                Deed::Settle => {
+                    state = world.settle(&self.chores(&state).collect::<Vec<_>>(), state)
+                }
+                Deed::WantLease(id) => {
+                    state = world.after(&state, *id as usize - 1, Act::WantLease(true));
+                }
+                Deed::Propose(id) => {
+                    state = world.after(&state, *id as usize - 1, Act::Propose(u8::MAX));
+                }
+                Deed::Wait => state.lease_clock_ms += WAIT_MS,
+                Deed::Forget => state.network = world.table.networks.number(Vec::new()),
             }
         }
         state
@@ -185,13 +247,16 @@ impl World {
         next
     }
 
-    fn settle(&mut self, mut state: State) -> State {
+    fn settle(&mut self, chores: &[Act], mut state: State) -> State {
         loop {
             let before = state.clone();
             for message in self.table.networks.get(state.network).clone() {
                 if let Some(seat) = self.addressee(&state, message) {
                     state = self.after(&state, seat, Act::Deliver(message));
                 }
+            }
+            for seat in 0..SEATS {
+                chores.iter().for_each(|act| state = self.after(&state, seat, *act));
             }
             if state == before {
                 return state;
@@ -269,7 +334,8 @@ impl Model for Cluster {
                 actions.push(Action::Member { seat, act: Act::Deliver(*message) });
             }
         }
-        let Budget { campaigns, time_outs, proposals, crashes, admissions } = state.left;
+        let Budget { campaigns, time_outs, proposals, crashes, admissions, .. } = state.left;
+        let Budget { transfers, reads, releases, waits, .. } = state.left;
         for seat in 0..SEATS {
             let Some(facts) = world.facts(state.seats[seat]) else { continue };
             let mut push = |is_left: bool, act: Act| {
@@ -280,11 +346,19 @@ impl Model for Cluster {
             push(campaigns > 0 && !facts.is_leader, Act::Campaign);
             push(time_outs > 0, Act::TimeOut);
             let proposal = self.budget.proposals - proposals;
-            push(proposals > 0 && facts.is_leader, Act::Propose(proposal));
+            let has_clients = facts.is_leader || self.features.early_commit;
+            push(proposals > 0 && has_clients, Act::Propose(proposal));
+            push(transfers > 0 && facts.is_leader, Act::Transfer);
+            push(reads > 0, Act::Read(world.past(state).committed.len() as u8));
+            push(releases > 0 && facts.wants_lease, Act::WantLease(false));
+            self.chores(state).for_each(|act| push(true, act));
             push(admissions > 0 && facts.is_leader, Act::Admit);
             if crashes > 0 {
                 actions.push(Action::Crash { seat });
             }
+        }
+        if waits > 0 {
+            actions.push(Action::Wait);
         }
         let has_place = state.seats[FOUNDERS] == Seat::Free;
         if has_place && world.admitted(state).is_some() {
@@ -309,11 +383,17 @@ impl Model for Cluster {
                 next.left.crashes -= 1;
                 next
             }
+            Action::Wait => {
+                let mut next = state.clone();
+                next.lease_clock_ms += WAIT_MS;
+                next.left.waits -= 1;
+                next
+            }
             Action::Start => {
                 let mut next = state.clone();
                 let id = world.admitted(state).expect("offered only then");
                 let raft = Raft::join(config(), id, Now::default());
-                next.seats[FOUNDERS] = Seat::Alive(world.table.add(Local::new(raft)));
+                next.seats[FOUNDERS] = Seat::Alive(world.table.add(self.equip(raft)));
                 next
             }
         };
@@ -329,21 +409,42 @@ impl Model for Cluster {
             always("state machine safety", |model, state| model.world().is_commit_same(state)),
             always("committed is never lost", |model, state| model.world().is_nothing_lost(state)),
         ];
+        let Features { early_commit, leases } = self.features;
+        if early_commit {
+            properties.extend([
+                always("a voter is spared", |model, state| model.world().is_a_voter_spared(state)),
+                always("reads are fresh", |model, state| !model.world().has_read(state, false)),
+            ]);
+        }
+        if leases {
+            properties.push(always("leases cover all commits", |model, state| {
+                model.world().do_leases_cover_commits(state)
+            }));
+        }
         let mut sometimes = |wanted: bool, name, condition| {
             if wanted {
                 properties.push(Property::sometimes(name, condition));
             }
         };
-        let Budget { campaigns, time_outs, proposals, admissions, .. } = self.budget;
-        let elects = campaigns > 0 || time_outs > 1;
+        let Budget { campaigns, time_outs, admissions, .. } = self.budget;
+        let elects = campaigns > 0 || time_outs > 1 || self.budget.transfers > 0;
         sometimes(elects, "a leader is elected", |model, state| {
             model.world().leaders(state) > model.leaders_before()
         });
-        sometimes(proposals > 0, "all proposals are committed", |model, state| {
-            model.world().proposals(state) == usize::from(model.budget.proposals)
+        sometimes(self.proposals() > 0, "all proposals are committed", |model, state| {
+            model.world().proposals(state) == model.proposals()
         });
         sometimes(admissions > 0, "the swap is completed", |model, state| {
             model.world().is_swapped(state)
+        });
+        sometimes(early_commit, "a follower commits early", |model, state| {
+            model.world().is_a_follower_ahead(state)
+        });
+        sometimes(self.budget.reads > 0, "a read completes", |model, state| {
+            model.world().has_read(state, true)
+        });
+        sometimes(leases, "a lease is valid", |model, state| {
+            !model.world().leases(state).is_empty()
         });
         properties
     }
@@ -372,6 +473,9 @@ fn charge(left: &mut Budget, act: Act) {
         Act::TimeOut => left.time_outs -= 1,
         Act::Propose(_) => left.proposals -= 1,
         Act::Admit => left.admissions -= 1,
-        Act::Deliver(_) | Act::Wake => {}
+        Act::Transfer => left.transfers -= 1,
+        Act::Read(_) => left.reads -= 1,
+        Act::WantLease(_) => left.releases -= 1,
+        Act::Deliver(_) | Act::Wake | Act::Apply | Act::AdvanceLeases(_) => {}
     }
 }

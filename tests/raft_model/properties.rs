@@ -1,7 +1,8 @@
-//! Raft's safety properties (figure 3), as predicates on a state and its history.
+//! Raft's safety properties (figure 3) and those of early commit and leases, as predicates on a
+//! state and its history.
 
 use crate::NEW_BOOT;
-use crate::model::{State, World};
+use crate::model::{Seat, State, World};
 
 impl World {
     /// Election safety: at most one leader in a term.
@@ -45,6 +46,46 @@ impl World {
     pub fn is_nothing_lost(&self, state: &State) -> bool {
         self.past(state).committed.iter().enumerate().all(|(at, (entry, _))| {
             self.alive(state).any(|facts| facts.log.get(at).is_some_and(|own| own.0 == *entry))
+        })
+    }
+
+    /// Each committed entry that no member has finished applying, and that may thus be fatal, is in
+    /// the log of a member that is not going to apply it.
+    pub fn is_a_voter_spared(&self, state: &State) -> bool {
+        let survived = self.alive(state).map(|facts| facts.applied_index).max().unwrap_or(0);
+        self.past(state).committed.iter().enumerate().skip(survived).all(|(at, (entry, _))| {
+            let mut spared = self.alive(state).filter(|facts| facts.commit_index <= at);
+            spared.any(|facts| facts.log.get(at).is_some_and(|own| own.0 == *entry))
+        })
+    }
+
+    /// Whether a follower has committed more than the leader of its term.
+    pub fn is_a_follower_ahead(&self, state: &State) -> bool {
+        self.alive(state).filter(|facts| facts.is_leader).any(|leader| {
+            self.alive(state)
+                .any(|it| it.term == leader.term && it.commit_index > leader.commit_index)
+        })
+    }
+
+    pub fn has_read(&self, state: &State, is_fresh: bool) -> bool {
+        self.alive(state).any(|facts| facts.was_read_fresh == Some(is_fresh))
+    }
+
+    /// The members that have a valid lease, each with the lease's index.
+    pub fn leases(&mut self, state: &State) -> Vec<(u32, usize)> {
+        let lease = |seat: &Seat| match *seat {
+            Seat::Alive(local) => Some((local, self.table.lease(local, state.lease_clock_ms)?)),
+            Seat::Free | Seat::Dead => None,
+        };
+        state.seats.iter().filter_map(lease).collect()
+    }
+
+    /// A member with a valid lease has every committed entry, at or below the lease's index.
+    pub fn do_leases_cover_commits(&mut self, state: &State) -> bool {
+        self.leases(state).into_iter().all(|(local, through)| {
+            let committed = &self.past(state).committed;
+            let log = &self.table.facts[local as usize].log;
+            committed.len() <= through && log.iter().zip(committed).all(|(own, it)| own.0 == it.0)
         })
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{
-    Applicant, Configuration, Entry, EntryBody, MemberId, Payload, Term, Ticket,
+    Applicant, Configuration, Entry, EntryBody, Index, MemberId, Millis, Payload, Term, Ticket,
 };
 use mayfly::raft::{Now, Raft};
 use rkyv::util::AlignedVec;
@@ -47,16 +47,20 @@ impl<T: Hash + Eq> Numbered<T> {
     }
 }
 
-/// A member and the number of times its clock has advanced, which the member does not expose.
+/// A member, and what its caller knows that the member does not expose.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Local {
     pub raft: Raft,
     clock_ms: u64,
+    /// The last entry that it has reported as applied.
+    applied: Index,
+    /// Whether its last read, if any, covered everything that was committed when it was submitted.
+    was_read_fresh: Option<bool>,
 }
 
 impl Local {
     pub fn new(raft: Raft) -> Self {
-        Self { raft, clock_ms: 0 }
+        Self { raft, clock_ms: 0, applied: Index::ZERO, was_read_fresh: None }
     }
 
     fn pass_time(&mut self, ms: u64) {
@@ -72,6 +76,9 @@ pub struct Facts {
     pub term: Term,
     pub is_leader: bool,
     pub commit_index: usize,
+    pub applied_index: usize,
+    pub was_read_fresh: Option<bool>,
+    pub wants_lease: bool,
     /// The interned id and the term of each log entry, starting at index 1.
     pub log: Vec<(u32, Term)>,
 }
@@ -86,6 +93,14 @@ pub enum Act {
     TimeOut,
     Propose(u8),
     Admit,
+    Transfer,
+    /// Finishes applying the committed entries.
+    Apply,
+    /// Submits a read when this many entries are committed.
+    Read(u8),
+    WantLease(bool),
+    /// Reads this time from the lease clock.
+    AdvanceLeases(u8),
 }
 
 /// The result of an event: the member's new state and the ids of the messages it sent.
@@ -104,6 +119,7 @@ pub struct Table {
     /// All messages ever sent, sorted.
     pub networks: Numbered<Vec<u32>>,
     steps: HashMap<(u32, Act), Step>,
+    leases: HashMap<(u32, u8), Option<usize>>,
     /// The process that is to replace the dead member.
     pub applicant: Applicant,
 }
@@ -117,13 +133,14 @@ impl Table {
             entries: Numbered::new(),
             networks: Numbered::new(),
             steps: HashMap::new(),
+            leases: HashMap::new(),
             applicant,
         }
     }
 
     pub fn add(&mut self, mut local: Local) -> u32 {
         local.raft.reseed(SEED);
-        let facts = self.facts_of(&local.raft);
+        let facts = self.facts_of(&local);
         let number = self.locals.number(local);
         if number as usize == self.facts.len() {
             self.facts.push(facts);
@@ -131,12 +148,13 @@ impl Table {
         number
     }
 
-    fn facts_of(&mut self, raft: &Raft) -> Facts {
+    fn facts_of(&mut self, local: &Local) -> Facts {
+        let raft = &local.raft;
         let status = raft.status();
         assert_eq!(status.first_index.0, 1, "nothing is compacted here");
         let mut log = Vec::new();
         for index in 1..=status.last_index.0 {
-            let entry = raft.entry(mayfly::raft::types::Index(index)).expect("within the log");
+            let entry = raft.entry(Index(index)).expect("within the log");
             let number = self.entries.number(Entry { at_ms: 0, seed: 0, ..entry.clone() });
             log.push((number, entry.term));
         }
@@ -145,6 +163,9 @@ impl Table {
             term: status.term,
             is_leader: raft.is_leader(),
             commit_index: status.commit_index.0 as usize,
+            applied_index: local.applied.0 as usize,
+            was_read_fresh: local.was_read_fresh,
+            wants_lease: raft.wants_lease(),
             log,
         }
     }
@@ -158,7 +179,12 @@ impl Table {
         self.act(&mut next, act);
         let mut sent = Vec::new();
         while next.raft.has_output() {
-            for message in next.raft.take_output().messages {
+            let output = next.raft.take_output();
+            for read in output.reads {
+                let is_fresh = read.index.0 >= read.ticket.0;
+                next.was_read_fresh = Some(is_fresh && next.was_read_fresh != Some(false));
+            }
+            for message in output.messages {
                 sent.push(self.messages.number(without_chance(message)));
             }
         }
@@ -187,7 +213,27 @@ impl Table {
                 local.pass_time(4 * ELECTION_TIMEOUT_MS + 1);
                 let _refused = local.raft.admit(self.applicant.clone());
             }
+            Act::Transfer => {
+                let _refused = local.raft.transfer_leadership(None);
+            }
+            Act::Apply => {
+                local.applied = local.raft.commit_index();
+                local.raft.set_applied(local.applied);
+            }
+            Act::Read(committed) => local.raft.submit_read(1, Ticket(u64::from(committed))),
+            Act::WantLease(is_wanted) => local.raft.want_lease(is_wanted),
+            Act::AdvanceLeases(now_ms) => {
+                local.raft.advance_leases(Millis::from(now_ms));
+            }
         }
+    }
+
+    /// The index of the lease that `local` would have for a read at this time.
+    pub fn lease(&mut self, local: u32, now_ms: u8) -> Option<usize> {
+        *self.leases.entry((local, now_ms)).or_insert_with(|| {
+            let lease = self.locals.get(local).raft.clone().advance_leases(Millis::from(now_ms));
+            lease.map(|lease| lease.through.0 as usize)
+        })
     }
 
     /// Adds the sent messages to `network`.
@@ -211,7 +257,7 @@ impl Table {
     }
 
     pub fn is_proposal(&self, entry: u32) -> bool {
-        matches!(self.entries.get(entry).body, EntryBody::Batch { .. })
+        matches!(self.entries.get(entry).body, EntryBody::Batch { origin, .. } if !origin.is_none())
     }
 
     pub fn sizes(&self) -> String {
