@@ -8,6 +8,7 @@ pub mod allocator;
 pub(crate) mod counting;
 pub mod lua;
 mod prefetch;
+mod streaming;
 mod threads;
 
 use std::cell::Cell;
@@ -27,6 +28,7 @@ use smallvec::SmallVec;
 
 pub use self::threads::{available_cpus, run_on, spawn, unpinned};
 pub use prefetch::{prefetch, prefetch_all, prefetch_start};
+pub use streaming::{copy_cold, to_cold_vec};
 
 /// A resource limit of this process: the current (soft) value and the maximum (hard) value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

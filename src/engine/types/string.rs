@@ -15,6 +15,7 @@ use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
 use crate::engine::number::parse_integer;
 use crate::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
+use crate::sys::{copy_cold, to_cold_vec};
 
 const _: () = assert!(size_of::<StringValue>() == 24);
 
@@ -61,9 +62,9 @@ impl StringValue {
             inline[..bytes.len()].copy_from_slice(bytes);
             Self(Repr::Inline { len: bytes.len() as u8, bytes: inline })
         } else if bytes.len() < SHARED_LEN_MIN {
-            Self(Repr::Heap(bytes.into()))
+            Self(Repr::Heap(to_cold_vec(bytes).into()))
         } else {
-            Self::from_shared(bytes.to_vec().into())
+            Self::from_shared(to_cold_vec(bytes).into())
         }
     }
 
@@ -114,7 +115,7 @@ impl StringValue {
     #[inline(always)]
     pub fn overwrite(&mut self, new: &[u8]) -> bool {
         match &mut self.0 {
-            Repr::Heap(old) if old.len() == new.len() => old.copy_from_slice(new),
+            Repr::Heap(old) if old.len() == new.len() => copy_cold(old, new),
             Repr::Inline { len, bytes }
                 if new.len() <= INLINE_MAX && maybe_integer(new).is_none() =>
             {

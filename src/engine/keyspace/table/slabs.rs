@@ -15,7 +15,7 @@ use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
 use crate::engine::types::string::StringRef;
 use crate::engine::value::{Value, ValueRef};
-use crate::sys::{prefetch, prefetch_start};
+use crate::sys::{copy_cold, prefetch, prefetch_start};
 
 const PAGE_BYTES: usize = 64 << 10;
 
@@ -299,7 +299,7 @@ impl Slabs {
     pub fn set_string(&mut self, shape: Shape, number: u32, string: &[u8]) {
         let (page, offset) = shape.locate(number);
         let end = offset + shape.len();
-        self.classes[shape.class()].pages[page][end - string.len()..end].copy_from_slice(string);
+        copy_cold(&mut self.classes[shape.class()].pages[page][end - string.len()..end], string);
     }
 
     /// Adds a record and returns its number. If it has an object, that is a placeholder.
@@ -317,7 +317,7 @@ impl Slabs {
                 *header = (key.len() as u16).to_ne_bytes();
                 let (for_key, for_string) = rest.split_at_mut(key.len());
                 for_key.copy_from_slice(key);
-                for_string.copy_from_slice(string);
+                copy_cold(for_string, string);
             }
             None => *page = key.to_vec(),
         }
