@@ -136,7 +136,7 @@ impl Batch {
     }
 
     /// Adds a command with the properties of the client that sent it.
-    #[inline]
+    #[inline(always)]
     pub fn push_of(
         &mut self,
         sender: Sender<'_>,
@@ -233,13 +233,14 @@ impl Batch {
         self.shape.push(((session >> 32) as u32).into());
     }
 
+    #[inline(always)]
     fn push_marked(&mut self, marks: u32, command: CommandId, database: u8, arguments: &[&[u8]]) {
         let count = u32::try_from(arguments.len()).expect("invariant: the parser bounds argc");
         if !self.offered.is_empty() {
             return self.push_attached(marks, command, database, arguments);
         }
-        self.shape.push((u32::from(command.0) | u32::from(database) << 16 | marks).into());
-        self.shape.push(count.into());
+        let head = u32::from(command.0) | u32::from(database) << 16 | marks;
+        self.shape.extend_from_slice(&[head.into(), count.into()]);
         for argument in arguments {
             let len = u32::try_from(argument.len()).expect("invariant: the parser bounds lengths");
             self.shape.push(len.into());
@@ -279,14 +280,17 @@ impl Batch {
     }
 
     /// Size in bytes, as counted against queue limits.
+    #[inline]
     pub fn bytes(&self) -> usize {
         self.archived_bytes() + self.attached_bytes()
     }
 
+    #[inline]
     pub fn attached_bytes(&self) -> usize {
         self.attached.iter().map(|attachment| attachment.buffer.len()).sum()
     }
 
+    #[inline]
     fn archived_bytes(&self) -> usize {
         self.shape.len() * 4 + self.blob.len()
     }

@@ -392,6 +392,7 @@ impl CommandSpec {
 
     /// Whether this command may write, given its first argument `next`. For a container, that
     /// depends on the subcommand.
+    #[inline]
     pub fn writes(&self, next: Option<&&[u8]>) -> bool {
         let is_logged = |spec: &Self| spec.flags.intersects(Flags::WRITE.union(Flags::LOGGED));
         let subcommand = || next.and_then(|name| self.subcommand(name));
@@ -400,6 +401,7 @@ impl CommandSpec {
 
     /// Like [`CommandSpec::writes`], but considers all arguments. A key or value that looks like an
     /// option is treated as one.
+    #[inline]
     pub fn changes(&self, words: &[&[u8]]) -> bool {
         let is_option = |word: &&[u8]| {
             self.changes_with.iter().any(|option| word.eq_ignore_ascii_case(option.as_bytes()))

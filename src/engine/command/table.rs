@@ -73,6 +73,8 @@ struct Table {
     specs: Vec<&'static CommandSpec>,
     /// Indexed by command id.
     traits: Vec<Traits>,
+    /// Indexed by command id.
+    names: Vec<Name>,
     /// Everything that has its own statistics: each command at its id, followed by all subcommands.
     stats: Vec<(&'static CommandSpec, Option<&'static CommandSpec>)>,
     /// A hash table from lower-case name to id, with linear probing.
@@ -110,7 +112,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
     let mut names = Vec::new();
     for (id, spec) in specs.iter().enumerate() {
         assert!(spec.name.len() <= NAME_LEN_MAX && id < SLOTS / 2);
-        let mut slot = slot_of(spec.name.as_bytes());
+        let mut slot = slot_of(words_of(spec.name.as_bytes()), spec.name.len());
         while slots[slot] != SLOT_EMPTY {
             slot = (slot + 1) % SLOTS;
         }
@@ -121,7 +123,9 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
         }
     }
     let (traits, stats) = traits_of(&specs);
-    Table { specs, traits, stats, slots, fingerprint: rapidhash_v3(&names) }
+    let fingerprint = rapidhash_v3(&names);
+    let names = specs.iter().map(|spec| Name::new(spec.name.as_bytes())).collect();
+    Table { specs, traits, names, stats, slots, fingerprint }
 });
 
 fn traits_of(
@@ -145,28 +149,58 @@ fn traits_of(
     (traits, stats)
 }
 
-/// The first slot to probe for a name. Hashes the length and two possibly overlapping machine
-/// words, after a cheap case fold. The fold can also alter non-letters, which is harmless because
-/// the final comparison is exact.
-#[inline]
-fn slot_of(name: &[u8]) -> usize {
+/// A name of up to this length is covered by its two [`words_of`].
+const WORDS_LEN_MAX: usize = 16;
+
+/// The start and the end of a name, as two machine words that may overlap.
+#[inline(always)]
+fn words_of(name: &[u8]) -> [u64; 2] {
     let word = |at: usize, len: usize| {
         let mut bytes = [0; 8];
         bytes[..len].copy_from_slice(&name[at..at + len]);
         u64::from_le_bytes(bytes)
     };
     let len = name.len();
-    let (head, tail) = match len {
-        0 => (0, 0),
-        1..4 => (u64::from(name[0]), u64::from(name[len / 2]) << 8 | u64::from(name[len - 1])),
-        4..8 => (word(0, 4), word(len - 4, 4)),
-        _ => (word(0, 8), word(len - 8, 8)),
-    };
+    match len {
+        0 => [0, 0],
+        1..4 => [u64::from(name[0]), u64::from(name[len / 2]) << 8 | u64::from(name[len - 1])],
+        4..8 => [word(0, 4), word(len - 4, 4)],
+        _ => [word(0, 8), word(len - 8, 8)],
+    }
+}
+
+/// The first slot to probe for a name. The cheap case fold can also alter non-letters, which is
+/// harmless because the final comparison is exact.
+#[inline]
+fn slot_of([head, tail]: [u64; 2], len: usize) -> usize {
     const LOWER: u64 = 0x2020_2020_2020_2020;
     let mixed = (head | LOWER).wrapping_mul(0x9e37_79b9_7f4a_7c15)
         ^ (tail | LOWER).wrapping_mul(0xbf58_476d_1ce4_e5b9).rotate_left(23)
         ^ len as u64;
     (mixed.wrapping_mul(0x94d0_49bb_1331_11eb) >> 32) as usize % SLOTS
+}
+
+/// A command's name, prepared for a comparison that ignores case.
+struct Name {
+    lower: &'static [u8],
+    words: [u64; 2],
+    /// The bits in which the words of the upper-case name differ.
+    case_bits: [u64; 2],
+}
+
+impl Name {
+    fn new(lower: &'static [u8]) -> Self {
+        let (words, upper) = (words_of(lower), words_of(&lower.to_ascii_uppercase()));
+        Self { lower, words, case_bits: [words[0] ^ upper[0], words[1] ^ upper[1]] }
+    }
+
+    #[inline(always)]
+    fn matches(&self, name: &[u8], [head, tail]: [u64; 2]) -> bool {
+        head | self.case_bits[0] == self.words[0]
+            && tail | self.case_bits[1] == self.words[1]
+            && name.len() == self.lower.len()
+            && (name.len() <= WORDS_LEN_MAX || self.lower.eq_ignore_ascii_case(name))
+    }
 }
 
 pub fn command_count() -> usize {
@@ -180,13 +214,14 @@ pub fn lookup(name: &[u8]) -> Option<CommandId> {
         return None;
     }
     let table = &*TABLE;
-    let mut slot = slot_of(name);
+    let words = words_of(name);
+    let mut slot = slot_of(words, name.len());
     loop {
         let id = table.slots[slot];
         if id == SLOT_EMPTY {
             return None;
         }
-        if table.specs[usize::from(id)].name.as_bytes().eq_ignore_ascii_case(name) {
+        if table.names[usize::from(id)].matches(name, words) {
             return Some(CommandId(id));
         }
         slot = (slot + 1) % SLOTS;

@@ -43,6 +43,7 @@ const UNAUTHENTICATED_BULK_BYTES_MAX: i64 = 16384;
 const LINE_BYTES_MAX: usize = 64 * 1024;
 
 impl Limits {
+    #[inline]
     pub fn new(bulk_bytes_max: usize, authentication: Authentication) -> Self {
         let bulk_bytes_max = i64::try_from(bulk_bytes_max).unwrap_or(i64::MAX);
         Self { words_max: ARGUMENTS_MAX, bulk_bytes_max, authentication }
@@ -108,12 +109,7 @@ impl Arguments {
     #[inline(always)]
     pub fn fill<'a>(&'a self, input: &'a [u8], slices: &mut SmallVec<[&'a [u8]; 8]>) {
         let source = if self.unquoted.is_empty() { input } else { &self.unquoted };
-        if self.ranges.len() > slices.inline_size() {
-            slices.grow(self.ranges.len());
-        }
-        for range in &self.ranges {
-            slices.push(&source[range.clone()]);
-        }
+        slices.extend(self.ranges.iter().map(|range| &source[range.clone()]));
         for (position, argument) in &self.long {
             slices[*position] = argument;
         }
@@ -124,6 +120,7 @@ impl Arguments {
         self.long.clear();
     }
 
+    #[inline]
     pub(super) fn push(&mut self, range: Range<usize>) {
         self.ranges.push(range);
     }
@@ -134,10 +131,13 @@ impl Arguments {
         self.ranges.push(start..self.unquoted.len());
     }
 
+    #[inline]
     fn clear(&mut self) {
         self.ranges.clear();
         self.unquoted.clear();
-        self.long.clear();
+        if !self.long.is_empty() {
+            self.drop_long();
+        }
     }
 }
 
@@ -197,6 +197,7 @@ impl ParseState {
 
 /// Parses one request from the start of `input`. After [`Parsed::Incomplete`], call it again once
 /// more bytes have been appended.
+#[inline]
 pub fn parse(
     input: &[u8],
     limits: &Limits,
@@ -216,6 +217,7 @@ pub fn parse(
     }
 }
 
+#[inline(always)]
 fn parse_array(
     input: &[u8],
     limits: &Limits,
@@ -298,12 +300,20 @@ enum Line {
 /// Reads the number that begins at `start` and ends with a line break.
 #[inline(always)]
 fn number_line(input: &[u8], start: usize) -> Line {
-    // Fast path for the common case: up to 18 digits followed by CRLF.
+    // Most numbers have one or two digits.
+    let digit = |byte: u8| i64::from(byte - b'0');
+    match input.get(start..start + 4) {
+        Some(&[ones @ b'0'..=b'9', b'\r', ..]) => return Line::Number(digit(ones), start + 3),
+        Some(&[tens @ b'0'..=b'9', ones @ b'0'..=b'9', b'\r', _]) => {
+            return Line::Number(digit(tens) * 10 + digit(ones), start + 4);
+        }
+        _ => {}
+    }
     let mut value: i64 = 0;
     let mut at = start;
     while let Some(&byte) = input.get(at) {
         match byte {
-            b'0'..=b'9' if at - start < 18 => value = value * 10 + i64::from(byte - b'0'),
+            b'0'..=b'9' if at - start < 18 => value = value * 10 + digit(byte),
             b'\r' if at > start => {
                 return if at + 1 < input.len() {
                     Line::Number(value, at + 2)
@@ -337,6 +347,7 @@ fn unusual_line(input: &[u8], start: usize) -> Line {
     }
 }
 
+#[inline(never)]
 fn parse_inline(input: &[u8], arguments: &mut Arguments) -> Result<Parsed, ProtocolError> {
     let Some(len) = memchr::memchr(b'\n', input) else {
         return if input.len() > LINE_BYTES_MAX {

@@ -14,7 +14,7 @@ const OUT_OF_MEMORY: &str =
     "OOM command not allowed when this node is out of memory (see 'mem_limit' in INFO memory).";
 
 /// The error with which the command is rejected, if any.
-#[inline]
+#[inline(always)]
 pub(super) fn refusal(
     session: &Session,
     spec: &'static CommandSpec,
@@ -58,7 +58,7 @@ pub(super) fn refusal(
 }
 
 /// The checks that apply only to some commands.
-#[inline]
+#[inline(always)]
 fn refusal_by_handler(
     session: &Session,
     spec: &'static CommandSpec,

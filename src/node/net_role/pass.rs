@@ -106,7 +106,7 @@ impl Pass {
     }
 
     /// Adds a client's command for the engine.
-    #[inline]
+    #[inline(always)]
     pub fn add_command(
         &mut self,
         client: &mut Client,
@@ -165,7 +165,7 @@ impl Pass {
     }
 
     /// Assigns the command that was just pushed to `client`, and submits the pass if it is full.
-    #[inline]
+    #[inline(always)]
     pub fn assign(&mut self, client: &mut Client, source: Source, env: &Env) {
         let (connection, protocol) = (client.connection, client.session.protocol);
         let tracks = client.session.tracks_next();

@@ -13,6 +13,11 @@ fn every_command_is_found_by_its_name_in_any_case() {
         let name = spec(CommandId(id)).name;
         assert_eq!(lookup(name.as_bytes()), Some(CommandId(id)), "{name}");
         assert_eq!(lookup(name.to_ascii_uppercase().as_bytes()), Some(CommandId(id)), "{name}");
+        for (at, byte) in name.bytes().enumerate() {
+            let mut other = name.as_bytes().to_vec();
+            other[at] ^= if byte.is_ascii_lowercase() { 0x80 } else { 0x20 };
+            assert_eq!(lookup(&other), None, "{name} at {at}");
+        }
     }
     for name in ["", "g", "gets", "sett", "raft\u{e}read", "a-name-that-no-command-would-have"] {
         assert_eq!(lookup(name.as_bytes()), None, "{name}");
