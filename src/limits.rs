@@ -339,6 +339,9 @@ pub const LOG_TAIL_SHARE: usize = 4;
 /// Once the log exceeds this size, entries that all members have are compacted.
 pub const LOG_SHORT_BYTES: usize = 2 << 20;
 
+/// Such entries are looked for whenever the log has grown by this much, as well as on each tick.
+pub const LOG_CHECK_BYTES: usize = 512 << 10;
+
 /// How long a core with a dedicated CPU spins before it sleeps. This is about the cost of waking it
 /// up.
 pub const SPIN_MICROS: u64 = 50;
@@ -350,8 +353,8 @@ pub const IDLE_LOG_BYTES: usize = 1 << 20;
 /// allocation.
 pub const LOG_DROP_ENTRIES: u64 = 8192;
 
-/// Empty input buffers above this size are freed.
-pub const CLIENT_INPUT_KEPT_BYTES: usize = 64 << 10;
+/// A net role keeps one empty input buffer of up to this size. Larger arguments get their own.
+pub const CLIENT_INPUT_KEPT_BYTES: usize = 256 << 10;
 
 /// How many completed passes a net role keeps in order to reuse their buffers.
 pub const SPARE_PASSES_MAX: usize = 16;

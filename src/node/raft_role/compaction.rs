@@ -9,7 +9,9 @@
 //!   short log loses its start, so that new members get a snapshot.
 
 use crate::level::{Feature, LEVELS, Level, RECEIVED};
-use crate::limits::{IDLE_LOG_BYTES, LOG_DROP_ENTRIES, LOG_SHORT_BYTES, LOG_TAIL_SHARE};
+use crate::limits::{
+    IDLE_LOG_BYTES, LOG_CHECK_BYTES, LOG_DROP_ENTRIES, LOG_SHORT_BYTES, LOG_TAIL_SHARE,
+};
 use crate::node::snapshots::outgoing::{OutgoingSnapshots, Pin};
 use crate::numbers::{Index, Seq};
 use crate::raft::{ProgressState, Raft};
@@ -45,11 +47,18 @@ pub(super) struct Compactor {
     dropping_through: Index,
     /// The size of the log when [`Self::bound_lag`] last scanned it.
     lag_measured_at: usize,
+    /// The smallest size of the log since [`Self::keep_short`] last acted.
+    shortest_bytes: usize,
 }
 
 impl Compactor {
     pub fn new() -> Self {
-        Self { compact_above: LogBudget::ZERO, dropping_through: Index::ZERO, lag_measured_at: 0 }
+        Self {
+            compact_above: LogBudget::ZERO,
+            dropping_through: Index::ZERO,
+            lag_measured_at: 0,
+            shortest_bytes: 0,
+        }
     }
 
     /// Keeps the applied part of the log within `budget`. Compaction leaves a share of the budget,
@@ -103,6 +112,21 @@ impl Compactor {
         }
         self.dropping_through = through;
         self.drop_some(raft, budget);
+    }
+
+    /// Runs [`drop_replicated`] between ticks if the log grows fast. A tick's worth of large values
+    /// can be tens of megabytes, and a log that swings by that much keeps taking page faults.
+    pub fn keep_short(
+        &mut self,
+        raft: &mut Raft,
+        outgoing: &mut OutgoingSnapshots,
+        applied: Index,
+    ) {
+        self.shortest_bytes = self.shortest_bytes.min(raft.log_bytes());
+        if raft.log_bytes() >= self.shortest_bytes + LOG_CHECK_BYTES {
+            drop_replicated(raft, outgoing, applied, false);
+            self.shortest_bytes = raft.log_bytes();
+        }
     }
 
     /// Keeps the log of an idle node no larger than the data, because beyond that size a snapshot

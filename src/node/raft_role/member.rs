@@ -65,8 +65,9 @@ impl MemberState {
         self.raft.step(message);
     }
 
-    /// Keeps the applied part of the log within `budget`.
+    /// Keeps the applied part of the log within `budget`, and short while all members keep up.
     pub fn compact(&mut self, budget: LogBudget, applied: Index) {
+        self.compactor.keep_short(&mut self.raft, &mut self.outgoing, applied);
         self.compactor.enforce_budget(&mut self.raft, &mut self.outgoing, budget, applied);
     }
 
