@@ -1,4 +1,30 @@
 //! Large reference-counted byte strings, shared by the log, stored values and in-flight replies.
+//!
+//! # Copies of a value
+//!
+//! These are the user-space copies between the socket and the keyspace, for a SET without TLS:
+//!
+//! | Value | Client's node | Any other node |
+//! |---|---|---|
+//! | Below 64 KiB | batch, archive, keyspace | keyspace |
+//! | 64 to 256 KiB | batch, archive | none |
+//! | The same, if it cannot be shared | batch, archive, keyspace | keyspace |
+//! | From 256 KiB ([attachments](crate::attachment)) | none | attachment |
+//!
+//! Requests are parsed where the kernel has put them, and payloads are sent from the log. A long
+//! argument, and a frame of 32 KiB or more, is received directly into its buffer (`net::ring`), so
+//! only its start is copied out of the ring's buffer. A smaller frame is copied whole. Each node
+//! also reads the value once for the payload's checksum; an attachment's sender does so per peer.
+//!
+//! The remaining copies have these reasons:
+//!
+//! - **Batch and archive.** The batch's buffer stays in the CPU cache, so nearly all of the cost is
+//!   in writing to the archive's fresh memory. Building the archive in place takes as long, about
+//!   4% of a cluster's CPU time with values of 8 or 64 KiB, and leaves unused capacity in the log.
+//! - **Keyspace.** A stored value would keep its whole entry alive, while only its own bytes are
+//!   accounted. So it shares the entry's buffer only if it takes 7/8 of that, and if the rest does
+//!   not push the buffer into the allocator's next size class. A value of exactly 64 or 128 KiB
+//!   would take a quarter more memory, and is copied.
 
 use std::ops::{Deref, Range};
 use std::sync::Arc;

@@ -544,6 +544,13 @@ impl FrameReader {
         Ok(Some(std::mem::take(&mut self.buffer)))
     }
 
+    /// The partial frame and the number of bytes that it lacks, once its length is known. The
+    /// caller may append up to that many, and then calls [`FrameReader::read`].
+    pub fn partial(&mut self) -> Option<(&mut AlignedVec, usize)> {
+        let missing = self.wanted? - self.buffer.len();
+        Some((&mut self.buffer, missing))
+    }
+
     fn fill_prefix(&mut self, input: &mut &[u8]) -> Result<Option<usize>, FrameError> {
         if self.wanted.is_none() {
             self.take(input, PREFIX_BYTES);

@@ -36,9 +36,8 @@
 //! 4. A request that still cannot be served fails within its timeout. This is the only step that
 //!    applies to nodes of the first release, which cannot relay.
 //!
-//! Links receive into the ring's shared buffers, and copy the bytes once into an aligned buffer
-//! that lives as long as the frame's entries. Copying 16 KiB at a time is cheaper than a separate
-//! receive for each frame.
+//! Each frame gets an aligned buffer that lives as long as its entries. A small frame is copied
+//! there from the ring's buffers, and a large one is received there directly.
 
 mod attachments;
 mod authentication;
@@ -53,6 +52,7 @@ mod messages;
 mod relay;
 mod report;
 mod resolve;
+mod split;
 mod warnings;
 
 use std::sync::Arc;
@@ -484,7 +484,9 @@ impl Links {
                 None => self.greet(ring, connection, &mut bytes)?,
             }
         }
-        Ok(())
+        let Some((position, purpose)) = self.find(connection) else { return Ok(()) };
+        let frame = self.peers[position].link_mut(purpose).receive_rest(ring)?;
+        frame.map_or(Ok(()), |frame| self.on_frame(ring, position, purpose, frame))
     }
 
     /// Reads the hello on an accepted connection, then binds the connection to its member or

@@ -74,8 +74,9 @@ impl Payload {
     /// Wraps a slice of `buffer` and computes its checksum. Panics if the slice is misaligned.
     #[doc(hidden)]
     pub fn part(buffer: &Arc<AlignedVec>, start: usize, len: usize) -> Self {
+        assert!(start.is_multiple_of(PAYLOAD_ALIGNMENT), "the part is aligned");
         let checksum = crc32fast::hash(&buffer[start..start + len]);
-        Self::from_frame(buffer, start, len, checksum).expect("the part is aligned")
+        Self { buffer: Arc::clone(buffer), start, len, checksum, attached: None }
     }
 
     /// Adds the attachments that the payload references.

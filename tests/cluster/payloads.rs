@@ -10,7 +10,11 @@ use crate::permit;
 use crate::wait::{self, LONG};
 use crate::writers::SetOnDrop;
 
-on_both_layouts!(long_values_stop_nobody, what_a_dying_node_has_half_sent_is_dropped,);
+on_both_layouts!(
+    long_values_stop_nobody,
+    what_a_dying_node_has_half_sent_is_dropped,
+    pipelined_values_of_any_size_arrive_intact,
+);
 
 const LEN: usize = 100 << 20;
 
@@ -92,6 +96,29 @@ fn long_values_stop_nobody(layout: Layout) {
     }
     assert_eq!(terms(&cluster), before);
     cluster.check_alive();
+    check_same_digests(&cluster, &[0, 1, 2]);
+}
+
+/// The sizes are around those at which values take another path from the socket to the keyspace.
+fn pipelined_values_of_any_size_arrive_intact(layout: Layout) {
+    let cluster = start(layout);
+    let sizes = [1, 4, 8, 16, 32, 64, 78, 128, 256].map(|kibibytes| kibibytes << 10);
+    let sizes = sizes.iter().flat_map(|len| [len - 1, *len, len + 1]);
+    let sizes: Vec<usize> = [1000; 100].into_iter().chain(sizes).collect();
+    let value = |key: usize, round: usize| -> Vec<u8> {
+        (0..sizes[key]).map(|at| ((at + key) % 251 + round) as u8).collect()
+    };
+    for (round, node) in [0, 0, 1, 1, 2, 2].into_iter().enumerate() {
+        let mut client = cluster.client(node);
+        let set = |key: usize| encode(&[b"SET", key.to_string().as_bytes(), &value(key, round)]);
+        client.send(&(0..sizes.len()).flat_map(set).collect::<Vec<u8>>()).unwrap();
+        sizes.iter().for_each(|_| assert_eq!(client.receive().unwrap(), Value::ok()));
+        let mut reader = cluster.client((node + round % 2) % 3);
+        for key in 0..sizes.len() {
+            let is_equal = reader.call(&format!("GET {key}")) == Value::Bulk(value(key, round));
+            assert!(is_equal, "{} bytes in round {round}", sizes[key]);
+        }
+    }
     check_same_digests(&cluster, &[0, 1, 2]);
 }
 

@@ -6,8 +6,16 @@ use super::resolve::Route;
 use crate::level::Level;
 use crate::limits::{HANDSHAKE_MS_MAX, REFUSED_DIAL_MS_MAX};
 use crate::net::frame::{FrameError, FrameReader, Purpose};
-use crate::net::ring::Connection;
+use crate::net::ring::{Connection, Ring};
 use crate::numbers::Millis;
+
+/// Frames of at least this size are received directly. Copying a smaller one costs less than a
+/// system call.
+const DIRECT_FRAME_BYTES_MIN: usize = 32 << 10;
+
+/// What a direct receive reads after its frame: a few small frames, and the start of the next large
+/// one.
+const FRAME_AHEAD_BYTES: usize = 2 << 10;
 
 pub(super) struct Link {
     pub(super) purpose: Purpose,
@@ -249,6 +257,22 @@ impl Link {
     /// Delays the next attempt until at least `dial_at_ms`.
     pub(super) fn postpone(&mut self, dial_at_ms: Millis) {
         self.dial_at_ms = self.dial_at_ms.max(dial_at_ms);
+    }
+
+    /// Receives the rest of a large frame directly into its buffer. Returns the frame if that
+    /// completes it.
+    pub(super) fn receive_rest(
+        &mut self,
+        ring: &mut Ring,
+    ) -> Result<Option<AlignedVec>, FrameError> {
+        let State::Open { connection, reader } = &mut self.state else { return Ok(None) };
+        match reader.partial() {
+            Some((frame, missing)) if frame.len() + missing >= DIRECT_FRAME_BYTES_MIN => {
+                ring.receive_into(*connection, frame, missing, FRAME_AHEAD_BYTES);
+                reader.read(&mut &[][..])
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Reads the next frame. Precondition: the bytes came over the connection of this link.

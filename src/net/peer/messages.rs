@@ -2,6 +2,7 @@
 
 use super::error::LinkError;
 use super::relay::Routing;
+use super::split::split;
 use super::{LinkEvent, Links, send};
 use crate::level::Feature;
 use crate::limits::PEER_QUEUE_BYTES_MAX;
@@ -24,7 +25,7 @@ impl Links {
                 }
                 self.send_attached(ring, connection, &message);
                 let encode = if is_compact { encode_direct } else { encode_message };
-                send(ring, connection, encode(self.identity.cluster, message));
+                split(message, |part| send(ring, connection, encode(self.identity.cluster, part)));
             }
             Some(_) => self.counters.dropped_messages += 1,
             None => self.send_via_relay(ring, message),

@@ -157,12 +157,16 @@ impl Endpoint {
     /// Whether to receive from the peer.
     pub(super) fn receives(&self) -> bool {
         self.flow == Flow::Open
-            && matches!(self.stage, Stage::Open)
+            && self.is_open()
             && !matches!(&self.layer, Layer::Tls(tls) if tls.is_backed_up())
     }
 
     pub(super) fn is_sending(&self) -> bool {
         self.sending
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.stage, Stage::Open)
     }
 
     pub(super) fn is_closing(&self) -> bool {

@@ -304,9 +304,10 @@ impl Epoll {
             }
             Ok(len) => {
                 // A short read means that the socket is drained. New input will trigger a new edge.
-                epoll.is_readable = len == self.buffer.len() || epoll.is_read_to_the_end;
+                let is_full = len == self.buffer.len();
+                epoll.is_readable = is_full || epoll.is_read_to_the_end;
                 let may_have_more = epoll.is_readable;
-                ring.on_received(index, &self.buffer[..len], handle);
+                ring.on_received(index, &self.buffer[..len], is_full, handle);
                 return may_have_more;
             }
             Err(error) => match error.kind() {

@@ -19,7 +19,7 @@
 //!
 //! A driver looks only at connections that the ring has marked dirty. With both drivers, all input
 //! goes through `Ring::on_received` and all output through `Endpoint::next_send`. TLS hooks in
-//! at these two points (`layer`).
+//! at these two points (`layer`). An owner can receive large items into its own buffers (`direct`).
 //!
 //! Invariants:
 //! - A slot is reused only after the kernel has completed its last operation on it. So the kernel
@@ -32,6 +32,7 @@
 //!   else here is bounded by the number of sockets.
 
 mod bell;
+mod direct;
 mod endpoint;
 mod epoll;
 mod handshake_workers;
@@ -52,6 +53,7 @@ use socket2::Socket;
 
 pub use super::compat::Shakers;
 pub use bell::Doorbell;
+pub use direct::{AHEAD_BYTES_MAX, Appendable};
 pub use handshake_workers::HandshakeWorkers;
 pub use interface::{Interface, Io, NoUring, probe};
 pub use layer::{Failure, SharedSession};
@@ -62,6 +64,7 @@ use crate::raft::types::Payload;
 use crate::shared_bytes::SharedBytes;
 use crate::sys::has_hung_up;
 use crate::tls::Refusal;
+use direct::Direct;
 use endpoint::{Endpoint, FinalEvent, Flow, Stage};
 use layer::{Handshakes, Layer};
 
@@ -201,6 +204,7 @@ pub struct Ring<Tail: ?Sized = [()]> {
     /// Connections that may be ready to be released.
     finished: Vec<u32>,
     spares: Vec<Vec<u8>>,
+    direct: Direct,
     bell: Doorbell,
     handshakes: Handshakes,
     _tail: Tail,
@@ -216,6 +220,7 @@ impl Ring<[(); 0]> {
             dirty: Vec::new(),
             finished: Vec::new(),
             spares: Vec::new(),
+            direct: Direct::default(),
             bell,
             handshakes: Handshakes::new(),
             _tail: [],
@@ -438,15 +443,18 @@ impl Ring {
         }
     }
 
-    /// Dispatches bytes that a driver received on an open connection.
+    /// Dispatches bytes that a driver received on an open connection. `is_full` says that they
+    /// filled its buffer.
     fn on_received(
         &mut self,
         index: u32,
         bytes: &[u8],
+        is_full: bool,
         handle: &mut impl FnMut(&mut Self, Event<'_>),
     ) {
         let connection = self.connection(index);
         match self.endpoint(index).layer {
+            Layer::Plain if is_full => self.on_full_buffer(connection, bytes, handle),
             Layer::Plain => handle(self, Event::Received { connection, bytes }),
             _ => self.on_layer_received(connection, bytes, handle),
         }

@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::mem::{self, ManuallyDrop};
 use std::os::fd::{AsRawFd, FromRawFd};
+use std::ptr;
 use std::time::Duration;
 
 use io_uring::types::{CancelBuilder, Fd, Napi};
@@ -77,10 +78,25 @@ pub(super) struct Operations {
     receive: Multishot,
     /// The receive has delivered data since it was armed.
     has_received: bool,
+    /// How many more receives complete only once, so that the owner can receive directly in
+    /// between.
+    single_receives: u8,
+    /// The armed multishot receive is to be replaced by single ones.
+    must_switch: bool,
     /// Operations whose final completion has not arrived. The slot is reused only when this is 0.
     pub(super) in_flight: u32,
     /// All operations have been cancelled, because the connection is closing.
     are_canceled: bool,
+}
+
+impl Operations {
+    /// Makes the next `count` receives single ones. Returns whether no receive is in flight, as is
+    /// always the case with epoll. Otherwise the driver must be told to cancel the multishot one.
+    pub(super) fn switch_to_single(&mut self, count: u8) -> bool {
+        self.single_receives = count;
+        self.must_switch = self.receive == Multishot::Armed;
+        self.receive == Multishot::Idle
+    }
 }
 
 /// An operation that completes many times: a receive or an accept.
@@ -220,13 +236,8 @@ impl Uring {
             return Next::GoOn;
         }
         match (endpoint.uring.receive, endpoint.receives()) {
-            (Multishot::Idle, true) => {
-                endpoint.uring.receive = Multishot::Armed;
-                endpoint.uring.has_received = false;
-                let receive = opcode::RecvMulti::new(Fd(endpoint.fd()), BUFFER_GROUP).build();
-                self.push_for(endpoint, receive, Operation::Receive, index);
-            }
-            (Multishot::Armed, false) => {
+            (Multishot::Idle, true) => self.start_receive(index, endpoint),
+            (Multishot::Armed, receives) if !receives || endpoint.uring.must_switch => {
                 endpoint.uring.receive = Multishot::Canceling;
                 self.cancel(index, endpoint, Operation::Receive);
             }
@@ -237,6 +248,21 @@ impl Uring {
         }
         // All output is sent.
         if matches!(endpoint.stage, Stage::Draining) { Next::Close } else { Next::GoOn }
+    }
+
+    fn start_receive(&mut self, index: u32, endpoint: &mut Endpoint) {
+        let (fd, operations) = (Fd(endpoint.fd()), &mut endpoint.uring);
+        operations.receive = Multishot::Armed;
+        (operations.has_received, operations.must_switch) = (false, false);
+        let receive = match operations.single_receives.checked_sub(1) {
+            Some(left) => {
+                operations.single_receives = left;
+                let single = opcode::Recv::new(fd, ptr::null_mut(), 0).buf_group(BUFFER_GROUP);
+                single.build().flags(squeue::Flags::BUFFER_SELECT)
+            }
+            None => opcode::RecvMulti::new(fd, BUFFER_GROUP).build(),
+        };
+        self.push_for(endpoint, receive, Operation::Receive, index);
     }
 
     fn start_connect(&mut self, index: u32, endpoint: &mut Endpoint) {

@@ -12,7 +12,7 @@ use crate::attachment::{ATTACHED_LEN_MIN, Attachment, AttachmentId};
 use crate::engine::command::{lookup, spec};
 use crate::level::Feature;
 use crate::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
-use crate::net::ring::Ring;
+use crate::net::ring::{AHEAD_BYTES_MAX, Connection, Ring};
 use crate::node::runtime::mailbox::ToRaft;
 
 use super::clients::{Client, Hold};
@@ -20,7 +20,7 @@ use super::dispatch::Dispatched;
 use super::env::Env;
 use super::pass::Pass;
 
-const CRLF_BYTES: usize = 2;
+pub(super) const CRLF_BYTES: usize = 2;
 
 /// A client must send this much of a request before memory is reserved for the rest.
 const RESERVE_AFTER_BYTES: usize = 8 << 10;
@@ -36,8 +36,10 @@ pub(super) struct PartialArgument {
     /// Its offset in the client's input.
     start: usize,
     buffer: AlignedVec,
-    /// Its full length, including the trailing CRLF.
-    expected: usize,
+    len: usize,
+    /// How much of the trailing CRLF is still to be skipped. Keeping it would push an argument of a
+    /// round size into the allocator's next size class.
+    crlf_left: usize,
 }
 
 impl PartialArgument {
@@ -46,13 +48,21 @@ impl PartialArgument {
         self.buffer.len()
     }
 
+    /// Receives directly from the socket. Returns the number of bytes.
+    pub fn receive_rest(&mut self, ring: &mut Ring, connection: Connection) -> usize {
+        let missing = self.len - self.buffer.len();
+        ring.receive_into(connection, &mut self.buffer, missing, AHEAD_BYTES_MAX)
+    }
+
     /// Consumes bytes from the start of `input`. Returns whether the argument is complete.
     fn fill(&mut self, input: &mut &[u8]) -> bool {
-        let count = (self.expected - self.buffer.len()).min(input.len());
+        let count = (self.len - self.buffer.len()).min(input.len());
         let (taken, rest) = input.split_at(count);
         self.buffer.extend_from_slice(taken);
-        *input = rest;
-        self.buffer.len() == self.expected
+        let skipped = self.crlf_left.min(rest.len());
+        self.crlf_left -= skipped;
+        *input = &rest[skipped..];
+        self.crlf_left == 0
     }
 }
 
@@ -61,8 +71,7 @@ impl Attachments {
     /// case the remaining bytes are in the client's input.
     pub fn receive(&mut self, client: &mut Client, mut bytes: &[u8], env: &Env) -> bool {
         let complete = client.partial_argument.take_if(|partial| partial.fill(&mut bytes));
-        let Some(PartialArgument { start, mut buffer, expected }) = complete else { return false };
-        buffer.resize(expected - CRLF_BYTES, 0);
+        let Some(PartialArgument { start, buffer, .. }) = complete else { return false };
         self.created += 1;
         let process = u128::from(env.shared.boot as u64) << 64;
         let number = u64::from(env.stream) << 48 | self.created;
@@ -101,12 +110,12 @@ fn move_to_own_buffer(client: &mut Client, env: &Env) {
         return;
     }
     client.parse.take_cut();
-    let expected = len + CRLF_BYTES;
     // The kernel commits the buffer's pages only as they are filled.
-    let mut buffer = AlignedVec::with_capacity(expected);
-    buffer.extend_from_slice(&client.input[start..]);
+    let buffer = AlignedVec::with_capacity(len);
+    let mut partial = PartialArgument { start, buffer, len, crlf_left: CRLF_BYTES };
+    partial.fill(&mut &client.input[start..]);
     client.input.truncate(start);
-    client.partial_argument = Some(PartialArgument { start, buffer, expected });
+    client.partial_argument = Some(partial);
 }
 
 /// Offers the command's attachments to the batch that it will enter, so that the batch refers to

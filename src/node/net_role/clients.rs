@@ -19,7 +19,7 @@ use super::tracking::Tracker;
 /// To run a client's commands, the role takes the client out of the table and puts it back after.
 /// Lookups do not find it in between.
 #[derive(Default)]
-pub(super) struct Clients(Vec<Option<Client>>);
+pub(super) struct Clients(Vec<Option<Box<Client>>>);
 
 pub(super) struct Client {
     pub connection: Connection,
@@ -90,38 +90,38 @@ impl Clients {
         if self.0.len() <= index {
             self.0.resize_with(index + 1, || None);
         }
-        self.put_back(client);
+        self.put_back(Box::new(client));
     }
 
     #[inline]
     pub fn get(&self, connection: Connection) -> Option<&Client> {
-        self.0.get(connection.index())?.as_ref().filter(|client| client.connection == connection)
+        self.0.get(connection.index())?.as_deref().filter(|client| client.connection == connection)
     }
 
     #[inline]
     pub fn get_mut(&mut self, connection: Connection) -> Option<&mut Client> {
-        let client = self.0.get_mut(connection.index())?.as_mut()?;
+        let client = self.0.get_mut(connection.index())?.as_deref_mut()?;
         (client.connection == connection).then_some(client)
     }
 
     #[inline]
-    pub fn take(&mut self, connection: Connection) -> Option<Client> {
+    pub fn take(&mut self, connection: Connection) -> Option<Box<Client>> {
         let entry = self.0.get_mut(connection.index())?;
         if entry.as_ref()?.connection == connection { entry.take() } else { None }
     }
 
     #[inline]
-    pub fn put_back(&mut self, client: Client) {
+    pub fn put_back(&mut self, client: Box<Client>) {
         let index = client.connection.index();
         self.0[index] = Some(client);
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Client> {
-        self.0.iter().flatten()
+        self.0.iter().filter_map(Option::as_deref)
     }
 
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Client> {
-        self.0.iter_mut().flatten()
+        self.0.iter_mut().filter_map(Option::as_deref_mut)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -155,7 +155,7 @@ impl Client {
     /// Whether the next command in its input may be parsed.
     #[inline]
     pub fn may_parse(&self) -> bool {
-        self.hold == Hold::None && self.closing != Closing::AfterReplies
+        matches!(self.hold, Hold::None) && self.closing != Closing::AfterReplies
     }
 
     #[inline]

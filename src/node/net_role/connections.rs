@@ -10,7 +10,7 @@ use crate::node::runtime::mailbox::ToNet;
 use crate::node::session::{ListenerKind, Session};
 
 use super::clients::{Client, Closing, Hold};
-use super::{NetRole, access, attachments, pipeline, pubsub, replicas, tracking};
+use super::{NetRole, access, pipeline, pubsub, replicas, tracking};
 
 /// Shown for a socket whose address the kernel no longer reports.
 const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
@@ -84,20 +84,10 @@ impl NetRole {
             client.has_sent = true;
             access::check_tls_client(ring, &mut client, &self.users, &self.env);
         }
-        if client.closing != Closing::No {
-            // Bytes that follow the last accepted command are dropped.
-        } else if client.partial_argument.is_some() {
-            if self.attachments.receive(&mut client, bytes, &self.env) {
-                self.parse_input(ring, &mut client);
-            }
-        } else if client.hold == Hold::None && client.input.is_empty() {
-            let consumed = self.parse(ring, &mut client, bytes);
-            client.input.extend_from_slice(&bytes[consumed..]);
-        } else {
-            client.input.extend_from_slice(bytes);
-            self.parse_input(ring, &mut client);
+        // Bytes that follow the last accepted command are dropped.
+        if client.closing == Closing::No {
+            self.receive(ring, &mut client, bytes);
         }
-        attachments::reserve_for_partial_argument(&mut client, &self.env);
         let input_bytes = client.input.len() + client.parse.long_bytes();
         if input_bytes > self.env.settings.client_query_buffer_limit {
             log::warn!("closing client {}: client-query-buffer-limit exceeded", client.session.id);

@@ -8,7 +8,6 @@ use crate::engine::command::{
     CommandId, CommandSpec, Handler, NodeCommand, SessionCommand, lookup, spec, stat_slot,
 };
 use crate::engine::error::CommandError;
-use crate::limits::CLIENT_INPUT_KEPT_BYTES;
 use crate::net::resp::{Limits, Parsed, parse};
 use crate::net::ring::Ring;
 use crate::node::commands;
@@ -26,20 +25,6 @@ pub(super) enum Dispatched {
 }
 
 impl NetRole {
-    /// Runs the commands in the client's input buffer.
-    pub(super) fn parse_input(&mut self, ring: &mut Ring, client: &mut Client) {
-        if client.input.is_empty() || !client.may_parse() {
-            return;
-        }
-        let input = std::mem::take(&mut client.input);
-        let consumed = self.parse(ring, client, &input);
-        client.input = input;
-        client.input.drain(..consumed);
-        if client.input.is_empty() && client.input.capacity() > CLIENT_INPUT_KEPT_BYTES {
-            client.input = Vec::new();
-        }
-    }
-
     /// Runs the commands at the start of `input`. Returns the number of bytes consumed.
     pub(super) fn parse(&mut self, ring: &mut Ring, client: &mut Client, input: &[u8]) -> usize {
         let mut found = std::mem::take(&mut self.scratch_argv);
@@ -147,7 +132,8 @@ impl NetRole {
         if !self.admit(ring, client, (id, spec), argv) {
             return Dispatched::Done;
         }
-        let is_queued = self.try_queue(ring, client, id, spec, argv);
+        let is_queued =
+            client.session.transaction.is_some() && self.try_queue(ring, client, id, spec, argv);
         match spec.handler {
             _ if is_queued => {}
             Handler::Engine(_) => self.pass.add_command(client, id, spec, argv, &self.env),
@@ -183,6 +169,7 @@ impl NetRole {
     }
 
     /// Returns whether a command may be run or queued. If not, it has been answered.
+    #[inline(always)]
     fn admit(
         &mut self,
         ring: &mut Ring,
@@ -191,11 +178,25 @@ impl NetRole {
         argv: &[&[u8]],
     ) -> bool {
         let session = &client.session;
-        let refusal =
-            admission::refusal(session, spec, argv, &self.users, &self.env).or_else(|| {
-                let is_queuing = session.transaction.is_some();
-                is_queuing.then(|| Transaction::check(spec, &argv[1..]).err()).flatten()
-            });
+        let refusal = admission::refusal(session, spec, argv, &self.users, &self.env);
+        refusal.is_none() && session.transaction.is_none() && !self.env.shared.long_script.is_busy()
+            || self.admit_or_refuse(ring, client, (id, spec), argv, refusal)
+    }
+
+    /// The rest of [`Self::admit`], which few commands need.
+    #[inline(never)]
+    fn admit_or_refuse(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        (id, spec): (CommandId, &'static CommandSpec),
+        argv: &[&[u8]],
+        refusal: Option<CommandError>,
+    ) -> bool {
+        let refusal = refusal.or_else(|| {
+            let is_queuing = client.session.transaction.is_some();
+            is_queuing.then(|| Transaction::check(spec, &argv[1..]).err()).flatten()
+        });
         let refusal = match refusal {
             Some(refusal) => refusal,
             None if !self.env.shared.long_script.is_busy() => return true,

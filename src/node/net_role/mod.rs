@@ -5,7 +5,7 @@
 //!
 //! [`NetRole`] owns the components listed in its fields. It only moves requests between them:
 //!
-//! 1. `connections` accepts clients and receives their bytes.
+//! 1. `connections` accepts clients, and `input` receives their bytes.
 //! 2. `dispatch` parses each command, checks it (`admission`) and routes it: to the client's open
 //!    `transaction`, to `local_commands` if the node answers it itself, or else into the `pass`.
 //! 3. [`NetRole::turn`] submits the pass and handles the messages from other roles.
@@ -31,6 +31,7 @@ mod connections;
 mod dispatch;
 mod drain;
 mod env;
+mod input;
 mod local_commands;
 mod migrations;
 mod monitor;
@@ -113,6 +114,8 @@ pub struct NetRole {
     /// Buffers that every command reuses.
     scratch_reply: Reply,
     scratch_argv: Arguments,
+    /// An empty input buffer for the next client that needs one.
+    spare_input: Vec<u8>,
 }
 
 impl NetRole {
@@ -147,6 +150,7 @@ impl NetRole {
             next_net: 0,
             scratch_reply: Reply::default(),
             scratch_argv: Arguments::default(),
+            spare_input: Vec::new(),
             env,
         };
         tracking::report_table_limit(&role.env);

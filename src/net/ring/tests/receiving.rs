@@ -13,6 +13,7 @@ on_every_driver!(
     bytes_after_urgent_data_are_received,
     input_of_any_length_is_received_without_a_further_edge,
     a_flooding_client_does_not_starve_others,
+    direct_receives_keep_the_order_of_the_input,
 );
 
 fn every_connection_gets_its_own_bytes_back(driver: Interface) {
@@ -236,6 +237,46 @@ fn a_flooding_client_does_not_starve_others(driver: Interface) {
         };
         drive(ring, &mut closed, ended, |closed, _| *closed >= 1);
         flood.join().unwrap();
+    })
+    .join()
+    .unwrap();
+}
+
+fn direct_receives_keep_the_order_of_the_input(driver: Interface) {
+    #[derive(Default)]
+    struct Input {
+        bytes: Vec<u8>,
+        direct_bytes: usize,
+        has_ended: bool,
+    }
+    on_core(driver, |ring| {
+        let (connection, mut stream) = pair(ring);
+        let (mut input, mut sent, mut requests) = (Input::default(), Vec::new(), 0);
+        // Short input between the bursts makes io_uring switch back to a multishot receive.
+        for len in [[40_000; 20], [7; 20], [40_001; 20]].concat() {
+            sent.extend(pattern(len));
+            stream.write_all(&sent[sent.len() - len..]).unwrap();
+            let is_last = sent.len() == 20 * (40_000 + 7 + 40_001);
+            if is_last {
+                stream.shutdown(Shutdown::Write).unwrap();
+            }
+            let take = |input: &mut Input, ring: &mut Ring, event: Event<'_>| match event {
+                Event::Received { bytes, .. } => {
+                    input.bytes.extend_from_slice(bytes);
+                    requests += 1;
+                    let (count, ahead) = (requests % 5 * 3001, requests % 3 * 700);
+                    let received = ring.receive_into(connection, &mut input.bytes, count, ahead);
+                    assert!(received <= count);
+                    assert_eq!(ring.receive_into(connection, &mut input.bytes, 1, 1), 0);
+                    input.direct_bytes += received;
+                }
+                Event::Ended { .. } => input.has_ended = true,
+                event => panic!("{event:?}"),
+            };
+            let is_all = |input: &Input| input.bytes.len() >= sent.len();
+            drive(ring, &mut input, take, |input, _| is_all(input) && input.has_ended == is_last);
+        }
+        assert!(input.bytes == sent && input.direct_bytes > sent.len() / 4);
     })
     .join()
     .unwrap();

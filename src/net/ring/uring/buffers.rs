@@ -149,9 +149,13 @@ pub(super) struct Loan<'a> {
 }
 
 impl Loan<'_> {
+    pub(super) fn capacity(&self) -> usize {
+        self.buffers.shape.bytes as usize
+    }
+
     /// The bytes of a receive that completed with `len`.
     pub(super) fn bytes(&self, len: usize) -> &[u8] {
-        assert!(len <= self.buffers.shape.bytes as usize);
+        assert!(len <= self.capacity());
         // SAFETY: the buffer has `shape.bytes` bytes, all initialised (allocated zeroed), and the
         // kernel does not write to it while it is lent.
         unsafe { slice::from_raw_parts(self.buffers.address(self.id), len) }

@@ -10,7 +10,6 @@ use io_uring::{EnterFlags, cqueue, opcode};
 use socket2::Socket;
 
 use super::{Multishot, Operation, Uring};
-use crate::net::ring::endpoint::Stage;
 use crate::net::ring::{ACCEPT_BACKOFF, Event, Listener, Ring};
 use crate::net::socket::address_of;
 
@@ -123,7 +122,7 @@ impl Uring {
     ) {
         let result = completion.result();
         let endpoint = ring.endpoint(index);
-        let is_open = matches!(endpoint.stage, Stage::Open);
+        let is_open = endpoint.is_open();
         endpoint.uring.has_received |= result > 0;
         if !cqueue::more(completion.flags()) {
             // Unless the peer has closed its side, the receive is rearmed, either immediately or
@@ -139,7 +138,8 @@ impl Uring {
         let loan = cqueue::buffer_select(completion.flags()).map(lend);
         match (result, &loan) {
             (len @ 1.., Some(loan)) if is_open => {
-                ring.on_received(index, loan.bytes(len as usize), handle);
+                let is_full = len as usize == loan.capacity();
+                ring.on_received(index, loan.bytes(len as usize), is_full, handle);
             }
             (0, _) if is_open => ring.on_ended(ring.connection(index), handle),
             (0.., _) => {}

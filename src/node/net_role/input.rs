@@ -1,0 +1,80 @@
+//! Takes a client's bytes from the ring to the parser.
+//!
+//! Whole requests are parsed in the ring's buffer. Only a request that is incomplete or has to wait
+//! is copied to the client's input buffer, and the rest of a long argument is received there
+//! directly. A client has that buffer only while it is not empty, so usually all clients take turns
+//! with the same one, which stays in the CPU cache.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::limits::CLIENT_INPUT_KEPT_BYTES;
+use crate::net::ring::{AHEAD_BYTES_MAX, Ring};
+
+use super::NetRole;
+use super::attachments::{self, CRLF_BYTES};
+use super::clients::Client;
+
+/// The rest of an argument of at least this length is received directly.
+const DIRECT_ARGUMENT_BYTES_MIN: usize = 4 << 10;
+
+impl NetRole {
+    /// Runs the commands that `bytes` completes, and keeps the rest.
+    pub(super) fn receive(&mut self, ring: &mut Ring, client: &mut Client, mut bytes: &[u8]) {
+        if client.partial_argument.is_some() {
+            if self.attachments.receive(client, bytes, &self.env) {
+                self.parse_input(ring, client);
+            }
+        } else if client.input.is_empty() {
+            if client.may_parse() {
+                bytes = &bytes[self.parse(ring, client, bytes)..];
+            }
+            if bytes.is_empty() {
+                return;
+            }
+            client.input = std::mem::take(&mut self.spare_input);
+            client.input.extend_from_slice(bytes);
+        } else {
+            client.input.extend_from_slice(bytes);
+            self.parse_input(ring, client);
+        }
+        attachments::reserve_for_partial_argument(client, &self.env);
+        self.receive_rest_of_argument(ring, client);
+    }
+
+    fn receive_rest_of_argument(&mut self, ring: &mut Ring, client: &mut Client) {
+        let received = if let Some(partial) = &mut client.partial_argument {
+            partial.receive_rest(ring, client.connection)
+        } else if let Some(cut) = client.parse.cut()
+            && cut.len() >= DIRECT_ARGUMENT_BYTES_MIN
+            && let missing @ 1.. = (cut.end + CRLF_BYTES).saturating_sub(client.input.len())
+        {
+            ring.receive_into(client.connection, &mut client.input, missing, AHEAD_BYTES_MAX)
+        } else {
+            0
+        };
+        if received > 0 {
+            self.env.shared.clients.input_bytes.fetch_add(received as u64, Relaxed);
+            // The CRLF of a partial argument is still to come.
+            if client.partial_argument.is_none() {
+                self.parse_input(ring, client);
+            }
+        }
+    }
+
+    /// Runs the commands in the client's input buffer.
+    pub(super) fn parse_input(&mut self, ring: &mut Ring, client: &mut Client) {
+        if client.input.is_empty() || !client.may_parse() {
+            return;
+        }
+        let mut input = std::mem::take(&mut client.input);
+        let consumed = self.parse(ring, client, &input);
+        input.drain(..consumed);
+        if !input.is_empty() {
+            client.input = input;
+        } else if (self.spare_input.capacity()..=CLIENT_INPUT_KEPT_BYTES)
+            .contains(&input.capacity())
+        {
+            self.spare_input = input;
+        }
+    }
+}
