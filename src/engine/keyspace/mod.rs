@@ -37,6 +37,7 @@ mod watch;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
+use super::bytes::are_same;
 use super::error::CommandError;
 use super::notifications::EventClasses;
 use super::value::{Kind, Readable, Value, ValueRef};
@@ -53,6 +54,7 @@ pub use interest::{Place, SessionId, WatchError, Watching};
 pub(super) use journal::{Change, Journal, Note, Removed};
 use memory::Account;
 pub use parts::Part;
+pub(super) use prefetch::Hint;
 pub use prefetch::WARM_RUN;
 pub(super) use scan::digest_of;
 use sharing::Sharing;
@@ -91,6 +93,7 @@ pub struct Keyspace {
     usage: Usage,
     sharing: Sharing,
     counting: Counting,
+    hint: Cell<Hint>,
     hits: Cell<u64>,
     misses: Cell<u64>,
     expired: u64,
@@ -156,6 +159,7 @@ impl Keyspace {
             usage: Usage::default(),
             sharing: Sharing::default(),
             counting: Counting::default(),
+            hint: Cell::default(),
             hits: Cell::new(0),
             misses: Cell::new(0),
             expired: 0,
@@ -231,7 +235,11 @@ impl Keyspace {
     /// Looks up a live entry without counting a hit or miss.
     #[inline]
     pub fn peek(&self, database: u8, key: &[u8]) -> Option<EntryRef<'_>> {
-        let entry = self.databases[usize::from(database)].table.find(self.hash(key), key)?;
+        let table = &self.databases[usize::from(database)].table;
+        let mut entry = table.at(self.candidate(table, || self.hash(key))?);
+        if !are_same(entry.key, key) {
+            entry = table.at(self.search(table, key)?);
+        }
         self.is_live(entry).then_some(entry)
     }
 
@@ -537,7 +545,11 @@ impl Keyspace {
     /// writes may call this.
     #[inline(always)]
     fn live_position(&mut self, database: u8, hash: u64, key: &[u8]) -> Option<Position> {
-        let position = self.databases[usize::from(database)].table.position(hash, key)?;
+        let table = &self.databases[usize::from(database)].table;
+        let mut position = self.candidate(table, || hash)?;
+        if !are_same(table.key(position), key) {
+            position = self.search(table, key)?;
+        }
         self.keep_live(database, hash, position, key)
     }
 

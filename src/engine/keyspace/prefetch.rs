@@ -1,7 +1,10 @@
 //! Prefetches the entries of several keys into the CPU cache in parallel.
+//!
+//! Prefetching finds where a key most likely is, and passes that to the key's lookup as a [`Hint`].
+//! The lookup checks that the entry exists and compares the keys, so any hint is safe.
 
 use super::Keyspace;
-use super::table::Probe;
+use super::table::{Position, Probe, Table};
 use crate::engine::value::Value;
 
 /// Keys prefetched at a time: enough to keep the memory bus busy, and few enough for their data to
@@ -15,20 +18,54 @@ const CACHE_BYTES: usize = 256 << 10;
 /// Prefetching more keys would evict the first ones from that cache.
 const RUNS_OF_A_COMMAND: usize = 64;
 
+/// Where a key was when it was prefetched.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::engine) struct Hint(Option<Position>);
+
+/// What prefetching has found. On rare occasions, it belongs to another key.
+#[derive(Clone, Copy, Default)]
+pub(in crate::engine) struct Warmed<'a> {
+    pub hint: Hint,
+    /// The value, unless it is a string that is stored with its key.
+    pub object: Option<&'a Value>,
+}
+
 impl Keyspace {
+    /// Sets the hint for the following lookups. It lasts until it turns out to be wrong.
+    #[inline(always)]
+    pub(in crate::engine) fn set_hint(&self, hint: Hint) {
+        self.hint.set(hint);
+    }
+
+    /// The entry to compare a key with first. If there is none, the key does not exist.
+    #[inline(always)]
+    pub(super) fn candidate(&self, table: &Table, hash: impl FnOnce() -> u64) -> Option<Position> {
+        match self.hint.get().0 {
+            Some(position) if table.has(position) => Some(position),
+            _ => table.likely_position(hash()),
+        }
+    }
+
+    /// Looks up a key whose [`Keyspace::candidate`] was a different key.
+    #[cold]
+    pub(super) fn search(&self, table: &Table, key: &[u8]) -> Option<Position> {
+        self.hint.take();
+        table.position(self.hash(key), key)
+    }
+
     /// Prefetches the data for up to [`WARM_RUN`] keys, one stage of the lookup at a time, so that
     /// the cache misses overlap instead of occurring one command at a time.
     pub fn warm<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
-        self.warm_objects(keys);
+        self.warm_entries(keys);
     }
 
-    /// Like [`Keyspace::warm`]. Returns the likely value of each key, except for strings that are
-    /// stored with their keys. Stops at an invalid database number.
+    /// Like [`Keyspace::warm`]. Returns a result for each key, up to the first with an invalid
+    /// database number.
     #[inline]
-    pub(in crate::engine) fn warm_objects<'a>(
+    pub(in crate::engine) fn warm_entries<'a>(
         &self,
         keys: impl Iterator<Item = (u8, &'a [u8])>,
-    ) -> [Option<&Value>; WARM_RUN] {
+    ) -> [Warmed<'_>; WARM_RUN] {
         let mut probes = [None; WARM_RUN];
         let mut len = 0;
         for (probe, (database, key)) in probes.iter_mut().zip(keys) {
@@ -38,12 +75,12 @@ impl Keyspace {
         let probes = &mut probes[..len];
         probes.iter().flatten().for_each(Probe::prefetch_index);
         probes.iter_mut().flatten().for_each(Probe::prefetch_slot);
-        let mut objects = [None; WARM_RUN];
-        for (object, probe) in objects.iter_mut().zip(probes.iter().flatten()) {
-            *object = probe.prefetch_record();
+        let mut all = [Warmed::default(); WARM_RUN];
+        for (warmed, probe) in all.iter_mut().zip(probes.iter().flatten()) {
+            *warmed = Warmed { hint: Hint(probe.position()), object: probe.prefetch_record() };
         }
-        objects[..len].iter().flatten().for_each(|object| object.prefetch());
-        objects
+        all[..len].iter().filter_map(|warmed| warmed.object).for_each(Value::prefetch);
+        all
     }
 
     /// Whether all entries fit in the CPU cache, in which case prefetching is pointless. The open

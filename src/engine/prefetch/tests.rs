@@ -94,3 +94,29 @@ fn a_single_large_key_is_prefetched_while_it_is_written() {
         assert_eq!(rest.cold_words, (10_000 - runs * WARM_RUN) * words_per_command);
     }
 }
+
+#[test]
+fn no_hint_changes_what_a_lookup_finds() {
+    let (mut engine, mut batch) = (crate::engine::testing::engine(), Batch::default());
+    (0..2000).for_each(|key| push(&mut batch, 0, &format!("set {key} {key}")));
+    engine.apply_batch(batch.commands(), 1, 1, &mut Reply::default());
+    let keyspace = &mut engine.keyspace;
+    let keys: Vec<_> = (0..2000).map(|key| key.to_string().into_bytes()).collect();
+    let hint_of = |key: &Vec<u8>| keyspace.warm_entries([(0, &key[..])].into_iter())[0].hint;
+    let hints: Vec<Hint> = keys.iter().map(hint_of).collect();
+    // Each removal moves another key, and leaves a position unused.
+    for (at, key) in keys.iter().enumerate() {
+        for hint in [hints[at], hints[at * 7 % 2000]] {
+            for database in [0, 1] {
+                keyspace.set_hint(hint);
+                let found = keyspace.peek(database, key).map(|entry| entry.key);
+                assert_eq!(found, (database == 0).then_some(&key[..]));
+            }
+        }
+        for exists in [true, false] {
+            keyspace.set_hint(hints[at]);
+            assert_eq!(keyspace.remove(0, key), exists);
+        }
+    }
+    assert!(keyspace.is_empty(0));
+}

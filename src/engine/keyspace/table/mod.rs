@@ -236,11 +236,7 @@ impl Table {
 
     #[inline(always)]
     pub fn at(&self, position: Position) -> EntryRef<'_> {
-        self.entry_in(&self.segments[position.segment as usize], position.number)
-    }
-
-    #[inline(always)]
-    fn entry_in<'a>(&'a self, segment: &'a Segment, number: u32) -> EntryRef<'a> {
+        let (segment, number) = (&self.segments[position.segment as usize], position.number);
         let Slot { stamp, record, shape, .. } = segment.slot(number);
         let (key, value) = self.slabs.get(*shape, *record);
         EntryRef { key, value, deadline_ms: segment.deadline(number), stamp }
@@ -255,29 +251,30 @@ impl Table {
             .map_or_else(|| self.slabs.get(shape, record).1, Value::view)
     }
 
+    /// Whether a position, which may be outdated or of another table, is that of any entry.
     #[inline(always)]
-    pub fn find(&self, hash: u64, key: &[u8]) -> Option<EntryRef<'_>> {
-        let segment = &self.segments[self.segment_of(hash) as usize];
-        let entry = self.entry_in(segment, segment.index.first(hash)?);
-        if are_same(entry.key, key) {
-            Some(entry)
-        } else {
-            self.search(hash, key).map(|at| self.at(at))
-        }
+    pub fn has(&self, position: Position) -> bool {
+        let segment = self.segments.get(position.segment as usize);
+        segment.is_some_and(|segment| (position.number as usize) < segment.len())
     }
 
-    #[inline(always)]
+    pub fn find(&self, hash: u64, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.position(hash, key).map(|position| self.at(position))
+    }
+
     pub fn position(&self, hash: u64, key: &[u8]) -> Option<Position> {
         let segment = self.segment_of(hash);
-        let number = self.segments[segment as usize].index.first(hash)?;
-        let first = Position { segment, number };
-        if are_same(self.key(first), key) { Some(first) } else { self.search(hash, key) }
+        let within = &self.segments[segment as usize];
+        let number =
+            within.index.find(hash, |number| are_same(self.key_in(within, number), key))?;
+        Some(Position { segment, number })
     }
 
-    /// Compares the key with all candidates, for when the first one is a different key.
-    #[cold]
-    fn search(&self, hash: u64, key: &[u8]) -> Option<Position> {
-        self.positions_of(hash).find(|position| self.key(*position) == key)
+    /// The first position that may have this hash, which is almost always the only one.
+    #[inline(always)]
+    pub fn likely_position(&self, hash: u64) -> Option<Position> {
+        let segment = self.segment_of(hash);
+        Some(Position { segment, number: self.segments[segment as usize].index.first(hash)? })
     }
 
     /// The positions of all entries with this hash, and rarely of others. Reads no entry.

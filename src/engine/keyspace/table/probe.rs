@@ -1,9 +1,9 @@
 //! A lookup that only prefetches, split into stages. Each stage reads what the one before it has
 //! prefetched, so a caller runs one stage for many keys before it starts the next.
 
-use super::Table;
 use super::segment::Segment;
 use super::slabs::Slabs;
+use super::{Position, Table};
 use crate::engine::value::Value;
 use crate::sys::prefetch_all;
 
@@ -11,6 +11,7 @@ use crate::sys::prefetch_all;
 pub(in crate::engine::keyspace) struct Probe<'a> {
     slabs: &'a Slabs,
     segment: &'a Segment,
+    segment_number: u32,
     hash: u64,
     /// The first slot that may have the hash.
     number: Option<u32>,
@@ -20,9 +21,10 @@ impl Table {
     /// The first stage, which prefetches the segment.
     #[inline(always)]
     pub fn probe(&self, hash: u64) -> Probe<'_> {
-        let segment = &self.segments[self.segment_of(hash) as usize];
+        let segment_number = self.segment_of(hash);
+        let segment = &self.segments[segment_number as usize];
         prefetch_all(segment);
-        Probe { slabs: &self.slabs, segment, hash, number: None }
+        Probe { slabs: &self.slabs, segment, segment_number, hash, number: None }
     }
 }
 
@@ -37,6 +39,12 @@ impl<'a> Probe<'a> {
     pub fn prefetch_slot(&mut self) {
         self.number = self.segment.index.first(self.hash);
         self.segment.prefetch_slot(self.number.unwrap_or(self.segment.len() as u32));
+    }
+
+    /// The result of [`Probe::prefetch_slot`].
+    #[inline(always)]
+    pub fn position(&self) -> Option<Position> {
+        self.number.map(|number| Position { segment: self.segment_number, number })
     }
 
     /// Returns the entry's object, if it has one. Keys are not compared, so on rare occasions it is
