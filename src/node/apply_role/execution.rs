@@ -99,22 +99,9 @@ impl<'a> Execution<'a> {
                 Source::Entry | Source::Quiet => {
                     let commands =
                         entry.as_mut().expect("invariant: a pass with writes is an entry");
-                    let Self { engine, reply, now_ms, random, .. } = self;
-                    let mut left = step.count;
-                    while left > 0
-                        && let Some(ran) =
-                            engine.run_some(commands, Quota::of(left), reply, *now_ms, random)
-                    {
-                        left -= ran.requests;
-                        // A blocking command is its client's last in the pass, since the net role
-                        // stops parsing there.
-                        if let Ran::Waits(session) = ran.last {
-                            self.blocked.push((session, step.connection));
-                            waits = true;
-                        }
-                    }
+                    waits = self.write(step, commands);
                     if step.source == Source::Quiet {
-                        reply.truncate(start);
+                        self.reply.truncate(start);
                     }
                 }
             }
@@ -139,6 +126,24 @@ impl<'a> Execution<'a> {
             self.engine.end_client();
         }
         self.uncount_deferred_steps();
+    }
+
+    /// Runs the writes of a step. Returns whether its client is now blocked.
+    fn write(&mut self, step: &Step, commands: &mut Prefetched<'_>) -> bool {
+        let Self { engine, reply, now_ms, random, blocked, .. } = self;
+        let (mut left, mut waits) = (step.count, false);
+        while left > 0
+            && let Some(ran) = engine.run_some(commands, Quota::of(left), reply, *now_ms, random)
+        {
+            left -= ran.requests;
+            // A blocking command is its client's last in the pass, since the net role stops parsing
+            // there.
+            if let Ran::Waits(session) = ran.last {
+                blocked.push((session, step.connection));
+                waits = true;
+            }
+        }
+        waits
     }
 
     /// Runs the reads of a step until the client's replies exceed its output limit.
