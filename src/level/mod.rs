@@ -165,8 +165,8 @@ pub enum Feature {
     ReadLeases,
     /// A follower commits its own batches without waiting for the leader's commit index.
     EarlyCommit,
-    /// The most frequent Raft messages have a shorter header, and a forwarded batch is not sent back
-    /// to its origin.
+    /// The most frequent Raft messages have a shorter header, and a forwarded batch is not sent
+    /// back to its origin.
     CompactFrames,
 }
 

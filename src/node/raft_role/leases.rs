@@ -1,4 +1,4 @@
-//! Routes this node's reads: to the apply role under a read lease, or to consensus for a read index.
+//! Routes this node's reads: to the apply role under a lease, or to consensus for a read index.
 
 use std::mem;
 

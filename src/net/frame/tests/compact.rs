@@ -1,3 +1,5 @@
+//! The compact form of the most frequent messages.
+
 use super::*;
 
 fn append(number: u64, entries: usize) -> Body {
