@@ -64,18 +64,7 @@ fn enable_leases(fleet: &Fleet, holders: &[usize], election_ms: u64) {
     for node in holders {
         fleet.configure(*node, "raft.read-leases", "yes");
     }
-    await_leases(fleet, holders);
-}
-
-/// Waits until each of `holders` serves a read from its lease.
-fn await_leases(fleet: &Fleet, holders: &[usize]) {
-    for &node in holders {
-        wait::until_true(&format!("a lease at node {node}"), PATIENCE, || {
-            let before = fleet.lease_reads(node);
-            call(fleet, node, "GET unrelated");
-            fleet.lease_reads(node) > before && field(fleet, node, "read_lease") == "held"
-        });
-    }
+    fleet.await_leases(holders);
 }
 
 fn call(fleet: &Fleet, node: usize, command: &str) -> Value {
@@ -391,7 +380,7 @@ fn an_expired_key_never_reappears_on_another_node(layout: Layout) {
 fn check_each_holder(fleet: &mut Fleet, disturb: impl Fn(&mut Fleet, usize, usize) -> Client) {
     for position in 0..3 {
         set(fleet, 0, "old");
-        await_leases(fleet, &fleet.all());
+        fleet.await_leases(&fleet.all());
         let [leader, follower, other] = roles(fleet);
         let mut reader = disturb(fleet, [follower, OBSERVER, leader][position], other);
         is_answered(&reader, WRONG_REPLY_TIME);
@@ -444,7 +433,7 @@ fn a_new_leader_waits_for_the_leases_of_its_predecessor(layout: Layout) {
     fleet.configure(leader, "raft.election-timeout", SLOW_MS);
     let holders = [leader, OBSERVER];
     holders.iter().for_each(|node| fleet.configure(*node, "raft.read-leases", "yes"));
-    await_leases(&fleet, &holders);
+    fleet.await_leases(&holders);
     fleet.network.set_between(&holders, &[follower, other], Passage::Stalled);
     set(&fleet, follower, "new");
     let mut readers = holders.map(|node| send(&fleet, node, "GET k"));
@@ -469,7 +458,7 @@ fn clean_restarts_and_transfers_leave_no_lease_to_wait_for(layout: Layout) {
     assert_ne!(leader, former);
     for victim in [follower, OBSERVER, leader] {
         enable_leases(&fleet, &fleet.all(), ENDLESS_MS);
-        fleet.terminate(victim);
+        fleet.terminate_promptly(victim);
         check_write(&fleet, &fleet.others(&[victim]), "stopped");
         // The leader frees a node name only after a few election timeouts.
         fleet.configure(fleet.leader(), "raft.election-timeout", DEFAULT_MS);

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::fleet::{Build, Fleet};
-use super::nemesis::{FAULTS, Fault, Plan, Who};
+use super::nemesis::{Fault, Plan, Who};
 use super::patch;
 use super::proxy::{Passage, Traffic};
 use super::record::{Names, Op, Outcome};
@@ -162,6 +162,32 @@ fn vote_after_amnesia(stage: &mut Stage<'_>) {
     stage.fleet.kill(witness);
 }
 
+/// Reads from an isolated lease holder as soon as a write that it lacks is acknowledged.
+fn ask_an_isolated_lease_holder(stage: &mut Stage<'_>) {
+    let leader = stage.fleet.leader();
+    let holder = stage.fleet.others(&[leader])[0];
+    // A lease then lasts two seconds, so that a write that does not wait for it ends well before.
+    stage.set_election_timeout(leader, 4_000);
+    // The long timeout keeps it from giving up on its leader, which would also end the lease.
+    stage.set_election_timeout(holder, NEVER_MS);
+    stage.acknowledged(leader, "register:0:0", Op::Set(1));
+    stage.fleet.configure(holder, "raft.read-leases", "yes");
+    stage.fleet.await_leases(&[holder]);
+    stage.fleet.network.set_between(&[holder], &stage.fleet.all(), Passage::Stalled);
+    stage.acknowledged(leader, "register:0:0", Op::Set(2));
+    stage.perform(holder, "register:0:0", Op::Get);
+}
+
+#[test]
+fn a_build_that_commits_without_lease_holders_is_convicted_of_stale_reads() {
+    check_control("commit-without-holders", ask_an_isolated_lease_holder);
+}
+
+#[test]
+fn a_build_whose_leases_never_expire_is_convicted_of_stale_reads() {
+    check_control("lease-without-end", ask_an_isolated_lease_holder);
+}
+
 #[test]
 fn a_build_that_reads_without_a_round_is_convicted_of_stale_reads() {
     check_control("read-without-round", ask_a_deposed_leader);
@@ -184,12 +210,10 @@ fn convict_by_the_ordinary_history(build: &Build<'_>, options: &str, fault: Faul
     let mut fleet = Fleet::start(3, Layout::Folded, &options, build);
     let names = Names::default();
     let mut random = Random::new(1);
-    let is_wanted = |known: &Fault| *known == fault;
-    let first = FAULTS.iter().position(is_wanted).unwrap();
     let (mut by_key, mut across_keys) = (false, false);
     let convicted = (0..ROUNDS_MAX).any(|round| {
         let window = Window::new("convicted", round, 5, fleet.ports(), &names);
-        let mut plan = Plan { faults: &FAULTS, next: first };
+        let mut plan = Plan { faults: &[fault], next: 0 };
         let end = Instant::now();
         disturb(&window, &mut fleet, &mut random, &mut plan, end);
         let verdict = check::check(&window.finish(CLIENTS_MAX as u32));

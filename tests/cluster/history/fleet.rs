@@ -196,6 +196,15 @@ impl Fleet {
         self.lives[position] = Life::Dead;
     }
 
+    /// Like [`Fleet::terminate`], in a settled cluster. The proxy does not forward a follower's
+    /// request for permission to exit, so the follower is told not to wait for it.
+    pub fn terminate_promptly(&mut self, position: usize) {
+        if position != self.leader() {
+            self.configure(position, "shutdown-timeout", 0);
+        }
+        self.terminate(position);
+    }
+
     pub fn pause(&mut self, position: usize) {
         self.nodes[position].pause();
         self.lives[position] = Life::Paused;
@@ -236,6 +245,19 @@ impl Fleet {
     /// The number of read batches that the process of a running node has served from a lease.
     pub fn lease_reads(&self, position: usize) -> u64 {
         self.nodes[position].info("raft_lease_reads").unwrap().parse().unwrap()
+    }
+
+    /// Waits until each of `holders` serves a read from its lease.
+    pub fn await_leases(&self, holders: &[usize]) {
+        for &holder in holders {
+            wait::until_true(&format!("a lease at node {holder}"), PATIENCE, || {
+                let before = self.lease_reads(holder);
+                self.nodes[holder].client().call("GET unrelated");
+                let info = self.info(holder);
+                self.lease_reads(holder) > before
+                    && info.is_some_and(|info| info.get("read_lease") == "held")
+            });
+        }
     }
 
     /// Sets the wall clock of a node this far ahead of the true time.

@@ -84,7 +84,7 @@ fn five_split_nodes_are_linearizable_under_faults() {
 
 /// Runs and checks a history of several windows, starting at the given quarter of `faults`.
 /// Returns how many read batches each node has served from a lease, at least, during the faults.
-fn run(name: &str, mut fleet: Fleet, faults: &'static [Fault], quarter: usize) -> Vec<u64> {
+fn run(name: &str, mut fleet: Fleet, faults: &[Fault], quarter: usize) -> Vec<u64> {
     let seed = variable("MAYFLY_HISTORY_SEED", 1);
     let seconds = variable("MAYFLY_HISTORY_SECONDS", 15);
     println!("history: {name} MAYFLY_HISTORY_SEED={seed} MAYFLY_HISTORY_SECONDS={seconds}");
@@ -130,7 +130,7 @@ fn disturb(
     window: &Window<'_>,
     fleet: &mut Fleet,
     random: &mut Random,
-    plan: &mut Plan,
+    plan: &mut Plan<'_>,
     end: Instant,
 ) {
     let nodes = fleet.len();
@@ -142,9 +142,9 @@ fn disturb(
                 scope.spawn(move || window.run_client(client as u32, client % nodes, random))
             })
             .collect();
-        clients.extend((0..nodes).map(|node| {
+        clients.extend((0..2 * nodes).map(|client| {
             let random = Random::new(random.below(1 << 30) as u64);
-            scope.spawn(move || window.run_transactions(node, random))
+            scope.spawn(move || window.run_transactions(client / 2, client % 2 == 1, random))
         }));
         let seed = random.below(1 << 30) as u64;
         let mut nemesis = Nemesis { fleet, window, random: Random::new(seed) };

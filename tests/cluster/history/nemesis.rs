@@ -123,8 +123,8 @@ pub const FAULTS: [Fault; 24] = [
 ];
 
 /// The faults that a history goes through, in a cycle.
-pub struct Plan {
-    pub faults: &'static [Fault],
+pub struct Plan<'a> {
+    pub faults: &'a [Fault],
     /// Position of the next fault. It keeps counting when the cycle repeats.
     pub next: usize,
 }
@@ -137,7 +137,7 @@ pub struct Nemesis<'a> {
 
 impl Nemesis<'_> {
     /// Runs the next fault, from its start until the cluster has settled.
-    pub fn strike(&mut self, plan: &mut Plan) {
+    pub fn strike(&mut self, plan: &mut Plan<'_>) {
         let fault = plan.faults[plan.next % plan.faults.len()];
         plan.next += 1;
         println!("history: {fault:?}");
@@ -172,10 +172,15 @@ impl Nemesis<'_> {
         }
     }
 
-    /// Makes the clients of `node` read-only, and waits until their writes are answered.
+    /// Makes the clients of `node` read-only. All other writers pause until it has applied their
+    /// writes, because an unapplied entry can keep it from using its read lease.
     fn quieten(&mut self, node: usize) {
-        self.window.set_quiet(node, true);
+        let mut writing = self.fleet.all();
+        writing.retain(|other| !self.window.set_quiet(*other, true) && *other != node);
         wait::rest(ANSWER_TIME);
+        for other in writing {
+            self.window.set_quiet(other, false);
+        }
     }
 
     fn begin(&mut self, fault: Fault, leader: usize) {
@@ -337,7 +342,7 @@ impl Nemesis<'_> {
 
     fn rolling_restart(&mut self) {
         for node in self.fleet.all() {
-            self.fleet.terminate(node);
+            self.fleet.terminate_promptly(node);
             self.fleet.settle();
         }
     }

@@ -101,9 +101,9 @@ impl<'a> Window<'a> {
         history
     }
 
-    /// Sets whether the clients of `node` only read.
-    pub fn set_quiet(&self, node: usize, quiet: bool) {
-        self.quiet[node].store(quiet, Ordering::SeqCst);
+    /// Sets whether the clients of `node` only read, and returns the previous setting.
+    pub fn set_quiet(&self, node: usize, quiet: bool) -> bool {
+        self.quiet[node].swap(quiet, Ordering::SeqCst)
     }
 
     /// Fails the test if a client got a reply that no node may give.
@@ -133,8 +133,13 @@ impl<'a> Window<'a> {
     }
 
     /// Runs a client that sends transactions to the node at `node` until the window is closed.
-    pub fn run_transactions(&self, node: usize, random: Random) {
-        let (target, quiet) = ((node, self.ports[node]), &self.quiet[node]);
+    ///
+    /// A client that `only_reads` never waits for a write, so it keeps using the node's read lease
+    /// during a fault.
+    pub fn run_transactions(&self, node: usize, only_reads: bool, random: Random) {
+        let always = AtomicBool::new(true);
+        let quiet = if only_reads { &always } else { &self.quiet[node] };
+        let target = (node, self.ports[node]);
         if let Err(complaint) = self.transactions.run_client(target, random, quiet, &self.stop) {
             self.complaints.lock().unwrap().push(complaint);
         }
