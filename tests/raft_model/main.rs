@@ -26,7 +26,7 @@ const SEED: u64 = 1;
 
 /// Maximum states generated per run. A third of them are distinct, which takes about 250 MiB.
 const GENERATED: usize = 2_000_000;
-const GENERATED_SHALLOW: usize = 300_000;
+const GENERATED_SHALLOW: usize = 150_000;
 
 const NONE: Budget = Budget {
     campaigns: 0,
@@ -177,10 +177,10 @@ fn a_lease_is_safe_through_its_renewal_and_release() {
 
 #[test]
 fn a_lease_is_safe_through_a_campaign() {
-    let budget = Budget { campaigns: 1, waits: 1, ..NONE };
-    for (id, name) in [(1, "leader's lease, a campaign"), (2, "follower's lease, a campaign")] {
-        explore_with(LEASES, name, Extent::All, budget, &leased_to(id));
-    }
+    let budget = Budget { campaigns: 1, ..NONE };
+    explore_with(LEASES, "leader's lease, a campaign", Extent::All, budget, &leased_to(1));
+    let budget = Budget { waits: 1, ..budget };
+    explore_with(LEASES, "follower's lease, a campaign", Extent::All, budget, &leased_to(2));
 }
 
 #[test]

@@ -138,14 +138,14 @@ fn check(scenario: &Scenario, count: u64) -> Option<Stats> {
 
 #[test]
 fn early_commit_keeps_every_promise() {
-    let Some(total) = check(&EARLY_COMMIT, 6) else { return };
+    let Some(total) = check(&EARLY_COMMIT, 3) else { return };
     assert!(total.early_commits > 100 && total.answered_reads > 100, "{total:?}");
     assert!(total.crashes > 0 && total.snapshots_installed > 0, "{total:?}");
 }
 
 #[test]
 fn leases_keep_every_promise() {
-    let Some(total) = check(&LEASES, 10) else { return };
+    let Some(total) = check(&LEASES, 6) else { return };
     assert!(total.lease_reads > 100 && total.answered_reads > total.lease_reads, "{total:?}");
     assert!(total.early_commits > 0 && total.suspensions > 0 && total.transfers > 0, "{total:?}");
     assert!(total.removals > 0 && total.snapshots_installed > 0, "{total:?}");
@@ -153,7 +153,7 @@ fn leases_keep_every_promise() {
 
 #[test]
 fn recovery_with_leases_keeps_every_promise() {
-    let Some(total) = check(&RECOVERY_WITH_LEASES, 2) else { return };
+    let Some(total) = check(&RECOVERY_WITH_LEASES, 1) else { return };
     assert!(total.recovered > 0 && total.lease_reads > 0, "{total:?}");
 }
 

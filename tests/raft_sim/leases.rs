@@ -100,7 +100,9 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
                 }
                 Step::Advance { clock_ms, committed } => {
                     let lease = raft.advance_leases(clock_ms);
-                    lease.inspect(|lease| checker.on_lease(raft, lease.through, committed));
+                    if let Some(lease) = lease {
+                        checker.on_lease(raft, lease.through, committed);
+                    }
                     Step::RunReads { lease, committed }
                 }
                 Step::RunReads { lease, committed } => {

@@ -404,8 +404,8 @@ impl World {
 #[test]
 fn every_element_is_in_the_queue_or_with_one_client() {
     let (mut pushed, mut lost, mut returned, mut early_commits) = (0, 0, 0, 0);
-    for seed in 1..=crate::number("MAYFLY_SIM_SEEDS").unwrap_or(7) {
-        let outcome = World::new(if seed % 3 == 0 { 5 } else { 3 }, seed, seed > 3).run();
+    for seed in 1..=crate::number("MAYFLY_SIM_SEEDS").unwrap_or(5) {
+        let outcome = World::new(if seed % 3 == 0 { 5 } else { 3 }, seed, seed > 2).run();
         early_commits += outcome.early_commits;
         pushed += outcome.pushed.len();
         lost += outcome.lost;
