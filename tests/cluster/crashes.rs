@@ -114,17 +114,37 @@ fn a_panic_is_an_error_and_ends_no_node(layout: Layout) {
 }
 
 fn an_operator_recovers_from_a_crash_and_its_retry_is_refused(layout: Layout) {
+    crash_and_recover(layout, false);
+}
+
+/// With leases, a follower never commits early, so the leader crashes and the client's node lives.
+#[test]
+fn the_node_that_submitted_a_crash_can_recover_from_it() {
+    crash_and_recover(Layout::Folded, true);
+}
+
+fn crash_and_recover(layout: Layout, has_leases: bool) {
     let options = "--enable-debug-command yes --no-leader-timeout 1s";
     let mut cluster = Cluster::start_with(layout, options);
     let (leader, followers) = (cluster.leader(), cluster.followers());
-    wait_for_level(cluster.nodes[followers[0]].port);
+    let origin = followers[0];
+    wait_for_level(cluster.nodes[origin].port);
+    if has_leases {
+        assert_eq!(cluster.client(origin).call("CONFIG SET raft.read-leases yes"), Value::ok());
+        let lease = || cluster.nodes[origin].info("raft_read_lease");
+        wait::until_true("a lease", LONG, || lease().as_deref() == Some("held"));
+    }
     assert_eq!(cluster.client(leader).call("SET k acknowledged"), Value::ok());
-    // With one voter down already, the other follower is the last copy.
-    let survivor = followers[0];
+    // With one voter down already, whichever node does not try the entry is the last copy.
     cluster.nodes[followers[1]].kill();
-    let mut client = cluster.client(survivor);
+    let mut client = cluster.client(origin);
     client.send(b"PING\r\nDEBUG CRASH-IN-APPLY segv\r\nSET k later\r\n").unwrap();
-    assert!(!cluster.nodes[leader].wait("the crash").success());
+    let (victim, survivor) = wait::until("the crash", LONG, || {
+        let mut pairs = [(leader, origin), (origin, leader)].into_iter();
+        pairs.find(|(victim, _)| try_call(cluster.nodes[*victim].port, "PING").is_none())
+    });
+    assert!(!cluster.nodes[victim].wait("the crash").success());
+    assert!(survivor == origin || !has_leases);
     let node = &cluster.nodes[survivor];
     let last = wait::until("a lost quorum", LONG, || node.info("raft_last_log_id"));
     let id = node.info("raft_dbid").unwrap();
@@ -132,8 +152,10 @@ fn an_operator_recovers_from_a_crash_and_its_retry_is_refused(layout: Layout) {
     let reply = operator.call(&format!("RAFT.CLUSTER FORCE-RECOVER {id} {last} ACCEPT-DATA-LOSS"));
     assert!(reply.text().starts_with("OK"), "{reply:?}");
     assert_eq!(operator.call("GET k"), Value::bulk("acknowledged"));
-    let replies = [(); 3].map(|()| client.receive().unwrap().text());
-    assert!(replies[1..].iter().all(|reply| reply.starts_with("TIMEOUT")), "{replies:?}");
+    if survivor == origin {
+        let replies = [(); 3].map(|()| client.receive().unwrap().text());
+        assert!(replies[1..].iter().all(|reply| reply.starts_with("TIMEOUT")), "{replies:?}");
+    }
 
     let request = "DEBUG CRASH-IN-APPLY segv";
     assert!(node.log().contains(&format!("crashes nodes: {request}")), "{}", node.log());
@@ -145,7 +167,7 @@ fn an_operator_recovers_from_a_crash_and_its_retry_is_refused(layout: Layout) {
 
     // One node replays the log, and the other loads a snapshot.
     let options = format!("{} {options}", layout.option());
-    for position in [leader, followers[1]] {
+    for position in [victim, followers[1]] {
         cluster.restart_through(position, &[survivor], &options);
         wait::until_true("writes", LONG, || {
             try_call(cluster.nodes[position].port, "SET k later") == Some(Value::ok())
