@@ -21,7 +21,7 @@ use crate::time::{as_ms, parse_seconds};
 use crate::watch::{alongside, pause};
 
 use count::Count;
-use event::Event;
+use event::{Event, Goal};
 
 #[derive(Args)]
 pub struct Options {
@@ -48,6 +48,9 @@ pub struct Options {
     /// Number of redis-benchmark connections, for events that run under load
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     clients: u32,
+    /// Give every node a read lease; pauses then have no goal
+    #[arg(long)]
+    leases: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -106,7 +109,8 @@ pub fn run(options: &Options) -> Result<(), FailoverError> {
     let outcome = options.events.iter().try_for_each(|event| {
         let rounds = repeat(*event, options)?;
         wrong += rounds.iter().map(|round| round.wrong_counters).sum::<usize>();
-        table.push(row(*event, &rounds));
+        let goal = if options.leases { Goal::NoErrors } else { event.goal() };
+        table.push(row(*event, goal, &rounds));
         Ok::<_, FailoverError>(())
     });
     // Results from before an error are valid, so they are printed.
@@ -120,7 +124,10 @@ pub fn run(options: &Options) -> Result<(), FailoverError> {
 
 /// Starts one cluster and repeats the event on it.
 fn repeat(event: Event, options: &Options) -> Result<Vec<Round>, FailoverError> {
-    let mut cluster = Cluster::start(options.nodes)?;
+    let mut cluster = match options.leases {
+        true => Cluster::start_with(options.nodes, "--raft.read-leases yes")?,
+        false => Cluster::start(options.nodes)?,
+    };
     let mut rounds = Vec::new();
     for turn in 1..=options.kills {
         let round = once(event, turn, &mut cluster, options)?;
@@ -135,7 +142,7 @@ fn repeat(event: Event, options: &Options) -> Result<Vec<Round>, FailoverError> 
     Ok(rounds)
 }
 
-fn row(event: Event, rounds: &[Round]) -> Vec<String> {
+fn row(event: Event, goal: Goal, rounds: &[Round]) -> Vec<String> {
     let of = |value: fn(&Round) -> Duration| {
         let all = rounds.iter().map(|round| as_ms(value(round)));
         Summary::of(all).expect("invariant: there is a round")
@@ -143,7 +150,6 @@ fn row(event: Event, rounds: &[Round]) -> Vec<String> {
     let (pauses, undisturbed) = (of(|round| round.pause), of(|round| round.undisturbed));
     let sum = |value: fn(&Round) -> usize| rounds.iter().map(value).sum::<usize>();
     let (errors, wrong) = (sum(|round| round.errors), sum(|round| round.wrong_counters));
-    let goal = event.goal();
     vec![
         event.to_string(),
         rounds.len().to_string(),
