@@ -10,7 +10,8 @@
 //!
 //! With read leases, a read need not wait for other clients' writes. The reads of clients that have
 //! nothing else in flight are then *independent*: they are submitted separately, just before the
-//! rest of the pass, and may be answered before earlier passes.
+//! rest of the pass, and may be answered before earlier passes. The exception is a write that is
+//! acknowledged before it commits, which no read may [overtake](Pass::order_later_reads).
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -39,6 +40,8 @@ pub(super) struct Pass {
     /// The independent reads. Their ticket is the one before `ticket`.
     independent: Pending,
     ticket: Ticket,
+    /// No read is independent until this pass is answered.
+    read_barrier: Option<Ticket>,
     /// Commands not yet added to `total_commands_processed`.
     processed: u64,
     /// Subscription changes that the apply role must see before this pass.
@@ -62,6 +65,7 @@ impl Pass {
             pending: Pending::default(),
             independent: Pending::default(),
             ticket: Ticket(2),
+            read_barrier: None,
             processed: 0,
             subscription_changes: Vec::new(),
             in_flight_bytes: 0,
@@ -128,7 +132,10 @@ impl Pass {
             // Keep reading from the socket, to notice a disconnect.
             client.hold = Hold::Blocking;
         } else {
-            let is_independent = !is_write && env.settings.read_leases && self.is_idle(client);
+            let is_independent = !is_write
+                && env.settings.read_leases
+                && self.read_barrier.is_none()
+                && self.is_idle(client);
             let batch = match (is_write, is_independent) {
                 (true, _) => &mut self.writes,
                 (false, false) => &mut self.pending.reads,
@@ -195,6 +202,16 @@ impl Pass {
         self.writes.push(id, 0, arguments);
         self.assign_to_node(1);
         self.submit_if_full(env);
+    }
+
+    /// Makes later reads wait for the write that is added next. Call it if a client's reply does
+    /// not wait for that write, since the client then looks idle.
+    pub fn order_later_reads(&mut self, env: &Env) {
+        // A client's reads in one pass are deferred together, so they must all be of one kind.
+        if !self.independent.steps.is_empty() {
+            self.submit(env);
+        }
+        self.read_barrier = Some(self.ticket);
     }
 
     /// Queues a finished reply after the client's outstanding ones.
@@ -300,6 +317,7 @@ impl Pass {
     pub fn on_answered(&mut self, answered: &Pending) {
         self.in_flight_bytes -= answered.bytes;
         self.answered_write_bytes += answered.write_bytes as u64;
+        self.read_barrier.take_if(|barrier| *barrier == answered.ticket);
     }
 
     /// Keeps the buffers of an answered and cleared pass for a later one.

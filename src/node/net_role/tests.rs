@@ -28,6 +28,10 @@ pub(super) struct Fixture {
 impl Fixture {
     /// A role with one client, on a node at the highest level.
     pub fn new() -> Self {
+        Self::with(Settings::default())
+    }
+
+    pub fn with(settings: Settings) -> Self {
         let (net, inbox) = flume::unbounded();
         let (raft, to_raft) = flume::unbounded();
         let (apply, to_apply) = flume::unbounded();
@@ -40,7 +44,7 @@ impl Fixture {
             apply: Mailbox::new(apply, None),
             nets: vec![Mailbox::new(net, None)],
         };
-        let settings = Live::new(Arc::new(SharedSettings::new(Settings::default(), None)));
+        let settings = Live::new(Arc::new(SharedSettings::new(settings, None)));
         let mut role =
             NetRole::new(0, inbox, mailboxes, Arc::new(shared), settings, Now::default());
         let mut ring = Ring::new(8).unwrap();

@@ -130,6 +130,7 @@ impl NetRole {
         if client.session.locks {
             client.session.watches = false;
             let ended = Ended { session: client.session.id, insists: false, locks: HeldLocks::End };
+            self.pass.order_later_reads(&self.env);
             proposals::reset_session(ended, &mut self.pass, &self.env);
         }
         proposals::unwatch(&mut client.session, &mut self.pass, &self.env);
@@ -266,6 +267,7 @@ impl NetRole {
                 // EXEC does not wait for this command to commit.
                 Outcome::ThroughLog(argv) => {
                     let arguments: Vec<&[u8]> = argv[1..].iter().map(Vec::as_slice).collect();
+                    self.pass.order_later_reads(&self.env);
                     self.pass.add_internal(proposals::command_id(&argv[0]), &arguments, &self.env);
                     if let Some(exec) = &mut client.exec {
                         exec.append(b"+OK\r\n");

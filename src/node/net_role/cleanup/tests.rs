@@ -1,5 +1,6 @@
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::config::Settings;
 use crate::engine::blocked::{Served, WaitEnd};
 use crate::engine::keyspace::SessionId;
 use crate::level::Level;
@@ -133,4 +134,23 @@ fn a_stopping_node_waits_until_undelivered_elements_have_returned() {
     assert!(!fixture.is_drained());
     fixture.commit(returning, TOKEN);
     assert!(fixture.is_drained());
+}
+
+#[test]
+fn a_leased_read_does_not_overtake_the_release_of_locks_by_reset() {
+    const EXISTS: &[u8] = b"EXISTS l\r\n";
+    let mut settings = Settings::default();
+    settings.set("raft.read-leases", "yes").unwrap();
+    let mut fixture = Fixture::with(settings);
+    fixture.call(b"LOCK l me 60000 ONCLOSE\r\n", TOKEN);
+    fixture.receive(b"RESET\r\n");
+    let release = fixture.submitted();
+    assert_eq!(locks(&release), [End]);
+    fixture.receive(EXISTS);
+    let read = fixture.submitted();
+    assert!(!read.is_independent);
+    fixture.commit(release, "");
+    fixture.commit(read, ":0\r\n");
+    fixture.receive(EXISTS);
+    assert!(fixture.submitted().is_independent);
 }
