@@ -1,7 +1,7 @@
 //! Prefetches the data of a batch's upcoming commands into the CPU cache: their first keys, and
 //! then the fields and members that they name.
 //!
-//! It only reads, and passes nothing on to a command but a [`Hint`]. If an earlier command changes
+//! It only reads, and passes nothing on to a command but a `Hint`. If an earlier command changes
 //! a key, the worst that happens is a slower lookup.
 
 use smallvec::SmallVec;

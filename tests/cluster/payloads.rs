@@ -114,9 +114,9 @@ fn pipelined_values_of_any_size_arrive_intact(layout: Layout) {
         client.send(&(0..sizes.len()).flat_map(set).collect::<Vec<u8>>()).unwrap();
         sizes.iter().for_each(|_| assert_eq!(client.receive().unwrap(), Value::ok()));
         let mut reader = cluster.client((node + round % 2) % 3);
-        for key in 0..sizes.len() {
+        for (key, size) in sizes.iter().enumerate() {
             let is_equal = reader.call(&format!("GET {key}")) == Value::Bulk(value(key, round));
-            assert!(is_equal, "{} bytes in round {round}", sizes[key]);
+            assert!(is_equal, "{size} bytes in round {round}");
         }
     }
     check_same_digests(&cluster, &[0, 1, 2]);
