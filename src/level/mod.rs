@@ -20,7 +20,7 @@
 //! | | | check results, pre-replication | attachments, locks, returned elements, longer scripts |
 //! | 3 | 0.1.0 (f69f498) | | newer RDB payloads, `databases`, commands visible to scripts |
 //! | | | | script rollback and SCRIPT KILL, early log compaction |
-//! | 4 | 0.4.x | | followers apply after the leader, quarantined requests |
+//! | 4 | 0.4.0 (5d02f99) | | followers apply after the leader, quarantined requests |
 //! | | | | metered work inside Lua, `next` without sorting, one NaN |
 //! | | | | memory budgets, the memory ceiling, the count of panics |
 //! | | | | the account of real memory, adaptive eviction policies |
@@ -219,7 +219,7 @@ impl Level {
     pub const FOURTH_RELEASE: Self = Self(4);
 
     /// The highest level of this version.
-    pub const HIGHEST: Self = Self(4);
+    pub const HIGHEST: Self = Self(5);
 
     /// The first version with this level. Level N is version 0.N.0, except that levels 1 to 3 were
     /// all released as 0.1.0.
