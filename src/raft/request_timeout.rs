@@ -34,6 +34,16 @@ impl RequestClock {
 }
 
 impl Raft {
+    /// Whether a batch that is submitted now would stay on this node until a leader responds.
+    pub(crate) fn awaits_leader(&self) -> bool {
+        self.leader_id().is_none() || self.is_leader_stalled()
+    }
+
+    /// The time on the clock by which requests time out.
+    pub(crate) fn request_clock_ms(&self) -> Millis {
+        self.request_clock.awake_ms
+    }
+
     /// Pauses request timeouts for one election timeout, because another member is applying a long
     /// entry that local requests must wait for. That member will send another message within this
     /// time.

@@ -34,6 +34,11 @@ fn redis_py_takes_its_tour() {
 }
 
 #[test]
+fn a_large_redis_py_pipeline_runs_once() {
+    python("redis_py_pipeline.py", Layout::Folded);
+}
+
+#[test]
 fn redis_py_locks_exclude_each_other() {
     python("redis_py_lock.py", Layout::Split);
 }

@@ -384,3 +384,14 @@ fn the_first_node_brings_its_users_along() {
     assert!(refused.contains("writes no files"), "{refused}");
     std::fs::remove_file(&path).unwrap();
 }
+
+#[test]
+fn a_subscriber_that_revokes_its_own_channel_gets_the_reply_before_it_is_closed() {
+    let cluster = Cluster::start_many(1, Layout::Folded, "");
+    let mut client = cluster.client(0);
+    assert_eq!(client.call("ACL SETUSER app on nopass +@all &news"), Value::ok());
+    client.call("HELLO 3 AUTH app any");
+    client.call("SUBSCRIBE news");
+    assert_eq!(client.call("ACL SETUSER app resetchannels"), Value::ok());
+    assert_eq!(client.read_to_end(), b"");
+}

@@ -295,3 +295,21 @@ fn existing_subscribers_are_counted_when_the_level_rises(layout: Layout) {
         client.call("PUBSUB NUMSUB room") == counted("room", 2)
     });
 }
+
+#[test]
+fn client_info_counts_watched_keys_and_traffic() {
+    let cluster = Cluster::start_many(1, Layout::Folded, "");
+    let mut client = cluster.client(0);
+    for request in ["WATCH a b\r\n", "WATCH b c\r\n"] {
+        client.send(request.as_bytes()).unwrap();
+        assert_eq!(client.receive().unwrap(), Value::ok());
+    }
+    let line = client.call("CLIENT INFO").text();
+    assert!(line.ends_with(" tot-net-in=48 tot-net-out=10 tot-cmds=2\n"), "{line}");
+    assert!(line.contains(" watch=3 "), "{line}");
+    let fd = line.split(' ').find_map(|field| field.strip_prefix("fd=")).unwrap();
+    let file = std::fs::read_link(format!("/proc/{}/fd/{fd}", cluster.nodes[0].pid())).unwrap();
+    assert!(file.to_string_lossy().starts_with("socket:"), "{file:?}");
+    client.call("UNWATCH");
+    assert!(client.call("CLIENT INFO").text().contains(" watch=0 "));
+}

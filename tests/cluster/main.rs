@@ -56,6 +56,7 @@ mod observer;
 mod pages;
 mod partitions;
 mod payloads;
+mod pipelines;
 mod placement;
 mod probes;
 mod protected_mode;

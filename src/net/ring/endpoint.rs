@@ -96,6 +96,9 @@ pub(super) struct Endpoint {
     /// The peer's address, which the kernel reads while it connects.
     pub(super) address: Option<Box<SockAddr>>,
     pub(super) flow: Flow,
+    /// The last receive may have left input in the socket, or receiving was paused since.
+    pub(super) is_behind: bool,
+    pub(super) sent_bytes: u64,
     pub(super) layer: Layer,
     /// Whether this connection is in the ring's dirty list.
     pub(super) dirty: bool,
@@ -136,6 +139,8 @@ impl Endpoint {
             stage,
             address: None,
             flow: Flow::Open,
+            is_behind: false,
+            sent_bytes: 0,
             layer: Layer::Plain,
             dirty: false,
             output: Vec::new(),
@@ -284,6 +289,7 @@ impl Endpoint {
             Layer::Undecided(_) | Layer::Plain => sent,
         };
         self.queue_bytes -= sent;
+        self.sent_bytes += sent as u64;
         let mut sent = self.front_sent + sent;
         while let Some(piece) = self.queue.front() {
             let len = piece.as_slice().len();

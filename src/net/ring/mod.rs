@@ -333,14 +333,31 @@ impl Ring {
 
     /// Bytes of output not yet written to the socket. A closing connection has none.
     pub fn queued_bytes(&self, connection: Connection) -> usize {
-        match self.slots.get(connection.index()) {
-            Some(Slot { generation, endpoint: Some(endpoint) })
-                if *generation == connection.generation && !endpoint.is_closing() =>
-            {
-                endpoint.queued_bytes()
-            }
-            _ => 0,
-        }
+        self.get(connection).map_or(0, Endpoint::queued_bytes)
+    }
+
+    /// Bytes of output written to the socket so far, before encryption.
+    pub(crate) fn sent_bytes(&self, connection: Connection) -> u64 {
+        self.get(connection).map_or(0, |endpoint| endpoint.sent_bytes)
+    }
+
+    /// Whether the ring has left input in the socket. Input that has arrived since the ring last
+    /// emptied the socket does not count, so this is false now and then even under constant load.
+    pub(crate) fn has_unread(&self, connection: Connection) -> bool {
+        let behind = self.get(connection).filter(|endpoint| endpoint.is_behind);
+        behind.and_then(|endpoint| endpoint.socket.as_ref()).is_some_and(|socket| {
+            let flags = libc::MSG_PEEK | libc::MSG_DONTWAIT;
+            matches!(socket.recv_with_flags(&mut [mem::MaybeUninit::uninit()], flags), Ok(1))
+        })
+    }
+
+    /// Like [`Ring::live`], for reading.
+    #[inline]
+    fn get(&self, connection: Connection) -> Option<&Endpoint> {
+        let slot = self.slots.get(connection.index())?;
+        slot.endpoint
+            .as_ref()
+            .filter(|it| slot.generation == connection.generation && !it.is_closing())
     }
 
     /// Stops receiving, so that the peer's sends back up. Bytes that the kernel has already
@@ -357,6 +374,7 @@ impl Ring {
     fn set_flow(&mut self, connection: Connection, flow: Flow) {
         if let Some(endpoint) = self.live(connection) {
             endpoint.flow = flow;
+            endpoint.is_behind = true;
             self.mark_dirty(connection.index);
         }
     }
@@ -458,7 +476,9 @@ impl Ring {
         handle: &mut impl FnMut(&mut Self, Event<'_>),
     ) {
         let connection = self.connection(index);
-        match self.endpoint(index).layer {
+        let endpoint = self.endpoint(index);
+        endpoint.is_behind = is_full || endpoint.flow == Flow::Paused;
+        match endpoint.layer {
             Layer::Plain if is_full => self.on_full_buffer(connection, bytes, handle),
             Layer::Plain => handle(self, Event::Received { connection, bytes }),
             _ => self.on_layer_received(connection, bytes, handle),

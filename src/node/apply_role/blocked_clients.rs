@@ -8,7 +8,6 @@
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::execution::OUTCOME_UNKNOWN;
 use super::outbox::Outbox;
 use crate::engine::Engine;
 use crate::engine::blocked::{Served, WaitEnd};
@@ -17,6 +16,7 @@ use crate::engine::reply::Reply;
 use crate::level::Feature;
 use crate::net::ring::Connection;
 use crate::node::runtime::mailbox::{ClientHandle, ToNet, ToRaft, Undelivered};
+use crate::node::runtime::state::OUTCOME_UNKNOWN;
 use crate::numbers::{Index, MemberId};
 
 pub(super) struct LocalBlockedClients {

@@ -18,12 +18,8 @@ use crate::engine::{Engine, Quota, Ran};
 use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::Connection;
 use crate::node::memory::REPLY_BOUND;
-use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source, Step, Undone};
+use crate::node::runtime::mailbox::{Pending, Segment, Source, Step, Undone};
 use crate::numbers::{Millis, Stream};
-use crate::raft::GiveUpReason;
-
-/// The error for a write that may or may not take effect.
-pub(super) const OUTCOME_UNKNOWN: &str = "TIMEOUT not committed yet";
 
 pub(super) struct Execution<'a> {
     engine: &'a mut Engine,
@@ -90,7 +86,7 @@ impl<'a> Execution<'a> {
                 self.begin_client(pending.stream, step);
             }
             match step.source {
-                Source::Canned => take_canned(&mut canned, step, &mut self.reply.buffer),
+                Source::Canned => step.take_canned(&mut canned, &mut self.reply.buffer),
                 Source::Reads => {
                     self.engine.keyspace.set_local_reads(true);
                     self.read(pending, step, &mut reads, read_random);
@@ -119,7 +115,7 @@ impl<'a> Execution<'a> {
             let bytes = self.reply.written() - written;
             let cut =
                 bytes > bytes_max || (self.reply.is_exhausted() && pending.reply_bytes_max > 0);
-            push_segment(&mut self.segments, step, self.reply.buffer.len() - start, cut, waits);
+            Segment::push(&mut self.segments, step, self.reply.buffer.len() - start, cut, waits);
         }
         self.engine.end_timing();
         if self.engine.tracking.is_active() {
@@ -206,7 +202,7 @@ impl<'a> Execution<'a> {
         match (undone, step.source) {
             (Some(undone), Source::Reads) => undone.add_reads(*step, reads),
             (Some(undone), Source::Canned) => {
-                take_canned(canned, step, &mut undone.canned);
+                step.take_canned(canned, &mut undone.canned);
                 undone.steps.push(*step);
             }
             // The net role holds back such a client's writes.
@@ -229,60 +225,5 @@ impl<'a> Execution<'a> {
         let client = Subscriber { stream, connection: step.connection.to_bits() };
         let sends = matches!(step.source, Source::Entry | Source::Reads);
         self.engine.begin_client(client, sends && step.tracks);
-    }
-}
-
-/// Answers each command of an aborted pass with an error that says whether it may have run.
-pub(super) fn abort(engine: &mut Engine, pending: Pending, reason: GiveUpReason) -> Replies {
-    let mut reply = Reply::default();
-    let mut segments = Vec::with_capacity(pending.steps.len());
-    let mut canned = &pending.canned[..];
-    for step in &pending.steps {
-        let start = reply.buffer.len();
-        match step.source {
-            Source::Canned => take_canned(&mut canned, step, &mut reply.buffer),
-            Source::Quiet => {}
-            Source::Entry | Source::Reads => {
-                let text = match (reason, step.source) {
-                    (GiveUpReason::OutcomeUnknown, Source::Entry) => OUTCOME_UNKNOWN,
-                    (GiveUpReason::OutcomeUnknown, _) => "TIMEOUT no quorum for read",
-                    _ => "CLUSTERDOWN No raft leader",
-                };
-                for _ in 0..step.count {
-                    reply.error_text(text);
-                    engine.count_error(text);
-                }
-            }
-        }
-        push_segment(&mut segments, step, reply.buffer.len() - start, false, false);
-    }
-    let (lent, undone) = (Vec::new(), Vec::new());
-    Replies {
-        given_up: true,
-        bytes: reply.buffer,
-        lent,
-        segments,
-        undone,
-        published: None,
-        pending,
-    }
-}
-
-fn take_canned(canned: &mut &[u8], step: &Step, reply: &mut Vec<u8>) {
-    let (taken, rest) = canned.split_at(step.count as usize);
-    reply.extend_from_slice(taken);
-    *canned = rest;
-}
-
-fn push_segment(segments: &mut Vec<Segment>, step: &Step, len: usize, cut: bool, waits: bool) {
-    let (connection, steps) = (step.connection, u32::from(!waits));
-    match segments.last_mut() {
-        Some(last) if last.connection == connection => {
-            last.steps += steps;
-            last.len += len;
-            last.cut |= cut;
-            last.waits |= waits;
-        }
-        _ => segments.push(Segment { connection, steps, len, cut, waits }),
     }
 }

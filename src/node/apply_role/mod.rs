@@ -44,7 +44,6 @@ use std::time::Instant;
 use self::background::Background;
 use self::defragmenter::Defragmenter;
 use self::eviction::Eviction;
-use self::execution::OUTCOME_UNKNOWN;
 use self::hotkeys::Hotkeys;
 use self::leased_reads::LeaseCheck;
 use self::outbox::Outbox;
@@ -66,6 +65,7 @@ use crate::node::runtime::mailbox::{ClientHandle, Mailbox, Run, ToApply, ToNet, 
 use crate::node::runtime::payloads::migration::Order;
 use crate::node::runtime::settings::{Live, SharedSettings};
 use crate::node::runtime::shared::Shared;
+use crate::node::runtime::state::OUTCOME_UNKNOWN;
 use crate::node::runtime::state::REMOVED;
 use crate::node::runtime::{long_script, panics};
 use crate::node::sharding::Local;

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::blocked_clients::LocalBlockedClients;
-use super::execution::{self, Execution};
+use super::execution::Execution;
 use super::leased_reads::LeaseCheck;
 use super::outbox::Outbox;
 use super::pass_queue::{Action, PassQueue, Verdict};
@@ -177,7 +177,7 @@ impl Responder {
             Action::Abort(reason) => {
                 self.eviction_ended |= pass.evicts;
                 let net = &outbox.nets[usize::from(pass.stream)];
-                net.send(ToNet::Replies(Box::new(execution::abort(engine, pass, reason))));
+                net.send(ToNet::Aborted(Box::new(pass), reason));
             }
         }
     }

@@ -74,6 +74,7 @@ impl Bench {
     fn replies(&self) -> Vec<String> {
         let text = |message| match message {
             ToNet::Replies(replies) => String::from_utf8(replies.bytes).unwrap(),
+            ToNet::Aborted(_, reason) => format!("{reason:?}"),
             _ => panic!("not a reply"),
         };
         self.for_clients().map(text).collect()
@@ -126,8 +127,7 @@ fn queued_passes_are_answered_after_a_snapshot_is_installed() {
     let reason = GiveUpReason::OutcomeUnknown;
     let given_up = GivenUp { stream: 0, ticket: Ticket(1), reason };
     bench.send(ToApply::Run(Box::new(Run { given_up: vec![given_up], ..Run::default() })));
-    assert_eq!(bench.replies(), ["-TIMEOUT not committed yet\r\n", "$6\r\ntheirs\r\n"]);
-    assert_eq!(bench.role.machine.engine.stats().errors["TIMEOUT"], 1);
+    assert_eq!(bench.replies(), ["OutcomeUnknown", "$6\r\ntheirs\r\n"]);
     assert_eq!(bench.role.shared.apply.applied_index.load(Ordering::Acquire), 9);
 }
 

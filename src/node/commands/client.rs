@@ -260,9 +260,8 @@ pub fn flags_of(session: &Session) -> String {
     if set.is_empty() { "N".to_owned() } else { set }
 }
 
-/// Writes a client's line of CLIENT LIST, with all of Redis's fields except the file descriptor.
-/// Arguments are parsed in place and replies share one buffer, so Redis's other memory fields are
-/// 0.
+/// Writes a client's line of CLIENT LIST. Arguments are parsed in place and replies share one
+/// buffer, so Redis's other memory fields are 0.
 pub fn describe(session: &Session, buffers: &Buffers, now_ms: Millis, out: &mut Vec<u8>) {
     describe_at(session, &last_command(session), buffers, now_ms, out);
 }
@@ -284,13 +283,14 @@ pub fn describe_at(
     let queued = queued.map_or(-1, |transaction| transaction.queued_count() as i64);
     let line = writeln!(
         out,
-        "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} \
-         multi={queued} qbuf={} qbuf-free={} argv-mem=0 multi-mem={multi_bytes} rbs=0 rbp=0 obl={} \
-         oll=0 omem={} tot-mem={} events=r cmd={command} user={} redir={} \
-         resp={} lib-name={} lib-ver={}",
+        "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={flags} db={} sub={} psub={} \
+         ssub={} multi={queued} watch={} qbuf={} qbuf-free={} argv-mem=0 multi-mem={multi_bytes} \
+         rbs=0 rbp=0 obl={} oll=0 omem={} tot-mem={} events=r cmd={command} user={} redir={} \
+         resp={} lib-name={} lib-ver={} tot-net-in={} tot-net-out={} tot-cmds={}",
         session.id,
         session.shown(session.peer),
         session.shown(session.local),
+        session.fd,
         text(&session.name),
         seconds_since(session.connected_at_ms),
         seconds_since(session.active_at_ms),
@@ -298,6 +298,7 @@ pub fn describe_at(
         subscriptions.len(Topic::Channel),
         subscriptions.len(Topic::Pattern),
         subscriptions.len(Topic::Shard),
+        session.watched_count(),
         buffers.input,
         buffers.input_free,
         buffers.output,
@@ -308,6 +309,9 @@ pub fn describe_at(
         if session.protocol == Protocol::Resp3 { 3 } else { 2 },
         text(&session.library_name),
         text(&session.library_version),
+        session.totals.received_bytes,
+        session.totals.sent_bytes,
+        session.totals.commands,
     );
     line.expect("invariant: writing to memory does not fail");
 }

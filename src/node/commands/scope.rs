@@ -40,7 +40,7 @@ pub fn split<'a, 'b>(argv: Arguments<'a, 'b>) -> (Arguments<'a, 'b>, Option<Scop
 
 /// Refuses an explicit scope that the cluster does not support yet.
 pub fn check(scope: Option<Scope>, view: &NodeView<'_>) -> Result<(), CommandError> {
-    let refusal = view.shared.level().refuse(Level::FOURTH_RELEASE, "SCOPE CLUSTER");
+    let refusal = view.shared.refuse_below(Level::FOURTH_RELEASE, "SCOPE CLUSTER");
     refusal.filter(|_| scope == Some(Scope::Cluster)).map_or(Ok(()), |text| Err(failure(text)))
 }
 

@@ -27,7 +27,8 @@ impl Topology {
     /// physical core of the same NUMA node.
     pub fn new(online: &[CpuLocation], allowed: &[usize], quota: Option<usize>) -> Self {
         let known = allowed.iter().map(|cpu| online.iter().find(|it| it.cpu == *cpu).cloned());
-        let alone = |&cpu| CpuLocation { cpu, core: cpu, package: 0, numa_node: 0, cache_domain: 0 };
+        let alone =
+            |&cpu| CpuLocation { cpu, core: cpu, package: 0, numa_node: 0, cache_domain: 0 };
         let mut locations: Vec<CpuLocation> =
             known.collect::<Option<_>>().unwrap_or_else(|| allowed.iter().map(alone).collect());
         // Core numbers can repeat in each package.

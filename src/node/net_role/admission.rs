@@ -70,10 +70,8 @@ fn refusal_of_newer(
     argv: &[&[u8]],
     env: &Env,
 ) -> Option<CommandError> {
-    if let Some(refusal) = env.shared.level().refuse(spec.level, &format!("'{}'", spec.name)) {
-        // A joining node does not know its cluster's level yet, and other shards should move on.
-        let not_serving = env.shared.state().refusal().filter(|_| spec.name == SHARD_COMMAND);
-        return Some(not_serving.map_or(CommandError::Text(refusal.into()), CommandError::text));
+    if let Some(refusal) = env.shared.refuse_below(spec.level, format_args!("'{}'", spec.name)) {
+        return Some(CommandError::Text(refusal.into()));
     }
     let is_unproven = spec.name == SHARD_COMMAND
         && session.authenticated
@@ -105,14 +103,7 @@ fn refusal_by_handler(
     users: &Users,
     env: &Env,
 ) -> Option<CommandError> {
-    let not_serving = || env.shared.state().refusal().map(CommandError::text);
     match spec.handler {
-        Handler::Engine(_) => not_serving()
-            .filter(|_| spec.name != SHARD_COMMAND || !env.shared.bus.is_enrolling.load(Relaxed)),
-        Handler::Node(NodeCommand::Delmatch | NodeCommand::Migrate)
-        | Handler::Session(SessionCommand::Watch) => not_serving(),
-        // A node without a cluster receives no messages.
-        Handler::Node(command) if commands::is_subscription(command) => not_serving(),
         Handler::Node(NodeCommand::Replicaof) if commands::is_sentinel(session) => {
             Some(CommandError::text("ERR a Sentinel cannot make this cluster a replica"))
         }
@@ -131,7 +122,21 @@ fn refusal_by_handler(
         {
             Some(refusal)
         }
-        Handler::Node(_) if spec.is_of_engine(argv.get(1)) => not_serving(),
-        Handler::Node(_) | Handler::Session(_) => None,
+        _ => {
+            let refusal = env.shared.state().refusal()?;
+            let enrolls = spec.name == SHARD_COMMAND && env.shared.bus.is_enrolling.load(Relaxed);
+            (needs_cluster(spec, argv) && !enrolls).then(|| CommandError::text(refusal))
+        }
+    }
+}
+
+/// Whether only a node that serves its cluster can run the command.
+pub(super) fn needs_cluster(spec: &'static CommandSpec, argv: &[&[u8]]) -> bool {
+    match spec.handler {
+        Handler::Engine(_)
+        | Handler::Node(NodeCommand::Delmatch | NodeCommand::Migrate)
+        | Handler::Session(SessionCommand::Watch) => true,
+        Handler::Node(it) => commands::is_subscription(it) || spec.is_of_engine(argv.get(1)),
+        Handler::Session(_) => false,
     }
 }

@@ -98,7 +98,7 @@ pub(super) fn reserve_for_partial_argument(client: &mut Client, env: &Env) {
 fn move_to_own_buffer(client: &mut Client, env: &Env) {
     let Some(&Range { start, end }) = client.parse.cut() else { return };
     if client.input.len() >= end + CRLF_BYTES {
-        // The rest arrived while the client was on hold.
+        // The argument is complete, and the parser waits for later ones.
         return;
     }
     let len = end - start;
@@ -120,13 +120,7 @@ fn move_to_own_buffer(client: &mut Client, env: &Env) {
 
 /// Offers the command's attachments to the batch that it will enter, so that the batch refers to
 /// them instead of copying them. Holds the client instead if they must be pre-replicated first.
-pub(super) fn offer(
-    ring: &mut Ring,
-    client: &mut Client,
-    argv: &[&[u8]],
-    pass: &mut Pass,
-    env: &Env,
-) -> Dispatched {
+pub(super) fn offer(client: &mut Client, argv: &[&[u8]], pass: &mut Pass, env: &Env) -> Dispatched {
     let attachments = client.parse.long();
     if let Some(transaction) = &mut client.session.transaction {
         transaction.commands.offer(attachments);
@@ -135,7 +129,7 @@ pub(super) fn offer(
     let is_huge = client.parse.long_bytes() >= PRE_REPLICATION_BYTES_MIN;
     let writes = || lookup(argv[0]).is_some_and(|id| spec(id).writes(argv.get(1)));
     if is_huge && !std::mem::take(&mut client.is_pre_replicated) && writes() {
-        pre_replicate(ring, client, attachments, env);
+        pre_replicate(client, attachments, env);
         return Dispatched::NotYet;
     }
     pass.writes.offer(attachments);
@@ -151,12 +145,7 @@ pub(super) fn withdraw(client: &mut Client, pass: &mut Pass) {
 }
 
 /// Holds the client while the raft role sends the attachments to the other members.
-pub(super) fn pre_replicate(
-    ring: &mut Ring,
-    client: &mut Client,
-    attachments: Vec<Attachment>,
-    env: &Env,
-) {
-    client.hold(ring, Hold::PreReplication);
+pub(super) fn pre_replicate(client: &mut Client, attachments: Vec<Attachment>, env: &Env) {
+    client.hold = Hold::PreReplication;
     env.mailboxes.raft.send(ToRaft::HandOut { client: env.handle(client.connection), attachments });
 }

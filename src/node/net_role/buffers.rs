@@ -14,9 +14,13 @@ use crate::net::ring::Ring;
 use crate::node::stats::counts::{BufferSizes, NetCounts};
 use crate::numbers::Millis;
 
-use super::clients::{Client, Clients, Hold};
+use super::clients::{Client, Clients, Closing, Hold};
 use super::env::Env;
 use super::pubsub;
+
+/// A connection that is being closed is no longer read, so a client that sends its whole pipeline
+/// first would never get to its last replies. They are dropped after this long without progress.
+const FLUSH_TIMEOUT_MS: Millis = 30_000;
 
 pub(super) struct BufferLimits {
     /// No limit applies to a client with at most this much queued output.
@@ -79,7 +83,7 @@ impl BufferLimits {
             self.close_at_hard_limit(ring, client, env);
         } else if queued > CLIENT_OUTPUT_SOFT_BYTES {
             if client.hold == Hold::None {
-                client.hold(ring, Hold::OutputBackpressure);
+                client.hold = Hold::OutputBackpressure;
             }
             if total_bytes_max(env).is_some() {
                 // This buffer may have pushed the total over its limit, so sweep in the next turn.
@@ -121,6 +125,7 @@ fn sweep(ring: &mut Ring, clients: &mut Clients, env: &Env) -> BufferSizes {
     let mut sizes = BufferSizes::default();
     for client in clients.iter_mut() {
         let (id, queued) = (client.session.id, ring.queued_bytes(client.connection));
+        client.update_totals(ring);
         sizes.add(client.input_bytes(), queued);
         let OutputLimit { soft, soft_seconds, .. } = client.output_limit(&limits);
         let is_over = soft > 0 && queued as u64 > soft;
@@ -137,6 +142,12 @@ fn sweep(ring: &mut Ring, clients: &mut Clients, env: &Env) -> BufferSizes {
                 "closing client {id}: soft client-output-buffer-limit exceeded for too long"
             );
             env.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
+            ring.close(client.connection);
+        } else if client.closing == Closing::AfterReplies
+            && queued > 0
+            && client.flush.stalled_ms(client.position(ring), now_ms) >= FLUSH_TIMEOUT_MS
+        {
+            log::warn!("closing client {id}: it does not read its last replies");
             ring.close(client.connection);
         } else if idle_ms_max.is_some_and(|max| idle_ms > max) && !expects_output {
             log::info!("closing idle client {id}");

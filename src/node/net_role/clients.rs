@@ -9,9 +9,11 @@ use crate::node::session::Session;
 use crate::numbers::{Millis, Ticket};
 
 use super::attachments::PartialArgument;
+use super::backlog::Backlog;
 use super::cleanup::SubmittedLock;
 use super::pending_exec::PendingExec;
 use super::pipeline::PipelineWindow;
+use super::read_ahead::{Progress, Reading};
 use super::tracking::Tracker;
 
 /// The clients of one net role, indexed by [`Connection::index`].
@@ -35,6 +37,13 @@ pub(super) struct Client {
     pub input: Vec<u8>,
     /// The large argument that is being received, which continues `input`.
     pub partial_argument: Option<PartialArgument>,
+    /// What has arrived after those. Invariant: it is empty if the client [`Self::may_parse`].
+    pub backlog: Backlog,
+    pub reading: Reading,
+    /// The error for the data commands in the rest of its input.
+    pub refusal: Option<Box<str>>,
+    /// The last pass in which it had a write.
+    pub last_write: Ticket,
     /// The other members already have the attachments of the next command.
     pub is_pre_replicated: bool,
     /// The number of its steps in passes that are not answered yet.
@@ -53,6 +62,8 @@ pub(super) struct Client {
     pub over_soft_since_ms: Option<Millis>,
     pub tracker: Tracker,
     pub closing: Closing,
+    /// Its progress in reading the last replies before it is closed.
+    pub flush: Progress,
 }
 
 /// Push messages that must follow the client's replies in a pass: the confirmation of their
@@ -86,6 +97,10 @@ pub(super) enum Hold {
     SlotMoving,
     /// The attachments of the next command are being sent to the other members.
     PreReplication,
+    /// The next command is a write, and no leader takes proposals.
+    NoLeader,
+    /// It has parsed a chunk of its backlog, and lets other clients run before the next.
+    Yielded,
 }
 
 /// When to close a connection. Pending replies are always sent first.
@@ -154,6 +169,10 @@ impl Client {
             parse: ParseState::default(),
             input: Vec::new(),
             partial_argument: None,
+            backlog: Backlog::default(),
+            reading: Reading::ToWindow,
+            refusal: None,
+            last_write: Ticket::default(),
             is_pre_replicated: false,
             outstanding: 0,
             independent: Default::default(),
@@ -166,6 +185,7 @@ impl Client {
             over_soft_since_ms: None,
             tracker: Tracker::default(),
             closing: Closing::No,
+            flush: Progress::default(),
         }
     }
 
@@ -190,10 +210,17 @@ impl Client {
         Caller { session: self.session.id, protocol: self.session.protocol }
     }
 
-    /// Stops parsing its input and reading from its socket.
-    pub fn hold(&mut self, ring: &mut Ring, reason: Hold) {
-        self.hold = reason;
-        ring.pause(self.connection);
+    /// The number of commands that it has run, and of bytes that it was sent.
+    pub fn position(&self, ring: &Ring) -> (u64, u64) {
+        (self.session.commands, ring.sent_bytes(self.connection))
+    }
+
+    /// Updates the totals that CLIENT LIST and ACL LOG show.
+    pub fn update_totals(&mut self, ring: &Ring) {
+        let (commands, sent_bytes) = self.position(ring);
+        let is_unfinished = matches!(self.hold, Hold::Suspended(_) | Hold::Blocking);
+        self.session.totals.commands = commands.saturating_sub(is_unfinished.into());
+        self.session.totals.sent_bytes = sent_bytes;
     }
 
     /// Makes EXEC fail, because a command of the open transaction was rejected.
@@ -254,15 +281,25 @@ impl Client {
     /// Bytes of requests that have not run yet.
     pub fn input_bytes(&self) -> usize {
         let partial = self.partial_argument.as_ref().map_or(0, PartialArgument::bytes);
-        self.input.len() + partial + self.parse.long_bytes() + self.window.deferred_bytes()
+        let unparsed = self.input.len() + partial + self.backlog.len();
+        unparsed + self.parse.long_bytes() + self.window.deferred_bytes()
     }
 
     /// Frees those requests. Precondition: the connection is being closed.
     pub fn discard_input(&mut self) {
         self.input = Vec::new();
         self.partial_argument = None;
+        self.backlog = Backlog::default();
         self.parse = ParseState::default();
         self.window.discard_deferred();
+    }
+
+    /// Closes the connection once the commands received so far are answered.
+    pub fn close_after_input(&mut self, ring: &mut Ring) {
+        if self.closing == Closing::No {
+            self.closing = Closing::AfterInput;
+        }
+        self.close_if_done(ring);
     }
 
     /// Runs no further command, and closes the connection once the pending replies are sent.
@@ -273,9 +310,13 @@ impl Client {
 
     /// Closes a closing connection if all its replies have been written.
     #[inline]
-    pub fn close_if_done(&self, ring: &mut Ring) {
+    pub fn close_if_done(&mut self, ring: &mut Ring) {
         let is_answered = match self.closing {
             Closing::No => false,
+            // As in Redis, paused commands do not outlive their client.
+            Closing::AfterInput if self.hold == Hold::Paused => {
+                return self.close_after_replies(ring);
+            }
             // Any input that is left is an incomplete command.
             Closing::AfterInput => self.hold == Hold::None,
             Closing::AfterReplies => !matches!(self.hold, Hold::Suspended(_)),

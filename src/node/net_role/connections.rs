@@ -1,6 +1,7 @@
 //! The events in the life of a client connection: accept, receive, drain and close.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -8,14 +9,19 @@ use crate::engine::acl::User;
 use crate::net::ring::{Connection, Ring};
 use crate::net::socket;
 use crate::node::commands::{self, Wait};
-use crate::node::runtime::mailbox::ToNet;
+use crate::node::runtime::mailbox::{AdminCommand, ToNet};
 use crate::node::session::{ListenerKind, Session};
+use crate::numbers::Millis;
 
 use super::clients::{Client, Closing, Hold};
 use super::{NetRole, access, moving, pipeline, pubsub, replicas, reserve, tracking};
 
 /// Shown for a socket whose address the kernel no longer reports.
 const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+/// TCP does not tell a half-close from a close. A client that ends its input right after a request
+/// may still read the reply, whereas one that has waited this long first has timed out.
+const TIMED_OUT_MS: Millis = 100;
 
 impl NetRole {
     /// Assigns a new connection to one of the net roles, round-robin.
@@ -49,7 +55,7 @@ impl NetRole {
             log::debug!("cannot set TCP keepalive; the client may have disconnected: {error}");
         }
         let gate = access::tls_gate(kind, local, env);
-        let is_plain = gate.takes_plain;
+        let (is_plain, fd) = (gate.takes_plain, socket.as_raw_fd());
         let connection = ring.adopt_through(socket, gate);
         let mut session = Session::new(
             env.shared.net.client_ids.take(),
@@ -58,7 +64,7 @@ impl NetRole {
             self.users.for_listener(kind).default_user(),
             env.now.monotonic_ms,
         );
-        session.face = kind;
+        (session.face, session.fd) = (kind, fd);
         session.unix_path =
             (local == socket::UNIX_ADDRESS).then(|| env.settings.shared().get("unixsocket").into());
         let is_over_limit = connected > env.settings.maxclients;
@@ -101,6 +107,7 @@ impl NetRole {
         let Some(mut client) = self.clients.take(connection) else { return };
         client.session.active_at_ms = self.env.now.monotonic_ms;
         self.env.shared.clients.input_bytes.fetch_add(bytes.len() as u64, Relaxed);
+        client.session.totals.received_bytes += bytes.len() as u64;
         if !client.has_sent {
             client.has_sent = true;
             access::check_tls_client(ring, &mut client, &self.users, &self.env);
@@ -115,31 +122,39 @@ impl NetRole {
         if client.closing == Closing::No {
             self.receive(ring, &mut client, bytes);
         }
-        let input_bytes = client.input.len() + client.parse.long_bytes();
-        if input_bytes > self.env.settings.client_query_buffer_limit {
-            log::warn!("closing client {}: client-query-buffer-limit exceeded", client.session.id);
-            self.env.shared.clients.query_limit_closed.fetch_add(1, Relaxed);
-            client.input = Vec::new();
-            ring.close(connection);
-        }
         self.clients.put_back(client);
     }
 
-    /// The client has closed its side. It still gets the replies to everything it has sent.
+    /// The client has closed its side. It still gets the replies to everything it has sent, up to a
+    /// command that blocks or is paused.
     pub fn on_ended(&mut self, ring: &mut Ring, connection: Connection) {
         let Some(mut client) = self.clients.take(connection) else { return };
         if client.is_over_limit && !client.has_sent {
             reserve::screen(ring, &mut client, &[], &self.env);
         }
-        if client.session.is_blocked {
-            // A blocked client that has disconnected must not be given an element, so the end of
-            // its session enters the log before any later command.
-            ring.close(connection);
-            self.cleanup.end_session(&client);
-            self.cleanup.propose(&mut self.pass, &self.env);
-        }
-        self.close_after_input(ring, &mut client);
+        self.on_hang_up(ring, &mut client);
+        client.close_after_input(ring);
         self.clients.put_back(client);
+    }
+
+    /// Ends the wait of a client that sends no more. Some of its input may be unread.
+    pub(super) fn on_hang_up(&mut self, ring: &mut Ring, client: &mut Client) {
+        let waited_ms = self.env.now.monotonic_ms.saturating_sub(client.session.active_at_ms);
+        match client.hold {
+            _ if client.session.is_blocked => {
+                // A blocked client that has disconnected must not be given an element, so the end
+                // of its session enters the log before any later command.
+                ring.close(client.connection);
+                self.cleanup.end_session(client);
+                self.cleanup.propose(&mut self.pass, &self.env);
+            }
+            _ if waited_ms < TIMED_OUT_MS => {}
+            Hold::Suspended(Wait::Admin(
+                AdminCommand::AwaitReplicas { .. } | AdminCommand::WaitReady { .. },
+            )) => ring.close(client.connection),
+            _ if self.outage.is_leaderless() => self.refuse_input(ring, client),
+            _ => {}
+        }
     }
 
     /// All queued output of the connection has been sent.
@@ -175,6 +190,7 @@ impl NetRole {
         self.backpressured.retain(|other| *other != connection);
         self.throttle.remove(connection);
         self.sharding.remove(connection);
+        self.outage.remove(connection);
     }
 
     /// Starts a graceful shutdown: every command received so far is answered, and each connection
@@ -185,6 +201,7 @@ impl NetRole {
         self.pause.lift();
         self.resume_paused(ring);
         self.stop_holding(ring);
+        self.on_leaderless(ring, None);
         let connections: Vec<_> = self.clients.iter().map(|client| client.connection).collect();
         for connection in connections {
             let Some(mut client) = self.clients.take(connection) else { continue };
@@ -197,16 +214,8 @@ impl NetRole {
                 // A lock token may still reach the client, so its locks last until it is closed.
                 self.cleanup.cancel_blocking(client.session.id);
             }
-            self.close_after_input(ring, &mut client);
+            client.close_after_input(ring);
             self.clients.put_back(client);
         }
-    }
-
-    fn close_after_input(&mut self, ring: &mut Ring, client: &mut Client) {
-        if client.closing == Closing::No {
-            client.closing = Closing::AfterInput;
-        }
-        self.parse_input(ring, client);
-        client.close_if_done(ring);
     }
 }

@@ -31,12 +31,12 @@ impl NetRole {
         let mut consumed = 0;
         while client.may_parse() && consumed < input.len() {
             if client.window.is_closed(self.pass.ticket(), client.session.commands)
-                && pipeline::await_replies(ring, client)
+                && pipeline::await_replies(client)
             {
                 break;
             }
             if self.pass.is_congested(&self.env) {
-                client.hold(ring, Hold::ProposalBackpressure);
+                client.hold = Hold::ProposalBackpressure;
                 self.backpressured.push(client.connection);
                 break;
             }
@@ -45,7 +45,7 @@ impl NetRole {
             match parse(rest, &limits, &mut client.parse, &mut found) {
                 Ok(Parsed::Request { consumed: taken }) => {
                     let replies = client.session.replies;
-                    if replies != ReplyMode::On && advance_reply_mode(ring, client) {
+                    if replies != ReplyMode::On && advance_reply_mode(client) {
                         break;
                     }
                     let mut argv = SmallVec::new();
@@ -116,19 +116,22 @@ impl NetRole {
         };
         let spec = spec(id);
         let may_wait = self.pause.is_active() | self.sharding.holds_any();
-        if may_wait && self.try_hold(ring, client, id, argv) {
+        if may_wait && self.try_hold(client, id, argv) {
             return Dispatched::NotYet;
         }
-        if client.window.is_full()
-            && pipeline::try_hold(ring, client, spec, argv, self.pass.ticket())
-        {
+        if client.window.is_full() && pipeline::try_hold(client, spec, argv, self.pass.ticket()) {
             return Dispatched::NotYet;
         }
-        if self.throttle.is_closed(&self.pass) && self.throttle.try_hold(ring, client, spec, argv) {
+        if self.throttle.is_closed(&self.pass) && self.throttle.try_hold(client, spec, argv) {
             return Dispatched::NotYet;
         }
         if !self.admit(ring, client, (id, spec), argv) {
             return Dispatched::Done;
+        }
+        if self.outage.is_active()
+            && let Some(dispatched) = self.hold_or_refuse(ring, client, (id, spec), argv)
+        {
+            return dispatched;
         }
         let is_queued =
             client.session.transaction.is_some() && self.try_queue(ring, client, id, spec, argv);
@@ -139,7 +142,7 @@ impl NetRole {
                 self.pass.add_command(client, id, spec, argv, &self.env);
                 if command == NodeCommand::Acl && spec.writes(argv.get(1)) {
                     // Later commands must be checked against the changed users.
-                    client.hold(ring, Hold::Barrier);
+                    client.hold = Hold::Barrier;
                 }
             }
             Handler::Session(command) => {
@@ -153,7 +156,7 @@ impl NetRole {
                     && client.outstanding > 0
                     && !pubsub::continues_run(client, command, &self.pass)
                 {
-                    client.hold(ring, Hold::Barrier);
+                    client.hold = Hold::Barrier;
                     return Dispatched::NotYet;
                 }
                 self.run_local(ring, client, (id, command), argv);
@@ -171,16 +174,10 @@ impl NetRole {
 
     /// Holds the client if its command is paused, or its slot is moving. Returns whether it does.
     #[cold]
-    fn try_hold(
-        &mut self,
-        ring: &mut Ring,
-        client: &mut Client,
-        id: CommandId,
-        argv: &[&[u8]],
-    ) -> bool {
+    fn try_hold(&mut self, client: &mut Client, id: CommandId, argv: &[&[u8]]) -> bool {
         !self.drain.is_stopping()
-            && (self.pause.try_hold(ring, client, spec(id), argv, &self.env)
-                || self.sharding.try_hold(ring, client, (id, argv), &self.env))
+            && (self.pause.try_hold(client, spec(id), argv, &self.env)
+                || self.sharding.try_hold(client, (id, argv), &self.env))
     }
 
     /// Returns whether a command may be run or queued. If not, it has been answered.
@@ -228,10 +225,11 @@ impl NetRole {
         if matches!(spec.handler, Handler::Node(NodeCommand::Config)) {
             commands::note_config(argv, &mut client.session);
         }
-        self.stats.counts().reject(stat_slot(id, argv.get(1)), &refusal.to_string());
+        let reason = refusal.to_string();
+        self.stats.counts().reject(stat_slot(id, argv.get(1)), &reason);
+        self.outage.on_refused(client, &reason);
         if matches!(spec.handler, Handler::Session(SessionCommand::Exec)) {
             client.session.transaction = None;
-            let reason = refusal.to_string();
             let reason = reason.strip_prefix("ERR ").unwrap_or(&reason);
             let text = format!("EXECABORT Transaction discarded because of: {reason}");
             self.reply(ring, client, |reply| reply.error_text(&text));
@@ -253,7 +251,7 @@ impl NetRole {
         bytes: usize,
     ) -> Dispatched {
         let was_pre_replicated = client.is_pre_replicated;
-        if attachments::offer(ring, client, argv, &mut self.pass, &self.env) == Dispatched::NotYet {
+        if attachments::offer(client, argv, &mut self.pass, &self.env) == Dispatched::NotYet {
             return Dispatched::NotYet;
         }
         let dispatched = self.dispatch(ring, client, argv, bytes + client.parse.long_bytes());
@@ -324,12 +322,12 @@ impl NetRole {
 /// Advances the CLIENT REPLY mode for the next command. Returns whether that command must first
 /// wait for a reply that is to be skipped.
 #[cold]
-fn advance_reply_mode(ring: &mut Ring, client: &mut Client) -> bool {
+fn advance_reply_mode(client: &mut Client) -> bool {
     match client.session.replies {
         ReplyMode::On | ReplyMode::Off => {}
         ReplyMode::SkipNext => client.session.replies = ReplyMode::Skipping,
         ReplyMode::Skipping if client.outstanding > 0 => {
-            client.hold(ring, Hold::Barrier);
+            client.hold = Hold::Barrier;
             return true;
         }
         ReplyMode::Skipping => client.session.replies = ReplyMode::On,

@@ -4,6 +4,8 @@
 //! is copied to the client's input buffer, and the rest of a long argument is received there
 //! directly. A client has that buffer only while it is not empty, so usually all clients take turns
 //! with the same one, which stays in the CPU cache.
+//!
+//! What arrives while the client is on hold goes to its backlog, and takes the same path later.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -12,22 +14,55 @@ use crate::net::ring::{AHEAD_BYTES_MAX, Ring};
 
 use super::NetRole;
 use super::attachments::{self, CRLF_BYTES};
-use super::clients::Client;
+use super::clients::{Client, Hold};
+use super::read_ahead::{self, Limit};
 
 /// The rest of an argument of at least this length is received directly.
 const DIRECT_ARGUMENT_BYTES_MIN: usize = 4 << 10;
 
 impl NetRole {
+    pub(super) fn receive(&mut self, ring: &mut Ring, client: &mut Client, bytes: &[u8]) {
+        if !client.may_parse() {
+            return self.read_ahead.add(ring, client, bytes, &self.env);
+        }
+        self.consume(ring, client, bytes);
+        if !client.input.is_empty() {
+            self.receive_rest_of_argument(ring, client);
+        }
+    }
+
+    /// Runs the client's input buffer, and then one chunk of its backlog.
+    pub(super) fn continue_input(&mut self, ring: &mut Ring, client: &mut Client) {
+        self.parse_input(ring, client);
+        if client.may_parse()
+            && let Some(chunk) = client.backlog.pop()
+        {
+            self.consume(ring, client, &chunk.content);
+            self.read_ahead.on_consumed(ring, client, &self.env);
+            if client.may_parse() && !client.backlog.is_empty() {
+                client.hold = Hold::Yielded;
+                self.yielded.push(client.connection);
+            }
+        }
+    }
+
+    /// Gives each client that has yielded its next turn.
+    #[inline]
+    pub(super) fn resume_yielded(&mut self, ring: &mut Ring) {
+        for connection in std::mem::take(&mut self.yielded) {
+            self.release(ring, connection, &Hold::Yielded);
+        }
+    }
+
     /// Runs the commands that `bytes` completes, and keeps the rest.
-    pub(super) fn receive(&mut self, ring: &mut Ring, client: &mut Client, mut bytes: &[u8]) {
+    #[inline]
+    fn consume(&mut self, ring: &mut Ring, client: &mut Client, mut bytes: &[u8]) {
         if client.partial_argument.is_some() {
             if self.attachments.receive(client, bytes, &self.env) {
                 self.parse_input(ring, client);
             }
         } else if client.input.is_empty() {
-            if client.may_parse() {
-                bytes = &bytes[self.parse(ring, client, bytes)..];
-            }
+            bytes = &bytes[self.parse(ring, client, bytes)..];
             if bytes.is_empty() {
                 return;
             }
@@ -38,7 +73,14 @@ impl NetRole {
             self.parse_input(ring, client);
         }
         attachments::reserve_for_partial_argument(client, &self.env);
-        self.receive_rest_of_argument(ring, client);
+        self.check_request_size(ring, client);
+    }
+
+    fn check_request_size(&self, ring: &mut Ring, client: &mut Client) {
+        let bytes = client.input.len() + client.parse.long_bytes();
+        if bytes > self.env.settings.client_query_buffer_limit {
+            read_ahead::disconnect(ring, client, Limit::Client, &self.env);
+        }
     }
 
     fn receive_rest_of_argument(&mut self, ring: &mut Ring, client: &mut Client) {
@@ -54,15 +96,17 @@ impl NetRole {
         };
         if received > 0 {
             self.env.shared.clients.input_bytes.fetch_add(received as u64, Relaxed);
+            client.session.totals.received_bytes += received as u64;
             // The CRLF of a partial argument is still to come.
             if client.partial_argument.is_none() {
                 self.parse_input(ring, client);
+                self.check_request_size(ring, client);
             }
         }
     }
 
     /// Runs the commands in the client's input buffer.
-    pub(super) fn parse_input(&mut self, ring: &mut Ring, client: &mut Client) {
+    fn parse_input(&mut self, ring: &mut Ring, client: &mut Client) {
         if client.input.is_empty() || !client.may_parse() {
             return;
         }

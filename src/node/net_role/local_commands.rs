@@ -58,11 +58,11 @@ impl NetRole {
                 self.write(ring, client, &reply.buffer);
                 client.close_after_replies(ring);
             }
-            Outcome::Wait(wait) => self.suspend(ring, client, wait),
-            Outcome::ThroughLog(argv) => self.propose_instead(ring, client, &argv),
+            Outcome::Wait(wait) => self.suspend(client, wait),
+            Outcome::ThroughLog(argv) => self.propose_instead(client, &argv),
             // SHUTDOWN raises the stop signal, so that there is only one shutdown path.
             Outcome::Shutdown => match crate::signals::request_stop() {
-                Ok(()) => client.hold(ring, Hold::Suspended(Wait::Stop)),
+                Ok(()) => client.hold = Hold::Suspended(Wait::Stop),
                 Err(error) => {
                     log::error!("SHUTDOWN failed: cannot raise the stop signal: {error}");
                     reply.error_text("ERR Errors trying to SHUTDOWN. Check logs.");
@@ -86,21 +86,21 @@ impl NetRole {
             // No command on this port goes through the log.
             Outcome::Replied | Outcome::ThroughLog(_) => {}
             Outcome::ReplyAndClose | Outcome::Shutdown => client.close_after_replies(ring),
-            Outcome::Wait(wait) => self.suspend(ring, client, wait),
+            Outcome::Wait(wait) => self.suspend(client, wait),
         }
     }
 
     /// Proposes an engine command in place of the client's own. The client gets its reply.
-    fn propose_instead(&mut self, ring: &mut Ring, client: &mut Client, argv: &[Vec<u8>]) {
+    fn propose_instead(&mut self, client: &mut Client, argv: &[Vec<u8>]) {
         let id = proposals::command_id(&argv[0]);
         let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
         self.pass.add_command(client, id, spec(id), &argv, &self.env);
         // It may change the users against which later commands are checked.
-        client.hold(ring, Hold::Barrier);
+        client.hold = Hold::Barrier;
     }
 
     /// Sends the request that `wait` describes, and holds the client until it is answered.
-    pub(super) fn suspend(&mut self, ring: &mut Ring, client: &mut Client, wait: Wait) {
+    pub(super) fn suspend(&mut self, client: &mut Client, wait: Wait) {
         let Self { env, pass, surveys, deletes, .. } = self;
         let handle = env.handle(client.connection);
         match &wait {
@@ -127,7 +127,7 @@ impl NetRole {
             Wait::Sync(request) => replicas::catch_up(client, request, pass),
             Wait::Stop => unreachable!("invariant: only SHUTDOWN waits for the node to stop"),
         }
-        client.hold(ring, Hold::Suspended(wait));
+        client.hold = Hold::Suspended(wait);
     }
 
     /// Writes the reply that a suspended client waits for, and resumes the client.

@@ -18,13 +18,15 @@
 //!
 //! The role stops parsing a client while it waits for another role, while it has too many unread
 //! replies (output backpressure), while too many bytes are uncommitted (proposal backpressure), and
-//! while its next command must wait for eviction (`throttle`) or for a slot to change owners
-//! (`sharding`). It then also stops reading from the socket, so that the backpressure reaches the
-//! sender.
+//! while its next command must wait for eviction (`throttle`), for a slot to change owners
+//! (`sharding`) or for a leader (`outage`). The client is then *on hold*: its input goes to a
+//! `backlog`, and `read_ahead` decides when to stop reading from its socket.
 
+mod aborted;
 mod access;
 mod admission;
 mod attachments;
+mod backlog;
 mod blocked;
 mod buffers;
 mod cleanup;
@@ -40,6 +42,7 @@ mod migrations;
 mod monitor;
 mod moving;
 mod node_messages;
+mod outage;
 mod pass;
 mod pattern_deletes;
 mod pause;
@@ -47,6 +50,7 @@ mod pending_exec;
 mod pipeline;
 mod proposals;
 mod pubsub;
+mod read_ahead;
 mod replicas;
 mod replies;
 mod reply_buffer;
@@ -86,9 +90,11 @@ use env::Env;
 pub use env::Mailboxes;
 use migrations::Migrations;
 use monitor::Monitor;
+use outage::Outage;
 use pass::Pass;
 use pattern_deletes::PatternDeletes;
 use pause::ClientPause;
+use read_ahead::ReadAhead;
 use reserve::Reserve;
 use sharding::Sharding;
 use surveys::Surveys;
@@ -105,6 +111,8 @@ pub struct NetRole {
     reserve: Reserve,
     http_guard: HttpGuard,
     buffers: BufferLimits,
+    read_ahead: ReadAhead,
+    outage: Outage,
     attachments: Attachments,
     blocked: BlockedClients,
     pause: ClientPause,
@@ -122,6 +130,8 @@ pub struct NetRole {
 
     /// Clients under proposal backpressure, in the order in which they will resume.
     backpressured: Vec<Connection>,
+    /// Clients that continue with their backlog in the next turn.
+    yielded: Vec<Connection>,
     /// The earliest time to make up for lost messages to other nodes again.
     resend_at_ms: Millis,
     /// The net role that gets the next accepted connection.
@@ -151,6 +161,8 @@ impl NetRole {
             reserve: Reserve::default(),
             http_guard: HttpGuard::default(),
             buffers: BufferLimits::new(&env),
+            read_ahead: ReadAhead::default(),
+            outage: Outage::default(),
             attachments: Attachments::default(),
             blocked: BlockedClients::default(),
             pause: ClientPause::default(),
@@ -165,6 +177,7 @@ impl NetRole {
             drain: Drain::default(),
             moving: None,
             backpressured: Vec::new(),
+            yielded: Vec::new(),
             resend_at_ms: 0,
             next_net: 0,
             scratch_reply: Reply::default(),
@@ -184,6 +197,8 @@ impl NetRole {
             self.reserve.sweep(ring, &mut self.clients, &self.env);
         }
         self.stats.sample_rates(&self.env);
+        self.check_stalled(ring);
+        self.resume_yielded(ring);
         self.resume_paused(ring);
         self.resume_overdue(ring);
         self.cleanup.propose(&mut self.pass, &self.env);
@@ -215,7 +230,8 @@ impl NetRole {
                 && self.blocked.is_empty();
             self.drain.report_if_done(is_committed, &self.clients, &self.env);
         }
-        worked
+        self.outage.end_refusals(ring, &mut self.clients);
+        worked || !self.yielded.is_empty()
     }
 
     pub fn set_now(&mut self, now: Now) {
@@ -230,6 +246,8 @@ impl NetRole {
         let Self { env, clients, pass, .. } = self;
         match message {
             ToNet::Replies(replies) => self.deliver(ring, *replies),
+            ToNet::Aborted(pending, reason) => self.on_aborted(ring, *pending, reason),
+            ToNet::Leaderless(clock_ms) => self.on_leaderless(ring, clock_ms),
             ToNet::Served(served) => {
                 for (connection, served) in served {
                     self.on_unblocked(ring, connection, served);

@@ -131,7 +131,6 @@ impl Pass {
             client.session.locks |= spec.may_lock();
             client.lock = spec.may_lock().then(|| SubmittedLock::new(self.ticket, env));
             self.push_blocking(client, (Called::by(argv[0], id), database, &argv[1..]), env);
-            // Keep reading from the socket, to notice a disconnect.
             client.hold = Hold::Blocking;
         } else {
             let is_independent = !is_write
@@ -196,7 +195,9 @@ impl Pass {
         let (connection, protocol) = (client.connection, client.session.protocol);
         let tracks = client.session.tracks_next();
         client.outstanding += self.pending.add_step(connection, protocol, source, 1, tracks);
-        if source == Source::Reads && client.window.may_defer(self.ticket) {
+        if source == Source::Entry {
+            client.last_write = self.ticket;
+        } else if client.window.may_defer(self.ticket) {
             self.pending.allow_deferral();
         }
         if self.writes.bytes() >= BATCH_WRITTEN_BYTES_MAX || self.bytes() >= BATCH_BYTES_MAX {

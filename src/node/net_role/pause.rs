@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::command::{CommandSpec, Flags, Handler, SessionCommand, resolve};
-use crate::net::ring::{Connection, Ring};
+use crate::net::ring::Connection;
 use crate::node::commands;
 use crate::node::runtime::pause::Paused;
 use crate::node::session::may_write;
@@ -39,7 +39,6 @@ impl ClientPause {
     #[cold]
     pub fn try_hold(
         &mut self,
-        ring: &mut Ring,
         client: &mut Client,
         spec: &'static CommandSpec,
         argv: &[&[u8]],
@@ -68,7 +67,7 @@ impl ClientPause {
         if !applies || client.session.monitors {
             return false;
         }
-        client.hold(ring, Hold::Paused);
+        client.hold = Hold::Paused;
         env.shared.clients.blocked.fetch_add(1, Relaxed);
         self.held.push(client.connection);
         true

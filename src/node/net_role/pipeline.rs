@@ -110,10 +110,10 @@ pub(super) fn is_limited(env: &Env) -> bool {
 
 /// Holds a client until all its commands are answered. Returns false if they already are.
 #[cold]
-pub(super) fn await_replies(ring: &mut Ring, client: &mut Client) -> bool {
+pub(super) fn await_replies(client: &mut Client) -> bool {
     let has_to_wait = client.outstanding > 0;
     match has_to_wait {
-        true => client.hold(ring, Hold::Barrier),
+        true => client.hold = Hold::Barrier,
         false => client.window.reset(client.session.commands),
     }
     has_to_wait
@@ -123,7 +123,6 @@ pub(super) fn await_replies(ring: &mut Ring, client: &mut Client) -> bool {
 /// Returns whether the client is held.
 #[cold]
 pub(super) fn try_hold(
-    ring: &mut Ring,
     client: &mut Client,
     spec: &'static CommandSpec,
     argv: &[&[u8]],
@@ -140,7 +139,7 @@ pub(super) fn try_hold(
         true => is_read,
         false => is_read || !is_unbounded,
     };
-    !may_enter && await_replies(ring, client)
+    !may_enter && await_replies(client)
 }
 
 /// Keeps the reads that the apply role has deferred, until the client has read its output.

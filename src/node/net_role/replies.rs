@@ -270,13 +270,13 @@ impl NetRole {
         self.clients.put_back(client);
     }
 
-    /// Runs the buffered commands of a client whose hold has ended, and reads its socket again.
+    /// Runs the buffered commands of a client whose hold has ended.
     pub(super) fn resume(&mut self, ring: &mut Ring, client: &mut Client) {
         self.buffers.check_output(ring, client, &self.env);
-        self.parse_input(ring, client);
-        if client.hold == Hold::None && client.closing == Closing::No {
-            ring.resume(client.connection);
+        // The ring reports a closed connection only after its last operation has completed.
+        if ring.is_live(client.connection) {
+            self.continue_input(ring, client);
+            client.close_if_done(ring);
         }
-        client.close_if_done(ring);
     }
 }

@@ -58,7 +58,6 @@ impl Sharding {
     /// Holds the client if this command would run on a held slot. Returns whether it does.
     pub fn try_hold(
         &mut self,
-        ring: &mut Ring,
         client: &mut Client,
         (id, argv): (CommandId, &[&[u8]]),
         env: &Env,
@@ -79,7 +78,7 @@ impl Sharding {
             _ if matches!(spec(id).name, "flushall" | "flushdb" | "delmatch") => None,
             _ => return false,
         };
-        client.hold(ring, Hold::SlotMoving);
+        client.hold = Hold::SlotMoving;
         let until_ms = env.now.monotonic_ms + SLOT_HOLD_MS_MAX;
         self.waiting.push_back(Waiting { connection: client.connection, slot, until_ms });
         true

@@ -139,10 +139,11 @@ pub(super) fn run(ring: &mut Ring, survey: &Survey, clients: &mut Clients, env: 
     let (mut response, now_ms) = (Response::default(), env.now.monotonic_ms);
     match survey {
         Survey::List(filter) => {
-            for client in clients.iter().filter(|it| filter.fits(&it.session, now_ms)) {
+            for client in clients.iter_mut().filter(|it| filter.fits(&it.session, now_ms)) {
                 if !ring.is_live(client.connection) {
                     continue;
                 }
+                client.update_totals(ring);
                 let buffers = commands::Buffers {
                     input: client.input_bytes(),
                     input_free: client.input.capacity() - client.input.len(),

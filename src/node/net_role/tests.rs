@@ -112,7 +112,20 @@ fn a_large_argument_may_be_completed_while_its_client_is_on_hold() {
     fixture.client().hold = Hold::OutputBackpressure;
     fixture.receive(&bytes[1000..]);
     fixture.role.release(&mut fixture.ring, fixture.connection, &Hold::OutputBackpressure);
+    assert_eq!(fixture.client().hold, Hold::Yielded, "other clients get their turn");
+    while fixture.role.turn(&mut fixture.ring) {}
     assert_eq!((fixture.client().outstanding, fixture.client().input_bytes()), (2, 0));
+}
+
+#[test]
+fn a_closing_client_that_never_reads_is_dropped() {
+    let mut fixture = Fixture::new();
+    fixture.receive(b"QUIT\r\n");
+    for (monotonic_ms, is_live) in [(0, true), (29_000, true), (30_000, false)] {
+        fixture.role.set_now(Now { monotonic_ms, ..Now::default() });
+        fixture.role.turn(&mut fixture.ring);
+        assert_eq!(fixture.ring.is_live(fixture.connection), is_live);
+    }
 }
 
 #[test]
@@ -132,7 +145,7 @@ fn only_a_transaction_that_writes_is_pre_replicated() {
 }
 
 /// The passes that the role has submitted since the last call.
-fn submitted(fixture: &mut Fixture) -> Vec<Pending> {
+pub(super) fn submitted(fixture: &mut Fixture) -> Vec<Pending> {
     fixture.role.turn(&mut fixture.ring);
     let pass = |message| if let ToApply::Pending(pass) = message { Some(*pass) } else { None };
     fixture.to_apply.try_iter().filter_map(pass).collect()

@@ -90,7 +90,6 @@ impl Throttle {
     #[cold]
     pub fn try_hold(
         &mut self,
-        ring: &mut Ring,
         client: &mut Client,
         spec: &'static CommandSpec,
         argv: &[&[u8]],
@@ -101,7 +100,7 @@ impl Throttle {
             (None, _) => spec.changes(argv),
         };
         if writes {
-            client.hold(ring, Hold::EvictionBackpressure);
+            client.hold = Hold::EvictionBackpressure;
             self.held.push_back(client.connection);
         }
         writes

@@ -108,7 +108,7 @@ impl NetRole {
             }
             (SessionCommand::Watch, false) => {
                 let caller = client.register_caller();
-                client.session.watches = true;
+                client.session.watch(&argv[1..]);
                 let called = Called::by(argv[0], id);
                 self.pass.writes.push_for(caller, called, client.session.database, &argv[1..]);
                 self.pass.assign(client, Source::Entry, &self.env);
@@ -145,7 +145,7 @@ impl NetRole {
     fn exec(&mut self, ring: &mut Ring, client: &mut Client, exec: CommandId) -> Dispatched {
         let queued = client.session.transaction.as_deref();
         if queued.is_some_and(|queued| !queued.asides.is_empty()) && client.outstanding > 0 {
-            client.hold(ring, Hold::Barrier);
+            client.hold = Hold::Barrier;
             return Dispatched::NotYet;
         }
         if let Some(queued) = queued
@@ -155,7 +155,7 @@ impl NetRole {
             && !std::mem::take(&mut client.is_pre_replicated)
         {
             let attached = queued.commands.attached().to_vec();
-            attachments::pre_replicate(ring, client, attached, &self.env);
+            attachments::pre_replicate(client, attached, &self.env);
             return Dispatched::NotYet;
         }
         let queued = client.session.transaction.take();
@@ -199,10 +199,10 @@ impl NetRole {
             self.pass.assign(client, Source::Reads, &self.env);
         }
         if has_local {
-            client.hold(ring, Hold::Exec);
+            client.hold = Hold::Exec;
         } else if changes_users {
             // Later commands must be checked against the changed users.
-            client.hold(ring, Hold::Barrier);
+            client.hold = Hold::Barrier;
         }
         Dispatched::Done
     }
@@ -269,7 +269,7 @@ impl NetRole {
             }
             tracking::report_change(client, &self.env);
             match outcome {
-                Outcome::Wait(wait) => return self.suspend(ring, client, wait),
+                Outcome::Wait(wait) => return self.suspend(client, wait),
                 // EXEC does not wait for this command to commit.
                 Outcome::ThroughLog(argv) => {
                     let arguments: Vec<&[u8]> = argv[1..].iter().map(Vec::as_slice).collect();

@@ -181,10 +181,13 @@ fn should_seed(env: &Env) -> bool {
     env.is_first() && !seed.is_empty()
 }
 
-/// Closes a blocked or subscribed client at once, and any other after its pending replies.
+/// Closes a client after its pending replies, which may include the one to this ACL change. A
+/// blocked client, or a subscriber without any, is closed at once.
 fn close(ring: &mut Ring, client: &mut Client) {
-    if client.session.is_blocked || !client.session.subscriptions.is_empty() {
+    let session = &mut client.session;
+    if session.is_blocked || !session.subscriptions.is_empty() && client.outstanding == 0 {
         return ring.close(client.connection);
     }
+    session.subscriptions.clear();
     client.close_after_replies(ring);
 }

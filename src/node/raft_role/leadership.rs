@@ -8,13 +8,15 @@ use crate::logging;
 use crate::node::runtime::admin::Answers;
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
 use crate::node::runtime::shared::Shared;
-use crate::numbers::MemberId;
+use crate::numbers::{MemberId, Millis};
 use crate::raft::{Raft, RoleKind};
 
 #[derive(Default)]
 pub(super) struct LeaderWatch {
     /// The last known leader and its client address.
     leader: Option<(MemberId, String)>,
+    /// The last [`ToNet::Leaderless`].
+    reported_ms: Option<Millis>,
 }
 
 impl LeaderWatch {
@@ -56,6 +58,17 @@ impl LeaderWatch {
             RoleKind::PreCandidate | RoleKind::Candidate => logging::Role::Candidate,
             RoleKind::Leader => logging::Role::Leader,
         });
+    }
+
+    /// Tells the net roles whether to hold their clients' writes. Returns whether there was news.
+    #[inline]
+    pub fn report_leaderless(&mut self, raft: &Raft, answers: &Answers) -> bool {
+        let clock_ms = raft.awaits_leader().then(|| raft.request_clock_ms());
+        let has_changed = std::mem::replace(&mut self.reported_ms, clock_ms) != clock_ms;
+        if has_changed {
+            answers.report_leaderless(clock_ms);
+        }
+        has_changed
     }
 
     /// Notifies Sentinel clients if the leader has changed. This also runs on every tick, because a

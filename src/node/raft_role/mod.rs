@@ -231,6 +231,7 @@ impl RaftRole {
         }
         worked |= self.drain_output(ring);
         if let Some(member) = &mut self.member {
+            worked |= self.leader_watch.report_leaderless(&member.raft, &self.answers);
             self.usage.flush(ring, &mut member.links, &self.apply);
             self.replica_waits.poll(&member.raft, &self.answers, &self.live, now_ms);
             let timeout_ms = self.settings.raft.election_timeout_ms;
@@ -501,6 +502,7 @@ impl RaftRole {
     fn on_configuration(&mut self, index: Index, configuration: &Configuration) {
         let Some(member) = &mut self.member else { return };
         member.links.set_committed_members(configuration);
+        upgrade::publish_log_level(&member.raft, &self.shared);
         let addresses = configuration.members.iter().map(|member| member.client_address.clone());
         self.shared.importing.set_members(addresses.collect());
         self.shared.sentinels.set_members(&configuration.members);

@@ -45,6 +45,13 @@ struct Holdup {
     next_log_ms: Millis,
 }
 
+/// Publishes the last level in the log, and returns it.
+pub(super) fn publish_log_level(raft: &Raft, shared: &Shared) -> Level {
+    let level = Level::announced(raft.announced(LEVELS));
+    shared.raft.log_level.store(level.number(), Relaxed);
+    level
+}
+
 impl Upgrade {
     pub fn on_bootstrap(&mut self) {
         self.is_new_cluster = true;
@@ -58,7 +65,7 @@ impl Upgrade {
         (shared, live): (&Shared, &Live),
         now_ms: Millis,
     ) {
-        let level = Level::announced(raft.announced(LEVELS));
+        let level = publish_log_level(raft, shared);
         if level >= Level::HIGHEST {
             self.obstacle = None;
             self.seen.clear();

@@ -4,7 +4,7 @@
 use super::mailbox::{ClientHandle, JoinError, Mailbox, ToNet};
 use super::refusal::NodeRefusal;
 use crate::engine::reply::{Protocol, Reply};
-use crate::numbers::{Boot, ClusterId, Index, MemberId};
+use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis};
 use crate::raft::TransferError;
 use crate::raft::types::Configuration;
 
@@ -130,6 +130,10 @@ impl Answers {
     /// Notifies the clients of the Sentinel port, which all belong to the first net role.
     pub fn tell_leader_moved(&self, former: String, leader: String) {
         self.nets[0].send(ToNet::LeaderMoved { former, leader });
+    }
+
+    pub(crate) fn report_leaderless(&self, clock_ms: Option<Millis>) {
+        self.nets.iter().for_each(|net| net.send(ToNet::Leaderless(clock_ms)));
     }
 
     /// The mailbox through which another thread answers this client.

@@ -27,7 +27,7 @@ use crate::net::frame::{Finding, UsageBatch};
 use crate::net::ring::{Connection, Doorbell};
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Stream, Ticket};
 use crate::raft::types::{Applicant, Entry, Payload};
-use crate::raft::{Committed, FreshNode, GivenUp, LogId, ReadReady};
+use crate::raft::{Committed, FreshNode, GiveUpReason, GivenUp, LogId, ReadReady};
 use crate::snapshot::SnapshotError;
 
 use crate::node::runtime::node_message::SurveyId;
@@ -476,6 +476,15 @@ pub struct Step {
     pub may_stay: bool,
 }
 
+impl Step {
+    /// Moves this step's canned replies from the front of `canned` to `reply`.
+    pub(crate) fn take_canned(&self, canned: &mut &[u8], reply: &mut Vec<u8>) {
+        let (taken, rest) = canned.split_at(self.count as usize);
+        reply.extend_from_slice(taken);
+        *canned = rest;
+    }
+}
+
 /// Where the commands of a step are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -554,6 +563,11 @@ pub struct LeasedReads {
 /// Messages to a net role.
 pub enum ToNet {
     Replies(Box<Replies>),
+    /// Raft has aborted this pass.
+    Aborted(Box<Pending>, GiveUpReason),
+    /// No leader takes proposals, and Raft's clock for request timeouts shows this time. It is sent
+    /// at each tick, and with `None` once there is a leader again.
+    Leaderless(Option<Millis>),
     /// All reachable members have this client's attachments.
     HandedOut(Connection),
     /// Clients that have been unblocked, each with its outcome.
@@ -695,14 +709,32 @@ pub struct Segment {
     pub waits: bool,
 }
 
+impl Segment {
+    /// Adds the replies to a step.
+    #[inline]
+    pub(crate) fn push(segments: &mut Vec<Self>, step: &Step, len: usize, cut: bool, waits: bool) {
+        let (connection, steps) = (step.connection, u32::from(!waits));
+        match segments.last_mut() {
+            Some(last) if last.connection == connection => {
+                last.steps += steps;
+                last.len += len;
+                last.cut |= cut;
+                last.waits |= waits;
+            }
+            _ => segments.push(Self { connection, steps, len, cut, waits }),
+        }
+    }
+}
+
 /// Invalidations, each with its tracking client.
 pub type Invalidations = Vec<(Subscriber, Invalidation)>;
 
-/// Pub/Sub messages, invalidations or usage reports in flight to another role.
+/// An item that counts towards the size of its queue until it is dropped, such as Pub/Sub messages
+/// in flight to another role.
 pub struct Queued<T> {
     pub content: T,
     bytes: usize,
-    /// The total bytes in flight to that role.
+    /// The size of the queue, in bytes.
     queued: Arc<AtomicUsize>,
 }
 

@@ -1,6 +1,7 @@
 //! State that every thread of a node can read: its identity, the [status](super::status) that each
 //! role publishes, and the shared parts of features. The command path takes no lock on it.
 
+use std::fmt::Display;
 use std::fs::File;
 use std::io::Read;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,7 +10,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use super::node_message::OtherMembers;
 use super::pause::Pause;
-use super::state::{AtomicState, DIVERGED, NodeEvent, NodeState};
+use super::state::{AtomicState, DIVERGED, JOINING, NO_LEADER, NodeEvent, NodeState};
 use super::status::{ApplyStatus, ClientCounters, ExitRequest, NetStatus, RaftStatus};
 use crate::level::Level;
 use crate::net::ring::Interface;
@@ -176,7 +177,6 @@ impl Shared {
         self
     }
 
-    /// Why the cluster has not admitted this process yet; empty if it has, or has not answered.
     /// Whether this node is so close to its memory limit that it refuses commands that add data.
     #[inline]
     pub fn is_out_of_memory(&self) -> bool {
@@ -184,6 +184,7 @@ impl Shared {
             && !self.apply.can_make_room.load(Ordering::Relaxed)
     }
 
+    /// Why the cluster has not admitted this process yet; empty if it has, or has not answered.
     pub fn join_refusal(&self) -> String {
         self.join_refusal.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -213,6 +214,21 @@ impl Shared {
     #[inline]
     pub fn level(&self) -> Level {
         self.apply.level()
+    }
+
+    /// The error for `what` if this node is below the level `since`. It blames older nodes only if
+    /// this one is up to date, because a joining node starts at the first level.
+    pub(crate) fn refuse_below(&self, since: Level, what: impl Display) -> Option<String> {
+        let (level, state) = (self.level(), self.state());
+        match state.refusal() {
+            _ if level >= since => None,
+            Some(refusal) => Some(refusal.to_owned()),
+            None if state == NodeState::QuorumLost => Some(NO_LEADER.to_owned()),
+            None if self.raft.log_level.load(Ordering::Relaxed) >= since.number() => {
+                Some(JOINING.to_owned())
+            }
+            None => level.refuse(since, &what.to_string()),
+        }
     }
 
     /// Stops the node, and sets what the process does then.

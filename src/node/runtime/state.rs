@@ -21,6 +21,14 @@ pub(super) const DIVERGED: &str =
 /// The error that a removed node returns for data commands and to blocked clients.
 pub const REMOVED: &str = "NOCLUSTER No Raft Cluster (this node has been removed)";
 
+pub(super) const JOINING: &str = "LOADING No Raft Cluster (joining now)";
+
+/// The error for a command that has not run, and never will.
+pub(crate) const NO_LEADER: &str = "CLUSTERDOWN No raft leader";
+
+/// The error for a write that may or may not take effect.
+pub(crate) const OUTCOME_UNKNOWN: &str = "TIMEOUT not committed yet";
+
 /// The states of a node: RedisRaft's, and a few of our own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
@@ -121,7 +129,7 @@ impl NodeState {
             // Without a quorum, commands wait and then time out, as they do without a leader.
             Self::Up | Self::QuorumLost | Self::Stopping | Self::Stopped => None,
             Self::Uninitialized => Some("NOCLUSTER No Raft Cluster"),
-            Self::Joining => Some("LOADING No Raft Cluster (joining now)"),
+            Self::Joining => Some(JOINING),
             Self::Wrong => Some(DIVERGED),
             Self::Removed => Some(REMOVED),
         }

@@ -3,6 +3,7 @@
 //!
 //! Each struct is aligned to a cache line, so that writers on different cores do not contend.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use super::client_ids::ClientIds;
@@ -24,6 +25,8 @@ pub struct RaftStatus {
     /// Asks the apply role for a wake-up when [`ApplyStatus::survived_index`] advances. The apply
     /// role clears the flag when it sends one.
     pub is_survival_awaited: AtomicBool,
+    /// The last level in the log, which may not be applied yet.
+    pub(crate) log_level: AtomicU32,
     /// The log clock; 0 while the log is empty.
     pub log_ms: AtomicU64,
     /// How far the log clock is ahead of this machine's wall clock.
@@ -50,6 +53,7 @@ impl Default for RaftStatus {
             leads: AtomicBool::new(false),
             waits_for_others: AtomicBool::new(false),
             is_survival_awaited: AtomicBool::new(false),
+            log_level: AtomicU32::new(0),
             log_ms: AtomicU64::new(0),
             clock_offset_ms: AtomicI64::new(0),
             clock_jumps: AtomicU64::new(0),
@@ -164,11 +168,17 @@ pub struct NetStatus {
     pub client_ids: ClientIds,
     /// During shutdown: how many net roles have closed their clients and ended their sessions.
     pub drained_nets: AtomicUsize,
+    /// The memory taken by the input of all clients that are on hold.
+    pub(crate) backlog_bytes: Arc<AtomicUsize>,
 }
 
 impl NetStatus {
     pub fn new(boot: Boot) -> Self {
-        Self { client_ids: ClientIds::new(boot), drained_nets: AtomicUsize::new(0) }
+        Self {
+            client_ids: ClientIds::new(boot),
+            drained_nets: AtomicUsize::new(0),
+            backlog_bytes: Arc::default(),
+        }
     }
 }
 

@@ -9,6 +9,8 @@ pub(crate) mod subscriptions;
 pub(crate) mod tracking;
 mod transaction;
 
+use std::collections::BTreeSet;
+use std::hash::BuildHasher;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -17,6 +19,8 @@ use crate::engine::acl::User;
 use crate::engine::batch::Sender;
 use crate::engine::command::{CommandId, CommandSpec, NodeCommand};
 use crate::engine::reply::Protocol;
+use crate::hashing::SecretState;
+use crate::limits::WATCHED_KEYS_MAX;
 use crate::numbers::Millis;
 
 use maintenance::Maintenance;
@@ -41,6 +45,8 @@ pub struct Session {
     pub face: ListenerKind,
     pub peer: SocketAddr,
     pub local: SocketAddr,
+    /// The socket's file descriptor, for CLIENT LIST; -1 for a thread of this node.
+    pub(crate) fd: i32,
     /// The path of the Unix socket, if the client connected through it.
     pub unix_path: Option<Box<str>>,
     pub database: u8,
@@ -68,10 +74,13 @@ pub struct Session {
     /// The last subcommand and its container. Valid only while `last_command` is that container.
     pub(crate) last_subcommand: Option<(NodeCommand, &'static str)>,
     pub commands: u64,
+    pub(crate) totals: Totals,
     /// The commands queued since MULTI.
     pub transaction: Option<Box<Transaction>>,
     /// The client has watched keys since the last EXEC, DISCARD, UNWATCH or RESET.
     pub watches: bool,
+    /// The hashes of those keys, for CLIENT LIST. Valid only while `watches` is set.
+    watched: BTreeSet<u64>,
     /// The client has used LOCK, so closing the connection may have to release locks.
     pub locks: bool,
     /// The session may have replicated state, which must be removed when it ends.
@@ -97,6 +106,14 @@ pub struct Session {
     pub tracking: Option<Box<Tracking>>,
     /// `tracking` has changed, and the apply role has not been notified yet.
     pub(crate) tracking_changed: bool,
+}
+
+/// The traffic of a connection, for CLIENT LIST.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Totals {
+    pub received_bytes: u64,
+    pub sent_bytes: u64,
+    pub commands: u64,
 }
 
 /// The mode that CLIENT REPLY has set.
@@ -130,6 +147,7 @@ impl Session {
             face: ListenerKind::Data,
             peer,
             local,
+            fd: -1,
             unix_path: None,
             database: 0,
             protocol: Protocol::Resp2,
@@ -148,8 +166,10 @@ impl Session {
             last_command: None,
             last_subcommand: None,
             commands: 0,
+            totals: Totals::default(),
             transaction: None,
             watches: false,
+            watched: BTreeSet::new(),
             locks: false,
             is_known: false,
             is_blocked: false,
@@ -169,6 +189,19 @@ impl Session {
     /// Formats the peer or local address as Redis does.
     pub fn shown(&self, end: SocketAddr) -> String {
         self.unix_path.as_ref().map_or_else(|| end.to_string(), |path| format!("{path}:0"))
+    }
+
+    /// Records a WATCH.
+    pub(crate) fn watch(&mut self, keys: &[&[u8]]) {
+        if !std::mem::replace(&mut self.watches, true) {
+            self.watched.clear();
+        }
+        let keys = keys.iter().take(WATCHED_KEYS_MAX - self.watched.len());
+        self.watched.extend(keys.map(|key| SecretState.hash_one((self.database, key))));
+    }
+
+    pub(crate) fn watched_count(&self) -> usize {
+        if self.watches { self.watched.len() } else { 0 }
     }
 
     /// Makes this the client's user.

@@ -275,8 +275,8 @@ fn clients_set_their_own_attributes() {
 #[test]
 fn a_line_of_client_list_has_the_fields_that_tools_read() {
     let mut fixture = Fixture::new();
-    let quiet = "sub=0 psub=0 ssub=0 multi=-1";
-    let address = "addr=10.0.0.9:4242 laddr=10.0.0.1:5001";
+    let quiet = "sub=0 psub=0 ssub=0 multi=-1 watch=0";
+    let address = "addr=10.0.0.9:4242 laddr=10.0.0.1:5001 fd=-1";
     let line = |fixture: &Fixture| {
         let mut out = Vec::new();
         describe(
@@ -297,7 +297,8 @@ fn a_line_of_client_list_has_the_fields_that_tools_read() {
         format!(
             "id=7 {address} name=me age=3 idle=2 flags=N db=2 {quiet} qbuf=5 qbuf-free=3 \
              argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=12 oll=0 omem=12 tot-mem=20 events=r \
-             cmd=select user=default redir=-1 resp=2 lib-name=lib lib-ver=\n"
+             cmd=select user=default redir=-1 resp=2 lib-name=lib lib-ver= tot-net-in=0 \
+             tot-net-out=0 tot-cmds=0\n"
         )
     );
     fixture.send("CLIENT NO-EVICT ON");
