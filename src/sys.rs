@@ -1,5 +1,5 @@
-//! Safe wrappers for system calls that std lacks, a replacement for one C library function, and a
-//! fast path between Lua scripts and the engine ([`Bridge`]).
+//! Safe wrappers for system calls that std lacks, and a fast path between Lua scripts and the
+//! engine ([`Bridge`]).
 //!
 //! Only this module, the ring and the socket options use libc.
 
@@ -636,14 +636,4 @@ fn the_allocator_takes_the_setting() {
         (numa_nodes, MI_OPTION_PURGE_DELAY + 1),
         (0, libmimalloc_sys::mi_option_use_numa_nodes)
     );
-}
-
-/// Replaces C's `pow`, which Lua's `^` operator and its constant folding use. C libraries can
-/// differ in the last digit, which would make nodes diverge on the same script. The linker resolves
-/// every `pow` call in the binary to this function, because the binary's own symbols take
-/// precedence.
-// SAFETY: it has the same signature and semantics as the C function, and accepts any two numbers.
-#[unsafe(no_mangle)]
-pub extern "C" fn pow(base: f64, exponent: f64) -> f64 {
-    libm::pow(base, exponent)
 }

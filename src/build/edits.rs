@@ -54,6 +54,8 @@ const ADDRESSES: &[Edit] = &[
 
 #[rustfmt::skip]
 const PLATFORM: &[Edit] = &[
+    ("luaconf.h", "(pow(a,b))", "(mayfly_pow(a,b))"),
+    ("lmathlib.c", "pow(luaL_checknumber(L, 1)", "mayfly_@"),
     ("luaconf.h", "((i)=(int)(d))", "((i)=mayfly_to_int(d))"),
     ("luaconf.h", "((i)=(lua_Integer)(d))", "((i)=mayfly_to_signed(d))"),
     ("lstrlib.c", "(int)luaL_checknumber(L, arg)", "mayfly_to_int(luaL_checknumber(L, arg))"),

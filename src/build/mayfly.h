@@ -75,5 +75,6 @@ int mayfly_compare(const union TString *left, const union TString *right);
 /* In src/sys/lua.rs. */
 uint32_t mayfly_secret_hash(const char *text, size_t len);
 uint32_t mayfly_stable_hash(const char *text, size_t len);
+double mayfly_pow(double base, double exponent);
 
 #endif

@@ -231,6 +231,14 @@ unsafe extern "C" fn mayfly_stable_hash(text: *const u8, len: usize) -> u32 {
     rapidhash_v3(unsafe { bytes(text, len) }) as u32
 }
 
+/// Lua's `^`, at run time and in constant folding. The `pow` of C libraries can differ in the last
+/// digit, which would make nodes diverge on the same script.
+// SAFETY: the prefix keeps the name from clashing with any other symbol.
+#[unsafe(no_mangle)]
+extern "C" fn mayfly_pow(base: f64, exponent: f64) -> f64 {
+    libm::pow(base, exponent)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -33,7 +33,7 @@
 //!   gives the same result. `script-evaluator no` turns it off on one node.
 //! - **ACLs** are checked as of the log entry. If the client's user is restricted, its name is sent
 //!   with the script and every command is checked against it. A deleted user can run no commands.
-//! - **Math** uses a bundled library instead of the system's, and Lua's `^` is linked to our own
+//! - **Math** uses a bundled library instead of the system's, and Lua's `^` is patched to call its
 //!   `pow`. The C code is built without fused multiply-add, and converts out-of-range numbers as
 //!   x86-64 does.
 //!
