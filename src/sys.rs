@@ -44,8 +44,13 @@ pub enum Resource {
     CoreFile,
 }
 
+#[cfg(target_env = "gnu")]
+type ResourceNumber = libc::__rlimit_resource_t;
+#[cfg(not(target_env = "gnu"))]
+type ResourceNumber = libc::c_int;
+
 impl Resource {
-    fn number(self) -> libc::__rlimit_resource_t {
+    fn number(self) -> ResourceNumber {
         match self {
             Resource::OpenFiles => libc::RLIMIT_NOFILE,
             Resource::LockedMemory => libc::RLIMIT_MEMLOCK,

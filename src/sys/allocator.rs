@@ -12,8 +12,8 @@ use std::ptr;
 use libmimalloc_sys::{mi_good_size, mi_malloc, mi_realloc, mi_zalloc};
 use mimalloc::MiMalloc;
 
-pub use pages::SparsePages;
-use pages::{CLASS_BYTES_MAX, UNCOUNTED_BYTES_MAX};
+use pages::UNCOUNTED_BYTES_MAX;
+pub use pages::{CLASS_BYTES_MAX, SparsePages};
 
 /// Smaller blocks never reach the callback.
 const LARGE_BYTES: usize = 2 << 20;

@@ -3,7 +3,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-use super::allocator::class_of;
+use super::allocator::{CLASS_BYTES_MAX, class_of};
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
@@ -21,7 +21,12 @@ pub fn heap_bytes() -> usize {
 struct Counting;
 
 fn count(old_size: usize, new_size: usize) {
-    let allocated = |size| if size == 0 { 0 } else { class_of(size) };
+    let allocated = |size: usize| match size {
+        0 => 0,
+        1..=CLASS_BYTES_MAX => class_of(size),
+        // As in the memory account, whatever this machine's page size is.
+        _ => size.next_multiple_of(4 << 10),
+    };
     BYTES.set(BYTES.get().wrapping_add(allocated(new_size)).wrapping_sub(allocated(old_size)));
 }
 

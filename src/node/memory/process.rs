@@ -95,6 +95,10 @@ pub fn with_bounded_reply<T>(
 #[test]
 fn the_memory_account_has_the_size_classes_of_the_allocator() {
     for len in (1..5000).chain((5..600).flat_map(|kib| [kib << 10, (kib << 10) + 1])) {
-        assert_eq!(crate::engine::heap::allocated(len), sys::allocator::class_of(len), "{len}");
+        // Larger blocks take whole pages. The account must be the same on all nodes, so it assumes
+        // pages of 4 KiB.
+        let unit = if len > sys::allocator::CLASS_BYTES_MAX { sys::page_bytes() } else { 1 };
+        let accounted = crate::engine::heap::allocated(len).next_multiple_of(unit);
+        assert_eq!(accounted, sys::allocator::class_of(len), "{len}");
     }
 }

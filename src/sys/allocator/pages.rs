@@ -26,7 +26,7 @@ pub(super) const UNCOUNTED_BYTES_MAX: usize = 56 << 10;
 const MEDIUM_BYTES_MAX: usize = 80 << 10;
 
 /// The largest size class. Larger blocks have pages of their own.
-pub(super) const CLASS_BYTES_MAX: usize = 512 << 10;
+pub const CLASS_BYTES_MAX: usize = 512 << 10;
 
 /// Pages of 512 KiB. Any free block is a hole.
 static MEDIUM: Counters<19, { 1 << 20 }, 15> = Counters::new();

@@ -59,7 +59,7 @@ pub(super) fn wait_precisely(
     events: &mut Vec<libc::epoll_event>,
     timeout: Duration,
 ) -> io::Result<()> {
-    let seconds = libc::time_t::try_from(timeout.as_secs()).unwrap_or(libc::time_t::MAX);
+    let seconds = i32::try_from(timeout.as_secs()).unwrap_or(i32::MAX).into();
     let timeout = libc::timespec { tv_sec: seconds, tv_nsec: timeout.subsec_nanos().into() };
     events.clear();
     events.reserve(EVENTS_MAX);
