@@ -35,8 +35,8 @@ mod tests {
 
     use super::*;
 
-    /// These members cancel out one of ahash's default keys, which makes a multiplication yield
-    /// zero.
+    /// These members cancel out one of ahash's built-in constants. As a key, it would make a
+    /// multiplication yield zero.
     #[test]
     fn members_chosen_for_the_default_keys_do_not_collide() {
         let member = |number: u64| [0xa409_3822_299f_31d0, number].map(u64::to_le_bytes).concat();

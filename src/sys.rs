@@ -145,7 +145,7 @@ pub fn has_hung_up(socket: BorrowedFd<'_>) -> bool {
 }
 
 /// Registers this process for expedited membarriers. This is instant while the process is
-/// single-threaded. If it were left to the runtime's first park, with other threads running, it
+/// single-threaded. If it were left to glommio's first executor, with other threads running, it
 /// would take tens of milliseconds.
 pub fn register_membarrier() -> io::Result<()> {
     const REGISTER_PRIVATE_EXPEDITED: libc::c_int = 1 << 4;

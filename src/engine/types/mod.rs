@@ -29,7 +29,8 @@ pub const COMPACT_LEN_MAX: usize = 128;
 /// The maximum string length in a compact hash or set, as in Redis by default.
 pub const COMPACT_STRING_BYTES_MAX: usize = 64;
 
-/// A hasher with fixed keys, kept because it was released. Do not use it for client-chosen keys.
+/// A hasher whose keys are fixed only within a process. It is unused, and kept because it was
+/// released.
 pub type FixedState = std::hash::BuildHasherDefault<ahash::AHasher>;
 
 /// The next cursor and the index range for one scan step over a table of `len` entries. Scans start

@@ -131,7 +131,7 @@ impl Cores {
 }
 
 /// Effectively disables preemption: a core has a single task, which never yields. A short timer
-/// would also be dangerous, because glommio 0.9 parks forever if it fires before the first task has
+/// would also be dangerous, because glommio parks forever if it fires before the first task has
 /// run.
 const NO_PREEMPTION: Duration = Duration::from_secs(3600);
 
