@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use super::clients::{MovingEndpoint, is_version};
+use super::clients::{MovingEndpoint, MovingLibraries, is_version};
 use super::directives::{Change, DIRECTIVES, Effect, find};
 use super::foreign::{self, Module};
 use super::ignored::Explicit;
@@ -87,6 +87,7 @@ pub struct Tunables {
     /// How long a stopping node waits for notified clients to reconnect elsewhere.
     pub(crate) moving_timeout: Duration,
     pub(crate) moving_endpoint: MovingEndpoint,
+    pub(crate) moving_libraries: MovingLibraries,
     /// Leave the cluster on SIGTERM.
     pub leave_on_terminate: bool,
     /// A voter that is unreachable for longer is treated as dead; `None`: never.
@@ -385,6 +386,10 @@ impl Settings {
             moving_timeout: self.milliseconds("maint-notifications-timeout"),
             moving_endpoint: MovingEndpoint::parse(self.text("maint-notifications-endpoint"))
                 .unwrap_or(MovingEndpoint::None),
+            moving_libraries: MovingLibraries::parse(
+                self.text("maint-notifications-libraries"),
+                self.text("maint-notifications-endpoint"),
+            ),
             leave_on_terminate: self.boolean("leave-on-terminate"),
             silent_voter_timeout: Some(self.milliseconds("silent-voter-timeout"))
                 .filter(|timeout| !timeout.is_zero()),

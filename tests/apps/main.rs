@@ -155,7 +155,7 @@ fn redis_py_moves_behind_a_balancer_without_errors() {
 
 #[test]
 fn node_redis_moves_between_nodes_without_errors() {
-    node_with("moving.mjs", PATIENT);
+    node_with("moving.mjs", &format!("{PATIENT} --maint-notifications-libraries node-redis"));
 }
 
 #[test]
@@ -164,6 +164,11 @@ fn node_redis_moves_behind_a_balancer_without_errors() {
         "moving_balanced.mjs",
         &format!("{PATIENT} --maint-notifications-endpoint {BALANCER}"),
     );
+}
+
+#[test]
+fn node_redis_still_reconnects_after_a_rolling_restart() {
+    node_with("reconnecting.mjs", PATIENT);
 }
 
 #[test]

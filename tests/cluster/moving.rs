@@ -12,6 +12,8 @@ on_both_layouts!(a_node_serves_notified_clients_until_they_have_left);
 /// A stop that waits for this long fails the test.
 const ENDLESS: &str = "--maint-notifications-timeout 1000s --shutdown-timeout 1000";
 
+const ALL_LIBRARIES: &str = "--maint-notifications-libraries all";
+
 fn client_of(library: &str, cluster: &Cluster, position: usize) -> Client {
     let mut client = cluster.client(position);
     client.call("HELLO 3");
@@ -31,11 +33,12 @@ fn endpoint(message: Value) -> Value {
 }
 
 fn a_node_serves_notified_clients_until_they_have_left(layout: Layout) {
-    let mut cluster = Cluster::start_with(layout, ENDLESS);
+    let mut cluster = Cluster::start_with(layout, &format!("{ENDLESS} {ALL_LIBRARIES}"));
     let leader = cluster.leader();
-    let [mut moving, mut watching, mut subscriber] =
-        [(); 3].map(|()| client_of("node-redis", &cluster, leader));
-    let [mut pooled, mut idle] = [(); 2].map(|()| client_of("redis-py", &cluster, leader));
+    let connect = |library| client_of(library, &cluster, leader);
+    let [mut moving, mut watching, mut subscriber] = ["node-redis"; 3].map(connect);
+    let [mut pooled, mut idle, mut idle_go] =
+        ["redis-py", "redis-py", "go-redis(,go1.26.3)"].map(connect);
     let mut plain = cluster.client(leader);
     assert_eq!(watching.call("WATCH k"), Value::ok());
     subscriber.call("SUBSCRIBE news");
@@ -56,9 +59,59 @@ fn a_node_serves_notified_clients_until_they_have_left(layout: Layout) {
 
     drop((moving, watching, pooled));
     assert!(cluster.nodes[leader].wait("the end of the shutdown").success());
-    for client in [&mut subscriber, &mut idle, &mut plain] {
+    for client in [&mut subscriber, &mut idle, &mut idle_go, &mut plain] {
         assert_eq!(client.read_to_end(), b"");
     }
+}
+
+#[test]
+fn only_redis_py_is_notified_by_default() {
+    let mut cluster = Cluster::start_with(Layout::Folded, ENDLESS);
+    let mut others =
+        ["node-redis", "go-redis", "Lettuce", "unknown"].map(|it| client_of(it, &cluster, 0));
+    let mut subscriber = client_of("redis-py", &cluster, 0);
+    subscriber.call("SUBSCRIBE news");
+    cluster.nodes[0].signal(Signal::TERM);
+
+    endpoint(subscriber.receive().unwrap());
+    for client in &mut others {
+        assert_eq!(client.call("SET k v"), Value::ok());
+    }
+    drop(subscriber);
+    assert!(cluster.nodes[0].wait("the end of the shutdown").success());
+    for client in &mut others {
+        assert_eq!(client.read_to_end(), b"");
+    }
+}
+
+#[test]
+fn a_notification_waits_for_the_end_of_a_transaction() {
+    let mut cluster = Cluster::start_with(Layout::Folded, &format!("{ENDLESS} {ALL_LIBRARIES}"));
+    let [mut free, mut watching, mut queuing, mut pooled] =
+        ["Lettuce", "Lettuce", "Lettuce", "go-redis"].map(|it| client_of(it, &cluster, 0));
+    assert_eq!(watching.call("WATCH balance"), Value::ok());
+    assert_eq!(pooled.call("WATCH balance"), Value::ok());
+    assert_eq!(queuing.call("MULTI"), Value::ok());
+    cluster.nodes[0].signal(Signal::TERM);
+    endpoint(free.receive().unwrap());
+
+    assert_eq!(watching.call("MULTI"), Value::ok());
+    assert_eq!(pooled.call("MULTI"), Value::ok());
+    for client in [&mut watching, &mut queuing, &mut pooled] {
+        assert_eq!(client.call("SET k v").text(), "QUEUED");
+    }
+    let committed = Value::Array(vec![Value::ok()]);
+    for client in [&mut watching, &mut queuing] {
+        // Like any command in flight, EXEC may be answered after the notification.
+        let mut messages = vec![client.call("EXEC"), client.receive().unwrap()];
+        messages.retain(|message| *message != committed);
+        assert_eq!(messages.len(), 1, "{messages:?}");
+        endpoint(messages.remove(0));
+    }
+    assert_eq!(pooled.call("EXEC"), committed);
+    endpoint(pooled.call("GET k"));
+    drop((free, watching, queuing, pooled));
+    assert!(cluster.nodes[0].wait("the end of the shutdown").success());
 }
 
 #[test]
@@ -85,8 +138,8 @@ fn the_wait_for_a_client_that_stays_is_bounded() {
 
 #[test]
 fn the_last_node_notifies_nobody() {
-    let mut cluster = Cluster::start_many(1, Layout::Folded, ENDLESS);
-    let mut client = client_of("go-redis", &cluster, 0);
+    let mut cluster = Cluster::start_many(1, Layout::Folded, &format!("{ENDLESS} {ALL_LIBRARIES}"));
+    let mut client = client_of("Lettuce", &cluster, 0);
     cluster.nodes[0].signal(Signal::TERM);
     assert!(cluster.nodes[0].wait("the end of the shutdown").success());
     assert_eq!(client.read_to_end(), b"");

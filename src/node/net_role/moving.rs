@@ -30,12 +30,17 @@ impl NetRole {
             let session = &client.session;
             let is_reading = !session.reads_on_demand() || session.is_blocked;
             let is_idle = self.env.now.monotonic_ms.saturating_sub(session.active_at_ms) >= IDLE_MS;
-            if is_reading {
-                notify(ring, client, &request, &self.env);
+            // Input that is not parsed yet may start a transaction.
+            if is_reading && client.input_bytes() == 0 {
+                send_if_due(ring, client, &request, &self.env);
             }
             let is_notified = client.session.maintenance.as_ref().is_some_and(|it| it.is_notified);
-            let is_due = client.session.notice(&request.destination) != Notice::Never;
-            remaining += usize::from(is_notified || is_due && (is_reading || !is_idle));
+            let is_awaited = match notice(client, &request, &self.env) {
+                Notice::Never => false,
+                Notice::Later => true,
+                Notice::Moving(_) => is_reading || !is_idle,
+            };
+            remaining += usize::from(is_notified || is_awaited);
         }
         // The main thread may have timed out.
         let _ = request.remaining.send(remaining);
@@ -43,10 +48,25 @@ impl NetRole {
     }
 }
 
-/// Sends the notification, if the client is due one. Precondition: the client is going to read.
+/// Notifies a pooled connection whose request has just arrived, ahead of the reply. Other clients
+/// would move at once, although that request may start a transaction.
 #[cold]
 pub(super) fn notify(ring: &mut Ring, client: &mut Client, request: &Move, env: &Env) {
-    let Notice::Moving(endpoint) = client.session.notice(&request.destination) else { return };
+    if client.session.reads_on_demand() {
+        send_if_due(ring, client, request, env);
+    }
+}
+
+fn notice<'a>(client: &Client, request: &'a Move, env: &Env) -> Notice<'a> {
+    match env.settings.moving_libraries.contains(&client.session.library_name) {
+        true => client.session.notice(&request.destination),
+        false => Notice::Never,
+    }
+}
+
+/// Precondition: the client is going to read.
+fn send_if_due(ring: &mut Ring, client: &mut Client, request: &Move, env: &Env) {
+    let Notice::Moving(endpoint) = notice(client, request, env) else { return };
     match &mut client.session.maintenance {
         Some(maintenance) if !maintenance.is_notified => maintenance.is_notified = true,
         _ => return,

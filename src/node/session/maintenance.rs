@@ -11,11 +11,16 @@
 //! | library | behaviour | consequence |
 //! |---|---|---|
 //! | redis-py | ignores the endpoint's port | it is sent only to nodes with this node's port |
-//! | | takes an idle connection with unread data for open | it is notified only when it reads |
+//! | redis-py, go-redis | reuse a closed connection with unread data | notified only as they read |
+//! | Lettuce, node-redis | reconnect at once, even in a transaction | nobody is notified in one |
 //! | node-redis | throws on a null endpoint that it did not ask for | it is not notified then |
 //! | | only repeats its handshake on the new connection | nor if it has other state |
 //!
 //! A client that does not name its library is treated like node-redis.
+//!
+//! Two hazards are beyond the server's control: a notification can cross a WATCH or MULTI on the
+//! wire, and node-redis never reconnects again once it has moved. So
+//! `maint-notifications-libraries` selects only redis-py by default.
 
 use super::Session;
 use crate::config::HostPort;
@@ -24,9 +29,10 @@ use crate::node::runtime::payloads::moving::Destination;
 
 /// The `lib-name` prefixes of libraries that accept a null endpoint, and that reconnect after a
 /// notification as they do after a failure: they subscribe again and drop their caches.
-const RECONNECTING: [&[u8]; 3] = [REDIS_PY, b"go-redis", b"Lettuce"];
+const RECONNECTING: [&[u8]; 3] = [REDIS_PY, GO_REDIS, b"Lettuce"];
 
 const REDIS_PY: &[u8] = b"redis-py";
+const GO_REDIS: &[u8] = b"go-redis";
 
 /// The state of a client that has turned notifications on.
 #[derive(Clone, Debug)]
@@ -57,16 +63,14 @@ impl Session {
             return Notice::Never;
         }
         let endpoint = self.endpoint(destination).filter(|_| maintenance.wants_endpoint);
-        if RECONNECTING.iter().any(|name| self.library_name.starts_with(name)) {
-            return Notice::Moving(endpoint);
-        }
+        let reconnects = RECONNECTING.iter().any(|name| self.library_name.starts_with(name));
         let would_lose_state = !self.subscriptions.is_empty()
             || self.monitors
             || self.tracking.is_some()
             || self.locks
             || self.database != maintenance.database
             || self.user.name != maintenance.user;
-        if would_lose_state || endpoint.is_none() && maintenance.wants_endpoint {
+        if !reconnects && (would_lose_state || endpoint.is_none() && maintenance.wants_endpoint) {
             Notice::Never
         } else if self.watches || self.transaction.is_some() {
             Notice::Later
@@ -75,9 +79,11 @@ impl Session {
         }
     }
 
-    /// Whether the client reads from its connection only while it expects something.
+    /// Whether the client reads from its connection only while it expects something. Such a
+    /// client acts on a notification only when it returns the connection to its pool.
     pub(crate) fn reads_on_demand(&self) -> bool {
-        self.is_redis_py() && self.subscriptions.is_empty()
+        (self.is_redis_py() || self.library_name.starts_with(GO_REDIS))
+            && self.subscriptions.is_empty()
     }
 
     fn is_redis_py(&self) -> bool {
