@@ -399,10 +399,11 @@ fn tests(
     if let Some(file) = file {
         return Ok(vec![(file.name.clone(), Work::Mix(file.workload(&values, keys)))]);
     }
-    if !options.mix.is_empty() {
+    let mix = options.ratio.as_ref().map_or(&options.mix, |ratio| &ratio.0);
+    if !mix.is_empty() {
         let part = |share: &Share| format!("{}:{}", share.weight, share.command);
-        let title = options.mix.iter().map(part).collect::<Vec<_>>().join(" ");
-        return Ok(vec![(title, Work::Mix(workloads::workload(&options.mix, &values, keys)))]);
+        let title = mix.iter().map(part).collect::<Vec<_>>().join(" ");
+        return Ok(vec![(title, Work::Mix(workloads::workload(mix, &values, keys)))]);
     }
     let mut last = None;
     if options.stdin {

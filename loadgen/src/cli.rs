@@ -19,8 +19,9 @@ use crate::schedule::Arrival;
 use crate::server::Login;
 use crate::sweep::{Objective, Rates};
 use crate::tls::{TlsOptions, Transport};
+use crate::units::parse_count;
 use crate::values::{SIZES_DEFAULT, VALUE_BYTES_MAX, ValueSizes};
-use crate::workloads::{Preset, Share, WorkloadFile};
+use crate::workloads::{Preset, Ratio, Share, WorkloadFile};
 
 const PORT_DEFAULT: u16 = 6379;
 
@@ -69,6 +70,8 @@ Examples:
       connect over TLS with a client certificate
   mayfly-loadgen -p 5001 --cluster --verify --duration 60s
       check that a sharded cluster loses no write, for example while it is rebalanced
+  mayfly-loadgen -p 5001 --ratio 1:10 -r 100k -d 1kb -n 1M
+      send one SET for every ten GETs
   mayfly-loadgen -r 10000 -n 10000 lpush mylist __rand_int__
       run a custom command
   mayfly-loadgen -p 5001 --preset ycsb-f --fill --duration 30s
@@ -123,24 +126,25 @@ pub struct BenchOptions {
     #[arg(short = '3')]
     pub resp3: bool,
     /// Number of connections [default: 50]
-    #[arg(short, long)]
+    #[arg(short, long, value_parser = parse_count::<usize>)]
     pub clients: Option<usize>,
-    /// Number of requests per test [default: 100000, or no limit with --duration or --trace]
-    #[arg(short = 'n', long)]
+    /// Number of requests per test, e.g. 5000, 20k, 1.5M [default: 100000, or no limit with
+    /// --duration or --trace]
+    #[arg(short = 'n', long, value_parser = parse_count::<u64>)]
     pub requests: Option<u64>,
-    /// Value size in bytes: a number, a range such as 10-1000, or lognormal:MEDIAN:SIGMA [default:
-    /// 3]
+    /// Value size in bytes: a size such as 100 or 4kb, a range such as 10-1kb, or
+    /// lognormal:MEDIAN:SIGMA. 1k is 1000 bytes and 1kb is 1024 [default: 3]
     #[arg(short)]
     pub data_bytes: Option<ValueSizes>,
     /// Pipeline depth: requests in flight per connection [default: 1]
-    #[arg(short = 'P', long)]
+    #[arg(short = 'P', long, value_parser = parse_count::<usize>)]
     pub pipeline: Option<usize>,
     /// Keep connections open (1), or reconnect for each batch of requests (0)
     #[arg(short, default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=1))]
     pub keep_alive: u8,
     /// Size of the keyspace: __rand_int__ is replaced by a 12-digit number below KEYS. Without -r
     /// it is sent literally
-    #[arg(short, value_name = "KEYS")]
+    #[arg(short, value_name = "KEYS", value_parser = parse_count::<u64>)]
     pub random: Option<u64>,
     /// Number of worker threads
     #[arg(long, default_value_t = 1)]
@@ -195,6 +199,11 @@ pub struct BenchOptions {
     #[arg(long = "mix", value_name = "WEIGHT:COMMAND")]
     #[arg(conflicts_with_all = ["tests", "stdin", "command", "preset"])]
     pub mix: Vec<Share>,
+    /// Mix SET and GET of the -r keys in this ratio, as memtier_benchmark does, e.g. 1:10
+    #[arg(long, value_name = "SET:GET", conflicts_with_all = ["tests", "stdin", "command", "mix"])]
+    #[arg(conflicts_with_all = ["preset", "workload_file", "hit_rate", "wait", "verify"])]
+    #[arg(conflicts_with = "history")]
+    pub ratio: Option<Ratio>,
     /// Run a built-in workload: ycsb-a to ycsb-f, session-store, rate-limit, queue, pubsub, lock
     #[arg(long, conflicts_with_all = ["tests", "stdin", "command"])]
     pub preset: Option<Preset>,
@@ -326,8 +335,8 @@ pub enum OptionError {
     #[error("{option} must be from {min} to {max}")]
     Range { option: &'static str, min: u64, max: u64 },
     #[error(
-        "invalid value size '{0}': expected 1 to {VALUE_BYTES_MAX}, a range such as 10-1000, or \
-         lognormal:MEDIAN:SIGMA"
+        "invalid value size '{0}': expected 1 to {VALUE_BYTES_MAX} bytes (e.g. 100 or 4kb), a \
+         range such as 10-1000, or lognormal:MEDIAN:SIGMA"
     )]
     Sizes(String),
     #[error("value size (-d) times pipeline depth (-P) exceeds {} bytes", BATCH_BYTES_MAX)]
@@ -593,6 +602,18 @@ mod tests {
         for text in ["t=10s", "10s exec:x", "t=10s run:x", "t=x exec:y", "t=1s exec: "] {
             assert!(text.parse::<ShellEvent>().is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn counts_and_sizes_take_units() {
+        let found =
+            options("-n 1.5M -c 2k -P 1k -r 1g -d 1k-1kb --cache scan:1:5k --warmup-requests 3k");
+        assert_eq!((found.requests, found.random), (Some(1_500_000), Some(1_000_000_000)));
+        assert_eq!((found.clients(), found.pipeline()), (2000, 1000));
+        assert_eq!(found.data_bytes().to_string(), "1000-1024");
+        assert_eq!(found.cache.warmup_requests, Some(3000));
+        assert_eq!(found.cache.pattern.unwrap().to_string(), "scan:1:5000");
+        assert_eq!(options("-d lognormal:2kb:1").data_bytes().to_string(), "lognormal:2048:1");
     }
 
     #[test]

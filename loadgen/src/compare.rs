@@ -14,13 +14,15 @@ use crate::report::html::{self, Head};
 use crate::terminal::print;
 
 /// Each metric's label, its JSON pointer within a test, and its number of decimals.
-const FIGURES: [(&str, &str, usize); 6] = [
+const FIGURES: [(&str, &str, usize); 8] = [
     ("requests/s", "/rps", 0),
     ("p50 ms", "/response_ms/p50", 3),
     ("p99 ms", "/response_ms/p99", 3),
     ("p99.9 ms", "/response_ms/p99.9", 3),
     ("max ms", "/response_ms/max", 3),
     ("server CPU us/request", "/servers_cpu_us", 2),
+    ("bytes sent/s", "/bytes_per_second/sent", 0),
+    ("bytes received/s", "/bytes_per_second/received", 0),
 ];
 
 /// Compare two runs side by side.

@@ -22,6 +22,7 @@ use crate::run::{self, Event, Marks};
 use crate::schedule::Arrival;
 use crate::server::{self, Login};
 use crate::terminal::{print, tell};
+use crate::units::parse_count;
 
 /// Timeout for a new leader, long enough for several election rounds. The wait also ends with the
 /// run.
@@ -55,8 +56,7 @@ pub struct FailoverOptions {
     #[arg(long, value_name = "INTERFACE", value_parser = io_parser(), default_value = "auto")]
     io: Io,
     /// Number of connections, spread over the nodes
-    #[arg(short, long, default_value_t = 60)]
-    #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    #[arg(short, long, default_value_t = 60, value_parser = parse_clients)]
     clients: u16,
     /// Measure for this long
     #[arg(long, default_value = "10s", value_parser = parse_time)]
@@ -75,6 +75,11 @@ pub struct FailoverOptions {
     bucket: Duration,
     #[command(flatten)]
     files: Files,
+}
+
+fn parse_clients(text: &str) -> Result<u16, &'static str> {
+    let count = parse_count(text)?;
+    if (1..=10_000).contains(&count) { Ok(count) } else { Err("must be from 1 to 10000") }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

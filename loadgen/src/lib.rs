@@ -65,6 +65,7 @@ pub mod sweep;
 pub mod template;
 pub mod terminal;
 pub mod tls;
+mod units;
 pub mod values;
 pub mod verify;
 pub mod worker;

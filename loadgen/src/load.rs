@@ -272,6 +272,12 @@ impl Workload {
         self.operations.iter_mut().flat_map(|operation| &mut operation.variants).flatten()
     }
 
+    /// The first command of each operation. `None` if there are too many to report separately.
+    pub(crate) fn first_commands(&self) -> Option<Vec<&Template>> {
+        let commands = self.operations.iter().map(|operation| &operation.variants[0][0]);
+        (self.operations.len() <= NAMES_MAX).then(|| commands.collect())
+    }
+
     pub fn subscription(&self) -> Option<&Subscription> {
         self.subscription.as_ref()
     }

@@ -161,11 +161,13 @@ impl Sample {
 pub struct OperationTotals {
     pub response: Histogram<u64>,
     pub errors: u64,
+    /// Successes whose first reply was nil.
+    pub nil: u64,
 }
 
 impl Default for OperationTotals {
     fn default() -> Self {
-        Self { response: new_histogram(), errors: 0 }
+        Self { response: new_histogram(), errors: 0, nil: 0 }
     }
 }
 
@@ -173,7 +175,16 @@ impl OperationTotals {
     pub fn add(&mut self, other: &Self) {
         self.response.add(&other.response).expect("invariant: all histograms have the same bounds");
         self.errors += other.errors;
+        self.nil += other.nil;
     }
+}
+
+/// Bytes of requests and replies, without the overhead of TCP and TLS.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Traffic {
+    /// A redirected request counts once.
+    pub sent: u64,
+    pub received: u64,
 }
 
 pub struct Recorder {
@@ -185,6 +196,7 @@ pub struct Recorder {
     /// Cleared histograms, for reuse.
     spare: Vec<Latencies>,
     operations: Vec<OperationTotals>,
+    pub(crate) traffic: Traffic,
 }
 
 impl Recorder {
@@ -196,6 +208,7 @@ impl Recorder {
             current: Sample::new(0),
             spare: Vec::new(),
             operations: Vec::new(),
+            traffic: Traffic::default(),
         }
     }
 
@@ -281,6 +294,37 @@ impl Recorder {
     pub fn on_nil(&mut self, now_ns: u64) {
         if self.measures(now_ns) {
             self.current.nil += 1;
+        }
+    }
+
+    /// Records a nil reply, in the bucket and for the operation of its batch.
+    pub(crate) fn on_batch_nil(&mut self, now_ns: u64, batch: &Batch) {
+        self.on_nil(now_ns);
+        if let Some(totals) = self.operation(now_ns, batch) {
+            totals.nil += 1;
+        }
+    }
+
+    /// Calls `encode`, and counts what it appends to `output` as sent.
+    #[inline]
+    pub(crate) fn count_sent<T>(
+        &mut self,
+        now_ns: u64,
+        output: &mut Vec<u8>,
+        encode: impl FnOnce(&mut Vec<u8>) -> T,
+    ) -> T {
+        let before = output.len();
+        let result = encode(output);
+        if self.measures(now_ns) {
+            self.traffic.sent += (output.len() - before) as u64;
+        }
+        result
+    }
+
+    #[inline]
+    pub(crate) fn on_received(&mut self, now_ns: u64, bytes: usize) {
+        if self.measures(now_ns) {
+            self.traffic.received += bytes as u64;
         }
     }
 

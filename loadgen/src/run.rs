@@ -132,6 +132,14 @@ impl Measured {
     pub fn rate(&self) -> f64 {
         if self.elapsed_ns == 0 { 0.0 } else { self.totals.ok as f64 / self.seconds() }
     }
+
+    /// The bytes per second that were sent, and that were received.
+    pub(crate) fn bandwidth(&self) -> [f64; 2] {
+        let traffic = || self.totals.finishes.iter().map(|finish| finish.traffic);
+        let bytes: [u64; 2] =
+            [traffic().map(|it| it.sent).sum(), traffic().map(|it| it.received).sum()];
+        bytes.map(|bytes| if self.elapsed_ns == 0 { 0.0 } else { bytes as f64 / self.seconds() })
+    }
 }
 
 /// Runs `load`, calling `on_interval` about once per second with that interval's results.

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::Deserialize;
 
 use crate::cli::OptionError;
+use crate::units::parse_size;
 
 /// Redis's longest string.
 pub const VALUE_BYTES_MAX: usize = 512 << 20;
@@ -99,7 +100,8 @@ impl FromStr for ValueSizes {
         if let Some(parameters) = text.strip_prefix("lognormal:") {
             let (median, sigma) = parameters.split_once(':').ok_or_else(bad)?;
             let number = |text: &str| text.parse::<f64>().map_err(|_| bad());
-            let (median, sigma) = (number(median)?, number(sigma)?);
+            let median = parse_size(median).map_or_else(|| number(median), |it| Ok(it as f64))?;
+            let sigma = number(sigma)?;
             let fits = (1.0..=VALUE_BYTES_MAX as f64).contains(&median);
             if !(fits && sigma > 0.0 && sigma <= 10.0) {
                 return Err(bad());
@@ -107,8 +109,8 @@ impl FromStr for ValueSizes {
             return Ok(Self::LogNormal { median, sigma });
         }
         let (min, max) = text.split_once('-').unwrap_or((text, text));
-        match (min.parse(), max.parse()) {
-            (Ok(min), Ok(max)) if (1..=max).contains(&min) && max <= VALUE_BYTES_MAX => {
+        match (parse_size(min), parse_size(max)) {
+            (Some(min), Some(max)) if (1..=max).contains(&min) && max <= VALUE_BYTES_MAX => {
                 Ok(Self::Range { min, max })
             }
             _ => Err(bad()),

@@ -36,6 +36,10 @@ pub struct Share {
     pub command: String,
 }
 
+/// The mix of `--ratio SET:GET`; never empty.
+#[derive(Clone, Debug)]
+pub struct Ratio(pub(crate) Vec<Share>);
+
 #[derive(Debug, thiserror::Error)]
 pub enum MixError {
     #[error("invalid mix entry '{0}': expected WEIGHT:COMMAND, e.g. '80:GET key:__rand_int__'")]
@@ -372,6 +376,27 @@ impl FromStr for Share {
             Some(weight) if !command.is_empty() => Ok(Self { weight, command }),
             _ => Err(bad()),
         }
+    }
+}
+
+impl FromStr for Ratio {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let bad =
+            || format!("expected SET:GET, e.g. 1:10, each at most {WEIGHT_MAX} and not both 0");
+        let (sets, gets) = text.split_once(':').ok_or_else(bad)?;
+        let mut shares = Vec::new();
+        for (weight, command) in [(sets, FILL), (gets, "GET key:__rand_int__")] {
+            match weight.parse() {
+                Ok(0) => {}
+                Ok(weight @ 1..=WEIGHT_MAX) => {
+                    shares.push(Share { weight, command: command.into() })
+                }
+                _ => return Err(bad()),
+            }
+        }
+        if shares.is_empty() { Err(bad()) } else { Ok(Self(shares)) }
     }
 }
 

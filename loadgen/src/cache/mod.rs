@@ -17,6 +17,7 @@ use std::time::Duration;
 use self::pattern::{Pattern, Sequence};
 use self::trace::{Columns, Trace, TraceError};
 use crate::cli::{BenchOptions, parse_time};
+use crate::units::parse_count;
 use crate::values::ValueSizes;
 use crate::{keys, suite, template};
 
@@ -30,12 +31,13 @@ const PREFIX_DEFAULT: &str = "cache:";
 const FILLER_BYTES: usize = 64 * 1024;
 
 /// Options that select another workload.
-const OTHER_WORKLOADS: [&str; 12] = [
+const OTHER_WORKLOADS: [&str; 13] = [
     "tests",
     "stdin",
     "command",
     "preset",
     "mix",
+    "ratio",
     "workload_file",
     "hit_rate",
     "verify",
@@ -66,6 +68,7 @@ pub struct CacheOptions {
     pub trace_columns: Option<Columns>,
     /// Send this many requests of --cache or --trace before measuring; they do not count toward -n
     #[arg(long, value_name = "REQUESTS", requires = "look_aside")]
+    #[arg(value_parser = parse_count::<u64>)]
     pub warmup_requests: Option<u64>,
     /// Prefix for the keys of --cache or --trace [default: cache:]
     #[arg(long, value_name = "PREFIX", requires = "look_aside")]

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use fastrand::Rng;
 
+use crate::units::parse_count;
 use crate::zipf::{self, Zipf};
 
 /// The argument of `--cache`.
@@ -47,7 +48,7 @@ impl FromStr for Pattern {
         let name = parts.next().map(|name| if name == "zipfian" { "zipf" } else { name });
         let kind = KINDS.iter().find(|kind| Some(kind.0) == name).ok_or(PatternError::Syntax)?.1;
         let exponent = parts.next().map_or(Some(1.0), zipf::parse_exponent);
-        let period = |text: &str| text.parse().ok().filter(|period| *period > 0);
+        let period = |text: &str| parse_count::<u64>(text).ok().filter(|period| *period > 0);
         let period = parts.next().map(|text| period(text).ok_or(PatternError::Period));
         if parts.next().is_some() || (kind == Kind::Zipf && period.is_some()) {
             return Err(PatternError::Syntax);

@@ -64,6 +64,7 @@ fn test(outcome: &Outcome) -> Value {
         },
         "seconds": measured.seconds(),
         "rps": measured.rate(),
+        "bytes_per_second": bandwidth(outcome),
         "ok": totals.ok,
         "nil": totals.nil,
         "cache": load.cache().map(|_| cache(totals.lookups)),
@@ -92,6 +93,11 @@ fn test(outcome: &Outcome) -> Value {
 
 fn seconds(ns: u64) -> f64 {
     ns as f64 / 1e9
+}
+
+fn bandwidth(outcome: &Outcome) -> Value {
+    let [sent, received] = outcome.measured.bandwidth();
+    json!({"sent": sent, "received": received})
 }
 
 fn cache(lookups: Lookups) -> Value {

@@ -2,6 +2,7 @@
 
 pub mod csv;
 pub mod hgrm;
+mod hit_rate;
 pub mod hlog;
 pub mod html;
 pub mod json;

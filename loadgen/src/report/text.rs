@@ -4,6 +4,7 @@ use std::fmt::{self, Display, Formatter, Write};
 
 use hdrhistogram::Histogram;
 
+use super::hit_rate::hit_rate;
 use super::{Outcome, json, ms};
 use crate::cache::Lookups;
 use crate::collect::Interval;
@@ -12,6 +13,7 @@ use crate::load::{Connections, Pace};
 use crate::outage::MarkKind;
 use crate::subscribers::Deliveries;
 use crate::sweep::Searched;
+use crate::units::format_bandwidth;
 use crate::verify::{Faults, Verified};
 use crate::worker::Redirections;
 
@@ -254,6 +256,8 @@ fn summary(f: &mut Formatter<'_>, outcome: &Outcome) -> fmt::Result {
             summary_row(f, Some("sent"), service)?;
         }
     }
+    let [sent, received] = measured.bandwidth().map(format_bandwidth);
+    writeln!(f, "  bandwidth: {sent} sent, {received} received")?;
     if let Some(asked) = measured.asked_rate {
         writeln!(
             f,
@@ -265,8 +269,8 @@ fn summary(f: &mut Formatter<'_>, outcome: &Outcome) -> fmt::Result {
         let Lookups { hits, misses } = totals.lookups;
         writeln!(f, "  hit ratio: {:.2} % ({hits} hits, {misses} misses)", ratio * 100.0)?;
     } else if totals.nil > 0 {
-        let hits = (totals.ok - totals.nil) as f64 / totals.ok as f64 * 100.0;
-        writeln!(f, "  replies that were nil: {} (hit rate {hits:.2} %)", totals.nil)?;
+        let rate = hit_rate(outcome).map(|rate| format!(" (hit rate {:.2} %)", rate * 100.0));
+        writeln!(f, "  replies that were nil: {}{}", totals.nil, rate.unwrap_or_default())?;
     }
     if totals.errors.total() > 0 {
         writeln!(f, "  {}", errors(outcome))?;

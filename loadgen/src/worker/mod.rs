@@ -23,7 +23,7 @@ use crate::client::{Client, Purpose, Role};
 use crate::history::Entry;
 use crate::keys::Picker;
 use crate::load::{Connections, Load, Pace, Redirects, Work};
-use crate::record::{CODE_LOST, Latencies, OperationTotals, Recorder, Sample, error_code};
+use crate::record::{CODE_LOST, Latencies, OperationTotals, Recorder, Sample, Traffic, error_code};
 use crate::reply::{Kind, Reply, Scanner};
 use crate::schedule::{Backlog, Schedule};
 use crate::verify::Counter;
@@ -104,6 +104,7 @@ pub enum Message {
 /// The last report of a thread.
 #[derive(Clone, Debug, Default)]
 pub struct Finish {
+    pub traffic: Traffic,
     /// Requests sent but not answered when the drain ended, and the time since the oldest was due.
     pub unanswered: u64,
     pub unanswered_ns: u64,
@@ -384,6 +385,7 @@ impl<'a> Worker<'a> {
             history,
             redirections: redirections.unwrap_or_default(),
             operations: self.recorder.take_operations(),
+            traffic: self.recorder.traffic,
             unanswered: self.outstanding,
             unanswered_ns: age(oldest),
             stopped_ns: self.stopped_ns.map(|at| at.saturating_sub(self.measure_ns)),
@@ -566,13 +568,16 @@ impl<'a> Worker<'a> {
         let Some(connection) = client.connection else {
             return self.send_routed(ring, number, count, times);
         };
-        let sent = client.send(ring.output(connection)?, count, times, self.load, &mut self.picker);
+        let sent = self.recorder.count_sent(times.1, ring.output(connection)?, |output| {
+            client.send(output, count, times, self.load, &mut self.picker)
+        });
         ring.flush(connection);
         Some(sent)
     }
 
     fn on_received(&mut self, ring: &mut Ring, connection: Connection, bytes: &[u8]) {
         let now = self.now_ns();
+        self.recorder.on_received(now, bytes.len());
         let number = self.owners[connection.index()];
         let before = self.clients[number].outstanding;
         let mut scanner = std::mem::take(&mut self.clients[number].scanner);
@@ -643,7 +648,9 @@ impl<'a> Worker<'a> {
         if (batch.rest.is_some() || is_lookup)
             && !is_error
             && let Some(output) = output(client.connection)
-            && client.go_on(output, reply.kind == Kind::Nil, self.load, &mut self.picker)
+            && self.recorder.count_sent(now, output, |output| {
+                client.go_on(output, reply.kind == Kind::Nil, self.load, &mut self.picker)
+            })
         {
             heard.has_more_to_send = true;
             return;
@@ -661,7 +668,7 @@ impl<'a> Worker<'a> {
                     _ => reply.kind == Kind::Nil,
                 };
                 if is_nil {
-                    self.recorder.on_nil(now);
+                    self.recorder.on_batch_nil(now, batch);
                 }
             }
         }

@@ -27,6 +27,8 @@ impl Worker<'_> {
         }
         self.epoch = control.arrive(self.load.threads);
         self.has_started = true;
+        // The replies to the greetings are not part of the load.
+        self.recorder.traffic.received = 0;
         for (retry_ns, _) in &mut self.waiting {
             *retry_ns = 0;
         }

@@ -205,7 +205,9 @@ impl Worker<'_> {
         times: (u64, u64),
     ) -> Option<u32> {
         let (router, client) = (self.router.as_mut()?, &mut self.clients[number]);
-        let sent = client.send(&mut router.scratch, count, times, self.load, &mut self.picker);
+        let sent = self.recorder.count_sent(times.1, &mut router.scratch, |output| {
+            client.send(output, count, times, self.load, &mut self.picker)
+        });
         router.send_staged(ring, number, client, times.1);
         Some(sent)
     }
@@ -250,6 +252,7 @@ impl Worker<'_> {
 
     fn on_link_input(&mut self, ring: &mut Ring, connection: Connection, bytes: &[u8]) {
         let now = self.now_ns();
+        self.recorder.on_received(now, bytes.len());
         let Some(link) = self.link(connection) else { return };
         let (number, mut scanner) = (link.client, std::mem::take(&mut link.scanner));
         let mut are_expected = true;

@@ -139,3 +139,49 @@ fn two_runs_stand_side_by_side() {
     assert!(folder.run("compare a.json both.html", 1).contains("is not a results file"));
     assert!(folder.run("compare a.json d.json", 1).contains("cannot read d.json"));
 }
+
+#[test]
+fn only_lookups_count_toward_the_hit_rate() {
+    let (folder, _redis, server) = start("hit-rate");
+    let run = |commands: &[&str]| {
+        let operation = |it| format!("[[operations]]\nweight = 1\ncommand = '{it}'\n");
+        let operations: Vec<_> = commands.iter().map(operation).collect();
+        fs::write(folder.0.join("w.toml"), format!("name = 'w'\n{}", operations.concat())).unwrap();
+        folder.run(&format!("{server} -n 300 -P 4 --threads 2 --workload w.toml --json a.json"), 0)
+    };
+    for commands in [&["SET a b", "GET none"][..], &["INCR n", "RPOP none"], &["GET none"]] {
+        let said = run(commands);
+        assert!(said.contains("(hit rate 0.00 %)"), "{said}");
+    }
+    let said = run(&["get a", "HGET none field", "SET a b", "SET a b NX"]);
+    let test = folder.tests("a.json").remove(0);
+    let [hits, misses] = [0, 1].map(|at| test["operations"][at]["ok"].as_f64().unwrap());
+    assert!(
+        said.contains(&format!("(hit rate {:.2} %)", hits / (hits + misses) * 100.0)),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_ratio_mixes_sets_and_gets_and_their_bytes_are_counted() {
+    let (folder, _redis, server) = start("ratio");
+    let line = format!("{server} --ratio 1:4 -r 10 --fill -d 1kb -n 1k --threads 2 --dbnum 1");
+    let said = folder.run(&format!("{line} --json a.json"), 0);
+    assert!(said.contains("B/s sent, "), "{said}");
+    let test = folder.tests("a.json").remove(0);
+    let [sets, gets] = [0, 1].map(|at| test["operations"][at]["ok"].as_u64().unwrap());
+    assert!(sets + gets == 1000 && (100..300).contains(&sets), "{sets} and {gets}");
+    let bytes = |key: &str| {
+        let rate = test["bytes_per_second"][key].as_f64().unwrap();
+        (rate * test["seconds"].as_f64().unwrap()).round() as u64
+    };
+    // The encoded sizes of a command with its key, of a value, and of OK.
+    let (command, value, ok) = (36, 1033, 5);
+    assert_eq!(bytes("sent"), 1000 * command + sets * value);
+    assert_eq!(bytes("received"), sets * ok + gets * value);
+
+    assert!(!folder.run(&format!("{server} --ratio 0:1 -n 10 -q"), 0).contains("SET"));
+    for ratio in ["0:0", "1", "1:x", "1:2:3", "1:1000001", "1:1 -t get", "1:1 --cache zipf"] {
+        assert!(folder.run(&format!("{server} --ratio {ratio}"), 2).contains("SET:GET"));
+    }
+}
