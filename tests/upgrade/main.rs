@@ -188,7 +188,8 @@ fn an_upgrade_is_taken_back_as_a_whole_while_the_level_is_held() {
 /// The allocator rounds these values up, which only level 4 counts.
 #[test]
 fn the_level_is_held_until_the_data_fits() {
-    let mut fleet = Fleet::start(released::programs().last().unwrap(), 3);
+    let Some(program) = released::third() else { return };
+    let mut fleet = Fleet::start(program, 3);
     let mut client = fleet.cluster.client(0);
     client.call("CONFIG SET maxmemory 9mb maxmemory-policy allkeys-lru");
     let value = "v".repeat(8300);

@@ -24,6 +24,12 @@ pub fn programs() -> &'static [String] {
     })
 }
 
+/// The binary of the last release below level 4, for tests of what that level changes.
+pub fn third() -> Option<&'static str> {
+    let commit = commits().nth(2).expect("three releases");
+    programs().iter().map(String::as_str).find(|program| program.contains(commit))
+}
+
 /// The first release. If the git history is missing, reports that and returns `None`.
 pub fn first() -> Option<&'static str> {
     let commit = commits().next().expect("a release");

@@ -1,4 +1,4 @@
-//! A cluster of the last release is upgraded, and becomes the first of two shards with its data.
+//! A cluster of level 3 is upgraded, and becomes the first of two shards with its data.
 
 use rustix::process::Signal;
 
@@ -10,7 +10,7 @@ use crate::{data, released};
 
 #[test]
 fn an_upgraded_cluster_becomes_the_first_shard() {
-    let Some(program) = released::programs().last() else { return };
+    let Some(program) = released::third() else { return };
     let mut fleet = Fleet::start(program, 3);
     data::write(&mut fleet.cluster.client(0));
     let mut client = fleet.cluster.client(0);
