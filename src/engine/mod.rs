@@ -45,6 +45,7 @@ pub mod slot;
 mod stats;
 #[cfg(test)]
 pub mod testing;
+pub(crate) mod time;
 pub mod timing;
 pub(crate) mod top_keys;
 pub mod tracking;

@@ -25,6 +25,8 @@ pub struct Replicated {
     /// counters, the snapshot iterator and the buffer for Redis replicas. Its digest omits those.
     pub keyspace: Keyspace,
     pub scripts: Scripts,
+    /// The last time that a script in the log got from TIME, in microseconds. 0 below level 5.
+    pub(crate) last_script_time: u64,
     pub quarantine: Quarantine,
     /// The subscriber counts of all nodes.
     pub directory: Directory,
@@ -57,6 +59,7 @@ impl Replicated {
         Self {
             keyspace: Keyspace::new(hash_seed),
             scripts: Scripts::default(),
+            last_script_time: 0,
             quarantine: Quarantine::default(),
             directory: Directory::default(),
             sharding: Sharding::default(),
@@ -79,6 +82,7 @@ impl Replicated {
         let Self {
             keyspace,
             scripts,
+            last_script_time,
             quarantine,
             directory,
             sharding,
@@ -120,6 +124,7 @@ impl Replicated {
         let of_swaps = if swaps.is_empty() { 0 } else { digest_of(swaps) };
         let base = base
             .wrapping_add(hotkeys.as_ref().map_or(0, digest_of))
+            .wrapping_add(u128::from(*last_script_time) << 64)
             .wrapping_add(directory.digest())
             .wrapping_add(sharding.digest());
         [of_locks, of_swaps, of_handovers, of_quarantine, digest_of_safety(keyspace, *write_panics)]

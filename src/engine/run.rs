@@ -42,6 +42,7 @@ use super::script::Runtime;
 use super::script_log::ScriptLog;
 use super::settings::Settings;
 use super::stats::{CommandStats, EngineStats};
+use super::time::ScriptClock;
 use super::timing::{Notable, Thresholds};
 use super::tracking::{self, Tracking};
 use super::work::{Scope, Work};
@@ -51,14 +52,15 @@ use crate::numbers::{MemberId, Millis};
 /// The state machine of one node: the [`Replicated`] state, to which it dereferences, and the
 /// node-local state around it.
 ///
-/// Invariant: only `replicated` and `current` influence how an entry changes `replicated`. All
-/// other fields are node-local: they differ between nodes, are in no digest or snapshot, and
-/// survive [`Engine::replace_state`].
+/// Invariant: only `replicated`, `current` and the entry's timestamp in `script_clock` influence
+/// how an entry changes `replicated`. All other fields are node-local: they differ between nodes,
+/// are in no digest or snapshot, and survive [`Engine::replace_state`].
 pub struct Engine {
     replicated: Replicated,
     current: CurrentEntry,
     /// Lua states and compiled scripts.
     pub runtime: Runtime,
+    pub(crate) script_clock: ScriptClock,
     /// This node's pub/sub clients.
     pub subscribers: Subscribers,
     pub inbox: Inbox,
@@ -137,6 +139,7 @@ impl Engine {
             replicated: Replicated::new(hash_seed),
             current: CurrentEntry::default(),
             runtime: Runtime::default(),
+            script_clock: ScriptClock::default(),
             subscribers: Subscribers::default(),
             inbox: Inbox::default(),
             tracking: Tracking::default(),
@@ -329,6 +332,12 @@ impl Engine {
 
     /// Starts a batch sent by clients of `origin`.
     pub fn begin_batch(&mut self, origin: MemberId) {
+        self.begin_batch_at(origin, 0);
+    }
+
+    /// Like [`Engine::begin_batch`], for a batch appended `micros` after its entry's millisecond.
+    pub(crate) fn begin_batch_at(&mut self, origin: MemberId, micros: u16) {
+        self.script_clock.entry_micros = Some(micros);
         self.current.origin = origin;
         self.current.start_bytes = self.replicated.keyspace.memory();
     }
@@ -462,6 +471,8 @@ impl Engine {
             stats: &mut self.local.stats,
             scripts: &mut self.replicated.scripts,
             runtime: &mut self.runtime,
+            script_clock: &mut self.script_clock,
+            last_script_time: &mut self.replicated.last_script_time,
             origin: self.current.origin,
             settings: &mut self.replicated.settings,
             settings_changed: &mut self.local.settings_changed,

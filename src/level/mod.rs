@@ -35,6 +35,7 @@
 //! | | | | cluster-wide subscriber counts and client commands |
 //! | | | | the ACL users of blocked clients |
 //! | | | | sharding |
+//! | 5 | 0.5.0 | | microseconds in TIME, short SCAN cursors, SORT of sets in scripts |
 //!
 //! # What needs a level
 //!
@@ -182,6 +183,9 @@ pub enum Feature {
     ClusterClients,
     /// A cluster can be a shard, which serves only some hash slots.
     Sharding,
+    /// Scripts get the results that they rely on in Redis: TIME advances in microseconds, a SCAN
+    /// cursor survives `tostring`, and SORT always orders a set.
+    ScriptResults,
 }
 
 /// The announcement channel for the cluster level.
@@ -307,6 +311,7 @@ impl Feature {
             Self::ReadLeases | Self::EarlyCommit | Self::CompactFrames => Level(4),
             Self::LearnedAddresses => Level(4),
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
+            Self::ScriptResults => Level(5),
         }
     }
 }

@@ -164,6 +164,8 @@ pub struct Raft {
     config: Config,
     id: MemberId,
     now: Now,
+    /// The microseconds after `now.unix_ms`, below 1000.
+    now_micros: u16,
     rng: Random,
     term: Term,
     voted_for: Option<MemberId>,
@@ -268,6 +270,7 @@ impl Raft {
         let mut raft = Self {
             id,
             now,
+            now_micros: 0,
             rng,
             term: Term(0),
             voted_for: None,
@@ -319,6 +322,11 @@ impl Raft {
     pub fn set_now(&mut self, now: Now) {
         self.now.monotonic_ms = self.now.monotonic_ms.max(now.monotonic_ms);
         self.now.unix_ms = now.unix_ms;
+    }
+
+    /// Sets how many microseconds have passed since the time last passed to [`Self::set_now`].
+    pub(crate) fn set_micros(&mut self, micros: u64) {
+        self.now_micros = micros.min(999) as u16;
     }
 
     /// Runs the timers that are due at the time last passed to [`Self::set_now`].

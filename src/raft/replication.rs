@@ -48,13 +48,16 @@ impl Raft {
 
     /// Precondition: this member is the leader, or is bootstrapping the cluster.
     pub(super) fn append(&mut self, body: EntryBody) -> Index {
-        let entry = Entry {
+        let mut entry = Entry {
             index: self.log.last_index().next(),
             term: self.term,
             at_ms: self.log_time_ms(),
             seed: self.rng.next(),
             body,
         };
+        if matches!(entry.body, EntryBody::Batch { origin, .. } if !origin.is_none()) {
+            entry.set_micros(self.now_micros);
+        }
         let index = entry.index;
         self.dirty = true;
         self.push(entry);

@@ -239,7 +239,8 @@ pub struct Entry {
     /// The leader's log clock when it appended the entry, as Unix time. Never decreases along the
     /// log.
     pub at_ms: Millis,
-    /// Seeds the random numbers used while applying this entry.
+    /// Seeds the random numbers used while applying this entry. In a batch of commands, the lowest
+    /// bits are the microseconds after `at_ms`, for which the released formats have no field.
     pub seed: u64,
     pub body: EntryBody,
 }
@@ -257,6 +258,18 @@ pub enum EntryBody {
 }
 
 impl Entry {
+    const MICROS_MASK: u64 = 0x3ff;
+
+    /// The microseconds between `at_ms` and the moment at which a batch of commands was appended.
+    /// It is a random number if the leader's release predates level 5.
+    pub(crate) fn micros(&self) -> u16 {
+        (self.seed & Self::MICROS_MASK).min(999) as u16
+    }
+
+    pub(super) fn set_micros(&mut self, micros: u16) {
+        self.seed = (self.seed & !Self::MICROS_MASK) | u64::from(micros);
+    }
+
     /// The size that counts against the byte limits of send windows and of the log.
     pub fn bytes(&self) -> usize {
         match &self.body {

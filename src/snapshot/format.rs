@@ -116,6 +116,8 @@ pub(super) enum Content {
     Subscribers(SubscribersSection),
     /// Comes after the head and before any records. Since level 4.
     Shard(ShardSection),
+    /// Comes after the head and before any records. Since level 5.
+    LastScriptTime(u64),
 }
 
 #[derive(Archive, Serialize)]

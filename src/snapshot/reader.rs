@@ -106,6 +106,10 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
         ArchivedContent::Subscribers(it) => subscribers::restore(&mut engine.directory, it),
         ArchivedContent::Shard(section) => shard::restore(engine, section),
         ArchivedContent::Swaps(section) => swaps::restore(engine, section),
+        ArchivedContent::LastScriptTime(time) => {
+            engine.last_script_time = time.to_native();
+            Ok(())
+        }
         ArchivedContent::AdaptiveClock(clock) => {
             engine.keyspace.set_adaptive_clock(clock.to_native());
             Ok(())

@@ -63,6 +63,7 @@ impl Writer {
         let Replicated {
             keyspace,
             scripts,
+            last_script_time,
             quarantine,
             directory,
             sharding,
@@ -121,6 +122,7 @@ impl Writer {
             keyspace.adaptive_clock().map(Content::AdaptiveClock),
             hotkeys.as_ref().map(hotkeys::section).map(Content::Hotkeys),
             shard::section(sharding).map(Content::Shard),
+            (*last_script_time > 0).then_some(Content::LastScriptTime(*last_script_time)),
         ];
         optional.into_iter().flatten().for_each(|section| drop(output.push(section)));
         subscribers::write(directory, |section| drop(output.push(Content::Subscribers(section))));

@@ -44,6 +44,11 @@ fn redis_py_locks_exclude_each_other() {
 }
 
 #[test]
+fn a_sliding_window_limiter_admits_exactly_its_limit() {
+    python("redis_py_limiter.py", Layout::Folded);
+}
+
+#[test]
 fn the_example_of_the_page_of_uses_works() {
     python("uses.py", Layout::Folded);
 }

@@ -1,10 +1,10 @@
-//! Clock skew: keys, locks and blocking commands still expire on time.
+//! TIME, and clock skew: keys, locks and blocking commands still expire on time.
 
 use std::time::{Duration, Instant};
 
 use crate::client::{Client, Value};
 use crate::clock::WallClock;
-use crate::cluster::Node;
+use crate::cluster::{Cluster, Layout, Node, check_same_digests};
 use crate::permit;
 use crate::process::{Process, binary, free_ports};
 use crate::wait::{self, LONG};
@@ -112,4 +112,27 @@ fn a_successor_goes_on_from_the_time_of_the_last_leader() {
     assert!((250..=300).contains(&left), "{left}");
     let after = offsets(&nodes);
     assert!(after.abs_diff(before) < 10, "{before}, {after}");
+}
+
+fn micros(time: &Value) -> u64 {
+    let Value::Array(parts) = time else { panic!("{time:?}") };
+    parts.iter().fold(0, |sum, part| sum * 1_000_000 + part.text().parse::<u64>().unwrap())
+}
+
+#[test]
+fn time_increases_in_pipelines_and_transactions() {
+    let cluster = Cluster::start(Layout::Folded);
+    let mut client = cluster.client(cluster.followers()[0]);
+    for command in
+        ["TIME", "EVAL return(redis.call('TIME')) 0", "EVAL_RO return(redis.call('TIME')) 0"]
+    {
+        let commands = vec![command.to_owned(); 1100];
+        let mut times = client.pipeline(&commands).unwrap();
+        client.call("MULTI");
+        client.pipeline(&commands[..10]).unwrap();
+        let Value::Array(queued) = client.call("EXEC") else { panic!("EXEC failed") };
+        times.extend(queued);
+        assert!(times.iter().map(micros).is_sorted_by(|a, b| a < b), "{command}: {times:?}");
+    }
+    check_same_digests(&cluster, &[0, 1, 2]);
 }

@@ -324,6 +324,8 @@ pub struct Context<'a> {
     pub(in crate::engine) scripts: &'a mut Scripts,
     /// This node's Lua states. Not replicated.
     pub(in crate::engine) runtime: &'a mut Runtime,
+    pub(in crate::engine) script_clock: &'a mut super::time::ScriptClock,
+    pub(in crate::engine) last_script_time: &'a mut u64,
     /// The member whose clients sent the batch.
     pub(in crate::engine) origin: MemberId,
     /// The cluster-wide settings. Change them with `put_settings`.

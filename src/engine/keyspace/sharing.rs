@@ -76,6 +76,10 @@ impl Keyspace {
         self.usage.is_local = are_local;
     }
 
+    pub(in crate::engine) fn are_reads_local(&self) -> bool {
+        self.usage.is_local
+    }
+
     /// Records that an access has changed a key's usage bits, unless all nodes have seen it.
     #[inline]
     pub(super) fn report_usage(&self, database: u8, key: &[u8], (old, new): (u64, u64)) {

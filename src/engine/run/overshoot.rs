@@ -11,6 +11,7 @@ impl Engine {
     /// Ends a batch that [`Engine::begin_batch`] started.
     #[inline]
     pub fn end_batch(&mut self) {
+        self.script_clock.entry_micros = None;
         if self.replicated.keyspace.memory() > self.allowed_bytes() {
             self.evict_overshoot();
         }

@@ -17,6 +17,7 @@ use crate::engine::number::integer;
 use crate::engine::reply::{Reply, ReplyBound};
 use crate::engine::rollback::Failure;
 use crate::engine::run::Incident;
+use crate::engine::time::write_time;
 use crate::engine::work::{Scope, Work, steps_of_bytes};
 use crate::level::Feature;
 use crate::limits::SCRIPT_MEMORY_MAX;
@@ -81,6 +82,8 @@ pub struct Caller<'a, 'b> {
     abort: Option<Stop>,
     /// Whether the script has received a reply that differs between nodes.
     has_own_reply: bool,
+    /// What TIME has returned. As in Redis, it stands still while a script runs.
+    time: Option<u64>,
     /// Whether the cluster's level charges scripts for the work of their commands.
     pays_for_work: bool,
     /// The work that the request had done before the script started.
@@ -115,6 +118,7 @@ impl<'a, 'b> Caller<'a, 'b> {
             slot_rule: None,
             abort: None,
             has_own_reply: false,
+            time: None,
             database: context.database,
             refuses_growth: !may_grow && context.keyspace.denies_growth(),
             runs_once: context.level.has(Feature::FreeScripts),
@@ -148,6 +152,12 @@ impl<'a, 'b> Caller<'a, 'b> {
     /// The memory that the cluster can spare for the Lua state.
     pub fn lua_bytes_max(&self) -> usize {
         self.share_bytes.saturating_add(self.share_bytes / 2)
+    }
+
+    /// Makes the next script see a later TIME. A script that is rolled back leaves no trace.
+    #[inline]
+    pub fn advance_time(&mut self, is_stopped: bool) {
+        self.context.advance_script_time(self.time.filter(|_| !is_stopped), !self.has_checkpoint);
     }
 
     /// Ends the script. Returns the buffers, unless they have grown large.
@@ -418,10 +428,8 @@ impl<'a, 'b> Caller<'a, 'b> {
             (NodeCommand::Ping | NodeCommand::Echo, [_, text]) => self.reply.bulk(text),
             (NodeCommand::Ping, _) => return Err(ARITY),
             (NodeCommand::Time, _) => {
-                let now_ms = self.context.now_ms;
-                self.reply.array(2);
-                self.reply.bulk((now_ms / 1000).to_string().as_bytes());
-                self.reply.bulk((now_ms % 1000 * 1000).to_string().as_bytes());
+                let time = *self.time.get_or_insert_with(|| self.context.script_time());
+                write_time(&mut self.reply, time);
             }
             (NodeCommand::Select, _) => {
                 self.select(words)?;

@@ -468,7 +468,11 @@ fn run(
     if let Some(stop) = caller.abort() {
         attempt = Attempt::Exceeded(stop);
     }
-    runtime.buffers = caller.end(matches!(attempt, Attempt::Exceeded(_)));
+    let is_stopped = matches!(attempt, Attempt::Exceeded(_));
+    if matches!(job, Job::Script { .. } | Job::Function { .. }) {
+        caller.advance_time(is_stopped);
+    }
+    runtime.buffers = caller.end(is_stopped);
     runtime.end_script();
     if let Some(random) = outer_random {
         *context.random = random;

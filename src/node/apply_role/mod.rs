@@ -59,7 +59,7 @@ use crate::engine::reply::Reply;
 use crate::engine::sharding::{Deleted, News};
 use crate::level::{CHECKS, LEASES, Level, QUARANTINED, RECEIVED, RETURNS};
 use crate::net::frame::Finding;
-use crate::node::host::clock::{nanoseconds, unix_seconds};
+use crate::node::host::clock::{nanoseconds, unix_micros, unix_seconds};
 use crate::node::memory::REPLY_BOUND;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, Run, ToApply, ToNet, ToRaft};
 use crate::node::runtime::payloads::migration::Order;
@@ -113,6 +113,7 @@ impl ApplyRole {
         let mut machine = StateMachine::default();
         let engine = &mut machine.engine;
         engine.set_stopwatch(nanoseconds);
+        engine.script_clock.wall_clock = Some(unix_micros);
         engine.crash = |crash| signals::crash(crash == Crash::Kill);
         engine.set_reply_bound(REPLY_BOUND);
         engine.subscribers.counts_cluster = settings.cluster_enabled() == Some(false);

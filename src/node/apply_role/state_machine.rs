@@ -87,7 +87,7 @@ impl StateMachine {
         self.engine.delete_garbage(false);
         let outcome = match &entry.body {
             EntryBody::Batch { origin, payload, .. } if !payload.is_empty() => {
-                self.engine.begin_batch(*origin);
+                self.engine.begin_batch_at(*origin, entry.micros());
                 self.run_batch(payload, run);
                 self.engine.end_batch();
                 Outcome::Ordinary

@@ -13,6 +13,8 @@ use crate::engine::error::CommandError;
 use crate::engine::keyspace::database_among;
 use crate::engine::number::parse_integer;
 use crate::engine::reply::{Protocol, Reply};
+use crate::engine::time::write_time;
+use crate::node::host::clock::distinct_unix_micros;
 use crate::node::info::mode;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
@@ -244,11 +246,8 @@ pub fn end_monitor(session: &mut Session, shared: &Shared) {
     }
 }
 
-pub fn time(view: &NodeView<'_>, reply: &mut Reply) {
-    reply.array(2);
-    reply.bulk((view.unix_ms / 1000).to_string().as_bytes());
-    // The net role's clock has millisecond resolution.
-    reply.bulk((view.unix_ms % 1000 * 1000).to_string().as_bytes());
+pub fn time(reply: &mut Reply) {
+    write_time(reply, distinct_unix_micros());
 }
 
 /// SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [LEAVE] [ABORT]

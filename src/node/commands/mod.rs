@@ -224,7 +224,7 @@ fn try_run(
         | NodeCommand::Unsubscribe => pubsub::change(command, arguments, session, view, reply)?,
         NodeCommand::Unsupported => return Err(unsupported::refusal(argv)),
         NodeCommand::Sync => return sync::sync(arguments, session, view),
-        NodeCommand::Time => connection::time(view, reply),
+        NodeCommand::Time => connection::time(reply),
         NodeCommand::Wait => return cluster::wait(arguments),
         NodeCommand::Waitaof => crate::engine::command::wait::wait_aof(arguments, reply)?,
     }
@@ -257,6 +257,8 @@ pub fn needs_order(command: NodeCommand, argv: Arguments<'_, '_>) -> bool {
         | NodeCommand::Shutdown
         | NodeCommand::Sync
         | NodeCommand::Wait => true,
+        // The time must not be earlier than that of a preceding script.
+        NodeCommand::Time => true,
         // A message must not arrive before the confirmation of its subscription.
         NodeCommand::Pubsub => true,
         _ if is_subscription(command) => true,

@@ -1,6 +1,7 @@
 //! The clocks of a node. A core reads them once per pass.
 
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::numbers::Millis;
@@ -9,6 +10,9 @@ use crate::sys;
 
 /// Smaller jumps of the wall clock are not reported, since the log clock catches up within seconds.
 const JUMP_MS: u64 = 500;
+
+/// How far [`distinct_unix_micros`] may run ahead of the wall clock.
+const AHEAD_MICROS_MAX: u64 = 10_000;
 
 /// Nanoseconds since an arbitrary moment of this process, to measure durations.
 pub fn nanoseconds() -> u64 {
@@ -25,6 +29,29 @@ pub fn lease_clock_ms() -> Millis {
 /// Seconds since the Unix epoch.
 pub fn unix_seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+}
+
+/// Microseconds since the Unix epoch.
+pub(crate) fn unix_micros() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64
+}
+
+/// Like [`unix_micros`], but calls within one microsecond get successive values.
+pub(crate) fn distinct_unix_micros() -> u64 {
+    static LAST: AtomicU64 = AtomicU64::new(0);
+    loop {
+        let last = LAST.load(Relaxed);
+        let next = micros_after(last, unix_micros());
+        if LAST.compare_exchange(last, next, Relaxed, Relaxed).is_ok() {
+            return next;
+        }
+    }
+}
+
+fn micros_after(last: u64, now: u64) -> u64 {
+    let latest = now + AHEAD_MICROS_MAX;
+    let was_stepped_back = last > latest;
+    if was_stepped_back { now } else { (last + 1).clamp(now, latest) }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -94,4 +121,12 @@ fn jumps_of_the_wall_clock_are_told_and_suspensions_are_none() {
         assert_eq!(machine.look_at(now, suspended_ms), jump_ms, "{now:?}");
     }
     assert_eq!(machine.awake(at(6000, 7)), at(606_000, 7));
+}
+
+#[test]
+fn distinct_times_stay_close_to_the_wall_clock() {
+    let (now, latest) = (500, 500 + AHEAD_MICROS_MAX);
+    for (last, next) in [(7, now), (now, now + 1), (latest, latest), (latest + 1, now)] {
+        assert_eq!(micros_after(last, now), next);
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use super::member::MemberState;
 use crate::level::DELETIONS;
 use crate::limits::SLOT_DELETION_PAUSE_MS_MAX;
-use crate::node::host::clock::Machine;
+use crate::node::host::clock::{Machine, unix_micros};
 use crate::node::runtime::status::{ApplyStatus, RaftStatus};
 use crate::numbers::{Index, Millis};
 use crate::raft::{LogClock, Now, Raft};
@@ -45,6 +45,7 @@ impl Timekeeper {
         // Without an entry, the log clock is only this machine's wall clock.
         status.log_ms.store(if last_at_ms > 0 { self.log_ms } else { 0 }, Ordering::Relaxed);
         raft.set_now(Now { unix_ms: self.log_ms, ..now });
+        raft.set_micros(unix_micros().saturating_sub(now.unix_ms * 1000));
     }
 
     /// Reports jumps of the wall clock, and its offset from the log clock.

@@ -97,7 +97,6 @@ fn small_commands_answer_as_redis_does() {
         ),
         ("READONLY", "+OK|"),
         ("READWRITE", "+OK|"),
-        ("TIME", "*2|$10|1700000000|$6|123000|"),
         ("WAITAOF 0 0 0", "*2|:0|:0|"),
         ("WAITAOF 0 2 100", "*2|:0|:0|"),
         ("WAITAOF 2 0 0", "-ERR value is out of range, value must between 0 and 1|"),
