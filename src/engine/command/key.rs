@@ -344,7 +344,7 @@ fn scan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     }
     let mut found: Vec<&[u8]> = Vec::new();
     let mut matcher = context.matcher(pattern);
-    let next = context.keyspace.scan(context.database, cursor, count, |entry| {
+    let next = context.keyspace.scan_for_client(context.database, cursor, count, |entry| {
         let name = entry.value.type_name();
         let is_wanted = matcher.matches(entry.key)
             && type_name.is_none_or(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()));

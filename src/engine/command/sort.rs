@@ -19,7 +19,7 @@ use crate::engine::slot::{key_slot, pattern_slot};
 use crate::engine::types::list::{End, List};
 use crate::engine::types::string::Digits;
 use crate::engine::value::{Value, ValueRef};
-use crate::engine::work::{TOO_MUCH_WORK, steps_of_bytes};
+use crate::engine::work::{Scope, TOO_MUCH_WORK, steps_of_bytes};
 use crate::level::Feature;
 use crate::numbers::Millis;
 
@@ -279,7 +279,7 @@ fn sorted(context: &Context<'_>, key: &[u8], options: &Options<'_>) -> Result<Ou
     let is_stored_set = matches!(value, Some(ValueRef::Set(_))) && options.store.is_some();
     if !options.keeps_order {
         sort_elements(context, &mut elements, options, *room)?;
-    } else if is_stored_set {
+    } else if is_stored_set || is_set_in_script(context, key) {
         elements.sort_by(|a, b| options.directed(a.cmp(b)));
     }
     let range = limited(options.limit, elements.len());
@@ -299,6 +299,14 @@ fn sorted(context: &Context<'_>, key: &[u8], options: &Options<'_>) -> Result<Ou
     Ok(output)
 }
 
+/// As in Redis, a script gets a set in text order even if it disables sorting.
+fn is_set_in_script(context: &Context<'_>, key: &[u8]) -> bool {
+    let value = || context.keyspace.peek(context.database, key).map(|entry| entry.value);
+    context.work.scope == Scope::Script
+        && context.level.has(Feature::ScriptResults)
+        && matches!(value(), Some(ValueRef::Set(_)))
+}
+
 type Output = Vec<Option<Vec<u8>>>;
 
 /// Estimates the work: the sort, plus one lookup per element and pattern.
@@ -306,7 +314,9 @@ pub(super) fn steps(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     let Ok(options) = Options::parse(&arguments[1..], Store::Allowed) else { return 0 };
     let (len, bytes) = measure(context, arguments[0]);
     let of_pattern = |pattern: &&[u8]| 2 + steps_of_bytes(pattern.len());
-    let of_order = match options.keeps_order && options.store.is_none() {
+    let is_unsorted =
+        options.keeps_order && options.store.is_none() && !is_set_in_script(context, arguments[0]);
+    let of_order = match is_unsorted {
         true => len / 2,
         false => {
             len * (1

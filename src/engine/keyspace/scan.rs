@@ -6,9 +6,35 @@ use rapidhash::v3::{RapidSecrets, RapidStreamHasherV3};
 
 use super::{EntryRef, Keyspace};
 use crate::engine::random::Random;
+use crate::level::Feature;
 
-/// A cursor is this many top bits of a hash, so that clients can store it in a double without loss.
-const CURSOR_BITS: u32 = 48;
+/// How a cursor encodes a position in hash order: the top `bits` of a hash, plus `base`.
+#[derive(Clone, Copy)]
+struct CursorFormat {
+    bits: u32,
+    base: u64,
+}
+
+impl CursorFormat {
+    /// Fits a double. Clients get these cursors below level 5.
+    const LONG: Self = Self { bits: 48, base: 0 };
+
+    /// Has 14 digits, the most that Lua prints without an exponent. The range is narrow and far
+    /// from 0 so that a scan can continue across an upgrade: only one long cursor in 65,536 falls
+    /// into it.
+    const SHORT: Self = Self { bits: 32, base: 1 << 46 };
+
+    #[inline]
+    fn cursor_of(self, hash: u64) -> u64 {
+        self.base + (hash >> (64 - self.bits))
+    }
+
+    /// The first hash at a cursor, or `None` if the cursor is not in this format.
+    fn hash_at(self, cursor: u64) -> Option<u64> {
+        let position = cursor.checked_sub(self.base)?;
+        (position >> self.bits == 0).then_some(position << (64 - self.bits))
+    }
+}
 
 /// The maximum number of segments per scan step. Segments can be empty after mass deletions.
 const SEGMENTS_PER_SCAN_MAX: usize = 16;
@@ -16,11 +42,6 @@ const SEGMENTS_PER_SCAN_MAX: usize = 16;
 /// A random pick chooses among this many neighbours in hash order. Otherwise a key that follows a
 /// wide gap would be picked too often.
 const RANDOM_NEIGHBOURS: usize = 16;
-
-#[inline]
-fn cursor_of(hash: u64) -> u64 {
-    hash >> (64 - CURSOR_BITS)
-}
 
 impl Keyspace {
     /// All live entries of a database that are not hidden, in no particular order.
@@ -54,21 +75,49 @@ impl Keyspace {
         database: u8,
         cursor: u64,
         count: usize,
+        visit: impl FnMut(EntryRef<'a>),
+    ) -> u64 {
+        let format = CursorFormat::LONG;
+        format
+            .hash_at(cursor)
+            .map_or(0, |from| self.scan_from(database, from, count, format, visit))
+    }
+
+    /// Like [`Keyspace::scan`], with the cursors that clients get at the cluster's level.
+    pub(in crate::engine) fn scan_for_client<'a>(
+        &'a self,
+        database: u8,
+        cursor: u64,
+        count: usize,
+        visit: impl FnMut(EntryRef<'a>),
+    ) -> u64 {
+        if !self.level().has(Feature::ScriptResults) {
+            return self.scan(database, cursor, count, visit);
+        }
+        let format = CursorFormat::SHORT;
+        let of_long = CursorFormat::LONG.hash_at(cursor);
+        let from = format.hash_at(cursor).or(of_long);
+        from.map_or(0, |from| self.scan_from(database, from, count, format, visit))
+    }
+
+    fn scan_from<'a>(
+        &'a self,
+        database: u8,
+        mut from: u64,
+        count: usize,
+        format: CursorFormat,
         mut visit: impl FnMut(EntryRef<'a>),
     ) -> u64 {
-        if cursor_of(u64::MAX) < cursor {
-            return 0;
-        }
         let table = &self.databases[usize::from(database)].table;
-        let mut from = cursor << (64 - CURSOR_BITS);
         let mut visited = 0;
         let is_exact = self.must_read_alike();
         for _ in 0..if is_exact { usize::MAX } else { SEGMENTS_PER_SCAN_MAX } {
             let (entries, end) = table.range_of(from);
             let mut found: Vec<(u64, EntryRef<'_>)> = entries
                 .iter()
-                .map(|entry| (cursor_of(self.hash(entry.key)), entry))
-                .filter(|(position, _)| *position >= cursor_of(from))
+                .map(|entry| (self.hash(entry.key), entry))
+                .filter(|(hash, _)| *hash >= from)
+                .map(|(hash, entry)| (format.cursor_of(hash), entry))
                 .collect();
             let wanted = count.max(1) - visited;
             let last = if wanted < found.len() + usize::from(is_exact) {
@@ -84,7 +133,7 @@ impl Keyspace {
             visited += found.len();
             found.iter().filter(|(_, entry)| self.is_listed(*entry)).for_each(|(_, e)| visit(*e));
             match (last, end) {
-                (Some(last), _) if last == cursor_of(u64::MAX) => return 0,
+                (Some(last), _) if last == format.cursor_of(u64::MAX) => return 0,
                 (Some(last), _) => return last + 1,
                 (None, None) => return 0,
                 (None, Some(end)) => from = end,
@@ -93,7 +142,7 @@ impl Keyspace {
                 break;
             }
         }
-        cursor_of(from)
+        format.cursor_of(from)
     }
 
     /// A live key, picked at random; the pick does not depend on the layout of the table.

@@ -255,3 +255,40 @@ fn scan_says_where_novalues_belongs() {
     engine.set_level(Level::THIRD_RELEASE);
     check(&mut engine, "SCAN 0 NOVALUES", "-ERR syntax error\r\n");
 }
+
+#[test]
+fn cursors_of_all_scans_survive_conversion_to_lua_numbers() {
+    let mut engine = engine();
+    let fill = "for i = 1, 600 do local name = 'n' .. i redis.call('SET', name, 1)
+        redis.call('SADD', 's', name) redis.call('HSET', 'h', name, 1)
+        redis.call('ZADD', 'z', 1, name) end";
+    check(&mut engine, &format!("EVAL \"{fill}\" 0"), "$-1\r\n");
+    for (scan, count) in
+        [("'SCAN'", 603), ("'SSCAN', 's'", 600), ("'HSCAN', 'h'", 1200), ("'ZSCAN', 'z'", 1200)]
+    {
+        let script = format!(
+            "local at, found = 0, 0 repeat local reply = redis.call({scan}, tostring(at))
+            at = tonumber(reply[1]) found = found + #reply[2] until at == 0 return found"
+        );
+        for command in ["EVAL", "EVAL_RO"] {
+            check(&mut engine, &format!("{command} \"{script}\" 0"), &format!(":{count}\r\n"));
+        }
+    }
+}
+
+#[test]
+fn a_scan_continues_across_the_upgrade_to_short_cursors() {
+    let mut engine = engine();
+    (0..200).for_each(|key| check(&mut engine, &format!("SET {key} v"), "+OK\r\n"));
+    for first_count in 1..200 {
+        let mut keys = Vec::new();
+        let mut cursor = 0;
+        for (level, count) in [(Level::FOURTH_RELEASE, first_count), (Level::HIGHEST, 201)] {
+            engine.set_level(level);
+            cursor =
+                engine.keyspace.scan_for_client(0, cursor, count, |it| keys.push(it.key.to_vec()));
+        }
+        keys.sort_unstable();
+        assert!(cursor == 0 && keys.len() == 200 && keys.is_sorted_by(|a, b| a < b));
+    }
+}

@@ -162,3 +162,15 @@ fn below_level_4_numbers_are_read_as_by_strtod() {
     engine.set_level(Level::THIRD_RELEASE);
     check(&mut engine, "SORT l", "*3\r\n$0\r\n\r\n$3\r\n1\0x\r\n$3\r\n  3\r\n");
 }
+
+#[test]
+fn from_level_5_scripts_get_sets_in_order_despite_nosort() {
+    let mut engine = engine_with(&["SADD s c 9 a 10", "RPUSH l c a b"]);
+    let eval = |arguments| format!("EVAL return(redis.call(unpack(ARGV))) 0 {arguments}");
+    check(&mut engine, &eval("SORT s BY nosort"), &array("10 9 a c"));
+    check(&mut engine, &eval("SORT_RO s BY nosort DESC LIMIT 1 2"), &array("a 9"));
+    check(&mut engine, &eval("SORT l BY nosort"), &array("c a b"));
+    check(&mut engine, "SORT s BY nosort", &array("c 9 a 10"));
+    engine.set_level(Level::FOURTH_RELEASE);
+    check(&mut engine, &eval("SORT s BY nosort"), &array("c 9 a 10"));
+}
