@@ -642,13 +642,8 @@ impl Context<'_> {
         if !self.tracking.remembers() {
             return;
         }
-        // If a script reads anything, all of its declared keys count as read.
-        let reads = match spec.runs_script() {
-            true => self.tracking.script_reads(),
-            false => spec.only_reads(arguments.first()),
-        };
-        if reads {
-            self.tracking.note_read();
+        // A script's commands track the keys that they read, whichever keys it has declared.
+        if !spec.runs_script() && spec.only_reads(arguments.first()) {
             let words: Vec<&[u8]> =
                 std::iter::once(spec.name.as_bytes()).chain(arguments.iter().copied()).collect();
             for position in keys_of(spec, &words) {

@@ -108,7 +108,7 @@ pub struct Tracking {
     /// tracked.
     current: Option<Subscriber>,
     remembers: bool,
-    /// Whether the most recent script has run a read command.
+    /// Only for the hidden methods, which are kept because they were released.
     script_reads: bool,
     gathered: BTreeMap<Subscriber, Invalidation>,
     gathered_bytes: usize,
@@ -244,17 +244,17 @@ impl Tracking {
         self.member = Some(member);
     }
 
-    /// Marks the start of a script.
+    #[doc(hidden)]
     pub fn begin_script(&mut self) {
         self.script_reads = false;
     }
 
-    /// Records that a read command has run.
+    #[doc(hidden)]
     pub fn note_read(&mut self) {
         self.script_reads = true;
     }
 
-    /// Whether the most recent script has run a read command.
+    #[doc(hidden)]
     pub fn script_reads(&self) -> bool {
         self.script_reads
     }

@@ -432,7 +432,6 @@ fn run(
     // A panic drops the Lua state, but must not lose the limits.
     context.runtime.limits = runtime.limits;
     let level = context.level;
-    context.tracking.begin_script();
     let seed = context.random.next();
     let start = context.reply.buffer.len();
     let read_only = is_ro || flags.contains(ScriptFlags::NO_WRITES);

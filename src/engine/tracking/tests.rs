@@ -133,11 +133,11 @@ fn reads_from_before_broadcast_mode_are_ignored() {
 }
 
 #[test]
-fn a_reading_script_tracks_its_declared_and_accessed_keys() {
+fn a_script_tracks_only_the_keys_that_it_reads() {
     let cases = [
-        ("EVAL return(redis.call('get','a')) 2 k l", "a k l"),
-        ("EVAL_RO return(redis.call('get','k')) 2 k l", "k l"),
-        ("EVAL return(redis.call('dbsize')) 1 k", "k"),
+        ("EVAL return(redis.call('get','a')) 2 k l", "a"),
+        ("EVAL_RO return(redis.call('get','k')) 2 k l", "k"),
+        ("EVAL return(redis.call('dbsize')) 1 k", ""),
         ("EVAL return(redis.call('set','a','v')) 1 k", ""),
         ("EVAL_RO return(redis.call('ping')) 1 k", ""),
         ("EVAL return(1) 1 k", ""),
