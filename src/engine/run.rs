@@ -10,6 +10,7 @@ mod unblocking;
 mod unit;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -324,6 +325,16 @@ impl Engine {
         self.local.stats.timing.take_notable()
     }
 
+    /// The command that has just blocked a local client, to be logged when it completes.
+    pub(crate) fn take_blocked_command(&mut self) -> Option<Notable> {
+        self.local.stats.timing.blocked.take()
+    }
+
+    /// How long it took to serve each local client that [`Engine::take_served`] will return.
+    pub(crate) fn take_retry_nanos(&mut self) -> BTreeMap<SessionId, u64> {
+        std::mem::take(&mut self.local.stats.timing.retry_nanos)
+    }
+
     /// Starts log entry `index`, which the leader appended at `at_ms`. Subsequent commands belong
     /// to it.
     pub fn begin_entry(&mut self, index: u64, at_ms: Millis) {
@@ -410,6 +421,7 @@ impl Engine {
     /// The clients that were unblocked since the last call, with their replies.
     #[inline]
     pub fn take_served(&mut self) -> Vec<Served> {
+        self.local.stats.timing.retry_nanos.clear();
         self.replicated
             .waiting
             .take_unserved(|command, how| self.local.stats.count_unserved(command, how));
@@ -528,7 +540,9 @@ impl Context<'_> {
         let traits = traits(command.id);
         let alone = self.stats.is_timed_alone(command, traits);
         self.run_with(command, traits);
-        if !self.waits {
+        if self.waits {
+            self.stats.record_blocked(command, alone);
+        } else {
             let reply_bytes = self.reply.written() - start;
             self.stats.record_command(command, traits, alone, reply_bytes);
             if alone && self.stats.timing.counts_keys {

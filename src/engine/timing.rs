@@ -9,11 +9,13 @@
 //! The node supplies the clock. Nothing here is replicated.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use super::batch::Command;
 use super::command::{Traits, stat_slot};
 use super::histogram::Histogram;
 use super::hotkeys::{Session, Tracker};
+use super::keyspace::SessionId;
 use super::stats::{CommandStats, EngineStats};
 use crate::numbers::Millis;
 
@@ -63,6 +65,17 @@ pub struct Notable {
     pub is_fast: bool,
 }
 
+impl Notable {
+    fn of(command: &Command<'_>, nanos: u64, reply_bytes: usize) -> Self {
+        let spec = super::command::spec(command.id);
+        let is_fast = spec.flags.contains(super::command::Flags::FAST);
+        let name = command.name();
+        let words = std::iter::once(&*name).chain(command.arguments.iter().copied());
+        let words = excerpt(words, command.arguments.len() + 1);
+        Self { words, nanos, reply_bytes, is_fast }
+    }
+}
+
 /// The stopwatch of an engine.
 #[derive(Clone, Debug)]
 pub struct Timing {
@@ -85,6 +98,10 @@ pub struct Timing {
     alone_left: u32,
     nested: u64,
     notable: Vec<Notable>,
+    /// The local command that has blocked last, until the node takes it.
+    pub(super) blocked: Option<Notable>,
+    /// The duration of the successful retry of each local client that has just been unblocked.
+    pub(super) retry_nanos: BTreeMap<SessionId, u64>,
 }
 
 impl Default for Timing {
@@ -103,6 +120,8 @@ impl Default for Timing {
             alone_left: 0,
             nested: 0,
             notable: Vec::new(),
+            blocked: None,
+            retry_nanos: BTreeMap::new(),
         }
     }
 }
@@ -250,12 +269,37 @@ impl EngineStats {
 
     #[cold]
     fn record_notable(&mut self, command: &Command<'_>, nanos: u64, reply_bytes: usize) {
-        let spec = super::command::spec(command.id);
-        let is_fast = spec.flags.contains(super::command::Flags::FAST);
-        let name = command.name();
-        let words = std::iter::once(&*name).chain(command.arguments.iter().copied());
-        let words = excerpt(words, command.arguments.len() + 1);
-        self.timing.notable.push(Notable { words, nanos, reply_bytes, is_fast });
+        self.timing.notable.push(Notable::of(command, nanos, reply_bytes));
+    }
+
+    /// Keeps a command that has blocked as its client sent it, since retries have other arguments.
+    #[cold]
+    pub(super) fn record_blocked(&mut self, command: &Command<'_>, alone: bool) {
+        if self.timing.is_own {
+            let nanos = if alone { self.elapsed() } else { 0 };
+            self.timing.blocked = Some(Notable::of(command, nanos, 0));
+        }
+    }
+
+    /// Starts timing the retry of a blocked command.
+    pub(super) fn begin_retry(&mut self) -> u64 {
+        self.end_timing();
+        // A timer can cause a retry long after the last measurement.
+        self.timing.skip_elapsed();
+        self.timing.mark
+    }
+
+    /// Records a successful retry. `local` is its session if that is on this node.
+    pub(super) fn end_retry(
+        &mut self,
+        began: u64,
+        command: &Command<'_>,
+        local: Option<SessionId>,
+    ) {
+        self.end_group(began, command);
+        if let Some(session) = local {
+            self.timing.retry_nanos.insert(session, self.timing.mark.saturating_sub(began));
+        }
     }
 
     /// Starts timing a transaction. Its commands are also timed separately.

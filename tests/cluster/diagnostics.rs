@@ -35,6 +35,32 @@ fn logged(client: &mut Client, command: &str) -> Vec<String> {
     array(&reply).iter().map(line).collect()
 }
 
+#[test]
+fn a_blocked_command_is_logged_once_when_it_completes() {
+    let cluster =
+        Cluster::start_with(Layout::Folded, "--slowlog-log-slower-than 0 --slowlog-max-len 100000");
+    let (mut blocked, mut near, mut far) =
+        (cluster.client(1), cluster.client(1), cluster.client(2));
+    let count = |client: &mut Client, command: &str| {
+        logged(client, "SLOWLOG GET -1").iter().filter(|it| *it == command).count()
+    };
+    for (command, write) in
+        [("BLPOP l 0", "RPUSH l x"), ("xread block 0 streams s $", "XADD s * f v")]
+    {
+        blocked.send_command(command);
+        wait::until_true("a blocked client", LONG, || near.info("blocked_clients").unwrap() == "1");
+        assert_eq!(count(&mut near, command), 0);
+        far.call(write);
+        blocked.receive().unwrap();
+        assert_eq!([count(&mut near, command), count(&mut far, command)], [1, 0]);
+    }
+    assert_eq!(blocked.call("BLPOP l 0.01"), Value::Null);
+    assert_eq!(count(&mut near, "BLPOP l 0.01"), 1);
+    near.call("CONFIG SET slowlog-log-slower-than 400000");
+    assert_eq!(blocked.call("BLPOP l 0.5"), Value::Null);
+    assert_eq!(count(&mut near, "BLPOP l 0.5"), 0, "waiting is not slow");
+}
+
 fn slow_commands_are_logged_where_their_client_is(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let (near, far) = (cluster.followers()[0], cluster.leader());

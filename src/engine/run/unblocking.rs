@@ -111,12 +111,12 @@ impl Engine {
         context.waiter = Some(waiter.session);
         let arguments = waiter.arguments.iter().map(|argument| &**argument).collect();
         let command = Command::new(waiter.command, waiter.database, arguments);
-        let began = context.stats.begin_group();
+        let began = context.stats.begin_retry();
         context.run(&command);
         let (waits, next_try_ms) = (context.waits, context.next_try_ms);
         let taken = context.taken.take();
         if !waits {
-            context.stats.end_group(began, &command);
+            context.stats.end_retry(began, &command, is_wanted.then_some(waiter.session));
         }
         self.replicated.keyspace.count_lookups(counted);
         if !is_wanted {

@@ -9,10 +9,12 @@ use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::outbox::Outbox;
+use super::slow_log::report_unblocked;
 use crate::engine::Engine;
 use crate::engine::blocked::{Served, WaitEnd};
 use crate::engine::keyspace::SessionId;
 use crate::engine::reply::Reply;
+use crate::engine::timing::Notable;
 use crate::level::Feature;
 use crate::net::ring::Connection;
 use crate::node::runtime::mailbox::{ClientHandle, ToNet, ToRaft, Undelivered};
@@ -20,7 +22,8 @@ use crate::node::runtime::state::OUTCOME_UNKNOWN;
 use crate::numbers::{Index, MemberId};
 
 pub(super) struct LocalBlockedClients {
-    clients: HashMap<SessionId, ClientHandle>,
+    /// Each client with its command, for the slow log.
+    clients: HashMap<SessionId, (ClientHandle, Option<Notable>)>,
     /// Per net role: replies to unblocked clients that are not sent yet.
     replies: Vec<Vec<(Connection, Served)>>,
     /// Elements popped by entries up to this index may be delivered.
@@ -39,8 +42,8 @@ impl LocalBlockedClients {
         }
     }
 
-    pub fn insert(&mut self, session: SessionId, client: ClientHandle) {
-        self.clients.insert(session, client);
+    pub fn insert(&mut self, session: SessionId, client: ClientHandle, command: Option<Notable>) {
+        self.clients.insert(session, (client, command));
     }
 
     /// Collects the engine's replies to unblocked clients, to be sent at the end of the run. On the
@@ -48,13 +51,18 @@ impl LocalBlockedClients {
     pub fn collect_replies(&mut self, engine: &mut Engine, outbox: &Outbox) {
         let status = &outbox.shared.raft;
         let mut reported = None;
+        let retry_nanos = engine.take_retry_nanos();
         for served in engine.take_served() {
             let member = served.session.member;
             let is_remote = member.0 != status.member.load(Relaxed);
             if is_remote && reported.replace(member) != Some(member) && status.leads.load(Relaxed) {
                 outbox.raft.send(ToRaft::Served(member));
             }
-            if let Some(client) = self.clients.remove(&served.session) {
+            if let Some((client, command)) = self.clients.remove(&served.session) {
+                if let Some(mut command) = command {
+                    command.nanos += retry_nanos.get(&served.session).unwrap_or(&0);
+                    report_unblocked(outbox, client, command, &served.end);
+                }
                 self.replies[usize::from(client.stream)].push((client.connection, served));
             } else if matches!(served.end, WaitEnd::Again(_)) {
                 // The elements were requeued before the client received them.
@@ -101,7 +109,7 @@ impl LocalBlockedClients {
     pub fn requeue_skipped(&mut self, engine: &Engine, outbox: &Outbox) {
         let handovers = &engine.waiting().handovers;
         let mut skipped: Vec<Vec<Undelivered>> = outbox.nets.iter().map(|_| Vec::new()).collect();
-        for (session, client) in &self.clients {
+        for (session, (client, _)) in &self.clients {
             if let Some(index) = handovers.index_of(*session) {
                 let session = session.number;
                 skipped[usize::from(client.stream)].push(Undelivered { session, index });
@@ -123,7 +131,7 @@ impl LocalBlockedClients {
 
     /// Sends an error to the local clients that the engine no longer lists as blocked.
     pub fn fail_forgotten(&mut self, engine: &Engine, outbox: &Outbox, text: &str) {
-        self.clients.retain(|session, client| {
+        self.clients.retain(|session, (client, _)| {
             let is_blocked = engine.waiting().is_waiting(*session);
             if !is_blocked {
                 let served = Served { session: *session, end: error(text) };
@@ -137,7 +145,7 @@ impl LocalBlockedClients {
     /// Sends an error to all local blocked clients, including those with unsettled elements. For a
     /// node that will get no more entries.
     pub fn fail_all(&mut self, outbox: &Outbox, text: &str) {
-        for (session, client) in self.clients.drain() {
+        for (session, (client, _)) in self.clients.drain() {
             let served = Served { session, end: error(text) };
             self.replies[usize::from(client.stream)].push((client.connection, served));
         }

@@ -28,8 +28,8 @@ pub(super) struct Execution<'a> {
     /// Seeded by the entry, so that all nodes draw the same numbers.
     random: Random,
     now_ms: Millis,
-    /// Clients whose last command has blocked.
-    pub blocked: Vec<(SessionId, Connection)>,
+    /// Clients whose last command has blocked, with that command.
+    pub blocked: Vec<(SessionId, Connection, Option<Notable>)>,
     /// Commands that were slow or had large replies.
     pub notable: Vec<(Connection, Notable)>,
     /// Commands that scripts were denied.
@@ -135,7 +135,7 @@ impl<'a> Execution<'a> {
             // A blocking command is its client's last in the pass, since the net role stops parsing
             // there.
             if let Ran::Waits(session) = ran.last {
-                blocked.push((session, step.connection));
+                blocked.push((session, step.connection, engine.take_blocked_command()));
                 waits = true;
             }
         }

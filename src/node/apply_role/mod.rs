@@ -32,6 +32,7 @@ mod pace;
 mod pass_queue;
 mod push_messages;
 mod responder;
+mod slow_log;
 mod snapshot_builder;
 mod snapshot_loader;
 mod state_machine;

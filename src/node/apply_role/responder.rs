@@ -8,6 +8,7 @@ use super::leased_reads::LeaseCheck;
 use super::outbox::Outbox;
 use super::pass_queue::{Action, PassQueue, Verdict};
 use super::push_messages::PushMessages;
+use super::slow_log::send_notable;
 use super::state_machine::StateMachine;
 use crate::engine::Engine;
 use crate::engine::batch::{Command, Commands};
@@ -15,12 +16,8 @@ use crate::engine::command::lookup;
 use crate::engine::random::Random;
 use crate::engine::reply::{Protocol, Reply};
 use crate::engine::script_log::ScriptCall;
-use crate::engine::timing::Notable;
-use crate::net::ring::Connection;
-use crate::node::host::clock::unix_seconds;
 use crate::node::memory::REPLY_BOUND;
 use crate::node::runtime::mailbox::{ClientHandle, LeasedReads, Pending, Replies, ToNet, ToRaft};
-use crate::node::stats::latency::{COMMAND, FAST_COMMAND};
 use crate::node::stats::monitor::{SCRIPT, write_line};
 use crate::numbers::{Millis, Stream, Ticket};
 use crate::raft::types::Entry;
@@ -211,8 +208,8 @@ impl Responder {
         if !denials.is_empty() {
             outbox.nets[net].send(ToNet::ScriptDenials(denials));
         }
-        for (session, connection) in blocked {
-            self.blocked.insert(session, ClientHandle { stream, connection });
+        for (session, connection, command) in blocked {
+            self.blocked.insert(session, ClientHandle { stream, connection }, command);
         }
         outbox.publish_users(engine);
         let published = self.pushes.take_published(engine, net);
@@ -226,17 +223,6 @@ impl Responder {
             Replies { given_up: false, bytes, lent, segments, undone, published, pending: pass };
         outbox.nets[net].send(ToNet::Replies(Box::new(replies)));
     }
-}
-
-/// Sends slow commands and those with large replies to the net role, which knows their clients and
-/// keeps the logs.
-#[cold]
-fn send_notable(outbox: &Outbox, net: usize, notable: Vec<(Connection, Notable)>) {
-    for (_, Notable { nanos, is_fast, .. }) in &notable {
-        let event = if *is_fast { FAST_COMMAND } else { COMMAND };
-        outbox.shared.observed.note_latency(event, *nanos, unix_seconds);
-    }
-    outbox.nets[net].send(ToNet::Notable(notable));
 }
 
 /// Sends MONITOR lines for the commands that scripts have called.

@@ -23,7 +23,7 @@ fn with_blocked_clients() -> Bench {
         batch.push_for(caller, id("blpop"), 0, &[key, b"0"]);
         bench.send(theirs(number + 1, &batch));
         let client = ClientHandle { stream: 0, connection: bench.connection };
-        bench.role.responder.blocked.insert(SessionId { member, number }, client);
+        bench.role.responder.blocked.insert(SessionId { member, number }, client, None);
     }
     bench.send(write(4, "rpush", &[b"a", b"x"]));
     assert_eq!(bench.ends(), [], "the element may still be requeued");
