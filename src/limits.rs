@@ -238,6 +238,10 @@ pub const PENDING_HELLOS_MAX: usize = 64;
 /// Maximum bytes that a connection may send before its hello is complete.
 pub const HELLO_BYTES_MAX: usize = 4096;
 
+/// The most data that is rehashed when a cluster gets its secret hash seed. All nodes pause for it,
+/// at the same entry. Changing this needs a new level.
+pub(crate) const RESEED_BYTES_MAX: usize = 8 << 20;
+
 /// Maximum expired keys removed per entry. Later entries remove the rest.
 pub const EXPIRE_PER_ENTRY_MAX: usize = 1000;
 

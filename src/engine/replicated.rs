@@ -125,6 +125,7 @@ impl Replicated {
         let base = base
             .wrapping_add(hotkeys.as_ref().map_or(0, digest_of))
             .wrapping_add(u128::from(*last_script_time) << 64)
+            .wrapping_add(keyspace.initial_hash_seed.as_ref().map_or(0, digest_of))
             .wrapping_add(directory.digest())
             .wrapping_add(sharding.digest());
         [of_locks, of_swaps, of_handovers, of_quarantine, digest_of_safety(keyspace, *write_panics)]

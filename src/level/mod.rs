@@ -36,6 +36,7 @@
 //! | | | | the ACL users of blocked clients |
 //! | | | | sharding |
 //! | 5 | 0.5.0 | | microseconds in TIME, short SCAN cursors, SORT of sets in scripts |
+//! | | | | a secret hash seed |
 //!
 //! # What needs a level
 //!
@@ -186,6 +187,8 @@ pub enum Feature {
     /// Scripts get the results that they rely on in Redis: TIME advances in microseconds, a SCAN
     /// cursor survives `tostring`, and SORT always orders a set.
     ScriptResults,
+    /// A new cluster replaces its initial hash seed, which clients can compute, with a secret one.
+    SecretHashSeed,
 }
 
 /// The announcement channel for the cluster level.
@@ -311,7 +314,7 @@ impl Feature {
             Self::ReadLeases | Self::EarlyCommit | Self::CompactFrames => Level(4),
             Self::LearnedAddresses => Level(4),
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
-            Self::ScriptResults => Level(5),
+            Self::ScriptResults | Self::SecretHashSeed => Level(5),
         }
     }
 }

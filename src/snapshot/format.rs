@@ -118,6 +118,8 @@ pub(super) enum Content {
     Shard(ShardSection),
     /// Comes after the head and before any records. Since level 5.
     LastScriptTime(u64),
+    /// Comes after the head and before any records. Since level 5.
+    InitialHashSeed(u64),
 }
 
 #[derive(Archive, Serialize)]

@@ -110,6 +110,10 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
             engine.last_script_time = time.to_native();
             Ok(())
         }
+        ArchivedContent::InitialHashSeed(seed) => {
+            engine.keyspace.initial_hash_seed = Some(seed.to_native());
+            Ok(())
+        }
         ArchivedContent::AdaptiveClock(clock) => {
             engine.keyspace.set_adaptive_clock(clock.to_native());
             Ok(())

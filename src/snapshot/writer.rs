@@ -123,6 +123,7 @@ impl Writer {
             hotkeys.as_ref().map(hotkeys::section).map(Content::Hotkeys),
             shard::section(sharding).map(Content::Shard),
             (*last_script_time > 0).then_some(Content::LastScriptTime(*last_script_time)),
+            keyspace.initial_hash_seed.map(Content::InitialHashSeed),
         ];
         optional.into_iter().flatten().for_each(|section| drop(output.push(section)));
         subscribers::write(directory, |section| drop(output.push(Content::Subscribers(section))));

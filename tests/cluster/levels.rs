@@ -1,7 +1,12 @@
 //! The cluster's feature level, and divergence detection between nodes.
 
+use mayfly::engine::keyspace::Keyspace;
+use mayfly::engine::random::Random;
+use mayfly::level::Level;
+
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
+use crate::manual_nodes::ManualNodes;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(a_node_that_holds_other_data_begins_anew);
@@ -20,6 +25,39 @@ fn the_level_is_held_as_long_as_the_leader_is_told_so() {
         (0..3).all(|node| field(node, "raft_level") == field(node, "raft_level_max"))
     });
     assert_eq!(field(leader, "raft_level_held_by"), "");
+}
+
+#[test]
+fn a_new_cluster_gets_a_secret_hash_seed_without_disturbing_its_clients() {
+    let mut nodes = ManualNodes::listed(3, "--raft.upgrade hold");
+    nodes.start_all();
+    let [mut client, mut blocked, mut watcher] = [0, 1, 2].map(|node| nodes.client(node));
+    let mut keys: Vec<String> = (0..50).map(|key| key.to_string()).collect();
+    client.call(&format!("MSET {} v", keys.join(" v ")));
+    let id = u128::from_str_radix(&nodes.cluster_id(0), 16).unwrap();
+    let public = Keyspace::new(Random::new((id >> 64) as u64 ^ id as u64).next());
+    keys.sort_by_key(|key| public.hash(key.as_bytes()));
+    let page = Value::Array(keys.iter().map(|key| Value::bulk(key)).collect());
+    let predicted = Value::Array(vec![Value::bulk("0"), page]);
+    let scan = |node| nodes.client(node).call("SCAN 0 COUNT 100");
+    assert_eq!(scan(0), predicted, "earlier releases bootstrap with this seed");
+    let sync = |id: &str| nodes.client(0).call(&format!("PSYNC {id} -1")).text();
+    let replication_id = sync("?").split(' ').nth(1).unwrap().to_owned();
+    watcher.call("WATCH 7");
+    blocked.send_command("BLMOVE from to LEFT LEFT 0");
+    nodes.wait_for(1, "blocked_clients", "1");
+
+    for node in 0..3 {
+        nodes.client(node).call("CONFIG SET raft.upgrade auto");
+    }
+    nodes.wait_for(0, "raft_level", &Level::HIGHEST.to_string());
+    assert_ne!(scan(0), predicted);
+    assert_eq!([scan(1), scan(2)], [scan(0), scan(0)]);
+    assert_eq!(client.call(&format!("DEL {}", keys.join(" "))), Value::Integer(50));
+    assert_eq!([watcher.call("MULTI"), watcher.call("EXEC")], [Value::ok(), Value::Null]);
+    client.call("RPUSH from job");
+    assert_eq!(blocked.receive().unwrap(), Value::bulk("job"));
+    assert!(sync(&replication_id).starts_with("FULLRESYNC"));
 }
 
 /// First a follower diverges, then the leader. Clients keep writing, and the other nodes identify

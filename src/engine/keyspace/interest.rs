@@ -112,6 +112,14 @@ impl Interest {
         std::mem::take(&mut self.changed)
     }
 
+    /// Follows a change of the hash seed.
+    pub fn rehash(&mut self, hash_of: impl Fn(&[u8]) -> u64) {
+        for mut known in std::mem::take(&mut self.keys) {
+            known.hash = hash_of(&known.key);
+            self.keys.insert_unique(known.hash, known, |known| known.hash);
+        }
+    }
+
     fn find(&mut self, database: u8, hash: u64, key: &[u8]) -> Option<&mut Interested> {
         self.keys.find_mut(hash, |known| known.database == database && *known.key == *key)
     }

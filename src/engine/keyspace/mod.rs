@@ -23,6 +23,7 @@ mod migration;
 mod parts;
 mod prefetch;
 mod recovery;
+mod reseed;
 mod scan;
 mod sharing;
 mod slots;
@@ -79,6 +80,8 @@ pub struct Keyspace {
     databases: Vec<Database>,
     hasher: Hasher,
     hash_seed: u64,
+    /// The seed that the cluster started with, if it has been replaced.
+    pub(crate) initial_hash_seed: Option<u64>,
     clock_ms: Millis,
     version: u64,
     /// The active snapshot iterator. Code that modifies or removes an entry must first check
@@ -154,6 +157,7 @@ impl Keyspace {
             databases: (0..DATABASES_DEFAULT).map(|_| Database::default()).collect(),
             hasher: Hasher::new(hash_seed),
             hash_seed,
+            initial_hash_seed: None,
             clock_ms: 0,
             version: 0,
             snapshot_iter: None,

@@ -95,7 +95,10 @@ impl Keyspace {
             return self.scan(database, cursor, count, visit);
         }
         let format = CursorFormat::SHORT;
-        let of_long = CursorFormat::LONG.hash_at(cursor);
+        // A long cursor predates a change of the hash seed, so its scan has to start over.
+        let is_reseeded = self.initial_hash_seed.is_some();
+        let of_long =
+            CursorFormat::LONG.hash_at(cursor).map(|from| if is_reseeded { 0 } else { from });
         let from = format.hash_at(cursor).or(of_long);
         from.map_or(0, |from| self.scan_from(database, from, count, format, visit))
     }

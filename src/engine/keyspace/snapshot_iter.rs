@@ -389,6 +389,24 @@ impl Keyspace {
         }
     }
 
+    /// Preserves all entries that the iteration still needs, so that the hash order may change.
+    pub(super) fn preserve_unvisited(&mut self) {
+        let Some(snapshot_iter) = &mut self.snapshot_iter else { return };
+        let hash_of = |key: &[u8]| self.hasher.hash(key);
+        while snapshot_iter.take_flushed(hash_of) {}
+        for (home, database) in self.databases.iter().zip(0..=u8::MAX) {
+            for entry in home.table.iter() {
+                if snapshot_iter.needs(database, hash_of(entry.key), entry.stamp) {
+                    snapshot_iter.keep_copy(database, entry);
+                }
+            }
+        }
+        if snapshot_iter.unfinished != Unfinished::None && !snapshot_iter.is_aborted {
+            snapshot_iter.find_unfinished(hash_of);
+        }
+        snapshot_iter.next = (self.databases.len(), 0);
+    }
+
     /// Sets the copy-on-write limit of the current iteration, unless it already has one. A write
     /// that would exceed the limit aborts the iteration instead of making a copy.
     pub fn limit_walk(&mut self, copied_bytes_max: usize) {

@@ -3,7 +3,7 @@
 use super::state_machine::StateMachine;
 use crate::engine::batch::ArchivedBatch;
 use crate::engine::pending_writes::PendingWrites;
-use crate::level::LEVELS;
+use crate::level::{LEVELS, Level};
 use crate::node::runtime::mailbox::{LeasedReads, Pending};
 use crate::numbers::Index;
 use crate::raft::types::{Entry, EntryBody};
@@ -34,6 +34,8 @@ impl LeaseCheck {
     fn add(&mut self, machine: &StateMachine, entry: &Entry) {
         self.writes.add_tick(entry.at_ms);
         match &entry.body {
+            // Pending keys are recorded by hash, which the first raise of the level changes.
+            _ if machine.engine.level() == Level::FIRST => self.writes.add_unknown(entry.index),
             EntryBody::Batch { payload, .. } if !payload.is_empty() => {
                 let commands = ArchivedBatch::commands_with(payload.as_slice(), payload.attached());
                 self.writes.add_batch(&machine.engine, entry.index, commands);

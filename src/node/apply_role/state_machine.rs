@@ -6,7 +6,7 @@
 use crate::attachment::Attachment;
 use crate::engine::Engine;
 use crate::engine::batch::{ArchivedBatch, Commands};
-use crate::level::{DELETIONS, LEVELS, Level};
+use crate::level::{DELETIONS, Feature, LEVELS, Level};
 use crate::limits::EXPIRE_PER_ENTRY_MAX;
 use crate::numbers::{Index, Seq, Stream};
 use crate::raft::types::{Entry, EntryBody, Payload};
@@ -93,7 +93,7 @@ impl StateMachine {
                 Outcome::Ordinary
             }
             EntryBody::Batch { origin, stream, seq, .. } if origin.is_none() => match *stream {
-                LEVELS => Outcome::LevelChanged(self.set_level(Level::announced(*seq))),
+                LEVELS => Outcome::LevelChanged(self.raise(Level::announced(*seq), entry.seed)),
                 DELETIONS => {
                     self.engine.delete_garbage(true);
                     Outcome::Ordinary
@@ -140,6 +140,14 @@ impl StateMachine {
     fn replace_state(&mut self, loaded: Engine) {
         self.engine.keyspace.end_walk();
         self.engine.replace_state(loaded);
+    }
+
+    fn raise(&mut self, new: Level, secret: u64) -> LevelChange {
+        let change = self.set_level(new);
+        if change.old == Level::FIRST && new.has(Feature::SecretHashSeed) {
+            self.engine.keyspace.reseed(secret);
+        }
+        change
     }
 
     fn set_level(&mut self, new: Level) -> LevelChange {
@@ -204,6 +212,18 @@ mod tests {
         let outcome = apply(&mut machine, 1, announcement(LEVELS, number));
         assert_eq!(outcome, Outcome::LevelChanged(LevelChange { old, new }));
         assert_eq!(machine.engine.level(), new);
+    }
+
+    #[test]
+    fn only_a_raise_from_the_first_level_replaces_the_hash_seed() {
+        for (levels, seed) in [(&[5][..], 42), (&[4], 41), (&[4, 5], 41)] {
+            let mut machine = StateMachine::default();
+            apply(&mut machine, 1, set_expiring_key());
+            for level in levels {
+                apply(&mut machine, 1, announcement(LEVELS, Seq(*level)));
+            }
+            assert_eq!(machine.engine.keyspace.hash_seed(), seed, "{levels:?}");
+        }
     }
 
     #[test]

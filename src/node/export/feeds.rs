@@ -86,9 +86,12 @@ impl Feeds {
 
     fn admit(&mut self, engine: &Engine, request: Request, link: Link) {
         // The hash seed identifies the dataset, and survives a forced recovery.
-        let lineage = format!("{ID_START}{}", &digits_of(engine.keyspace.hash_seed())[..12]);
+        let lineage_of = |seed| format!("{ID_START}{}", &digits_of(seed)[..12]);
+        let lineage = lineage_of(engine.keyspace.hash_seed());
+        let initial = engine.keyspace.initial_hash_seed.map(lineage_of);
         let known = request.position.as_ref().map_or(&[][..], |(id, _)| id);
-        if known.starts_with(ID_START.as_bytes()) && !known.starts_with(lineage.as_bytes()) {
+        let is_ours = initial.iter().chain([&lineage]).any(|it| known.starts_with(it.as_bytes()));
+        if known.starts_with(ID_START.as_bytes()) && !is_ours {
             return link.refuse(OTHER_CLUSTER);
         }
         if engine.import().is_active() && !request.only_snapshot {

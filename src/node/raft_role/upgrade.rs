@@ -11,7 +11,7 @@ use crate::level::{self, LEVELS, Level, Obstacle, Party};
 use crate::limits::{LEVEL_LOG_DELAY_MS, LEVEL_WAIT_MS};
 use crate::net::peer::{Links, PeerReport};
 use crate::node::runtime::settings::Live;
-use crate::node::runtime::shared::Shared;
+use crate::node::runtime::shared::{Shared, random_id};
 use crate::numbers::{MemberId, Millis};
 use crate::raft::Raft;
 use crate::raft::types::{Configuration, Member};
@@ -87,7 +87,7 @@ impl Upgrade {
             next => next,
         };
         if let Ok(Some(next)) = next
-            && raft.announce(LEVELS, next.to_announce())
+            && announce(raft, next)
         {
             log::info!("raising the cluster from level {level} to {next}: all members support it");
         }
@@ -159,6 +159,15 @@ impl Upgrade {
         }
         self.obstacle = Some(Holdup { why, next_log_ms });
     }
+}
+
+/// Appends the entry that raises the level. Its seed may become the secret hash seed, so it must be
+/// independent of the seeds of other entries, which clients can infer from random replies.
+fn announce(raft: &mut Raft, level: Level) -> bool {
+    raft.reseed(random_id() as u64);
+    let is_appended = raft.announce(LEVELS, level.to_announce());
+    raft.reseed(random_id() as u64);
+    is_appended
 }
 
 #[cfg(test)]
