@@ -18,6 +18,7 @@ use mayfly::net::frame::{
     encode_direct, encode_finding, encode_hello, encode_message, encode_refused, encode_snapshot,
     encode_usage,
 };
+use mayfly::node::apply_role::StateMachine;
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{
     Configuration, Entry, EntryBody, Index, Member, MemberId, PAYLOAD_ALIGNMENT, Payload, Round,
@@ -245,6 +246,7 @@ fn samples() -> Samples {
     samples.payload("snapshot: head while a Redis is followed", &write(&mut engine, Index(1))[0]);
     raised(&mut samples);
     samples_of_level_4(&mut samples);
+    samples_of_level_5(&mut samples);
     samples
 }
 
@@ -410,6 +412,17 @@ fn samples_of_linear_snapshots(samples: &mut Samples) {
     let checksums = chunks[1..].iter().flat_map(|it| crc32fast::hash(it.as_slice()).to_be_bytes());
     let name = "level 4: snapshot: checksums of the chunks of a long key and a long element";
     samples.0.push((name.to_owned(), checksums.collect()));
+}
+
+fn samples_of_level_5(samples: &mut Samples) {
+    let mut machine = StateMachine::new(Engine::new(7));
+    let (origin, payload) = (MemberId::NONE, Payload::empty());
+    let body = EntryBody::Batch { origin, stream: LEVELS, seq: Seq(5), payload };
+    machine.apply(&Entry { index: Index(2), term: Term(1), at_ms: 0, seed: 9, body }, |_, _| {});
+    run(&mut machine.engine, 3, None, "EVAL_RO redis.call('TIME') 0");
+    let chunks = write(&mut machine.engine, Index(3));
+    samples.payload("level 5: snapshot: the last time of a script", &chunks[1]);
+    samples.payload("level 5: snapshot: the initial hash seed", &chunks[2]);
 }
 
 fn text(samples: &Samples) -> String {
