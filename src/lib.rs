@@ -76,5 +76,7 @@ pub mod snapshot;
 pub mod status;
 mod sys;
 #[doc(hidden)]
+pub mod text_file;
+#[doc(hidden)]
 pub mod tls;
 mod wire;

@@ -1,7 +1,6 @@
 //! Command mixes from `--mix`, workload files and presets. Presets are the workload files in
 //! `loadgen/workloads`.
 
-use std::fs;
 use std::path::Path;
 use std::str::FromStr;
 
@@ -225,7 +224,7 @@ fn split(text: &str) -> Result<Vec<String>, &'static str> {
 impl WorkloadFile {
     pub fn read(path: &Path) -> Result<Self, MixError> {
         let name = path.display().to_string();
-        match fs::read_to_string(path) {
+        match mayfly::text_file::read_lossy(path) {
             Ok(text) => Self::parse(&name, &text),
             Err(source) => Err(MixError::Read { path: name, source }),
         }

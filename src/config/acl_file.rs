@@ -1,11 +1,11 @@
 //! Reads the ACL file, which defines one user per line.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::engine::acl::{Acl, AclError, parse_line};
 use crate::limits::ACL_FILE_BYTES_MAX;
+use crate::text_file;
 
 /// The name and the rules of each user.
 pub type UserLines = Vec<(Vec<u8>, Vec<Vec<u8>>)>;
@@ -23,13 +23,10 @@ pub enum FileError {
 
 /// Reads and validates an ACL file.
 pub fn read_file(path: &Path) -> Result<UserLines, FileError> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(ACL_FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| FileError::Unreadable(path.to_owned(), error))?;
-    if bytes.len() as u64 > ACL_FILE_BYTES_MAX {
-        return Err(FileError::TooLong(path.to_owned()));
-    }
+    let bytes = text_file::read(path, ACL_FILE_BYTES_MAX).map_err(|error| match error.kind() {
+        io::ErrorKind::FileTooLarge => FileError::TooLong(path.to_owned()),
+        _ => FileError::Unreadable(path.to_owned(), error),
+    })?;
     let mut users = UserLines::new();
     for (position, line) in bytes.split(|byte| *byte == b'\n').enumerate() {
         let at_line =

@@ -7,7 +7,7 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use super::directives::{DIRECTIVES, find};
@@ -17,12 +17,10 @@ use super::settings::Settings;
 use super::value::ValueError;
 use crate::engine::acl::{Acl, AclError};
 use crate::glob::{glob_match, is_glob};
+use crate::text_file;
 
 /// Maximum nesting of `include`. This also stops a file that includes itself.
 const INCLUDE_DEPTH_MAX: usize = 16;
-
-/// Configuration files are written by hand, so a larger file is probably the wrong file.
-const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// Directives whose values may contain arbitrary bytes.
 const PASSWORDS: [&str; 3] = ["requirepass", "masterauth", "sentinel-requirepass"];
@@ -84,11 +82,8 @@ pub fn read(path: &Path, settings: &mut Settings) -> Result<(), FileError> {
 
 /// The text of a file, for CONFIG REWRITE to edit.
 pub fn text(path: &Path) -> Result<String, FileError> {
-    let text = contents(path).map(|bytes| match decoded(&bytes) {
-        text if text.contains('\n') => text,
-        text => text.replace('\r', "\n"),
-    });
-    text.map_err(|problem| FileError(vec![Located { path: path.to_owned(), line: None, problem }]))
+    contents(path)
+        .map_err(|problem| FileError(vec![Located { path: path.to_owned(), line: None, problem }]))
 }
 
 /// Like [`read`], as if `text` were the content of the file.
@@ -131,12 +126,12 @@ impl Reader<'_> {
     }
 
     fn read_file(&mut self, path: &Path, depth: usize) {
-        let bytes = match depth > INCLUDE_DEPTH_MAX {
+        let text = match depth > INCLUDE_DEPTH_MAX {
             true => Err(Problem::TooDeep),
             false => contents(path),
         };
-        match bytes {
-            Ok(bytes) => self.read_lines(path, &decoded(&bytes), depth),
+        match text {
+            Ok(text) => self.read_lines(path, &text, depth),
             Err(problem) => {
                 self.errors.push(Located { path: path.to_owned(), line: None, problem });
             }
@@ -144,9 +139,7 @@ impl Reader<'_> {
     }
 
     fn read_lines(&mut self, path: &Path, text: &str, depth: usize) {
-        // Classic Mac OS files end lines with a bare CR.
-        let end = if text.contains('\n') { '\n' } else { '\r' };
-        for (position, line) in text.split(end).enumerate() {
+        for (position, line) in text.lines().enumerate() {
             let line = line.trim_ascii();
             if line.is_empty() || line.starts_with('#') {
                 continue;
@@ -218,24 +211,12 @@ fn user(values: &[String], settings: &mut Settings) -> Result<(), Problem> {
     Ok(())
 }
 
-fn contents(path: &Path) -> Result<Vec<u8>, Problem> {
-    // A device or pipe may report no length, or never end.
-    let mut bytes = Vec::new();
-    fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX { Err(Problem::TooLong) } else { Ok(bytes) }
-}
-
-/// Decodes a file as UTF-8, or as UTF-16 if it has a byte order mark. Invalid bytes are escaped by
-/// [`raw`].
-fn decoded(bytes: &[u8]) -> String {
-    let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
-        String::from_utf16_lossy(&units)
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => raw::lines(rest),
+/// The text of a file, with invalid UTF-8 escaped by [`raw`].
+fn contents(path: &Path) -> Result<String, Problem> {
+    match text_file::read(path, text_file::BYTES_MAX) {
+        Ok(bytes) => Ok(raw::lines(&bytes)),
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(Problem::TooLong),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -445,18 +426,9 @@ mod tests {
     #[test]
     fn files_of_any_editor_are_read() {
         let folder = Folder::new("editors");
-        let text = "# caf\u{e9}\r\nport 7000\r\nrequirepass \"caf\u{e9}\"\r\n";
-        let wide = |mark: [u8; 2], bytes: fn(u16) -> [u8; 2]| {
-            [mark.to_vec(), text.encode_utf16().flat_map(bytes).collect()].concat()
-        };
-        for bytes in [
-            text.as_bytes().to_vec(),
-            [b"\xef\xbb\xbf", text.as_bytes()].concat(),
-            wide([0xff, 0xfe], u16::to_le_bytes),
-            wide([0xfe, 0xff], u16::to_be_bytes),
-            text.replace('\n', "").into_bytes(),
-            [b"# caf\xe9\n", text.as_bytes()].concat(),
-        ] {
+        let text = "# caf\u{e9}\nport 7000\nrequirepass \"caf\u{e9}\"\n";
+        let latin1_comment = [b"# caf\xe9\n", text.as_bytes()].concat();
+        for bytes in text_file::encodings(text).into_iter().chain([latin1_comment]) {
             let path = folder.write("editor.conf", "");
             fs::write(&path, &bytes).unwrap();
             let mut settings = Settings::default();

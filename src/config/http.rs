@@ -1,10 +1,11 @@
 //! The HTTP directives and their validated values.
 
+use std::io;
 use std::path::PathBuf;
-use std::{fs, io};
 
 use super::directives::{self, Directive as D, Section::Network, number};
 use super::{BindAddress, Kind, NodeConfig, Settings};
+use crate::text_file;
 
 pub(super) static HTTP: &[D] = &[
     D::at_start(
@@ -87,9 +88,10 @@ impl HttpConfig {
 }
 
 fn read_password(path: PathBuf) -> Result<String, HttpError> {
-    match fs::read_to_string(&path) {
+    let utf8 = |bytes| String::from_utf8(bytes).map_err(io::Error::other);
+    match text_file::read(&path, text_file::BYTES_MAX).and_then(utf8) {
         Err(source) => Err(HttpError::Unreadable { path, source }),
-        Ok(text) => match text.trim_end_matches(['\r', '\n']) {
+        Ok(text) => match text.trim_end_matches('\n') {
             line if line.is_empty() || line.contains('\n') => Err(HttpError::NoPassword(path)),
             line => Ok(line.to_owned()),
         },

@@ -6,12 +6,12 @@
 //! peer ports, every node is assumed to have the same offset between its client port and its peer
 //! port.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::SLOT_NAME_BYTES_MAX;
 use super::value::HostPort;
 use crate::limits::MEMBERS_MAX;
+use crate::text_file;
 
 /// The node list, from the point of view of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ pub fn of_addresses(addresses: &[HostPort], own: &Own<'_>) -> Result<PeerList, L
 
 /// Reads the list in a file.
 pub fn of_file(path: &Path, own: &Own<'_>) -> Result<PeerList, ListError> {
-    parse(&fs::read_to_string(path)?, own)
+    parse(&text_file::read_lossy(path)?, own)
 }
 
 fn parse(text: &str, own: &Own<'_>) -> Result<PeerList, ListError> {
@@ -109,7 +109,8 @@ fn parse(text: &str, own: &Own<'_>) -> Result<PeerList, ListError> {
 
 fn node(line: &str) -> Option<(String, HostPort)> {
     let (name, address) = line.split_once(char::is_whitespace)?;
-    let is_name = name.len() <= SLOT_NAME_BYTES_MAX && !name.contains(char::is_control);
+    let is_invalid = |c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER;
+    let is_name = name.len() <= SLOT_NAME_BYTES_MAX && !name.contains(is_invalid);
     let address = HostPort::parse(address.trim_start()).ok()?;
     is_name.then(|| (name.to_owned(), address))
 }

@@ -4,6 +4,7 @@ use super::cli::{self, Command, LocalConfig, Respawn};
 use super::value::{Announced, Value, announce};
 use super::*;
 use crate::engine::settings;
+use crate::text_file::encodings;
 
 fn node(line: &str) -> NodeConfig {
     match parse(line) {
@@ -539,6 +540,31 @@ fn options_that_exclude_each_other_are_refused() {
     }
     assert_eq!(node("node --bind * --announce-address 10.0.0.9").client_address, "10.0.0.9:5001");
     assert_eq!(node("node --port 60000 --cluster-port 5").peer_address, "127.0.0.1:5");
+}
+
+#[test]
+fn files_are_read_in_any_encoding() {
+    let path = std::env::temp_dir().join(format!("mayfly-encodings-{}", std::process::id()));
+    let load = |option: &str, bytes: Vec<u8>| {
+        std::fs::write(&path, bytes).unwrap();
+        let config = node(&format!("node {option} {}", path.display()));
+        std::fs::remove_file(&path).unwrap();
+        config
+    };
+    let with_comments = |text: &str| {
+        let latin1 = [b"# caf\xe9\n", text.as_bytes()].concat();
+        [encodings(text), encodings(&format!("# shop\n{text}")), vec![latin1]].concat()
+    };
+    for bytes in with_comments("user default >p\n") {
+        assert_eq!(load("--aclfile", bytes).users, [(b"default".to_vec(), vec![b">p".to_vec()])]);
+    }
+    let listed = node("node --peers 127.0.0.1:5001,127.0.0.1:5002").start;
+    for bytes in with_comments("a 127.0.0.1:5001\nb 127.0.0.1:5002\n") {
+        assert_eq!(load("--name a --cluster-config-file", bytes).start, listed);
+    }
+    for bytes in encodings("caf\u{e9}\n") {
+        assert_eq!(load("--http-password-file", bytes).http.password.unwrap(), "caf\u{e9}");
+    }
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! Reads certificates and keys from PEM files.
 
 use std::fmt::Display;
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,6 +11,7 @@ use rustls::sign::CertifiedKey;
 use super::TlsError;
 use super::algorithms::{SUPPORTED, signing_key};
 use super::x509::{Certificate, split_trusted};
+use crate::text_file;
 
 /// The maximum file size. The bundle of all public CAs is about 256 KiB.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -38,27 +37,13 @@ impl Files {
         self.0.finish().as_ref().to_vec()
     }
 
-    /// Reads a UTF-8 or UTF-16 text file with any line endings.
+    /// Reads a text file. Invalid UTF-8 becomes U+FFFD.
     pub fn text(&mut self, path: &Path) -> Result<String, TlsError> {
-        let mut bytes = Vec::new();
-        File::open(path)
-            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        let bytes = text_file::read(path, FILE_BYTES_MAX)
             .map_err(|source| TlsError::Io { path: path.to_owned(), source })?;
-        if bytes.len() as u64 > FILE_BYTES_MAX {
-            return Err(problem(path, format!("the file is longer than {FILE_BYTES_MAX} bytes")));
-        }
         self.0.update(path.as_os_str().as_encoded_bytes());
         self.0.update(&bytes);
-        let wide = |unit: fn([u8; 2]) -> u16| {
-            let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-            String::from_utf16_lossy(&units)
-        };
-        let text = match bytes[..] {
-            [0xff, 0xfe, ..] => wide(u16::from_le_bytes),
-            [0xfe, 0xff, ..] => wide(u16::from_be_bytes),
-            _ => String::from_utf8_lossy(&bytes).into_owned(),
-        };
-        Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
     pub fn sections(&mut self, path: &Path) -> Result<Vec<pem::Pem>, TlsError> {
