@@ -52,6 +52,10 @@ pub(super) static HOUSEKEEPING: &[D] = &[
     count("stream-node-max-entries", "100", 0, i64::MAX),
     D::without_effect("stream-node-max-bytes", "4096", bytes(0), DOC),
     D::without_effect("hll-sparse-max-bytes", "3000", bytes(0), DOC),
+    // There is no array type.
+    count("array-slice-size", "4096", 256, 65_536),
+    count("array-sparse-kmax", "10", 0, 256),
+    count("array-sparse-kmin", "5", 0, 256),
     // Every collection is defragmented in bounded steps, and the allocator is mimalloc.
     count("active-defrag-max-scan-fields", "1000", 1, i64::MAX),
     yes_no("jemalloc-bg-thread", "yes"),
@@ -134,6 +138,7 @@ pub(super) static HOUSEKEEPING: &[D] = &[
         .unsupported("every acknowledged write is already on a majority of the voters"),
     // The payload of RESTORE is always checked.
     D::constant("sanitize-dump-payload", "yes").ignored(),
+    D::constant("rdb-version-check", "strict").unsupported("unknown RDB versions are refused"),
     D::constant("enable-protected-configs", "no").ignored(),
     D::constant("enable-module-command", "no").unsupported("modules are not supported"),
     D::constant("pidfile", "").unsupported("no pid file is written"),

@@ -1,4 +1,4 @@
-//! Tests that the stock configuration files of Redis 7 and Valkey 8 start a node.
+//! Tests that the stock configuration files of Redis 7.0 to 8.8 and Valkey 8.0 to 9.1 load.
 
 use super::NodeConfig;
 
@@ -80,6 +80,16 @@ set-max-listpack-entries 128
 set-max-listpack-value 64
 hide-user-data-from-log yes
 dual-channel-replication-enabled no
+rdb-version-check strict
+commandlog-execution-slower-than 10000
+commandlog-slow-execution-max-len 128
+commandlog-request-larger-than 1048576
+commandlog-large-request-max-len 128
+commandlog-reply-larger-than 1048576
+commandlog-large-reply-max-len 128
+array-slice-size 4096
+array-sparse-kmax 10
+array-sparse-kmin 5
 "#;
 
 #[test]

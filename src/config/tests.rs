@@ -84,6 +84,7 @@ fn another(directive: &Directive) -> Option<&'static str> {
     match directive.kind {
         Kind::Constant(_) | Kind::Module => None,
         Kind::Flag | Kind::YesNo => Some(if directive.default == "yes" { "no" } else { "yes" }),
+        Kind::Number { min: 62.., .. } => Some("512"),
         Kind::Number { max, .. } | Kind::Quantity { max, .. } => {
             Some(if max < 61 { "7" } else { "61" })
         }
