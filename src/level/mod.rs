@@ -37,6 +37,7 @@
 //! | | | | sharding |
 //! | 5 | 0.5.0 | | microseconds in TIME, short SCAN cursors, SORT of sets in scripts |
 //! | | | | a secret hash seed |
+//! | | | | RDB 15 payloads |
 //!
 //! # What needs a level
 //!
@@ -189,6 +190,8 @@ pub enum Feature {
     ScriptResults,
     /// A new cluster replaces its initial hash seed, which clients can compute, with a secret one.
     SecretHashSeed,
+    /// RDB 15 payloads (Redis 8.10) can be read, including their template hashes.
+    Rdb15,
 }
 
 /// The announcement channel for the cluster level.
@@ -315,6 +318,7 @@ impl Feature {
             Self::LearnedAddresses => Level(4),
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
             Self::ScriptResults | Self::SecretHashSeed => Level(5),
+            Self::Rdb15 => Level(5),
         }
     }
 }

@@ -72,6 +72,18 @@ fn a_file_on_all_nodes_is_loaded_once_and_never_replaces_live_data() {
 }
 
 #[test]
+fn a_redis_8_10_file_with_unused_modules_and_enterprise_hints_is_loaded() {
+    let no_search_indexes = b"\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x01\x02\x01\x02\0\0";
+    let (template_hash, lru_hint) = (b"\xf2\0\x01\x01f\x20\x01h\0\x01v", b"\x6b\x28");
+    let file = [&b"REDIS0015"[..], no_search_indexes, template_hash, lru_hint, &BACKUP[9..]];
+    let mut site = Site::new("");
+    fs::write(&site.files[0], file.concat()).unwrap();
+    (0..3).for_each(|position| site.nodes.start(position));
+    site.check_value("saved");
+    assert_eq!(site.nodes.client(2).call("HGET h f"), Value::bulk("v"));
+}
+
+#[test]
 fn the_nodes_wait_until_one_has_the_file() {
     let mut site = Site::new("");
     // This node would bootstrap an empty cluster if it went by its own options.

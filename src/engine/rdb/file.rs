@@ -8,18 +8,21 @@
 //! the EOF opcode, CRC-64 of everything before it (8 bytes)
 //! ```
 //!
-//! Values are not decoded here. They are parsed only far enough to find their end, and copied
-//! verbatim with a footer appended. A collection larger than [`PART_BYTES`] is split into several
-//! payloads with the same key. For any input, reading ends at the end of the file or with an error,
-//! and buffers at most one part, one string or one stream.
+//! Except for template hashes, values are not decoded here. They are parsed only far enough to find
+//! their end, and copied verbatim with a footer appended. A collection larger than [`PART_BYTES`]
+//! is split into several payloads with the same key. For any input, reading ends at the end of the
+//! file or with an error, and buffers at most the hash templates and one part, string or stream.
 
+mod names;
+mod templates;
 mod value;
 
 use super::{
-    Bytes, VERSION_EXPIRING, VERSION_MEMBER_TTLS, VERSION_NEWEST, VERSION_VALKEY,
-    VERSION_VALKEY_NEWEST, close, crc64, has_kind, kind,
+    Bytes, VERSION_EXPIRING, VERSION_MEMBER_TTLS, VERSION_NEWEST, VERSION_RELEASED_ENTRIES,
+    VERSION_TEMPLATES, VERSION_VALKEY, VERSION_VALKEY_NEWEST, close, crc64, has_kind, kind,
 };
 use crate::numbers::Millis;
+use templates::{Cursor, TEMPLATES_BYTES_MAX, Templates};
 
 /// The size at which a collection is split, since loading a part blocks everything else. Compressed
 /// elements can expand a few hundred times.
@@ -64,22 +67,29 @@ pub enum FileError<E> {
     Feed(E),
     #[error("this is no snapshot of Redis or Valkey")]
     Magic,
-    #[error("snapshots of version {0} are not known")]
+    #[error(
+        "RDB version {0} is not supported: the newest are {VERSION_NEWEST} for Redis and \
+         {VERSION_VALKEY_NEWEST} for Valkey"
+    )]
     Version(String),
     #[error("the snapshot is damaged")]
     Damaged,
     #[error("the checksum of the snapshot is wrong")]
     Checksum,
-    #[error("the snapshot has the opcode {0}, which is not known")]
+    #[error("the snapshot has the unsupported opcode {}", names::describe_opcode(*.0))]
     Opcode(u8),
-    #[error("key '{key}' has a value of the type {kind}, which is not known")]
+    #[error("key '{key}' has the unsupported type {}", names::describe_kind(*.kind))]
     Kind { kind: u8, key: String },
-    #[error("key '{0}' has a value of a module")]
+    #[error("key '{0}' has a module value from a Redis 4.0 release candidate")]
     ModuleValue(String),
-    #[error("the module '{0}' has data of its own in the snapshot")]
+    #[error("the snapshot has data of the unsupported module {}", names::describe_module(.0))]
     Module(String),
     #[error("key '{0}' has a value that is too large")]
     TooLarge(String),
+    #[error("key '{key}' has the unsupported module type {}", names::describe_module(.name))]
+    ModuleType { key: String, name: String },
+    #[error("the hash templates of the snapshot exceed {} MiB", TEMPLATES_BYTES_MAX >> 20)]
+    TemplatesTooLarge,
 }
 
 /// An item of an RDB file.
@@ -113,6 +123,11 @@ pub struct Part {
 }
 
 pub(super) mod opcode {
+    /// Redis Enterprise: when the next key was last used in RAM.
+    pub const RAM_LRU: u8 = 107;
+    /// Redis Enterprise: a hash slot number.
+    pub const SLOT_NUMBER: u8 = 121;
+    pub const HASH_TEMPLATE: u8 = 242;
     pub const SLOT_INFO: u8 = 244;
     pub const FUNCTION: u8 = 245;
     pub const MODULE_AUX: u8 = 247;
@@ -125,11 +140,22 @@ pub(super) mod opcode {
     pub const SELECT_DB: u8 = 254;
     pub const END: u8 = 255;
     /// The lowest opcode. Smaller bytes are value types.
-    pub const FIRST: u8 = 200;
+    pub const FIRST: u8 = 100;
 }
 
-/// The value types of modules.
-const MODULE_KINDS: [u8; 2] = [6, 7];
+/// The tags that precede the fields of a module's data.
+mod module_tag {
+    pub const END: u64 = 0;
+    pub const SIGNED: u64 = 1;
+    pub const UNSIGNED: u64 = 2;
+}
+
+/// A value that is being read.
+enum Open {
+    Verbatim(value::Open),
+    TemplateListpack,
+    TemplateArray(Cursor),
+}
 
 type Result<T, F> = std::result::Result<T, FileError<<F as Feed>::Error>>;
 
@@ -141,7 +167,8 @@ pub struct FileReader<F> {
     /// The metadata collected for the next value.
     next: Part,
     /// The remainder of a value that is being split into parts.
-    open: Option<value::Open>,
+    open: Option<Open>,
+    templates: Templates,
     /// The metadata of the last value, if it was a plain set.
     last_set: Option<Part>,
     /// Whether the file header, which has the version, has been read.
@@ -155,6 +182,7 @@ impl<F: Feed> FileReader<F> {
             version: VERSION_EXPIRING,
             next: Part::default(),
             open: None,
+            templates: Templates::default(),
             last_set: None,
             is_begun: false,
         }
@@ -183,6 +211,10 @@ impl<F: Feed> FileReader<F> {
                 opcode::SELECT_DB => self.next.database = self.input.length()?,
                 opcode::RESIZE_DB => self.input.lengths(2)?,
                 opcode::SLOT_INFO => self.input.lengths(3)?,
+                opcode::RAM_LRU | opcode::SLOT_NUMBER => self.input.lengths(1)?,
+                opcode::HASH_TEMPLATE if self.version == VERSION_TEMPLATES => {
+                    self.templates.define(&mut self.input)?;
+                }
                 opcode::EXPIRE_TIME => {
                     let seconds = u32::from_le_bytes(self.input.array()?);
                     self.next.deadline_ms = Some((Millis::from(seconds) * 1000).max(1));
@@ -228,27 +260,40 @@ impl<F: Feed> FileReader<F> {
         Ok(())
     }
 
-    /// Skips a module's auxiliary data if it is empty, as it is for many modules. Fails otherwise.
+    /// Skips a module's auxiliary data if it is empty, and fails otherwise. Zeros count as empty,
+    /// because an unused module may still save that it has 0 indexes or 0 graphs.
     fn skip_module(&mut self) -> Result<(), F> {
         let id = self.input.length()?;
         // The type of the "when" field, and when the data is to be loaded.
         self.input.lengths(2)?;
-        match self.input.length()? {
-            0 => Ok(()),
-            _ => Err(FileError::Module(module_name(id))),
+        loop {
+            match self.input.length()? {
+                module_tag::END => return Ok(()),
+                module_tag::SIGNED | module_tag::UNSIGNED if self.input.length()? == 0 => {}
+                _ => return Err(FileError::Module(names::module_type(id))),
+            }
         }
     }
 
     fn value(&mut self, kind: u8) -> Result<Part, F> {
         self.next.key = self.input.text()?;
         let shown = || String::from_utf8_lossy(&self.next.key).into_owned();
-        if MODULE_KINDS.contains(&kind) {
-            return Err(FileError::ModuleValue(shown()));
-        }
-        let form = value::form_of(kind).filter(|_| has_kind(self.version, kind));
-        let form = form.ok_or_else(|| FileError::Kind { kind, key: shown() })?;
-        self.input.begin_taking(kind);
-        self.open = Some(value::Open::begin(kind, form));
+        let unsupported = || FileError::Kind { kind, key: shown() };
+        self.open = Some(match kind {
+            _ if !has_kind(self.version, kind) => return Err(unsupported()),
+            kind::MODULE_PRERELEASE => return Err(FileError::ModuleValue(shown())),
+            kind::MODULE => {
+                let name = names::module_type(self.input.length()?);
+                return Err(FileError::ModuleType { key: shown(), name });
+            }
+            kind::HASH_TEMPLATE_LISTPACK_REF => Open::TemplateListpack,
+            kind::HASH_TEMPLATE_ARRAY_REF => Open::TemplateArray(Cursor::new(self.input.length()?)),
+            _ => {
+                let form = value::form_of(kind).ok_or_else(unsupported)?;
+                self.input.begin_taking(kind);
+                Open::Verbatim(value::Open::begin(kind, form))
+            }
+        });
         self.part(false)
     }
 
@@ -261,19 +306,24 @@ impl<F: Feed> FileReader<F> {
 
     /// Reads the next part of the open value.
     fn part(&mut self, goes_on: bool) -> Result<Part, F> {
-        let Self { input, open, next, last_set, version, .. } = self;
-        let value = open.as_mut().expect("invariant: a value is read");
-        let ended = value.read_part(input, goes_on).map_err(|error| match error {
+        let Self { input, open, templates, next, last_set, version, .. } = self;
+        let read = match open.as_mut().expect("invariant: a value is read") {
+            Open::Verbatim(value) => {
+                value.read_part(input, goes_on).map(|ended| (input.end_taking(), ended))
+            }
+            Open::TemplateListpack => templates.read_listpack(input).map(|body| (body, true)),
+            Open::TemplateArray(cursor) => templates.read_part(input, cursor),
+        };
+        let (body, ended) = read.map_err(|error| match error {
             FileError::TooLarge(_) => {
                 FileError::TooLarge(String::from_utf8_lossy(&next.key).into_owned())
             }
             error => error,
         })?;
-        let body = input.end_taking();
         // Pick a version that level-1 clusters accept, unless the type requires a newer one.
         let version = match body[0] {
             kind::HASH_DEADLINES => VERSION_VALKEY,
-            kind::STREAM_LISTPACKS_4.. => *version,
+            kind::STREAM_LISTPACKS_4.. => VERSION_RELEASED_ENTRIES.min(*version),
             _ => VERSION_EXPIRING,
         };
         let is_set = body[0] == kind::SET;
@@ -296,12 +346,6 @@ impl<F: Feed> FileReader<F> {
         // 0 means that the source has checksums disabled.
         if stored != 0 && stored != crc { Err(FileError::Checksum) } else { Ok(Item::End) }
     }
-}
-
-/// Decodes a module type name: nine 6-bit characters above a 10-bit version.
-fn module_name(id: u64) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    (0..9).map(|at| char::from(LETTERS[(id >> (58 - 6 * at) & 63) as usize])).collect()
 }
 
 /// Reads from a feed, updates the checksum, and captures the bytes of the current value.

@@ -44,8 +44,14 @@ const VERSION_EXPIRING: u16 = 12;
 /// The version of Redis 8.6, which added stream producers.
 const VERSION_PRODUCERS: u16 = 13;
 
-/// The newest version that we read, that of Redis 8.8.
-const VERSION_NEWEST: u16 = 14;
+/// The version of Redis 8.8, which added released (XNACK) stream entries.
+const VERSION_RELEASED_ENTRIES: u16 = 14;
+
+/// The version of Redis 8.10, which added hash templates.
+const VERSION_TEMPLATES: u16 = 15;
+
+/// The newest Redis version of which we read files.
+const VERSION_NEWEST: u16 = VERSION_TEMPLATES;
 
 /// The version of Redis 8.12, which added member TTLs. We read only sets that have them.
 const VERSION_MEMBER_TTLS: u16 = 17;
@@ -69,6 +75,9 @@ mod kind {
     pub const HASH: u8 = 4;
     /// Scores are 8-byte doubles.
     pub const ZSET_2: u8 = 5;
+    pub const MODULE_PRERELEASE: u8 = 6;
+    /// Starts with the id of the module type.
+    pub const MODULE: u8 = 7;
     pub const LIST_ZIPLIST: u8 = 10;
     pub const SET_INTSET: u8 = 11;
     pub const ZSET_ZIPLIST: u8 = 12;
@@ -94,11 +103,30 @@ mod kind {
     pub const STREAM_LISTPACKS_4: u8 = 26;
     /// Also adds each group's released (XNACK) entries after its consumers.
     pub const STREAM_LISTPACKS_5: u8 = 27;
+    /// Only in payloads: the field names (see [`super::template_format`]), then a listpack of an
+    /// unused template id and the values.
+    pub const HASH_TEMPLATE_LISTPACK: u8 = 29;
+    /// Only in files: a listpack of a template's id and the values.
+    pub const HASH_TEMPLATE_LISTPACK_REF: u8 = 30;
+    /// Only in payloads: the field names, then a string for each value.
+    pub const HASH_TEMPLATE_ARRAY: u8 = 31;
+    /// Only in files: a template's id, then a string for each value.
+    pub const HASH_TEMPLATE_ARRAY_REF: u8 = 32;
     /// A listpack set with member TTLs: as [`HASH_LISTPACK_EX`], without the values.
     pub const SET_LISTPACK_EX: u8 = 34;
     /// A set with member TTLs: as [`HASH_METADATA`], without the values.
     pub const SET_METADATA: u8 = 35;
 }
+
+/// The number that precedes the field names of a template hash, and gives their encoding.
+mod template_format {
+    pub const LISTPACK: u64 = 0;
+    /// A count, and that many strings.
+    pub const STRINGS: u64 = 1;
+}
+
+/// The memory that a template's field name takes, in addition to its bytes.
+const TEMPLATE_FIELD_BYTES: usize = 64;
 
 /// Length encodings, identified by the top two bits of the first byte, or by all eight.
 mod length {
@@ -237,6 +265,9 @@ fn has_kind(version: u16, kind: u8) -> bool {
         ..kind::HASH_DEADLINES => true,
         kind::HASH_DEADLINES => version >= VERSION_VALKEY,
         kind::SET_LISTPACK_EX | kind::SET_METADATA => version == VERSION_MEMBER_TTLS,
+        kind::HASH_TEMPLATE_LISTPACK..=kind::HASH_TEMPLATE_ARRAY_REF => {
+            version == VERSION_TEMPLATES
+        }
         kind::STREAM_LISTPACKS_4.. => (VERSION_PRODUCERS..=VERSION_NEWEST).contains(&version),
         _ => version <= VERSION_VALKEY,
     }
@@ -247,6 +278,7 @@ pub fn at_level(payload: &[u8], level: Level) -> Result<&[u8]> {
     let [v0, v1, ..] = *payload.last_chunk::<FOOTER_BYTES>().ok_or(RdbError::Footer)?;
     let is_known = match u16::from_le_bytes([v0, v1]) {
         0..=VERSION_EXPIRING | VERSION_VALKEY => true,
+        VERSION_TEMPLATES => level.has(Feature::Rdb15),
         VERSION_MEMBER_TTLS => level.has(Feature::MemberExpiry),
         _ => level.has(Feature::NewerSources),
     };
@@ -265,7 +297,9 @@ fn body_of(payload: &[u8]) -> Result<(&[u8], u16)> {
         VERSION_MEMBER_TTLS => matches!(body, [kind::SET_LISTPACK_EX | kind::SET_METADATA, ..]),
         _ => matches!(version, 0..=VERSION_NEWEST | VERSION_VALKEY..=VERSION_VALKEY_NEWEST),
     };
-    if !is_known || crc64::checksum(summed) != u64::from_le_bytes(crc) {
+    // Redis replicates HIMPORT as a RESTORE without a checksum.
+    let has_checksum = version != VERSION_TEMPLATES || crc != [0; 8];
+    if !is_known || (has_checksum && crc64::checksum(summed) != u64::from_le_bytes(crc)) {
         return Err(RdbError::Footer);
     }
     Ok((body, version))

@@ -73,6 +73,14 @@ impl<'a, T: Items> Sequence<'a, T> {
         Ok(())
     }
 
+    /// Visits each field with the next item as its value. There must be one item per field.
+    pub fn each_with(mut self, fields: &[Vec<u8>], visit: &mut VisitPair<'_>) -> Result<()> {
+        for field in fields {
+            self.item()?.with(|value| visit(field, value))?;
+        }
+        if self.next()?.is_none() { Ok(()) } else { Err(RdbError::Format) }
+    }
+
     pub fn each_pair(mut self, visit: &mut VisitPair<'_>) -> Result<()> {
         while let Some(first) = self.next()? {
             let second = self.item()?;

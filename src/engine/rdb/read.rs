@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 
 use super::packed::{Items, Listpack, Visit, Ziplist, intset};
-use super::{Bytes, Loaded, RdbError, Result, form, kind, stream};
+use super::{
+    Bytes, Loaded, RdbError, Result, TEMPLATE_FIELD_BYTES, form, kind, stream, template_format,
+};
 use crate::engine::types::expiring::Expiring;
 use crate::engine::types::hash::{FIELD_DEADLINE_LIMIT_MS, FIELD_DEADLINE_MAX_MS, Hash};
 use crate::engine::types::list::{End, List};
@@ -135,6 +137,7 @@ impl<'a> Input<'a> {
             kind::SET | kind::SET_INTSET | kind::SET_LISTPACK => self.set(kind),
             kind::SET_METADATA | kind::SET_LISTPACK_EX => self.expiring_set(kind),
             kind::HASH | kind::HASH_ZIPLIST | kind::HASH_LISTPACK => self.hash(kind),
+            kind::HASH_TEMPLATE_LISTPACK | kind::HASH_TEMPLATE_ARRAY => self.template_hash(kind),
             kind::HASH_METADATA | kind::HASH_LISTPACK_EX | kind::HASH_DEADLINES => {
                 self.expiring_hash(kind)
             }
@@ -206,6 +209,43 @@ impl<'a> Input<'a> {
             _ => Listpack::items(&self.string()?)?.each_pair(&mut set)?,
         }
         if hash.is_empty() { Err(RdbError::Format) } else { Ok(Value::Hash(hash)) }
+    }
+
+    fn template_hash(&mut self, kind: u8) -> Result<Value> {
+        let fields = self.template_fields()?;
+        let (mut hash, check_size) = (Hash::default(), self.size_check());
+        let mut set = |field: &[u8], value: &[u8]| {
+            new_only(hash.set(field, value)).and(check_size(hash.bytes()))
+        };
+        if kind == kind::HASH_TEMPLATE_ARRAY {
+            fields.iter().try_for_each(|field| set(field, &self.string()?))?;
+        } else {
+            let bytes = self.string()?;
+            let mut values = Listpack::items(&bytes)?;
+            let _template_id = values.item()?;
+            values.each_with(&fields, &mut set)?;
+        }
+        if hash.is_empty() { Err(RdbError::Format) } else { Ok(Value::Hash(hash)) }
+    }
+
+    fn template_fields(&mut self) -> Result<Vec<Vec<u8>>> {
+        let mut fields = Vec::new();
+        let mut push = |input: &mut Self, field: &[u8]| {
+            input.unpack(TEMPLATE_FIELD_BYTES + field.len()).map(|()| fields.push(field.to_vec()))
+        };
+        match self.length()? {
+            template_format::LISTPACK => {
+                Listpack::items(&self.string()?)?.each(&mut |field| push(self, field))?;
+            }
+            template_format::STRINGS => {
+                for _ in 0..self.length()? {
+                    let field = self.string()?;
+                    push(self, &field)?;
+                }
+            }
+            _ => return Err(RdbError::Format),
+        }
+        Ok(fields)
     }
 
     /// Past deadlines are accepted, and left for the caller, which knows the time.

@@ -116,7 +116,7 @@ fn footers_are_checked_before_anything_else() {
     for version in [1, 9, 11, 12, 13, 14, 80, 81, 82] {
         assert!(load(&payload(body, version)).is_ok());
     }
-    assert_eq!(load(&payload(body, 15)).err(), Some(RdbError::Footer));
+    assert_eq!(load(&payload(body, 16)).err(), Some(RdbError::Footer));
     assert_eq!(load(&payload(b"", 10)).err(), Some(RdbError::Format));
 }
 

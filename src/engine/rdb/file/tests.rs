@@ -1,4 +1,5 @@
 mod newer;
+mod templates;
 
 use super::*;
 use crate::engine::keyspace::digest_of;
@@ -152,19 +153,17 @@ fn hashes_of_valkey_are_read() {
 
 #[test]
 fn unreadable_content_is_rejected_by_name() {
-    let module = b"\xf7\x81\x04\x20\xc4\x14\x61\xc8\x2c\x01\x02\x02\x05\x01x\0";
     let large = [b"\0\x01k\x81", &(1u64 << 40).to_be_bytes()[..]].concat();
     let cases = [
         (read(b"REDIX0012\xff"), Err(FileError::Magic)),
         (read(b"REDIS00x2\xff"), Err(FileError::Magic)),
-        (read(b"REDIS0015\xff"), Err(FileError::Version("0015".to_owned()))),
+        (read(b"REDIS0016\xff"), Err(FileError::Version("0016".to_owned()))),
         (read(b"REDIS0080\xff"), Err(FileError::Version("0080".to_owned()))),
         (read(b"VALKEY083\xff"), Err(FileError::Version("083".to_owned()))),
         (read_body(b"\xf6\x01x"), Err(FileError::Opcode(246))),
         (read_body(b"\x1a\x01k\x01x"), key_error(|key| FileError::Kind { kind: 26, key })),
         (read_body(b"\x09\x01k\x01x"), key_error(|key| FileError::Kind { kind: 9, key })),
-        (read_body(b"\x07\x01k\x01x"), key_error(FileError::ModuleValue)),
-        (read_body(module), Err(FileError::Module("BCDEFGHIA".to_owned()))),
+        (read_body(b"\x06\x01k\x01x"), key_error(FileError::ModuleValue)),
         (read_body(b"\xfe\xc0\x01"), Err(FileError::Damaged)),
         (read_body(b"\0\x01k\xc4\x01"), Err(FileError::Damaged)),
         (read_body(b"\0\x01k\x82\x01"), Err(FileError::Damaged)),
@@ -173,12 +172,39 @@ fn unreadable_content_is_rejected_by_name() {
         (read_body(&large), Err(FileError::Feed(Ends))),
     ];
     for (number, (read, expected)) in cases.into_iter().enumerate() {
-        match expected {
-            Err(FileError::Module(_)) => {
-                assert!(matches!(read, Err(FileError::Module(_))), "{read:?}");
-            }
-            _ => assert_eq!(read, expected, "case {number}"),
-        }
+        assert_eq!(read, expected, "case {number}");
+    }
+}
+
+/// The id of the module type `ft_index0`, as an RDB length.
+const SEARCH: &[u8] = b"\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x01";
+
+fn search_data(fields: &[u8]) -> Vec<u8> {
+    [&[opcode::MODULE_AUX], SEARCH, b"\x02\x01", fields, b"\0"].concat()
+}
+
+#[test]
+fn unused_modules_and_redis_enterprise_hints_are_skipped() {
+    let (deadline, key) = (&b"\xfd\x07\0\0\0"[..], b"\0\x01k\x01v");
+    let expected = read_body(&[deadline, key].concat()).unwrap();
+    let hints = vec![opcode::SLOT_NUMBER, 0x7f, 0xff, opcode::RAM_LRU, 40];
+    for skipped in [search_data(b"\x02\0"), search_data(b"\x01\0\x02\0"), hints] {
+        assert_eq!(read_body(&[deadline, &skipped, key].concat()).unwrap(), expected);
+    }
+}
+
+#[test]
+fn errors_name_the_module_or_type() {
+    let search = "module 'ft_index0' (RediSearch indexes)";
+    for (body, expected) in [
+        (search_data(b"\x02\0\x02\x01"), search),
+        (search_data(b"\x05\x01x"), search),
+        ([b"\x07\x01k", SEARCH].concat(), "key 'k' has the unsupported module type 'ft_index0'"),
+        (b"\x1c\x01k".to_vec(), "key 'k' has the unsupported type 28 (a Redis array)"),
+        (vec![101], "unsupported opcode 101"),
+    ] {
+        let message = read(&file("REDIS0015", &body)).unwrap_err().to_string();
+        assert!(message.contains(expected), "{message}");
     }
 }
 

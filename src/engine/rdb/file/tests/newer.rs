@@ -62,6 +62,11 @@ fn streams_keep_their_producers_and_released_entries() {
 }
 
 #[test]
+fn a_stream_from_redis_8_10_needs_no_newer_payload_version() {
+    assert_eq!(through_file("REDIS0015", &bytes(OF_8_8)), bytes(OF_8_8));
+}
+
+#[test]
 fn newer_payloads_are_restored_once_all_nodes_read_them() {
     let payload = bytes(OF_8_8);
     let restore: [&[u8]; 4] = [b"RESTORE", b"s", b"0", &payload];

@@ -1,0 +1,37 @@
+//! Names the unsupported content of a file, so that users know what to remove.
+
+/// Decodes a module type's name: nine 6-bit characters above a 10-bit version.
+pub(super) fn module_type(id: u64) -> String {
+    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    (0..9).map(|at| char::from(LETTERS[(id >> (58 - 6 * at) & 63) as usize])).collect()
+}
+
+pub(super) fn describe_module(type_name: &str) -> String {
+    let description = match type_name {
+        "ReJSON-RL" => "JSON",
+        "MBbloom--" | "MBbloomCF" | "CMSk-TYPE" | "TopK-TYPE" | "TDIS-TYPE" => "RedisBloom",
+        "TSDB-TYPE" => "RedisTimeSeries",
+        "ft_index0" => "RediSearch indexes",
+        "scdtype00" => "RediSearch dictionaries",
+        "trietype0" => "RediSearch suggestions",
+        "graphdata" => "RedisGraph",
+        _ => return format!("'{type_name}'"),
+    };
+    format!("'{type_name}' ({description})")
+}
+
+pub(super) fn describe_kind(kind: u8) -> String {
+    match kind {
+        9 => format!("{kind} (a zipmap hash from before Redis 2.6)"),
+        28 => format!("{kind} (a Redis array)"),
+        _ => kind.to_string(),
+    }
+}
+
+pub(super) fn describe_opcode(opcode: u8) -> String {
+    match opcode {
+        243 => format!("{opcode} (a module's key metadata in Redis, or a slot import in Valkey)"),
+        246 => format!("{opcode} (a function from a Redis 7.0 release candidate)"),
+        _ => opcode.to_string(),
+    }
+}
