@@ -38,6 +38,7 @@
 //! | 5 | 0.5.0 | | microseconds in TIME, short SCAN cursors, SORT of sets in scripts |
 //! | | | | a secret hash seed |
 //! | | | | RDB 15 payloads |
+//! | | | | ACL rules for unsupported commands |
 //!
 //! # What needs a level
 //!
@@ -192,6 +193,8 @@ pub enum Feature {
     SecretHashSeed,
     /// RDB 15 payloads (Redis 8.10) can be read, including their template hashes.
     Rdb15,
+    /// ACL rules can name commands and categories of Redis and Valkey that Mayfly does not have.
+    ForeignAclRules,
 }
 
 /// The announcement channel for the cluster level.
@@ -319,6 +322,7 @@ impl Feature {
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
             Self::ScriptResults | Self::SecretHashSeed => Level(5),
             Self::Rdb15 => Level(5),
+            Self::ForeignAclRules => Level(5),
         }
     }
 }

@@ -31,6 +31,7 @@
 
 mod commands;
 mod databases;
+mod foreign;
 mod ordered_map;
 mod selector;
 mod table;
@@ -45,6 +46,7 @@ use super::keyspace::DATABASES_DEFAULT;
 use crate::level::Level;
 
 pub use commands::{CATEGORIES, category, full_name, names_of_category};
+pub(crate) use foreign::{is_foreign_category, is_foreign_rule};
 pub use selector::Selector;
 pub use user::{User, is_name};
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::commands::{CommandSet, Named, category, find, full_name, ids_of_category};
 use super::databases::Databases;
 use super::ordered_map::OrderedMap;
-use super::{CallSite, Denial, RuleError};
+use super::{CallSite, Denial, RuleError, is_foreign_rule};
 use crate::engine::command::{
     Channels, CommandId, Flags, KeyAccess, key_accesses, spec, used_keys,
 };
@@ -96,6 +96,7 @@ impl Selector {
                 self.add_keys(read, write, pattern)?;
             }
             [b'&', pattern @ ..] => self.add_channel(pattern)?,
+            [sign, what @ ..] if is_foreign_rule(rule) => self.note_rule(*sign == b'+', what),
             [sign @ (b'+' | b'-'), what @ ..] => self.add_commands(*sign == b'+', what)?,
             _ => self.databases = Databases::parse(rule).ok_or(RuleError::Syntax)??,
         }

@@ -9,7 +9,8 @@ use super::{
 };
 use crate::engine::acl::{
     Acl, AclError, CATEGORIES, CallSite, Denial, RuleError, Seed, Selector, category,
-    command_rules, full_name, has_database_rule, names_of_category, parse_line,
+    command_rules, full_name, has_database_rule, is_foreign_category, is_foreign_rule,
+    names_of_category, parse_line,
 };
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
@@ -34,13 +35,20 @@ fn check_level(context: &Context<'_>, rules: &[&[u8]]) -> Result {
     {
         return Err(failure(refusal));
     }
+    let rules = command_rules(rules);
+    if let Some(rule) = rules.iter().find(|rule| is_foreign_rule(rule))
+        && let what = format!("the ACL rule '{}'", rule.escape_ascii())
+        && let Some(refusal) = context.level.refuse(Feature::ForeignAclRules.level(), &what)
+    {
+        return Err(failure(refusal));
+    }
     let is_above = |rule: &Vec<u8>| {
         let mut names = rule[1..].split(|byte| *byte == b'|');
         let Some(command) = names.next().and_then(lookup).map(spec) else { return false };
         let subcommand = names.next().and_then(|name| command.subcommand(name));
         command.level > context.level || subcommand.is_some_and(|it| it.level > context.level)
     };
-    let Some(rule) = command_rules(rules).into_iter().find(is_above) else { return Ok(()) };
+    let Some(rule) = rules.into_iter().find(is_above) else { return Ok(()) };
     let rule = String::from_utf8_lossy(&rule).into_owned();
     Err(refused(&AclError::Rule { rule, source: RuleError::Unknown }))
 }
@@ -138,6 +146,7 @@ fn users(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
 fn cat(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let names = match arguments {
         [] => CATEGORIES.iter().map(|name| (*name).to_owned()).collect(),
+        [name] if is_foreign_category(name) => Vec::new(),
         [name] => {
             let found = category(name).ok_or_else(|| {
                 failure(format!("ERR Unknown category '{}'", String::from_utf8_lossy(name)))
@@ -208,13 +217,17 @@ fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         }
         // The first node with users in its configuration seeds the cluster's users.
         [password, rule, lines @ ..] if is("seed") => {
+            let seed = user_lines(context, lines).map(|users| Seed {
+                requirepass: password.to_vec(),
+                all_channels: is_allchannels(rule),
+                users,
+            });
             if !context.acl.is_seeded() {
-                let seed = Seed {
-                    requirepass: password.to_vec(),
-                    all_channels: is_allchannels(rule),
-                    users: user_lines(context, lines)?,
-                };
-                *context.acl = Arc::new(Acl::seed(&seed).map_err(|error| refused(&error))?);
+                *context.acl = Arc::new(Acl::seed(&seed?).map_err(|error| refused(&error))?);
+            } else if context.level.has(Feature::ForeignAclRules)
+                && let Some(acl) = seed.ok().and_then(|seed| context.acl.completed_by(&seed))
+            {
+                *context.acl = Arc::new(acl);
             }
         }
         _ => return Err(CommandError::Syntax),

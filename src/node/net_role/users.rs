@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use crate::config::raw;
-use crate::engine::acl::Acl;
+use crate::engine::acl::{Acl, Seed};
 use crate::engine::error::CommandError;
 use crate::engine::script_log::ScriptDenial;
+use crate::level::{Feature, Level};
 use crate::limits::SEED_USERS_MS;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
@@ -31,6 +32,8 @@ pub(super) struct Users {
     /// Whether this role must propose the configured users.
     is_seeding: bool,
     next_seed_ms: Millis,
+    /// The cluster's level at the last proposal, which may have been too low for some rules.
+    seed_level: Level,
 }
 
 impl Users {
@@ -41,6 +44,7 @@ impl Users {
             replicated: Arc::default(),
             is_seeding: should_seed(env),
             next_seed_ms: 0,
+            seed_level: Level::FIRST,
         }
     }
 
@@ -67,7 +71,7 @@ impl Users {
         self.replicated = acl;
         let is_seeded = self.replicated.is_seeded();
         self.current = if is_seeded { Arc::clone(&self.replicated) } else { configured_users(env) };
-        if is_seeded && self.is_seeding {
+        if is_seeded && self.is_seeding && self.current.completed_by(&seed(env)).is_none() {
             self.is_seeding = false;
             if configured_users(env).to_seed() != self.current.to_seed() {
                 log::warn!(
@@ -87,16 +91,23 @@ impl Users {
     /// Proposes the configured users, periodically until the cluster has users.
     #[inline]
     pub fn propose_seed(&mut self, pass: &mut Pass, env: &Env) {
-        let now_ms = env.now.monotonic_ms;
-        if !self.is_seeding || now_ms < self.next_seed_ms || !env.is_serving() {
+        if !self.is_seeding || !env.is_serving() {
             return;
         }
-        self.next_seed_ms = now_ms + SEED_USERS_MS;
+        let (now_ms, level) = (env.now.monotonic_ms, env.shared.level());
+        if now_ms < self.next_seed_ms && level == self.seed_level {
+            return;
+        }
+        (self.next_seed_ms, self.seed_level) = (now_ms + SEED_USERS_MS, level);
+        let seed = match level.has(Feature::ForeignAclRules) {
+            true => seed(env),
+            false if self.replicated.is_seeded() => return,
+            false => seed(env).without_foreign_rules(),
+        };
         let rule: &[u8] =
             if env.settings.acl_all_channels { b"allchannels" } else { b"resetchannels" };
-        let lines = Acl::lines(&env.shared.users.lines);
-        let password = raw::bytes(&env.settings.requirepass);
-        let mut arguments = vec![b"seed", password.as_slice(), rule];
+        let lines = Acl::lines(&seed.users);
+        let mut arguments = vec![b"seed", seed.requirepass.as_slice(), rule];
         arguments.extend(lines.iter().map(Vec::as_slice));
         pass.add_internal(command_id(b"raft.acl"), &arguments, env);
     }
@@ -171,14 +182,16 @@ impl Users {
     }
 }
 
+fn seed(env: &Env) -> Seed {
+    env.shared.users.seed(&env.settings.requirepass, env.settings.acl_all_channels)
+}
+
 fn configured_users(env: &Env) -> Arc<Acl> {
-    let seed = env.shared.users.seed(&env.settings.requirepass, env.settings.acl_all_channels);
-    Arc::new(Acl::seed(&seed).expect("invariant: the configured users were validated"))
+    Arc::new(Acl::seed(&seed(env)).expect("invariant: the configured users were validated"))
 }
 
 fn should_seed(env: &Env) -> bool {
-    let seed = env.shared.users.seed(&env.settings.requirepass, env.settings.acl_all_channels);
-    env.is_first() && !seed.is_empty()
+    env.is_first() && !seed(env).is_empty()
 }
 
 /// Closes a client after its pending replies, which may include the one to this ACL change. A

@@ -170,3 +170,42 @@ fn the_users_are_bounded_but_may_always_shrink() {
     ];
     check_all(&mut engine, &cases);
 }
+
+#[test]
+fn rules_may_name_unsupported_commands_from_level_5() {
+    let missing = support::differential::missing::commands().filter(|it| it.group != "sentinel");
+    let others = ["@array", "@JSON", "JSON.SET", "ft._list", "ft.config|get", "himport|set"];
+    let mut engine = engine();
+    for name in missing.map(|command| command.name).chain(others) {
+        let line = format!("ACL SETUSER a reset ~* +{name} (+ping -{name})");
+        engine.set_level(Level::FOURTH_RELEASE);
+        assert!(text(&mut engine, &line).contains("it needs level 5"), "{line}");
+        engine.set_level(Level::HIGHEST);
+        check(&mut engine, &line, "+OK\r\n");
+        let rules = format!("-@all +{name} (resetchannels -@all +ping -{name})").to_lowercase();
+        assert!(text(&mut engine, "ACL LIST").contains(&rules), "{line}");
+        assert!(text(&mut engine, "ACL DRYRUN a cluster info").contains("no permissions"));
+    }
+    check(&mut engine, "ACL CAT json", "*0\r\n");
+    for rule in ["-flushal", "+@jsn", "+json.", "+raft.nope", "+json.a b", "+cluster|migration|x"] {
+        let reply = text(&mut engine, &format!("ACL SETUSER a \"{rule}\""));
+        assert!(reply.contains("Unknown command"), "{rule}: {reply}");
+    }
+}
+
+#[test]
+fn a_second_seed_adds_foreign_rules_only_to_unchanged_users() {
+    for (level, change, is_added) in [
+        (Level::HIGHEST, "ACL SETUSER a", true),
+        (Level::HIGHEST, "ACL SETUSER a off", false),
+        (Level::FOURTH_RELEASE, "ACL SETUSER a", false),
+    ] {
+        let mut engine = engine();
+        engine.set_level(level);
+        let seed = |rules| format!("RAFT.ACL seed p resetchannels \"user a {rules}\"");
+        for line in [&seed("on (~k)"), change, &seed("on +@json (+vadd ~k)")] {
+            check(&mut engine, line, "+OK\r\n");
+        }
+        assert_eq!(text(&mut engine, "ACL LIST").contains("+vadd"), is_added, "{level}: {change}");
+    }
+}

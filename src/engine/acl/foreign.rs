@@ -1,0 +1,101 @@
+//! Foreign rules name a command or category of Redis 8 or Valkey 9 that Mayfly does not have. They
+//! match nothing, but are stored, so that ACL LIST returns them and a denial still holds once the
+//! command exists.
+//!
+//! All nodes must accept the same rules, so adding a name here needs a new level.
+
+use super::{Acl, Seed, joined};
+
+const CATEGORIES: &[&str] =
+    &["array", "bloom", "cms", "cuckoo", "json", "search", "tdigest", "timeseries", "topk"];
+
+/// What precedes the dot in the commands of the modules that Redis 8 bundles.
+const MODULE_PREFIXES: &[&str] =
+    &["_ft", "bf", "cf", "cms", "ft", "json", "search", "tdigest", "timeseries", "topk", "ts"];
+
+#[rustfmt::skip]
+const COMMANDS: &[&str] = &[
+    // Arrays.
+    "arcount", "ardel", "ardelrange", "arget", "argetrange", "argrep", "arinfo", "arinsert",
+    "arlastitems", "arlen", "armget", "armset", "arnext", "arop", "arring", "arscan", "arseek",
+    "arset",
+    // Vector sets.
+    "vadd", "vcard", "vdim", "vemb", "vgetattr", "vinfo", "vismember", "vlinks", "vrandmember",
+    "vrange", "vrem", "vsetattr", "vsim",
+    // Replication and Redis Cluster.
+    "client|import-source", "cluster|flushslot", "cluster|migration", "cluster|syncslots",
+    "clusterscan", "sflush", "trimslots", "xidmprecord",
+    // Redis 8.10 and 8.12.
+    "backup", "bless", "blmovem", "bzmove", "himport", "lmovem", "sdiffcard", "sunioncard", "zmove",
+    "zmovemember",
+];
+
+fn contains(names: &[&str], name: &[u8]) -> bool {
+    names.iter().any(|it| it.as_bytes().eq_ignore_ascii_case(name))
+}
+
+pub(crate) fn is_foreign_category(name: &[u8]) -> bool {
+    contains(CATEGORIES, name)
+}
+
+/// Whether a rule is foreign, such as `+@json`, `-vadd` or `+ft.config|get`.
+pub(crate) fn is_foreign_rule(rule: &[u8]) -> bool {
+    match rule {
+        [b'+' | b'-', b'@', name @ ..] => is_foreign_category(name),
+        [b'+' | b'-', name @ ..] => is_command(name) || prefix(name, b'|').is_some_and(is_command),
+        _ => false,
+    }
+}
+
+fn is_command(name: &[u8]) -> bool {
+    contains(COMMANDS, name) || prefix(name, b'.').is_some_and(|it| contains(MODULE_PREFIXES, it))
+}
+
+/// The part of `name` before the first `separator`, if an identifier follows that.
+fn prefix(name: &[u8], separator: u8) -> Option<&[u8]> {
+    let at = name.iter().position(|byte| *byte == separator)?;
+    let suffix = &name[at + 1..];
+    let is_valid = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
+    (!suffix.is_empty() && suffix.iter().all(is_valid)).then_some(&name[..at])
+}
+
+impl Seed {
+    /// The same permissions, in rules that a cluster below level 5 accepts.
+    pub(crate) fn without_foreign_rules(mut self) -> Self {
+        for (_, rules) in &mut self.users {
+            let borrowed: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
+            let Ok(whole) = joined(&borrowed) else { continue };
+            let kept = whole.into_iter().filter(|rule| !is_foreign_rule(rule));
+            *rules = kept.map(filter_selector).collect();
+        }
+        self
+    }
+}
+
+/// Removes the foreign rules from a selector. Returns any other rule unchanged.
+fn filter_selector(rule: Vec<u8>) -> Vec<u8> {
+    let [b'(', inner @ .., b')'] = &rule[..] else { return rule };
+    let kept = inner.split(u8::is_ascii_whitespace).filter(|rule| !is_foreign_rule(rule));
+    [b"(", &kept.collect::<Vec<_>>().join(&b' ')[..], b")"].concat()
+}
+
+impl Acl {
+    /// The users of `seed`, if these users differ from them only by lacking their foreign rules.
+    ///
+    /// A new cluster starts at level 1, and must not wait for its users. It is therefore seeded
+    /// without the foreign rules, and again with them at level 5.
+    pub(crate) fn completed_by(&self, seed: &Seed) -> Option<Self> {
+        let state = |acl: &Self| (acl.to_seed(), acl.numbers(), acl.next_number);
+        let partial = state(&Self::seed(&seed.clone().without_foreign_rules()).ok()?);
+        Self::seed(seed).ok().filter(|whole| state(whole) != partial && state(self) == partial)
+    }
+}
+
+#[test]
+fn no_supported_command_or_category_is_foreign() {
+    for (category, name) in super::CATEGORIES.iter().enumerate() {
+        for name in super::names_of_category(category).into_iter().chain([format!("@{name}")]) {
+            assert!(!is_foreign_rule(format!("-{name}").as_bytes()), "{name}");
+        }
+    }
+}
