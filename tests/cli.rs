@@ -357,3 +357,18 @@ fn a_node_that_cannot_start_ends_the_local_cluster() {
     assert!(printed.contains("mayfly: node 2 (port"), "{printed}");
     assert!(printed.contains("ended before the cluster was ready: exit status: 1"), "{printed}");
 }
+
+#[test]
+fn a_second_local_cluster_is_refused_and_leaves_the_first_untouched() {
+    let port = free_ports(3);
+    let mut first = Local::start(&["--nodes", "1", "--port", &port.to_string()]);
+    assert!(first.lines.any(|line| line.unwrap() == "ready"));
+    // Two of its three ports are free.
+    let second = mayfly(&["local", "--port", &port.to_string()]);
+    let errors = String::from_utf8(second.stderr).unwrap();
+    assert!(errors.contains(&format!("port {port} is in use")), "{errors}");
+    assert_eq!((second.status.code(), second.stdout), (Some(1), Vec::new()));
+    let mut client = support::client::Client::connect(port);
+    assert_eq!(client.info("raft_num_nodes").as_deref(), Some("1"));
+    assert_eq!(client.info("keyspace_misses").as_deref(), Some("0"));
+}

@@ -33,6 +33,12 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between readiness checks.
 const READY_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The interval between checks of a port that another server holds.
+const PORT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long that server has to reply. A port that stays silent is left for its node to report.
+const PORT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// How often to print why the cluster is not ready yet.
 const READY_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -61,6 +67,8 @@ pub enum LocalError {
     Spawn(io::Error),
     #[error("cannot {call}: {source}")]
     SystemCall { call: &'static str, source: io::Error },
+    #[error("port {0} is in use by another server; stop it, or choose other ports with --port")]
+    PortInUse(u16),
 }
 
 /// Runs the cluster until a signal stops it.
@@ -72,6 +80,9 @@ pub fn run(config: &LocalConfig) -> Result<(), LocalError> {
     // Print this once here, because the nodes log only warnings and errors.
     if let Some(why) = preflight::epoll_instead(config.nodes[0].io) {
         print_error(&format!("mayfly: {why}"));
+    }
+    if let Progress::Stopped = supervisor.await_ports()? {
+        return Ok(());
     }
     supervisor.start_all()?;
     let outcome = match supervisor.await_ready()? {
@@ -122,6 +133,24 @@ impl<'a> Supervisor<'a> {
         Ok(Self { config, signals, cpus, nodes: Vec::with_capacity(config.nodes.len()) })
     }
 
+    /// Waits until no other server answers on the nodes' ports, for as long as a previous cluster
+    /// may take to stop. Otherwise the nodes whose ports are free would join that server's cluster.
+    fn await_ports(&self) -> Result<Progress, LocalError> {
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        for node in &self.config.nodes {
+            while readiness::is_port_served(node, PORT_TIMEOUT) {
+                if self.signals.stop_requested() {
+                    return Ok(Progress::Stopped);
+                }
+                if Instant::now() >= deadline {
+                    return Err(LocalError::PortInUse(node.port));
+                }
+                self.wait(PORT_INTERVAL)?;
+            }
+        }
+        Ok(Progress::Ready)
+    }
+
     fn start_all(&mut self) -> Result<(), LocalError> {
         for (position, node) in self.config.nodes.iter().enumerate() {
             let number = position + 1;
@@ -159,7 +188,10 @@ impl<'a> Supervisor<'a> {
                 }
             }
             let voters = cluster_of(self.config, position).len();
-            match readiness::check(&self.config.nodes[position], voters) {
+            let State::Running(child) = &self.nodes[position].state else {
+                unreachable!("no node has exited");
+            };
+            match readiness::check(&self.config.nodes[position], child.pid(), voters) {
                 Ok(http_port) => {
                     self.nodes[position].http_port = http_port;
                     position += 1;

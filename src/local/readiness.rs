@@ -32,18 +32,28 @@ fn unexpected(reply: &Reply) -> String {
     }
 }
 
-/// Checks that a node is up, knows a leader, sees `voters` voters, and answers a linearizable read,
-/// which requires that the leader has committed an entry. Returns the node's HTTP port.
-pub fn check(node: &NodeConfig, voters: usize) -> Result<Option<u16>, NotReady> {
+/// Whether any server replies on the node's port within `timeout`, even with an error.
+pub fn is_port_served(node: &NodeConfig, timeout: Duration) -> bool {
+    connect(node, timeout).is_ok_and(|mut client| client.call(&["PING"]).is_ok())
+}
+
+/// Checks that a node is process `pid`, is up, knows a leader, sees `voters` voters, and answers a
+/// linearizable read, which requires that the leader has committed an entry. Returns the node's
+/// HTTP port.
+pub fn check(node: &NodeConfig, pid: u32, voters: usize) -> Result<Option<u16>, NotReady> {
+    let password = node.settings.tunables().requirepass;
+    check_by(connect(node, REPLY_TIMEOUT)?, &password, pid, voters, node.shard.as_ref())
+}
+
+fn connect(node: &NodeConfig, timeout: Duration) -> Result<Client, ClientError> {
     let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), node.port);
-    let client =
-        contact::connect(address, "localhost", &node.settings.locks.keys(), REPLY_TIMEOUT)?;
-    check_by(client, &node.settings.tunables().requirepass, voters, node.shard.as_ref())
+    contact::connect(address, "localhost", &node.settings.locks.keys(), timeout)
 }
 
 fn check_by(
     mut client: Client,
     password: &str,
+    pid: u32,
     voters: usize,
     shard: Option<&ShardOptions>,
 ) -> Result<Option<u16>, NotReady> {
@@ -53,11 +63,12 @@ fn check_by(
             refused => return Err(NotReady::Refused(refused)),
         }
     }
-    let info = match client.call(&["INFO", "raft", "health"])? {
+    let info = match client.call(&["INFO", "server", "raft", "health"])? {
         Reply::Bulk(info) => String::from_utf8_lossy(&info).into_owned(),
         refused => return Err(NotReady::Refused(refused)),
     };
     expect(&info, "raft_state", |state| state == "up")?;
+    expect(&info, "process_id", |id| id.parse() == Ok(pid))?;
     expect(&info, "raft_leader_id", |id| id.parse::<i64>().is_ok_and(|id| id > 0))?;
     expect(&info, "raft_num_voting_nodes", |count| count.parse() == Ok(voters))?;
     expect(&info, "raft_is_joint", |is_joint| is_joint == "no")?;
@@ -65,10 +76,11 @@ fn check_by(
     if let Some(options) = shard {
         return check_shard(&mut client, options, voters).map(|()| http_port);
     }
-    match client.call(&["GET", "ready"])? {
-        Reply::Bulk(_) | Reply::Nil => Ok(http_port),
-        // The key may exist with another type. This error also proves that the read ran.
-        Reply::Error(text) if text.starts_with("WRONGTYPE") => Ok(http_port),
+    // Reading a key would count as a cache miss.
+    match client.call(&["DBSIZE"])? {
+        Reply::Integer(_) => Ok(http_port),
+        // A restricted default user must not keep the cluster from becoming ready.
+        Reply::Error(text) if text.starts_with("NOPERM") => Ok(http_port),
         refused => Err(NotReady::Refused(refused)),
     }
 }
@@ -123,14 +135,14 @@ mod tests {
         });
         // A generous limit, however busy the machine is.
         let client = Client::connect(address, Duration::from_secs(60)).unwrap();
-        let outcome = check_by(client, password, 3, None);
+        let outcome = check_by(client, password, 7, 3, None);
         server.join().unwrap();
         outcome
     }
 
     fn info(state: &str, leader: &str, voters: &str) -> String {
         let text = format!(
-            "# Raft\r\nraft_state:{state}\r\nraft_leader_id:{leader}\r\n\
+            "process_id:7\r\nraft_state:{state}\r\nraft_leader_id:{leader}\r\n\
              raft_num_voting_nodes:{voters}\r\nraft_is_joint:no\r\n"
         );
         format!("${}\r\n{text}\r\n", text.len())
@@ -138,15 +150,16 @@ mod tests {
 
     #[test]
     fn a_voter_that_reads_is_ready() {
-        check("", &[&info("up", "1", "3"), "$-1\r\n"]).unwrap();
-        check("", &[&info("up", "1", "3"), "$1\r\nx\r\n"]).unwrap();
-        check("secret", &["+OK\r\n", &info("up", "12", "3"), "$-1\r\n"]).unwrap();
+        check("", &[&info("up", "1", "3"), ":0\r\n"]).unwrap();
+        check("", &[&info("up", "1", "3"), "-NOPERM no\r\n"]).unwrap();
+        check("secret", &["+OK\r\n", &info("up", "12", "3"), ":5\r\n"]).unwrap();
     }
 
     #[test]
     fn a_node_that_lacks_anything_is_not() {
         for (replies, expected) in [
             (vec![info("joining", "1", "3")], "its raft_state is joining"),
+            (vec![info("up", "1", "3").replace(":7", ":8")], "its process_id is 8"),
             (vec![info("up", "-1", "3")], "its raft_leader_id is -1"),
             (vec![info("up", "1", "2")], "its raft_num_voting_nodes is 2"),
             (vec!["$0\r\n\r\n".to_owned()], "its raft_state is missing"),
