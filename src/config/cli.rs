@@ -11,7 +11,7 @@ use clap::{Arg, ArgMatches, value_parser};
 
 use super::{
     BindAddress, ConfigError, DIRECTIVES, Directive, HttpPort, Kind, NodeConfig, Section,
-    ShardCommand, StatusConfig, certificates, directives, http, shard_command, status,
+    ShardCommand, StatusConfig, certificates, directives, http, shard_command, short_help, status,
 };
 use crate::tls::authority::Request;
 
@@ -92,7 +92,7 @@ const SET_BY_LOCAL: &[&str] = &[
 const INCREMENTED: &[&str] = &["tls-port", "sentinel-port", "http-port"];
 
 pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Command, CliError> {
-    let arguments: Vec<_> = arguments.collect();
+    let mut arguments: Vec<_> = arguments.collect();
     let help = match arguments.get(1).and_then(|word| word.to_str()) {
         Some("node") => "mayfly node --help",
         Some("local") => "mayfly local --help",
@@ -101,7 +101,8 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Command, CliEr
         Some("shard") => shard_command::help(arguments.get(2).and_then(|word| word.to_str())),
         _ => "mayfly --help",
     };
-    let matches = command().try_get_matches_from(arguments).map_err(|e| usage_error(&e, help))?;
+    let command = short_help::adapt(command(), &mut arguments);
+    let matches = command.try_get_matches_from(arguments).map_err(|e| usage_error(&e, help))?;
     match matches.subcommand() {
         Some(("node", matches)) if matches.get_flag("dry-run") => {
             Ok(Command::DryRun(Box::new(node(matches)?)))
@@ -123,7 +124,6 @@ pub fn command() -> clap::Command {
         .version(crate::VERSION)
         .about("An in-memory, strongly consistent cluster that speaks the Redis protocol")
         .subcommand_required(true)
-        .disable_help_subcommand(true)
         .subcommand(node_command())
         .subcommand(local_command())
         .subcommand(status::command())

@@ -25,6 +25,7 @@ mod secrets;
 mod settings;
 mod shard_command;
 mod sharding;
+mod short_help;
 mod status;
 #[cfg(test)]
 mod stock;

@@ -81,7 +81,6 @@ pub(super) fn command() -> clap::Command {
     clap::Command::new("shard")
         .about("Enable sharding, add or remove shards, or rebalance their slots")
         .subcommand_required(true)
-        .disable_help_subcommand(true)
         .subcommands([enable, add, remove, rebalance].map(with_common_options))
 }
 
@@ -106,6 +105,7 @@ fn with_common_options(command: clap::Command) -> clap::Command {
                 .default_value("60")
                 .help("Wait at most this long for a shard to join, or to answer again"),
         )
+        .disable_help_flag(true)
         .args(status::connection_options("admin commands"))
         .arg(
             option("config", "file")

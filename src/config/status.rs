@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::ArgAction;
-use clap::{Arg, ArgMatches};
+use clap::{Arg, ArgMatches, value_parser};
 
 use super::units::Unit;
 use super::{ConfigError, HostPort};
@@ -44,6 +44,7 @@ pub(super) fn command() -> clap::Command {
         .arg(addresses().num_args(1..))
         .arg(flag("json").help("Print one line of JSON"))
         .arg(flag("watch").help("Refresh every second until interrupted"))
+        .disable_help_flag(true)
         .args(connection_options("INFO"))
 }
 
@@ -52,13 +53,24 @@ pub(super) fn addresses() -> Arg {
         .value_name("host:port")
         .value_delimiter(',')
         .value_parser(address)
-        .default_value("127.0.0.1:5001")
+        .conflicts_with_all(["host", "port"])
         .help("Query the cluster through any of these nodes (client addresses)")
 }
 
-/// `commands` are those that the tool runs.
+/// `commands` are those that the tool runs. `-h` is the host, so these options include `--help`,
+/// and the caller must disable clap's own help flag.
 pub(super) fn connection_options(commands: &str) -> impl Iterator<Item = Arg> {
     let general = [
+        option("host", "host")
+            .short('h')
+            .value_parser(host)
+            .default_value("127.0.0.1")
+            .help("Connect to the node on this host"),
+        option("port", "port")
+            .short('p')
+            .value_parser(value_parser!(u16).range(1..))
+            .default_value("5001")
+            .help("Connect to the node on this port"),
         option("user", "name")
             .help(format!("Authenticate as this user, who must be allowed to run {commands}")),
         option("pass", "password")
@@ -69,6 +81,7 @@ pub(super) fn connection_options(commands: &str) -> impl Iterator<Item = Arg> {
             .value_parser(seconds)
             .default_value("2")
             .help("Wait at most this long for each node"),
+        flag("help").action(ArgAction::Help).help("Print help"),
     ];
     let tls = [
         flag("tls").help("Connect with TLS; implied by each of the options below"),
@@ -84,6 +97,13 @@ pub(super) fn connection_options(commands: &str) -> impl Iterator<Item = Arg> {
 
 pub(super) fn address(text: &str) -> Result<String, &'static str> {
     HostPort::parse(text).map(|address| address.to_string()).map_err(|_| "expected host:port")
+}
+
+fn host(text: &str) -> Result<String, &'static str> {
+    let address = HostPort::parse(&format!("{text}:1")).ok();
+    // An IPv6 address has at least two colons.
+    let address = address.filter(|address| address.host.matches(':').count() != 1);
+    address.map(|address| address.host).ok_or("expected a host name or IP address without a port")
 }
 
 pub(super) fn seconds(text: &str) -> Result<Duration, &'static str> {
@@ -113,10 +133,18 @@ pub(super) fn connection(matches: &ArgMatches) -> Result<StatusConfig, ConfigErr
     let flags = flags.into_iter().filter(|flag| flag.1).map(|flag| flag.0.to_owned());
     let options = ["cacert", "cacertdir", "cert", "key", "sni", "user"].into_iter();
     let options = options.filter_map(|name| Some([format!("--{name}"), text(name)?]));
+    let addresses = match matches.get_many("address") {
+        Some(addresses) => addresses.cloned().collect(),
+        None => {
+            let host = text("host").expect("invariant: it has a default");
+            let port = *matches.get_one("port").expect("invariant: it has a default");
+            vec![HostPort { host, port }.to_string()]
+        }
+    };
     Ok(StatusConfig {
         tls: uses_tls.then(load).transpose()?,
         cli_options: flags.chain(options.flatten()).collect(),
-        addresses: matches.get_many("address").into_iter().flatten().cloned().collect(),
+        addresses,
         user: text("user").unwrap_or_default(),
         password: text("pass").or_else(|| std::env::var("REDISCLI_AUTH").ok()).unwrap_or_default(),
         timeout: *matches.get_one("timeout").expect("invariant: it has a default"),

@@ -587,6 +587,9 @@ fn wrong_options_are_refused_in_one_line_that_helps() {
         ("", "requires a subcommand but one was not provided; see 'mayfly --help'"),
         ("node --prot 5", "see 'mayfly node --help'"),
         ("nod", "unrecognized subcommand 'nod'"),
+        ("status a:1 -p 2", "cannot be used with"),
+        ("status -h a:1", "without a port"),
+        ("status -p 0", "invalid value '0'"),
         ("local --nodes 0", "invalid value '0'"),
         ("local --init", "unexpected argument '--init' found"),
         ("local --observer", "unexpected argument '--observer' found"),
@@ -632,6 +635,13 @@ fn help_and_version_are_answers() {
         ("node --help", "[default: detected per client]"),
         ("node --help", "[values: unanimous, manual]"),
         ("local --help", "--respawn"),
+        ("help", "local"),
+        ("help node", "--uncommitted-bytes-max"),
+        ("help shard remove", "--all-except"),
+        ("shard help remove", "--all-except"),
+        ("shard remove -h", "--all-except"),
+        ("status -h", "--watch"),
+        ("status -h --json", "--watch"),
     ] {
         match parse(line) {
             Err(cli::CliError::Answer(text)) => {
@@ -640,6 +650,35 @@ fn help_and_version_are_answers() {
             }
             other => panic!("{line}: {other:?}"),
         }
+    }
+}
+
+#[test]
+fn short_help_fits_one_screen() {
+    for (line, option) in [("node -h", "--peers"), ("local --hz 5 -h", "--shards")] {
+        let Err(cli::CliError::Answer(text)) = parse(line) else { panic!("{line}") };
+        assert!(text.contains(option) && text.contains("--help' to see all"), "{text}");
+        assert!(text.lines().count() < 24 && text.lines().all(|it| it.len() <= 80), "{text}");
+    }
+}
+
+#[test]
+fn tools_take_a_host_and_port_like_redis_cli() {
+    for (line, expected) in [
+        ("status", "127.0.0.1:5001"),
+        ("status -p 5002", "127.0.0.1:5002"),
+        ("status -h db", "db:5001"),
+        ("status -h ::1 -p 7", "[::1]:7"),
+        ("status a:1,b:2 c:3", "a:1 b:2 c:3"),
+        ("shard rebalance", "127.0.0.1:5001"),
+        ("shard add b -h db -p 7", "db:7"),
+    ] {
+        let addresses = match parse(line) {
+            Ok(Command::Status(config)) => config.addresses,
+            Ok(Command::Shard(command)) => command.connection.addresses,
+            other => panic!("{line}: {other:?}"),
+        };
+        assert_eq!(addresses.join(" "), expected, "{line}");
     }
 }
 

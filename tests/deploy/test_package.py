@@ -36,6 +36,7 @@ class Package(unittest.TestCase):
     def test_pages_and_completions_have_every_option_of_the_help(self):
         names = re.findall(r"^  (\w+)  ", run(MAYFLY, "--help"), re.MULTILINE)
         self.assertIn("node", names)
+        names.remove("help")
         commands = [["mayfly"], ["mayfly-loadgen"]]
         commands += [["mayfly-loadgen", mode] for mode in ("failover", "compare")]
         for program, *words in commands + [["mayfly", name] for name in names]:
