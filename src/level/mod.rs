@@ -321,8 +321,7 @@ impl Feature {
             Self::LearnedAddresses => Level(4),
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
             Self::ScriptResults | Self::SecretHashSeed => Level(5),
-            Self::Rdb15 => Level(5),
-            Self::ForeignAclRules => Level(5),
+            Self::Rdb15 | Self::ForeignAclRules => Level(5),
         }
     }
 }

@@ -99,7 +99,7 @@ fn build(commit: &str, place: &Path, build: &Path) {
     command.args(["mayfly", "--target-dir"]).arg(build).current_dir(&source);
     // Fast enough for these tests, and much quicker to build.
     command.envs([("CARGO_PROFILE_QUICK_OPT_LEVEL", "1"), ("CARGO_PROFILE_QUICK_LTO", "off")]);
-    run(command.env("CARGO_PROFILE_QUICK_DEBUG", "false"));
+    run(command.envs([("CARGO_PROFILE_QUICK_DEBUG", "false"), ("CARGO_INCREMENTAL", "0")]));
     // Copy, then rename, so that the binary exists only when it is complete.
     let built: PathBuf = build.join("quick/mayfly");
     fs::copy(built, place.join("copied")).unwrap();
