@@ -39,6 +39,7 @@
 //! | | | | a secret hash seed |
 //! | | | | RDB 15 payloads |
 //! | | | | ACL rules for unsupported commands |
+//! | | | | a recovered shard asks its seeds |
 //!
 //! # What needs a level
 //!
@@ -184,6 +185,8 @@ pub enum Feature {
     Redis8,
     /// Subscriber counts are replicated, and commands can reach the clients of other nodes.
     ClusterClients,
+    /// After a forced recovery, a shard asks its seeds for shards that the survivor never knew.
+    RecoveryAsksSeeds,
     /// A cluster can be a shard, which serves only some hash slots.
     Sharding,
     /// Scripts get the results that they rely on in Redis: TIME advances in microseconds, a SCAN
@@ -319,6 +322,7 @@ impl Feature {
             Self::MemberExpiry | Self::PatternDeletes => Level(4),
             Self::ReadLeases | Self::EarlyCommit | Self::CompactFrames => Level(4),
             Self::LearnedAddresses => Level(4),
+            Self::RecoveryAsksSeeds => Level(5),
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
             Self::ScriptResults | Self::SecretHashSeed => Level(5),
             Self::Rdb15 | Self::ForeignAclRules => Level(5),

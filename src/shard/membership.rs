@@ -14,7 +14,7 @@ use crate::limits::SHARDS_MAX;
 )]
 pub struct Joining {
     expected: Vec<String>,
-    has_seeds: bool,
+    pub(super) has_seeds: bool,
     /// The shards that have answered in this round. Sorted.
     confirmed: Vec<String>,
     /// The slot map with which each round begins: what the cluster knew as a member, if it was one.
@@ -244,6 +244,10 @@ impl Shard {
 
     fn is_round_complete(&self) -> bool {
         let Phase::Joining(joining) = &self.phase else { return false };
+        if joining.has_seeds && !joining.inherited.claims().is_empty() {
+            // A recovered shard needs no answer if its seeds know no other shard either.
+            return !self.is_discovering() && self.awaited().is_empty();
+        }
         // Shards that have all just started may answer each other before any has found the members.
         let knows_slots = !self.view.map.claims().is_empty() || !self.wanted().is_empty();
         let has_found_others = !joining.confirmed.is_empty() && knows_slots;

@@ -16,6 +16,7 @@
 //! PURE.
 
 mod codec;
+mod discovery;
 mod map;
 mod membership;
 mod migration;

@@ -45,6 +45,7 @@ impl Budget {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Action {
     Gossip { from: usize, to: usize },
+    Discover { at: usize },
     DelayView { from: usize },
     DelayRequest { driver: usize },
     Deliver { message: usize, at: usize },
@@ -90,7 +91,11 @@ impl World {
     }
 
     fn network_actions(&self, at: usize, life: &Life, actions: &mut Vec<Action>) {
-        let senders = (0..self.lives.len()).filter(|from| *from != at);
+        actions.extend(life.unasked.map(|_| Action::Discover { at }));
+        if !life.is_visible() {
+            return;
+        }
+        let senders = (0..self.lives.len()).filter(|it| *it != at && self.lives[*it].is_visible());
         actions.extend(senders.map(|from| Action::Gossip { from, to: at }));
         if self.left.delays > 0 {
             actions.push(Action::DelayView { from: at });
@@ -159,6 +164,10 @@ impl World {
     /// Whether the next incarnation of a shard will learn of all members. Either it expects them
     /// all and no other incarnation can mislead it, or a shard that it expects is a member.
     fn has_anchor(&self, name: Name) -> bool {
+        if !self.seeds.is_empty() {
+            // All initial shards may fail, since the seeds of one lead to an added shard.
+            return name < self.initial;
+        }
         let is_unambiguous = |name: Name| {
             let has_zombie = self.lives.iter().any(|life| life.name == name && life.is_zombie);
             !(has_zombie || self.has_bad_clock && name == 0)
@@ -172,6 +181,7 @@ impl World {
         self.spend(action);
         match action {
             Action::Gossip { from, to } => self.gossip(from, to),
+            Action::Discover { at } => self.discover(at),
             Action::DelayView { from } => self.delay(None, self.lives[from].machine.gossip.clone()),
             Action::DelayRequest { driver } => {
                 let driver = &self.drivers[driver];

@@ -29,7 +29,11 @@ impl World {
     fn run_round(&mut self) {
         let current: Vec<usize> = self.current().map(|(at, _)| at).collect();
         for &to in &current {
+            self.discover(to);
             for &from in current.iter().filter(|from| **from != to) {
+                if !self.lives[from].is_visible() || !self.lives[to].is_visible() {
+                    continue;
+                }
                 let (sender, recipient) = (&self.lives[from], &self.lives[to].machine);
                 if sender.machine.digest != recipient.digest
                     || recipient.shard.needs_view_of(NAMES[sender.name])

@@ -14,6 +14,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod actions;
+mod discovery;
 #[cfg(not(core_only))]
 mod exhaustive;
 mod liveness;

@@ -28,6 +28,17 @@ pub const SCENARIOS: [(&str, Scenario); 16] = [
     ("a source is lost with its seed", source_is_lost_with_its_seed),
 ];
 
+/// An added shard owns the slot, and only one initial shard has it as a seed.
+pub const STALE_OPTIONS: [(&str, Scenario); 5] = [
+    ("all initial shards restart", || outgrown(&[&[1], &[0, 2]], &[0, 1], &[], NONE)),
+    ("a stale survivor knows no other shard", || {
+        outgrown(&[&[1]], &[], &[0], Budget { recoveries: 1, losses: 1, ..NONE })
+    }),
+    ("a stale survivor and a restart", || outgrown(&[&[1], &[0, 2]], &[1], &[0], NONE)),
+    ("two stale survivors", || outgrown(&[&[1, 2], &[0]], &[], &[0, 1], NONE)),
+    ("the only seed with a map is recovered", || outgrown(&[&[1], &[2], &[]], &[0, 1], &[2], NONE)),
+];
+
 /// Too large to exhaust in a debug build.
 pub const LARGE_SCENARIOS: [(&str, Scenario); 7] = [
     ("a recovery and a loss", || sealed(3, Budget { recoveries: 1, losses: 1, ..NONE })),
@@ -62,6 +73,29 @@ fn migrating(shards: usize, budget: Budget) -> World {
 fn sealed(shards: usize, budget: Budget) -> World {
     let mut world = running(shards, budget);
     copy(&mut world, 0, 1);
+    world
+}
+
+/// The slot has moved to a shard that was added to the first one or two. Then some shards are lost,
+/// and others recovered: the initial ones from before the addition.
+fn outgrown(
+    seeds: &'static [&'static [Name]],
+    lost: &[Name],
+    recovered: &[Name],
+    budget: Budget,
+) -> World {
+    let initial = seeds.len().min(2);
+    let mut world = running(initial, Budget { additions: 1, ..budget });
+    (0..initial).for_each(|at| world.act(Action::Lag { at }));
+    world.act(Action::Add);
+    world.settle(|_| false);
+    copy(&mut world, 0, initial);
+    world.settle(|_| false);
+    world.write(initial, 0);
+    world.seeds = seeds;
+    recovered.iter().for_each(|at| world.recover(*at));
+    lost.iter().rev().for_each(|at| world.stop(*at));
+    world.delayed.clear();
     world
 }
 

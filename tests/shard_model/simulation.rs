@@ -8,7 +8,7 @@ use support::rng::Rng;
 
 use crate::actions::{Action, Budget};
 use crate::machine::{SLOTS_MAX, forget_transitions};
-use crate::scenarios::{LARGE_SCENARIOS, SCENARIOS};
+use crate::scenarios::{LARGE_SCENARIOS, SCENARIOS, STALE_OPTIONS, Scenario};
 use crate::world::World;
 
 const STEPS: usize = 400;
@@ -55,6 +55,9 @@ fn run(start: World, steps: usize, seed: u64) {
         }
         actions.clear();
         world.actions(&mut actions);
+        if actions.is_empty() {
+            break;
+        }
         let action = choose(&actions, mood, &mut rng);
         world.act(action);
         taken.push(action);
@@ -96,7 +99,7 @@ fn weight(action: &Action) -> u64 {
         Action::Gossip { .. } => 100,
         Action::Drive { .. } => 80,
         Action::Delete { .. } | Action::Start { .. } | Action::Restart { .. } => 30,
-        Action::Deliver { .. } | Action::Write { .. } => 20,
+        Action::Deliver { .. } | Action::Write { .. } | Action::Discover { .. } => 20,
         Action::Migrate { .. } => 10,
         Action::DelayView { .. } | Action::DelayRequest { .. } | Action::Lag { .. } => 4,
         Action::Lose { .. } | Action::Abandon { .. } | Action::Recover { .. } => 2,
@@ -128,7 +131,17 @@ fn a_clock_goes_back() {
 /// The mutation tests use this in place of the model checker, which is slow to build.
 #[test]
 fn the_small_scenarios_run_in_random_orders() {
-    for (_, start) in SCENARIOS.iter().chain(&LARGE_SCENARIOS) {
+    shuffle(&SCENARIOS);
+    shuffle(&LARGE_SCENARIOS);
+}
+
+#[test]
+fn shards_return_with_stale_options() {
+    shuffle(&STALE_OPTIONS);
+}
+
+fn shuffle(scenarios: &[(&str, Scenario)]) {
+    for (_, start) in scenarios {
         forget_transitions();
         let start = start();
         seeds().for_each(|seed| run(start.clone(), 60, seed));

@@ -31,6 +31,8 @@ pub struct Life {
     pub is_zombie: bool,
     /// The state of a follower that has fallen behind, from which a forced recovery continues.
     pub lagging: Option<(Machine, Keys)>,
+    /// During discovery, the seeds that have not been asked yet.
+    pub unasked: Option<&'static [Name]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Hash)]
@@ -74,6 +76,9 @@ pub struct World {
     /// How many shards divide the slots at the first start, and expect each other.
     pub initial: usize,
     pub slots: usize,
+    /// The seeds of each shard. Without them, a shard skips discovery, and fails only while the
+    /// initial shards are enough to find all members.
+    pub seeds: &'static [&'static [Name]],
     /// How many names have been used.
     pub started: usize,
     pub lives: Vec<Life>,
@@ -97,6 +102,7 @@ impl World {
         let mut world = Self {
             initial,
             slots,
+            seeds: &[],
             started: initial,
             lives: Vec::new(),
             drivers: Vec::new(),
@@ -135,7 +141,7 @@ impl World {
             incarnation: Incarnation { number, cluster: self.clusters.into() },
             initial_slots: slots.map(|slot| slot as u16).collect(),
             expected: expected.iter().map(|name| (*name).to_owned()).collect(),
-            has_seeds: true,
+            has_seeds: self.started > 1 || name > 0,
         }
     }
 
@@ -143,7 +149,8 @@ impl World {
     pub fn enroll(&mut self, name: Name, is_clock_back: bool) {
         let number = if is_clock_back { 1 } else { (self.clusters + 1) * 1000 };
         let machine = Machine::enrolled(&Request::Enroll(self.enrollment(name, number)));
-        let life = Life { name, machine, keys: Keys::default(), is_zombie: false, lagging: None };
+        let (keys, unasked) = (Keys::default(), self.seeds_of(name));
+        let life = Life { name, machine, keys, is_zombie: false, lagging: None, unasked };
         self.lives.insert(self.lives.partition_point(|other| other.name <= name), life);
     }
 
@@ -265,13 +272,15 @@ impl World {
             self.abandon(at);
         }
         let life = self.lives.remove(at);
-        self.delay(None, life.machine.gossip.clone());
+        if life.is_visible() {
+            self.delay(None, life.machine.gossip.clone());
+        }
     }
 
     /// A forced recovery continues from the lagging follower, if there is one.
     pub fn recover(&mut self, at: usize) {
         let life = &mut self.lives[at];
-        let (name, last) = (life.name, life.machine.gossip.clone());
+        let (name, last) = (life.name, life.is_visible().then(|| life.machine.gossip.clone()));
         if let Some((machine, keys)) = life.lagging.take() {
             (life.machine, life.keys) = (machine, keys);
         }
@@ -279,8 +288,11 @@ impl World {
         let is_latest = |slot: &usize| keys[*slot] == self.truth[*slot].version;
         let owned = machine.served | machine.held & !machine.hidden;
         self.excuse(name, slots_in(owned).filter(is_latest).map(|slot| 1 << slot).sum());
-        self.delay(None, last);
-        let how = Enrollment { expected: Vec::new(), has_seeds: false, ..self.enrollment(name, 0) };
+        last.into_iter().for_each(|view| self.delay(None, view));
+        self.clusters += 1;
+        let seeds = self.seeds_of(name);
+        self.lives[at].unasked = seeds;
+        let how = self.lives[at].machine.shard.recovery(self.clusters.into(), seeds.is_some());
         self.request(at, Request::Enroll(how));
     }
 }

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use super::handover::Taken;
 use super::keyspace::digest_of;
 use super::slot::SlotBits;
-use crate::shard::{Shard, SlotSet};
+use crate::shard::{Shard, SlotSet, View};
 
 pub use garbage::{Deleted, Deletion};
 pub(super) use keyless::SLOTS_MOVED;
@@ -37,6 +37,8 @@ pub struct Sharding {
     slots: Slots,
     served: Box<SlotBits>,
     news: News,
+    /// The view of a shard that is looking for the Raft cluster with this id. Not replicated.
+    call: Option<(View, u128)>,
 }
 
 /// What an entry has left for the node to do. It is not replicated.
@@ -104,7 +106,21 @@ impl Sharding {
 
     #[inline]
     pub fn has_news(&self) -> bool {
-        self.news.deleted.is_some() || !self.news.strays.is_empty()
+        self.news.deleted.is_some() || !self.news.strays.is_empty() || self.call.is_some()
+    }
+
+    /// Keeps a view that was sent to the cluster `to`, while this one may be its successor.
+    pub(in crate::engine) fn note_call(&mut self, view: &View, to: u128) {
+        let may_succeed = |shard: &Arc<Shard>| {
+            shard.is_discovering() && shard.view().own().incarnation.cluster != to
+        };
+        if self.shard().is_none_or(may_succeed) && view.is_valid() {
+            self.call = Some((view.clone(), to));
+        }
+    }
+
+    pub(crate) fn take_call(&mut self) -> Option<(View, u128)> {
+        self.call.take()
     }
 
     pub fn take_news(&mut self) -> News {

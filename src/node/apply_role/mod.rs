@@ -352,6 +352,9 @@ impl ApplyRole {
     #[cold]
     fn on_shard_news(&mut self, term: Term) {
         let News { deleted, strays } = self.machine.engine.sharding.take_news();
+        if let Some(call) = self.machine.engine.sharding.take_call() {
+            self.shared.bus.set_last_call(call);
+        }
         if self.shared.raft.led_term.load(Relaxed) == term.0 {
             let (shared, settings) = (Arc::clone(&self.shared), Arc::clone(&self.outbox.settings));
             let local = Local { shared, settings };

@@ -10,7 +10,7 @@ use super::shard_backlog::Backlog;
 use crate::config::ShardOptions;
 use crate::engine::acl::Acl;
 use crate::numbers::ClusterId;
-use crate::shard::Node;
+use crate::shard::{Node, View};
 
 /// The end of the id of a cluster that was bootstrapped with `--shard`. Every member knows the id
 /// before it serves, and at any level, so none serves keys before the cluster has enrolled.
@@ -36,6 +36,7 @@ pub struct Bus {
     leadership: Mutex<Option<Leadership>>,
     /// At most one for each shard and each seed.
     problems: Mutex<BTreeMap<String, String>>,
+    last_call: Mutex<Option<(View, ClusterId)>>,
     wrong_name: OnceLock<String>,
     coordinator: OnceLock<Thread>,
 }
@@ -111,6 +112,15 @@ impl Bus {
     /// Forgets the problems of all other subjects.
     pub fn retain_problems(&self, is_relevant: impl Fn(&str) -> bool) {
         lock(&self.problems).retain(|subject, _| is_relevant(subject));
+    }
+
+    /// The view of the last shard that expected another cluster here, and that cluster's id.
+    pub(crate) fn last_call(&self) -> Option<(View, ClusterId)> {
+        lock(&self.last_call).clone()
+    }
+
+    pub(crate) fn set_last_call(&self, call: (View, ClusterId)) {
+        *lock(&self.last_call) = Some(call);
     }
 
     /// The value of `--shard`, if this node's cluster is a shard with another name.

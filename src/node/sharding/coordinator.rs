@@ -86,6 +86,9 @@ impl<'a> Coordinator<'a> {
             local.report("", log::Level::Error, SUPERSEDED);
             return Ok(INTERVAL);
         }
+        if let Some(pause) = self.enroller.discover(local, leadership, &shard)? {
+            return Ok(pause);
+        }
         if !self.enroller.complete(local, &shard)? {
             return Ok(INTERVAL);
         }

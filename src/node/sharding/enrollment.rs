@@ -4,22 +4,22 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::Local;
 use super::link::{Link, LinkError, Target};
-use super::seeds::{self, Backoff, Seed};
+use super::seeds::{self, Backoff};
+use super::survey::{Asker, Findings, Survey};
 use crate::client::Reply;
 use crate::config::ShardOptions;
 use crate::node::bootstrap::join::STARTUP_GRACE;
 use crate::node::runtime::bus::{Leadership, is_marked_as_shard};
 use crate::shard::{Enrollment, Incarnation, Request, Shard};
 
-/// How long a new shard waits for the other seeds after hearing only from shards that are new too.
-/// One of those seeds may have users and functions to copy.
-const SILENT_SEED_TIMEOUT: Duration = Duration::from_secs(3);
-
 #[derive(Default)]
 pub(super) struct Enroller {
     backoff: Backoff,
     started: Option<Instant>,
-    first_answer: Option<Instant>,
+    survey: Survey,
+    /// What the seeds have answered, until the shard has learned it.
+    found: Option<Findings>,
+    has_discovered: bool,
     /// The content has been copied, or there was none to copy.
     has_copied: bool,
 }
@@ -55,39 +55,18 @@ impl Enroller {
             "" => format!("empty-{:08x}", cluster >> 96),
             name => name.to_owned(),
         };
-        let mut addresses: Vec<_> = options.seeds.iter().map(ToString::to_string).collect();
-        addresses.retain(|seed| leadership.nodes.iter().all(|node| node.address != *seed));
-        let answers = seeds::for_each(local, &addresses, move |local, address| {
-            seeds::ask(&mut local.link_to(address), cluster)
-        });
-        let (mut shards, mut silent, mut has_seeds) = (Vec::new(), Vec::new(), false);
-        for (address, answer) in addresses.iter().zip(answers) {
-            has_seeds |= !matches!(answer, Ok(Seed::Own));
-            match answer {
-                Ok(Seed::Own) => continue,
-                Ok(Seed::Unsharded) => {
-                    return Ok(Some(format!("'mayfly shard enable' at {address}")));
-                }
-                Ok(Seed::Enrolling) => {}
-                Ok(Seed::Shard(shard)) => shards.push((address, shard)),
-                Err(error) => {
-                    silent.push(error.to_string());
-                    continue;
-                }
-            }
-            self.first_answer.get_or_insert_with(Instant::now);
-        }
-        let source = shards.iter().find(|(_, shard)| shard.view().has_joined);
-        let has_waited = self.first_answer.is_some_and(|at| at.elapsed() > SILENT_SEED_TIMEOUT);
-        if source.is_none() && !silent.is_empty() && !has_waited {
-            return Ok(Some(format!("a node of another shard ({})", silent.join("; "))));
-        }
-        let records = shards.iter().filter_map(|(_, shard)| shard.view().shard(&name));
+        let may_claim = !options.initial_slots.is_empty();
+        let asker = Asker { name: &name, may_claim, is_recovered: false };
+        let found = match self.survey.run(local, leadership, &asker) {
+            Ok(found) => found,
+            Err(obstacle) => return Ok(Some(obstacle)),
+        };
+        let records = found.shards.iter().filter_map(|(_, shard)| shard.view().shard(&name));
         let predecessor = records.max_by_key(|record| record.rank());
         if let Some(Err(error)) = predecessor.map(|it| seeds::check_gone(local, it, cluster)) {
             return Ok(Some(format!("the shard's name: {error}")));
         }
-        if let Some((address, _)) = source.filter(|_| !self.has_copied) {
+        if let Some(address) = found.member().filter(|_| !self.has_copied) {
             copy_content(local, local.link_to(address))?;
             self.has_copied = true;
         }
@@ -99,10 +78,52 @@ impl Enroller {
             incarnation: Incarnation { number, cluster },
             initial_slots: options.initial_slots.clone(),
             expected: options.initial_shards.clone(),
-            has_seeds,
+            has_seeds: found.has_seeds,
         }))?;
+        self.found = Some(found);
         self.has_copied = true;
         log::info!("enrolled as shard '{name}'");
+        Ok(None)
+    }
+
+    /// Learns the views of the seeds, so that the shard waits for every shard that they know.
+    /// Returns the pause before the next attempt, or `None` when it may describe itself.
+    pub fn discover(
+        &mut self,
+        local: &Local,
+        leadership: &Leadership,
+        shard: &Shard,
+    ) -> Result<Option<Duration>, LinkError> {
+        if self.has_discovered || !shard.is_discovering() {
+            return Ok(None);
+        }
+        let mut view = shard.view().clone();
+        let is_recovered = view.has_map();
+        let may_claim = is_recovered || !view.own().initial_slots.is_empty();
+        let asker = Asker { name: shard.name(), may_claim, is_recovered };
+        let found =
+            self.found.take().map_or_else(|| self.survey.run(local, leadership, &asker), Ok);
+        let found = match found {
+            Ok(found) => found,
+            Err(obstacle) => {
+                local.report("", log::Level::Info, &format!("waiting for {obstacle}"));
+                return Ok(Some(self.backoff.next()));
+            }
+        };
+        let mut refusal = None;
+        for (_, seed) in found.shards.iter().filter(|(_, seed)| seed.is_informative()) {
+            let theirs = seed.view().clone();
+            if !view.is_related(&theirs)
+                && let Err(error) = seeds::check_same_cluster(local, &view, &theirs)
+            {
+                refusal = Some(error);
+            } else {
+                view = local.own().apply(&Request::Learn { view: theirs, to: None })?;
+            }
+        }
+        // On its own, a recovered shard would serve whatever its old map says.
+        refusal.filter(|_| view.others().next().is_none()).map_or(Ok(()), Err)?;
+        self.has_discovered = true;
         Ok(None)
     }
 

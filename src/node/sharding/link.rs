@@ -67,6 +67,8 @@ pub struct Link {
     connection: Option<Connection>,
     /// The nodes that have failed, and are therefore tried last. The latest is at the end.
     failed: Vec<String>,
+    /// The last address at which another cluster has answered.
+    stranger: Option<String>,
 }
 
 struct Connection {
@@ -79,7 +81,16 @@ impl Link {
     pub fn new(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, target: Target) -> Self {
         let (shared, settings) = (Arc::clone(shared), Arc::clone(settings));
         let (timeout, failed) = (TIMEOUT, Vec::new());
-        Self { shared, settings, target, timeout, traffic: None, connection: None, failed }
+        Self {
+            shared,
+            settings,
+            target,
+            timeout,
+            traffic: None,
+            connection: None,
+            failed,
+            stranger: None,
+        }
     }
 
     pub fn with_timeout(self, timeout: Duration) -> Self {
@@ -148,6 +159,10 @@ impl Link {
         self.connection.as_ref().map_or(0, |it| it.in_flight)
     }
 
+    pub(super) fn take_stranger(&mut self) -> Option<String> {
+        self.stranger.take()
+    }
+
     /// Gives up on a node whose reply makes no sense.
     pub fn fail_unexpected(&mut self) -> LinkError {
         self.fail("unexpected reply to RAFT.SHARD")
@@ -193,8 +208,11 @@ impl Link {
     }
 
     /// Closes the connection, so that the next request goes to another node.
-    fn fail(&mut self, reason: &str) -> LinkError {
+    pub(super) fn fail(&mut self, reason: &str) -> LinkError {
         let address = self.connection.take().map(|it| it.address).unwrap_or_default();
+        if [Refusal::NotSharded, Refusal::WrongCluster].iter().any(|it| it.to_string() == reason) {
+            self.stranger = Some(address.clone());
+        }
         LinkError::Failed(self.note_failure(address, reason))
     }
 

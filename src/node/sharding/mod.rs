@@ -3,7 +3,7 @@
 //! Its threads are clients of the other shards, and of their own node ([`link`]). A node starts
 //! them when it first leads a shard:
 //!
-//! - The `coordinator` enrolls a new cluster (`enrollment`), and describes its nodes.
+//! - The `coordinator` enrolls a new cluster (`survey`, `enrollment`), and describes its nodes.
 //! - One `peer` thread for each other shard gossips with it and forwards PUBLISH, so a shard that
 //!   is down delays no other. A change is pushed at once by the shard that made it. Otherwise each
 //!   pair compares a digest every second, and an idle cluster appends no entries.
@@ -22,6 +22,7 @@ pub mod migration;
 mod peer;
 mod seeds;
 pub mod strays;
+mod survey;
 
 use std::io;
 use std::sync::Arc;

@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
-use super::Local;
 use super::link::{Link, LinkError, Target};
+use super::{Local, survey};
 use crate::client::Reply;
 use crate::engine::command::view_digest;
 use crate::node::runtime::shard_backlog::Cursor;
@@ -18,6 +18,9 @@ use crate::sys;
 
 /// How often the views are compared while neither shard has news.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often an unreachable shard is probed. Its successor waits only briefly for a call.
+const LOST_PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The timeout for each request. It leaves time for an election at the other shard.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -103,6 +106,10 @@ impl Worker {
             if std::mem::replace(&mut seen, news) != news || probe_at <= Instant::now() {
                 let outcome = self.gossip();
                 may_forward = outcome.is_ok();
+                if let Some(address) = self.link.take_stranger().filter(|_| outcome.is_err()) {
+                    // The next probe calls again.
+                    let _ = survey::call(&self.local, &address, control.cluster);
+                }
                 let pause = self.note(&outcome);
                 probe_at = Instant::now() + pause;
             }
@@ -169,7 +176,7 @@ impl Worker {
                 _ => log::info!("shard '{name}' is reachable again"),
             }
         }
-        PROBE_INTERVAL
+        if is_reachable { PROBE_INTERVAL } else { LOST_PROBE_INTERVAL }
     }
 
     /// Sends the next messages in one request. The other shard ignores those that it already has.

@@ -11,7 +11,7 @@ use super::{Local, peer};
 use crate::node::bootstrap::discovery::identity;
 use crate::node::runtime::bus::is_marked_as_shard;
 use crate::numbers::ClusterId;
-use crate::shard::{Record, Refusal, Shard};
+use crate::shard::{Record, Refusal, Shard, View};
 use crate::sys;
 
 /// How many addresses are asked at the same time, so that dead ones do not delay the others.
@@ -28,7 +28,9 @@ pub(super) enum Seed {
     /// A running cluster that is not a shard.
     Unsharded,
     /// A new cluster that is about to become a shard.
-    Enrolling,
+    Enrolling(ClusterId),
+    /// A cluster that cannot say yet what it knows, for example because it has no leader.
+    Busy(ClusterId, String),
     Shard(Box<Shard>),
 }
 
@@ -111,7 +113,8 @@ pub(super) fn introduce(local: &Local, address: &str) -> Result<bool, LinkError>
     let other = match ask(&mut link, cluster)? {
         Seed::Own => return Ok(false),
         Seed::Unsharded => return Err(LinkError::Refused(Refusal::NotSharded.to_string())),
-        Seed::Enrolling => {
+        Seed::Busy(_, error) => return Err(LinkError::Failed(error)),
+        Seed::Enrolling(_) => {
             return Err(LinkError::Failed(format!("{address}: it has not enrolled")));
         }
         Seed::Shard(other) => other,
@@ -125,28 +128,47 @@ pub(super) fn introduce(local: &Local, address: &str) -> Result<bool, LinkError>
         if shard.is_reachable(&theirs.name) && view.others().next().is_some() {
             return Ok(true);
         }
+    } else if view.has_map() && other.is_unattached() {
+        // It may belong to another cluster. If not, its own seeds lead it here.
+        return Err(LinkError::Failed(format!("{address}: it has not reached its own seeds")));
     } else {
-        // Neither side may replace a shard that is still running.
-        for (old, new) in [(known, theirs), (other.view().shard(&view.name), view.own())] {
-            old.map_or(Ok(()), |old| check_gone(local, old, new.incarnation.cluster))?;
-        }
+        check_same_cluster(local, view, other.view())?;
     }
     peer::exchange(local, &mut link, theirs.incarnation.cluster).map(|()| true)
 }
 
+/// Fails if merging the views would mix two clusters, or replace a shard that is still running.
+pub(super) fn check_same_cluster(
+    local: &Local,
+    ours: &View,
+    theirs: &View,
+) -> Result<(), LinkError> {
+    if ours.is_foreign(theirs) {
+        let error = format!("ERR that shard '{}' belongs to another cluster", theirs.name);
+        return Err(LinkError::Refused(error));
+    }
+    let own = ours.own().incarnation.cluster;
+    ours.displaced(theirs).into_iter().try_for_each(|record| check_gone(local, record, own))
+}
+
 /// Changes nothing at the other end.
 pub(super) fn ask(link: &mut Link, own: ClusterId) -> Result<Seed, LinkError> {
-    let cluster = cluster_at(link)?;
-    if cluster == Some(own) {
-        return Ok(Seed::Own);
-    }
-    let is_marked = cluster.is_some_and(is_marked_as_shard);
+    let cluster = match cluster_at(link)? {
+        Some(cluster) if cluster == own => return Ok(Seed::Own),
+        Some(cluster) => cluster,
+        None => return Err(link.fail("it is not in a cluster yet")),
+    };
+    let is_marked = is_marked_as_shard(cluster);
     Ok(match link.state() {
-        Ok(Some(shard)) => Seed::Shard(Box::new(shard)),
-        Ok(None) if is_marked => Seed::Enrolling,
-        Ok(None) => Seed::Unsharded,
+        Ok(Some(shard)) if !shard.is_discovering() => Seed::Shard(Box::new(shard)),
+        Ok(Some(shard)) if shard.view().has_map() => {
+            Seed::Busy(cluster, format!("shard '{}' is being recovered", shard.name()))
+        }
+        Ok(None) if !is_marked => Seed::Unsharded,
+        Ok(_) => Seed::Enrolling(cluster),
         // Its level is too low.
         Err(LinkError::Refused(error)) if !is_marked && error.starts_with("ERR") => Seed::Unsharded,
+        Err(LinkError::Failed(error)) => Seed::Busy(cluster, error),
         Err(error) => return Err(error),
     })
 }

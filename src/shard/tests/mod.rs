@@ -1,6 +1,7 @@
 //! One test for each rule of the specification. `tests/shard_model` combines them.
 
 mod bounds;
+mod discovery;
 mod membership;
 mod migration;
 

@@ -8,8 +8,8 @@ mod unit;
 pub use self::bus::view_digest;
 use super::{CommandSpec, Context, Docs, EngineHandler, Flags, Handler, Keys};
 use crate::engine::error::CommandError;
-use crate::level::Level;
-use crate::shard::{self, Enrollment, Incarnation, Refusal, Request};
+use crate::level::{Feature, Level};
+use crate::shard::{self, Refusal, Request};
 
 type Result = std::result::Result<(), CommandError>;
 
@@ -24,6 +24,9 @@ fn apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let request: Request = shard::decode(arguments[0])?;
     if matches!(request, Request::Enroll(_)) && context.sharding.shard().is_none() {
         check_first_enrollment(context)?;
+    }
+    if let Request::Learn { view, to: Some(to) } = &request {
+        context.sharding.note_call(view, *to);
     }
     context.change_shard(|state| shard::apply(state, &request))?;
     let shard = context.sharding.shard().ok_or(Refusal::NotSharded)?;
@@ -52,10 +55,9 @@ fn check_first_enrollment(context: &Context<'_>) -> Result {
 fn recover(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let digits = str::from_utf8(arguments[0]).ok();
     let cluster = digits.and_then(|digits| u128::from_str_radix(digits, 16).ok());
-    let incarnation = Incarnation { number: 0, cluster: cluster.ok_or(CommandError::Syntax)? };
-    let own = context.sharding.shard().ok_or(Refusal::NotSharded)?.view().own();
-    let (name, initial_slots) = (own.name.clone(), own.initial_slots.clone());
-    let how = Enrollment { name, incarnation, initial_slots, expected: vec![], has_seeds: false };
+    let cluster = cluster.ok_or(CommandError::Syntax)?;
+    let shard = context.sharding.shard().ok_or(Refusal::NotSharded)?;
+    let how = shard.recovery(cluster, context.level.has(Feature::RecoveryAsksSeeds));
     context.change_shard(|state| shard::apply(state, &Request::Enroll(how)))?;
     context.reply.ok();
     Ok(())

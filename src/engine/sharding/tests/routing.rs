@@ -140,6 +140,9 @@ fn a_recovered_shard_serves_only_after_it_has_joined_again() {
         Incarnation { number: 2, cluster: 0xf00 }
     );
     shards.gossip();
+    expect(&mut shards.a, &[("GET b", DOWN)]);
+    apply(&mut shards.a, &Request::Describe(Details { users: 1, ..Details::default() }));
+    shards.gossip();
     expect(&mut shards.a, &[("GET b", "$1|1|")]);
 }
 

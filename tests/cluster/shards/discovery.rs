@@ -1,0 +1,94 @@
+//! A slot has one owner, whatever the command lines say.
+
+use support::client::Value;
+use support::cluster::{Node, start_node};
+use support::process::{free_ports, is_free};
+use support::shards::{Shards, slot_of};
+use support::wait::{self, LONG};
+
+fn wait_for_log(node: &Node, text: &str) {
+    wait::until_true(text, LONG, || node.log().contains(text));
+}
+
+/// Starts a shard of one node.
+fn start(port: u16, name: &str, initial: &str, seeds: &[u16]) -> Node {
+    wait::until_true("a free port", LONG, || is_free(port));
+    let seeds: Vec<_> = seeds.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+    let options = format!(
+        "--layout folded --peers 127.0.0.1:{port} --shard {name} --initial-shards {initial} \
+         --shard-seeds {}",
+        seeds.join(",")
+    );
+    Node::new(port, start_node(port, &options))
+}
+
+/// Moves a key of the first shard to an added one, and kills both initial shards. Returns the
+/// command that reads the key.
+fn lose_initial_shards(added_nodes: u16) -> (Shards, String) {
+    let mut shards = Shards::start(2, 1);
+    let (key, added) = (shards.key_in(0), shards.add(added_nodes));
+    let (slot, get) = (slot_of(&key), format!("GET {key}"));
+    let [mut source, mut target] = [0, added].map(|shard| shards.shards[shard].client(0));
+    assert_eq!(source.call(&format!("SET {key} v")), Value::ok());
+    let id = target.info("run_id").unwrap();
+    wait::until_true("the migration", LONG, || {
+        source.call(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {id}"));
+        target.call(&get) == Value::bulk("v")
+    });
+    (0..2).for_each(|shard| shards.kill_shard(shard));
+    (shards, get)
+}
+
+#[test]
+fn restarted_shards_are_found_by_a_survivor_that_no_option_names() {
+    let (mut shards, get) = lose_initial_shards(1);
+    shards.restart_shard(0);
+    wait_for_log(&shards.shards[0].nodes[0], "enrolled as shard");
+    shards.restart_shard(1);
+    shards.wait_until_ready();
+    assert!(shards.shards[0].client(0).call(&get).text().starts_with("MOVED"));
+    assert_eq!(shards.client().call(&get), Value::bulk("v"));
+}
+
+#[test]
+fn restarted_shards_wait_for_a_seed_that_has_lost_its_majority() {
+    let (mut shards, get) = lose_initial_shards(2);
+    shards.shards[2].nodes[1].kill();
+    let (port, survivor) = (free_ports(2), &shards.shards[2].nodes[0]);
+    let first = start(port, "1", "1,2", &[port + 1]);
+    let second = start(port + 1, "2", "1,2", &[port, survivor.port]);
+    wait_for_log(&first, "enrolled as shard");
+    wait_for_log(&second, "waiting for a node of another shard");
+    wait::until_true("a recovery", LONG, || {
+        let field = |name| survivor.info(name).unwrap_or_default();
+        let (cluster, last) = (field("raft_dbid"), field("raft_last_log_id"));
+        let recover = format!("RAFT.CLUSTER FORCE-RECOVER {cluster} {last} ACCEPT-DATA-LOSS");
+        survivor.client().call(&recover).text().starts_with("OK")
+    });
+    for node in [&first, survivor] {
+        node.wait_ready();
+    }
+    assert!(first.client().call(&get).text().starts_with("MOVED"));
+    assert_eq!(survivor.client().call(&get), Value::bulk("v"));
+}
+
+#[test]
+fn a_new_cluster_that_reuses_an_address_stays_separate() {
+    let mut old = Shards::start(3, 1);
+    let keys = [0, 2].map(|shard| old.key_in(shard));
+    for key in &keys {
+        assert_eq!(old.client().call(&format!("SET {key} old")), Value::ok());
+    }
+    old.kill_shard(1);
+    let ports = [free_ports(1), old.ports(1)[0], free_ports(1)];
+    let start = |shard: usize| start(ports[shard], &Shards::name(shard), "1,2,3", &ports[..2]);
+    let mut new = vec![start(0), start(1)];
+    wait_for_log(&old.shards[2].nodes[0], "a shard named '1' is already running");
+    new.push(start(2));
+    wait_for_log(&old.shards[2].nodes[0], "belongs to another cluster");
+    for (shard, key) in [0, 2].into_iter().zip(keys) {
+        new[shard].wait_ready();
+        assert_eq!(new[shard].client().call(&format!("GET {key}")), Value::Null);
+        assert_eq!(old.shards[shard].client(0).call(&format!("GET {key}")), Value::bulk("old"));
+    }
+}
