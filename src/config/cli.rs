@@ -104,6 +104,11 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Command, CliEr
     let command = short_help::adapt(command(), &mut arguments);
     let matches = command.try_get_matches_from(arguments).map_err(|e| usage_error(&e, help))?;
     match matches.subcommand() {
+        Some(("node", matches)) if loads_several_files(matches) => {
+            let message = "--load names several files, but a node loads only one; to restore \
+                           shards, start one for each file";
+            Err(CliError::Usage { message: message.to_owned(), help })
+        }
         Some(("node", matches)) if matches.get_flag("dry-run") => {
             Ok(Command::DryRun(Box::new(node(matches)?)))
         }
@@ -258,7 +263,8 @@ fn option((_, directive): (usize, &'static Directive)) -> Arg {
             help += &format!(" [{label}: {text}]");
         }
     }
-    arg.action(if directive.kind.adds_up() { ArgAction::Append } else { ArgAction::Set })
+    let keeps_all = directive.kind.adds_up() || directive.name == "load";
+    arg.action(if keeps_all { ArgAction::Append } else { ArgAction::Set })
         .allow_negative_numbers(true)
         .value_name(directive.kind.placeholder())
         .help(help)
@@ -280,6 +286,13 @@ fn overrides(
         }
     }
     values
+}
+
+/// If the last `--load` won, as with other options, the keys of the other files would be missing.
+fn loads_several_files(matches: &ArgMatches) -> bool {
+    let files = matches.get_many::<String>("load").into_iter().flatten();
+    let mut files = files.filter(|path| !path.is_empty());
+    files.next().is_some_and(|first| files.any(|path| path != first))
 }
 
 fn node(matches: &ArgMatches) -> Result<NodeConfig, ConfigError> {

@@ -181,6 +181,7 @@ mod tests {
     fn inconsistent_options_are_refused() {
         for (options, expected) in [
             ("--shard a", "--shard requires --initial-shards"),
+            ("--init --load a.rdb --load b.rdb", "--load names several files"),
             ("--shard a/b --shard-slots 1", "--shard 'a/b': a shard's name must"),
             ("--shard-seeds h:1", "--shard-seeds requires --shard"),
             ("--shard a --initial-shards a,b,a", "--initial-shards lists 'a' twice"),

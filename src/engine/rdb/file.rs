@@ -40,6 +40,9 @@ const PIECE_BYTES: usize = 1 << 20;
 /// of those members, with its type but without a footer.
 pub(super) const MEMBER_TTLS: &[u8] = b"mayfly-member-ttls";
 
+/// The auxiliary field in which a shard lists the slots that it owns, as in `--shard-slots`.
+pub(crate) const SHARD_SLOTS: &[u8] = b"mayfly-shard-slots";
+
 /// The first version whose files end with a checksum.
 const VERSION_SUMMED: u16 = 5;
 

@@ -21,24 +21,35 @@ use crate::node::runtime::importing::Loading;
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::shared::{Ending, Shared};
 use crate::node::runtime::state::NodeState;
+use crate::node::sharding::Local;
+use crate::node::sharding::restore::Contents;
 use crate::sys;
 
 /// Starts a thread that loads the file.
 ///
 /// Precondition: this node has just bootstrapped its cluster and is not serving yet.
 pub fn begin_loading(shared: &Arc<Shared>, path: &str) {
+    begin(shared, path, None);
+}
+
+/// Like [`begin_loading`], for a new shard. It fails unless the file fits the shard's slots.
+pub(crate) fn begin_loading_shard(local: &Local, path: &str) {
+    begin(&local.shared, path, Some(local.clone()));
+}
+
+fn begin(shared: &Arc<Shared>, path: &str, shard: Option<Local>) {
     shared.importing.lock().loading = Loading::InProgress;
     let (own, own_path) = (Arc::clone(shared), path.to_owned());
-    let work = move || run(&own, &own_path);
+    let work = move || run(&own, &own_path, shard.as_ref());
     if let Err(error) = sys::spawn("load", work) {
         shared.end(Ending::NotLoaded(format!("{path}: {error}")));
     }
 }
 
-fn run(shared: &Arc<Shared>, path: &str) {
+fn run(shared: &Arc<Shared>, path: &str, shard: Option<&Local>) {
     log::info!("loading {path}");
     while shared.state() == NodeState::Joining {
-        match attempt(shared, path) {
+        match attempt(shared, path, shard) {
             Ok(()) => {
                 log::info!("{path} is loaded");
                 shared.importing.lock().loading = Loading::Done;
@@ -53,7 +64,7 @@ fn run(shared: &Arc<Shared>, path: &str) {
     }
 }
 
-fn attempt(shared: &Arc<Shared>, path: &str) -> Result<(), SessionError> {
+fn attempt(shared: &Arc<Shared>, path: &str, shard: Option<&Local>) -> Result<(), SessionError> {
     if !shared.apply.has_cluster_settings.load(Ordering::Acquire) {
         return Err(SessionError::Over);
     }
@@ -62,8 +73,10 @@ fn attempt(shared: &Arc<Shared>, path: &str) -> Result<(), SessionError> {
     let mut file = OpenFile(BufReader::new(File::open(path).map_err(unreadable)?));
     change(shared, &[b"FOLLOW", b"file", b"0", b"", b""], Import::is_active)?;
     let (mut proposer, _) = Proposer::begin(shared)?;
-    load::replace_data(&mut proposer, &mut file)?;
+    let mut contents = Contents::default();
+    load::replace_data(&mut proposer, &mut file, |item| contents.note(item))?;
     proposer.settle(&mut Idle)?;
+    shard.map_or(Ok(()), |local| contents.check(local)).map_err(SessionError::Failed)?;
     change(shared, &[b"STOP"], |import| !import.is_active())
 }
 

@@ -39,7 +39,7 @@ pub fn run(
     if let End::Length(length) = &end {
         transfer.total_bytes.store(*length, Ordering::Relaxed);
     }
-    let database = replace_data(proposer, link)?;
+    let database = replace_data(proposer, link, |_| {})?;
     let read = transfer.read_bytes.load(Ordering::Relaxed);
     match end {
         End::Length(length) if length != read => {
@@ -71,6 +71,7 @@ pub fn run(
 pub fn replace_data(
     proposer: &mut Proposer,
     feed: &mut (impl Feed<Error = SessionError> + Periodic),
+    mut inspect: impl FnMut(&Item),
 ) -> Result<u8, SessionError> {
     let mut loader = Loader::new(proposer);
     // These are proposed together with the first keys, so a snapshot that is rejected earlier
@@ -86,6 +87,7 @@ pub fn replace_data(
             error => SessionError::Failed(error.to_string()),
         })?;
         let is_last = item == Item::End;
+        inspect(&item);
         loader.take(item)?;
         if is_last || loader.is_full() {
             loader.flush(*reader.feed_mut())?;

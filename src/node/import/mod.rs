@@ -46,6 +46,7 @@ use crate::node::runtime::shared::Shared;
 use crate::sys;
 
 pub use file::begin_loading;
+pub(crate) use file::begin_loading_shard;
 
 /// How often the thread checks whether this node leads, and whether its session is over.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

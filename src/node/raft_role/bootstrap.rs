@@ -20,6 +20,7 @@ use crate::node::runtime::contact::Credentials;
 use crate::node::runtime::mailbox::Admission;
 use crate::node::runtime::shared::{Ending, Shared};
 use crate::node::runtime::state::NodeState;
+use crate::node::sharding::Local;
 use crate::numbers::{ClusterId, Index, MemberId, Millis};
 use crate::raft::Raft;
 use crate::raft::types::Member;
@@ -169,6 +170,10 @@ impl RaftRole {
         log::info!("created cluster {cluster:032x}");
         match self.live.shared().get("load").as_str() {
             "" => {}
+            path if self.shared.bus.options.is_some() => {
+                let (shared, settings) = (Arc::clone(&self.shared), self.live.to_shared());
+                import::begin_loading_shard(&Local { shared, settings }, path);
+            }
             path => import::begin_loading(&self.shared, path),
         }
         for admin in admins {

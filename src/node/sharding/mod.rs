@@ -20,6 +20,7 @@ mod enrollment;
 pub mod link;
 pub mod migration;
 mod peer;
+pub(crate) mod restore;
 mod seeds;
 pub mod strays;
 mod survey;

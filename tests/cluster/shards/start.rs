@@ -138,6 +138,31 @@ fn each_shard_keeps_its_part_of_one_backup() {
 }
 
 #[test]
+fn a_backup_is_restored_only_into_its_own_slots() {
+    let file = format!("{}/{}.rdb", env!("CARGO_TARGET_TMPDIR"), unique_name("shards"));
+    let mut shards = Shards::start(2, 1);
+    assert_eq!(shards.client().call("SET a 1"), Value::ok());
+    let backup = format!("-p {} --rdb {file}", shards.ports(1)[0]);
+    assert!(run_tool("redis-cli", &backup).0);
+
+    let port = free_ports(1);
+    let options =
+        format!("--layout folded --init-now --load {file} --shard x --initial-shards x,y");
+    let mut node = Node::new(port, start_node(port, &options));
+    assert!(!node.wait("a refusal").success());
+    for text in ["would own 0-8191 and drop 1 keys", "--shard-slots 8192-16383"] {
+        assert!(node.log().contains(text), "{}", node.log());
+    }
+
+    // The map of a running cluster outranks the options.
+    shards.options = format!("--load {file} --shard-slots 0");
+    shards.restart_shard(1);
+    shards.wait_until_ready();
+    assert_eq!(shards.client().call("GET a"), Value::bulk("1"));
+    std::fs::remove_file(file).unwrap();
+}
+
+#[test]
 fn a_second_cluster_waits_while_a_shard_of_its_name_runs() {
     let mut shards = Shards::start(2, 1);
     let key = shards.key_in(1);

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use super::{Position, Writer};
 use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
-use crate::engine::rdb::file::{MEMBER_TTLS, PART_BYTES, opcode};
+use crate::engine::rdb::file::{MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, opcode};
 use crate::engine::rdb::{VERSION, VERSION_EXPIRING, VERSION_VALKEY, crc64, kind};
 use crate::engine::resume;
 use crate::engine::script::for_redis;
@@ -48,6 +48,7 @@ impl FileWriter {
     /// Starts a file with the function libraries and, if requested, the keys. It uses the oldest
     /// RDB version that can represent them. Precondition: `engine` is between two log entries.
     pub fn begin(engine: &mut Engine, form: FieldDeadlines, with_keys: bool) -> Self {
+        let slots = engine.sharding.shard().map(|_| engine.sharding.slots().owned());
         let Replicated { keyspace, scripts, .. } = &mut **engine;
         let expires = with_keys && keyspace.has_field_deadlines();
         let magic = match form {
@@ -60,6 +61,11 @@ impl FileWriter {
         out.byte(opcode::AUX);
         out.string(b"ctime");
         out.string((keyspace.clock_ms() / 1000).to_string().as_bytes());
+        if let Some(slots) = slots.filter(|slots| with_keys && !slots.is_empty()) {
+            out.byte(opcode::AUX);
+            out.string(SHARD_SLOTS);
+            out.string(slots.to_string().as_bytes());
+        }
         for library in scripts.libraries.iter() {
             out.byte(opcode::FUNCTION);
             out.string(&for_redis(&library.code));

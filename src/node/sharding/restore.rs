@@ -1,0 +1,129 @@
+//! Checks that a file of `--load` fits the shard, which will delete the keys of all other slots.
+//!
+//! The check runs before the node admits a member, so no other leader can skip it.
+
+use super::{Local, seeds};
+use crate::engine::rdb::file::{Item, SHARD_SLOTS};
+use crate::engine::slot::key_slot;
+use crate::shard::{SLOT_COUNT, SlotSet};
+
+/// A run of empty slots that is less likely than this shows that a file has only some slots.
+const GAP_PROBABILITY_MIN: f64 = 1e-9;
+
+/// The slots of a file.
+pub(crate) struct Contents {
+    /// The slots of the shard that wrote the file, if it says so.
+    recorded: Option<SlotSet>,
+    /// The number of keys in each slot.
+    keys: Vec<u64>,
+}
+
+impl Default for Contents {
+    fn default() -> Self {
+        Self { recorded: None, keys: vec![0; usize::from(SLOT_COUNT)] }
+    }
+}
+
+impl Contents {
+    pub fn note(&mut self, item: &Item) {
+        match item {
+            Item::Aux { name, value } if name == SHARD_SLOTS => {
+                self.recorded = str::from_utf8(value).ok().and_then(|text| text.parse().ok());
+            }
+            Item::Part(part) if !part.goes_on => self.keys[usize::from(key_slot(&part.key))] += 1,
+            _ => {}
+        }
+    }
+
+    /// Fails if the restored cluster would lack keys. Otherwise logs how many this shard drops.
+    pub fn check(&self, local: &Local) -> Result<(), String> {
+        let Some(options) = &local.shared.bus.options else { return Ok(()) };
+        let addresses: Vec<_> = options.seeds.iter().map(ToString::to_string).collect();
+        let states = seeds::for_each(local, &addresses, |local, seed| local.link_to(seed).state());
+        let member = states.into_iter().flatten().flatten().find(|it| it.view().has_joined);
+        let map = member.map(|it| it.view().map.clone()).unwrap_or_default();
+        let previous = map.slots_of(&options.name);
+        let owned = previous.union(&options.initial_slots.intersection(&map.unclaimed()));
+        // If one lost shard returns, the slots that it gave away have newer keys elsewhere.
+        if previous.is_empty() {
+            let is_chosen = !local.settings.get("shard-slots").is_empty()
+                || local.settings.get("raft.sharding") == "yes";
+            self.check_fit(&owned, is_chosen)?;
+        }
+        if let dropped @ 1.. = self.keys_outside(&owned) {
+            log::warn!(
+                "dropping {dropped} keys of the file that are outside this shard's slots \
+                 ({owned}); the other shards must have them, or load the same file"
+            );
+        }
+        Ok(())
+    }
+
+    /// `is_chosen` says that the operator has listed the slots, perhaps to split the file.
+    fn check_fit(&self, owned: &SlotSet, is_chosen: bool) -> Result<(), String> {
+        let dropped = self.keys_outside(owned);
+        let is_split = |slots| !owned.is_empty() && owned.without(slots).is_empty();
+        let (origin, remedy) = match &self.recorded {
+            Some(slots) if slots == owned || *slots == SlotSet::all() => return Ok(()),
+            Some(slots) if is_chosen && (dropped == 0 || is_split(slots)) => return Ok(()),
+            Some(slots) => (format!("the slots {slots}"), format!("here --shard-slots {slots}")),
+            None if dropped == 0 || is_chosen && !owned.is_empty() || !self.has_gap() => {
+                return Ok(());
+            }
+            None => ("only some slots".to_owned(), "with --shard-slots".to_owned()),
+        };
+        let owned = if owned.is_empty() { "none".to_owned() } else { owned.to_string() };
+        let loss = match dropped {
+            0 => "lack the keys of the others".to_owned(),
+            _ => format!("drop {dropped} keys"),
+        };
+        Err(format!(
+            "it is a backup of {origin}, but this shard would own {owned} and {loss}; start one \
+             shard for each backup, list all in --initial-shards, and give each the slots of its \
+             backup, {remedy}"
+        ))
+    }
+
+    fn keys_outside(&self, slots: &SlotSet) -> u64 {
+        slots.complement().iter().map(|slot| self.keys[usize::from(slot)]).sum()
+    }
+
+    /// Recognizes a shard's backup that does not record its slots, such as one of Redis Cluster.
+    fn has_gap(&self) -> bool {
+        let used = self.keys.iter().filter(|keys| **keys > 0).count() as f64;
+        let gap = self.keys.split(|keys| *keys > 0).map(<[u64]>::len).max().unwrap_or(0) as f64;
+        (used + 1.0) * (1.0 - gap / f64::from(SLOT_COUNT)).powf(used) < GAP_PROBABILITY_MIN
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_fits_unless_the_cluster_would_lack_keys() {
+        for (slots, is_recorded, owned, is_chosen, fits) in [
+            ("0-8191", true, "0-8191", false, true),
+            ("0-16383", true, "0-8191", false, true),
+            ("0-8191", true, "0-5460", false, false),
+            ("0-8191", true, "0-5460", true, true),
+            ("0-5460", true, "0-8191", false, false),
+            ("0-5460", true, "0-8191", true, true),
+            ("0-8191", true, "5461-10922", true, false),
+            ("0-8191", true, "", true, false),
+            ("0-16383", false, "0-8191", false, true),
+            ("0-8191", false, "0-8191", false, true),
+            ("0-8191", false, "0-5460", false, false),
+            ("0-8191", false, "0-5460", true, true),
+        ] {
+            let slots: SlotSet = slots.parse().unwrap();
+            let recorded = is_recorded.then(|| slots.clone());
+            let mut contents = Contents { recorded, ..Contents::default() };
+            let used = (0..300).map(|number| key_slot(format!("key:{number}").as_bytes()));
+            used.filter(|it| slots.contains(*it))
+                .for_each(|it| contents.keys[usize::from(it)] += 1);
+            let result = contents.check_fit(&owned.parse().unwrap(), is_chosen);
+            assert_eq!(result.is_ok(), fits, "{slots} into {owned}: {result:?}");
+        }
+    }
+}
