@@ -185,8 +185,6 @@ pub enum Feature {
     Redis8,
     /// Subscriber counts are replicated, and commands can reach the clients of other nodes.
     ClusterClients,
-    /// After a forced recovery, a shard asks its seeds for shards that the survivor never knew.
-    RecoveryAsksSeeds,
     /// A cluster can be a shard, which serves only some hash slots.
     Sharding,
     /// Scripts get the results that they rely on in Redis: TIME advances in microseconds, a SCAN
@@ -198,6 +196,8 @@ pub enum Feature {
     Rdb15,
     /// ACL rules can name commands and categories of Redis and Valkey that Mayfly does not have.
     ForeignAclRules,
+    /// After a forced recovery, a shard asks its seeds for shards that the survivor never knew.
+    RecoveryAsksSeeds,
 }
 
 /// The announcement channel for the cluster level.
@@ -322,10 +322,9 @@ impl Feature {
             Self::MemberExpiry | Self::PatternDeletes => Level(4),
             Self::ReadLeases | Self::EarlyCommit | Self::CompactFrames => Level(4),
             Self::LearnedAddresses => Level(4),
-            Self::RecoveryAsksSeeds => Level(5),
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
             Self::ScriptResults | Self::SecretHashSeed => Level(5),
-            Self::Rdb15 | Self::ForeignAclRules => Level(5),
+            Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
         }
     }
 }

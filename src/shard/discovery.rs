@@ -1,5 +1,5 @@
 //! Which shards belong together. A leader follows these rules before it lets two views meet, since
-//! the state machine cannot tell a shard's successor from a stranger with the same name.
+//! the state machine cannot tell a shard's successor from an unrelated shard of the same name.
 
 use super::{Enrollment, Incarnation, Phase, Record, Shard, View};
 

@@ -68,7 +68,7 @@ pub struct Link {
     /// The nodes that have failed, and are therefore tried last. The latest is at the end.
     failed: Vec<String>,
     /// The last address at which another cluster has answered.
-    stranger: Option<String>,
+    reused_address: Option<String>,
 }
 
 struct Connection {
@@ -89,7 +89,7 @@ impl Link {
             traffic: None,
             connection: None,
             failed,
-            stranger: None,
+            reused_address: None,
         }
     }
 
@@ -159,8 +159,8 @@ impl Link {
         self.connection.as_ref().map_or(0, |it| it.in_flight)
     }
 
-    pub(super) fn take_stranger(&mut self) -> Option<String> {
-        self.stranger.take()
+    pub(super) fn take_reused_address(&mut self) -> Option<String> {
+        self.reused_address.take()
     }
 
     /// Gives up on a node whose reply makes no sense.
@@ -188,7 +188,7 @@ impl Link {
             return Err(LinkError::Refused(format!("NOAUTH {}", self.fail(&text))));
         }
         let is_undecided = UNDECIDED.iter().any(|code| text.starts_with(code));
-        // A stranger may have taken over the address of one of the shard's nodes.
+        // A reused_address may have taken over the address of one of the shard's nodes.
         let is_stranger = matches!(self.target, Target::Shard(_))
             && (text == Refusal::NotSharded.to_string() || text.starts_with("ERR unknown command"));
         match is_not_run(&text) || is_undecided || is_stranger {
@@ -211,7 +211,7 @@ impl Link {
     pub(super) fn fail(&mut self, reason: &str) -> LinkError {
         let address = self.connection.take().map(|it| it.address).unwrap_or_default();
         if [Refusal::NotSharded, Refusal::WrongCluster].iter().any(|it| it.to_string() == reason) {
-            self.stranger = Some(address.clone());
+            self.reused_address = Some(address.clone());
         }
         LinkError::Failed(self.note_failure(address, reason))
     }

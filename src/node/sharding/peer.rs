@@ -106,7 +106,8 @@ impl Worker {
             if std::mem::replace(&mut seen, news) != news || probe_at <= Instant::now() {
                 let outcome = self.gossip();
                 may_forward = outcome.is_ok();
-                if let Some(address) = self.link.take_stranger().filter(|_| outcome.is_err()) {
+                if let Some(address) = self.link.take_reused_address().filter(|_| outcome.is_err())
+                {
                     // The next probe calls again.
                     let _ = survey::call(&self.local, &address, control.cluster);
                 }
