@@ -116,6 +116,14 @@ impl Ring {
         }
     }
 
+    /// Makes the next few passes receive only one buffer each (a few with epoll), where a multishot
+    /// receive could deliver megabytes at once.
+    pub(crate) fn pace(&mut self, connection: Connection) {
+        if self.live(connection).is_some_and(|it| !it.uring.switch_to_single(SINGLE_RECEIVES)) {
+            self.mark_dirty(connection.index);
+        }
+    }
+
     /// Dispatches a full buffer of plaintext, and then whatever direct receives have read ahead.
     pub(super) fn on_full_buffer(
         &mut self,

@@ -67,7 +67,10 @@ impl ReadAhead {
         client.backlog.push(bytes, &env.shared.net.backlog_bytes);
         let is_full = match client.reading {
             Reading::ToWindow => client.backlog.len() >= WINDOW_BYTES,
-            Reading::ToLimit => reached_limit(client, env).is_some(),
+            Reading::ToLimit => {
+                ring.pace(client.connection);
+                reached_limit(client, env).is_some()
+            }
             Reading::Stopped | Reading::ToEnd => false,
         };
         if is_full {
@@ -111,7 +114,10 @@ impl ReadAhead {
             }
             match reached_limit(client, env) {
                 _ if !is_stopped => {}
-                None => set_reading(ring, client, Reading::ToLimit, env),
+                None => {
+                    ring.pace(connection);
+                    set_reading(ring, client, Reading::ToLimit, env);
+                }
                 Some(_) if !is_stuck || stalled_ms < DEADLOCK_MS => {}
                 Some(Limit::Client) => disconnect(ring, client, Limit::Client, env),
                 Some(Limit::Node) => lacks_memory = true,
