@@ -4,7 +4,6 @@ It records each request under the reply of TIME, so requests with equal times wo
 """
 
 import redis
-
 from common import PORTS, Threads, expect, kill_the_leader, say
 
 LIMIT = 500

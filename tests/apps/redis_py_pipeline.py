@@ -1,7 +1,6 @@
 """Large pipelines with the default settings of redis-py, which sends everything before it reads."""
 
 import redis
-
 from common import PORTS, expect, kill_the_leader, say
 
 PAGE = b"v" * 10_000

@@ -178,3 +178,14 @@ fn every_test_that_the_table_of_failure_classes_names_exists() {
         assert!(exists, "there is no test {name}");
     }
 }
+
+/// Native code can break with a new C library, and its build script may need git or make. Before
+/// adding to this list, build on a current distribution that has only Rust and a C compiler.
+#[test]
+fn only_known_packages_build_native_code() {
+    let tools = ["cc", "cmake", "bindgen", "pkg-config"].map(|name| format!("\n \"{name}\","));
+    let packages = include_str!("../../Cargo.lock").split("[[package]]");
+    let native = packages.filter(|package| tools.iter().any(|tool| package.contains(tool)));
+    let names: Vec<_> = native.filter_map(|package| package.split('"').nth(1)).collect();
+    assert_eq!(names, ["libmimalloc-sys", "lua-src", "mayfly", "mlua-sys", "ring"]);
+}
