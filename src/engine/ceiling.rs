@@ -5,17 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use super::pools::Pools;
 use crate::limits::{
-    EVICTION_SLACK_BYTES, EVICTION_SLACK_SHARE, HEADROOM_BYTES_MIN, MEMORY_RESERVE_BYTES_MAX,
-    MEMORY_RESERVE_SHARE, NODE_BYTES, RING_BYTES,
+    EVICTION_SLACK_BYTES, EVICTION_SLACK_SHARE, HEADROOM_BYTES_MIN, NODE_BYTES, RING_BYTES,
 };
 use crate::numbers::MemberId;
-
-/// The resident memory that a node may need regardless of its data, not counting the log.
-const PROCESS_BYTES: u64 = 48 << 20;
-
-/// A cache gets at least this share of the limit, as a divisor.
-const CACHE_SHARE_MIN: u64 = 8;
 
 /// A voter's memory limit and memory pressure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -67,20 +61,10 @@ impl Ceiling {
     }
 
     /// The bound of a cache with this `maxmemory`, while no voter is under memory pressure.
-    ///
-    /// Without `maxmemory`, the process fits even when it is fragmented (25% overhead on the data)
-    /// and leaves two reserves: one for the log and writes in flight, and one for a snapshot and
-    /// client buffers. Reserves are capped but snapshots grow with the data, so it is also at most
-    /// two thirds of the limit. An explicit `maxmemory` is lowered only if the data alone would
-    /// take the reserves.
     pub fn cache_bytes(&self, maxmemory: Option<usize>) -> usize {
         let Some(limit) = self.bytes() else { return maxmemory.unwrap_or(usize::MAX) };
-        let usable = limit - 2 * reserve(limit);
-        let fitting = match maxmemory {
-            None => (usable.saturating_sub(PROCESS_BYTES) / 5 * 4).min(limit / 3 * 2),
-            Some(_) => usable.saturating_sub(EVICTION_SLACK_BYTES as u64),
-        };
-        (fitting.max(limit / CACHE_SHARE_MIN) as usize).min(maxmemory.unwrap_or(usize::MAX))
+        let pools = Pools::of(limit);
+        maxmemory.map_or(pools.cache() as usize, |bytes| bytes.min(pools.cache_max() as usize))
     }
 
     /// How far a cache may exceed `bound` while eviction catches up.
@@ -116,7 +100,7 @@ impl Ceiling {
 
 /// The memory that a node with this limit keeps free.
 pub fn reserve(limit_bytes: u64) -> u64 {
-    (limit_bytes / MEMORY_RESERVE_SHARE).min(MEMORY_RESERVE_BYTES_MAX)
+    Pools::of(limit_bytes).margin()
 }
 
 #[cfg(test)]

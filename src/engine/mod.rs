@@ -27,6 +27,7 @@ mod long_double;
 pub mod notifications;
 pub mod number;
 pub mod pending_writes;
+pub(crate) mod pools;
 pub mod prefetch;
 pub mod pubsub;
 pub mod quarantine;

@@ -40,6 +40,7 @@
 //! | | | | RDB 15 payloads |
 //! | | | | ACL rules for unsupported commands |
 //! | | | | a recovered shard asks its seeds |
+//! | | | | the account of chunked collections and of all other state, the memory backstop |
 //!
 //! # What needs a level
 //!
@@ -198,6 +199,12 @@ pub enum Feature {
     ForeignAclRules,
     /// After a forced recovery, a shard asks its seeds for shards that the survivor never knew.
     RecoveryAsksSeeds,
+    /// Large collections are accounted at the size that they have in chunks.
+    ChunkedCollections,
+    /// All replicated state counts towards the memory limits, whichever command adds to it.
+    CountedState,
+    /// While a voter is short of memory, all nodes refuse growth that they cannot evict for.
+    Backstop,
 }
 
 /// The announcement channel for the cluster level.
@@ -325,6 +332,7 @@ impl Feature {
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
             Self::ScriptResults | Self::SecretHashSeed => Level(5),
             Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
+            Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
         }
     }
 }

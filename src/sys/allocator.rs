@@ -1,9 +1,10 @@
-//! The global allocator: mimalloc, with a callback for large blocks.
+//! The global allocator: mimalloc, with a count of live bytes and a callback for large blocks.
 //!
 //! A block always has the size class of its length, which the memory account relies on. Left to
 //! itself, mimalloc pads aligned requests into the next class, and does not shrink a block by less
 //! than half.
 
+mod live;
 mod pages;
 
 use std::alloc::{GlobalAlloc, Layout};
@@ -12,6 +13,7 @@ use std::ptr;
 use libmimalloc_sys::{mi_good_size, mi_malloc, mi_realloc, mi_zalloc};
 use mimalloc::MiMalloc;
 
+pub use live::live_bytes;
 use pages::UNCOUNTED_BYTES_MAX;
 pub use pages::{CLASS_BYTES_MAX, SparsePages};
 
@@ -35,6 +37,7 @@ impl Allocator {
     #[inline(always)]
     fn allocating(&self, bytes: usize, allocate: impl FnOnce() -> *mut u8) -> *mut u8 {
         if bytes <= UNCOUNTED_BYTES_MAX {
+            live::add(bytes);
             return allocate();
         }
         if bytes >= LARGE_BYTES {
@@ -42,6 +45,7 @@ impl Allocator {
         }
         let block = allocate();
         if !block.is_null() {
+            live::add(bytes);
             pages::count(block.addr(), bytes, 1);
         }
         block
@@ -101,6 +105,7 @@ unsafe impl GlobalAlloc for Allocator {
     // SAFETY: as for the trait.
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        live::subtract(layout.size());
         // SAFETY: the caller guarantees that the block is live and comes from this allocator.
         unsafe { MiMalloc.dealloc(block, layout) };
         if layout.size() > UNCOUNTED_BYTES_MAX {
@@ -131,8 +136,11 @@ unsafe impl GlobalAlloc for Allocator {
                 false => MiMalloc.realloc(block, layout, new_size),
             }
         });
-        if size > UNCOUNTED_BYTES_MAX && !moved.is_null() {
-            self.on_freed(block.addr(), size);
+        if !moved.is_null() {
+            live::subtract(size);
+            if size > UNCOUNTED_BYTES_MAX {
+                self.on_freed(block.addr(), size);
+            }
         }
         moved
     }

@@ -4,8 +4,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value};
+use crate::engine::pools::Pool;
 use crate::node::host::process;
+use crate::node::memory::Ledger;
 use crate::node::stats::report::EngineReport;
+use crate::sys::allocator::live_bytes;
 
 /// The size of the data, and what the process takes beyond it.
 ///
@@ -90,7 +93,18 @@ pub fn fields(sources: &Sources<'_>) -> Fields {
     ]
     .into_iter()
     .chain(limits(sources))
+    .chain(pools(&sources.view.shared.ledger))
     .collect()
+}
+
+/// The use and size of each pool, and the live bytes that belong to none.
+fn pools(ledger: &Ledger) -> Fields {
+    let pool = |pool: Pool| {
+        let (name, size) = (format!("mem_pool_{}", pool.name()), ledger.pools().size(pool));
+        fields![(&name, ledger.used(pool)), (name + "_size", size)]
+    };
+    let totals = fields![("mem_live", live_bytes()), ("mem_unaccounted", ledger.unaccounted())];
+    Pool::ALL.into_iter().flat_map(pool).chain(totals).collect()
 }
 
 /// The memory limit, and the worst-case usage that the settings allow.

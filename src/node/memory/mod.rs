@@ -14,6 +14,8 @@
 //! 6. Defragmentation and purging keep the resident size close to the size of the data.
 
 mod data_cap;
+pub(super) mod gauge;
+mod ledger;
 pub(crate) mod limit;
 mod pressure;
 mod process;
@@ -23,6 +25,7 @@ mod trimmer;
 use std::path::Path;
 
 pub(super) use data_cap::DataCap;
+pub(crate) use ledger::{Charge, Ledger};
 pub use limit::{MemoryLimit, Source};
 pub use pressure::Pressure;
 pub use process::{ALLOCATOR, Allocator};

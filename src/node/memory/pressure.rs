@@ -1,7 +1,7 @@
 //! Detects that the node is about to run out of memory, early enough to evict keys or to refuse
 //! commands that need more. Otherwise the OOM killer would end the process and lose its data.
 
-use super::ResidentMemory;
+use super::gauge;
 use crate::engine::ceiling::reserve;
 use crate::limits::MEMORY_CHECK_MS;
 use crate::numbers::Millis;
@@ -15,7 +15,6 @@ pub struct Pressure {
     pub(super) limit: u64,
     /// Bytes in use at the last measurement.
     pub(super) last_taken: u64,
-    resident: ResidentMemory,
     next_look_ms: Millis,
     is_short: bool,
 }
@@ -31,7 +30,6 @@ impl Pressure {
             enough_below: short_above - reserve.min(short_above) / 4,
             limit,
             last_taken: 0,
-            resident: ResidentMemory::of_this_process(),
             next_look_ms: 0,
             is_short: false,
         }
@@ -65,7 +63,7 @@ impl Pressure {
 
     /// Resident bytes, excluding file-backed pages, which the kernel can reclaim by itself.
     pub fn taken(&self) -> Option<u64> {
-        self.resident.bytes()
+        Some(gauge::measure())
     }
 }
 

@@ -2,15 +2,12 @@
 //! gigabytes: bounds replies by the free memory, and purges the allocator around large blocks.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{LazyLock, Mutex};
-use std::time::{Duration, Instant};
 
-use super::Pressure;
+use super::gauge;
 use crate::engine::error::CommandError;
+use crate::engine::pools::Pools;
 use crate::engine::reply::{Reply, ReplyBound};
-use crate::limits::{
-    MEMORY_RESERVE_BYTES_MAX, REPLY_RESERVE_SHARE, REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES,
-};
+use crate::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
 use crate::sys;
 pub use crate::sys::allocator::Allocator;
 use crate::sys::allocator::LargeBlock;
@@ -18,10 +15,6 @@ use crate::sys::allocator::LargeBlock;
 pub const ALLOCATOR: Allocator = Allocator { on_large: purge_if_tight };
 
 pub const REPLY_BOUND: ReplyBound = ReplyBound::FreeMemory(can_allocate);
-
-/// The shortest time between two attempts to make room by purging the allocator, which can take
-/// milliseconds.
-const PURGE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The share of the limit, as a divisor, from which a block is worth a purge. A purge then costs
 /// about as much as filling the block.
@@ -34,11 +27,6 @@ pub fn set_process_limit(bytes: u64) {
     LIMIT_BYTES.store(bytes, Relaxed);
 }
 
-fn resident_bytes() -> u64 {
-    static GAUGE: LazyLock<Pressure> = LazyLock::new(|| Pressure::new(u64::MAX, 0));
-    GAUGE.taken().unwrap_or(0)
-}
-
 /// The allocator keeps freed memory for seconds and may place the next block elsewhere. Budgets
 /// count only live memory, so freed memory is purged once half of the limit is resident.
 #[cold]
@@ -48,28 +36,15 @@ fn purge_if_tight(event: LargeBlock) {
         LargeBlock::WillAllocate(bytes) => (bytes as u64, bytes as u64),
         LargeBlock::Freed(bytes) => (bytes as u64, 0),
     };
-    if bytes >= limit / PURGED_BLOCK_SHARE && resident_bytes().saturating_add(added) > limit / 2 {
+    if bytes >= limit / PURGED_BLOCK_SHARE && gauge::measure().saturating_add(added) > limit / 2 {
         sys::give_memory_back();
     }
 }
 
 fn can_allocate(bytes: usize) -> bool {
-    static LAST_PURGE: Mutex<Option<Instant>> = Mutex::new(None);
-    let limit = LIMIT_BYTES.load(Relaxed);
-    let usable = limit - (limit / REPLY_RESERVE_SHARE).min(MEMORY_RESERVE_BYTES_MAX);
-    let fits = || resident_bytes() + bytes as u64 <= usable;
-    if fits() {
-        return true;
-    }
-    // Resident memory includes what the allocator has kept for reuse.
-    if let Ok(mut last) = LAST_PURGE.try_lock()
-        && last.is_none_or(|last| last.elapsed() >= PURGE_INTERVAL)
-    {
-        sys::give_memory_back();
-        *last = Some(Instant::now());
-        return fits();
-    }
-    false
+    let usable = Pools::of(LIMIT_BYTES.load(Relaxed)).shed_above();
+    let fits = || gauge::measure() + bytes as u64 <= usable;
+    fits() || (gauge::purge() && fits())
 }
 
 /// Runs a command that the node answers itself, and replaces its reply by an error if that does not

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::Read;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use super::node_message::OtherMembers;
@@ -14,7 +14,7 @@ use super::state::{AtomicState, DIVERGED, JOINING, NO_LEADER, NodeEvent, NodeSta
 use super::status::{ApplyStatus, ClientCounters, ExitRequest, NetStatus, RaftStatus};
 use crate::level::Level;
 use crate::net::ring::Interface;
-use crate::node::memory::Memory;
+use crate::node::memory::{Ledger, Memory};
 use crate::node::stats::Observed;
 use crate::numbers::{Boot, Millis};
 use crate::raft::FreshNode;
@@ -68,6 +68,7 @@ pub struct Shared {
     ending: Mutex<Option<Ending>>,
     /// The memory limit of the process.
     pub memory: Memory,
+    pub(crate) ledger: Arc<Ledger>,
     pub clients: ClientCounters,
     pub observed: Observed,
     pub pause: Pause,
@@ -127,6 +128,7 @@ impl Shared {
             join_refusal: Mutex::default(),
             ending: Mutex::default(),
             memory: Memory::default(),
+            ledger: Ledger::new(u64::MAX),
             clients: ClientCounters::default(),
             pause: Pause::default(),
             other_members: OtherMembers::default(),
@@ -174,6 +176,7 @@ impl Shared {
     /// Sets the results of the system check, and the memory limit.
     pub fn on_machine(mut self, findings: Vec<&'static str>, memory: Memory) -> Self {
         (self.findings, self.memory) = (findings, memory);
+        self.ledger = Ledger::new(memory.limit.bytes);
         self
     }
 

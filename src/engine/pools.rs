@@ -1,0 +1,100 @@
+//! The division of a memory limit into pools, and every bound that follows from the limit.
+//!
+//! A node divides its own limit. Whatever decides the result of a log entry divides the cluster's
+//! [ceiling](super::ceiling) instead, and changing such a bound needs a new level.
+
+use crate::limits::{EVICTION_SLACK_BYTES, MEMORY_RESERVE_BYTES_MAX, MEMORY_RESERVE_SHARE};
+
+/// The resident memory that a node may need regardless of its data, not counting the log.
+const PROCESS_BYTES: u64 = 48 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pool {
+    /// Keys, and everything else in a snapshot.
+    State,
+    /// Input, queued transactions, output, subscriptions and tracking.
+    Clients,
+    /// The log, writes in flight, snapshots, migrations and Redis replicas.
+    Replication,
+    /// A request's working memory, Lua heaps and compiled scripts.
+    Scratch,
+    /// The process itself, socket buffers and recovery.
+    Reserve,
+}
+
+impl Pool {
+    pub const ALL: [Self; 5] =
+        [Self::State, Self::Clients, Self::Replication, Self::Scratch, Self::Reserve];
+
+    pub fn name(self) -> &'static str {
+        ["state", "clients", "replication", "scratch", "reserve"][self as usize]
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Pools {
+    limit: u64,
+}
+
+/// The sizes of the pools.
+impl Pools {
+    pub const fn of(limit: u64) -> Self {
+        Self { limit }
+    }
+
+    pub fn limit(self) -> u64 {
+        self.limit
+    }
+
+    /// The sizes add up to the limit.
+    pub fn size(self, pool: Pool) -> u64 {
+        // Fragmentation may add a quarter to the data.
+        let state = self.cache() + self.cache() / 4;
+        let eighth = (self.limit - state).saturating_sub(PROCESS_BYTES).max(self.margin()) / 8;
+        match pool {
+            Pool::State => state,
+            Pool::Clients | Pool::Scratch => 2 * eighth,
+            Pool::Replication => 3 * eighth,
+            Pool::Reserve => self.limit - state - 7 * eighth,
+        }
+    }
+
+    /// The free memory below which the data stops growing.
+    pub fn margin(self) -> u64 {
+        (self.limit / MEMORY_RESERVE_SHARE).min(MEMORY_RESERVE_BYTES_MAX)
+    }
+}
+
+/// Bounds within the state pool.
+impl Pools {
+    /// The size of a cache without `maxmemory`. It leaves two margins to the other pools. Margins
+    /// are capped but snapshots grow with the data, so it is also at most two thirds of the limit.
+    pub fn cache(self) -> u64 {
+        let usable = (self.limit - 2 * self.margin()).saturating_sub(PROCESS_BYTES);
+        (usable / 5 * 4).min(self.limit / 3 * 2).max(self.limit / 8)
+    }
+
+    /// The size to which a cache's `maxmemory` is lowered: the data alone would take the margins.
+    pub fn cache_max(self) -> u64 {
+        let usable = self.limit - 2 * self.margin();
+        usable.saturating_sub(EVICTION_SLACK_BYTES as u64).max(self.limit / 8)
+    }
+}
+
+/// Thresholds for the memory that the whole process uses, in ascending order.
+impl Pools {
+    /// Up to here, a pool may borrow what the others leave unused.
+    pub fn lend_below(self) -> u64 {
+        self.limit - self.margin() * 3 / 2
+    }
+
+    /// Above this, pools give back what they have borrowed.
+    pub fn reclaim_above(self) -> u64 {
+        self.limit - self.margin() * 11 / 8
+    }
+
+    /// Above this, pools shrink even if they are within their sizes.
+    pub fn shed_above(self) -> u64 {
+        self.limit - self.margin() / 2
+    }
+}

@@ -1,0 +1,48 @@
+//! The memory that the process uses, cheap enough to ask for between two commands.
+//!
+//! The kernel limits resident memory, which takes a system call to read. The allocator knows its
+//! live bytes at all times, but not the stacks, the fragmentation or the freed memory that it
+//! keeps. The gauge therefore adds the growth in live bytes to the latest resident size.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{LazyLock, Mutex};
+use std::time::{Duration, Instant};
+
+use super::ResidentMemory;
+use crate::sys;
+use crate::sys::allocator::live_bytes;
+
+/// The shortest time between two purges, each of which can take milliseconds.
+const PURGE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Resident bytes minus live bytes at the last measurement, wrapping. It can be negative, because a
+/// block becomes resident only as it is written.
+static OVERHEAD: AtomicU64 = AtomicU64::new(0);
+
+#[inline]
+pub(crate) fn in_use() -> u64 {
+    (live_bytes().wrapping_add(OVERHEAD.load(Relaxed)) as i64).max(0) as u64
+}
+
+/// Reads the resident size, and corrects the gauge by it. Without `/proc`, only live bytes count.
+pub(crate) fn measure() -> u64 {
+    static RESIDENT: LazyLock<ResidentMemory> = LazyLock::new(ResidentMemory::of_this_process);
+    let live = live_bytes();
+    let resident = RESIDENT.bytes().unwrap_or(live);
+    OVERHEAD.store(resident.wrapping_sub(live), Relaxed);
+    resident
+}
+
+/// Returns freed memory to the system and measures again, unless that has just been done.
+#[cold]
+pub(crate) fn purge() -> bool {
+    static LAST: Mutex<Option<Instant>> = Mutex::new(None);
+    let Ok(mut last) = LAST.try_lock() else { return false };
+    let is_due = last.is_none_or(|last| last.elapsed() >= PURGE_INTERVAL);
+    if is_due {
+        sys::give_memory_back();
+        measure();
+        *last = Some(Instant::now());
+    }
+    is_due
+}

@@ -1,0 +1,113 @@
+//! Who holds the node's memory, and how much more each [`Pool`] may take.
+//!
+//! Whatever can grow holds a [`Charge`]. A pool may exceed its size while the process has memory to
+//! spare, and must give back its [excess](Ledger::excess) when that ends. The answers depend on
+//! what the process really uses, so they hold even if some memory has no owner. They differ between
+//! nodes, and must never decide the result of a log entry.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use super::gauge;
+use crate::engine::pools::{Pool, Pools};
+use crate::sys::allocator::live_bytes;
+
+/// A pool keeps this share of its size under any pressure, as a divisor, so that an operator can
+/// still connect and take a backup.
+const KEPT_SHARE: usize = 8;
+
+#[derive(Debug)]
+pub(crate) struct Ledger {
+    pools: Pools,
+    used: [AtomicUsize; Pool::ALL.len()],
+    in_use: fn() -> u64,
+}
+
+impl Ledger {
+    pub fn new(limit: u64) -> Arc<Self> {
+        Self::with_gauge(limit, gauge::in_use)
+    }
+
+    /// `in_use` returns the memory that the process uses.
+    pub fn with_gauge(limit: u64, in_use: fn() -> u64) -> Arc<Self> {
+        Arc::new(Self { pools: Pools::of(limit), used: Default::default(), in_use })
+    }
+
+    pub fn pools(&self) -> Pools {
+        self.pools
+    }
+
+    /// An empty charge to `pool`.
+    pub fn charge(self: &Arc<Self>, pool: Pool) -> Charge {
+        Charge { ledger: Arc::clone(self), pool, bytes: 0 }
+    }
+
+    pub fn used(&self, pool: Pool) -> usize {
+        self.used[pool as usize].load(Relaxed)
+    }
+
+    /// The allocator's live bytes that no pool accounts for.
+    pub fn unaccounted(&self) -> u64 {
+        live_bytes().saturating_sub(Pool::ALL.into_iter().map(|it| self.used(it) as u64).sum())
+    }
+
+    /// The bytes that `pool` may still allocate.
+    pub fn room(&self, pool: Pool) -> usize {
+        self.allowance(pool, self.pools.lend_below()).saturating_sub(self.used(pool))
+    }
+
+    /// Whether `pool` may allocate `bytes`, if necessary after returning freed memory to the
+    /// system.
+    pub fn admits(&self, pool: Pool, bytes: usize) -> bool {
+        bytes <= self.room(pool) || (gauge::purge() && bytes <= self.room(pool))
+    }
+
+    /// The bytes that `pool` must free now.
+    pub fn excess(&self, pool: Pool) -> usize {
+        let excess =
+            || self.used(pool).saturating_sub(self.allowance(pool, self.pools.reclaim_above()));
+        match excess() {
+            1.. if gauge::purge() => excess(),
+            bytes => bytes,
+        }
+    }
+
+    /// What `pool` may hold, if it may borrow until the process uses `borrow_below`.
+    fn allowance(&self, pool: Pool, borrow_below: u64) -> usize {
+        let others = (self.in_use)().saturating_sub(self.used(pool) as u64);
+        let left_below = |threshold: u64| threshold.saturating_sub(others) as usize;
+        let size = self.pools.size(pool) as usize;
+        left_below(self.pools.shed_above())
+            .clamp(size / KEPT_SHARE, size)
+            .max(left_below(borrow_below))
+    }
+}
+
+/// Bytes that count towards a pool until the charge is dropped. Each change is an atomic operation
+/// on a shared counter, so hot paths keep a sum of their own and set it once per pass.
+#[derive(Debug)]
+pub(crate) struct Charge {
+    ledger: Arc<Ledger>,
+    pool: Pool,
+    bytes: usize,
+}
+
+impl Charge {
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    #[inline]
+    pub fn set(&mut self, bytes: usize) {
+        if bytes != self.bytes {
+            self.ledger.used[self.pool as usize].fetch_add(bytes.wrapping_sub(self.bytes), Relaxed);
+            self.bytes = bytes;
+        }
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
