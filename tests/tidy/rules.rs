@@ -68,6 +68,10 @@ const IMPURE: [&str; 26] = [
 /// Exceptions for the tests of pure modules, since no result depends on the order of these.
 const PURE_ENOUGH_FOR_TESTS: [&str; 4] = ["RandomState", "DefaultHasher", "HashMap", "HashSet"];
 
+/// A lock that belongs to one engine and is never contended. It stands in for a `RefCell`, with
+/// which an engine could not move between threads.
+const PURE_LOCK: (&str, &str) = ("src/engine/types/chunk.rs", "Mutex");
+
 /// The places that may have `unsafe` code.
 pub const UNSAFE_ALLOWED: [&str; 4] =
     ["src/net/ring/", "src/sys.rs", "src/sys/", "src/build/lua.rs"];
@@ -359,7 +363,9 @@ fn check_layers(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, St
     for (number, line) in source.code.iter().enumerate() {
         if is_pure {
             let is_test = file.is_test(number);
-            let is_allowed = |name: &str| is_test && PURE_ENOUGH_FOR_TESTS.contains(&name);
+            let is_allowed = |name: &str| {
+                is_test && PURE_ENOUGH_FOR_TESTS.contains(&name) || (file.path, name) == PURE_LOCK
+            };
             for name in IMPURE.iter().filter(|name| !is_allowed(name)) {
                 if has_word(line, name) {
                     add(number, format!("{name} in a pure module"));

@@ -4,6 +4,8 @@
 
 pub mod bitmap;
 mod capacity;
+pub(super) mod chunk;
+mod chunked_map;
 mod deadlines;
 pub mod expiring;
 pub mod geo;
