@@ -58,6 +58,7 @@ use self::sharding::ShardWatch;
 use self::silent_members::{SilentMembers, skip_blocked_clients};
 use self::upgrade::Upgrade;
 use self::usage::UsageExchange;
+use crate::engine::pools::Pool;
 use crate::level::Feature;
 use crate::limits::{APPLY_LAG_MAX, TICK_MS};
 use crate::logging;
@@ -67,7 +68,7 @@ use crate::net::ring::Ring;
 use crate::node::bootstrap::inbound_peers::InboundPeers;
 use crate::node::bootstrap::{Bootstrap, Event};
 use crate::node::lifecycle::readiness::Readiness;
-use crate::node::memory::Pressure;
+use crate::node::memory::{Charge, Pressure};
 use crate::node::recovery::{Outcome, Recovery};
 use crate::node::runtime::admin::{Admin, Answers, Awaited};
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, Run, ToApply, ToNet, ToRaft};
@@ -127,6 +128,7 @@ pub struct RaftRole {
     forwarder: Forwarder,
     departures: Departures,
     usage: UsageExchange,
+    log_charge: Charge,
 }
 
 impl RaftRole {
@@ -180,6 +182,7 @@ impl RaftRole {
             forwarder: Forwarder::default(),
             departures: Departures::default(),
             usage: UsageExchange::default(),
+            log_charge: shared.ledger.charge(Pool::Replication),
             shared,
         }
     }
@@ -236,6 +239,7 @@ impl RaftRole {
             self.replica_waits.poll(&member.raft, &self.answers, &self.live, now_ms);
             let timeout_ms = self.settings.raft.election_timeout_ms;
             worked |= member.send_snapshots(ring, &self.apply, timeout_ms, now_ms);
+            self.log_charge.set(member.raft.log_bytes());
         }
         if self.is_stopping && !self.leads_other_voters() {
             self.shared.report(NodeEvent::HandoverEnded);
