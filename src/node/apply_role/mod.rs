@@ -76,7 +76,7 @@ use crate::node::stats::latency::{EXPIRE_CYCLE, SNAPSHOT_INSTALL};
 use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::numbers::{MemberId, Seq, Stream, Term};
 use crate::raft::types::EntryBody;
-use crate::raft::{Committed, GivenUp, Now, ReadReady};
+use crate::raft::{Committed, Now, ReadReady};
 use crate::signals;
 
 /// Redis's error for clients that are blocked when their server becomes a replica.
@@ -286,8 +286,8 @@ impl ApplyRole {
 
     /// Carries out a run: everything that Raft decided in one iteration of its event loop.
     fn on_run(&mut self, run: Run) {
-        for GivenUp { stream, ticket, reason } in run.given_up {
-            self.responder.queues[usize::from(stream)].decide(ticket, Verdict::Aborted(reason));
+        if !run.given_up.is_empty() {
+            self.responder.on_given_up(run.given_up);
         }
         self.machine.engine.inbox.member = MemberId(self.shared.raft.member.load(Relaxed));
         for committed in run.committed {
@@ -415,11 +415,13 @@ impl ApplyRole {
         }
     }
 
-    /// Unanswered passes stay queued. Reads whose index the snapshot covers run against it, and the
-    /// raft role's next run aborts the writes that it covers.
+    /// Unanswered passes stay queued. Reads whose index the snapshot covers run against it, unless
+    /// it may include a later write of their client. The raft role's next run aborts the writes
+    /// that it covers.
     fn install_snapshot(&mut self, transfer: u64, level: Level) {
         let Self { machine, outbox, responder, background, loader, shared, .. } = self;
         let snapshot = loader.take(transfer);
+        responder.queues.iter_mut().for_each(|queue| queue.abort_overtaken_reads(|_| true));
         let keyspace = &mut machine.engine.keyspace;
         background.replicas.end_all(keyspace, "this node has restored a snapshot");
         background.migration.fail(keyspace, "the source's leader has restored a snapshot");

@@ -4,9 +4,9 @@
 //! committed, its read index is applied, or it is aborted. Under a read lease, an independent pass
 //! need not wait for its turn.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 
-use crate::node::runtime::mailbox::{Pending, Wants};
+use crate::node::runtime::mailbox::{Pending, Source, Wants};
 use crate::numbers::{Index, Millis, Ticket};
 use crate::raft::GiveUpReason;
 
@@ -19,11 +19,15 @@ struct Queued {
 }
 
 /// Raft's decision on a pass.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Undecided,
     Readable { index: Index, at_ms: Millis },
     Aborted(GiveUpReason),
+}
+
+impl Verdict {
+    pub const UNKNOWN: Self = Self::Aborted(GiveUpReason::OutcomeUnknown);
 }
 
 /// How to answer a pass that has no committed entry.
@@ -45,6 +49,26 @@ impl PassQueue {
     pub fn decide(&mut self, ticket: Ticket, verdict: Verdict) {
         if let Some(position) = self.position(ticket) {
             self.0[position].verdict = verdict;
+        }
+    }
+
+    /// Aborts the reads that precede a write of the same client, if that write may take effect
+    /// without waiting for its turn: they could otherwise see it. `may_overtake` tells that from
+    /// the write's verdict.
+    #[cold]
+    pub fn abort_overtaken_reads(&mut self, may_overtake: impl Fn(Verdict) -> bool) {
+        let mut writers = HashSet::new();
+        for Queued { pass, verdict } in self.0.iter_mut().rev() {
+            let clients = |source| {
+                pass.steps.iter().filter(move |it| it.source == source).map(|it| it.connection)
+            };
+            if pass.wants == Wants::Commit {
+                if may_overtake(*verdict) {
+                    writers.extend(clients(Source::Entry));
+                }
+            } else if clients(Source::Reads).any(|client| writers.contains(&client)) {
+                *verdict = Verdict::UNKNOWN;
+            }
         }
     }
 

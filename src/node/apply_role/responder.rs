@@ -20,6 +20,7 @@ use crate::node::memory::REPLY_BOUND;
 use crate::node::runtime::mailbox::{ClientHandle, LeasedReads, Pending, Replies, ToNet, ToRaft};
 use crate::node::stats::monitor::{SCRIPT, write_line};
 use crate::numbers::{Millis, Stream, Ticket};
+use crate::raft::GivenUp;
 use crate::raft::types::Entry;
 
 pub(super) struct Responder {
@@ -50,6 +51,18 @@ impl Responder {
         self.answer_ready_of(machine, outbox, net);
         // A read that misses may publish a `keymiss` event.
         self.send_pushes(&mut machine.engine, outbox);
+    }
+
+    /// Marks passes as aborted. If such a write commits after all, it is applied like another
+    /// node's.
+    #[cold]
+    pub fn on_given_up(&mut self, given_up: Vec<GivenUp>) {
+        for GivenUp { stream, ticket, reason } in given_up {
+            self.queues[usize::from(stream)].decide(ticket, Verdict::Aborted(reason));
+        }
+        for queue in &mut self.queues {
+            queue.abort_overtaken_reads(|write| write == Verdict::UNKNOWN);
+        }
     }
 
     /// Answers the passes of each net role, up to its first undecided one.

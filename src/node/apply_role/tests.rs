@@ -15,8 +15,8 @@ use crate::node::runtime::mailbox::{
     MakingNews, MakingOrder, Pending, SnapshotProgress, Source, Step, Wants,
 };
 use crate::numbers::{Index, Ticket};
-use crate::raft::GiveUpReason;
 use crate::raft::types::{Entry, Payload};
+use crate::raft::{GiveUpReason, GivenUp};
 use crate::snapshot::{self, Reader};
 
 use super::*;
@@ -129,6 +129,27 @@ fn queued_passes_are_answered_after_a_snapshot_is_installed() {
     bench.send(ToApply::Run(Box::new(Run { given_up: vec![given_up], ..Run::default() })));
     assert_eq!(bench.replies(), ["OutcomeUnknown", "$6\r\ntheirs\r\n"]);
     assert_eq!(bench.role.shared.apply.applied_index.load(Ordering::Acquire), 9);
+}
+
+#[test]
+fn a_read_never_sees_a_later_write_of_its_client() {
+    for is_in_snapshot in [true, false] {
+        let mut bench = Bench::new();
+        bench.wait(1, Wants::ReadIndex, Source::Reads, get_key());
+        bench.wait(2, Wants::Commit, Source::Entry, Batch::default());
+        let ready = ReadReady { stream: 0, ticket: Ticket(1), index: Index(1), at_ms: 0 };
+        bench.send(ToApply::Run(Box::new(Run { reads: vec![ready], ..Run::default() })));
+        let ToApply::Run(mut run) = write(1, "set", &[b"key", b"later"]) else { unreachable!() };
+        if is_in_snapshot {
+            run.committed.clear();
+            bench.read(1, &chunks());
+            bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::FIRST });
+        }
+        let reason = GiveUpReason::OutcomeUnknown;
+        run.given_up.push(GivenUp { stream: 0, ticket: Ticket(2), reason });
+        bench.send(ToApply::Run(run));
+        assert_eq!(bench.replies(), ["OutcomeUnknown"; 2], "in a snapshot: {is_in_snapshot}");
+    }
 }
 
 #[test]
