@@ -50,6 +50,11 @@ impl Ceiling {
         self.worst.is_some_and(|worst| worst.is_short)
     }
 
+    /// Whether a voter is short of memory, and does not expect a smaller cache to help.
+    pub(crate) fn is_any_voter_full(&self) -> bool {
+        self.reports.values().any(|report| report.is_short && report.data_cap.is_none())
+    }
+
     /// The accounted data size above which growth is rejected.
     pub fn data_bytes_max(&self) -> usize {
         self.bytes().map_or(usize::MAX, |bytes| (bytes - reserve(bytes)) as usize)

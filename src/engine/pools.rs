@@ -93,8 +93,45 @@ impl Pools {
         self.limit - self.margin() * 11 / 8
     }
 
-    /// Above this, pools shrink even if they are within their sizes.
+    /// Above this, memory is *short*: a cache shrinks, and other data stops growing. `in_flight` is
+    /// the most bytes of writes that the node may already have accepted by then.
+    pub fn short_above(self, in_flight: u64) -> u64 {
+        self.limit - self.margin() - in_flight.min(self.margin() / 4)
+    }
+
+    /// Above this, memory is *exhausted*: pools shrink even if they are within their sizes, and a
+    /// cache refuses writes too.
     pub fn shed_above(self) -> u64 {
         self.limit - self.margin() / 2
+    }
+
+    /// Above this, a node whose memory still grows stops applying entries.
+    pub fn wait_above(self) -> u64 {
+        self.limit - self.margin() / 4
+    }
+
+    /// A change in use that is worth reacting to.
+    pub fn step(self) -> u64 {
+        (self.margin() / 8).max(1)
+    }
+}
+
+#[test]
+fn the_pools_add_up_and_the_thresholds_ascend_at_every_size() {
+    for limit in (27..=40).flat_map(|power| [1 << power, 3 << (power - 1)]) {
+        let pools = Pools::of(limit);
+        assert_eq!(Pool::ALL.map(|pool| pools.size(pool)).iter().sum::<u64>(), limit);
+        assert!(pools.size(Pool::Reserve) > PROCESS_BYTES, "{limit}");
+        let thresholds = [
+            pools.size(Pool::State) + PROCESS_BYTES,
+            pools.lend_below(),
+            pools.reclaim_above(),
+            pools.short_above(u64::MAX),
+            pools.short_above(0),
+            pools.shed_above(),
+            pools.wait_above(),
+            limit,
+        ];
+        assert!(thresholds.is_sorted_by(|lower, higher| lower < higher), "{thresholds:?}");
     }
 }

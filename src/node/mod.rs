@@ -49,8 +49,10 @@ use self::runtime::settings::Live;
 use self::runtime::shared::Ending;
 use self::runtime::{keepalive, sentinels};
 use crate::config::NodeConfig;
+use crate::engine::pools::Pool;
 use crate::net::ring::{Interface, Io};
 use crate::signals::Signals;
+use crate::sys::allocator::live_bytes;
 
 /// Runs the node until it is asked to stop.
 pub fn run(prepared: Prepared, signals: &Signals) -> Result<(), NodeError> {
@@ -68,6 +70,9 @@ pub fn run(prepared: Prepared, signals: &Signals) -> Result<(), NodeError> {
     };
     let Plan { shared, settings, clock, .. } = plan;
     memory::set_process_limit(shared.memory.limit.bytes);
+    let mut reserve = shared.ledger.charge(Pool::Reserve);
+    reserve.set(live_bytes() as usize);
+    memory::gauge::measure();
     let peer_list = PeerListWatch::new(&config, Arc::clone(&shared));
     tls_reload::begin(Arc::clone(&settings), peer_list).map_err(NodeError::Signals)?;
     let channels = cores.run(listeners)?;

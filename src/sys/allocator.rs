@@ -4,7 +4,7 @@
 //! itself, mimalloc pads aligned requests into the next class, and does not shrink a block by less
 //! than half.
 
-mod live;
+pub(super) mod live;
 mod pages;
 
 use std::alloc::{GlobalAlloc, Layout};

@@ -44,7 +44,11 @@ pub fn spawn<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
-    thread::Builder::new().name(name.to_owned()).spawn(|| unpinned(work))
+    thread::Builder::new().name(name.to_owned()).spawn(|| {
+        let outcome = unpinned(work);
+        super::allocator::live::publish();
+        outcome
+    })
 }
 
 /// Runs `work` on all CPUs of the process, so that any thread or process that it starts is not

@@ -13,6 +13,7 @@
 mod acl;
 mod addresses;
 mod administration;
+mod backstop;
 mod blocking;
 mod bootstrap;
 mod budgets;

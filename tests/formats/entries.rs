@@ -122,7 +122,8 @@ fn every_command_that_can_stand_in_the_log_has_an_entry() {
     let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with(['#', '=']));
     let mut missing = logged();
     assert!(missing.len() > 100, "{missing:?}");
-    // It leaves no state behind.
+    // These leave no state behind.
+    missing.remove("debug leak");
     missing.remove("debug crash-in-apply");
     // These need two shards and binary arguments, so `shards.rs` has their entries.
     missing.retain(|name| !name.starts_with("raft.shard ") && !name.starts_with("cluster "));

@@ -178,8 +178,31 @@ fn much_flushed_data_is_freed_before_a_command_that_amplifies() {
 }
 
 #[test]
-fn scripts_cannot_add_data_while_a_voter_is_short_of_memory() {
+fn a_voter_that_is_short_of_memory_stops_the_growth_that_eviction_cannot_offset() {
+    let (mut engine, refused) = (small(), &*error(&CommandError::AtCeiling));
+    check(&mut engine, "SET k v", OK);
+    report(&mut engine, 2, 1024, true);
+    check_all(
+        &mut engine,
+        &[
+            ("DEL k", ":1\r\n"),
+            ("SET k v", refused),
+            ("RAFT.SETTING SET maxmemory-policy allkeys-lru", OK),
+            ("SET k v", refused),
+            ("RAFT.SETTING MEMORY 1000000000 1 5000000", OK),
+            ("SET k v", OK),
+            ("RAFT.SETTING SET maxmemory-policy noeviction", OK),
+            ("SET k v", refused),
+            ("RAFT.SETTING SILENT 2", OK),
+            ("SET k v", OK),
+        ],
+    );
+}
+
+#[test]
+fn at_level_4_a_voter_that_is_short_of_memory_stops_only_scripts() {
     let mut engine = small();
+    engine.set_level(Level::FOURTH_RELEASE);
     let script = "return redis.call('INCR', 'n')";
     report(&mut engine, 2, 1024, true);
     assert!(eval(&mut engine, script).starts_with(SCRIPT_OVER_BUDGET));

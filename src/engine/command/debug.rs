@@ -1,6 +1,6 @@
 //! The DEBUG subcommands that Redis's test suites use and that apply to Mayfly. Those that inspect
-//! values are reads. POPULATE, SET-ACTIVE-EXPIRE and CRASH-IN-APPLY go through the log, so that
-//! they affect all nodes. The client's node answers the rest.
+//! values are reads. POPULATE, SET-ACTIVE-EXPIRE, LEAK and CRASH-IN-APPLY go through the log, so
+//! that they affect all nodes. The client's node answers the rest.
 //!
 //! DEBUG is disabled unless `enable-debug-command` allows it. The client's node checks this.
 
@@ -14,7 +14,7 @@ use crate::engine::rdb;
 use crate::engine::types::hash::HashEncoding;
 use crate::engine::types::set::SetEncoding;
 use crate::engine::value::{Value, ValueRef};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::limits::{POPULATE_BYTES_MAX, POPULATE_KEYS_MAX};
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
@@ -153,6 +153,29 @@ fn crash_in_apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Err(CommandError::text("ERR this engine has no process to crash"))
 }
 
+/// DEBUG LEAK bytes `[FORCE]`: leaks memory that no pool accounts for on every node, as a bug
+/// would. With FORCE, it does so even while growth is refused.
+fn leak(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    if let Some(refusal) = context.level.refuse(Feature::Backstop.level(), "'debug leak'") {
+        return Err(CommandError::Text(refusal.into()));
+    }
+    let bytes =
+        usize::try_from(integer(arguments[0])?).map_err(|_| CommandError::MustBePositive)?;
+    match arguments {
+        [_] => context.keyspace.growth_refusal().map_or(Ok(()), Err)?,
+        [_, option] if is_word(option, "FORCE") => {}
+        _ => return Err(CommandError::Syntax),
+    }
+    if bytes > LEAK_BYTES_MAX {
+        return Err(CommandError::text("ERR at most 1 MiB at a time"));
+    }
+    std::hint::black_box(vec![1_u8; bytes].leak());
+    context.reply.ok();
+    Ok(())
+}
+
+const LEAK_BYTES_MAX: usize = 1 << 20;
+
 const FLAGS: Flags =
     Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::LOADING, Flags::STALE, Flags::PROTECTED]);
 const READ: Flags = Flags::of(&[FLAGS, Flags::READONLY]);
@@ -201,6 +224,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .takes("database:integer"),
     engine("htstats-key", 3, READ, SECOND, table_stats_of_key, "Shows how a value is stored.")
         .takes("key:key"),
+    engine("leak", -3, FLAGS.union(Flags::LOGGED), Keys::NONE, leak, "Leaks memory on every node.")
+        .takes("bytes:integer force:string?"),
     node("loadaof", 2, "Has no effect: there is no file to load."),
     node("log", 3, "Writes a line to the node's log.")
         .takes("text:string"),

@@ -40,6 +40,9 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
         word if is_word(word, "MEMORY") && context.level.has(Feature::Budgets) => {
             return report_memory(context, &arguments[1..]);
         }
+        word if is_word(word, "SILENT") && context.level.has(Feature::Backstop) => {
+            return withdraw_pressure(context, &arguments[1..]);
+        }
         _ => return Err(CommandError::Syntax),
     };
     let (pairs, []) = arguments[1..].as_chunks::<2>() else { return Err(CommandError::Syntax) };
@@ -114,6 +117,20 @@ fn report_memory(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), C
     let report = MemoryReport { limit_bytes, is_short, data_cap };
     let mut reports = context.keyspace.ceiling().reports().clone();
     reports.insert(context.origin, report);
+    context.keyspace.set_ceiling(Ceiling::from_reports(reports));
+    context.reply.ok();
+    Ok(())
+}
+
+/// RAFT.SETTING SILENT member: disregards the memory pressure of an unreachable voter, which would
+/// otherwise stop writes until it is replaced. If it comes back, it reports again.
+fn withdraw_pressure(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    let [member] = arguments else { return Err(CommandError::Syntax) };
+    let member = u64::try_from(integer(member)?).map_err(|_| CommandError::NotInteger)?;
+    let mut reports = context.keyspace.ceiling().reports().clone();
+    if let Some(report) = reports.get_mut(&MemberId(member)) {
+        (report.is_short, report.data_cap) = (false, None);
+    }
     context.keyspace.set_ceiling(Ceiling::from_reports(reports));
     context.reply.ok();
     Ok(())

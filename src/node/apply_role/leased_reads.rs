@@ -13,6 +13,8 @@ pub(super) struct LeaseCheck {
     writes: PendingWrites,
     /// No later entry can be committed.
     through: Index,
+    /// Some committed entries are not applied, and may be missing from `writes`.
+    pub is_behind: bool,
 }
 
 impl LeaseCheck {
@@ -28,7 +30,8 @@ impl LeaseCheck {
     /// Whether the reads of the pass have the same results now as after those entries.
     pub fn allows(&mut self, machine: &StateMachine, pass: &Pending) -> bool {
         self.through <= machine.applied_index()
-            || !self.writes.conflicts_with(&machine.engine, pass.reads.commands())
+            || !(self.is_behind
+                || self.writes.conflicts_with(&machine.engine, pass.reads.commands()))
     }
 
     fn add(&mut self, machine: &StateMachine, entry: &Entry) {

@@ -14,6 +14,7 @@
 //! - `usage` reports this node's reads to the other members, for eviction.
 //! - `hotkeys` gathers the counts of all nodes for HOTKEYS GET.
 //! - `defragmenter` keeps the resident memory close to the size of the data.
+//! - `memory_gate` holds back the entries that the node cannot afford.
 //! - `dry_run` tries entries in a forked process before a recovery.
 //! - `outbox` is how all of them reach the other roles.
 
@@ -26,6 +27,7 @@ mod eviction;
 mod execution;
 mod hotkeys;
 mod leased_reads;
+mod memory_gate;
 mod migration;
 mod outbox;
 mod pace;
@@ -38,6 +40,7 @@ mod snapshot_loader;
 mod state_machine;
 mod usage;
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
@@ -47,6 +50,7 @@ use self::defragmenter::Defragmenter;
 use self::eviction::Eviction;
 use self::hotkeys::Hotkeys;
 use self::leased_reads::LeaseCheck;
+use self::memory_gate::MemoryGate;
 use self::outbox::Outbox;
 use self::pass_queue::Verdict;
 use self::responder::Responder;
@@ -56,13 +60,14 @@ pub use self::state_machine::{LevelChange, Outcome, StateMachine};
 use self::usage::UsageSender;
 use crate::engine::command::Crash;
 use crate::engine::keyspace::Part;
+use crate::engine::pools::Pool;
 use crate::engine::reply::Reply;
 use crate::engine::sharding::{Deleted, News};
 use crate::level::{CHECKS, LEASES, Level, QUARANTINED, RECEIVED, RETURNS};
 use crate::net::frame::Finding;
 use crate::node::host::clock::{nanoseconds, unix_micros, unix_seconds};
-use crate::node::memory::REPLY_BOUND;
-use crate::node::runtime::mailbox::{ClientHandle, Mailbox, Run, ToApply, ToNet, ToRaft};
+use crate::node::memory::{Charge, REPLY_BOUND};
+use crate::node::runtime::mailbox::{ClientHandle, DryRun, Mailbox, Run, ToApply, ToNet, ToRaft};
 use crate::node::runtime::payloads::migration::Order;
 use crate::node::runtime::settings::{Live, SharedSettings};
 use crate::node::runtime::shared::Shared;
@@ -74,7 +79,7 @@ use crate::node::sharding::migration::Threads;
 use crate::node::sharding::strays::Strays;
 use crate::node::stats::latency::{EXPIRE_CYCLE, SNAPSHOT_INSTALL};
 use crate::node::stats::report::{EngineReport, RaftReport};
-use crate::numbers::{MemberId, Seq, Stream, Term};
+use crate::numbers::{Index, MemberId, Seq, Stream, Term};
 use crate::raft::types::EntryBody;
 use crate::raft::{Committed, Now, ReadReady};
 use crate::signals;
@@ -95,6 +100,8 @@ pub struct ApplyRole {
     hotkeys: Hotkeys,
     usage: UsageSender,
     defragmenter: Defragmenter,
+    gate: MemoryGate,
+    state_charge: Charge,
     strays: Strays,
     settings: Live,
     /// Scratch space for the replies to entries that other nodes answer.
@@ -125,6 +132,8 @@ impl ApplyRole {
             background: Background::new(Arc::clone(&settings)),
             loader: SnapshotLoader::Idle,
             defragmenter: Defragmenter::new(),
+            gate: MemoryGate::default(),
+            state_charge: shared.ledger.charge(Pool::State),
             strays: Strays::default(),
             eviction: Eviction::new(shared.boot as u64),
             usage: UsageSender::default(),
@@ -155,6 +164,7 @@ impl ApplyRole {
     pub fn set_now(&mut self, now: Now) {
         let log_ms = self.shared.raft.log_ms.load(Relaxed);
         self.machine.engine.keyspace.move_usage_clock(log_ms);
+        self.gate.now_ms = now.monotonic_ms;
         self.usage.now_ms = now.monotonic_ms;
         self.hotkeys.set_now(now, log_ms);
         self.background.replicas.now_ms = now.monotonic_ms;
@@ -173,6 +183,8 @@ impl ApplyRole {
             self.send_usage();
         }
         worked |= self.send_usage();
+        worked |= self.gate.is_closed() && self.retry_waiting_entries();
+        self.state_charge.set(self.machine.engine.keyspace.footprint());
         let Self { machine, outbox, background, hotkeys, shared, .. } = self;
         hotkeys.turn(machine, outbox);
         shared.observed.sampling.offer_engine(&machine.engine, machine.applied_index());
@@ -193,6 +205,18 @@ impl ApplyRole {
             background.pace.record_busy(start, Instant::now());
         }
         worked | background.work_if_due(machine, outbox)
+    }
+
+    /// Returns whether any entry could be applied.
+    #[cold]
+    fn retry_waiting_entries(&mut self) -> bool {
+        let (before, settled) =
+            (self.machine.applied_index(), self.responder.blocked.settled_index);
+        self.on_run(Run { settled, ..Run::default() });
+        if self.gate.has_timed_out(self.settings.no_leader_timeout.as_millis() as u64) {
+            self.responder.abort_all(&mut self.machine, &mut self.outbox);
+        }
+        self.machine.applied_index() > before
     }
 
     #[inline]
@@ -233,10 +257,7 @@ impl ApplyRole {
                 self.hotkeys.request((client, protocol), members)
             }
             ToApply::Removed => responder.blocked.fail_all(outbox, REMOVED),
-            ToApply::Silent(members) => {
-                outbox.drop_subscribers(engine, members.iter().map(|member| member.0));
-                blocked_clients::skip_unreachable(engine, outbox, members);
-            }
+            ToApply::Silent(members) => self.on_silent(members),
             ToApply::Usage(batch) => engine.keyspace.merge_usage(batch.content.reports()),
             ToApply::ResetStats => {
                 engine.reset_stats();
@@ -280,8 +301,24 @@ impl ApplyRole {
             ToApply::Recovered { index } => {
                 responder.queues.iter_mut().for_each(|queue| queue.cap_read_indexes(index));
             }
+            ToApply::DryRun(_) if self.gate.is_closed() => {
+                outbox.raft.send(ToRaft::DryRun(DryRun::Failed(ErrorKind::OutOfMemory.into())));
+            }
             ToApply::DryRun(entries) => dry_run::start(machine, outbox, entries),
         }
+    }
+
+    /// On the leader: keeps unreachable members from affecting the others.
+    #[cold]
+    fn on_silent(&mut self, members: Vec<(MemberId, Index)>) {
+        // Without seeing its proposals applied, the node would repeat them forever.
+        if self.gate.is_closed() {
+            return;
+        }
+        let Self { machine: StateMachine { engine, .. }, outbox, .. } = self;
+        members.iter().for_each(|member| outbox.withdraw_pressure(engine, member.0));
+        outbox.drop_subscribers(engine, members.iter().map(|member| member.0));
+        blocked_clients::skip_unreachable(engine, outbox, members);
     }
 
     /// Carries out a run: everything that Raft decided in one iteration of its event loop.
@@ -290,7 +327,8 @@ impl ApplyRole {
             self.responder.on_given_up(run.given_up);
         }
         self.machine.engine.inbox.member = MemberId(self.shared.raft.member.load(Relaxed));
-        for committed in run.committed {
+        self.gate.waiting.extend(run.committed);
+        while let Some(committed) = self.gate.pop(&self.shared) {
             self.apply(committed);
         }
         let Self { machine, outbox, responder, lease_check, eviction, .. } = self;
@@ -305,6 +343,7 @@ impl ApplyRole {
         responder.blocked.send_replies(outbox);
         responder.send_pushes(&mut machine.engine, outbox);
         if let Some(leased) = run.leased {
+            lease_check.is_behind = self.gate.is_closed();
             lease_check.update(machine, &leased);
             responder.on_lease(machine, outbox, lease_check, &leased);
         }
@@ -313,14 +352,19 @@ impl ApplyRole {
         if responder.take_eviction_ended() {
             eviction.on_proposal_ended();
         }
-        eviction.propose_if_needed(machine, outbox);
+        if !self.gate.is_closed() {
+            eviction.propose_if_needed(machine, outbox);
+        }
     }
 
     fn apply(&mut self, Committed { entry, ticket }: Committed) {
         let Self { machine, outbox, responder, background, discarded, shared, .. } = self;
         assert_eq!(entry.index, machine.applied_index().next(), "entries are applied in log order");
-        let own_pass = match &entry.body {
-            EntryBody::Batch { stream, .. } => ticket.map(|ticket| (*stream, ticket)),
+        let own_pass = match (&entry.body, ticket) {
+            // The pass is gone if it timed out at the memory gate.
+            (&EntryBody::Batch { stream, .. }, Some(ticket)) => {
+                responder.queues[usize::from(stream)].get(ticket).map(|_| (stream, ticket))
+            }
             _ => None,
         };
         if let Some(pass) = own_pass {
@@ -421,6 +465,10 @@ impl ApplyRole {
     fn install_snapshot(&mut self, transfer: u64, level: Level) {
         let Self { machine, outbox, responder, background, loader, shared, .. } = self;
         let snapshot = loader.take(transfer);
+        if self.gate.is_closed() {
+            self.gate.waiting.clear();
+            responder.abort_all(machine, outbox);
+        }
         responder.queues.iter_mut().for_each(|queue| queue.abort_overtaken_reads(|_| true));
         let keyspace = &mut machine.engine.keyspace;
         background.replicas.end_all(keyspace, "this node has restored a snapshot");

@@ -153,6 +153,14 @@ impl Outbox {
         }
     }
 
+    /// On the leader: proposes to disregard the memory pressure of an unreachable member.
+    pub fn withdraw_pressure(&self, engine: &Engine, member: MemberId) {
+        let report = engine.keyspace.ceiling().reports().get(&member);
+        if engine.level().has(Feature::Backstop) && report.is_some_and(|it| it.is_short) {
+            self.nets[0].send(ToNet::WithdrawPressure(member));
+        }
+    }
+
     /// Lets followers apply the entries that this node has survived. The store and the load pair
     /// with the opposite order in the raft role, so that no wake-up is lost.
     pub fn publish_survival(&self, applied_index: Index) {

@@ -72,6 +72,13 @@ impl PassQueue {
         }
     }
 
+    /// Aborts the passes that wait for an entry or a read index.
+    #[cold]
+    pub fn abort_all(&mut self) {
+        let waiting = self.0.iter_mut().filter(|queued| queued.pass.wants != Wants::Turn);
+        waiting.for_each(|queued| queued.verdict = Verdict::UNKNOWN);
+    }
+
     pub fn get(&self, ticket: Ticket) -> Option<&Pending> {
         self.position(ticket).map(|position| &self.0[position].pass)
     }

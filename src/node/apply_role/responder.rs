@@ -65,6 +65,13 @@ impl Responder {
         }
     }
 
+    /// Answers all queued passes, with errors where they would have to wait.
+    #[cold]
+    pub fn abort_all(&mut self, machine: &mut StateMachine, outbox: &mut Outbox) {
+        self.queues.iter_mut().for_each(PassQueue::abort_all);
+        self.answer_ready(machine, outbox);
+    }
+
     /// Answers the passes of each net role, up to its first undecided one.
     pub fn answer_ready(&mut self, machine: &mut StateMachine, outbox: &mut Outbox) {
         (0..self.queues.len()).for_each(|net| self.answer_ready_of(machine, outbox, net));

@@ -163,6 +163,8 @@ const HELP: &[&str] = &[
     "    Shows the hash table statistics of a database.",
     "HTSTATS-KEY <key>",
     "    Shows the hash table statistics of a hash or set.",
+    "LEAK <bytes> [FORCE]",
+    "    Leaks memory on all nodes. With FORCE, it does so even while writes are refused.",
     "LOADAOF",
     "    Has no effect: there is no file to load.",
     "LOG <text>",

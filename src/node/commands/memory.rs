@@ -9,6 +9,7 @@ use crate::engine::command::NodeCommand;
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
 use crate::node::info::Usage;
+use crate::node::runtime::shared::Shared;
 use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::sys;
 
@@ -70,7 +71,9 @@ pub fn doctor(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>, rep
     let log_bytes = raft.status.as_ref().map_or(0, |status| status.log_bytes) as u64;
     let defragments = view.settings.get("activedefrag") == "yes";
     let usage = Usage::of(engine, view);
-    reply.verbatim(&diagnosis(usage, log_bytes, defragments, &view.shared.findings));
+    let Shared { ledger, findings, .. } = view.shared;
+    let text = diagnosis(usage, log_bytes, defragments, findings);
+    reply.verbatim(&format!("{text}Pools: {ledger}.\n"));
 }
 
 fn diagnosis(usage: Usage, log_bytes: u64, defragments: bool, findings: &[&'static str]) -> String {

@@ -118,6 +118,7 @@ fn limits(sources: &Sources<'_>) -> Fields {
         ("mem_ceiling", sources.engine.memory_ceiling),
         ("mem_is_short", shared.raft.is_short_of_memory.load(Relaxed)),
         ("mem_refuses_writes", sources.engine.rejects_growth || shared.is_out_of_memory()),
+        ("mem_is_stalled", shared.apply.waits_for_memory.load(Relaxed)),
         ("mem_bound", sources.engine.memory_bound),
         ("mem_forced_evictions", sources.engine.forced_evictions),
         ("mem_reach", reach.sum()),

@@ -7,7 +7,6 @@
 //! cache that is smaller than that only stops growing.
 
 use super::Pressure;
-use crate::engine::ceiling::reserve;
 use crate::numbers::Millis;
 
 /// How long resident memory is given to follow a cut.
@@ -15,10 +14,6 @@ const SETTLE_MS: Millis = 10_000;
 
 /// The interval at which the cap is raised. Each change takes a log entry.
 const RAISE_MS: Millis = 1000;
-
-/// Changes below this share of the memory reserve, as a divisor, are ignored. An empty cache may
-/// also grow to that size.
-const STEP_SHARE: u64 = 8;
 
 #[derive(Debug, Default)]
 pub struct DataCap {
@@ -33,13 +28,18 @@ impl DataCap {
         self.bytes
     }
 
+    /// Whether the cache has shrunk to the cap, and memory is exhausted all the same.
+    pub fn has_failed(&self, pressure: &Pressure, data: u64) -> bool {
+        pressure.is_exhausted() && self.bytes.is_some_and(|cap| data <= cap + pressure.pools.step())
+    }
+
     /// `data` is the size of the cache, and `planned` its bound without any cap, or 0 if the data
     /// is not a cache.
     pub fn adjust(&mut self, pressure: &Pressure, data: u64, planned: u64, now_ms: Millis) {
         if planned == 0 {
             return *self = Self::default();
         }
-        let (taken, step) = (pressure.last_taken, (reserve(pressure.limit) / STEP_SHARE).max(1));
+        let (taken, step) = (pressure.last_taken, pressure.pools.step());
         let target = pressure.enough_below.saturating_sub(step);
         if pressure.is_short() {
             let cap = self.bytes.unwrap_or(u64::MAX);

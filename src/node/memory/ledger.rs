@@ -5,6 +5,7 @@
 //! what the process really uses, so they hold even if some memory has no owner. They differ between
 //! nodes, and must never decide the result of a log entry.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -83,6 +84,16 @@ impl Ledger {
     }
 }
 
+impl fmt::Display for Ledger {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for pool in Pool::ALL {
+            let (used, size) = (self.used(pool) >> 20, self.pools.size(pool) >> 20);
+            write!(out, "{} {used} of {size} MB, ", pool.name())?;
+        }
+        write!(out, "unaccounted {} MB", self.unaccounted() >> 20)
+    }
+}
+
 /// Bytes that count towards a pool until the charge is dropped. Each change is an atomic operation
 /// on a shared counter, so hot paths keep a sum of their own and set it once per pass.
 #[derive(Debug)]
@@ -110,4 +121,27 @@ impl Drop for Charge {
     fn drop(&mut self) {
         self.set(0);
     }
+}
+
+#[test]
+fn a_pool_borrows_free_memory_and_gives_it_back_under_pressure() {
+    static IN_USE_MB: AtomicUsize = AtomicUsize::new(0);
+    let ledger = Ledger::with_gauge(1 << 30, || (IN_USE_MB.load(Relaxed) as u64) << 20);
+    assert_eq!(ledger.pools().size(Pool::Clients) >> 20, 64);
+    let mut charge = ledger.charge(Pool::Clients);
+    for (others, held, room, excess) in [
+        (100, 0, 732, 0),
+        (100, 740, 0, 0),
+        (700, 200, 0, 52),
+        (880, 10, 54, 0),
+        (930, 64, 0, 34),
+        (1020, 2, 6, 0),
+    ] {
+        IN_USE_MB.store(others + held, Relaxed);
+        charge.set(held << 20);
+        let found = (ledger.room(Pool::Clients) >> 20, ledger.excess(Pool::Clients) >> 20);
+        assert_eq!(found, (room, excess), "{others}, {held}");
+    }
+    drop(charge);
+    assert_eq!(ledger.used(Pool::Clients), 0);
 }

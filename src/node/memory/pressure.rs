@@ -2,7 +2,7 @@
 //! commands that need more. Otherwise the OOM killer would end the process and lose its data.
 
 use super::gauge;
-use crate::engine::ceiling::reserve;
+use crate::engine::pools::Pools;
 use crate::limits::MEMORY_CHECK_MS;
 use crate::numbers::Millis;
 
@@ -12,41 +12,59 @@ pub struct Pressure {
     /// next threshold.
     short_above: u64,
     pub(super) enough_below: u64,
-    pub(super) limit: u64,
+    pub(super) pools: Pools,
     /// Bytes in use at the last measurement.
     pub(super) last_taken: u64,
     next_look_ms: Millis,
     is_short: bool,
+    is_exhausted: bool,
 }
 
 impl Pressure {
     /// `limit` is the memory limit of the process. `outstanding` is the most bytes of writes that
     /// it may already have accepted when it starts refusing.
     pub fn new(limit: u64, outstanding: u64) -> Self {
-        let reserve = reserve(limit);
-        let short_above = limit.saturating_sub(reserve + outstanding.min(reserve));
+        let pools = Pools::of(limit);
+        let short_above = pools.short_above(outstanding);
         Self {
             short_above,
-            enough_below: short_above - reserve.min(short_above) / 4,
-            limit,
+            enough_below: short_above.saturating_sub(2 * pools.step()),
+            pools,
             last_taken: 0,
             next_look_ms: 0,
             is_short: false,
+            is_exhausted: false,
         }
     }
 
-    /// Measures periodically; returns whether memory is short, but only when that changes.
+    /// Measures if that is due; returns whether memory is short, but only when that changes.
     pub fn look(&mut self, now_ms: Millis) -> Option<bool> {
-        if now_ms < self.next_look_ms {
+        if now_ms < self.next_look_ms && !self.has_risen() {
             return None;
         }
         self.next_look_ms = now_ms + MEMORY_CHECK_MS;
-        let taken = self.taken()?;
-        self.judge(taken)
+        gauge::measure();
+        if self.has_risen() {
+            gauge::purge();
+        }
+        self.judge(gauge::in_use())
+    }
+
+    /// Whether the process has passed its next threshold since the last measurement.
+    #[inline]
+    pub(crate) fn has_risen(&self) -> bool {
+        let next = if self.is_short { self.pools.shed_above() } else { self.short_above };
+        !self.is_exhausted && gauge::in_use() > next
+    }
+
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.is_exhausted
     }
 
     pub(super) fn judge(&mut self, taken: u64) -> Option<bool> {
         self.last_taken = taken;
+        let hysteresis = if self.is_exhausted { self.pools.step() } else { 0 };
+        self.is_exhausted = taken + hysteresis > self.pools.shed_above();
         let bound = if self.is_short { self.enough_below } else { self.short_above };
         let is_short = taken > bound;
         (std::mem::replace(&mut self.is_short, is_short) != is_short).then_some(is_short)
@@ -54,7 +72,7 @@ impl Pressure {
 
     /// Bytes that were left below the limit at the last measurement.
     pub fn headroom(&self) -> usize {
-        usize::try_from(self.limit.saturating_sub(self.last_taken)).unwrap_or(usize::MAX)
+        usize::try_from(self.pools.limit().saturating_sub(self.last_taken)).unwrap_or(usize::MAX)
     }
 
     pub fn is_short(&self) -> bool {

@@ -18,6 +18,9 @@ const SHARD_COMMAND: &str = "raft.shard";
 const OUT_OF_MEMORY: &str =
     "OOM command not allowed when this node is out of memory (see 'mem_limit' in INFO memory).";
 
+const WAITS_FOR_MEMORY: &str =
+    "OOM this node has stopped applying writes for lack of memory (see 'mayfly status').";
+
 /// The error with which the command is rejected, if any.
 #[inline(always)]
 pub(super) fn refusal(
@@ -56,10 +59,25 @@ pub(super) fn refusal(
     if spec.is_write() && shared.importing.refuses_writes() {
         return Some(CommandError::ReadOnly);
     }
-    if spec.flags.contains(Flags::DENYOOM) && shared.is_out_of_memory() {
-        return Some(CommandError::text(OUT_OF_MEMORY));
+    if shared.is_out_of_memory()
+        && let Some(refusal) = refusal_for_memory(spec, argv, env)
+    {
+        return Some(CommandError::text(refusal));
     }
     refusal_by_handler(session, spec, argv, users, env)
+}
+
+#[cold]
+fn refusal_for_memory(
+    spec: &'static CommandSpec,
+    argv: &[&[u8]],
+    env: &Env,
+) -> Option<&'static str> {
+    let needs_log = needs_cluster(spec, argv) && (env.settings.quorum_reads || spec.changes(argv));
+    match needs_log && env.shared.apply.waits_for_memory.load(Relaxed) {
+        true => Some(WAITS_FOR_MEMORY),
+        false => spec.flags.contains(Flags::DENYOOM).then_some(OUT_OF_MEMORY),
+    }
 }
 
 /// The checks for commands that the first release does not have.

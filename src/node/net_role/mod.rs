@@ -276,6 +276,7 @@ impl NetRole {
             ToNet::Import(units) => proposals::import(&units, pass, env),
             ToNet::OfferSettings => proposals::seed_settings(pass, env),
             ToNet::Hotkeys(arguments) => proposals::exchange_hotkeys(&arguments, pass, env),
+            ToNet::WithdrawPressure(member) => proposals::withdraw_pressure(member, pass, env),
             ToNet::ReportMemory(report) => proposals::report_memory(report, pass, env),
             ToNet::Evict { index, victims } => proposals::evict(index, &victims, pass, env),
             ToNet::Answer { connection, reply } => self.answer(ring, connection, &reply),

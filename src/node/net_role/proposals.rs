@@ -110,6 +110,11 @@ pub(super) fn report_memory(report: MemoryReport, pass: &mut Pass, env: &Env) {
     pass.add_internal(command_id(b"raft.setting"), &arguments, env);
 }
 
+pub(super) fn withdraw_pressure(member: MemberId, pass: &mut Pass, env: &Env) {
+    let member = member.to_string();
+    pass.add_internal(command_id(b"raft.setting"), &[b"SILENT", member.as_bytes()], env);
+}
+
 /// Proposes this node's values for the cluster-wide settings that have no value yet, in a new
 /// cluster or after its level has risen.
 pub(super) fn seed_settings(pass: &mut Pass, env: &Env) {

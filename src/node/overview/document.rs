@@ -2,6 +2,7 @@
 
 use super::json::Json;
 use super::{Info, Listed, Member, Migration, Overview, Shards, Warning};
+use crate::engine::pools::Pool;
 
 /// The values that follow the timestamp in each point of INFO timeline.
 pub const COLUMNS: [&str; 4] =
@@ -146,6 +147,7 @@ fn migration(job: &Migration<'_>) -> Json {
 }
 
 fn member(member: &Member) -> Json {
+    let pool = |name| (name, member.number(&format!("mem_pool_{name}")).into());
     Json::object([
         ("id", member.id.into()),
         ("name", member.name().into()),
@@ -159,6 +161,8 @@ fn member(member: &Member) -> Json {
         ("uptime_seconds", member.number("uptime_in_seconds").into()),
         ("memory_bytes", member.number("used_memory_rss").into()),
         ("memory_limit_bytes", member.number("mem_limit").into()),
+        ("memory_pool_bytes", Json::object(Pool::ALL.map(Pool::name).map(pool))),
+        ("memory_unaccounted_bytes", member.number("mem_unaccounted").into()),
         ("clients", member.number("connected_clients").into()),
         ("requests_per_second", member.number("instantaneous_ops_per_sec").into()),
         ("http_port", member.number("health_http_port").filter(|port| *port != 0).into()),

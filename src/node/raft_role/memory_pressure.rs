@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use super::compaction::LogBudget;
 use super::member::MemberState;
+use crate::level::Feature;
 use crate::node::memory::{DataCap, Pressure};
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Index, Millis};
@@ -33,9 +34,19 @@ impl MemoryWatch {
         }
     }
 
-    /// The size to which a cache must shrink for this node to stay within its limit.
-    pub fn data_cap(&self) -> Option<u64> {
-        self.data_cap.bytes()
+    /// The size to which a cache must shrink for this node to stay within its limit. A report that
+    /// is short and has no cap makes all nodes refuse growth.
+    pub fn data_cap(&self, shared: &Shared) -> Option<u64> {
+        let data = shared.apply.data_bytes.load(Ordering::Relaxed) as u64;
+        let is_futile = self.data_cap.has_failed(&self.pressure, data)
+            || shared.apply.waits_for_memory.load(Ordering::Relaxed);
+        self.data_cap.bytes().filter(|_| !(is_futile && shared.level().has(Feature::Backstop)))
+    }
+
+    /// Whether the next tick would come too late.
+    #[inline]
+    pub fn is_urgent(&self) -> bool {
+        self.pressure.has_risen()
     }
 
     /// The budget of the log, which is smaller than configured while memory is short.
@@ -92,6 +103,10 @@ impl MemoryWatch {
                     "memory is available again; no longer slowing down or refusing commands"
                 ),
             }
+        }
+        let is_exhausted = self.pressure.is_exhausted();
+        if !shared.raft.is_memory_exhausted.swap(is_exhausted, Ordering::Relaxed) && is_exhausted {
+            log::warn!("memory is exhausted; shedding buffers. In use: {}", shared.ledger);
         }
         let [data, planned] = [&shared.apply.data_bytes, &shared.apply.planned_bound]
             .map(|bytes| bytes.load(Ordering::Relaxed) as u64);

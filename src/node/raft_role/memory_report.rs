@@ -37,7 +37,10 @@ impl MemoryReporter {
             is_short: shared.raft.is_short_of_memory.load(Ordering::Relaxed),
             data_cap,
         };
-        let is_in_flight = |(last, at_ms)| last == report && now_ms < at_ms + MEMORY_REPORT_MS;
+        // A node that applies nothing never sees its report, and cannot compact the repeats.
+        let waits = shared.apply.waits_for_memory.load(Ordering::Relaxed);
+        let is_in_flight =
+            |(last, at_ms)| last == report && (waits || now_ms < at_ms + MEMORY_REPORT_MS);
         if shared.level().has(Feature::Budgets)
             && shared.apply.memory_report() != Some(report)
             && !self.proposed.is_some_and(is_in_flight)

@@ -214,7 +214,7 @@ impl RaftRole {
             raft.resume(now_ms - before.monotonic_ms);
         }
         let mut worked = self.drain_inbox(ring);
-        let is_tick_due = now_ms >= self.next_tick_ms;
+        let is_tick_due = now_ms >= self.next_tick_ms || self.memory_watch.is_urgent();
         if is_tick_due && self.readiness.is_awaited() {
             self.poll_readiness();
         }
@@ -264,7 +264,9 @@ impl RaftRole {
         let lag = member.raft.commit_index().0.saturating_sub(applied_index(&self.shared).0);
         // Unapplied entries stay in the log, whatever its budget.
         let lag_bytes = member.raft.log_bytes() as u64 / member.raft.log_entries().max(1) * lag;
-        lag > APPLY_LAG_MAX || lag_bytes > self.settings.log_budget.bytes as u64
+        (lag > APPLY_LAG_MAX || lag_bytes > self.settings.log_budget.bytes as u64)
+            // Such a node refuses writes, and must still answer INFO.
+            && !self.shared.apply.waits_for_memory.load(Ordering::Relaxed)
     }
 
     #[inline]
@@ -405,7 +407,7 @@ impl RaftRole {
 
         let MemberState { raft, links, outgoing, .. } = member;
         self.apply_watch.tick(ring, raft, links, &shared.apply, heartbeat_ms, now_ms);
-        let data_cap = self.memory_watch.data_cap();
+        let data_cap = self.memory_watch.data_cap(shared);
         self.memory_reporter.tick(raft, shared, &self.proposer, data_cap, now_ms);
         self.silent_members.tick(raft, shared.level(), &self.apply, election_ms, now_ms);
         let state = shared.state();

@@ -650,6 +650,8 @@ pub enum ToNet {
     ReportSubscriptions,
     /// Propose to drop these unreachable members from the subscriber directory.
     DropSubscribers(Vec<MemberId>),
+    /// On the leader: propose to disregard the memory pressure of this unreachable voter.
+    WithdrawPressure(MemberId),
     Move(Box<Move>),
     Stop,
 }

@@ -184,7 +184,8 @@ impl Shared {
     #[inline]
     pub fn is_out_of_memory(&self) -> bool {
         self.raft.is_short_of_memory.load(Ordering::Relaxed)
-            && !self.apply.can_make_room.load(Ordering::Relaxed)
+            && (!self.apply.can_make_room.load(Ordering::Relaxed)
+                || self.raft.is_memory_exhausted.load(Ordering::Relaxed))
     }
 
     /// Why the cluster has not admitted this process yet; empty if it has, or has not answered.

@@ -35,6 +35,8 @@ pub struct RaftStatus {
     pub clock_jumps: AtomicU64,
     /// The process is close to its memory limit, so the net roles slow down or refuse writes.
     pub is_short_of_memory: AtomicBool,
+    /// It is so short that even a cache must not grow.
+    pub(crate) is_memory_exhausted: AtomicBool,
     /// Bytes left below the memory limit, as last measured.
     pub memory_headroom: AtomicUsize,
     /// Incremented to make all cores return freed memory to the operating system.
@@ -58,6 +60,7 @@ impl Default for RaftStatus {
             clock_offset_ms: AtomicI64::new(0),
             clock_jumps: AtomicU64::new(0),
             is_short_of_memory: AtomicBool::new(false),
+            is_memory_exhausted: AtomicBool::new(false),
             memory_headroom: AtomicUsize::new(usize::MAX),
             memory_returns: AtomicU64::new(0),
             survived_losses: AtomicU64::new(0),
@@ -100,6 +103,8 @@ pub struct ApplyStatus {
     /// The bound of a cache while no voter is under memory pressure; 0 if there is none.
     pub planned_bound: AtomicUsize,
     pub is_any_voter_short: AtomicBool,
+    /// The node has stopped applying entries for lack of memory.
+    pub(crate) waits_for_memory: AtomicBool,
     /// The cluster-wide settings are initialised, so a leader does not propose its own.
     pub has_cluster_settings: AtomicBool,
     level: AtomicU32,
@@ -128,6 +133,7 @@ impl Default for ApplyStatus {
             write_room: AtomicUsize::new(usize::MAX),
             planned_bound: AtomicUsize::new(0),
             is_any_voter_short: AtomicBool::new(false),
+            waits_for_memory: AtomicBool::new(false),
             has_cluster_settings: AtomicBool::new(false),
             level: AtomicU32::new(Level::FIRST.to_hello()),
             memory_report: AtomicU64::new(0),

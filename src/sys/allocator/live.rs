@@ -36,7 +36,8 @@ pub(super) fn subtract(bytes: usize) {
     }
 }
 
+/// A thread must call this before it exits, or its balance is lost.
 #[cold]
-fn publish() {
+pub fn publish() {
     TOTAL.fetch_add(UNPUBLISHED.take(), Relaxed);
 }

@@ -12,7 +12,8 @@
 //!    data: every node evicts as much as the entry adds ([`Keyspace::force_evictions`]). This stops
 //!    what backpressure cannot, such as short requests that create large values.
 //!
-//! A cache rejects writes only if it has no key left that it may evict.
+//! A cache rejects writes only if it has no key left that it may evict, or if eviction has
+//! failed to keep a voter within its memory limit.
 
 use crate::engine::ceiling::Ceiling;
 use crate::engine::error::CommandError;
@@ -37,8 +38,8 @@ pub(super) struct Limit {
     /// Eviction stops at this size.
     low_watermark: usize,
     hard_bound: usize,
-    /// Up to this size, growth is never rejected.
-    unchecked_bytes: usize,
+    /// Below this size, growth is never rejected.
+    checked_bytes: usize,
 }
 
 impl Default for Limit {
@@ -51,7 +52,7 @@ impl Default for Limit {
             bound: UNLIMITED,
             low_watermark: UNLIMITED,
             hard_bound: UNLIMITED,
-            unchecked_bytes: UNLIMITED,
+            checked_bytes: UNLIMITED,
         }
     }
 }
@@ -96,7 +97,14 @@ impl Limit {
         } else {
             (maxmemory, maxmemory, UNLIMITED)
         };
-        self.unchecked_bytes = maxmemory.min(self.ceiling.data_bytes_max());
+        self.checked_bytes = match self.is_any_voter_short() {
+            true => 0,
+            false => maxmemory.min(self.ceiling.data_bytes_max()),
+        };
+    }
+
+    fn is_any_voter_short(&self) -> bool {
+        self.level.has(Feature::Backstop) && self.ceiling.is_any_voter_short()
     }
 }
 
@@ -219,7 +227,7 @@ impl Keyspace {
     /// Whether commands that may allocate are rejected, because of `maxmemory` or the ceiling.
     #[inline]
     pub fn rejects_growth(&self) -> bool {
-        self.memory() > self.account.limit.unchecked_bytes && self.growth_refusal().is_some()
+        self.memory() >= self.account.limit.checked_bytes && self.growth_refusal().is_some()
     }
 
     /// Whether any commands are currently being rejected.
@@ -233,8 +241,12 @@ impl Keyspace {
         if self.denies_growth() {
             return Some(CommandError::OutOfMemory);
         }
-        let is_at_ceiling = self.memory() > self.ceiling().data_bytes_max();
-        (is_at_ceiling && !self.can_make_room()).then_some(CommandError::AtCeiling)
+        let is_short = self.account.limit.is_any_voter_short();
+        let is_at_ceiling = match self.can_make_room() {
+            true => is_short && self.ceiling().is_any_voter_full(),
+            false => is_short || self.memory() > self.ceiling().data_bytes_max(),
+        };
+        is_at_ceiling.then_some(CommandError::AtCeiling)
     }
 }
 

@@ -14,6 +14,7 @@ mod tests;
 
 use self::exposition::Exposition;
 use super::source::Reports;
+use crate::engine::pools::Pool;
 use crate::node::info::{Sections, Value};
 
 pub fn text(reports: &Reports<'_>) -> String {
@@ -21,9 +22,22 @@ pub fn text(reports: &Reports<'_>) -> String {
     let mut out = Exposition::new(shards::label(&info));
     redis::write(&mut out, reports, &info);
     fields::write(&mut out, &info, fields::FIELDS);
+    write_pools(&mut out, &info);
     consensus::write(&mut out, reports, &info);
     shards::write(&mut out, &info);
     out.text
+}
+
+fn write_pools(out: &mut Exposition, info: &Sections) {
+    for (suffix, name, help) in [
+        ("", "mayfly_memory_pool_used_bytes", "Bytes that a memory pool holds."),
+        ("_size", "mayfly_memory_pool_size_bytes", "A pool's share of the memory limit."),
+    ] {
+        out.family(name, help);
+        for pool in Pool::ALL.map(Pool::name) {
+            out.sample(&[("pool", pool)], field(info, &format!("mem_pool_{pool}{suffix}")));
+        }
+    }
 }
 
 /// Precondition: every node reports the field, in any state.

@@ -80,6 +80,9 @@ function memberCard(member) {
   if (member.name !== member.address) about.push(member.address);
   if (member.version) about.push(`v${member.version}`, age(member.uptime_seconds));
   const share = limit ? [html("div", { style: `width: ${Math.min(used / limit, 1) * 100}%` })] : [];
+  const owners = { ...member.memory_pool_bytes, unaccounted: member.memory_unaccounted_bytes };
+  const pools = Object.entries(owners).filter(([, held]) => held !== null)
+    .map(([name, held]) => row(small(name), small(bytes(held))));
   return html("article", { class: `card member ${member.role} ${member.state}` },
     row(html("h3", {}, key(styleOf(member.address)), member.name),
       html("span", { class: "role" }, role)),
@@ -91,7 +94,8 @@ function memberCard(member) {
       fact("Lag", count(member.lag_entries)),
       fact("Unapplied", count(member.apply_lag_entries))),
     row(small("Memory"), small(limit ? `${bytes(used)} of ${bytes(limit)}` : bytes(used))),
-    html("div", { class: "bar" }, ...share));
+    html("div", { class: "bar" }, ...share),
+    html("div", { class: "pools" }, ...pools));
 }
 
 function showAnswers(state) {

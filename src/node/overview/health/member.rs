@@ -58,6 +58,13 @@ fn lagging(member: &Member) -> Option<Warning> {
 }
 
 fn low_memory(member: &Member) -> Option<Warning> {
+    if member.text("mem_is_stalled") == Some("yes") {
+        return Some(Condition::OUT_OF_MEMORY.warning(
+            format!("{} is out of memory and has stopped applying writes.", member.name()),
+            "If the other nodes serve reads, restart it. Otherwise set raft.quorum-reads to no on \
+             it, take a backup, and restore that on nodes with more memory.",
+        ));
+    }
     // Older releases lack the second field, and always reject writes.
     let (condition, fact) = match (member.text("mem_is_short"), member.text("mem_refuses_writes")) {
         (Some("yes"), Some("no")) => (

@@ -1,0 +1,89 @@
+//! Memory that no pool accounts for stops the writes, and then the node, but loses no data.
+
+use crate::client::{Client, Value};
+use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::permit;
+use crate::process::{anonymous_memory, run_tool, unique_name};
+use crate::wait::{self, LONG};
+
+on_both_layouts!(a_leak_stops_the_writes, a_leak_that_cannot_be_refused_stalls_the_node,);
+
+const OPTIONS: &str =
+    "--memory-limit 128mb --enable-debug-command yes --raft.election-timeout 3000";
+const LIMIT_BYTES: u64 = 128 << 20;
+
+/// Repeats a command that takes 256 kB, and returns its first error.
+fn until_refused(client: &mut Client, command: &str) -> String {
+    let mut replies = (0..1000).map(|_| client.call(command));
+    replies.find(|reply| matches!(reply, Value::Error(_))).expect("a refusal").text()
+}
+
+fn check_within_limit(cluster: &Cluster) {
+    for node in &cluster.nodes {
+        let bytes = anonymous_memory(node.pid());
+        assert!(bytes < LIMIT_BYTES, "{bytes} bytes:\n{}", node.log());
+    }
+}
+
+fn check_backup(port: u16) {
+    let path = format!("{}/{}", env!("CARGO_TARGET_TMPDIR"), unique_name("backstop"));
+    let (is_done, output) = run_tool("redis-cli", &format!("-p {port} --rdb {path}"));
+    assert!(is_done, "{output}");
+    assert!(String::from_utf8_lossy(&std::fs::read(&path).unwrap()).contains("precious"));
+    std::fs::remove_file(path).unwrap();
+}
+
+fn a_leak_stops_the_writes(layout: Layout) {
+    let _permit = permit::heavy();
+    for policy in ["noeviction", "allkeys-lru"] {
+        let cluster =
+            Cluster::start_with(layout, &format!("{OPTIONS} --maxmemory-policy {policy}"));
+        let leader = &cluster.nodes[cluster.leader()];
+        let mut client = leader.client();
+        assert_eq!(client.call("MSET key precious other 1"), Value::ok());
+        let refusal = until_refused(&mut client, "DEBUG LEAK 262144");
+        assert!(refusal.starts_with("OOM command not allowed"), "{policy}: {refusal}");
+        check_within_limit(&cluster);
+        let unaccounted: u64 = client.info("mem_unaccounted").unwrap().parse().unwrap();
+        assert!(unaccounted > LIMIT_BYTES / 3, "{unaccounted}");
+        assert_eq!(client.call("GET key"), Value::bulk("precious"));
+        assert_eq!(client.call("DEL other"), Value::Integer(1));
+        check_backup(leader.port);
+    }
+}
+
+fn a_leak_that_cannot_be_refused_stalls_the_node(layout: Layout) {
+    let _permit = permit::heavy();
+    let cluster = Cluster::start_with(layout, &format!("{OPTIONS} --no-leader-timeout 2000"));
+    let leader = &cluster.nodes[cluster.leader()];
+    let mut client = leader.client();
+    assert_eq!(client.call("SET key precious"), Value::ok());
+    wait::until_true("a lasting stall", LONG, || {
+        let refusal = until_refused(&mut client, "DEBUG LEAK 262144 FORCE");
+        refusal.starts_with("TIMEOUT")
+            && client.call("GET key").text().starts_with("OOM this node has stopped applying")
+    });
+    check_within_limit(&cluster);
+    assert!(leader.log().contains("applying no more log entries"));
+    assert_eq!(client.call("CONFIG SET raft.quorum-reads no"), Value::ok());
+    check_backup(leader.port);
+}
+
+#[test]
+fn a_full_voter_stops_the_writes_of_all_nodes_only_while_it_lives() {
+    let _permit = permit::heavy();
+    let mut cluster = Cluster::start_each(3, |position| {
+        let megabytes = if position == 2 { 128 } else { 1024 };
+        format!("--layout folded --enable-debug-command yes --memory-limit {megabytes}mb")
+    });
+    let (mut client, mut small) = (cluster.client(0), cluster.client(2));
+    wait::until_true("a refusal by a large node", LONG, || {
+        // The read keeps the small voter from falling behind.
+        small.call("GET key");
+        client.call("DEBUG LEAK 262144");
+        client.call("SET key value").text().starts_with("OOM")
+    });
+    assert!(anonymous_memory(cluster.nodes[2].pid()) < LIMIT_BYTES);
+    cluster.nodes[2].kill();
+    wait::until_true("a write", LONG, || client.call("SET key value") == Value::ok());
+}
