@@ -22,6 +22,7 @@ use super::bytes::SmallBytes;
 use super::command::{Awaited, CommandId, spec};
 use super::handover::{Handover, Handovers, Taken};
 use super::keyspace::{Keyspace, Place, SessionId};
+use super::metadata::Kind;
 use super::reply::{Protocol, Reply};
 use super::script_log::ScriptDenial;
 use crate::limits::WAITING_BYTES_MAX;
@@ -160,7 +161,18 @@ fn user_bytes(name: &[u8]) -> usize {
     size_of::<SmallBytes>() + name.len()
 }
 
+/// The footprint of blocked clients with this many accounted bytes. Each of their distinct keys has
+/// a B-tree node here, and a fourth copy in the keyspace's index.
+pub(super) fn footprint(clients: usize, keys: usize, bytes: usize) -> usize {
+    bytes + bytes / 2 + 192 * clients + 320 * keys
+}
+
 impl BlockedClients {
+    /// Excludes the handovers.
+    pub(crate) fn footprint(&self) -> usize {
+        footprint(self.waiters.len(), self.key_count(), self.bytes)
+    }
+
     /// Blocks a client, replacing any earlier waiter of the same session.
     pub fn add(
         &mut self,
@@ -403,6 +415,7 @@ impl BlockedClients {
         self.served.push(Served { session, end });
         let at_ms = keyspace.clock_ms();
         self.handovers.hand_over(Handover { index, at_ms, waiter: Some(waiter), taken });
+        self.handovers.shrink_to(keyspace.quota(Kind::Handovers));
     }
 
     /// Reports the commands that were unblocked without data since the last call.

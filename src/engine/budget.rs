@@ -8,6 +8,8 @@
 //!   is rolled back if it exceeds the budget (`rollback`).
 //! - Above [`Ceiling::data_bytes_max`], commands that add data are rejected. This limits what a
 //!   pipeline can add. A cache evicts instead.
+//! - From level 5, a command without the `denyoom` flag that is about to add data calls
+//!   [`Context::check_growth`]. The `audit` test finds those that do not.
 //!
 //! Even in a cache, a request must fit beside the present data. Evicting for it first would not
 //! help, because the memory of scattered keys does not return to the system at once.
@@ -89,7 +91,11 @@ impl Budget {
         }
         let by_maxmemory = keyspace.maxmemory().map_or(usize::MAX, |maxmemory| {
             let overshoot = (maxmemory / REQUEST_OVERSHOOT_SHARE).max(REQUEST_OVERSHOOT_BYTES_MIN);
-            maxmemory.max(start).saturating_add(overshoot)
+            match level.has(Feature::CountedState) {
+                // Scripts that may run above `maxmemory` share one overshoot.
+                true => maxmemory.saturating_add(overshoot).max(start),
+                false => maxmemory.max(start).saturating_add(overshoot),
+            }
         });
         // Always allow a request that does not grow the data: it may be the one that frees memory.
         let by_ceiling = match ceiling.is_any_voter_short() {
@@ -120,7 +126,7 @@ pub(super) fn request_share(keyspace: &Keyspace) -> usize {
 }
 
 #[inline]
-fn headroom(keyspace: &Keyspace) -> usize {
+pub(super) fn headroom(keyspace: &Keyspace) -> usize {
     match keyspace.can_make_room() {
         true => keyspace.ceiling().cache_headroom(keyspace.memory()),
         false => keyspace.ceiling().headroom(keyspace.memory()),
@@ -136,6 +142,15 @@ pub(super) fn growth_bound(arguments: &[&[u8]]) -> usize {
 }
 
 impl Context<'_> {
+    /// Checks that a command without the `denyoom` flag may add data.
+    #[inline]
+    pub(super) fn check_growth(&self) -> Result<(), CommandError> {
+        if !self.keyspace.rejects_growth() || self.is_imported {
+            return Ok(());
+        }
+        self.keyspace.refusal_beyond_grace().map_or(Ok(()), Err)
+    }
+
     /// The memory that the running command may allocate.
     pub(super) fn room(&self) -> Room {
         let spec = spec(self.command);

@@ -26,6 +26,8 @@ pub struct Ceiling {
     reports: BTreeMap<MemberId, MemoryReport>,
     /// The worst value of each field. `None` if there are no reports.
     worst: Option<MemoryReport>,
+    /// The memory that [metadata](super::metadata) takes from the data.
+    pub(crate) deduction: usize,
 }
 
 impl Ceiling {
@@ -39,7 +41,7 @@ impl Ceiling {
             is_short: one.is_short || other.is_short,
             data_cap: one.data_cap.into_iter().chain(other.data_cap).min(),
         });
-        Self { reports, worst }
+        Self { reports, worst, deduction: 0 }
     }
 
     pub fn bytes(&self) -> Option<u64> {
@@ -57,7 +59,8 @@ impl Ceiling {
 
     /// The accounted data size above which growth is rejected.
     pub fn data_bytes_max(&self) -> usize {
-        self.bytes().map_or(usize::MAX, |bytes| (bytes - reserve(bytes)) as usize)
+        let Some(bytes) = self.bytes() else { return usize::MAX };
+        ((bytes - reserve(bytes)) as usize).saturating_sub(self.deduction)
     }
 
     /// The smallest size to which a voter has asked a cache to shrink.
@@ -67,9 +70,15 @@ impl Ceiling {
 
     /// The bound of a cache with this `maxmemory`, while no voter is under memory pressure.
     pub fn cache_bytes(&self, maxmemory: Option<usize>) -> usize {
+        self.cache_bytes_less(self.deduction, maxmemory)
+    }
+
+    /// Like [`Ceiling::cache_bytes`], with this deduction for metadata.
+    pub(super) fn cache_bytes_less(&self, deduction: usize, maxmemory: Option<usize>) -> usize {
         let Some(limit) = self.bytes() else { return maxmemory.unwrap_or(usize::MAX) };
         let pools = Pools::of(limit);
-        maxmemory.map_or(pools.cache() as usize, |bytes| bytes.min(pools.cache_max() as usize))
+        let less = |bytes: u64| (bytes as usize).saturating_sub(deduction).max(bytes as usize / 8);
+        maxmemory.map_or(less(pools.cache()), |bytes| bytes.min(less(pools.cache_max())))
     }
 
     /// How far a cache may exceed `bound` while eviction catches up.

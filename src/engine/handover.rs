@@ -3,8 +3,8 @@
 //! A push unblocks a client on all nodes, but only the client's own node can send the reply. If
 //! that node finds the client disconnected, or definitely never learned of the push, `RAFT.RETURN`
 //! puts the element back in its original position. Each handover is therefore remembered until the
-//! session blocks again, subject to [`HANDED_OVER_MS`] and [`HANDED_OVER_BYTES_MAX`]. A forgotten
-//! handover counts as delivered.
+//! session blocks again, subject to [`HANDED_OVER_MS`], [`HANDED_OVER_BYTES_MAX`] and a memory
+//! quota. A forgotten handover counts as delivered.
 //!
 //! A lock granted to a blocked client is handled the same way: it is released.
 //!
@@ -150,7 +150,16 @@ impl Handovers {
         }
         self.bytes += handover.bytes();
         self.all.insert(number, handover);
-        while self.bytes > HANDED_OVER_BYTES_MAX {
+        self.shrink_to(usize::MAX);
+    }
+
+    pub(crate) fn footprint(&self) -> usize {
+        self.bytes + 256 * self.all.len()
+    }
+
+    /// Forgets the oldest handovers until the rest fit.
+    pub(super) fn shrink_to(&mut self, footprint: usize) {
+        while self.bytes > HANDED_OVER_BYTES_MAX || self.footprint() > footprint {
             let Some(oldest) = self.all.keys().next().copied() else { break };
             self.remove(oldest);
         }

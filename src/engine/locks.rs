@@ -15,7 +15,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::bytes::SmallBytes;
+use super::command::Context;
+use super::error::CommandError;
 use super::keyspace::{Keyspace, Place, SessionId};
+use super::metadata::Kind;
 use super::types::string::{Digits, StringValue};
 use super::value::Readable;
 use crate::limits::LOCKS_BYTES_MAX;
@@ -61,7 +64,25 @@ fn bytes_of(place: &Place, grant: &Grant) -> usize {
     RECORD_BYTES + 3 * place.1.heap_bytes() + grant.owner.heap_bytes()
 }
 
+impl Context<'_> {
+    /// Checks that the quota has room for a lock. A renewal needs none.
+    pub(super) fn admit_lock(&self, place: &Place, owner: &[u8]) -> Result<(), CommandError> {
+        let old = self.locks.footprint();
+        let new = old + RECORD_BYTES + 3 * place.1.len() + owner.len();
+        let is_renewal = || self.locks.grants.get(place).is_some_and(|it| *it.owner == *owner);
+        self.check_quota(Kind::Locks, old, new).or_else(|it| is_renewal().then_some(()).ok_or(it))
+    }
+}
+
 impl Locks {
+    pub(crate) fn footprint(&self) -> usize {
+        // A session's set of locks takes a whole B-tree node.
+        self.bytes
+            + 64 * self.grants.len()
+            + 448 * self.by_session.len()
+            + 96 * self.unanswered.len()
+    }
+
     /// Records that `owner` holds the lock, and returns the token. An owner that already holds the
     /// lock keeps its token.
     pub fn grant(

@@ -4,6 +4,8 @@
 //! [`Replicated`] is the state on which all nodes agree, and [`Engine`] adds the node-local state.
 
 pub mod acl;
+#[cfg(test)]
+mod audit;
 pub mod batch;
 pub mod blocked;
 mod budget;
@@ -24,6 +26,7 @@ pub mod inbox;
 pub mod keyspace;
 pub mod locks;
 mod long_double;
+mod metadata;
 pub mod notifications;
 pub mod number;
 pub mod pending_writes;

@@ -3,6 +3,7 @@
 //! A node divides its own limit. Whatever decides the result of a log entry divides the cluster's
 //! [ceiling](super::ceiling) instead, and changing such a bound needs a new level.
 
+use super::metadata::Kind;
 use crate::limits::{EVICTION_SLACK_BYTES, MEMORY_RESERVE_BYTES_MAX, MEMORY_RESERVE_SHARE};
 
 /// The resident memory that a node may need regardless of its data, not counting the log.
@@ -62,6 +63,43 @@ impl Pools {
     /// The free memory below which the data stops growing.
     pub fn margin(self) -> u64 {
         (self.limit / MEMORY_RESERVE_SHARE).min(MEMORY_RESERVE_BYTES_MAX)
+    }
+}
+
+/// Bounds on metadata and scripts, from level 5.
+impl Pools {
+    /// The largest footprint of one kind of [metadata](super::metadata).
+    pub fn quota(self, kind: Kind) -> usize {
+        let share = match kind {
+            Kind::Locks => 16,
+            Kind::Blocked | Kind::Users | Kind::Scripts | Kind::Directory => 32,
+            Kind::Handovers | Kind::Watches | Kind::Libraries | Kind::Register => 64,
+        };
+        (self.limit / share) as usize
+    }
+
+    /// How much this much metadata takes from the data. The usual amount fits into the allowance
+    /// for fragmentation. The result moves in steps, so that bounds seldom need recomputing.
+    pub fn deduction(self, metadata_bytes: usize) -> usize {
+        const STEP_BYTES: usize = 64 << 10;
+        metadata_bytes.saturating_sub(self.limit as usize / 128).next_multiple_of(STEP_BYTES)
+    }
+
+    /// How far commands that Redis allows above `maxmemory` may take the data beyond its limit.
+    pub fn grace(self) -> usize {
+        self.margin() as usize / 8
+    }
+
+    /// The Lua memory that a script may use however little headroom there is.
+    pub fn lua_min(self) -> usize {
+        // A quarter of this must hold an empty Lua state with room to spare.
+        const USEFUL_BYTES: usize = 6 << 20;
+        (self.size(Pool::Scratch) as usize / 4 * 3).max(USEFUL_BYTES)
+    }
+
+    /// The memory for the hash templates of an RDB file that a node is loading.
+    pub fn templates(self) -> usize {
+        self.size(Pool::Scratch) as usize
     }
 }
 

@@ -172,6 +172,7 @@ impl Engine {
     pub fn set_level(&mut self, level: Level) {
         self.replicated.level = level;
         self.replicated.keyspace.set_level(level);
+        self.replicated.count_metadata();
     }
 
     /// Limits the size of replies to blocked clients. With a limit, replies are built only for this
@@ -338,6 +339,7 @@ impl Engine {
     /// Starts log entry `index`, which the leader appended at `at_ms`. Subsequent commands belong
     /// to it.
     pub fn begin_entry(&mut self, index: u64, at_ms: Millis) {
+        self.replicated.count_metadata();
         self.replicated.keyspace.begin(index, at_ms);
     }
 

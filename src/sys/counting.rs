@@ -10,12 +10,18 @@ static ALLOCATOR: Counting = Counting;
 
 thread_local! {
     static BYTES: Cell<usize> = const { Cell::new(0) };
+    static LARGEST: Cell<usize> = const { Cell::new(0) };
 }
 
 /// The bytes that this thread has allocated minus those that it has freed, in the size classes of
 /// the server's allocator. The count wraps around, so only differences are meaningful.
 pub fn heap_bytes() -> usize {
     BYTES.get()
+}
+
+/// The size of this thread's largest allocation since the last call.
+pub fn take_largest() -> usize {
+    LARGEST.take()
 }
 
 struct Counting;
@@ -27,6 +33,7 @@ fn count(old_size: usize, new_size: usize) {
         // As in the memory account, whatever this machine's page size is.
         _ => size.next_multiple_of(4 << 10),
     };
+    LARGEST.set(LARGEST.get().max(new_size));
     BYTES.set(BYTES.get().wrapping_add(allocated(new_size)).wrapping_sub(allocated(old_size)));
 }
 

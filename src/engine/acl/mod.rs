@@ -268,6 +268,10 @@ impl Acl {
         self.users.bytes() + self.requirepass.len()
     }
 
+    pub(crate) fn footprint(&self) -> usize {
+        self.users.footprint() + self.requirepass.len()
+    }
+
     pub fn is_seeded(&self) -> bool {
         self.is_seeded
     }
@@ -460,6 +464,20 @@ pub fn parse_line(line: &[u8]) -> Result<UserLine, AclError> {
     }
     let name = words.next().ok_or(AclError::Line)?;
     Ok(Some((name.to_vec(), words.map(<[u8]>::to_vec).collect())))
+}
+
+/// An upper bound on the memory that parsing and applying these rules or ACL file lines takes.
+pub(crate) fn working_bytes(texts: &[&[u8]]) -> usize {
+    let words = texts.iter().flat_map(|text| text.split(u8::is_ascii_whitespace));
+    words.map(|word| 6 * word.len() + if word.starts_with(b"(") { 1536 } else { 512 }).sum()
+}
+
+/// Whether a rule can only take permissions or passwords away.
+pub(crate) fn is_revocation(rule: &[u8]) -> bool {
+    const WORDS: &str =
+        "off reset resetpass resetkeys resetchannels resetdbs nocommands clearselectors";
+    matches!(rule, [b'-' | b'<' | b'!', ..])
+        || WORDS.split(' ').any(|word| rule.eq_ignore_ascii_case(word.as_bytes()))
 }
 
 /// Extracts the command rules from a user's rules, including those inside selectors.

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::engine::heap::allocated;
+
 #[derive(Clone, Debug)]
 pub struct OrderedMap<T> {
     /// Maps each key to its insertion rank and its value.
@@ -21,6 +23,12 @@ impl<T> Default for OrderedMap<T> {
 impl<T> OrderedMap<T> {
     pub fn clear(&mut self) {
         *self = Self::default();
+    }
+
+    /// The heap bytes: the first B-tree node, and each entry in a half-full node.
+    pub fn footprint(&self) -> usize {
+        let entries: usize = self.entries.keys().map(|key| 80 + allocated(key.len())).sum();
+        if entries == 0 { 0 } else { 432 + entries }
     }
 
     pub fn contains(&self, key: &[u8]) -> bool {

@@ -62,6 +62,19 @@ impl Selector {
         selector
     }
 
+    /// The memory of the selector, with its set of commands and spare capacity in a list.
+    pub(super) fn footprint(&self) -> usize {
+        // What `first_arguments` holds depends on the history, so estimate it from the rules.
+        let with_argument = self.rules.iter().filter(|(rule, _)| rule.contains(&b'|'));
+        let arguments: usize = with_argument.map(|(rule, _)| 384 + rule.len()).sum();
+        let databases = match &self.databases {
+            Databases::All => 0,
+            Databases::Only(numbers) => 8 * numbers.len(),
+        };
+        let maps = self.rules.footprint() + self.keys.footprint() + self.channels.footprint();
+        352 + maps + arguments + databases
+    }
+
     pub fn is_unrestricted(&self) -> bool {
         self.all_keys && self.all_channels && self.allows_all_databases() && self.allowed.is_all()
     }

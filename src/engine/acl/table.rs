@@ -17,6 +17,8 @@ pub struct Table {
     blocks: Vec<Arc<Vec<Arc<User>>>>,
     /// The sum of [`User::bytes`].
     bytes: usize,
+    /// The sum of [`User::footprint`].
+    footprint: usize,
 }
 
 impl Table {
@@ -26,6 +28,10 @@ impl Table {
 
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub fn footprint(&self) -> usize {
+        self.footprint
     }
 
     /// The block that holds or would hold this name, and the position within it.
@@ -56,8 +62,13 @@ impl Table {
         }
         let block = Arc::make_mut(&mut self.blocks[at]);
         self.bytes += user.bytes();
+        self.footprint += user.footprint();
         match place {
-            Ok(place) => self.bytes -= std::mem::replace(&mut block[place], user).bytes(),
+            Ok(place) => {
+                let old = std::mem::replace(&mut block[place], user);
+                self.bytes -= old.bytes();
+                self.footprint -= old.footprint();
+            }
             Err(place) => block.insert(place, user),
         }
         if block.len() > BLOCK_LEN_MAX {
@@ -71,7 +82,9 @@ impl Table {
     pub fn remove(&mut self, name: &[u8]) -> bool {
         let (at, Ok(place)) = self.find(name) else { return false };
         let block = Arc::make_mut(&mut self.blocks[at]);
-        self.bytes -= block.remove(place).bytes();
+        let old = block.remove(place);
+        self.bytes -= old.bytes();
+        self.footprint -= old.footprint();
         if block.is_empty() {
             self.blocks.remove(at);
         }

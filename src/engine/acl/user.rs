@@ -7,6 +7,7 @@ use super::selector::{Selector, has_space};
 use super::{CallSite, Denial, RuleError};
 use crate::engine::command::{CommandId, lookup, spec};
 use crate::engine::error::CommandError;
+use crate::engine::heap::allocated;
 
 /// A password hash, as 64 lower-case hexadecimal digits.
 type PasswordHash = [u8; HASH_DIGITS];
@@ -73,7 +74,7 @@ impl User {
             }
             _ if is("sanitize-payload") => self.sanitizes = true,
             _ if is("skip-sanitize-payload") => self.sanitizes = false,
-            _ if is("clearselectors") => self.selectors.clear(),
+            _ if is("clearselectors") => self.selectors = Vec::new(),
             _ if is("reset") => *self = Self::new(&self.name, self.number, all_channels),
             [b'>', password @ ..] => self.add_password(&hash_of(password)),
             [b'#', hash @ ..] => self.add_password(&checked_hash(hash)?),
@@ -267,6 +268,12 @@ impl User {
     pub fn bytes(&self) -> usize {
         let rules = self.rules();
         self.name.len() + rules.iter().map(|rule| RULE_BYTES + rule.len()).sum::<usize>()
+    }
+
+    /// The memory of the user. It depends only on the name and rules.
+    pub(super) fn footprint(&self) -> usize {
+        let selectors: usize = self.selectors().map(Selector::footprint).sum();
+        128 + allocated(self.name.len()) + self.passwords.footprint() + selectors
     }
 
     /// The user's line in ACL LIST.

@@ -10,9 +10,11 @@ use super::{
 use crate::engine::acl::{
     Acl, AclError, CATEGORIES, CallSite, Denial, RuleError, Seed, Selector, category,
     command_rules, full_name, has_database_rule, is_foreign_category, is_foreign_rule,
-    names_of_category, parse_line,
+    is_revocation, names_of_category, parse_line, working_bytes,
 };
+use crate::engine::budget::headroom;
 use crate::engine::error::CommandError;
+use crate::engine::metadata::Kind;
 use crate::engine::reply::Reply;
 use crate::level::{Feature, Level};
 use crate::limits::USERS_BYTES_MAX;
@@ -53,25 +55,55 @@ fn check_level(context: &Context<'_>, rules: &[&[u8]]) -> Result {
     Err(refused(&AclError::Rule { rule, source: RuleError::Unknown }))
 }
 
-/// Applies a change to the users, and reverts it if it exceeds their size limit.
+/// Which limits apply to a change to the users.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Ordinary,
+    /// Denying a command adds a rule, so revocations may exceed the limits.
+    Revocation,
+    /// Without the configured users the cluster would be open to anyone, so no quota applies.
+    Seed,
+}
+
+/// Applies a change to the users, and reverts it if it exceeds their limits.
 fn bounded(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
+    purpose: Purpose,
     change: fn(&mut Context<'_>, &[&[u8]]) -> Result,
 ) -> Result {
+    if purpose != Purpose::Seed
+        && context.level.has(Feature::CountedState)
+        && working_bytes(arguments) > headroom(context.keyspace)
+    {
+        return Err(Kind::Users.refusal());
+    }
     let before = Arc::clone(context.acl);
     change(context, arguments)?;
-    let is_too_large = context.acl.bytes() > USERS_BYTES_MAX.max(before.bytes());
-    if is_too_large && context.level.has(Feature::BoundedUsers) {
-        *context.acl = before;
+    check_size(context, &before, purpose).inspect_err(|_| *context.acl = before)
+}
+
+fn check_size(context: &Context<'_>, before: &Acl, purpose: Purpose) -> Result {
+    let (old, new, bytes) = (before.footprint(), context.acl.footprint(), context.acl.bytes());
+    if purpose == Purpose::Revocation
+        && new <= context.keyspace.quota(Kind::Users).saturating_mul(2).max(old)
+        && bytes <= USERS_BYTES_MAX + USERS_BYTES_MAX / 8
+    {
+        return Ok(());
+    }
+    if bytes > USERS_BYTES_MAX.max(before.bytes()) && context.level.has(Feature::BoundedUsers) {
         let mebibytes = USERS_BYTES_MAX >> 20;
         return Err(failure(format!("ERR ACL users and rules would exceed {mebibytes} MiB")));
     }
-    Ok(())
+    if purpose == Purpose::Seed { Ok(()) } else { context.check_quota(Kind::Users, old, new) }
 }
 
 fn setuser(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    bounded(context, arguments, change_user)
+    let revokes = context.level.has(Feature::CountedState)
+        && context.acl.get(arguments[0]).is_some()
+        && arguments[1..].iter().all(|rule| is_revocation(rule));
+    let purpose = if revokes { Purpose::Revocation } else { Purpose::Ordinary };
+    bounded(context, arguments, purpose, change_user)
 }
 
 fn change_user(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -191,7 +223,8 @@ fn dryrun(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 /// RAFT.ACL: user changes that nodes propose internally.
 fn raft_acl(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    bounded(context, arguments, adopt)
+    let seeds = arguments[0].eq_ignore_ascii_case(b"seed");
+    bounded(context, arguments, if seeds { Purpose::Seed } else { Purpose::Ordinary }, adopt)
 }
 
 fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {

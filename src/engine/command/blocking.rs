@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use super::Context;
 use super::options::is_word;
-use crate::engine::blocked::{Unserved, Waiter};
+use crate::engine::blocked::{self, Unserved, Waiter};
 use crate::engine::bytes::SmallBytes;
 use crate::engine::error::CommandError;
 use crate::engine::handover::{Elements, Taken};
 use crate::engine::keyspace::SessionId;
+use crate::engine::metadata::Kind;
 use crate::engine::number::{integer, parse_float};
 use crate::engine::value::{Readable, ValueRef};
 use crate::level::Feature;
@@ -106,6 +107,12 @@ impl Context<'_> {
             return Ok(true);
         }
         let Some((session, caller)) = self.session.zip(self.caller) else { return Ok(false) };
+        let bytes = |words: &[&[u8]]| -> usize {
+            words.iter().map(|word| size_of::<SmallBytes>() + word.len()).sum()
+        };
+        let old = self.waiting.footprint();
+        let new = old + blocked::footprint(1, keys.len(), bytes(arguments) + 2 * bytes(keys));
+        self.check_quota(Kind::Blocked, old, new)?;
         let mut known = BTreeSet::new();
         let unique = keys.iter().filter(|key| known.insert(**key));
         let waiter = Waiter {

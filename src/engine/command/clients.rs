@@ -3,6 +3,7 @@
 use super::options::is_word;
 use super::{CommandSpec, Context, Docs, Flags, Keys};
 use crate::engine::error::CommandError;
+use crate::engine::metadata::Kind;
 use crate::engine::number::integer;
 use crate::engine::pubsub::directory::{self, Owner, Row};
 use crate::engine::pubsub::{Question, Topic};
@@ -23,7 +24,8 @@ fn subscribers(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Com
             let topic = *Topic::ALL.get(number::<usize>(topic)?).ok_or(CommandError::Syntax)?;
             let row = Row { topic, name, owner: owner(net)?, count: 1 };
             if is_word(action, "ADD") {
-                let bytes_max = directory::bytes_max(context.keyspace.ceiling().bytes());
+                let bytes_max = directory::bytes_max(context.keyspace.ceiling().bytes())
+                    .min(context.keyspace.usable_quota(Kind::Directory));
                 let fits = context.directory.add(row, bytes_max);
                 context.inbox.has_overflowed |= !fits && context.inbox.is_for(origin);
             } else if is_word(action, "REMOVE") {

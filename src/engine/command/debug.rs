@@ -107,6 +107,7 @@ fn populate(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         );
         return Err(CommandError::Text(text.into()));
     }
+    context.check_growth()?;
     context.room().check(bytes + count * 2 * size_of::<Entry>())?;
     for number in 0..count {
         let key = [prefix, b":", number.to_string().as_bytes()].concat();

@@ -319,6 +319,9 @@ fn hgetex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         TtlEffect::Keep => Touch::Nothing,
         TtlEffect::Clear => Touch::Persist,
         TtlEffect::At(at_ms) => {
+            if at_ms > clock_ms {
+                context.check_growth()?;
+            }
             Touch::Expire(Expiry { condition: Condition::Always, at_ms, clock_ms })
         }
     };

@@ -59,6 +59,7 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 /// fields of the earlier parts have expired.
 fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, deadline_ms) = (arguments[0], unsigned(arguments[1]).ok_or(CommandError::Syntax)?);
+    context.check_growth()?;
     let part = rdb::at_level(arguments[2], context.level).and_then(rdb::load);
     let mut part = part.map_err(|_| CommandError::text("ERR Bad data format"))?;
     rdb::check_field_deadlines(&part, context.level)?;

@@ -204,7 +204,7 @@ fn rename(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         return Err(CommandError::NoSuchKey);
     }
     if from != to {
-        rename_to(context, from, to);
+        rename_to(context, from, to)?;
     }
     context.reply.ok();
     Ok(())
@@ -217,18 +217,22 @@ fn renamenx(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     }
     let is_free = context.keyspace.peek(context.database, to).is_none();
     if is_free {
-        rename_to(context, from, to);
+        rename_to(context, from, to)?;
     }
     context.reply.integer(is_free.into());
     Ok(())
 }
 
-fn rename_to(context: &mut Context<'_>, from: &[u8], to: &[u8]) {
+fn rename_to(context: &mut Context<'_>, from: &[u8], to: &[u8]) -> Result {
+    if to.len() > from.len() && context.keyspace.peek(context.database, to).is_none() {
+        context.check_growth()?;
+    }
     let old_type = context.keyspace.overwritten_type(context.database, to);
     context.keyspace.rename(context.database, from, to);
     context.notify(EventClasses::GENERIC, "rename_from", from);
     context.notify(EventClasses::GENERIC, "rename_to", to);
     context.keyspace.notify_overwritten(context.database, to, old_type);
+    Ok(())
 }
 
 const SAME_OBJECT: CommandError =

@@ -72,6 +72,7 @@ fn lock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         }
         return Ok(());
     }
+    context.admit_lock(&place, owner)?;
     let mut holder = session.map(|session| Holder { session, on_close });
     if !is_new && context.level.has(Feature::SafeRenewals) {
         // This is a renewal, so the owner relies on the lock even if this reply is lost.

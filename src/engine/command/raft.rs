@@ -9,14 +9,15 @@ use super::{CommandSpec, Context, Docs, Flags, Keys, NodeCommand};
 use crate::engine::ceiling::{Ceiling, MemoryReport};
 use crate::engine::error::CommandError;
 use crate::engine::keyspace::WARM_RUN;
+use crate::engine::metadata::Kind;
 use crate::engine::number::integer;
 use crate::engine::settings::{SettingId, Settings};
 use crate::level::{Feature, Level};
 use crate::numbers::MemberId;
 
 fn write(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
-    context.register.clear();
-    context.register.extend_from_slice(arguments[0]);
+    context.check_quota(Kind::Register, context.register.len(), arguments[0].len())?;
+    *context.register = arguments[0].to_vec();
     context.reply.ok();
     Ok(())
 }

@@ -93,6 +93,7 @@ fn smove(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (is_there, deadline) = (set.contains(member), set.stored().deadline(member));
     let old_target = read(context, target)?;
     if is_there && source != target {
+        context.check_growth()?;
         if let Some(set) = old_target.filter(|_| deadline.is_some()) {
             set.stored().admit_deadlines(context)?;
         }

@@ -5,6 +5,7 @@
 use super::{CommandSpec, Context, Docs, Flags, Keys, SessionCommand, access};
 use crate::engine::blocked::Unserved;
 use crate::engine::error::CommandError;
+use crate::engine::metadata::Kind;
 
 impl Context<'_> {
     /// Runs the replicated part of a session command.
@@ -16,6 +17,9 @@ impl Context<'_> {
         match command {
             SessionCommand::Watch => {
                 let session = self.session.ok_or(NOWHERE)?;
+                let [old, new] = [&[], arguments].map(|it| self.keyspace.watches_footprint(it));
+                self.check_quota(Kind::Watches, old, new)
+                    .inspect_err(|_| self.keyspace.fail_watches(session))?;
                 for key in arguments {
                     let watched = self.keyspace.watch(session, self.database, key);
                     watched.map_err(|error| CommandError::Text(error.to_string().into()))?;

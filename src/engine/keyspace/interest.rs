@@ -75,7 +75,17 @@ fn bytes_of(key: &[u8]) -> usize {
     size_of::<Place>() + size_of::<Interested>() + key.len()
 }
 
+/// The table of keys does not shrink below this capacity.
+const KEYS_KEPT: usize = 256;
+
 impl Interest {
+    /// The footprint of the watches, after adding one for each of these keys. A watched key is
+    /// stored twice, and its watchers take a whole B-tree node.
+    pub fn watches_footprint(&self, added: &[&[u8]]) -> usize {
+        let added: usize = added.iter().map(|key| bytes_of(key)).sum();
+        (self.watched_bytes + added) * 7 / 2 + 224 * self.sessions.len()
+    }
+
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty() && !self.gathers
@@ -150,6 +160,9 @@ impl Interest {
             && found.get().waiters == 0
         {
             found.remove();
+            if self.keys.capacity() > 4 * self.keys.len().max(KEYS_KEPT) {
+                self.keys.shrink_to(2 * self.keys.len().max(KEYS_KEPT / 2), |known| known.hash);
+            }
         }
     }
 

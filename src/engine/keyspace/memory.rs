@@ -93,7 +93,7 @@ impl Keyspace {
         self.account.limit.set_level(level);
     }
 
-    pub(super) fn level(&self) -> Level {
+    pub(in crate::engine) fn level(&self) -> Level {
         self.account.limit.level
     }
 

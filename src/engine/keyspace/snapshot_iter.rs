@@ -364,6 +364,11 @@ impl Keyspace {
         self.snapshot_iter = Some(Box::new(SnapshotIter::new(self.version)));
     }
 
+    /// An upper bound on the memory of flushed keys that have not been freed yet.
+    pub(crate) fn lazy_free_bytes(&self) -> usize {
+        self.lazy_free.flushed_bytes
+    }
+
     /// Limits the iteration that has just begun to the keys of these hash slots.
     pub fn restrict_walk(&mut self, slots: &SlotSet) {
         if let Some(snapshot_iter) = &mut self.snapshot_iter {

@@ -52,6 +52,11 @@ impl Keyspace {
         }
     }
 
+    /// The footprint of the watches, after adding one for each of these keys.
+    pub(in crate::engine) fn watches_footprint(&self, added: &[&[u8]]) -> usize {
+        self.interest.watches_footprint(added)
+    }
+
     /// The watched keys of each session.
     pub fn watching(&self) -> &BTreeMap<SessionId, Watching> {
         self.interest.sessions()

@@ -99,6 +99,10 @@ impl Directory {
         self.totals.rows.keys().any(|owner| owner.member == member)
     }
 
+    pub(crate) fn footprint(&self) -> usize {
+        self.totals.bytes
+    }
+
     /// 0 while the directory is empty.
     pub fn digest(&self) -> u128 {
         self.totals.digest

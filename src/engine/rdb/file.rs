@@ -91,7 +91,10 @@ pub enum FileError<E> {
     TooLarge(String),
     #[error("key '{key}' has the unsupported module type {}", names::describe_module(.name))]
     ModuleType { key: String, name: String },
-    #[error("the hash templates of the snapshot exceed {} MiB", TEMPLATES_BYTES_MAX >> 20)]
+    #[error(
+        "the hash templates of the snapshot exceed {} MiB or this node's scratch memory",
+        TEMPLATES_BYTES_MAX >> 20
+    )]
     TemplatesTooLarge,
 }
 
@@ -189,6 +192,11 @@ impl<F: Feed> FileReader<F> {
             last_set: None,
             is_begun: false,
         }
+    }
+
+    /// Lowers the memory limit for hash templates.
+    pub(crate) fn limit_templates(&mut self, bytes: usize) {
+        self.templates.bytes_max = Some(bytes);
     }
 
     /// Returns the feed. After [`Item::End`], exactly the file's bytes have been consumed from it.

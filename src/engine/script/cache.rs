@@ -1,7 +1,8 @@
 //! The script cache, keyed by SHA1, and the function libraries. Both are replicated state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use sha1::{Digest, Sha1};
@@ -77,17 +78,34 @@ pub struct Script {
 
 /// The script cache. It holds at most [`SCRIPT_CACHE_BYTES_MAX`] bytes, and at most
 /// [`SCRIPTS_OF_EVAL_MAX`] scripts added by EVAL, which are evicted in LRU order.
-#[derive(Clone, Debug, Default, Hash)]
+#[derive(Clone, Debug, Default)]
 pub struct Scripts {
     by_sha: BTreeMap<Sha, Script>,
     uses: u64,
     of_eval: usize,
     bytes: usize,
+    /// The part of `bytes` that cannot be evicted.
+    loaded_bytes: usize,
+    /// Each EVAL script, with a time at or before its last use. Items are corrected only when they
+    /// come first, so that running a script does not have to.
+    eviction_order: BTreeSet<(u64, Sha)>,
     pub libraries: Libraries,
+}
+
+/// Leaves out the fields that older releases do not have.
+impl Hash for Scripts {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (&self.by_sha, self.uses, self.of_eval, self.bytes, &self.libraries).hash(state);
+    }
 }
 
 /// Accounted overhead of a script, in addition to its source.
 const OVERHEAD: usize = 256;
+
+/// The accounted size of a script.
+fn bytes_of(source: &[u8]) -> usize {
+    source.len() + OVERHEAD
+}
 
 impl Scripts {
     pub fn get(&self, sha: &Sha) -> Option<&Script> {
@@ -110,6 +128,7 @@ impl Scripts {
         if script.origin == ScriptOrigin::Eval {
             script.origin = ScriptOrigin::Load;
             self.of_eval -= 1;
+            self.loaded_bytes += bytes_of(&script.source);
         }
         true
     }
@@ -123,7 +142,7 @@ impl Scripts {
         flags: ScriptFlags,
         origin: ScriptOrigin,
     ) -> bool {
-        let bytes = source.len() + OVERHEAD;
+        let bytes = bytes_of(source);
         let is_full = |scripts: &Self| scripts.bytes + bytes > SCRIPT_CACHE_BYTES_MAX;
         let of_eval = usize::from(origin == ScriptOrigin::Eval);
         while is_full(self) || self.of_eval + of_eval > SCRIPTS_OF_EVAL_MAX {
@@ -142,20 +161,45 @@ impl Scripts {
     }
 
     fn put(&mut self, sha: Sha, script: Script) -> bool {
-        self.bytes += script.source.len() + OVERHEAD;
-        self.of_eval += usize::from(script.origin == ScriptOrigin::Eval);
+        self.bytes += bytes_of(&script.source);
+        match script.origin {
+            ScriptOrigin::Load => self.loaded_bytes += bytes_of(&script.source),
+            ScriptOrigin::Eval => {
+                self.of_eval += 1;
+                self.eviction_order.insert((script.used, sha));
+            }
+        }
         self.by_sha.insert(sha, script).is_none()
     }
 
+    /// Evicts EVAL scripts until `source` fits into `quota`. Returns false if it never would.
+    pub(super) fn make_room(&mut self, source: &[u8], quota: usize) -> bool {
+        let fits = self.loaded_bytes + bytes_of(source) <= quota;
+        while fits && self.bytes + bytes_of(source) > quota && self.evict() {}
+        fits
+    }
+
     fn evict(&mut self) -> bool {
-        let of_eval = self.by_sha.iter().filter(|(_, it)| it.origin == ScriptOrigin::Eval);
-        let Some(sha) = of_eval.min_by_key(|(_, it)| it.used).map(|(sha, _)| *sha) else {
-            return false;
-        };
-        let script = self.by_sha.remove(&sha).expect("invariant: just found");
-        self.bytes -= script.source.len() + OVERHEAD;
-        self.of_eval -= 1;
-        true
+        while let Some((used, sha)) = self.eviction_order.pop_first() {
+            match self.by_sha.get(&sha).filter(|script| script.origin == ScriptOrigin::Eval) {
+                None => {}
+                Some(script) if script.used != used => {
+                    self.eviction_order.insert((script.used, sha));
+                }
+                Some(script) => {
+                    self.bytes -= bytes_of(&script.source);
+                    self.of_eval -= 1;
+                    self.by_sha.remove(&sha);
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// The accounted size of the scripts that SCRIPT LOAD has added.
+    pub(crate) fn loaded_bytes(&self) -> usize {
+        self.loaded_bytes
     }
 
     pub fn flush(&mut self) {

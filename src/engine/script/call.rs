@@ -149,11 +149,6 @@ impl<'a, 'b> Caller<'a, 'b> {
         self.abort
     }
 
-    /// The memory that the cluster can spare for the Lua state.
-    pub fn lua_bytes_max(&self) -> usize {
-        self.share_bytes.saturating_add(self.share_bytes / 2)
-    }
-
     /// Makes the next script see a later TIME. A script that is rolled back leaves no trace.
     #[inline]
     pub fn advance_time(&mut self, is_stopped: bool) {

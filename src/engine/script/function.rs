@@ -6,6 +6,7 @@ use super::shebang::{self, ScriptFlags};
 use super::{Arguments, Job, Sha, keys_and_arguments, permit, run};
 use crate::engine::command::Context;
 use crate::engine::error::CommandError;
+use crate::engine::metadata::Kind;
 use crate::engine::rdb::{self, RdbError};
 use crate::level::{Feature, Level};
 
@@ -41,6 +42,9 @@ pub fn load_library(context: &mut Context<'_>, code: &[u8], replaces: bool) -> O
         return Err(CommandError::Text(format!("ERR Library '{name}' already exists").into()));
     }
     let library = read_library(context, code)?;
+    let old = context.scripts.libraries.footprint();
+    let replaced = context.scripts.libraries.get(name.as_bytes()).map_or(0, Library::footprint);
+    context.check_quota(Kind::Libraries, old, old - replaced + library.footprint())?;
     context.scripts.libraries.insert_at(context.level, library, replaces)?;
     context.reply.bulk(name.as_bytes());
     Ok(())
@@ -89,8 +93,13 @@ fn read_payload(context: &mut Context<'_>, payload: &[u8]) -> Result<Libraries, 
     let mut libraries = Libraries::default();
     for code in codes {
         libraries.insert(read_library(context, &code)?, false)?;
+        check_replacement(context, &libraries)?;
     }
     Ok(libraries)
+}
+
+fn check_replacement(context: &Context<'_>, new: &Libraries) -> Outcome {
+    context.check_quota(Kind::Libraries, context.scripts.libraries.footprint(), new.footprint())
 }
 
 /// What FUNCTION RESTORE does with the existing libraries.
@@ -116,6 +125,7 @@ pub fn restore(context: &mut Context<'_>, payload: &[u8], policy: RestorePolicy)
     for library in restored.iter() {
         all.insert_at(context.level, library.clone(), false)?;
     }
+    check_replacement(context, &all)?;
     context.scripts.libraries = all;
     context.reply.ok();
     Ok(())

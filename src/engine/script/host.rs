@@ -66,6 +66,8 @@ struct State {
     may_write: AtomicBool,
     /// The size of the errors raised by the host since the last garbage collection.
     error_bytes: AtomicUsize,
+    /// See [`Host::spare_memory`].
+    spare_memory: AtomicUsize,
 }
 
 /// At this rate, the default limit allows 200 MB of errors.
@@ -82,7 +84,18 @@ const SEED_LOW: u64 = 0x330e;
 
 impl Host {
     pub fn new(level: Level) -> Self {
-        Self(Arc::new(State { is_redis8: level.has(Feature::Redis8), ..State::default() }))
+        let (is_redis8, spare_memory) = (level.has(Feature::Redis8), usize::MAX.into());
+        Self(Arc::new(State { is_redis8, spare_memory, ..State::default() }))
+    }
+
+    /// The amount from which the limits on allocations outside Lua are derived. It is the same in
+    /// the kept state and in a fresh one.
+    pub fn spare_memory(&self) -> usize {
+        self.0.spare_memory.load(Ordering::Relaxed)
+    }
+
+    pub fn set_spare_memory(&self, bytes: Option<usize>) {
+        self.0.spare_memory.store(bytes.unwrap_or(usize::MAX), Ordering::Relaxed);
     }
 
     pub fn is_redis8(&self) -> bool {
@@ -208,6 +221,10 @@ impl Host {
     pub fn note_error(&self, bytes: usize) {
         sys::lua::count(bytes * WORK_PER_ERROR_BYTE);
         self.0.error_bytes.fetch_add(bytes, Ordering::Relaxed);
+        // The kept state also counts the errors of earlier scripts, so only a fresh one decides.
+        if self.error_bytes() > self.spare_memory() / if self.defers_to_fresh() { 8 } else { 2 } {
+            self.stop(Stop::Memory);
+        }
     }
 
     pub fn error_bytes(&self) -> usize {

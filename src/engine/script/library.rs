@@ -40,6 +40,10 @@ impl Library {
         is_one.then(|| Self { name: name.to_owned(), code: code.into(), sha, functions })
     }
 
+    pub(super) fn footprint(&self) -> usize {
+        self.bytes() + 3 * self.name.len() + 64 * self.functions.len() + 320
+    }
+
     fn bytes(&self) -> usize {
         let of = |function: &LibraryFunction| {
             2 * function.name.len() + function.description.as_ref().map_or(0, Vec::len) + OVERHEAD
@@ -84,12 +88,13 @@ impl From<LibraryError> for CommandError {
 pub struct Libraries {
     by_name: BTreeMap<String, Library>,
     /// Maps each lower-case function name to its library.
-    owners: BTreeMap<String, String>,
+    owners: BTreeMap<String, Arc<str>>,
     bytes: usize,
+    footprint: usize,
     digest: u64,
 }
 
-/// Leaves out `digest`, which older releases do not have.
+/// Leaves out `footprint` and `digest`, which older releases do not have.
 impl Hash for Libraries {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.by_name, &self.owners, self.bytes).hash(state);
@@ -110,7 +115,7 @@ impl Libraries {
     /// Looks up a function and its library, ignoring case.
     pub fn function(&self, name: &[u8]) -> Option<(&Library, &LibraryFunction)> {
         let name = std::str::from_utf8(name).ok()?.to_ascii_lowercase();
-        let library = self.by_name.get(self.owners.get(&name)?)?;
+        let library = self.by_name.get(&**self.owners.get(&name)?)?;
         let mut functions = library.functions.iter();
         let function = functions.find(|function| function.name.eq_ignore_ascii_case(&name))?;
         Some((library, function))
@@ -140,7 +145,7 @@ impl Libraries {
         for function in &library.functions {
             let name = function.name.to_ascii_lowercase();
             let owner = self.owners.get(&name);
-            if owner.is_some_and(|owner| *owner != library.name) || !names.insert(name) {
+            if owner.is_some_and(|owner| **owner != *library.name) || !names.insert(name) {
                 return Err(LibraryError::Function(function.name.clone()));
             }
         }
@@ -152,7 +157,9 @@ impl Libraries {
         self.remove(library.name.as_bytes());
         self.bytes = bytes;
         self.digest ^= digest_of(&library.sha) as u64;
-        self.owners.extend(names.into_iter().map(|name| (name, library.name.clone())));
+        self.footprint += library.footprint();
+        let owner: Arc<str> = library.name.as_str().into();
+        self.owners.extend(names.into_iter().map(|name| (name, Arc::clone(&owner))));
         self.by_name.insert(library.name.clone(), library);
         Ok(())
     }
@@ -162,6 +169,7 @@ impl Libraries {
         let name = std::str::from_utf8(name).unwrap_or_default();
         let Some(library) = self.by_name.remove(name) else { return false };
         self.bytes -= library.bytes();
+        self.footprint -= library.footprint();
         self.digest ^= digest_of(&library.sha) as u64;
         for function in &library.functions {
             self.owners.remove(&function.name.to_ascii_lowercase());
@@ -184,6 +192,10 @@ impl Libraries {
 
     pub fn function_count(&self) -> usize {
         self.owners.len()
+    }
+
+    pub(crate) fn footprint(&self) -> usize {
+        self.footprint
     }
 
     /// The accounted size of all libraries.

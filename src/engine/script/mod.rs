@@ -25,6 +25,8 @@
 //!   with the real limits. Commands that already ran are not repeated; their replies are replayed.
 //!   A fresh state has no history, so all nodes that reach it get the same outcome. The real limits
 //!   are several times the allotments, so a script that fits the allotments also fits the limits.
+//!   From level 5, both shrink with the cluster's free memory. So does the size of the kept state,
+//!   since a script does not pay there for code and strings that the state already holds.
 //! - **Two call paths.** The kept state calls commands through `crate::sys::Bridge`, which is
 //!   three times as fast. In a cluster with first-release nodes, a fresh state matches their
 //!   instruction and byte counts exactly. Where a script could observe the difference (stack depth,
@@ -78,8 +80,10 @@ pub use library::{Libraries, Library, LibraryError, LibraryFunction};
 pub(in crate::engine) use portable::for_redis;
 pub use shebang::{NAMES as FLAG_NAMES, ScriptFlags, says_it_only_reads};
 
+use super::budget::request_share;
 use super::command::Context;
 use super::error::CommandError;
+use super::metadata;
 use super::number::parse_integer;
 use super::random::Random;
 use super::settings::SettingId;
@@ -98,6 +102,9 @@ use vm::{Attempt, Kind, Outcome, Vm};
 pub fn flags_of(source: &[u8]) -> Option<ScriptFlags> {
     shebang::of_script(source).ok().map(|shebang| shebang.flags)
 }
+
+/// The memory limit must stay far above the allotment, see the module documentation.
+const ALLOTMENTS_PER_LIMIT: usize = 8;
 
 /// A node's Lua states.
 #[derive(Default)]
@@ -120,6 +127,8 @@ pub(crate) struct Limits {
     /// The allotments for the kept state.
     pub allotted_instructions: u64,
     pub allotted_memory: usize,
+    /// The memory that the cluster can spare for this script, if its level limits everything by it.
+    pub spare_memory: Option<usize>,
     /// The number of VM instructions charged as one.
     pub instructions_per_step: u32,
     pub look: Look,
@@ -135,6 +144,7 @@ impl Default for Limits {
             memory: SCRIPT_MEMORY_MAX,
             allotted_instructions: SCRIPT_INSTRUCTIONS_ALLOTTED,
             allotted_memory: SCRIPT_MEMORY_ALLOTTED,
+            spare_memory: None,
             instructions_per_step: 1,
             look: |_| false,
             uses_evaluator: true,
@@ -143,6 +153,32 @@ impl Default for Limits {
 }
 
 impl Limits {
+    /// The limits for a script that starts now.
+    #[inline]
+    fn of_request(self, context: &Context<'_>) -> Self {
+        if !context.level.has(Feature::Budgets) || context.is_imported {
+            return self;
+        }
+        let share = request_share(context.keyspace);
+        let spare = share.saturating_add(share / 2);
+        let least = self.allotted_memory.saturating_mul(ALLOTMENTS_PER_LIMIT);
+        let Some(pools) = context.keyspace.pools() else {
+            return Self { memory: self.memory.min(spare.max(least)), ..self };
+        };
+        let spare = if spare < least { spare.max(pools.lua_min()).min(least) } else { spare };
+        Self {
+            memory: self.memory.min(spare),
+            allotted_memory: self.allotted_memory.min(spare / ALLOTMENTS_PER_LIMIT),
+            spare_memory: Some(spare),
+            ..self
+        }
+    }
+
+    /// The most that the kept state may hold between scripts.
+    fn kept_memory(&self) -> usize {
+        (self.memory / 4).min(2 * SCRIPT_MEMORY_ALLOTTED)
+    }
+
     /// The limits for loading a library.
     fn of_library(self) -> Self {
         let instructions = LIBRARY_INSTRUCTIONS_MAX.min(self.instructions);
@@ -177,6 +213,11 @@ impl Runtime {
         self.warm.as_ref().map_or(0, |vm| vm.bytes())
     }
 
+    /// Like [`Runtime::bytes`], with the allocator's rounding and what is kept outside Lua.
+    pub(crate) fn footprint(&self) -> usize {
+        self.warm.as_ref().map_or(0, |vm| vm.footprint())
+    }
+
     /// Drops the kept state with all compiled functions.
     pub fn clear(&mut self) {
         self.warm = None;
@@ -187,9 +228,8 @@ impl Runtime {
         (self.limits.look)(None);
     }
 
-    fn warm(&mut self, level: Level) -> &mut Vm {
-        let limits = self.limits;
-        self.warm.take_if(|vm| !vm.is_for(level));
+    fn warm(&mut self, level: Level, limits: Limits) -> &mut Vm {
+        self.warm.take_if(|vm| !vm.is_for(level) || !vm.adapt_to(&limits));
         self.warm.get_or_insert_with(|| Box::new(Vm::new(Kind::Kept, limits, level)))
     }
 }
@@ -323,7 +363,7 @@ pub fn eval(
         Some(script) => script.flags,
         None => {
             let flags = check(context, sha, source)?;
-            if !read_only {
+            if !read_only && make_room(context, source) {
                 context.scripts.insert(sha, source, flags, ScriptOrigin::Eval);
             }
             flags
@@ -354,12 +394,19 @@ pub fn load(context: &mut Context<'_>, source: &[u8]) -> Result<(), CommandError
     let sha = Sha::of(source);
     if !context.scripts.keep(&sha) {
         let flags = check(context, sha, source)?;
+        if !make_room(context, source) {
+            return Err(metadata::Kind::Scripts.refusal());
+        }
         if !context.scripts.insert(sha, source, flags, ScriptOrigin::Load) {
             return Err(CommandError::text("ERR The script cache is full"));
         }
     }
     context.reply.bulk(sha.to_string().as_bytes());
     Ok(())
+}
+
+fn make_room(context: &mut Context<'_>, source: &[u8]) -> bool {
+    context.scripts.make_room(source, context.keyspace.usable_quota(metadata::Kind::Scripts))
 }
 
 type Arguments<'a, 'b> = &'a [&'b [u8]];
@@ -437,7 +484,8 @@ fn run(
     let read_only = is_ro || flags.contains(ScriptFlags::NO_WRITES);
     let may_grow = flags.contains(ScriptFlags::ALLOW_OOM);
     let buffers = std::mem::take(&mut runtime.buffers);
-    let recorded_max = runtime.limits.allotted_memory;
+    let mut limits = runtime.limits.of_request(context);
+    let recorded_max = limits.allotted_memory;
     let is_whole = context.level.has(Feature::WholeScripts);
     // Give the script its own generator, so that later commands draw the same numbers even on a
     // node that kills it.
@@ -446,12 +494,13 @@ fn run(
     if caller.context().sharding.shard().is_some() {
         caller.limit_slots(SlotRule::new(flags, job.keys()));
     }
-    let mut attempt = runtime.warm(level).attempt(job, &mut caller, seed);
+    let mut attempt = runtime.warm(level, limits).attempt(job, &mut caller, seed);
+    runtime.warm.take_if(|vm| !vm.adapt_to(&limits));
     let is_exceeded = matches!(attempt, Attempt::Exceeded(Stop::Instructions | Stop::Memory));
     if is_exceeded && caller.abort().is_none() {
         caller.restart(start);
         caller.stop_recording();
-        let (mut kind, mut limits) = (Kind::FreshAtFirst, runtime.limits);
+        let mut kind = Kind::FreshAtFirst;
         if caller.context().level.has(Feature::FreeScripts) {
             let max = caller.context().settings.unsigned(SettingId::ScriptMaxInstructions);
             limits.instructions = limits.long_instructions.min(max);
@@ -460,8 +509,6 @@ fn run(
         if is_whole && !matches!(job, Job::Library { .. }) {
             limits.instructions_per_step = SCRIPT_INSTRUCTIONS_PER_STEP;
         }
-        // The limit must stay far above the allotment, see the module documentation.
-        limits.memory = limits.memory.min(caller.lua_bytes_max().max(8 * limits.allotted_memory));
         attempt = Vm::new(kind, limits, level).attempt(job, &mut caller, seed);
     }
     if let Some(stop) = caller.abort() {

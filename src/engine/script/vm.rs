@@ -100,6 +100,9 @@ const GARBAGE_KEPT: usize = 1 << 20;
 /// its size after the last collection.
 const GARBAGE_SHARE: usize = 5;
 
+/// What a compiled function takes outside Lua.
+const COMPILED_BYTES: usize = 128;
+
 pub struct Vm {
     lua: Lua,
     meter: Meter,
@@ -126,6 +129,12 @@ pub struct Vm {
     scratch: Scratch,
     /// Bytes held after the last collection.
     kept: usize,
+    /// Bytes held after the last run or collection.
+    held: usize,
+    /// The size of `programs`.
+    program_bytes: usize,
+    /// The most that compiling one of the cached functions has allocated.
+    compile_bytes: usize,
 }
 
 /// The outcome of one run.
@@ -211,7 +220,9 @@ impl Vm {
             held: AtomicUsize::new(0),
             due: AtomicUsize::new(limits.memory / GARBAGE_SHARE),
             first: limits.memory / GARBAGE_SHARE,
-            grace: meter.is_metered().then_some(2 * limits.allotted_memory),
+            grace: meter.is_metered().then(|| {
+                2 * limits.allotted_memory + limits.spare_memory.map_or(0, |_| limits.kept_memory())
+            }),
         });
         lua.load(PATTERN).set_name(PRELUDE_NAME).call::<()>((&api, &prelude))?;
         let library = lua.load(library).set_name(PRELUDE_NAME);
@@ -239,6 +250,9 @@ impl Vm {
             programs: BTreeMap::new(),
             scratch: Scratch::default(),
             kept: 0,
+            held: 0,
+            program_bytes: 0,
+            compile_bytes: 0,
         };
         vm.collect()?;
         vm.collect()?;
@@ -250,6 +264,29 @@ impl Vm {
 
     pub fn bytes(&self) -> usize {
         self.lua.used_memory()
+    }
+
+    /// The real memory between runs. The allocator's rounding adds about an eighth.
+    #[inline]
+    pub fn footprint(&self) -> usize {
+        self.held + self.held / 8 + self.program_bytes + COMPILED_BYTES * self.compiled.len()
+    }
+
+    /// Gives the kept state these memory limits. Returns false if it holds too much for them, and
+    /// must be dropped.
+    #[inline]
+    pub fn adapt_to(&mut self, limits: &Limits) -> bool {
+        self.limits.allotted_memory = limits.allotted_memory;
+        self.limits.spare_memory = limits.spare_memory;
+        if self.footprint() > limits.kept_memory() {
+            self.collect().expect(CREATED);
+            // Without room for garbage, every script would cause a collection.
+            if self.footprint() > limits.kept_memory() / 4 * 3 {
+                return false;
+            }
+        }
+        // A node that has to compile a cached function might not be able to.
+        self.compile_bytes <= limits.allotted_memory
     }
 
     /// Runs a script once.
@@ -280,6 +317,7 @@ impl Vm {
         let loads = matches!(job, Job::Compile { .. } | Job::Library { .. });
         let may_write = loads || caller.may_write();
         self.host.set_running(Running { is_of_library: job.is_of_library(), may_write });
+        self.host.set_spare_memory(self.current.spare_memory);
         self.settings.reset();
         self.meter.begin();
         let result = self.run(job, caller);
@@ -301,7 +339,8 @@ impl Vm {
         if self.host.take_logged() {
             self.log(matches!(attempt, Attempt::Done(_)));
         }
-        if self.bytes() + self.host.error_bytes() > 2 * self.kept + GARBAGE_KEPT {
+        self.held = self.bytes() + self.host.error_bytes();
+        if self.held > 2 * self.kept + GARBAGE_KEPT {
             self.collect().expect(CREATED);
         }
         attempt
@@ -349,6 +388,7 @@ impl Vm {
         self.lua.gc_collect()?;
         self.lua.gc_stop();
         self.kept = self.bytes();
+        self.held = self.kept;
         self.host.forget_errors();
         Ok(())
     }
@@ -393,7 +433,9 @@ impl Vm {
         if self.compiled.len() >= SCRIPTS_COMPILED_MAX {
             self.compiled.clear();
             self.programs.clear();
+            (self.program_bytes, self.compile_bytes) = (0, 0);
         }
+        let before = self.bytes();
         self.lua.set_memory_limit(self.memory_limit())?;
         let function = if job.is_of_library() {
             let body = shebang::of_library(source).map_or(source, |head| head.body);
@@ -404,9 +446,17 @@ impl Vm {
         };
         self.lua.set_memory_limit(0)?;
         let function = function?;
+        // The lexer's buffer has been freed, but may have held most of the source.
+        let needed = self.bytes().saturating_sub(before).max(source.len());
+        self.compile_bytes = self.compile_bytes.max(needed.min(self.current.allotted_memory));
         let is_short = !job.is_of_library() && source.len() <= SHORTCUT_SOURCE_BYTES_MAX;
-        if is_short && self.kind == Kind::Kept && self.limits.uses_evaluator {
-            self.programs.extend(Program::of(&function).map(|program| (sha, program)));
+        if is_short
+            && self.kind == Kind::Kept
+            && self.limits.uses_evaluator
+            && let Some(program) = Program::of(&function)
+        {
+            self.program_bytes += program.footprint();
+            self.programs.insert(sha, program);
         }
         self.compiled.insert(sha, function);
         Ok(())
@@ -540,7 +590,7 @@ impl Vm {
     ) -> mlua::Result<Outcome> {
         let text = match (done, result) {
             (true, Value::Table(functions)) if matches!(job, Job::Library { .. }) => {
-                return functions_of(functions).map(Outcome::Loaded);
+                return functions_of(functions, &self.host).map(Outcome::Loaded);
             }
             (true, _) => match Writer::error_of(result)? {
                 Some(text) => text,
@@ -582,10 +632,16 @@ fn text_of(job: &Job<'_>, failure: &Table, called: Option<&Function>) -> mlua::R
 }
 
 /// The functions that a library has registered, as recorded by `library.lua`.
-fn functions_of(registered: &Table) -> mlua::Result<Vec<LibraryFunction>> {
+fn functions_of(registered: &Table, host: &Host) -> mlua::Result<Vec<LibraryFunction>> {
+    let mut copied = 0;
     let of = |function: mlua::Result<Table>| {
         let function = function?;
         let description: Option<mlua::String> = function.raw_get("description")?;
+        // Thousands of functions can share one long description.
+        copied += description.as_ref().map_or(0, |text| text.as_bytes().len());
+        if copied > host.spare_memory() / 2 {
+            return Err(host.stop(Stop::Memory));
+        }
         Ok(LibraryFunction {
             name: function.raw_get("name")?,
             flags: ScriptFlags::from_bits_truncate(function.raw_get("flags")?),

@@ -175,6 +175,7 @@ impl Context<'_> {
             self.keyspace.set_deadline(0, key, Deadline::At(end_ms));
             self.keyspace.settle();
         }
+        self.admit_lock(&place, owner).map_err(|error| Failure::Diverged(error.to_string()))?;
         let adopted = self.locks.adopt(self.keyspace, place, owner, token);
         adopted.map_err(|error| Failure::Diverged(error.to_string()))
     }

@@ -73,12 +73,14 @@ pub fn replace_data(
     feed: &mut (impl Feed<Error = SessionError> + Periodic),
     mut inspect: impl FnMut(&Item),
 ) -> Result<u8, SessionError> {
+    let pools = proposer.shared.ledger.pools();
     let mut loader = Loader::new(proposer);
     // These are proposed together with the first keys, so a snapshot that is rejected earlier
     // deletes nothing.
     loader.push("flushall", 0, &[]);
     loader.push("function", 0, &[b"FLUSH"]);
     let mut reader = FileReader::new(feed);
+    reader.limit_templates(pools.templates());
     loop {
         let item = reader.next_item().map_err(|error| match error {
             FileError::Feed(error) => error,

@@ -17,7 +17,7 @@ use crate::node::runtime::shared::random_id;
 
 /// The proposals of one session.
 pub struct Proposer {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
     net: Mailbox<ToNet>,
     command: CommandId,
     session: u64,

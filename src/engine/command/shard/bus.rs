@@ -8,6 +8,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::{Context, Result};
 use crate::engine::error::CommandError;
 use crate::engine::keyspace::digest_of;
+use crate::engine::metadata::Kind;
 use crate::engine::pubsub::forwarding;
 use crate::engine::rdb;
 use crate::engine::script::{self, RestorePolicy};
@@ -119,6 +120,7 @@ pub(super) fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         acl.set_all_channels(false);
         acl.replace_users(&rules).map_err(|_| Refusal::Malformed)?;
         acl.set_all_channels(all_channels);
+        context.check_quota(Kind::Users, context.acl.footprint(), acl.footprint())?;
         if acl.bytes() > USERS_BYTES_MAX {
             return Err(Refusal::Malformed.into());
         }

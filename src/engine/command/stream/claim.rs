@@ -1,6 +1,6 @@
 //! XCLAIM and XAUTOCLAIM, which transfer pending entries from one consumer to another.
 
-use super::{Result, millis_since, no_group, parse_id, parse_start, write_entry, write_id};
+use super::{Result, drain, millis_since, no_group, parse_id, parse_start, write_entry, write_id};
 use crate::engine::command::Context;
 use crate::engine::command::options::is_word;
 use crate::engine::error::CommandError;
@@ -126,6 +126,11 @@ fn write_claimed(reply: &mut Reply, entry: &Entry<'_>, just_id: bool) {
 
 pub(super) fn xclaim(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, name, now_ms) = (arguments[0], arguments[1], context.now_ms);
+    drain::admit(context, [key, name, arguments[2]], 0, false)?;
+    drain::admit_forced(context, [key, name], || {
+        let options = Options::parse(&arguments[3..], now_ms).ok().filter(|it| it.force)?;
+        options.ids.iter().map(|word| parse_id(word, 0).ok()).collect()
+    })?;
     let stream = context.keyspace.change_quietly::<Stream>(context.database, key)?;
     let found = stream.and_then(|Stream { log, groups, .. }| Some((log, groups.get_mut(name)?)));
     let Some((log, group)) = found else {
@@ -217,6 +222,7 @@ impl Search {
 pub(super) fn xautoclaim(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, name, now_ms) = (arguments[0], arguments[1], context.now_ms);
     let search = Search::parse(&arguments[3..])?;
+    drain::admit(context, [key, name, arguments[2]], 0, false)?;
     let stream = context.keyspace.change_quietly::<Stream>(context.database, key)?;
     let found = stream.and_then(|Stream { log, groups, .. }| Some((log, groups.get_mut(name)?)));
     let Some((log, group)) = found else {

@@ -7,6 +7,7 @@
 mod claim;
 pub(super) mod cost;
 mod delete;
+mod drain;
 mod group;
 mod info;
 mod producer;

@@ -142,6 +142,7 @@ pub(super) fn xcfgset(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result 
     if seconds.or(names).is_none() {
         return Err(CommandError::text("ERR At least one parameter must be specified"));
     }
+    context.check_growth()?;
     let stream = context.keyspace.change_quietly::<Stream>(context.database, arguments[0])?;
     let producers = stream.ok_or(CommandError::NoSuchKey)?.producers_mut();
     let limits = producers.limits();

@@ -1,8 +1,8 @@
 //! XREAD and XREADGROUP, which read the entries after an id, or those not yet delivered to a group.
 
 use super::{
-    Result, claim, millis_since, no_group, notify_group, parse_id, write_entries, write_entry,
-    write_id, write_parts,
+    Result, claim, drain, millis_since, no_group, notify_group, parse_id, write_entries,
+    write_entry, write_id, write_parts,
 };
 use crate::engine::blocked::{UNTIL, end_of_wait};
 use crate::engine::command::Context;
@@ -335,9 +335,17 @@ pub(super) fn xreadgroup(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
         [word, end, rest @ ..] if context.is_retry && *word == UNTIL => (end_of_wait(end), rest),
         _ => (None, arguments),
     };
-    let request = Request::parse(arguments, true, context.level)?;
+    let mut request = Request::parse(arguments, true, context.level)?;
     let Some((group_name, consumer)) = request.reader else { return Err(CommandError::Syntax) };
     let streams = request.streams(context)?;
+    for &(key, start) in &streams {
+        let (names, noack) = ([key, group_name, consumer], request.noack);
+        if start == Start::Undelivered {
+            request.count = drain::admit(context, names, request.count, noack)?;
+        } else {
+            drain::admit(context, names, 0, noack)?;
+        }
+    }
     request.check_room(context, &streams)?;
     let header = context.reply.defer();
     let mut served = 0;

@@ -1,6 +1,6 @@
 //! XNACK: a consumer releases pending entries for others to claim.
 
-use super::{Result, no_group, parse_id, split_ids};
+use super::{Result, drain, no_group, parse_id, split_ids};
 use crate::engine::command::Context;
 use crate::engine::command::options::is_word;
 use crate::engine::error::CommandError;
@@ -85,6 +85,9 @@ impl Request {
 
 pub(super) fn xnack(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, name) = (arguments[0], arguments[1]);
+    drain::admit_forced(context, [key, name], || {
+        Request::parse(&arguments[2..]).ok().filter(|it| it.force).map(|it| it.ids)
+    })?;
     let stream = context.keyspace.change_quietly::<Stream>(context.database, key)?;
     let found = stream.and_then(|Stream { log, groups, .. }| Some((log, groups.get_mut(name)?)));
     let Some((log, group)) = found else { return Err(no_group(key, name, "")) };

@@ -93,7 +93,10 @@ impl Limit {
         (self.bound, self.low_watermark, self.hard_bound) = if self.is_cache() {
             let bound = ceiling.cache_bytes(self.maxmemory()).min(ceiling.data_cap());
             let ahead = (bound / EVICT_AHEAD_SHARE).min(EVICT_AHEAD_BYTES_MAX);
-            (bound, bound - ahead, bound.saturating_add(ceiling.cache_slack(bound)))
+            // Metadata does not lower the hard bound, because reads with a lease must be able to
+            // tell whether pending entries will force evictions.
+            let whole = ceiling.cache_bytes_less(0, self.maxmemory()).min(ceiling.data_cap());
+            (bound, bound - ahead, whole.saturating_add(ceiling.cache_slack(whole)))
         } else {
             (maxmemory, maxmemory, UNLIMITED)
         };
@@ -114,9 +117,32 @@ impl Keyspace {
         &self.account.limit.ceiling
     }
 
-    pub fn set_ceiling(&mut self, ceiling: Ceiling) {
+    pub fn set_ceiling(&mut self, mut ceiling: Ceiling) {
+        ceiling.deduction = self.ceiling().deduction;
         self.account.limit.ceiling = ceiling;
         self.account.limit.derive();
+    }
+
+    /// Sets the memory that metadata takes from the data.
+    #[inline]
+    pub(in crate::engine) fn set_deduction(&mut self, bytes: usize) {
+        if std::mem::replace(&mut self.account.limit.ceiling.deduction, bytes) != bytes {
+            self.account.limit.derive();
+        }
+    }
+
+    /// Like [`Self::growth_refusal`], for growth by a command that Redis allows above `maxmemory`.
+    #[cold]
+    pub(in crate::engine) fn refusal_beyond_grace(&self) -> Option<CommandError> {
+        let (grace, ceiling) = (self.pools()?.grace(), self.ceiling());
+        let bytes_max = self.account.limit.maxmemory.min(ceiling.data_bytes_max()) + grace;
+        self.growth_refusal().filter(|_| self.memory() > bytes_max || ceiling.is_any_voter_short())
+    }
+
+    /// Whether the voters can hold the little that workers add while they empty a stream.
+    pub(in crate::engine) fn has_room_to_drain(&self) -> bool {
+        let excess = self.memory().saturating_sub(self.ceiling().data_bytes_max());
+        self.pools().is_none_or(|pools| excess <= 2 * pools.grace())
     }
 
     #[inline]

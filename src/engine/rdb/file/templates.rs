@@ -18,6 +18,8 @@ pub(super) struct Templates {
     fields: BTreeMap<u64, Vec<Vec<u8>>>,
     /// The memory that counts towards [`TEMPLATES_BYTES_MAX`].
     pub bytes: usize,
+    /// A lower limit, for a small node.
+    pub bytes_max: Option<usize>,
 }
 
 /// A template hash whose values are separate strings, so that it can be split.
@@ -41,7 +43,7 @@ impl Templates {
         for _ in 0..input.length()? {
             let field = input.text()?;
             self.bytes += TEMPLATE_FIELD_BYTES + field.len();
-            if self.bytes > TEMPLATES_BYTES_MAX {
+            if self.bytes > TEMPLATES_BYTES_MAX.min(self.bytes_max.unwrap_or(usize::MAX)) {
                 return Err(FileError::TemplatesTooLarge);
             }
             fields.push(field);

@@ -23,6 +23,7 @@ mod values;
 use smallvec::SmallVec;
 
 use super::direct::CALL;
+use crate::engine::heap::allocated;
 use crate::limits::SHORTCUT_INSTRUCTIONS_MAX;
 use crate::sys::{Service, Token};
 use code::{Code, Instruction, Operation, REGISTERS};
@@ -52,6 +53,15 @@ impl Default for Scratch {
 impl Program {
     pub fn of(script: &mlua::Function) -> Option<Self> {
         Code::read(&script.dump(true)).map(|code| Self { code, backoff: 0 })
+    }
+
+    /// The memory of the program as an item of a half-full map.
+    pub fn footprint(&self) -> usize {
+        let Code { instructions, constants, literals, .. } = &self.code;
+        let texts: usize = literals.iter().map(|it| allocated(it.text.len())).sum();
+        let lists =
+            size_of_val(&**instructions) + size_of_val(&**constants) + size_of_val(&**literals);
+        2 * (size_of::<Self>() + lists) + texts
     }
 
     /// Returns whether the script finished and the service accepted its result.

@@ -5,7 +5,6 @@ use crate::engine::random::Random;
 use crate::engine::reply::Protocol;
 use crate::engine::script::Sha;
 use crate::engine::testing::{check, engine, run_words};
-use crate::level::Level;
 
 /// Two engines. The second runs every script in Lua.
 struct Twins([Engine; 2]);
@@ -32,7 +31,7 @@ impl Twins {
             (reply, engine.keyspace.digest(), engine.stats().total_commands)
         });
         assert_eq!(short, long, "{script}");
-        let program = self.0[0].runtime.warm(Level::HIGHEST).program(&Sha::of(script.as_bytes()));
+        let program = self.0[0].runtime.warm.as_ref().unwrap().program(&Sha::of(script.as_bytes()));
         program.is_some_and(|it| it.backoff == 0)
     }
 }

@@ -3,12 +3,7 @@
 
 use mlua::{IntoLua, Lua, Table, Value};
 
-use crate::limits::SCRIPT_TEXT_BYTES_MAX;
 use crate::sys;
-
-/// The limit on the total [`Keys::bytes`] that a serializer may hold, since a table that contains
-/// itself is copied at each level. Keys beyond this size would not fit in the result anyway.
-pub const HELD_BYTES_MAX: usize = 2 * SCRIPT_TEXT_BYTES_MAX;
 
 /// A key that all nodes order the same way: numbers first, then booleans, then strings.
 #[derive(Clone, Debug, PartialEq)]

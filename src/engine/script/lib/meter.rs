@@ -2,6 +2,7 @@
 
 use mlua::Lua;
 
+use crate::engine::script::host::Host;
 use crate::limits::SCRIPT_TEXT_BYTES_MAX;
 use crate::sys;
 
@@ -18,11 +19,22 @@ const BYTES_PER_INSTRUCTION: usize = 16;
 pub struct Meter<'a> {
     lua: &'a Lua,
     unpaid: u64,
+    text_bytes_max: usize,
 }
 
 impl<'a> Meter<'a> {
     pub fn new(lua: &'a Lua) -> Self {
-        Self { lua, unpaid: 0 }
+        Self { lua, unpaid: 0, text_bytes_max: text_bytes_max(lua) }
+    }
+
+    pub fn is_too_long(&self, bytes: usize) -> bool {
+        bytes > self.text_bytes_max
+    }
+
+    /// Whether a serializer holds too many bytes of keys, as when a table that contains itself is
+    /// copied at each level. Keys beyond this size would not fit in the result anyway.
+    pub fn holds_too_much(&self, key_bytes: usize) -> bool {
+        key_bytes > 2 * self.text_bytes_max
     }
 
     /// Counts one value of this many bytes.
@@ -51,10 +63,11 @@ impl<'a> Meter<'a> {
     }
 }
 
-/// The error for results that fail [`is_too_long`].
+/// The error for results that exceed [`text_bytes_max`].
 pub const TOO_LONG: &str = "Cannot serialise, the result is too long";
 
-/// Whether a string of this length exceeds what a library may produce.
-pub fn is_too_long(bytes: usize) -> bool {
-    bytes > SCRIPT_TEXT_BYTES_MAX
+/// The length of the longest string that a library may produce.
+pub fn text_bytes_max(lua: &Lua) -> usize {
+    let spare = lua.app_data_ref::<Host>().map_or(usize::MAX, |host| host.spare_memory());
+    SCRIPT_TEXT_BYTES_MAX.min(spare / 2)
 }

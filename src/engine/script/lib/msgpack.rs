@@ -7,8 +7,8 @@ use rmp::Marker;
 use rmp::encode::{self, ByteBuf};
 
 use super::call::{Args, RESULTS_MAX, Wrapper, set};
-use super::keys::{HELD_BYTES_MAX, Key, keys};
-use super::meter::{Meter, is_too_long};
+use super::keys::{Key, keys};
+use super::meter::Meter;
 use crate::limits::SCRIPT_NESTING_MAX;
 
 /// Tables nested deeper than this are packed as nil.
@@ -51,7 +51,7 @@ impl Packer<'_> {
         match value {
             Value::String(text) => {
                 let text = text.as_bytes();
-                if is_too_long(before + text.len()) {
+                if self.meter.is_too_long(before + text.len()) {
                     return Err(Failure::TooLong);
                 }
                 self.string(&text);
@@ -64,7 +64,7 @@ impl Packer<'_> {
         }
         let length = self.out.as_slice().len();
         self.meter.value(length - before)?;
-        if is_too_long(length) { Err(Failure::TooLong) } else { Ok(()) }
+        if self.meter.is_too_long(length) { Err(Failure::TooLong) } else { Ok(()) }
     }
 
     fn string(&mut self, text: &[u8]) {
@@ -100,7 +100,7 @@ impl Packer<'_> {
             return Ok(());
         }
         self.held += found.bytes;
-        if self.held > HELD_BYTES_MAX {
+        if self.meter.holds_too_much(self.held) {
             return Err(Failure::TooLong);
         }
         let length = found.ordered.len() + found.others;

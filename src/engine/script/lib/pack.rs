@@ -194,7 +194,7 @@ fn push_string(
     let Some(bytes) = text.get(..size) else {
         return Err(args.bad_argument(next, "string too short"));
     };
-    if super::meter::is_too_long(out.len() + size) {
+    if out.len() + size > super::meter::text_bytes_max(args.lua()) {
         return Err(args.bad_argument(1, "format result too large"));
     }
     sys::lua::count(size / 8);

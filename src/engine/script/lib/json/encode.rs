@@ -7,7 +7,7 @@ use mlua::{Table, Value};
 
 use super::super::call::Args;
 use super::super::convert;
-use super::super::keys::{HELD_BYTES_MAX, Key, keys};
+use super::super::keys::{Key, keys};
 use super::super::meter::{self, Meter};
 use super::{ArrayMetatable, REFUSED, Settings, WRITTEN_AS_NULL};
 use crate::limits::SCRIPT_NESTING_MAX;
@@ -70,7 +70,7 @@ impl Encoder<'_> {
     }
 
     fn check_length(&self, more: usize) -> mlua::Result<()> {
-        if meter::is_too_long(self.out.len() + more) {
+        if self.meter.is_too_long(self.out.len() + more) {
             return Err(self.fail(meter::TOO_LONG));
         }
         Ok(())
@@ -147,7 +147,7 @@ impl Encoder<'_> {
             self.out.push(b'{');
             let found = keys(&table)?;
             let held = found.bytes + self.held.last().unwrap_or(&0);
-            if held > HELD_BYTES_MAX {
+            if self.meter.holds_too_much(held) {
                 return Err(self.fail(meter::TOO_LONG));
             }
             self.held.push(held);
