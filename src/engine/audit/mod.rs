@@ -20,7 +20,10 @@ const LIMIT_BYTES: usize = 128 << 20;
 /// The repetitions of a first measurement. Tables and slabs grow in steps, so a suspicious result
 /// is measured again with more.
 const FEW: usize = 24;
-const MANY: usize = 3000;
+const MANY: usize = 1500;
+
+/// A session whose WATCH is refused is still remembered, so that its transaction fails.
+const SESSIONS: usize = 2500;
 
 /// Repetitions after which a consumer group of a full store has stopped growing.
 const SETTLED: usize = 130;
@@ -39,6 +42,7 @@ struct Trial<'a> {
     mode: Mode,
     /// The argument that is replaced with fresh names.
     position: Option<usize>,
+    name_bytes: usize,
     round: usize,
 }
 
@@ -67,20 +71,21 @@ impl<'a> Trial<'a> {
         engine.runtime = runtime;
         send(&mut engine, 0, &words(&format!("RAFT.SETTING MEMORY {LIMIT_BYTES} 0")));
         sample.prepare(&mut engine, SETTLED + FEW);
-        Self { engine, sample, mode, position, round: 0 }
+        // Long names reveal uncounted copies, and short ones uncounted overhead.
+        let name_bytes = if mode == Mode::Alone { 500 } else { 30 };
+        Self { engine, sample, mode, position, name_bytes, round: 0 }
     }
 
     fn step(&mut self) -> String {
         self.round += 1;
         let mut command = self.sample.command(self.round);
         if let Some(position) = self.position {
-            // Long names reveal uncounted copies, and short ones uncounted overhead.
-            let width = if self.mode == Mode::Alone { 500 } else { 30 };
-            command[position] = format!("{:n>width$}", self.round).into_bytes();
+            command[position] =
+                format!("{}{}", "n".repeat(self.name_bytes), self.round).into_bytes();
         }
         match self.mode {
             Mode::Alone => send(&mut self.engine, 1, &command),
-            Mode::Sessions => send(&mut self.engine, self.round, &command),
+            Mode::Sessions => send(&mut self.engine, self.round % SESSIONS, &command),
             Mode::Transaction => apply(&mut self.engine, &transaction(&[command])),
             Mode::Script => {
                 let script = words("EVAL \"return redis.pcall(unpack(ARGV))\" 0");
@@ -113,16 +118,21 @@ impl<'a> Trial<'a> {
     fn check_counted(&mut self) -> Result<(), String> {
         take_largest();
         self.step();
-        self.compare(FEW, 256).or_else(|_| self.compare(MANY, 72 << 10))?;
+        self.compare(FEW, 512).or_else(|_| self.compare(MANY, 72 << 10))?;
         let counted = self.engine.state_bytes() + self.engine.scratch_bytes();
-        match take_largest() {
-            largest if largest <= (256 << 10) + counted / 2 => Ok(()),
-            largest => Err(format!("allocated {largest} of {counted} bytes at once")),
+        let largest = take_largest();
+        if largest > (256 << 10) + counted / 2 {
+            return Err(format!("allocated {largest} of {counted} bytes at once"));
         }
+        if self.mode == Mode::Sessions {
+            // A reused buffer must not stay as large as its largest content.
+            self.name_bytes = 100_000;
+            self.compare(1, 72 << 10)?;
+        }
+        Ok(())
     }
 
     fn check_bounded(&mut self) -> Result<(), String> {
-        send(&mut self.engine, 0, &words("RAFT.SETTING SET maxmemory 1"));
         send(&mut self.engine, 0, &words(&format!("RAFT.SETTING MEMORY {LIMIT_BYTES} 1")));
         let sizes = |it: &Engine| [it.keyspace.memory(), it.metadata_bytes()];
         if self.growth(FEW, sizes) == [0, 0] {

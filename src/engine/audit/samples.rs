@@ -87,7 +87,7 @@ fn samples_of(name: &str, spec: &'static CommandSpec) -> Vec<Sample> {
             .collect(),
         name_words: name.split('|').count(),
     };
-    let lines = TEXT.lines();
+    let lines = include_str!("samples.txt").lines();
     let lines =
         lines.filter(|line| line.strip_prefix(&start).is_some_and(|it| it.starts_with(' ')));
     let parts = lines.map(|line| line.split_once(" | ").unwrap_or((line, "")));
@@ -109,5 +109,3 @@ pub fn all() -> Vec<Sample> {
     commands.retain(|(_, spec)| !matches!(spec.handler, Handler::Node(_)));
     commands.iter().flat_map(|(name, spec)| samples_of(name, spec)).collect()
 }
-static TEXT: std::sync::LazyLock<String> =
-    std::sync::LazyLock::new(|| std::fs::read_to_string("src/engine/audit/samples.txt").unwrap());

@@ -19,6 +19,9 @@ pub fn database_among(number: impl TryInto<u8>, count: usize) -> Option<u8> {
     number.try_into().ok().filter(|database| usize::from(*database) < count)
 }
 
+/// A flushed database up to this size is freed at once.
+const FREED_AT_ONCE_BYTES: usize = 64 << 10;
+
 impl Keyspace {
     /// The numbers of all databases that may hold keys.
     #[inline]
@@ -88,7 +91,10 @@ impl Keyspace {
         if let Some(snapshot_iter) = &mut self.snapshot_iter {
             table = table.and_then(|table| snapshot_iter.flush(database, table));
         }
-        self.lazy_free.add_flushed(table, flushed.size.footprint);
+        // Small tables can be flushed faster than the queue would free them.
+        if flushed.size.footprint > FREED_AT_ONCE_BYTES {
+            self.lazy_free.add_flushed(table, flushed.size.footprint);
+        }
     }
 
     pub fn flush_all(&mut self) {

@@ -366,7 +366,7 @@ impl Keyspace {
 
     /// An upper bound on the memory of flushed keys that have not been freed yet.
     pub(crate) fn lazy_free_bytes(&self) -> usize {
-        self.lazy_free.flushed_bytes
+        if self.lazy_free.is_empty() { 0 } else { self.lazy_free.flushed_bytes }
     }
 
     /// Limits the iteration that has just begun to the keys of these hash slots.

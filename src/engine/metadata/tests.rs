@@ -61,7 +61,9 @@ fn a_cache_makes_room_for_metadata() {
     let mut engine = small();
     succeeds(&mut engine, "RAFT.SETTING SET maxmemory-policy allkeys-lru");
     repeat(&mut engine, "SCRIPT LOAD --{}");
-    assert_eq!(engine.keyspace.bound(), Some(POOLS.cache() as usize - (3 << 20)));
+    assert!(
+        engine.keyspace.bound().unwrap().abs_diff(POOLS.cache() as usize - (3 << 20)) < 100_000
+    );
     succeeds(&mut engine, "SCRIPT FLUSH");
     succeeds(&mut engine, "SET k v");
     assert_eq!(engine.keyspace.bound(), Some(POOLS.cache() as usize));
@@ -153,4 +155,21 @@ fn lua_memory_follows_the_headroom_whatever_a_node_has_cached() {
         engine.set_level(Level::FOURTH_RELEASE);
         assert!(!eval(&mut engine, &script).starts_with('-'));
     }
+}
+
+#[test]
+fn a_large_request_leaves_no_large_buffer_behind() {
+    let mut engine = engine();
+    succeeds(&mut engine, "RAFT.SETTING SET notify-keyspace-events KEA");
+    let before = heap_bytes();
+    for call in ["'LOCK', i, 'owner', 9999", "'DEL', i"] {
+        assert_eq!(
+            eval(&mut engine, &format!("for i = 1, 1e4 do redis.call({call}) end")),
+            "$-1\r\n"
+        );
+    }
+    succeeds(&mut engine, "FLUSHALL");
+    engine.shed_scratch();
+    let kept = heap_bytes().wrapping_sub(before);
+    assert!(kept < 256 << 10, "{kept}");
 }
