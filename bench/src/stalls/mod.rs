@@ -2,8 +2,9 @@
 //! cluster and on redis-server.
 //!
 //! [`requests`] lists the requests, [`others`] are the stalled clients, and [`joining`] measures a
-//! join while a large value changes.
+//! join while a large value changes. [`growing`] measures many small requests to one collection.
 
+mod growing;
 mod joining;
 mod others;
 mod requests;
@@ -66,6 +67,9 @@ const HEAD: [&str; 6] = [
 /// are not.
 const REST: Duration = Duration::from_millis(500);
 
+/// Measures one row on the server at a port.
+type Measure = Box<dyn Fn(u16) -> Result<Stall, StallError>>;
+
 /// What one request did to one server.
 struct Stall {
     took: Result<Duration, io::Error>,
@@ -86,7 +90,11 @@ impl Stall {
 
 pub fn run(options: &Options) -> Result<(), StallError> {
     let is_wanted = |name: &str| name.contains(&options.only);
-    let cases: Vec<&Case> = CASES.iter().filter(|case| is_wanted(case.name)).collect();
+    let requests = CASES.iter().map(|it| (it.name, Box::new(|port| measure(it, port)) as Measure));
+    let growths = growing::GROWTHS
+        .iter()
+        .map(|it| (it.name, Box::new(|port| growing::measure(it, port)) as Measure));
+    let cases: Vec<_> = requests.chain(growths).filter(|(name, _)| is_wanted(name)).collect();
     if cases.is_empty() && !is_wanted(joining::NAME) {
         return Err(StallError::NoRow(options.only.clone()));
     }
@@ -98,13 +106,13 @@ pub fn run(options: &Options) -> Result<(), StallError> {
     };
     // Each row is printed at once: the whole takes minutes.
     println!("{}\n|{}", markdown_line(&HEAD.map(str::to_owned)), "---|".repeat(HEAD.len()));
-    for case in cases {
-        let beside = redis.as_ref().map(|redis| measure(case, redis.endpoint.port)).transpose()?;
+    for (name, measure) in cases {
+        let beside = redis.as_ref().map(|redis| measure(redis.endpoint.port)).transpose()?;
         let (leader, followers) = cluster.roles()?;
         let term = term_at(followers[0]);
-        let own = measure(case, leader.port)?;
+        let own = measure(leader.port)?;
         let elections = term_at(followers[0]).saturating_sub(term);
-        println!("{}", markdown_line(&row(case.name, beside.as_ref(), &own, elections)));
+        println!("{}", markdown_line(&row(name, beside.as_ref(), &own, elections)));
     }
     if is_wanted(joining::NAME) {
         let (_, followers) = cluster.roles()?;
