@@ -6,6 +6,16 @@
 use super::types::hash::{Hash, HashEncoding};
 use super::types::set::{Member, Set, SetEncoding};
 use super::types::sorted_set::{SortedSet, SortedSetEncoding};
+use super::types::stream::StreamId;
+
+/// The items of a value that its writer will not read again.
+#[derive(Clone, Copy)]
+pub(crate) struct Consumed {
+    /// Those before this position, except in a stream.
+    pub index: usize,
+    /// The stream entries before this id.
+    pub id: StreamId,
+}
 
 pub fn members(set: &Set, start: usize) -> impl Iterator<Item = Member<'_>> {
     let at = (set.encoding() == SetEncoding::Hashtable).then_some(|position| set.at(position));

@@ -5,6 +5,8 @@ use std::ops::Range;
 
 use super::defrag::Defrag;
 use super::error::CommandError;
+use super::resume::Consumed;
+use super::types::chunk::Sharing;
 use super::types::list::{End, List};
 use super::types::lookup::MemberIndex;
 use super::types::sorted_set::SortedSet;
@@ -114,6 +116,26 @@ impl Value {
             Self::Hash(hash) => hash.defragment(cursor, defrag),
             Self::SortedSet(sorted_set) => sorted_set.defragment(cursor, defrag),
             Self::Stream(stream) => stream.defragment(cursor, defrag),
+        }
+    }
+
+    /// A read-only value for a snapshot, which shares this one's chunks. Returns `None` if the value
+    /// has to be copied instead. See [`super::types::chunk`].
+    pub(super) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
+        match self {
+            Self::List(list) => list.share(sharing).map(Self::List),
+            Self::Stream(stream) => stream.share(sharing).map(Box::new).map(Self::Stream),
+            Self::String(_) | Self::Set(_) | Self::Hash(_) | Self::SortedSet(_) => None,
+        }
+    }
+
+    /// Drops chunks that a snapshot has written, so that the live value need not copy them. Only the
+    /// later items can then be read. Precondition: this is a result of [`Value::share`].
+    pub(super) fn release_before(&mut self, consumed: Consumed) {
+        match self {
+            Self::List(list) => list.release_before(consumed.index),
+            Self::Stream(stream) => stream.log.release_before(consumed.id),
+            Self::String(_) | Self::Set(_) | Self::Hash(_) | Self::SortedSet(_) => {}
         }
     }
 

@@ -3,6 +3,7 @@ mod libraries;
 mod locks;
 mod names;
 mod scripts;
+mod sharing;
 mod time;
 mod transfer;
 mod usage;

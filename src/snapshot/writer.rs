@@ -144,6 +144,7 @@ impl Writer {
                 None => Visit::Pause,
             }
         });
+        engine.keyspace.release_consumed(unfinished.as_ref().map(Bookmark::consumed));
         match progress {
             WalkProgress::Walking => Progress::Writing,
             WalkProgress::Complete => {

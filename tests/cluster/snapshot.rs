@@ -27,6 +27,7 @@ on_both_layouts!(
 on_one_layout!(
     a_log_compacted_on_request_is_no_obstacle_to_a_newcomer,
     a_log_is_bounded_by_entries_too,
+    a_node_rejoins_while_a_queue_with_most_of_the_data_is_in_use,
     long_keys_and_odd_rules_reach_a_newcomer_at_linear_size,
 );
 
@@ -279,6 +280,29 @@ fn a_newcomer_loads_while_a_large_value_changes(layout: Layout) {
     let created = number(&cluster, cluster.leader(), "raft_snapshots_created");
     assert!((1..4).contains(&created), "{created} snapshots were begun for one member");
     check_same_data(&cluster);
+    cluster.check_alive();
+}
+
+/// The leader has no room for a copy of the queue.
+fn a_node_rejoins_while_a_queue_with_most_of_the_data_is_in_use(layout: Layout) {
+    let _permit = permit::heavy();
+    let options = format!("{SMALL_LOG} --memory-limit 256mb --maxmemory 128mb");
+    let mut cluster = Cluster::start_with(layout, &options);
+    let victim = cluster.followers()[0];
+    let mut client = cluster.client(cluster.leader());
+    let job = format!(" {}", "j".repeat(4000));
+    let push = format!("RPUSH queue{}", job.repeat(50));
+    (1..=500).for_each(|round| assert_eq!(client.call(&push), Value::Integer(50 * round)));
+    cluster.nodes[victim].kill();
+    cluster.restart(victim, &format!("{} {options}", layout.option()));
+    wait::until_true("a voter again", LONG, || {
+        client.call(&format!("RPUSH queue{job}"));
+        client.call("LPOP queue");
+        cluster.nodes[victim].info("raft_is_voting").as_deref() == Some("yes")
+    });
+    cluster.wait_until_complete();
+    assert!(number(&cluster, victim, "raft_snapshots_received") > 0);
+    check_same_digests(&cluster, &[0, 1, 2]);
     cluster.check_alive();
 }
 

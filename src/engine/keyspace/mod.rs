@@ -199,7 +199,7 @@ impl Keyspace {
         self.version = index;
         self.begin_usage(index, at_ms);
         self.clock_ms = self.clock_ms.max(at_ms);
-        self.lazy_free.free_some();
+        self.free_some();
     }
 
     /// Index of the log entry being applied.
@@ -727,8 +727,8 @@ impl Keyspace {
         if self.snapshot_needs(database, hash, position)
             && let Some(snapshot_iter) = &mut self.snapshot_iter
         {
-            snapshot_iter
-                .keep_copy(database, self.databases[usize::from(database)].table.at(position));
+            let table = &mut self.databases[usize::from(database)].table;
+            snapshot_iter.keep_copy(database, hash, table, position);
         }
     }
 

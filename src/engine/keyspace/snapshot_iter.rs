@@ -17,15 +17,21 @@
 //! even if the key is modified in the meantime.
 //!
 //! Copy-on-write works per key rather than per table segment, because random writes touch every
-//! segment within about a second and would force a copy of the whole dataset.
+//! segment within about a second and would force a copy of the whole dataset. Within a large
+//! collection it works per chunk: see [`crate::engine::types::chunk`].
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
-use super::table::Detached;
+use super::table::{Detached, Position};
 use super::{DATABASES_MAX, Entry, EntryRef, Keyspace, Stamp, Table};
+use crate::engine::defrag::Defrag;
+use crate::engine::resume::Consumed;
 use crate::engine::slot::{SlotBits, key_slot};
+use crate::engine::types::chunk::{Retained, Sharing};
+use crate::engine::value::Value;
 use crate::shard::SlotSet;
 
 /// The maximum number of segments per call. This keeps a call to about 50 µs even if all keys are
@@ -38,6 +44,9 @@ const FREED_PER_ENTRY: usize = 1000;
 /// Key bytes that may be hashed per byte that the visitor consumes. Hashing is about this much
 /// faster than writing a snapshot.
 const HASHED_PER_BYTE_MAX: usize = 16;
+
+/// Smaller values are copied whole. They have only a few chunks.
+const SHARED_BYTES_MIN: usize = 32 << 10;
 
 /// Whether there is more to visit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,15 +86,17 @@ pub(super) struct SnapshotIter {
     preserved: VecDeque<Preserved>,
     /// The databases and hashes whose entries have been preserved, whatever their versions say.
     skipped: BTreeSet<(u8, u64)>,
-    displaced_bytes: usize,
-    /// The part of `displaced_bytes` (the size of `preserved`) that consists of copies, and its
-    /// limit.
+    /// The size of the preserved entries that were removed from their tables. They needed no
+    /// allocation, so the limit does not apply to them.
+    moved_bytes: usize,
+    /// The size of those that were copied whole. It is part of `retained`.
     copied_bytes: usize,
-    copied_bytes_max: Option<usize>,
-    /// A copy would have exceeded the limit, so the iteration can never complete.
-    is_aborted: bool,
-    /// The size of the largest entry preserved so far.
+    retained: Arc<Retained>,
+    /// The size of the largest entry that has been moved or copied.
     largest_bytes: usize,
+    /// The size of the largest entry that has been shared.
+    largest_shared_bytes: usize,
+    shared_keys: Vec<SharedKey>,
     flushed: Vec<Flushed>,
     /// Whether each database has been flushed, in which case all its current entries are newer than
     /// the mark.
@@ -101,10 +112,27 @@ pub(super) struct SnapshotIter {
 #[derive(Debug)]
 pub(super) struct Preserved {
     database: u8,
-    /// Its share of `displaced_bytes`. Zero for entries of flushed tables, which are not copies.
+    /// What it was charged when it was preserved. Zero for entries of flushed tables.
     bytes: usize,
-    is_copy: bool,
+    method: Method,
     entry: Entry,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Method {
+    Moved,
+    Copied,
+    /// The entry has a placeholder. Its value is in [`Retained::values`], under this number.
+    Shared(u64),
+}
+
+/// A live key that has shared its chunks. Their reference counts take memory that no footprint
+/// includes, so they are freed after the snapshot.
+#[derive(Debug)]
+struct SharedKey {
+    database: u8,
+    hash: u64,
+    cursor: usize,
 }
 
 /// The table of a flushed database. Hashes at or above `from` have not been visited.
@@ -123,10 +151,11 @@ impl SnapshotIter {
             skipped: BTreeSet::new(),
             unfinished: Unfinished::None,
             hashed_bytes: 0,
-            displaced_bytes: 0,
+            moved_bytes: 0,
             copied_bytes: 0,
-            copied_bytes_max: None,
-            is_aborted: false,
+            retained: Retained::unlimited(),
+            largest_shared_bytes: 0,
+            shared_keys: Vec::new(),
             largest_bytes: 0,
             flushed: Vec::new(),
             flushed_databases: [false; DATABASES_MAX],
@@ -161,33 +190,45 @@ impl SnapshotIter {
     /// Preserves an entry that has been removed from its table.
     pub fn keep(&mut self, database: u8, entry: Entry) {
         if self.covers(&entry.key) {
-            self.preserve(database, entry);
+            let bytes = entry.view().footprint();
+            self.moved_bytes += bytes;
+            self.preserve(database, entry, bytes, Method::Moved);
         }
     }
 
-    fn preserve(&mut self, database: u8, entry: Entry) -> &mut Preserved {
-        let (database, bytes) = (self.number(database), entry.view().footprint());
-        self.displaced_bytes += bytes;
+    fn preserve(&mut self, database: u8, entry: Entry, bytes: usize, method: Method) {
+        let database = self.number(database);
         self.largest_bytes = self.largest_bytes.max(bytes);
-        self.preserved.push_back(Preserved { database, bytes, is_copy: false, entry });
-        self.preserved.back_mut().expect("invariant: just pushed")
+        self.preserved.push_back(Preserved { database, bytes, method, entry });
     }
 
-    /// Preserves a copy of an entry that is about to be modified.
+    /// Preserves an entry that is about to be modified.
     #[cold]
-    pub fn keep_copy(&mut self, database: u8, entry: EntryRef<'_>) {
-        if !self.covers(entry.key) {
+    pub fn keep_copy(&mut self, database: u8, hash: u64, table: &mut Table, position: Position) {
+        if !self.covers(table.key(position)) || self.retained.is_aborted() {
             return;
         }
-        let room = self.copied_bytes_max.unwrap_or(usize::MAX).saturating_sub(self.copied_bytes);
-        self.is_aborted |= entry.footprint() > room;
-        if self.is_aborted {
-            return;
+        let (bytes, mut sharing) = (table.at(position).footprint(), Sharing::new(&self.retained));
+        let large = table.object_mut(position).filter(|_| bytes >= SHARED_BYTES_MIN);
+        let (shared, entry) = (large.and_then(|it| it.share(&mut sharing)), table.at(position));
+        if let Some(value) = shared {
+            let charged = size_of::<Preserved>() + entry.key.len() + sharing.copied_bytes();
+            let number = self.shared_keys.len() as u64;
+            self.shared_keys.push(SharedKey { database, hash, cursor: 0 });
+            self.largest_shared_bytes = self.largest_shared_bytes.max(bytes + charged);
+            if self.retained.charge(charged) {
+                self.retained.values().insert(number, value);
+                let entry = entry.with_value(Value::PLACEHOLDER);
+                self.preserve(database, entry, charged, Method::Shared(number));
+            }
+        } else if self.retained.charge(bytes) {
+            self.copied_bytes += bytes;
+            self.preserve(database, entry.to_entry(), bytes, Method::Copied);
         }
-        let preserved = self.preserve(database, entry.to_entry());
-        preserved.is_copy = true;
-        let bytes = preserved.bytes;
-        self.copied_bytes += bytes;
+    }
+
+    fn displaced_bytes(&self) -> usize {
+        self.moved_bytes + self.retained.bytes()
     }
 
     /// Takes the table of a flushed database, or returns it if it is not needed.
@@ -212,7 +253,8 @@ impl SnapshotIter {
         let needed = |entry: &Entry| {
             entry.version() <= self.mark && covers(&entry.key) && is_due(hash_of(&entry.key))
         };
-        let preserved = |entry| Preserved { database: *database, bytes: 0, is_copy: false, entry };
+        let preserved =
+            |entry| Preserved { database: *database, bytes: 0, method: Method::Moved, entry };
         let taken =
             table.pop_entries().map(|all| self.preserved.extend(all.filter(needed).map(preserved)));
         if taken.is_none() {
@@ -235,11 +277,25 @@ impl SnapshotIter {
         &mut self,
         visit: &mut impl FnMut(u8, EntryRef<'_>) -> Visit,
     ) -> ControlFlow<()> {
-        while let Some(Preserved { database, bytes, is_copy, entry }) = self.preserved.front() {
-            let wanted = visit(*database, entry.view());
+        while let Some(&Preserved { database, bytes, method, ref entry }) = self.preserved.front() {
+            let wanted = if let Method::Shared(number) = method {
+                let values = self.retained.values();
+                visit(database, EntryRef { value: values[&number].view(), ..entry.view() })
+            } else {
+                visit(database, entry.view())
+            };
             if wanted != Visit::Again {
-                self.displaced_bytes -= bytes;
-                self.copied_bytes -= if *is_copy { *bytes } else { 0 };
+                match method {
+                    Method::Moved => self.moved_bytes -= bytes,
+                    Method::Copied => {
+                        self.copied_bytes -= bytes;
+                        self.retained.release(bytes);
+                    }
+                    Method::Shared(number) => {
+                        let _value = self.retained.values().remove(&number);
+                        self.retained.release(bytes);
+                    }
+                }
                 self.preserved.pop_front();
             }
             if wanted != Visit::Next {
@@ -304,6 +360,7 @@ impl SnapshotIter {
 pub(super) struct LazyFreeQueue {
     tables: Vec<Detached>,
     entries: VecDeque<Preserved>,
+    shared_keys: Vec<SharedKey>,
     /// The footprint of the databases flushed since the queue was last empty.
     flushed_bytes: usize,
 }
@@ -318,7 +375,7 @@ const FLUSHED_SHARE: usize = 16;
 impl LazyFreeQueue {
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.tables.is_empty() && self.entries.is_empty()
+        self.tables.is_empty() && self.entries.is_empty() && self.shared_keys.is_empty()
     }
 
     pub fn add_flushed(&mut self, table: Option<Detached>, bytes: usize) {
@@ -337,10 +394,7 @@ impl LazyFreeQueue {
         self.tables.iter().map(Detached::len).sum::<usize>() + self.entries.len()
     }
 
-    pub fn free_some(&mut self) {
-        if self.is_empty() {
-            return;
-        }
+    fn free_some(&mut self) {
         for _ in 0..SEGMENTS_FREED_PER_ENTRY {
             self.tables.pop_if(|table| !table.free_some());
         }
@@ -353,6 +407,7 @@ impl LazyFreeQueue {
     fn end(&mut self, snapshot_iter: SnapshotIter) {
         self.tables.extend(snapshot_iter.flushed.into_iter().map(|flushed| flushed.table));
         self.entries.extend(snapshot_iter.preserved);
+        self.shared_keys.extend(snapshot_iter.shared_keys);
     }
 }
 
@@ -381,11 +436,13 @@ impl Keyspace {
     pub(super) fn before_unversioned_change(&mut self, database: u8, hash: u64) {
         let Some(snapshot_iter) = &mut self.snapshot_iter else { return };
         let mut is_preserved = false;
-        for entry in self.databases[usize::from(database)].table.with_hash(hash) {
+        let table = &mut self.databases[usize::from(database)].table;
+        for position in table.positions_of(hash).collect::<Vec<_>>() {
+            let entry = table.at(position);
             if self.hasher.hash(entry.key) == hash
                 && snapshot_iter.needs(database, hash, entry.stamp)
             {
-                snapshot_iter.keep_copy(database, entry);
+                snapshot_iter.keep_copy(database, hash, table, position);
                 is_preserved = true;
             }
         }
@@ -399,14 +456,17 @@ impl Keyspace {
         let Some(snapshot_iter) = &mut self.snapshot_iter else { return };
         let hash_of = |key: &[u8]| self.hasher.hash(key);
         while snapshot_iter.take_flushed(hash_of) {}
-        for (home, database) in self.databases.iter().zip(0..=u8::MAX) {
-            for entry in home.table.iter() {
-                if snapshot_iter.needs(database, hash_of(entry.key), entry.stamp) {
-                    snapshot_iter.keep_copy(database, entry);
+        for (home, database) in self.databases.iter_mut().zip(0..=u8::MAX) {
+            let table = &mut home.table;
+            let segments: Vec<_> = table.segments().map(|it| it.positions()).collect();
+            for position in segments.into_iter().flatten() {
+                let hash = hash_of(table.key(position));
+                if snapshot_iter.needs(database, hash, table.stamp(position)) {
+                    snapshot_iter.keep_copy(database, hash, table, position);
                 }
             }
         }
-        if snapshot_iter.unfinished != Unfinished::None && !snapshot_iter.is_aborted {
+        if snapshot_iter.unfinished != Unfinished::None && !snapshot_iter.retained.is_aborted() {
             snapshot_iter.find_unfinished(hash_of);
         }
         snapshot_iter.next = (self.databases.len(), 0);
@@ -415,15 +475,17 @@ impl Keyspace {
     /// Sets the copy-on-write limit of the current iteration, unless it already has one. A write
     /// that would exceed the limit aborts the iteration instead of making a copy.
     pub fn limit_walk(&mut self, copied_bytes_max: usize) {
-        if let Some(snapshot_iter) = &mut self.snapshot_iter {
-            snapshot_iter.copied_bytes_max.get_or_insert(copied_bytes_max);
+        if let Some(snapshot_iter) = &self.snapshot_iter
+            && snapshot_iter.retained.bytes_max() == usize::MAX
+        {
+            snapshot_iter.retained.set_bytes_max(copied_bytes_max);
         }
     }
 
     /// Whether the iteration has hit its copy-on-write limit. It then visits nothing more, and its
     /// owner must end it.
     pub fn is_walk_aborted(&self) -> bool {
-        self.snapshot_iter.as_ref().is_some_and(|snapshot_iter| snapshot_iter.is_aborted)
+        self.snapshot_iter.as_ref().is_some_and(|snapshot_iter| snapshot_iter.retained.is_aborted())
     }
 
     /// How many bytes a visitor should consume per call, given that it prefers `bytes`. Each call
@@ -450,7 +512,21 @@ impl Keyspace {
         mut visit: impl FnMut(u8, EntryRef<'_>) -> Visit,
     ) -> bool {
         let unblocked = self.snapshot_iter.as_mut().filter(|it| it.unfinished == Unfinished::None);
-        unblocked.is_some_and(|it| it.visit_preserved(&mut visit).is_break())
+        unblocked.is_some_and(|it| {
+            !it.retained.is_aborted() && it.visit_preserved(&mut visit).is_break()
+        })
+    }
+
+    /// Reports how far the visitor has come in the entry that it has left unfinished, if any.
+    pub(crate) fn release_consumed(&mut self, consumed: Option<Consumed>) {
+        if let Some((snapshot_iter, consumed)) = self.snapshot_iter.as_ref().zip(consumed)
+            && snapshot_iter.unfinished == Unfinished::None
+            && let Some(Method::Shared(number)) =
+                snapshot_iter.preserved.front().map(|it| it.method)
+            && let Some(value) = snapshot_iter.retained.values().get_mut(&number)
+        {
+            value.release_before(consumed);
+        }
     }
 
     /// Aborts the snapshot iteration, if there is one.
@@ -463,8 +539,24 @@ impl Keyspace {
     /// Frees part of the lazy-free queue. Returns false if the queue was empty.
     pub fn free_some(&mut self) -> bool {
         let has_some = self.has_condemned();
-        self.lazy_free.free_some();
+        if has_some {
+            self.unshare_some();
+            self.lazy_free.free_some();
+        }
         has_some
+    }
+
+    /// Defragmenting takes back each chunk that is no longer shared, even if nothing is relocated.
+    /// A key that has been renamed is left to the next sweep.
+    fn unshare_some(&mut self) {
+        let mut defrag = Defrag::new(&|_, _| false, 4 * FREED_PER_ENTRY);
+        self.lazy_free.shared_keys.pop_if(|SharedKey { database, hash, cursor }| {
+            let Some(home) = self.databases.get_mut(usize::from(*database)) else { return true };
+            let is_it = |at: &Position| self.hasher.hash(home.table.key(*at)) == *hash;
+            let position = home.table.positions_of(*hash).find(is_it);
+            let value = position.and_then(|at| home.table.object_mut(at));
+            value.is_none_or(|value| value.defragment(cursor, &mut defrag))
+        });
     }
 
     /// Frees flushed keys immediately if they use a large share of memory, since budgets do not
@@ -472,7 +564,8 @@ impl Keyspace {
     #[cold]
     pub(in crate::engine) fn free_flushed_if_large(&mut self) {
         if self.lazy_free.flushed_bytes > self.ceiling().data_bytes_max() / FLUSHED_SHARE {
-            self.lazy_free = LazyFreeQueue::default();
+            let shared_keys = mem::take(&mut self.lazy_free.shared_keys);
+            self.lazy_free = LazyFreeQueue { shared_keys, ..LazyFreeQueue::default() };
         }
     }
 
@@ -488,14 +581,15 @@ impl Keyspace {
 
     /// Roughly how many bytes are retained only for the snapshot iterator.
     pub fn displaced_bytes(&self) -> usize {
-        self.snapshot_iter.as_ref().map_or(0, |snapshot_iter| snapshot_iter.displaced_bytes)
+        self.snapshot_iter.as_deref().map_or(0, SnapshotIter::displaced_bytes)
     }
 
     /// Bytes retained for the snapshot iterator, not counting the largest entry. A value that is
     /// modified constantly must be preserved by every snapshot, however large it is.
     pub fn displaced_bytes_beside_largest(&self) -> usize {
-        let beside = |snapshot_iter: &SnapshotIter| {
-            snapshot_iter.displaced_bytes.saturating_sub(snapshot_iter.largest_bytes)
+        let beside = |it: &SnapshotIter| {
+            let of_shared = it.largest_shared_bytes.min(it.retained.bytes() - it.copied_bytes);
+            it.displaced_bytes().saturating_sub(it.largest_bytes.max(of_shared))
         };
         self.snapshot_iter.as_deref().map_or(0, beside)
     }
@@ -519,7 +613,7 @@ impl Keyspace {
         mut visit: impl FnMut(u8, EntryRef<'_>) -> Visit,
     ) -> WalkProgress {
         let Some(snapshot_iter) = &mut self.snapshot_iter else { return WalkProgress::Complete };
-        if snapshot_iter.is_aborted {
+        if snapshot_iter.retained.is_aborted() {
             return WalkProgress::Walking;
         }
         let hash_of = |key: &[u8]| self.hasher.hash(key);
@@ -540,7 +634,7 @@ impl Keyspace {
             }
             let database = snapshot_iter.next.0;
             if database == self.databases.len() {
-                self.snapshot_iter = None;
+                self.end_walk();
                 return WalkProgress::Complete;
             }
             let place =

@@ -4,7 +4,7 @@ use std::mem;
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use crate::engine::keyspace::EntryRef;
-use crate::engine::resume;
+use crate::engine::resume::{self, Consumed};
 use crate::engine::types::stream::{Group, Producers, Stream, StreamId};
 use crate::engine::types::string::Digits;
 use crate::engine::value::ValueRef;
@@ -63,6 +63,13 @@ pub trait Sink {
 pub struct Bookmark {
     written: Written,
     next: Position,
+}
+
+impl Bookmark {
+    pub(crate) fn consumed(&self) -> Consumed {
+        let Position { index, kind, id, .. } = self.next;
+        Consumed { index, id: if kind == StreamItem::Entry { id } else { StreamId::MAX } }
+    }
 }
 
 #[derive(Default)]

@@ -127,6 +127,7 @@ impl Sender {
                 if keyspace.walk_in_parts(|_, it| self.visit(it, goal)) == WalkProgress::Complete {
                     self.phase = Phase::Following;
                 }
+                keyspace.release_consumed(self.unfinished.as_ref().map(Bookmark::consumed));
                 self.end_piece(self.caught_up_ms);
             }
             Phase::Following => {}
@@ -185,6 +186,7 @@ impl Sender {
                 }
                 self.end_piece(self.caught_up_ms);
             }
+            keyspace.release_consumed(self.unfinished.as_ref().map(Bookmark::consumed));
             if !keyspace.is_walk_settled() {
                 self.end_piece(self.caught_up_ms);
                 return Ok(());

@@ -20,6 +20,7 @@
 //! the live values as sole owners, with nothing to copy. The replicated state is unaffected.
 
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -170,6 +171,12 @@ impl<T: Default> Default for Chunk<T> {
     }
 }
 
+impl<T: Hash> Hash for Chunk<T> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        T::hash(self, state);
+    }
+}
+
 impl<T: fmt::Debug> fmt::Debug for Chunk<T> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         T::fmt(self, formatter)
@@ -190,6 +197,11 @@ impl<'a> Sharing<'a> {
     /// Records memory that is allocated for the snapshot's value, such as a directory.
     pub fn copied(&mut self, bytes: usize) {
         self.copied_bytes += bytes;
+    }
+
+    /// Whether the limit has room for a directory of this size.
+    pub fn admits(&self, bytes: usize) -> bool {
+        self.retained.bytes() + self.copied_bytes + bytes <= self.retained.bytes_max()
     }
 
     pub fn copied_bytes(&self) -> usize {
@@ -246,7 +258,8 @@ impl Retained {
     pub fn charge(&self, bytes: usize) -> bool {
         if self.is_aborted() || bytes > self.bytes_max().saturating_sub(self.bytes()) {
             self.is_aborted.store(true, Relaxed);
-            self.values().clear();
+            let values = mem::take(&mut *self.values());
+            drop(values);
             return false;
         }
         self.bytes.fetch_add(bytes, Relaxed);

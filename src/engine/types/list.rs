@@ -13,6 +13,7 @@ use std::{fmt, iter};
 
 use smallvec::SmallVec;
 
+use super::chunk::{Chunk, Sharing};
 use super::packed::{self, Packed, entry_size};
 use super::undo_log::UndoLog;
 use crate::engine::defrag::Defrag;
@@ -106,6 +107,19 @@ impl List {
         }
     }
 
+    /// See [`Value::share`].
+    pub(in crate::engine) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
+        let Form::Chunks(chunks) = &mut self.0 else { return None };
+        Some(Self(Form::Chunks(Box::new(chunks.share(sharing)))))
+    }
+
+    /// See [`Value::release_before`].
+    pub(in crate::engine) fn release_before(&mut self, index: usize) {
+        if let Form::Chunks(chunks) = &mut self.0 {
+            chunks.release_before(index);
+        }
+    }
+
     /// The name that OBJECT ENCODING returns, given `list-max-listpack-size`: an element count, or
     /// if negative, one of the sizes from 4 to 64 KiB.
     pub fn encoding(&self, listpack_size: i64) -> &'static str {
@@ -150,14 +164,14 @@ impl List {
 
     /// Drops `count` elements from one end, or all if there are fewer.
     pub fn discard(&mut self, count: usize, end: End) {
-        let count = count.min(self.len());
+        let mut count = count.min(self.len());
         if count == 0 {
             return;
         }
-        let start = if end == End::Left { 0 } else { self.len() - count };
         if self.is_recording() {
-            self.note_removal(start, count);
+            count = self.note_discard(count, end);
         }
+        let start = if end == End::Left { 0 } else { self.len() - count };
         match &mut self.0 {
             Form::Compact(compact) => compact.splice(start..start + count, iter::empty()),
             Form::Chunks(chunks) => chunks.discard(count, end),
@@ -190,7 +204,7 @@ impl List {
             Form::Compact(compact) => (compact.iter(), vec_deque::Iter::default()),
             Form::Chunks(chunks) => (compact::Iter::default(), chunks.chunks.iter()),
         };
-        chunks.flat_map(Packed::iter).chain(compact)
+        chunks.flat_map(|chunk| chunk.iter()).chain(compact)
     }
 
     /// Up to `count` elements, starting at `start`.
@@ -295,6 +309,21 @@ impl List {
         matches!(&self.0, Form::Chunks(chunks) if chunks.undo_log.is_on())
     }
 
+    /// Moves whole chunks into the undo log. Returns how many elements are still to be dropped.
+    #[cold]
+    fn note_discard(&mut self, mut count: usize, end: End) -> usize {
+        let chunks = self.chunks();
+        while let Some(chunk) = chunks.detach(end, count) {
+            count -= chunk.len();
+            chunks.undo_log.note(chunk.size(), move |list| {
+                list.chunks().attach(end, chunk);
+                list.settle();
+            });
+        }
+        self.note_removal(if end == End::Left { 0 } else { self.len() - count }, count);
+        count
+    }
+
     #[cold]
     fn note_removal(&mut self, start: usize, count: usize) {
         let mut removed = Self::default();
@@ -307,9 +336,21 @@ impl List {
 
     #[cold]
     fn note_removal_of_equal(&mut self, element: &[u8], limit: usize, from: End) {
-        let (indexes, element) = (self.indexes_of(element, limit, from), element.to_vec());
-        self.chunks().undo_log.note(size_of_val(&*indexes) + element.len(), move |list| {
-            indexes.into_iter().for_each(|index| list.insert(index, &element));
+        let gaps = match from {
+            End::Left => gaps_between(self.iter(), element, limit),
+            End::Right => gaps_between(self.iter().rev(), element, limit),
+        };
+        let element = element.to_vec();
+        self.chunks().undo_log.note(gaps.len() + element.len(), move |list| {
+            let mut distance = 0;
+            for gap in gaps {
+                distance += usize::from(gap);
+                if gap < u8::MAX {
+                    let index = if from == End::Left { distance } else { list.len() - distance };
+                    list.insert(index, &element);
+                    distance += 1;
+                }
+            }
         });
     }
 
@@ -337,11 +378,24 @@ impl List {
     }
 }
 
+/// The number of other elements before each of the first `limit` that equal `element`. A gap of
+/// `u8::MAX` continues in the next byte. Indexes could take more memory than the list itself.
+fn gaps_between<'a>(all: impl Iterator<Item = &'a [u8]>, element: &[u8], limit: usize) -> Vec<u8> {
+    const GAP_MAX: usize = u8::MAX as usize;
+    let (mut gaps, mut start) = (Vec::new(), 0);
+    for (index, _) in all.enumerate().filter(|(_, other)| *other == element).take(limit) {
+        gaps.extend(iter::repeat_n(u8::MAX, (index - start) / GAP_MAX));
+        gaps.push(((index - start) % GAP_MAX) as u8);
+        start = index + 1;
+    }
+    gaps
+}
+
 /// An iterator over consecutive list elements.
 #[derive(Clone, Debug)]
 pub struct Range<'a> {
     compact: compact::Iter<'a>,
-    chunks: vec_deque::Iter<'a, Packed>,
+    chunks: vec_deque::Iter<'a, Chunk<Packed>>,
     current: packed::Iter<'a>,
     left: usize,
 }

@@ -110,6 +110,10 @@ impl Packed {
         (self.end - self.start) as usize
     }
 
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.buffer.len()
+    }
+
     fn content(&self) -> &[u8] {
         &self.buffer[self.start as usize..self.end as usize]
     }

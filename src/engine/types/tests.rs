@@ -7,6 +7,8 @@ use super::list::{End, List};
 use super::sorted_set::SortedSet;
 use super::stream::{Delivery, Group, Limits, Stream, StreamId};
 use crate::engine::defrag::Defrag;
+use crate::engine::keyspace::digest_of;
+use crate::engine::value::{Kind, Value};
 use crate::random::Random;
 use crate::sys::counting::heap_bytes;
 
@@ -221,5 +223,42 @@ fn relocation_proceeds_in_steps_and_changes_nothing() {
         relocate(count, steps_min, |set: &mut SortedSet, n| _ = set.insert(&name(n, 30), 1.5));
         relocate(count, steps_min, |stream, number| add_pending(stream, number, 3));
         relocate(count / 2, steps_min, |stream, number| add_named(stream, number, 3));
+    }
+}
+
+/// Removes much of a value with its undo log on. That must take little memory, and be reversible.
+fn check_undone_removal<K: Kind + Debug>(mut value: Value, remove: impl Fn(&mut K)) {
+    let state = |it: &Value| (digest_of(it), format!("{it:?}"), it.view().footprint());
+    let before = state(&value);
+    let start = heap_bytes();
+    assert!(value.begin_undo_log());
+    remove(K::of_mut(&mut value).unwrap());
+    let undo_log = value.end_undo_log();
+    let grown = heap_bytes().wrapping_sub(start).cast_signed();
+    assert!(grown < before.2.cast_signed() / 5, "{grown} for {}", before.2);
+    assert!(value.view().footprint() < before.2);
+    undo_log.walk_back(&mut value);
+    assert!(state(&value) == before);
+}
+
+#[test]
+fn the_undo_log_of_a_large_removal_does_not_copy_the_collection() {
+    let (mut list, mut set) = <(List, SortedSet)>::default();
+    for number in 0..6000 {
+        let is_common = number % 1000 < 300 && number % 7 > 0;
+        list.push(End::Right, &name(if is_common { 0 } else { number }, 30));
+        set.insert(&name(number, 30), (number * 7919 % 1009) as f64);
+    }
+    for (end, count) in [(End::Left, 900), (End::Right, 900), (End::Left, 5999), (End::Right, 6000)]
+    {
+        check_undone_removal(Value::List(list.clone()), |list: &mut List| list.discard(count, end));
+        check_undone_removal(Value::List(list.clone()), |list: &mut List| {
+            list.remove_equal(&name(0, 30), count, end);
+        });
+    }
+    for ranks in [0..500, 2000..5000, 0..6000] {
+        check_undone_removal(Value::SortedSet(set.clone()), |set: &mut SortedSet| {
+            set.remove_range(ranks.clone());
+        });
     }
 }

@@ -160,7 +160,7 @@ fn write_in_pieces(
     }
 }
 
-fn engine_of(level: Level) -> Engine {
+pub(super) fn engine_of(level: Level) -> Engine {
     let mut engine = Engine::new(1);
     engine.set_level(level);
     engine.begin_entry(1, START_MS);
@@ -307,13 +307,13 @@ fn pending_entries_of_one_consumer_span_chunks() {
 
 #[test]
 fn a_copy_that_does_not_fit_aborts_the_snapshot_and_is_not_made() {
-    let mut engine = with_large_value("RPUSH k #_");
+    let mut engine = with_large_value("SETRANGE k 200000 x");
     let mut writer = Writer::begin(&mut engine, Index(1));
     engine.keyspace.limit_walk(100_000);
     engine.begin_entry(2, START_MS);
     run_line(&mut engine, 0, "APPEND other1 x");
     assert!(!engine.keyspace.is_walk_aborted());
-    assert_eq!(run_line(&mut engine, 0, "RPUSH k more"), b":1501\r\n");
+    assert_eq!(run_line(&mut engine, 0, "APPEND k more"), b":200005\r\n");
     assert!(engine.keyspace.is_walk_aborted() && engine.keyspace.displaced_bytes() < 1000);
     for _ in 0..100 {
         assert_eq!(writer.write_some(&mut engine, usize::MAX), WriteProgress::Writing);

@@ -131,6 +131,8 @@ impl FileWriter {
                 false => Visit::Pause,
             }
         });
+        let next = self.unfinished.as_ref();
+        keyspace.release_consumed(next.map(|it| resume::Consumed { index: it.index, id: it.id }));
         if self.progress == WalkProgress::Complete {
             self.out.byte(opcode::END);
         }

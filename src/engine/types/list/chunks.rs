@@ -5,11 +5,14 @@
 //! Invariants: no chunk is empty; `len` and `size` are the sums over the chunks.
 
 use std::collections::{VecDeque, vec_deque};
+use std::mem;
+use std::ops::Range;
 
 use super::List;
 use super::compact::Compact;
 use crate::engine::defrag::Defrag;
 use crate::engine::types::capacity::Lean;
+use crate::engine::types::chunk::{Chunk, Sharing};
 use crate::engine::types::packed::{self, End, Packed, entry_size};
 use crate::engine::types::undo_log::UndoLog;
 
@@ -22,9 +25,11 @@ const SPARE_SHARE: usize = 16;
 
 #[derive(Clone, Default)]
 pub(super) struct Chunks {
-    pub chunks: VecDeque<Packed>,
+    pub chunks: VecDeque<Chunk<Packed>>,
     len: usize,
     size: usize,
+    /// The leading elements that a snapshot's list has dropped. They still count in `len` and `size`.
+    released: usize,
     pub undo_log: UndoLog<List>,
 }
 
@@ -34,8 +39,8 @@ impl Chunks {
         let (len, size) = (compact.len(), compact.bytes());
         let mut chunk = Packed::with_room(size, End::Right);
         compact.iter().for_each(|element| chunk.push_back(element));
-        let chunks = if len == 0 { VecDeque::new() } else { VecDeque::from([chunk]) };
-        Box::new(Self { chunks, len, size, undo_log: UndoLog::default() })
+        let chunks = if len == 0 { VecDeque::new() } else { VecDeque::from([Chunk::new(chunk)]) };
+        Box::new(Self { chunks, len, size, ..Self::default() })
     }
 
     #[inline]
@@ -61,11 +66,24 @@ impl Chunks {
         if *cursor == 0 {
             defrag.deque(&mut self.chunks);
         }
-        defrag.walk(cursor, self.chunks.len(), |defrag, at| self.chunks[at].defragment(defrag))
+        defrag.walk(cursor, self.chunks.len(), |defrag, at| {
+            self.chunks[at].get_mut().into_iter().for_each(|chunk| chunk.defragment(defrag));
+        })
+    }
+
+    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+        let chunks = sharing.chunks(&mut self.chunks, Packed::heap_bytes);
+        Self { chunks, len: self.len, size: self.size, ..Self::default() }
+    }
+
+    pub fn release_before(&mut self, index: usize) {
+        while let Some(chunk) = self.chunks.pop_front_if(|it| self.released + it.len() <= index) {
+            self.released += chunk.len();
+        }
     }
 
     #[inline]
-    fn outer(&mut self, end: End) -> Option<&mut Packed> {
+    fn outer(&mut self, end: End) -> Option<&mut Chunk<Packed>> {
         match end {
             End::Left => self.chunks.front_mut(),
             End::Right => self.chunks.back_mut(),
@@ -75,7 +93,7 @@ impl Chunks {
     pub fn push(&mut self, end: End, element: &[u8]) {
         let size = entry_size(element.len());
         let chunk = match self.outer(end) {
-            Some(chunk) if chunk.size() + size <= CHUNK_BYTES_MAX => chunk,
+            Some(chunk) if chunk.size() + size <= CHUNK_BYTES_MAX => chunk.make_mut(),
             _ => self.add_chunk(end, size),
         };
         match end {
@@ -87,17 +105,36 @@ impl Chunks {
     }
 
     fn add_chunk(&mut self, end: End, size: usize) -> &mut Packed {
-        self.outer(end).into_iter().for_each(Packed::fit);
         let room = match size > CHUNK_BYTES_MAX / 2 {
             true => size,
             false => (self.size / SPARE_SHARE).clamp(size, CHUNK_BYTES_MAX),
         };
+        self.attach(end, Chunk::new(Packed::with_room(room, end)));
+        self.outer(end).expect("invariant: pushed above").make_mut()
+    }
+
+    pub fn attach(&mut self, end: End, chunk: Chunk<Packed>) {
+        self.outer(end).and_then(Chunk::get_mut).into_iter().for_each(Packed::fit);
+        self.len += chunk.len();
+        self.size += chunk.size();
         self.chunks.make_room(1);
         match end {
-            End::Left => self.chunks.push_front(Packed::with_room(room, end)),
-            End::Right => self.chunks.push_back(Packed::with_room(room, end)),
+            End::Left => self.chunks.push_front(chunk),
+            End::Right => self.chunks.push_back(chunk),
         }
-        self.outer(end).expect("invariant: pushed above")
+    }
+
+    /// Takes the chunk at one end, if it has at most `len_max` elements.
+    #[inline]
+    pub fn detach(&mut self, end: End, len_max: usize) -> Option<Chunk<Packed>> {
+        let chunk = match end {
+            End::Left => self.chunks.pop_front_if(|chunk| chunk.len() <= len_max),
+            End::Right => self.chunks.pop_back_if(|chunk| chunk.len() <= len_max),
+        }?;
+        self.chunks.release_spare();
+        self.len -= chunk.len();
+        self.size -= chunk.size();
+        Some(chunk)
     }
 
     /// The element at one end.
@@ -110,24 +147,16 @@ impl Chunks {
 
     /// Drops `count` elements from one end. Precondition: `count <= len`.
     pub fn discard(&mut self, mut count: usize, end: End) {
-        self.len -= count;
-        while count > 0 {
-            let chunk = self.outer(end).expect("invariant: the length counts the elements");
-            let (len, size) = (chunk.len(), chunk.size());
-            if len <= count {
-                match end {
-                    End::Left => self.chunks.pop_front(),
-                    End::Right => self.chunks.pop_back(),
-                };
-                self.chunks.release_spare();
-                self.size -= size;
-                count -= len;
-            } else {
-                chunk.discard(count, end);
-                let dropped = size - chunk.size();
-                self.size -= dropped;
-                count = 0;
-            }
+        while let Some(chunk) = self.detach(end, count) {
+            count -= chunk.len();
+        }
+        if count > 0 {
+            let chunk =
+                self.outer(end).expect("invariant: the length counts the elements").make_mut();
+            let size = chunk.size();
+            chunk.discard(count, end);
+            self.size -= size - chunk.size();
+            self.len -= count;
         }
         self.limit_spare();
     }
@@ -137,7 +166,9 @@ impl Chunks {
         let spare = self.size / SPARE_SHARE;
         if spare < CHUNK_BYTES_MAX {
             for end in [End::Left, End::Right] {
-                self.outer(end).into_iter().for_each(|chunk| chunk.limit_spare(spare));
+                if let Some(chunk) = self.outer(end).and_then(Chunk::get_mut) {
+                    chunk.limit_spare(spare);
+                }
             }
         }
     }
@@ -145,7 +176,7 @@ impl Chunks {
     /// Precondition: `index < len`.
     pub fn remove(&mut self, index: usize) {
         let (at, local) = self.locate(index);
-        let chunk = &mut self.chunks[at];
+        let chunk = self.chunks[at].make_mut();
         self.size -= chunk.size();
         chunk.remove(chunk.offset_of(local));
         self.size += chunk.size();
@@ -157,12 +188,12 @@ impl Chunks {
 
     /// All elements in order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &[u8]> + Clone {
-        self.chunks.iter().flat_map(Packed::iter)
+        self.chunks.iter().flat_map(|chunk| chunk.iter())
     }
 
     /// The elements from `index` to the end of its chunk, and the later chunks. Precondition:
     /// `index < len`.
-    pub fn seek(&self, index: usize) -> (packed::Iter<'_>, vec_deque::Iter<'_, Packed>) {
+    pub fn seek(&self, index: usize) -> (packed::Iter<'_>, vec_deque::Iter<'_, Chunk<Packed>>) {
         let (at, local) = self.locate(index);
         let chunk = &self.chunks[at];
         (chunk.iter_from(chunk.offset_of(local)), self.chunks.range(at + 1..))
@@ -171,7 +202,7 @@ impl Chunks {
     /// Replaces the element at `index`. Precondition: `index < len`.
     pub fn set(&mut self, index: usize, element: &[u8]) {
         let (chunk_index, local) = self.locate(index);
-        let chunk = &mut self.chunks[chunk_index];
+        let chunk = self.chunks[chunk_index].make_mut();
         let offset = chunk.offset_of(local);
         let old_size = entry_size(chunk.iter_from(offset).next().map_or(0, <[u8]>::len));
         let size = entry_size(element.len());
@@ -201,34 +232,35 @@ impl Chunks {
         let fits = |chunk: &Packed| chunk.size() + size <= CHUNK_BYTES_MAX;
         let chunk = &mut self.chunks[at];
         if fits(chunk) {
+            let chunk = chunk.make_mut();
             return chunk.insert(chunk.offset_of(local), element);
         }
         // Insert at a chunk boundary, splitting the chunk if necessary.
         let at = if local == 0 {
             at
         } else {
-            let tail = chunk.split_off(local);
+            let tail = Chunk::new(chunk.make_mut().split_off(local));
             self.chunks.make_room(1);
             self.chunks.insert(at + 1, tail);
             at + 1
         };
         if fits(&self.chunks[at - 1]) {
-            let before = &mut self.chunks[at - 1];
+            let before = self.chunks[at - 1].make_mut();
             before.insert(before.size(), element);
         } else if fits(&self.chunks[at]) {
-            self.chunks[at].insert(0, element);
+            self.chunks[at].make_mut().insert(0, element);
         } else {
             let mut chunk = Packed::default();
             chunk.push_back(element);
             self.chunks.make_room(1);
-            self.chunks.insert(at, chunk);
+            self.chunks.insert(at, Chunk::new(chunk));
         }
     }
 
     /// Removes up to `limit` elements equal to `element`, starting from one end. Returns the number
     /// removed.
     pub fn remove_equal(&mut self, element: &[u8], limit: usize, from: End) -> usize {
-        let mut left = limit;
+        let (mut left, mut first, mut last) = (limit, usize::MAX, 0);
         for step in 0..self.chunks.len() {
             if left == 0 {
                 break;
@@ -248,7 +280,7 @@ impl Chunks {
                 End::Right => matches - removed,
             };
             let mut seen = 0;
-            chunk.retain(|other| {
+            chunk.make_mut().retain(|other| {
                 if other != element {
                     return true;
                 }
@@ -256,39 +288,45 @@ impl Chunks {
                 seen <= spared || seen > spared + removed
             });
             left -= removed;
+            (first, last) = (first.min(index), last.max(index));
         }
         let removed = limit - left;
         if removed > 0 {
             self.len -= removed;
             self.size -= removed * entry_size(element.len());
-            self.join_small_chunks();
+            self.join_small_chunks(first..self.chunks.len().min(last + 2));
         }
         removed
     }
 
     /// Drops empty chunks, and merges neighbours that together fill at most half a chunk.
-    fn join_small_chunks(&mut self) {
-        let mut joined: VecDeque<Packed> = VecDeque::with_capacity(self.chunks.len());
-        for chunk in self.chunks.drain(..) {
-            match joined.back_mut() {
+    fn join_small_chunks(&mut self, range: Range<usize>) {
+        let mut kept = range.start;
+        for index in range.clone() {
+            let chunk = mem::take(&mut self.chunks[index]);
+            match kept.checked_sub(1).map(|last| &mut self.chunks[last]) {
                 _ if chunk.is_empty() => {}
                 Some(last) if last.size() + chunk.size() <= CHUNK_BYTES_MAX / 2 => {
+                    let last = last.make_mut();
                     last.append(&chunk);
                     last.fit();
                 }
-                _ => joined.push_back(chunk),
+                _ => {
+                    self.chunks[kept] = chunk;
+                    kept += 1;
+                }
             }
         }
-        joined.release_spare();
-        self.chunks = joined;
+        self.chunks.drain(kept..range.end);
+        self.chunks.release_spare();
         self.limit_spare();
     }
 
     /// Finds the chunk and offset of the element at `index`, searching from the nearer end.
     /// Precondition: `index < len`.
     fn locate(&self, index: usize) -> (usize, usize) {
-        if index <= self.len / 2 {
-            let mut local = index;
+        let mut local = index - self.released;
+        if local <= self.len - index {
             for (at, chunk) in self.chunks.iter().enumerate() {
                 if local < chunk.len() {
                     return (at, local);

@@ -100,7 +100,7 @@ fn apply(list: &mut List, model: &mut VecDeque<Vec<u8>>, operation: Operation) {
     }
 }
 
-fn chunks(list: &List) -> vec_deque::Iter<'_, Packed> {
+fn chunks(list: &List) -> vec_deque::Iter<'_, super::Chunk<Packed>> {
     match &list.0 {
         Form::Compact(_) => vec_deque::Iter::default(),
         Form::Chunks(chunks) => chunks.chunks.iter(),

@@ -165,10 +165,10 @@ impl Order {
         }
     }
 
-    /// Renumbers every item's member according to `numbers`.
-    pub fn renumber_all(&mut self, numbers: &[u32]) {
+    /// Renumbers every item's member.
+    pub fn renumber_all(&mut self, renumbered: impl Fn(u32) -> u32) {
         for member in self.chunks.iter_mut().flat_map(|chunk| &mut chunk.members) {
-            *member = numbers[*member as usize];
+            *member = renumbered(*member);
         }
         self.index_chunks();
     }
@@ -204,31 +204,30 @@ impl Order {
         self.settle(at);
     }
 
-    /// Removes the items of a range of ranks; returns their members.
-    pub fn remove_range(&mut self, ranks: Range<usize>) -> Vec<u32> {
-        let mut removed = Vec::with_capacity(ranks.len());
+    /// Removes the items of a range of ranks, and calls `removed` with their members.
+    pub fn remove_range(&mut self, ranks: Range<usize>, mut removed: impl FnMut(u32)) {
         if ranks.is_empty() {
-            return removed;
+            return;
         }
         let start = self.locate(ranks.start);
-        let mut at = start;
-        while removed.len() < ranks.len() {
+        let (mut at, mut left) = (start, ranks.len());
+        while left > 0 {
             let chunk = &mut self.chunks[at.chunk];
-            let take = (ranks.len() - removed.len()).min(chunk.len() - at.offset);
+            let take = left.min(chunk.len() - at.offset);
             let part = at.offset..at.offset + take;
             chunk.scores.drain(part.clone());
-            removed.extend(chunk.members.drain(part));
+            chunk.members.drain(part).for_each(&mut removed);
+            left -= take;
             chunk.release_spare();
             at = Position { chunk: at.chunk + 1, offset: 0 };
         }
         if at.chunk == start.chunk + 1 {
-            self.counts.subtract(start.chunk, removed.len() - 1);
+            self.counts.subtract(start.chunk, ranks.len() - 1);
             self.settle(start);
         } else {
             self.chunks.retain(|chunk| chunk.len() > 0);
             self.index_chunks();
         }
-        removed
     }
 
     pub fn rank(&self, at: Position) -> usize {

@@ -203,15 +203,11 @@ impl Ordered {
 
     /// Precondition: the range is in bounds.
     pub fn remove_range(&mut self, ranks: Range<usize>) {
-        let are_many = ranks.len() >= self.len() / COMPACTION_SHARE;
-        if are_many && self.undo_log.is_on() {
-            let copy = self.clone();
-            self.undo_log.note(self.bytes(), |set| *set = copy);
+        if ranks.len() >= self.len() / COMPACTION_SHARE {
+            return self.remove_many(ranks);
         }
-        let mut members = self.order.remove_range(ranks);
-        if are_many {
-            return self.forget_many(&members);
-        }
+        let mut members = Vec::with_capacity(ranks.len());
+        self.order.remove_range(ranks, |member| members.push(member));
         // Remove in descending order, so that the entry moved into a gap is never one that is still
         // to be removed.
         members.sort_unstable_by(|a, b| b.cmp(a));
@@ -258,30 +254,52 @@ impl Ordered {
         assert_eq!(self.member_bytes, self.entries().map(|(name, _)| name.len()).sum::<usize>());
     }
 
-    /// Like [`Ordered::forget`], for many entries. The remaining ones are compacted in order, so
-    /// they too only move down.
-    fn forget_many(&mut self, members: &[u32]) {
-        let mut gone = vec![false; self.len()];
-        members.iter().for_each(|&member| gone[member as usize] = true);
-        let mut next = 0;
-        let numbers: Vec<u32> = gone
-            .iter()
-            .map(|&gone| {
-                let number = next;
-                next += u32::from(!gone);
-                number
-            })
-            .collect();
-        let mut gone = gone.into_iter();
-        self.names.0.retain(|Member { name, .. }| {
-            let stays = gone.next() == Some(false);
+    /// Compacts the remaining entries in order, so they too only move down.
+    fn remove_many(&mut self, ranks: Range<usize>) {
+        let mut saved = Vec::with_capacity(if self.undo_log.is_on() { ranks.len() } else { 0 });
+        // For every 64 positions: a bit for each removed one, and the number of earlier removals.
+        let mut gone = vec![(0_u64, 0_u32); self.len().div_ceil(64)];
+        self.order.remove_range(ranks, |member| gone[member as usize / 64].0 |= 1 << (member % 64));
+        for index in 1..gone.len() {
+            gone[index].1 = gone[index - 1].1 + gone[index - 1].0.count_ones();
+        }
+        let (mut position, member_bytes) = (0_u32, self.member_bytes);
+        self.names.0.retain(|member| {
+            let stays = gone[position as usize / 64].0 >> (position % 64) & 1 == 0;
             if !stays {
-                self.member_bytes -= name.len();
-                self.member_footprint -= allocated(name.heap_bytes());
+                self.member_bytes -= member.name.len();
+                self.member_footprint -= allocated(member.name.heap_bytes());
+                if self.undo_log.is_on() {
+                    saved.push((position - saved.len() as u32, member.clone()));
+                }
             }
+            position += 1;
             stays
         });
-        self.order.renumber_all(&numbers);
+        self.order.renumber_all(|member| {
+            let (bits, earlier) = gone[member as usize / 64];
+            member - earlier - (bits & !(u64::MAX << (member % 64))).count_ones()
+        });
+        let bytes = size_of_val(&*saved) + member_bytes - self.member_bytes;
+        self.undo_log.note(bytes, move |set| set.put_back_many(&saved));
+    }
+
+    /// Undoes [`Ordered::remove_many`]. Each entry comes with the number of remaining ones before it.
+    fn put_back_many(&mut self, saved: &[(u32, Member)]) {
+        let kept = self.len() as u32;
+        let original = |position: u32| match position.checked_sub(kept) {
+            Some(index) => saved[index as usize].0 + index,
+            None => position + saved.partition_point(|(before, _)| *before <= position) as u32,
+        };
+        saved.iter().for_each(|(_, member)| self.add(&member.name, member.score));
+        self.order.renumber_all(original);
+        for position in (0..kept).rev() {
+            self.names.0.swap(position as usize, original(position) as usize);
+        }
+        for ((_, member), position) in saved.iter().zip(kept..) {
+            let (current, _) = self.names.find(&member.name).expect("invariant: added above");
+            self.names.0.swap(current as usize, original(position) as usize);
+        }
     }
 
     /// Removes an entry from the map, after its item has been removed from the order.

@@ -7,16 +7,17 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::ops::RangeInclusive;
 use std::ptr;
 use std::sync::Arc;
 
 use super::{StreamId, StreamLog};
-use crate::engine::types::capacity::{
-    release_nodes, shared_footprint, sum_of_shares, tree_footprint,
-};
+use crate::engine::defrag::Defrag;
+use crate::engine::types::capacity::{shared_footprint, sum_of_shares, tree_footprint};
+use crate::engine::types::chunk::Sharing;
+use crate::engine::types::chunked_map::{ChunkedMap, node_bytes};
 use crate::engine::types::undo_log::UndoLog;
 use crate::numbers::Millis;
 
@@ -31,6 +32,9 @@ pub const PENDING_BYTES: usize = 85;
 /// the total over all keys drives eviction.
 const GROUP_BYTES: usize = 88;
 
+/// The accounted size of a consumer, excluding its name. It is the same in all releases.
+const CONSUMER_BYTES: usize = 48;
+
 /// The pseudo-consumer that owns entries released by XNACK. Replies hide it, unless a client
 /// actually reads under this name.
 const NOBODY: &[u8] = b"";
@@ -42,8 +46,8 @@ pub const DELIVERIES_MAX: u64 = i64::MAX as u64;
 pub struct Group {
     last_id: StreamId,
     entries_read: Option<u64>,
-    pending: BTreeMap<StreamId, Delivery>,
-    consumers: BTreeMap<Name, Consumer>,
+    pending: ChunkedMap<StreamId, Delivery>,
+    consumers: ChunkedMap<Name, Consumer>,
     /// The total length of the consumer names.
     name_bytes: usize,
     by_time: ByTime,
@@ -53,7 +57,7 @@ pub struct Group {
 /// An index of pending entries by delivery time, for XREADGROUP with CLAIM. It is built on first
 /// use and is not part of the replicated state.
 #[derive(Clone, Debug, Default)]
-struct ByTime(Option<BTreeSet<(Millis, StreamId)>>);
+struct ByTime(Option<Box<ChunkedMap<(Millis, StreamId), ()>>>);
 
 impl Hash for ByTime {
     fn hash<H: Hasher>(&self, _: &mut H) {}
@@ -62,7 +66,7 @@ impl Hash for ByTime {
 impl ByTime {
     fn insert(&mut self, id: StreamId, delivery: &Delivery) {
         if let Some(times) = &mut self.0 {
-            times.insert((delivery.at_ms, id));
+            times.insert((delivery.at_ms, id), ());
         }
     }
 
@@ -95,7 +99,37 @@ pub struct Consumer {
     pub seen_ms: Millis,
     /// When the consumer last received entries that need acknowledging.
     pub active_ms: Option<Millis>,
-    pending: BTreeSet<StreamId>,
+    pending: PendingIds,
+}
+
+/// The ids are boxed, so that a consumer is no larger than [`CONSUMER_BYTES`].
+#[derive(Clone, Debug, Default)]
+struct PendingIds(Option<Box<ChunkedMap<StreamId, ()>>>);
+
+impl PendingIds {
+    fn len(&self) -> usize {
+        self.0.as_ref().map_or(0, |ids| ids.len())
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &StreamId> {
+        self.0.iter().flat_map(|ids| ids.keys())
+    }
+
+    fn insert(&mut self, id: StreamId) {
+        self.0.get_or_insert_default().insert(id, ());
+    }
+
+    fn remove(&mut self, id: StreamId) {
+        self.0.take_if(|ids| ids.remove(&id).is_some() && ids.is_empty());
+    }
+}
+
+/// The same as for a `BTreeSet`, because digests must agree between releases.
+impl Hash for PendingIds {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.len().hash(state);
+        self.iter().for_each(|id| id.hash(state));
+    }
 }
 
 impl Consumer {
@@ -105,7 +139,26 @@ impl Consumer {
 
     /// The consumer's pending entries within an id range.
     pub fn pending(&self, range: RangeInclusive<StreamId>) -> impl Iterator<Item = StreamId> {
-        ordered(&range).then(|| self.pending.range(range).copied()).into_iter().flatten()
+        let ids = self.pending.0.as_ref().filter(|_| ordered(&range));
+        ids.map(|ids| ids.range(range)).into_iter().flatten().map(|(id, ())| *id)
+    }
+
+    /// What a consumer owns besides the nodes of its pending ids.
+    fn fixed_bytes(name: &Name) -> usize {
+        shared_footprint(name.len()) + size_of::<ChunkedMap<StreamId, ()>>()
+    }
+
+    fn heap_bytes(consumers: &BTreeMap<Name, Self>) -> usize {
+        let owned = consumers.iter().map(|(name, consumer)| {
+            Self::fixed_bytes(name) + tree_footprint(consumer.pending_len(), size_of::<StreamId>())
+        });
+        node_bytes(consumers) + owned.sum::<usize>()
+    }
+
+    fn share(name: &Name, consumer: &mut Self, sharing: &mut Sharing<'_>) -> Self {
+        sharing.copied(Self::fixed_bytes(name));
+        let ids = consumer.pending.0.as_mut().map(|ids| Box::new(ids.share(sharing, node_bytes)));
+        Self { pending: PendingIds(ids), ..*consumer }
     }
 }
 
@@ -130,7 +183,7 @@ impl Group {
     pub fn bytes(&self) -> usize {
         GROUP_BYTES
             + self.name_bytes
-            + self.consumers.len() * size_of::<Consumer>()
+            + self.consumers.len() * CONSUMER_BYTES
             + self.pending.len() * PENDING_BYTES
     }
 
@@ -138,10 +191,33 @@ impl Group {
     /// pending entries. The index by time is left out, because not every node has it.
     pub(super) fn footprint(&self) -> usize {
         let (consumers, pending) = (self.consumers.len(), self.pending.len());
-        tree_footprint(consumers, size_of::<(Name, Consumer)>())
+        tree_footprint(consumers, size_of::<Name>() + CONSUMER_BYTES)
             + consumers * shared_footprint(self.name_bytes / consumers.max(1))
             + tree_footprint(pending, size_of::<(StreamId, Delivery)>())
             + sum_of_shares(pending, consumers, |len| tree_footprint(len, size_of::<StreamId>()))
+    }
+
+    pub(super) fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+        Self {
+            pending: self.pending.share(sharing, node_bytes),
+            consumers: self.consumers.share_nested(
+                sharing,
+                Consumer::heap_bytes,
+                Consumer::pending_len,
+                Consumer::share,
+            ),
+            name_bytes: self.name_bytes,
+            ..Self::new(self.last_id, self.entries_read)
+        }
+    }
+
+    /// Relocates one part of the pending entries. Returns false if there are fewer parts.
+    pub(super) fn defragment_part(&mut self, index: usize, defrag: &mut Defrag<'_>) -> bool {
+        let exists = index < self.pending.part_count();
+        if exists {
+            self.pending.defragment_part(index, defrag);
+        }
+        exists
     }
 
     /// Addresses in the group's names and tree nodes.
@@ -156,10 +232,10 @@ impl Group {
     /// A copy that shares no allocation with the group.
     pub(super) fn rebuilt(&self) -> Self {
         let mut copy = Self::new(self.last_id, self.entries_read);
-        for (name, consumer) in &self.consumers {
+        for (name, consumer) in self.consumers.iter() {
             let name = copy.add_consumer(name, consumer.seen_ms, consumer.active_ms);
             let name = name.expect("invariant: the names are distinct");
-            for id in &consumer.pending {
+            for id in consumer.pending.iter() {
                 copy.deliver(*id, Delivery { consumer: Arc::clone(&name), ..self.pending[id] });
             }
         }
@@ -245,18 +321,22 @@ impl Group {
     /// The entries delivered at or before `at_ms`, oldest first. Released entries come before all
     /// others.
     pub fn pending_since(&mut self, at_ms: Millis) -> impl Iterator<Item = StreamId> {
-        self.times().range(..=(at_ms, StreamId::MAX)).map(|(_, id)| *id)
+        self.times().range(..=(at_ms, StreamId::MAX)).map(|((_, id), ())| *id)
     }
 
     /// The earliest delivery time after `at_ms` among the pending entries.
     pub fn next_delivery(&mut self, at_ms: Millis) -> Option<Millis> {
-        let (next_ms, _) = self.times().range((at_ms.checked_add(1)?, StreamId::MIN)..).next()?;
+        let ((next_ms, _), ()) =
+            self.times().range((at_ms.checked_add(1)?, StreamId::MIN)..).next()?;
         Some(*next_ms)
     }
 
-    fn times(&mut self) -> &BTreeSet<(Millis, StreamId)> {
-        let of = |(id, delivery): (&StreamId, &Delivery)| (delivery.at_ms, *id);
-        self.by_time.0.get_or_insert_with(|| self.pending.iter().map(of).collect())
+    fn times(&mut self) -> &ChunkedMap<(Millis, StreamId), ()> {
+        if self.by_time.0.is_none() {
+            self.by_time.0 = Some(Box::default());
+            self.pending.iter().for_each(|(id, delivery)| self.by_time.insert(*id, delivery));
+        }
+        self.by_time.0.get_or_insert_default()
     }
 
     /// The lowest and the highest id that are pending.
@@ -289,12 +369,12 @@ impl Group {
         seen_ms: Millis,
         active_ms: Option<Millis>,
     ) -> Option<Name> {
-        if self.consumers.contains_key(name) {
+        if self.consumers.get(name).is_some() {
             return None;
         }
         self.note_consumer(name);
         let name = Name::from(name);
-        let consumer = Consumer { seen_ms, active_ms, pending: BTreeSet::new() };
+        let consumer = Consumer { seen_ms, active_ms, pending: PendingIds::default() };
         self.consumers.insert(Arc::clone(&name), consumer);
         self.name_bytes += name.len();
         Some(name)
@@ -327,7 +407,7 @@ impl Group {
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         self.consumer(name).filter(is_somebody)?;
         let pending = std::mem::take(&mut self.consumers.get_mut(name)?.pending);
-        for id in &pending {
+        for id in pending.iter() {
             self.acknowledge(*id);
         }
         self.note_consumer(name);
@@ -339,7 +419,6 @@ impl Group {
     fn drop_consumer(&mut self, name: &[u8]) {
         self.consumers.remove(name);
         self.name_bytes -= name.len();
-        release_nodes(self.consumers.len(), &mut self.consumers);
     }
 
     /// Records an undo step for a consumer that is about to be added, removed or updated.
@@ -403,7 +482,7 @@ impl Group {
             None => (0, 0),
             Some(found @ (_, nobody)) if !is_somebody(&found) => (nobody.pending_len(), 0),
             Some((_, shared)) => {
-                let released = shared.pending.iter().filter(|id| self.pending[id].is_released());
+                let released = shared.pending.iter().filter(|id| self.pending[*id].is_released());
                 (released.count(), shared.pending_len())
             }
         }
@@ -415,7 +494,6 @@ impl Group {
         let previous = self.pending.remove(&id);
         if let Some(previous) = &previous {
             self.by_time.remove(id, previous);
-            release_nodes(self.pending.len(), &mut self.pending);
         }
         let was_pending = previous.is_some();
         self.forget(id, previous);
@@ -426,8 +504,7 @@ impl Group {
         if let Some(consumer) =
             previous.and_then(|previous| self.consumers.get_mut(&previous.consumer))
         {
-            consumer.pending.remove(&id);
-            release_nodes(consumer.pending.len(), &mut consumer.pending);
+            consumer.pending.remove(id);
         }
     }
 }

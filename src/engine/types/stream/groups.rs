@@ -14,7 +14,14 @@ use crate::engine::bytes::SmallBytes;
 use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
 use crate::engine::types::capacity::{release_nodes, tree_footprint};
+use crate::engine::types::chunk::Sharing;
 use crate::engine::types::undo_log::UndoLog;
+
+/// The footprint of a name and its group in a tree node. It is the same in all releases.
+const ITEM_BYTES: usize = 152;
+
+/// In a stream with large groups, only this many are relocated, which bounds one step.
+const RELOCATED_GROUPS_MAX: usize = 32;
 
 #[derive(Clone, Default)]
 pub struct Groups {
@@ -37,7 +44,7 @@ impl Groups {
     /// The heap bytes, which depend only on the content.
     pub(super) fn footprint(&self) -> usize {
         let open = self.open.as_ref().map_or(0, |name| self.by_name[name].footprint());
-        let tree = tree_footprint(self.by_name.len(), size_of::<(SmallBytes, Group)>());
+        let tree = tree_footprint(self.by_name.len(), ITEM_BYTES);
         tree + self.closed_footprint + open
     }
 
@@ -57,6 +64,27 @@ impl Groups {
             }
             *self = moved;
         }
+    }
+
+    /// Relocates one part of each group's pending entries. Returns whether any has such a part.
+    pub(super) fn defragment_part(&mut self, index: usize, defrag: &mut Defrag<'_>) -> bool {
+        let groups = self.by_name.values_mut().take(RELOCATED_GROUPS_MAX);
+        groups.fold(false, |exists, group| group.defragment_part(index, defrag) | exists)
+    }
+
+    /// The size of the tree and the names, which [`Groups::share`] copies.
+    pub(super) fn directory_bytes(&self) -> usize {
+        let names = self.by_name.keys().map(|name| allocated(name.heap_bytes()));
+        tree_footprint(self.by_name.len(), ITEM_BYTES) + names.sum::<usize>()
+    }
+
+    pub(super) fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+        sharing.copied(self.directory_bytes());
+        let mut shared = Self::default();
+        for (name, group) in &mut self.by_name {
+            shared.insert(name.clone(), group.share(sharing));
+        }
+        shared
     }
 
     pub fn get_mut(&mut self, name: &[u8]) -> Option<&mut Group> {

@@ -22,6 +22,7 @@ use super::StreamId;
 use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
 use crate::engine::types::capacity::{Lean, buffer_footprint};
+use crate::engine::types::chunk::{Chunk, Sharing};
 use crate::engine::types::undo_log::UndoLog;
 
 /// A block takes no entry that would make it larger than this, unless it is empty. It is one page,
@@ -48,7 +49,7 @@ pub const ENTRY_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Clone, Default)]
 pub struct StreamLog {
-    blocks: VecDeque<Block>,
+    blocks: VecDeque<Chunk<Block>>,
     len: usize,
     sizes: Sizes,
     last_id: StreamId,
@@ -73,7 +74,7 @@ struct Sizes {
 /// alternating fields and values.
 ///
 /// Invariant: `starts` has more entries than `head`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Block {
     base: StreamId,
     last_id: StreamId,
@@ -137,11 +138,30 @@ impl StreamLog {
             defrag.deque(&mut self.blocks);
         }
         defrag.walk(cursor, self.blocks.len(), |defrag, index| {
-            let block = &mut self.blocks[index];
+            let Some(block) = self.blocks[index].get_mut() else { return };
             defrag.slice(&mut block.common);
             defrag.vec(&mut block.starts);
             defrag.vec(&mut block.bytes);
         })
+    }
+
+    /// An upper bound of what [`StreamLog::share`] allocates.
+    pub(super) fn shared_bytes(&self) -> usize {
+        3 * self.blocks.len() * size_of::<Block>()
+    }
+
+    pub(super) fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+        let blocks = sharing.chunks(&mut self.blocks, |block: &Block| {
+            block.common.len() + block.starts.capacity() * size_of::<u32>() + block.bytes.capacity()
+        });
+        Self { blocks, undo_log: UndoLog::default(), ..*self }
+    }
+
+    /// Drops the blocks of a snapshot's stream that precede `id`. The first one stays, because an
+    /// RDB file has the first id after the entries.
+    pub(in crate::engine) fn release_before(&mut self, id: StreamId) {
+        let end = self.blocks.partition_point(|block| block.last_id < id);
+        self.blocks.drain(end.min(1)..end);
     }
 
     /// The greatest id ever added, unless overridden by [`StreamLog::set_counters`].
@@ -218,7 +238,8 @@ impl StreamLog {
         self.note(0, move |log| _ = log.delete(id));
         let repeated = self.blocks.back().map_or(0, |last| last.last().repeated_by(fields));
         let sizes = Sizes { fields: size_of_fields(fields.iter().copied()), repeated };
-        if !self.blocks.back_mut().is_some_and(|last| last.append(id, fields, sizes)) {
+        let last = self.blocks.back_mut().filter(|last| last.bytes.len() < BLOCK_BYTES);
+        if !last.is_some_and(|last| last.make_mut().append(id, fields, sizes)) {
             self.add_block(id, fields, Sizes { repeated: 0, ..sizes });
         }
         self.sizes += sizes;
@@ -230,7 +251,7 @@ impl StreamLog {
     /// Starts a block with this entry.
     fn add_block(&mut self, id: StreamId, fields: &[&[u8]], sizes: Sizes) {
         let (mut block, spare) = (Block::new(id, fields), self.stored_bytes() / SPARE_SHARE);
-        if let Some(last) = self.blocks.back_mut() {
+        if let Some(last) = self.blocks.back_mut().and_then(Chunk::get_mut) {
             last.starts.fit();
             last.bytes.fit();
             // The blocks of a stream are similar in size.
@@ -241,7 +262,7 @@ impl StreamLog {
         }
         block.append(id, fields, sizes);
         self.blocks.make_room(1);
-        self.blocks.push_back(block);
+        self.blocks.push_back(Chunk::new(block));
     }
 
     /// The entries in the inclusive range from `min` to `max`.
@@ -272,11 +293,11 @@ impl StreamLog {
                 .map(|at| at.map(|at| block.entry(at)));
         let neighbours = [
             inside[0].or_else(|| Some(self.blocks[index.checked_sub(1)?].last())),
-            inside[1].or_else(|| self.blocks.get(index + 1).map(Block::first)),
+            inside[1].or_else(|| self.blocks.get(index + 1).map(|next| next.first())),
         ];
         let (of_block, of_log) = (entry.sizes_between(inside), entry.sizes_between(neighbours));
         self.note_block(index);
-        let block = &mut self.blocks[index];
+        let block = self.blocks[index].make_mut();
         block.sizes -= of_block;
         block.remove(at, index == 0);
         if block.live() == 0 {
@@ -314,14 +335,14 @@ impl StreamLog {
         {
             return;
         }
-        let mut merged = block.clone();
+        let mut merged = Block::clone(block);
         for entry in (next.head..next.starts.len()).map(|at| next.entry(at)) {
             let fields: Vec<&[u8]> = entry.fields().collect();
             let sizes = entry.sizes_between([Some(merged.last()), None]);
             merged.push(entry.id, &fields, sizes, usize::MAX);
         }
         self.note_block(index);
-        self.blocks[index] = merged;
+        self.blocks[index] = Chunk::new(merged);
         self.remove_block(index + 1);
     }
 
@@ -331,9 +352,9 @@ impl StreamLog {
         let spare = self.stored_bytes() / SPARE_SHARE;
         if self.blocks.front().is_some_and(|first| first.trimmed_bytes() > spare) {
             self.note_block(0);
-            self.blocks[0].compact();
+            self.blocks[0].make_mut().compact();
         }
-        if let Some(last) = self.blocks.back_mut()
+        if let Some(last) = self.blocks.back_mut().and_then(Chunk::get_mut)
             && last.bytes.capacity() - last.bytes.len() > spare
         {
             last.starts.release_spare();
@@ -353,7 +374,7 @@ impl StreamLog {
     pub fn trim_before(&mut self, id: StreamId, limit: usize) -> usize {
         let (index, entry) = self.seek(|other| other < id);
         // No block is empty, so `limit` blocks are enough to reach the limit.
-        let mut count: usize = self.blocks.iter().take(index.min(limit)).map(Block::live).sum();
+        let mut count: usize = self.blocks.iter().take(index.min(limit)).map(|it| it.live()).sum();
         if let Some(block) = self.blocks.get(index) {
             count += entry - block.head;
         }
@@ -369,17 +390,17 @@ impl StreamLog {
             let block = self.blocks.front().expect("invariant: the length counts live entries");
             let (live, head, mut sizes) = (block.live(), block.head, block.sizes);
             if live <= rest {
-                let next = self.blocks.get(1).map(Block::first);
+                let next = self.blocks.get(1).map(|next| next.first());
                 sizes.repeated += next.map_or(0, |next| block.last().repeated_in(&next));
                 self.remove_block(0);
                 self.sizes -= sizes;
                 rest -= live;
             } else {
                 self.note(0, move |log| {
-                    let block = &mut log.blocks[0];
+                    let block = log.blocks[0].make_mut();
                     (block.head, block.sizes) = (head, sizes);
                 });
-                self.sizes -= self.blocks[0].trim(rest);
+                self.sizes -= self.blocks[0].make_mut().trim(rest);
                 rest = 0;
             }
         }
@@ -679,7 +700,7 @@ fn take_number(bytes: &mut &[u8]) -> u64 {
 /// A double-ended iterator over the entries in an id range.
 #[derive(Clone, Debug)]
 pub struct Entries<'a> {
-    blocks: &'a VecDeque<Block>,
+    blocks: &'a VecDeque<Chunk<Block>>,
     /// The block and entry index of the next entry. An index past the end of a block means the
     /// first live entry of the next block.
     front: (usize, usize),

@@ -23,12 +23,16 @@ use crate::engine::bytes::SmallBytes;
 use crate::engine::defrag::Defrag;
 use crate::engine::error::CommandError;
 use crate::engine::heap::allocated;
+use crate::engine::types::chunk::Sharing;
 use crate::engine::types::undo_log::UndoLog;
 use crate::engine::value::{Kind, Value};
 
-/// The nodes of a tree can be relocated only by rebuilding it, which must fit in one step. Larger
-/// groups and producers stay where they are.
+/// The nodes of a tree can be relocated only by rebuilding it, which must fit in one step. Of larger
+/// groups and producers, only the groups' pending entries are relocated.
 const RELOCATED_BYTES_MAX: usize = 128 << 10;
+
+/// Defragmentation cursors from here on count parts of the pending entries, not blocks of the log.
+const PENDING_CURSOR: usize = usize::MAX / 2;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
@@ -116,7 +120,30 @@ impl Stream {
                 producers.defragment(defrag);
             }
         }
-        self.log.defragment(cursor, defrag)
+        if *cursor < PENDING_CURSOR && !self.log.defragment(cursor, defrag) {
+            return false;
+        }
+        *cursor = PENDING_CURSOR.max(*cursor);
+        while self.groups.footprint() > RELOCATED_BYTES_MAX
+            && self.groups.defragment_part(*cursor - PENDING_CURSOR, defrag)
+        {
+            *cursor += 1;
+            if defrag.is_spent() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// See [`Value::share`]. With tiny entries or many groups, the directories are a good part of
+    /// the stream, so they must fit before they are built.
+    pub(in crate::engine) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
+        sharing.admits(self.log.shared_bytes() + self.groups.directory_bytes()).then(|| Self {
+            log: self.log.share(sharing),
+            groups: self.groups.share(sharing),
+            producers: self.producers.as_mut().map(|it| Box::new(it.share(sharing))),
+            undo_log: UndoLog::default(),
+        })
     }
 
     pub fn producers_mut(&mut self) -> &mut Producers {

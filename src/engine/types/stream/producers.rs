@@ -4,15 +4,16 @@
 //! time, and a limited number per producer. Times come from the log clock, which never goes
 //! backwards, so entries arrive in time order.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::{Name, StreamId};
 use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
 use crate::engine::types::capacity::{
     Lean, buffer_footprint, release_nodes, shared_footprint, sum_of_shares, tree_footprint,
 };
+use crate::engine::types::chunk::{Chunk, Sharing};
+use crate::engine::types::chunked_map::{ChunkedMap, node_bytes};
 use crate::engine::types::undo_log::UndoLog;
 use crate::numbers::Millis;
 
@@ -26,11 +27,14 @@ const ENTRY_BYTES: usize = 160;
 /// The accounted size of a producer, excluding its name.
 const PRODUCER_BYTES: usize = 120;
 
+/// The footprint of the box that holds the producers. It is the same in all releases.
+const BOX_BYTES: usize = 96;
+
 #[derive(Clone, Debug, Hash)]
 pub struct Producers {
     limits: Limits,
-    entries: BTreeMap<StreamId, Sent>,
-    by_name: BTreeMap<Name, Producer>,
+    entries: ChunkedMap<StreamId, Sent>,
+    by_name: ChunkedMap<Name, Chunk<Producer>>,
     /// The sum of the lengths of all names.
     name_bytes: usize,
     counts: Counts,
@@ -64,6 +68,17 @@ struct Producer {
     ids: BTreeMap<Name, StreamId>,
     /// The same ids, oldest first.
     order: VecDeque<StreamId>,
+}
+
+impl Producer {
+    fn footprint(len: usize) -> usize {
+        tree_footprint(len, size_of::<(Name, StreamId)>())
+            + buffer_footprint(len * size_of::<StreamId>())
+    }
+
+    fn heap_bytes(&self) -> usize {
+        Self::footprint(self.order.len())
+    }
 }
 
 impl Limits {
@@ -118,30 +133,47 @@ impl Producers {
     /// same number of entries.
     pub(super) fn footprint(&self) -> usize {
         let (producers, entries) = (self.by_name.len(), self.entries.len());
-        let of_producer = |len| {
-            tree_footprint(len, size_of::<(Name, StreamId)>())
-                + buffer_footprint(len * size_of::<StreamId>())
-        };
         let names = producers + entries;
-        allocated(size_of::<Self>())
+        BOX_BYTES
             + tree_footprint(entries, size_of::<(StreamId, Sent)>())
             + tree_footprint(producers, size_of::<(Name, Producer)>())
-            + sum_of_shares(entries, producers, of_producer)
+            + sum_of_shares(entries, producers, Producer::footprint)
             + names * shared_footprint(self.name_bytes / names.max(1))
+    }
+
+    pub(super) fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+        let entries = self.entries.share(sharing, |part| {
+            let names = part.values().map(|sent| shared_footprint(sent.name.len()));
+            node_bytes(part) + names.sum::<usize>()
+        });
+        let by_name = self.by_name.share_nested(
+            sharing,
+            |part| {
+                let owned =
+                    part.iter().map(|(name, it)| shared_footprint(name.len()) + it.heap_bytes());
+                node_bytes(part) + owned.sum::<usize>()
+            },
+            |producer| producer.order.len(),
+            |name, producer, sharing| {
+                sharing.copied(shared_footprint(name.len()));
+                producer.share(sharing, Producer::heap_bytes)
+            },
+        );
+        Self { entries, by_name, undo_log: UndoLog::default(), ..*self }
     }
 
     /// Rebuilds everything if the box, a name or a node of the list of entries should move.
     pub(super) fn defragment(self: &mut Box<Self>, defrag: &mut Defrag<'_>) {
         let bytes = self.footprint();
         let moves = defrag.should_move(&raw const **self, bytes)
-            || self.entries.values().any(|sent| {
+            || self.entries.iter().any(|(_, sent)| {
                 defrag.should_move(sent, bytes)
                     || defrag.should_move(Arc::as_ptr(&sent.name), bytes)
             });
         if moves {
             let mut moved =
                 Box::new(Self { limits: self.limits, counts: self.counts, ..Self::default() });
-            for (id, Sent { producer, name, at_ms }) in &self.entries {
+            for (id, Sent { producer, name, at_ms }) in self.entries.iter() {
                 let known =
                     moved.by_name.get_key_value(producer).map(|(known, _)| Arc::clone(known));
                 let producer = known.unwrap_or_else(|| Name::from(&**producer));
@@ -194,10 +226,13 @@ impl Producers {
 
     /// How many producers and entries are remembered.
     pub fn tracked(&self, now_ms: Millis) -> (usize, usize) {
-        let is_known = |sent: &&Sent| !self.limits.is_over(sent.at_ms, now_ms);
-        let known = || self.entries.values().rev().take_while(is_known);
-        let producers: BTreeSet<&Name> = known().map(|sent| &sent.producer).collect();
-        (producers.len(), known().count())
+        let (mut producers, mut entries) = (0, 0);
+        let newest_first = self.entries.iter().rev();
+        for (id, sent) in newest_first.take_while(|it| !self.limits.is_over(it.1.at_ms, now_ms)) {
+            producers += usize::from(self.by_name[&sent.producer].order.back() == Some(id));
+            entries += 1;
+        }
+        (producers, entries)
     }
 
     /// Looks up the entry that the producer sent under this name and, if found, counts a duplicate.
@@ -252,11 +287,13 @@ impl Producers {
 
     /// Returns the producer's `order` queue, to which the caller must add `id`.
     fn insert(&mut self, id: StreamId, sent: Sent) -> &mut VecDeque<StreamId> {
-        if !self.by_name.contains_key(&sent.producer) {
+        if self.by_name.get(&sent.producer).is_none() {
+            self.by_name.insert(Arc::clone(&sent.producer), Chunk::default());
             self.name_bytes += sent.producer.len();
         }
         self.name_bytes += sent.name.len();
-        let of_producer = self.by_name.entry(Arc::clone(&sent.producer)).or_default();
+        let of_producer =
+            self.by_name.get_mut(&sent.producer).expect("invariant: added above").make_mut();
         of_producer.ids.insert(Arc::clone(&sent.name), id);
         self.entries.insert(id, sent);
         of_producer.order.make_room(1);
@@ -271,17 +308,15 @@ impl Producers {
     ) -> Option<Sent> {
         let sent = self.entries.remove(&id)?;
         self.name_bytes -= sent.name.len();
-        let of_producer = self.by_name.get_mut(&sent.producer)?;
+        let of_producer = self.by_name.get_mut(&sent.producer)?.make_mut();
         of_producer.ids.remove(&sent.name);
         release_nodes(of_producer.ids.len(), &mut of_producer.ids);
         pop(&mut of_producer.order);
         of_producer.order.release_spare();
         if of_producer.order.is_empty() {
             self.by_name.remove(&sent.producer);
-            release_nodes(self.by_name.len(), &mut self.by_name);
             self.name_bytes -= sent.producer.len();
         }
-        release_nodes(self.entries.len(), &mut self.entries);
         Some(sent)
     }
 }

@@ -32,7 +32,7 @@ fn assert_same(group: &Group, model: &Model) {
         assert_eq!(pending.unwrap_or_default(), wanted.collect::<Vec<_>>());
     }
     let names: usize = group.consumers().map(|(name, _)| name.len()).sum();
-    let consumers = group.all_consumers().len() * size_of::<Consumer>();
+    let consumers = group.all_consumers().len() * super::CONSUMER_BYTES;
     let bytes = GROUP_BYTES + names + consumers + model.len() * PENDING_BYTES;
     assert_eq!(group.bytes(), bytes);
 }

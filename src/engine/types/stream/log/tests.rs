@@ -220,7 +220,7 @@ fn entries_with_the_same_fields_have_little_overhead() {
         stream.append(id(ms, 0), &[b"a long name of a field", &[b'v'; 16]]);
     }
     let room = |block: &Block| block.bytes.capacity() + block.starts.capacity() * 4;
-    let taken: usize = stream.blocks.iter().map(room).sum();
+    let taken: usize = stream.blocks.iter().map(|block| room(block)).sum();
     assert!(taken < 1000 * (16 + 12), "{taken}");
 }
 
