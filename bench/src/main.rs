@@ -16,6 +16,7 @@ mod footprint;
 mod generator;
 mod guard;
 mod handshakes;
+mod instructions;
 mod interrupt;
 mod join;
 mod machine;
@@ -64,6 +65,8 @@ enum Command {
     Floor(floor::Options),
     /// Build another commit, and fail if a request costs over 5 % more CPU time or instructions now
     Guard(guard::Options),
+    /// Count instructions and allocations per request, and fail if they are 1 % above a baseline
+    Instructions(instructions::Options),
     /// Measure a node joining a loaded cluster, compared with a redis-server replica's full sync
     Join(join::Options),
     /// Kill, stop and pause nodes, and measure the pause that clients see
@@ -104,6 +107,9 @@ fn main() -> ExitCode {
         Command::Compare(options) => compare::run(&options).map_err(|error| error.to_string()),
         Command::Floor(options) => floor::run(&options).map_err(|error| format!("floor: {error}")),
         Command::Guard(options) => guard::run(&options).map_err(|error| error.to_string()),
+        Command::Instructions(options) => {
+            instructions::run(&options).map_err(|error| error.to_string())
+        }
         Command::Join(options) => join::run(&options).map_err(|error| error.to_string()),
         Command::Failover(options) => failover::run(&options).map_err(|error| error.to_string()),
         Command::Micro(options) => micro::run(&options).map_err(|error| error.to_string()),

@@ -44,6 +44,8 @@ fn bad_arguments_are_refused_by_name() {
         ("compare --delay 1ms --csv x", "--delay"),
         ("compare --server a --valkey b", "--valkey"),
         ("compare --seconds NaN", "--seconds"),
+        ("instructions mayfly --rows sets", "set-1k"),
+        ("instructions mayfly --rows set --rewrite", "--rewrite"),
         ("guard", "BASE"),
         ("guard HEAD --rounds 0", "--rounds"),
         ("compare --tls-cluster", "--tls"),

@@ -1,0 +1,103 @@
+//! The fixed requests of each workload.
+
+/// In a request, `#` stands for a 12-digit number below `keyspace`, `%` for a score, `@` for the
+/// reply to `setup`, and `$` for a value of 1 KiB.
+pub struct Workload {
+    pub name: &'static str,
+    /// Sent once, unless it is empty.
+    pub setup: &'static [&'static str],
+    /// Sent for each number before the count starts. The default is `request`.
+    pub fill: Option<&'static str>,
+    pub request: &'static str,
+    pub keyspace: u64,
+    /// The counted requests use numbers that `fill` has not used.
+    pub grows: bool,
+    /// Requests per batch. A batch must fit in one TCP segment on loopback, to arrive in one piece.
+    pub pipeline: usize,
+    pub requests: u64,
+}
+
+const LIMITER: &str = "local count = redis.call('INCR', KEYS[1])
+    if count == 1 then redis.call('EXPIRE', KEYS[1], ARGV[1]) end
+    return count";
+
+const JSON: &str = "local job = cjson.decode(ARGV[1])
+    local fields = 0
+    for _ in pairs(job) do fields = fields + 1 end
+    job.fields = fields
+    redis.call('SET', KEYS[1], cjson.encode(job))
+    return fields";
+
+const JSON_REQUEST: &str =
+    r#"EVALSHA @ 1 key:# {"id":4711,"name":"resize","tags":["a","b"],"retry":{"delay":2.5}}"#;
+
+const LIBRARY: &str = "#!lua name=limits
+    redis.register_function('limit', function(keys, args)
+        local count = redis.call('INCR', keys[1])
+        if count == 1 then redis.call('EXPIRE', keys[1], args[1]) end
+        return count
+    end)";
+
+const SET: &str = "SET key:# xxx";
+const HSET: &str = "HSET myhash element:# xxx";
+const ZADD: &str = "ZADD myzset % element:#";
+
+pub const ALL: [Workload; 17] = [
+    plain("set", SET),
+    Workload { grows: true, ..plain("set-new", SET) },
+    small("set-1k", "SET key:# $", 16),
+    small("set-p1", SET, 1),
+    Workload { fill: Some(SET), ..plain("get", "GET key:#") },
+    Workload { fill: Some(SET), ..small("get-p1", "GET key:#", 1) },
+    plain("incr", "INCR counter:#"),
+    plain("hset", HSET),
+    Workload { grows: true, ..plain("hset-new", HSET) },
+    plain("zadd", ZADD),
+    Workload { grows: true, ..plain("zadd-new", ZADD) },
+    Workload { grows: true, ..plain("sadd-new", "SADD myset element:#") },
+    plain("lpush", "LPUSH mylist xxx"),
+    plain("xadd", "XADD mystream * myfield xxx"),
+    Workload { setup: &["SCRIPT", "LOAD", LIMITER], ..small("script", "EVALSHA @ 1 key:# 60", 50) },
+    Workload { setup: &["SCRIPT", "LOAD", JSON], ..small("cjson", JSON_REQUEST, 50) },
+    Workload {
+        setup: &["FUNCTION", "LOAD", LIBRARY],
+        ..small("fcall", "FCALL limit 1 key:# 60", 50)
+    },
+];
+
+/// A workload that grows doubles its data, so it pays the amortized cost of resizing.
+const fn plain(name: &'static str, request: &'static str) -> Workload {
+    let (keyspace, requests) = (50_000, 50_000);
+    Workload {
+        name,
+        setup: &[],
+        fill: None,
+        request,
+        keyspace,
+        grows: false,
+        pipeline: 250,
+        requests,
+    }
+}
+
+const fn small(name: &'static str, request: &'static str, pipeline: usize) -> Workload {
+    Workload { keyspace: 400, pipeline, requests: 2000, ..plain(name, request) }
+}
+
+impl Workload {
+    /// The arguments of the request at `position`. The first `keyspace` positions are the fill.
+    pub fn arguments(&self, position: u64, setup_reply: &str) -> Vec<String> {
+        let is_fill = position < self.keyspace;
+        let first = if self.grows && !is_fill { self.keyspace } else { 0 };
+        // Multiplying by a prime visits each number once, in a scattered order.
+        let scattered = position * 2_654_435_761;
+        let expand = |argument: &str| match (argument, argument.strip_suffix('#')) {
+            ("%", _) => (scattered % 1_000_003).to_string(),
+            ("@", _) => setup_reply.to_owned(),
+            ("$", _) => "x".repeat(1024),
+            (_, Some(prefix)) => format!("{prefix}{:012}", first + scattered % self.keyspace),
+            _ => argument.to_owned(),
+        };
+        self.fill.filter(|_| is_fill).unwrap_or(self.request).split(' ').map(expand).collect()
+    }
+}
