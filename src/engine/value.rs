@@ -125,7 +125,9 @@ impl Value {
         match self {
             Self::List(list) => list.share(sharing).map(Self::List),
             Self::Stream(stream) => stream.share(sharing).map(Box::new).map(Self::Stream),
-            Self::String(_) | Self::Set(_) | Self::Hash(_) | Self::SortedSet(_) => None,
+            Self::Set(set) => set.share(sharing).map(Self::Set),
+            Self::Hash(hash) => hash.share(sharing).map(Self::Hash),
+            Self::String(_) | Self::SortedSet(_) => None,
         }
     }
 
@@ -135,7 +137,9 @@ impl Value {
         match self {
             Self::List(list) => list.release_before(consumed.index),
             Self::Stream(stream) => stream.log.release_before(consumed.id),
-            Self::String(_) | Self::Set(_) | Self::Hash(_) | Self::SortedSet(_) => {}
+            Self::Set(set) => set.release_before(consumed.index),
+            Self::Hash(hash) => hash.release_before(consumed.index),
+            Self::String(_) | Self::SortedSet(_) => {}
         }
     }
 
@@ -318,6 +322,17 @@ impl<'a> ValueRef<'a> {
             Self::Hash(hash) => hash.footprint(),
             Self::SortedSet(sorted_set) => sorted_set.footprint(),
             Self::Stream(stream) => stream.footprint(),
+        }
+    }
+
+    /// How much more than the footprint level 4 counts.
+    #[inline(always)]
+    pub(super) fn overcount(self) -> usize {
+        match self {
+            Self::Set(set) => set.overcount(),
+            Self::Hash(hash) => hash.overcount(),
+            Self::SortedSet(sorted_set) => sorted_set.overcount(),
+            _ => 0,
         }
     }
 

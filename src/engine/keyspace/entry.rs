@@ -49,11 +49,12 @@ impl Stamp {
     }
 }
 
-/// The size of entries in both accounts. See [`super::memory`].
+/// The size of entries in all accounts. See [`super::memory`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Size {
     pub logical: usize,
     pub footprint: usize,
+    pub overcount: usize,
 }
 
 impl AddAssign for Size {
@@ -61,6 +62,7 @@ impl AddAssign for Size {
     fn add_assign(&mut self, other: Self) {
         self.logical += other.logical;
         self.footprint += other.footprint;
+        self.overcount += other.overcount;
     }
 }
 
@@ -69,6 +71,7 @@ impl SubAssign for Size {
     fn sub_assign(&mut self, other: Self) {
         self.logical -= other.logical;
         self.footprint -= other.footprint;
+        self.overcount -= other.overcount;
     }
 }
 
@@ -113,7 +116,11 @@ impl EntryRef<'_> {
 
     #[inline(always)]
     pub(super) fn size(&self) -> Size {
-        Size { logical: self.bytes(), footprint: self.footprint() }
+        Size {
+            logical: self.bytes(),
+            footprint: self.footprint(),
+            overcount: self.value.overcount(),
+        }
     }
 
     /// The length of the key if a [`SmallBytes`] would have to allocate for it, and otherwise 0.

@@ -1,10 +1,12 @@
 //! Memory accounting for `maxmemory`, and the TTL limits.
 //!
-//! There are two accounts. Both depend only on replicated state, so they are the same on all nodes.
+//! There are three accounts. They depend only on replicated state, so all nodes agree on them. All
+//! are kept at every level, so raising the level needs no pass over the keys.
 //!
 //! - The **footprint** is what the entries really take, including the table, the rounding of the
-//!   slabs and the allocator, and average spare capacity. From level 4, it is what `maxmemory` and
+//!   slabs and the allocator, and average spare capacity. From level 5, it is what `maxmemory` and
 //!   the memory ceiling limit.
+//! - Level 4 adds the **overcount**, because the tables of collections take more in version 0.4.
 //! - The **logical size** has that role at lower levels, so it must never change. It is 64 bytes
 //!   per entry, 24 for a TTL, the length of a key or string above 22 bytes, and the `bytes()` of a
 //!   collection. Work costs are based on it at all levels.
@@ -61,7 +63,11 @@ impl Account {
     /// The part of `size` that limits apply to.
     #[inline]
     pub fn bytes_of(&self, size: Size) -> usize {
-        if self.limit.level.has(Feature::RealMemory) { size.footprint } else { size.logical }
+        match self.limit.level {
+            level if level.has(Feature::ChunkedCollections) => size.footprint,
+            level if level.has(Feature::RealMemory) => size.footprint + size.overcount,
+            _ => size.logical,
+        }
     }
 }
 
@@ -122,9 +128,11 @@ impl Keyspace {
         self.account.bytes_of(entry.size())
     }
 
-    /// The real memory of all keys and values, at any level.
+    /// The real memory of all keys and values. Below level 5 it includes the overcount, so that it
+    /// shows whether the data fits at level 4.
     pub fn footprint(&self) -> usize {
-        self.size().footprint
+        let Size { footprint, overcount, .. } = self.size();
+        footprint + if self.level().has(Feature::ChunkedCollections) { 0 } else { overcount }
     }
 
     /// Recomputes [`Keyspace::memory`] from scratch, to verify it.

@@ -1,5 +1,5 @@
 //! The hash type. A small hash is one packed allocation that is searched linearly, with or without
-//! field TTLs. A larger one is an ordered hash table.
+//! field TTLs. A larger one is an ordered hash table of packed blocks.
 //!
 //! A new field is appended, and removing a field moves the last one into its place. Both forms do
 //! this, so the order depends only on the sequence of operations.
@@ -9,14 +9,19 @@
 //! size. Such a hash is still packed whenever it is small, so that a session with one long token
 //! does not pay for a table. The form follows from the content alone, as the footprint must.
 
+mod block;
+mod deadlines;
 mod expiry;
 mod pairs;
+mod rows;
 mod table;
 
 use std::fmt;
 use std::hash::{Hash as HashKey, Hasher};
 
+use super::chunk::Sharing;
 use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
+use crate::engine::bytes::SmallBytes;
 use crate::engine::defrag::Defrag;
 use crate::engine::error::CommandError;
 use crate::engine::heap::allocated;
@@ -85,6 +90,11 @@ fn is_small_table(len: usize, bytes: usize) -> bool {
 
 #[inline]
 fn can_be_packed(table: &Table) -> bool {
+    table.len() <= PACKED_TABLE_LEN_MAX && is_small_and_short(table)
+}
+
+#[cold]
+fn is_small_and_short(table: &Table) -> bool {
     is_small_table(table.len(), table.bytes())
         && table.iter().all(|(field, value)| Pairs::can_hold(field, value))
 }
@@ -132,9 +142,32 @@ impl Hash {
             Form::Packed(pairs) => allocated(pairs.size()),
             // It will be packed when its undo log ends.
             Form::Table(table) if can_be_packed(table) => {
-                allocated(Pairs::size_of_table(table.iter(), table.deadlines.len()))
+                allocated(Pairs::size_of_table(table.iter(), table.deadline_count()))
             }
-            Form::Table(table) => table.footprint(),
+            Form::Table(table) => table.footprints().footprint,
+        }
+    }
+
+    /// How much more than the footprint level 4 counts.
+    #[inline]
+    pub(in crate::engine) fn overcount(&self) -> usize {
+        match &self.form {
+            Form::Table(table) if !can_be_packed(table) => table.footprints().overcount,
+            _ => 0,
+        }
+    }
+
+    /// A snapshot's copy of a large hash, in which only deadlines can be looked up by field. See
+    /// [`super::chunk`].
+    pub(in crate::engine) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
+        let Form::Table(table) = &mut self.form else { return None };
+        Some(Self { form: Form::Table(table.share(sharing)) })
+    }
+
+    /// Drops chunks of a snapshot's copy that end before `index`.
+    pub(in crate::engine) fn release_before(&mut self, index: usize) {
+        if let Form::Table(table) = &mut self.form {
+            table.release_before(index);
         }
     }
 
@@ -255,10 +288,30 @@ impl Hash {
         self.note(field);
         let is_removed = match &mut self.form {
             Form::Packed(pairs) => pairs.remove(field),
-            Form::Table(table) => table.remove(field),
+            Form::Table(table) => table.index(field).map(|index| table.remove_at(index)).is_some(),
         };
         self.settle();
         is_removed
+    }
+
+    /// The field's position in iteration order.
+    pub(super) fn index(&self, field: &[u8]) -> Option<usize> {
+        match &self.form {
+            Form::Packed(pairs) => pairs.iter().position(|(other, _)| other == field),
+            Form::Table(table) => table.index(field),
+        }
+    }
+
+    /// Removes the field at `index` in iteration order. Precondition: `index < len`.
+    pub(super) fn remove_at(&mut self, index: usize) {
+        if let Form::Table(table) = &mut self.form
+            && !table.undo_log.is_on()
+        {
+            table.remove_at(index);
+            self.settle();
+        } else {
+            self.remove(&SmallBytes::new(self.at(index).expect("invariant: index < len").0));
+        }
     }
 
     /// Starts recording undo steps. Returns false for a packed hash, which has no undo log.
@@ -291,15 +344,12 @@ impl Hash {
         let Some((index, value)) = table.index(&field).zip(table.get(&field)) else {
             return table.undo_log.note(field.len(), move |hash| _ = hash.remove(&field));
         };
-        let (value, deadline) = (value.to_vec(), table.deadlines.of(&field));
+        let (value, deadline) = (value.to_vec(), table.deadline(&field));
         table.undo_log.note(field.len() + value.len(), move |hash| {
             let table = hash.unpack();
             table.set(&field, &value);
             table.move_to(&field, index);
-            match deadline {
-                Some(at_ms) => table.deadlines.set(&field, at_ms),
-                None => _ = table.deadlines.clear(&field),
-            }
+            table.replace_deadline(&field, deadline.unwrap_or(0));
             hash.settle();
         });
     }
@@ -314,7 +364,7 @@ impl Hash {
     pub fn deadline(&self, field: &[u8]) -> Option<Millis> {
         match &self.form {
             Form::Packed(pairs) => pairs.deadline(field),
-            Form::Table(table) => table.deadlines.of(field),
+            Form::Table(table) => table.deadline(field),
         }
     }
 
@@ -323,10 +373,10 @@ impl Hash {
         let (mut packed, table) = match &self.form {
             Form::Packed(pairs) if pairs.deadline_count() == 0 => (Vec::new(), None),
             Form::Packed(pairs) => (pairs.expiring_fields().collect(), None),
-            Form::Table(table) => (Vec::new(), Some(table.deadlines.iter())),
+            Form::Table(table) => (Vec::new(), Some(table.expiring_fields())),
         };
         packed.sort_unstable();
-        packed.into_iter().map(|(at_ms, field)| (field, at_ms)).chain(table.into_iter().flatten())
+        packed.into_iter().chain(table.into_iter().flatten()).map(|(at_ms, field)| (field, at_ms))
     }
 
     /// The earliest field deadline, or 0 if there is none.
@@ -334,24 +384,31 @@ impl Hash {
     pub fn first_deadline(&self) -> Millis {
         match &self.form {
             Form::Packed(pairs) => pairs.deadlines().next().unwrap_or(0),
-            Form::Table(table) => table.deadlines.first().unwrap_or(0),
+            Form::Table(table) => table.first_deadline(),
         }
     }
 
     /// Whether all fields have expired at this time.
     pub fn is_over(&self, clock_ms: Millis) -> bool {
-        let (count, last) = match &self.form {
-            Form::Packed(pairs) => (pairs.deadline_count(), pairs.deadlines().next_back()),
-            Form::Table(table) => (table.deadlines.len(), table.deadlines.last()),
+        let last = match &self.form {
+            Form::Packed(pairs) if pairs.deadline_count() == pairs.len() => {
+                pairs.deadlines().next_back()
+            }
+            Form::Table(table)
+                if table.deadline_count() == table.len() && table.first_deadline() <= clock_ms =>
+            {
+                table.expiring_fields().next_back().map(|(at_ms, _)| at_ms)
+            }
+            _ => None,
         };
-        count == self.len() && last.is_some_and(|at_ms| at_ms <= clock_ms)
+        last.is_some_and(|at_ms| at_ms <= clock_ms)
     }
 
     /// The number of expired fields that have not been removed yet.
     fn due_len(&self, clock_ms: Millis) -> usize {
         match &self.form {
             Form::Packed(pairs) => pairs.deadlines().take_while(|at| *at <= clock_ms).count(),
-            Form::Table(table) => table.deadlines.due_len(clock_ms),
+            Form::Table(table) => table.due_len(clock_ms),
         }
     }
 
@@ -363,9 +420,7 @@ impl Hash {
         self.note(field);
         let exists = match &mut self.form {
             Form::Packed(pairs) => pairs.set_deadline(field, at_ms),
-            Form::Table(table) => {
-                table.index(field).inspect(|_| table.deadlines.set(field, at_ms)).is_some()
-            }
+            Form::Table(table) => table.replace_deadline(field, at_ms).is_some(),
         };
         self.settle();
         exists
@@ -380,7 +435,7 @@ impl Hash {
         self.note(field);
         let is_cleared = match &mut self.form {
             Form::Packed(pairs) => pairs.clear_deadline(field),
-            Form::Table(table) => table.deadlines.clear(field),
+            Form::Table(table) => table.replace_deadline(field, 0).is_some_and(|old| old != 0),
         };
         self.settle();
         is_cleared
@@ -391,10 +446,10 @@ impl Hash {
         let mut removed = 0;
         while removed < limit && (1..=clock_ms).contains(&self.first_deadline()) {
             let first = match &self.form {
-                Form::Packed(pairs) => pairs.expiring_fields().min().map(|(_, field)| field.into()),
-                Form::Table(table) => table.deadlines.first_due(clock_ms),
+                Form::Packed(pairs) => pairs.expiring_fields().min(),
+                Form::Table(table) => table.expiring_fields().next(),
             };
-            self.remove(&first.expect("invariant: a field is due"));
+            self.remove(&SmallBytes::new(first.expect("invariant: a field is due").1));
             removed += 1;
         }
         removed
@@ -460,7 +515,7 @@ fn packed(table: &Table) -> Pairs {
     let mut pairs = Pairs::default();
     pairs.set_all(&table.iter().flat_map(|(field, value)| [field, value]).collect::<Vec<_>>());
     pairs.make_table();
-    table.deadlines.iter().for_each(|(field, at_ms)| _ = pairs.set_deadline(field, at_ms));
+    table.expiring_fields().for_each(|(at_ms, field)| _ = pairs.set_deadline(field, at_ms));
     pairs
 }
 
@@ -468,7 +523,7 @@ fn packed(table: &Table) -> Pairs {
 fn unpacked(pairs: &Pairs) -> Box<Table> {
     let mut table = Box::<Table>::default();
     pairs.iter().for_each(|(field, value)| _ = table.set(field, value));
-    pairs.expiring_fields().for_each(|(at_ms, field)| table.deadlines.set(field, at_ms));
+    pairs.expiring_fields().for_each(|(at_ms, field)| _ = table.replace_deadline(field, at_ms));
     table
 }
 
@@ -476,7 +531,7 @@ fn unpacked(pairs: &Pairs) -> Box<Table> {
 #[derive(Clone, Debug)]
 pub enum Iter<'a> {
     Packed(pairs::Iter<'a>),
-    Table(table::Iter<'a>),
+    Table(rows::Iter<'a>),
 }
 
 impl<'a> Iterator for Iter<'a> {

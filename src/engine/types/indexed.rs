@@ -1,195 +1,153 @@
-//! A vector of named items with a hash index of their positions: the table of large hashes and
-//! sorted sets.
+//! A column of named items with a hash index of their positions: the table of a large sorted set.
 //!
-//! Both parts shrink when items are removed.
+//! Both parts grow and shrink one chunk at a time.
 
+use std::mem;
 use std::ops::Deref;
 
-use hashbrown::HashTable;
-
-use super::capacity::{Lean, buffer_footprint};
+use super::chunk::Sharing;
+use super::column::{Column, chunk_bytes};
+use super::level_four::{self, Footprints};
 use super::lookup::MemberIndex;
+use super::positions::{POSITION_BYTES, Positions};
 use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
-use crate::sys::{prefetch, prefetch_start};
+use crate::sys::prefetch_start;
 
-pub(super) trait Named {
+const CHUNK_LEN: usize = 256;
+
+/// The smallest directories of the items and the index.
+const DIRECTORY_BYTES: usize = 64;
+
+pub(super) trait Named: Clone {
     /// Whether the item has this name, whose hash is `hash`.
     fn is(&self, name: &[u8], hash: u32) -> bool;
     /// The hash of the item's name.
     fn hash(&self) -> u32;
     /// The bytes that a lookup reads.
     fn content(&self) -> &[u8];
+    /// The heap bytes that the item owns.
+    fn footprint(&self) -> usize;
 }
 
-/// Invariant: `places` holds each item's position once.
+/// Invariant: `positions` holds each item's position once.
 #[derive(Clone, Debug)]
 pub(super) struct Indexed<T> {
-    items: Vec<T>,
-    places: HashTable<u32>,
-    /// Every write to the collection reads this twice.
-    footprint: usize,
-}
-
-/// The index takes the bucket from the low bits and the tag from the high bits.
-#[inline]
-fn spread(hash: u32) -> u64 {
-    u64::from(hash) << 32 | u64::from(hash)
-}
-
-/// The size of the smallest index for `len` items.
-#[inline]
-fn index_footprint(len: usize) -> usize {
-    let buckets = (len * 8).div_ceil(7).next_power_of_two().max(4);
-    allocated(buckets * (size_of::<u32>() + 1) + 16)
-}
-
-/// Near a power of two, the index can have either of two sizes, so their mean is counted.
-fn footprint_of<T>(len: usize) -> usize {
-    buffer_footprint(len * size_of::<T>())
-        + (index_footprint(len) + index_footprint(len + len / 6)) / 2
+    items: Column<T, CHUNK_LEN>,
+    positions: Positions,
+    /// What level 4 counts, which every write to the collection reads.
+    at_level_four: usize,
 }
 
 impl<T: Named> Indexed<T> {
     /// The heap bytes, excluding what the items own.
     #[inline]
-    pub fn footprint(&self) -> usize {
-        debug_assert_eq!(self.footprint, footprint_of::<T>(self.items.len()));
-        self.footprint
+    pub fn footprints(&self) -> Footprints {
+        let len = self.items.len();
+        let in_last = len % CHUNK_LEN * size_of::<T>();
+        let spare = allocated(in_last) - in_last;
+        let real = DIRECTORY_BYTES + len * (size_of::<T>() + POSITION_BYTES) + spare;
+        Footprints::new(real, self.at_level_four)
     }
 
     /// The position of the item with this name and hash.
     #[inline]
     pub fn find(&self, name: &[u8], hash: u32) -> Option<usize> {
-        let is_it = |place: &u32| self.items[*place as usize].is(name, hash);
-        self.places.find(spread(hash), is_it).map(|place| *place as usize)
+        self.positions.find(hash, |index| self.items[index].is(name, hash).then_some(index))
     }
 
     /// Precondition: the caller does not change the item's name.
     #[inline]
     pub fn at_mut(&mut self, index: usize) -> &mut T {
-        &mut self.items[index]
+        self.items.at_mut(index)
     }
 
     /// Precondition: no item has the same name.
     pub fn push(&mut self, item: T) {
-        assert!(self.items.len() < u32::MAX as usize, "invariant: memory ends before");
-        self.items.make_room(1);
+        self.positions.push(item.hash(), self.items.len());
         self.items.push(item);
-        self.footprint = footprint_of::<T>(self.items.len());
-        if self.places.len() == self.places.capacity() {
-            self.reindex();
-        } else {
-            self.list(self.items.len() - 1);
-        }
+        self.at_level_four = level_four::table(self.items.len(), size_of::<T>());
     }
 
     /// Removes an item and moves the last one into its place.
     pub fn swap_remove(&mut self, index: usize) -> T {
-        self.unlist(index);
-        let removed = self.items.swap_remove(index);
-        self.footprint = footprint_of::<T>(self.items.len());
-        if let Some(moved) = self.items.get(index) {
-            let old = self.items.len() as u32;
-            let found = self.places.find_mut(spread(moved.hash()), |other| *other == old);
-            *found.expect("invariant: each item has its place") = index as u32;
+        let (mut item, len) = (self.items.pop(), self.items.len());
+        if index != len {
+            self.positions.renumber(item.hash(), len, index);
+            mem::swap(&mut item, self.items.at_mut(index));
         }
-        self.items.release_spare();
-        if self.items.len() * 8 <= self.places.num_buckets() * 3 && self.places.num_buckets() > 4 {
-            self.reindex();
-        }
-        removed
+        self.positions.remove(item.hash(), index, len);
+        self.at_level_four = level_four::table(len, size_of::<T>());
+        item
     }
 
     pub fn swap(&mut self, first: usize, second: usize) {
-        if first != second {
-            let [of_first, of_second] = [first, second].map(|index| {
-                let hash = spread(self.items[index].hash());
-                let found = self.places.find_bucket_index(hash, |other| *other as usize == index);
-                found.expect("invariant: each item has its place")
-            });
-            for (bucket, index) in [(of_first, second), (of_second, first)] {
-                *self.places.get_bucket_mut(bucket).expect("invariant: found above") = index as u32;
-            }
-            self.items.swap(first, second);
-        }
+        self.positions.renumber(self.items[first].hash(), first, second);
+        self.positions.renumber(self.items[second].hash(), second, first);
+        let item = self.items[first].clone();
+        *self.items.at_mut(first) = mem::replace(self.items.at_mut(second), item);
     }
 
     /// Keeps the items for which `keep` returns true. It is called with each in order.
     pub fn retain(&mut self, keep: impl FnMut(&T) -> bool) {
-        self.items.retain(keep);
-        self.footprint = footprint_of::<T>(self.items.len());
-        self.items.release_spare();
-        self.reindex();
+        let items = mem::take(self).items;
+        items.into_items().filter(keep).for_each(|item| self.push(item));
     }
 
-    /// Relocates the vector and the index, but not what the items own.
-    pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {
-        defrag.vec(&mut self.items);
-        if let Some(place) = self.places.iter().next()
-            && defrag.should_move(place, self.places.allocation_size())
-        {
-            self.places = self.places.clone();
-        }
+    /// The number of chunks of the items and of the index.
+    pub fn chunk_count(&self) -> usize {
+        self.items.chunk_count() + self.positions.chunk_count()
     }
 
-    /// Precondition: the index has room.
-    #[inline]
-    fn list(&mut self, index: usize) {
-        let hash_at = |place: &u32| spread(self.items[*place as usize].hash());
-        let place = index as u32;
-        self.places.insert_unique(hash_at(&place), place, hash_at);
+    /// Relocates a chunk. Returns its items, so that the caller can relocate what they own.
+    pub fn defragment(&mut self, chunk: usize, defrag: &mut Defrag<'_>) -> &mut [T] {
+        let Some(segment) = chunk.checked_sub(self.items.chunk_count()) else {
+            return self.items.defragment(chunk, defrag);
+        };
+        self.positions.defragment(segment, defrag);
+        &mut []
     }
 
-    #[inline]
-    fn unlist(&mut self, index: usize) {
-        let hash = spread(self.items[index].hash());
-        let found = self.places.find_entry(hash, |other| *other as usize == index);
-        found.expect("invariant: each item has its place").remove();
+    /// A snapshot's copy, which has no index and therefore finds nothing.
+    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+        let items = self.items.share(sharing, |chunk, sharing| {
+            chunk.share(sharing, |items| chunk_bytes(items, T::footprint))
+        });
+        Self { items, positions: Positions::default(), at_level_four: self.at_level_four }
     }
 
-    /// Builds an index with room for a seventh more items. Left to itself, the hash table would
-    /// double whenever tombstones fill it, even at a constant length.
-    #[cold]
-    fn reindex(&mut self) {
-        let len = self.items.len();
-        // The items hold all that is needed, so the old index is freed first.
-        self.places = HashTable::new();
-        self.places = HashTable::with_capacity(len + len / 7);
-        (0..len).for_each(|index| self.list(index));
+    /// See [`Column::release_before`].
+    pub fn release_before(&mut self, index: usize) {
+        self.items.release_before(index);
     }
 }
 
 impl<T: Named> MemberIndex for Indexed<T> {
-    fn prefetch_bucket(&self, hash: u32) -> Option<usize> {
-        // The control bytes are private, so they are read without a prefetch.
-        let bucket = self.places.find_bucket_index(spread(hash), |_| true)?;
-        prefetch(self.places.get_bucket(bucket)?);
-        Some(bucket)
+    fn prefetch_bucket(&self, hash: u32) {
+        self.positions.prefetch(hash);
     }
 
-    fn prefetch_item(&self, bucket: usize) -> Option<usize> {
-        let position = *self.places.get_bucket(bucket)? as usize;
-        prefetch_start(self.items.get(position)?);
-        Some(position)
+    fn prefetch_item(&self, hash: u32) -> Option<usize> {
+        self.positions.find(hash, Some).inspect(|index| prefetch_start(&self.items[*index]))
     }
 
-    fn prefetch_target(&self, position: usize, _: u32) {
+    fn prefetch_target(&self, position: usize) {
         prefetch_start(self.items[position].content());
     }
 }
 
 impl<T> Default for Indexed<T> {
     fn default() -> Self {
-        Self { items: Vec::new(), places: HashTable::new(), footprint: footprint_of::<T>(0) }
+        let at_level_four = level_four::table(0, size_of::<T>());
+        Self { items: Column::default(), positions: Positions::default(), at_level_four }
     }
 }
 
 impl<T> Deref for Indexed<T> {
-    type Target = [T];
+    type Target = Column<T, CHUNK_LEN>;
 
     #[inline]
-    fn deref(&self) -> &[T] {
+    fn deref(&self) -> &Self::Target {
         &self.items
     }
 }

@@ -25,20 +25,20 @@ pub(super) fn hash_of(name: &[u8]) -> u32 {
 /// The hash table of a large collection. The methods are the stages of a lookup, and each reads
 /// what the one before it has prefetched.
 pub(in crate::engine) trait MemberIndex {
-    /// Returns the bucket that a member with this [`hash_of`] is likely to be in.
-    fn prefetch_bucket(&self, hash: u32) -> Option<usize>;
+    /// Prefetches the part of the index for a member with this [`hash_of`].
+    fn prefetch_bucket(&self, hash: u32);
 
-    /// Returns the position of the bucket's item.
-    fn prefetch_item(&self, bucket: usize) -> Option<usize>;
+    /// Returns the member's likely position.
+    fn prefetch_item(&self, hash: u32) -> Option<usize>;
 
     /// Prefetches what the item points to.
-    fn prefetch_target(&self, position: usize, hash: u32);
+    fn prefetch_target(&self, position: usize);
 }
 
 struct Probe<'a> {
     index: &'a dyn MemberIndex,
     hash: u32,
-    /// The result of the previous stage.
+    /// The member's likely position.
     found: Option<usize>,
 }
 
@@ -57,15 +57,15 @@ impl<'a> MemberProbes<'a> {
 
     /// Prefetches the members that have been added since the last call.
     pub fn flush(&mut self) {
+        for Probe { index, hash, .. } in &self.0 {
+            index.prefetch_bucket(*hash);
+        }
         for Probe { index, hash, found } in &mut self.0 {
-            *found = index.prefetch_bucket(*hash);
+            *found = index.prefetch_item(*hash);
         }
-        for Probe { index, found, .. } in &mut self.0 {
-            *found = found.and_then(|bucket| index.prefetch_item(bucket));
-        }
-        for Probe { index, hash, found } in &self.0 {
+        for Probe { index, found, .. } in &self.0 {
             if let Some(position) = found {
-                index.prefetch_target(*position, *hash);
+                index.prefetch_target(*position);
             }
         }
         self.0.clear();

@@ -6,19 +6,23 @@ pub mod bitmap;
 mod capacity;
 pub(super) mod chunk;
 mod chunked_map;
-mod deadlines;
+mod column;
 pub mod expiring;
 pub mod geo;
 pub mod hash;
 pub mod hyperloglog;
 mod indexed;
+mod level_four;
 pub mod list;
 pub(super) mod lookup;
 pub mod packed;
+mod positions;
 pub mod set;
 pub mod sorted_set;
 pub mod stream;
 pub mod string;
+#[cfg(test)]
+mod table_tests;
 #[cfg(test)]
 mod tests;
 pub mod undo_log;

@@ -1,5 +1,5 @@
 //! The set type. A small set is one allocation of sorted integers or of short strings, and a large
-//! set is an ordered hash table.
+//! set is a hash with empty values.
 //!
 //! A small set of integers is in ascending order. Otherwise a new member is appended, and removing
 //! a member moves the last one into its place. As in Redis, a set never reverts to a more compact
@@ -9,7 +9,7 @@
 
 mod compact;
 mod expiry;
-mod table;
+mod large;
 
 use std::fmt;
 use std::hash::{Hash as HashKey, Hasher};
@@ -18,12 +18,11 @@ use std::ops::Deref;
 
 use smallvec::SmallVec;
 
-use super::hash::{self, Hash, HashEncoding};
+use super::chunk::Sharing;
+use super::hash::{self, HashEncoding};
 use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
-use crate::engine::bytes::SmallBytes;
 use crate::engine::defrag::Defrag;
 use crate::engine::error::CommandError;
-use crate::engine::heap::allocated;
 use crate::engine::number::parse_integer;
 use crate::engine::types::lookup::MemberIndex;
 use crate::engine::types::undo_log::UndoLog;
@@ -31,7 +30,7 @@ use crate::engine::value::{Kind, Value};
 use crate::sys::prefetch_all;
 use compact::Compact;
 pub use expiry::View;
-use table::Table;
+use large::Large;
 
 /// A set is stored inline in a [`Value`], so that a small one needs only one allocation.
 const _: () = assert!(size_of::<Set>() == 16);
@@ -45,26 +44,6 @@ pub struct Set {
 enum Form {
     Compact(Compact),
     Large(Box<Large>),
-}
-
-#[derive(Clone, Default)]
-struct Large {
-    store: Store,
-    undo_log: UndoLog<Set>,
-}
-
-#[derive(Clone)]
-enum Store {
-    Table(Table),
-    /// The members are the fields of a hash, in either of its encodings; see [`expiry`].
-    Expiring(Hash),
-}
-
-/// A flattened view of a set's representation.
-enum Parts<'a> {
-    Compact(&'a Compact),
-    Table(&'a Table),
-    Expiring(&'a Hash),
 }
 
 /// A set's encoding, which is the same on every node.
@@ -92,12 +71,6 @@ impl Default for Form {
     }
 }
 
-impl Default for Store {
-    fn default() -> Self {
-        Self::Table(Table::default())
-    }
-}
-
 impl Set {
     /// The maximum length of an intset, as in Redis by default.
     pub const INTEGERS_LEN_MAX: usize = 512;
@@ -107,7 +80,7 @@ impl Set {
         let form = match encoding {
             SetEncoding::Intset => Form::default(),
             SetEncoding::Listpack => Form::Compact(Compact::of_strings()),
-            SetEncoding::Hashtable => Form::Large(Box::default()),
+            SetEncoding::Hashtable => Form::Large(Box::new(Large::new(HashEncoding::Hashtable))),
         };
         Self { form }
     }
@@ -120,23 +93,11 @@ impl Set {
         set
     }
 
-    #[inline]
-    fn parts(&self) -> Parts<'_> {
-        match &self.form {
-            Form::Compact(compact) => Parts::Compact(compact),
-            Form::Large(large) => match &large.store {
-                Store::Table(table) => Parts::Table(table),
-                Store::Expiring(fields) => Parts::Expiring(fields),
-            },
-        }
-    }
-
     pub fn encoding(&self) -> SetEncoding {
-        match self.parts() {
-            Parts::Compact(compact) if compact.has_integers() => SetEncoding::Intset,
-            Parts::Compact(_) => SetEncoding::Listpack,
-            Parts::Table(_) => SetEncoding::Hashtable,
-            Parts::Expiring(fields) => match fields.encoding() {
+        match &self.form {
+            Form::Compact(compact) if compact.has_integers() => SetEncoding::Intset,
+            Form::Compact(_) => SetEncoding::Listpack,
+            Form::Large(large) => match large.fields.encoding() {
                 HashEncoding::Listpack => SetEncoding::Listpack,
                 HashEncoding::Hashtable => SetEncoding::Hashtable,
             },
@@ -145,19 +106,39 @@ impl Set {
 
     /// The accounted size, which depends only on the content and encoding.
     pub fn bytes(&self) -> usize {
-        match self.parts() {
-            Parts::Compact(compact) => compact.bytes(),
-            Parts::Table(table) => table.bytes(),
-            Parts::Expiring(fields) => fields.bytes(),
+        match &self.form {
+            Form::Compact(compact) => compact.bytes(),
+            Form::Large(large) => large.bytes(),
         }
     }
 
     /// The heap bytes that the set takes, which also depend only on the content and encoding.
     pub fn footprint(&self) -> usize {
-        match self.parts() {
-            Parts::Compact(compact) => compact.footprint(),
-            Parts::Table(table) => allocated(size_of::<Large>()) + table.footprint(),
-            Parts::Expiring(fields) => allocated(size_of::<Large>()) + fields.footprint(),
+        match &self.form {
+            Form::Compact(compact) => compact.footprint(),
+            Form::Large(large) => large.footprints().footprint,
+        }
+    }
+
+    /// How much more than the footprint level 4 counts.
+    #[inline]
+    pub(in crate::engine) fn overcount(&self) -> usize {
+        if let Form::Large(large) = &self.form { large.footprints().overcount } else { 0 }
+    }
+
+    /// See [`hash::Hash::share`].
+    pub(in crate::engine) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
+        let Form::Large(large) = &mut self.form else { return None };
+        Some(Self { form: Form::Large(large.share(sharing)?) })
+    }
+
+    /// Drops chunks of a snapshot's copy that end before `index`. An RDB file lists member TTLs
+    /// separately, so a set that can have them is read twice and keeps all.
+    pub(in crate::engine) fn release_before(&mut self, index: usize) {
+        if let Form::Large(large) = &mut self.form
+            && !large.is_expiring
+        {
+            large.fields.release_before(index);
         }
     }
 
@@ -173,10 +154,9 @@ impl Set {
     /// The hash table, unless the encoding is compact.
     #[inline]
     pub(in crate::engine) fn member_index(&self) -> Option<&dyn MemberIndex> {
-        match self.parts() {
-            Parts::Compact(_) => None,
-            Parts::Table(table) => Some(table),
-            Parts::Expiring(fields) => fields.member_index(),
+        match &self.form {
+            Form::Compact(_) => None,
+            Form::Large(large) => large.fields.member_index(),
         }
     }
 
@@ -192,18 +172,14 @@ impl Set {
         if *cursor == 0 {
             defrag.boxed(large);
         }
-        match &mut large.store {
-            Store::Table(table) => table.defragment(cursor, defrag),
-            Store::Expiring(fields) => fields.defragment(cursor, defrag),
-        }
+        large.fields.defragment(cursor, defrag)
     }
 
     /// The number of members, including expired ones that have not been removed yet.
     pub fn len(&self) -> usize {
-        match self.parts() {
-            Parts::Compact(compact) => compact.len(),
-            Parts::Table(table) => table.len(),
-            Parts::Expiring(fields) => fields.len(),
+        match &self.form {
+            Form::Compact(compact) => compact.len(),
+            Form::Large(large) => large.fields.len(),
         }
     }
 
@@ -212,28 +188,25 @@ impl Set {
     }
 
     pub fn contains(&self, member: &[u8]) -> bool {
-        match self.parts() {
-            Parts::Compact(compact) => compact.index(member).is_some(),
-            Parts::Table(table) => table.index(member).is_some(),
-            Parts::Expiring(fields) => fields.contains(member),
+        match &self.form {
+            Form::Compact(compact) => compact.index(member).is_some(),
+            Form::Large(large) => large.fields.contains(member),
         }
     }
 
     /// The member at `index` in iteration order.
     pub fn at(&self, index: usize) -> Option<Member<'_>> {
-        match self.parts() {
-            Parts::Compact(compact) => compact.at(index),
-            Parts::Table(table) => table.at(index).map(Member::Bytes),
-            Parts::Expiring(fields) => fields.at(index).map(|(field, _)| Member::Bytes(field)),
+        match &self.form {
+            Form::Compact(compact) => compact.at(index),
+            Form::Large(large) => large.fields.at(index).map(|(field, _)| Member::Bytes(field)),
         }
     }
 
     /// All members in order.
     pub fn iter(&self) -> Iter<'_> {
-        match self.parts() {
-            Parts::Compact(compact) => Iter::Compact(compact.iter()),
-            Parts::Table(table) => Iter::Table(table.range(0..table.len())),
-            Parts::Expiring(fields) => Iter::Expiring(fields.iter()),
+        match &self.form {
+            Form::Compact(compact) => Iter::Compact(compact.iter()),
+            Form::Large(large) => large.members(large.fields.iter()),
         }
     }
 
@@ -270,10 +243,9 @@ impl Set {
 
     /// Removes the member and returns whether it existed.
     pub fn remove(&mut self, member: &[u8]) -> bool {
-        let index = match self.parts() {
-            Parts::Compact(compact) => compact.index(member),
-            Parts::Table(table) => table.index(member),
-            Parts::Expiring(_) => return self.as_fields_mut().is_some_and(|it| it.remove(member)),
+        let index = match &self.form {
+            Form::Compact(compact) => compact.index(member),
+            Form::Large(large) => large.fields.index(member),
         };
         index.map(|index| self.remove_at(index)).is_some()
     }
@@ -289,9 +261,7 @@ impl Set {
     /// Starts recording undo steps. Returns false for a small set, which has no undo log.
     pub(in crate::engine) fn begin_undo_log(&mut self) -> bool {
         let Form::Large(large) = &mut self.form else { return false };
-        if let Store::Expiring(fields) = &mut large.store
-            && !fields.begin_undo_log()
-        {
+        if large.is_expiring && !large.fields.begin_undo_log() {
             return false;
         }
         large.undo_log = UndoLog::on();
@@ -309,17 +279,13 @@ impl Set {
     }
 
     /// One step of SSCAN: the next cursor (0 at the end) and a batch of members. A compact set is
-    /// returned in one step. For tables, [`Hash::scan`] explains why no member is missed.
+    /// returned in one step. For tables, [`hash::Hash::scan`] says why no member is missed.
     pub fn scan(&self, cursor: u64, count: usize) -> (u64, Iter<'_>) {
-        match self.parts() {
-            Parts::Compact(_) => (0, self.iter()),
-            Parts::Table(table) => {
-                let (next, range) = super::scan_range(table.len(), cursor, count);
-                (next, Iter::Table(table.range(range)))
-            }
-            Parts::Expiring(fields) => {
-                let (next, part) = fields.scan(cursor, count);
-                (next, Iter::Expiring(part))
+        match &self.form {
+            Form::Compact(_) => (0, self.iter()),
+            Form::Large(large) => {
+                let (next, part) = large.fields.scan(cursor, count);
+                (next, large.members(part))
             }
         }
     }
@@ -338,40 +304,6 @@ impl Set {
             *self = Self::table_of(compact.iter());
         } else if let Some(fields) = self.as_fields_mut() {
             fields.make_table();
-        }
-    }
-}
-
-impl Large {
-    fn add(&mut self, member: &[u8]) -> bool {
-        match &mut self.store {
-            Store::Table(table) => {
-                let is_new = table.add(member);
-                if is_new {
-                    self.undo_log.note(0, |set| set.remove_at(set.len() - 1));
-                }
-                is_new
-            }
-            Store::Expiring(fields) => !fields.contains(member) && fields.set(member, b""),
-        }
-    }
-
-    fn remove_at(&mut self, index: usize) {
-        match &mut self.store {
-            Store::Table(table) => {
-                let member = table.swap_remove(index);
-                self.undo_log.note(member.len(), move |set| {
-                    if let Form::Large(large) = &mut set.form
-                        && let Store::Table(table) = &mut large.store
-                    {
-                        table.put_back(index, &member);
-                    }
-                });
-            }
-            Store::Expiring(fields) => {
-                let member = SmallBytes::new(fields.at(index).expect("invariant: index < len").0);
-                fields.remove(&member);
-            }
         }
     }
 }
@@ -411,7 +343,7 @@ impl AsRef<[u8]> for Member<'_> {
 #[derive(Clone, Debug)]
 pub enum Iter<'a> {
     Compact(compact::Iter<'a>),
-    Table(table::Iter<'a>),
+    Table(large::Iter<'a>),
     Expiring(hash::Iter<'a>),
 }
 

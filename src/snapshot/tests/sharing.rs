@@ -14,6 +14,10 @@ const QUEUES: [Shape; 2] = [("RPUSH k #_", "LPOP k"), ("XADD k #-1 f _", "XTRIM 
 const OTHERS: &[Shape] = &[
     ("RPUSH k #_", "LSET k # x; LINSERT k BEFORE x _; LREM k 1 x"),
     ("XADD k #-1 f _", "XDEL k #-1"),
+    ("HSET k # _", "HDEL k #"),
+    ("HSETEX k EX 1# FIELDS 1 # _", "HPERSIST k FIELDS 1 #"),
+    ("SADD k #_", "SREM k #_"),
+    ("SADD k #_", "SEXPIRE k 9 MEMBERS 1 #_"),
     ("XADD k #-1 f v; XGROUP CREATE k g 0; XREADGROUP GROUP g c STREAMS k >", "XACK k g #-1"),
     (
         "XADD k #-1 f v; XGROUP CREATE k g 0; XREADGROUP GROUP g c# STREAMS k >",

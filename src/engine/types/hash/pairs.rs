@@ -13,11 +13,11 @@
 
 use std::ops::Range;
 
+use super::deadlines::DEADLINE_OVERHEAD_BYTES;
 use super::table::PAIR_OVERHEAD_BYTES;
 use crate::engine::defrag::Defrag;
 use crate::engine::types::COMPACT_LEN_MAX;
 use crate::engine::types::capacity::{edit, resize_gap};
-use crate::engine::types::deadlines::DEADLINE_OVERHEAD_BYTES;
 use crate::engine::types::lookup::prefetch_compact;
 use crate::numbers::Millis;
 

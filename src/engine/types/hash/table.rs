@@ -1,113 +1,111 @@
-//! The in-memory form of a large hash: an indexed vector of pairs, and the deadlines of its fields.
+//! The in-memory form of a large hash: its rows, and the order of their deadlines.
 
 use std::ops::Range;
-use std::slice;
 
-use crate::engine::bytes::are_same;
+use super::deadlines::FieldDeadlines;
+use super::rows::{Iter, Rows};
 use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
-use crate::engine::types::deadlines::FieldDeadlines;
-use crate::engine::types::indexed::{Indexed, Named};
-use crate::engine::types::lookup::{Lookahead, MemberIndex, hash_of};
+use crate::engine::types::chunk::Sharing;
+use crate::engine::types::level_four::{self, Footprints};
+use crate::engine::types::lookup::{MemberIndex, hash_of};
 use crate::engine::types::undo_log::UndoLog;
+use crate::numbers::Millis;
 
 /// The accounted size of a pair in the `hashtable` encoding, excluding its field and value.
 pub(super) const PAIR_OVERHEAD_BYTES: usize = 48;
 
-const _: () = assert!(size_of::<Pair>() == 24);
+const BOX_BYTES: usize = 128;
+const _: () = assert!(size_of::<Table>() <= BOX_BYTES);
 
-/// Invariant: every field in `deadlines` is in `pairs`.
+/// Invariant: `deadlines` lists exactly the rows that have one, and is `None` rather than empty.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Table {
-    pairs: Indexed<Pair>,
-    /// The sum of the pairs' lengths.
-    payload: usize,
-    /// The sum of the sizes of their allocations.
-    payload_footprint: usize,
-    pub deadlines: FieldDeadlines,
+    rows: Rows,
+    deadlines: Option<Box<FieldDeadlines>>,
+    /// Every write to the hash reads these twice.
+    footprints: Footprints,
     pub undo_log: UndoLog<super::Hash>,
-}
-
-/// A field and its value in one allocation. With the stored hash, the index can be rebuilt, and
-/// reject most mismatches, without reading that allocation.
-#[derive(Clone, Debug)]
-struct Pair {
-    bytes: Box<[u8]>,
-    field_len: u32,
-    hash: u32,
-}
-
-impl Pair {
-    fn new(field: &[u8], value: &[u8], hash: u32) -> Self {
-        let field_len = u32::try_from(field.len()).expect("invariant: strings are below 4 GiB");
-        Self { bytes: [field, value].concat().into_boxed_slice(), field_len, hash }
-    }
-
-    #[inline]
-    fn parts(&self) -> (&[u8], &[u8]) {
-        self.bytes.split_at(self.field_len as usize)
-    }
-}
-
-impl Named for Pair {
-    #[inline]
-    fn is(&self, field: &[u8], hash: u32) -> bool {
-        self.hash == hash && are_same(self.parts().0, field)
-    }
-
-    #[inline]
-    fn hash(&self) -> u32 {
-        self.hash
-    }
-
-    #[inline]
-    fn content(&self) -> &[u8] {
-        &self.bytes
-    }
 }
 
 impl Table {
     #[inline]
     pub fn len(&self) -> usize {
-        self.pairs.len()
+        self.rows.len()
     }
 
     /// The accounted size, which depends only on the content.
     #[inline]
     pub fn bytes(&self) -> usize {
-        self.payload + self.len() * PAIR_OVERHEAD_BYTES + self.deadlines.bytes()
+        let of_deadlines = self.deadlines.as_deref().map_or(0, FieldDeadlines::bytes);
+        self.rows.payload() + self.len() * PAIR_OVERHEAD_BYTES + of_deadlines
     }
 
     /// The heap bytes, including the box that holds the table.
     #[inline]
-    pub fn footprint(&self) -> usize {
-        const BOX_BYTES: usize = 160;
-        const { assert!(size_of::<Self>() <= BOX_BYTES) };
-        BOX_BYTES + self.pairs.footprint() + self.payload_footprint + self.deadlines.footprint()
+    pub fn footprints(&self) -> Footprints {
+        self.footprints
+    }
+
+    fn recount(&mut self) {
+        let mut real = BOX_BYTES + self.rows.footprint();
+        let mut at_level_four = level_four::hash(self.len()) + self.rows.rounded_payload();
+        if let Some(deadlines) = &self.deadlines {
+            real += deadlines.footprint();
+            at_level_four += deadlines.level_four_footprint();
+        }
+        self.footprints = Footprints::new(real, at_level_four);
     }
 
     pub fn member_index(&self) -> &dyn MemberIndex {
-        &self.pairs
+        &self.rows
     }
 
+    /// The cursor runs over the chunks of the deadlines, and then over those of the rows.
     pub fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
-        if *cursor == 0 {
-            self.pairs.defragment(defrag);
-            self.deadlines.defragment(defrag);
+        if let (0, Some(deadlines)) = (*cursor, &mut self.deadlines) {
+            defrag.boxed(deadlines);
         }
-        defrag.walk(cursor, self.len(), |defrag, index| {
-            defrag.slice(&mut self.pairs.at_mut(index).bytes);
+        let runs = self.deadlines.as_deref().map_or(0, FieldDeadlines::chunk_count);
+        defrag.walk(cursor, runs + self.rows.chunk_count(), |defrag, chunk| {
+            match &mut self.deadlines {
+                Some(deadlines) if chunk < runs => deadlines.defragment(chunk, defrag),
+                _ => self.rows.defragment(chunk - runs, defrag),
+            }
         })
+    }
+
+    /// A snapshot's copy. Serializers look fields up only for their deadlines, so it has an index
+    /// only if there are any.
+    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Box<Self> {
+        sharing.copied(BOX_BYTES);
+        Box::new(Self {
+            rows: self.rows.share(sharing, self.deadlines.is_some()),
+            deadlines: self.deadlines.as_mut().map(|deadlines| deadlines.share(sharing)),
+            footprints: self.footprints,
+            undo_log: UndoLog::default(),
+        })
+    }
+
+    /// Drops rows of a snapshot's copy, unless a lookup may read them.
+    pub fn release_before(&mut self, index: usize) {
+        if self.deadlines.is_none() {
+            self.rows.release_before(index);
+        }
     }
 
     #[inline]
     pub fn get(&self, field: &[u8]) -> Option<&[u8]> {
-        Some(self.pairs[self.index(field)?].parts().1)
+        Some(self.rows.find(field, hash_of(field))?.1)
+    }
+
+    /// The field's position in iteration order.
+    pub fn index(&self, field: &[u8]) -> Option<usize> {
+        Some(self.rows.find(field, hash_of(field))?.0.position)
     }
 
     /// The field and value at `index` in iteration order.
     pub fn at(&self, index: usize) -> Option<(&[u8], &[u8])> {
-        self.pairs.get(index).map(Pair::parts)
+        (index < self.len()).then(|| self.rows.pair(index))
     }
 
     /// All fields with their values, in order.
@@ -117,67 +115,109 @@ impl Table {
 
     /// The pairs at these positions. Precondition: the range is within the table.
     pub fn range(&self, range: Range<usize>) -> Iter<'_> {
-        Iter { pairs: self.pairs[range].iter(), ahead: Lookahead::default() }
+        self.rows.range(range)
     }
 
-    /// Sets the field, appending it if it is new. Returns whether it is new.
+    /// Sets the field, appending it if it is new, and keeps its deadline. Returns whether it is
+    /// new.
     pub fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
-        let (hash, len) = (hash_of(field), field.len() + value.len());
-        self.payload += len;
-        self.payload_footprint += allocated(len);
-        let Some(index) = self.pairs.find(field, hash) else {
-            self.pairs.push(Pair::new(field, value, hash));
+        let hash = hash_of(field);
+        let Some((place, old)) = self.rows.find(field, hash) else {
+            self.rows.push(field, value, hash);
+            self.recount();
             return true;
         };
-        let pair = self.pairs.at_mut(index);
-        self.payload -= pair.bytes.len();
-        self.payload_footprint -= allocated(pair.bytes.len());
-        if pair.bytes.len() == len {
-            pair.bytes[field.len()..].copy_from_slice(value);
-        } else {
-            *pair = Pair::new(field, value, hash);
+        if old.len() != value.len() {
+            self.rows.set_value(place, field, value, hash);
+            self.recount();
+        } else if !value.is_empty() {
+            self.rows.overwrite(place, field.len(), value);
         }
         false
     }
 
-    /// The field's position in iteration order.
-    #[inline]
-    pub fn index(&self, field: &[u8]) -> Option<usize> {
-        self.pairs.find(field, hash_of(field))
-    }
-
     /// Swaps the field with the one at `index`.
     pub fn move_to(&mut self, field: &[u8], index: usize) {
-        if let Some(old) = self.index(field) {
-            self.pairs.swap(old, index);
+        if let Some(old) = self.index(field).filter(|old| *old != index) {
+            self.unlist(old);
+            self.unlist(index);
+            self.rows.swap(old, index);
+            self.list(old);
+            self.list(index);
+            self.recount();
         }
     }
 
-    /// Removes the field with its deadline, and moves the last one into its place. Returns whether
-    /// it existed.
-    pub fn remove(&mut self, field: &[u8]) -> bool {
-        let Some(index) = self.index(field) else { return false };
-        let len = self.pairs.swap_remove(index).bytes.len();
-        self.payload -= len;
-        self.payload_footprint -= allocated(len);
-        self.deadlines.clear(field);
-        true
+    /// Removes a field with its deadline, and moves the last one into its place. Precondition:
+    /// `index < len`.
+    pub fn remove_at(&mut self, index: usize) {
+        let last = self.len() - 1;
+        self.unlist(index);
+        if let Some(deadlines) = &mut self.deadlines
+            && index != last
+            && self.rows.expiry(last).0 != 0
+        {
+            deadlines.renumber(&self.rows, last, index);
+        }
+        self.rows.swap_remove(index);
+        self.recount();
     }
-}
 
-/// Fields with their values, in order.
-#[derive(Clone, Debug)]
-pub struct Iter<'a> {
-    pairs: slice::Iter<'a, Pair>,
-    ahead: Lookahead,
-}
+    pub fn deadline(&self, field: &[u8]) -> Option<Millis> {
+        self.deadlines.as_ref()?;
+        Some(self.rows.expiry(self.index(field)?).0).filter(|at_ms| *at_ms != 0)
+    }
 
-impl<'a> Iterator for Iter<'a> {
-    type Item = (&'a [u8], &'a [u8]);
+    /// Replaces the field's deadline and returns the old one, if the field exists. 0 means none.
+    pub fn replace_deadline(&mut self, field: &[u8], at_ms: Millis) -> Option<Millis> {
+        assert!(at_ms < 1 << 48, "invariant: commands and loaders check the deadline");
+        let index = self.index(field)?;
+        let old_ms = self.rows.expiry(index).0;
+        if old_ms != at_ms {
+            self.unlist(index);
+            self.rows.set_deadline(index, at_ms);
+            self.list(index);
+            self.recount();
+        }
+        Some(old_ms)
+    }
+
+    /// The number of fields that have a deadline.
+    pub fn deadline_count(&self) -> usize {
+        self.deadlines.as_deref().map_or(0, FieldDeadlines::len)
+    }
+
+    /// The earliest deadline, or 0 if there is none.
+    #[inline]
+    pub fn first_deadline(&self) -> Millis {
+        self.deadlines.as_deref().map_or(0, FieldDeadlines::first_ms)
+    }
+
+    /// The fields that have a deadline, in ascending order.
+    pub fn expiring_fields(&self) -> impl DoubleEndedIterator<Item = (Millis, &[u8])> {
+        self.deadlines.iter().flat_map(|it| it.iter()).map(|index| self.rows.expiry(index))
+    }
+
+    /// The number of fields whose deadline has passed.
+    pub fn due_len(&self, clock_ms: Millis) -> usize {
+        self.deadlines.as_ref().map_or(0, |deadlines| deadlines.due_len(&self.rows, clock_ms))
+    }
+
+    fn list(&mut self, index: usize) {
+        if self.rows.expiry(index).0 != 0 {
+            self.deadlines.get_or_insert_default().insert(&self.rows, index);
+        }
+    }
 
     #[inline]
-    fn next(&mut self) -> Option<Self::Item> {
-        self.ahead.step(|| self.pairs.clone().map(|pair| pair.bytes.as_ptr()));
-        self.pairs.next().map(Pair::parts)
+    fn unlist(&mut self, index: usize) {
+        if let Some(deadlines) = &mut self.deadlines
+            && self.rows.expiry(index).0 != 0
+        {
+            match deadlines.len() {
+                1 => self.deadlines = None,
+                _ => deadlines.remove(&self.rows, index),
+            }
+        }
     }
 }

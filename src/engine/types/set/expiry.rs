@@ -1,15 +1,12 @@
 //! Member TTLs, and a view of a set's live members at a given time.
 //!
-//! A set that gets its first member TTL is converted to a hash with empty values, which has the
-//! same order and the same limits for its compact encoding. Deadlines, their order of expiry, their
-//! memory account and their undo steps are then those of hash fields. As with the other encodings,
-//! the set never converts back, so each member is converted at most once.
+//! A compact set that gets its first member TTL is converted to a hash with empty values, which has
+//! the same order and the same limits for its compact encoding. A large set already is one.
+//! Deadlines, their order of expiry, the memory account and the undo steps are then those of hash
+//! fields. As with the other encodings, the set never converts back.
 
-use std::mem;
-
-use super::{Form, Iter, Large, Member, Set, SetEncoding, Store};
+use super::{Form, Iter, Large, Member, Set};
 use crate::engine::types::hash::{Hash, HashEncoding};
-use crate::engine::types::undo_log::UndoLog;
 use crate::numbers::Millis;
 
 impl Set {
@@ -17,7 +14,7 @@ impl Set {
     #[inline]
     pub fn as_fields(&self) -> Option<&Hash> {
         match &self.form {
-            Form::Large(large) if let Store::Expiring(fields) = &large.store => Some(fields),
+            Form::Large(large) if large.is_expiring => Some(&large.fields),
             _ => None,
         }
     }
@@ -25,34 +22,20 @@ impl Set {
     #[inline]
     pub(in crate::engine) fn as_fields_mut(&mut self) -> Option<&mut Hash> {
         let Form::Large(large) = &mut self.form else { return None };
-        if let Store::Expiring(fields) = &mut large.store { Some(fields) } else { None }
+        large.is_expiring.then_some(&mut large.fields)
     }
 
     /// Converts the set to the form that can hold member TTLs, keeping the order.
     pub fn make_expiring(&mut self) {
-        if self.as_fields().is_some() {
-            return;
+        match &mut self.form {
+            Form::Large(large) => large.make_expiring(),
+            Form::Compact(compact) => {
+                let mut large = Box::new(Large::new(HashEncoding::Listpack));
+                large.make_expiring();
+                compact.iter().for_each(|member| _ = large.add(&member));
+                self.form = Form::Large(large);
+            }
         }
-        let mut fields = Hash::with_encoding(match self.encoding() {
-            SetEncoding::Intset | SetEncoding::Listpack => HashEncoding::Listpack,
-            SetEncoding::Hashtable => HashEncoding::Hashtable,
-        });
-        for member in self.iter() {
-            fields.set(&member, b"");
-        }
-        let mut undo_log = match &mut self.form {
-            Form::Large(large) => mem::take(&mut large.undo_log),
-            Form::Compact(_) => UndoLog::default(),
-        };
-        if undo_log.is_on() && fields.begin_undo_log() {
-            // Keeping the old table instead would hold memory that the request is not charged for.
-            undo_log.note(0, |set| *set = Self::table_of(set.iter()));
-        } else if undo_log.is_on() {
-            // A small hash records no steps, so this one also undoes all later changes.
-            let old = mem::take(self);
-            undo_log.note(old.bytes(), move |set| *set = old);
-        }
-        self.form = Form::Large(Box::new(Large { store: Store::Expiring(fields), undo_log }));
     }
 
     /// When the member expires, if ever.

@@ -179,26 +179,6 @@ fn a_small_set_takes_its_members_and_one_byte() {
 }
 
 #[test]
-fn the_footprint_of_a_table_follows_its_heap_use_up_and_down() {
-    fn check(set: &Set) {
-        let Parts::Table(table) = set.parts() else { panic!("not a table") };
-        let real = allocated(size_of::<Large>()) + table.measure();
-        assert!(set.footprint().abs_diff(real) * 100 <= real * 13, "{} members", set.len());
-    }
-    for width in [8, 30] {
-        let mut set = Set::with_encoding(SetEncoding::Hashtable);
-        for number in 0..1500 {
-            set.add(format!("{number:width$}").as_bytes());
-            check(&set);
-        }
-        while set.len() > 1 {
-            set.remove_at(set.len() / 3);
-            check(&set);
-        }
-    }
-}
-
-#[test]
 fn the_undo_log_restores_the_order_of_a_table() {
     for len in [14, 700] {
         undo_changes_to_a_table(len);
@@ -228,8 +208,8 @@ fn undo_changes_to_a_table(len: usize) {
 
 #[test]
 fn defragmentation_moves_every_block_in_steps() {
-    // A table has its box, its buckets, the list of chunks, the chunks and the long members.
-    for (len, blocks) in [(3, 1), (200, 3 + 4 + 200)] {
+    // An indexed set has two boxes, two directories, its blocks, their chunks, and the segments.
+    for (len, blocks) in [(3, 1), (200, 3), (640, 4 + 20 + 3 + 2)] {
         let mut set = Set::default();
         (0..len).for_each(|number| assert!(set.add(format!("{number:30}").as_bytes())));
         let (before, mut cursor, mut hits) = (format!("{set:?}"), 0, 0);

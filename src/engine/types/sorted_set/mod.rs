@@ -137,6 +137,12 @@ impl SortedSet {
         }
     }
 
+    /// How much more than the footprint level 4 counts.
+    #[inline]
+    pub(in crate::engine) fn overcount(&self) -> usize {
+        if let Form::Ordered(ordered) = &self.0 { ordered.overcount() } else { 0 }
+    }
+
     /// Prefetches the block that the value points to.
     #[inline]
     pub(in crate::engine) fn prefetch(&self) {

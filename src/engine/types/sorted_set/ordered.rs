@@ -43,6 +43,10 @@ impl Named for Member {
     fn content(&self) -> &[u8] {
         &self.name
     }
+
+    fn footprint(&self) -> usize {
+        allocated(self.name.heap_bytes())
+    }
 }
 
 impl Names {
@@ -111,7 +115,15 @@ impl Ordered {
     pub(super) fn footprint(&self) -> usize {
         const BOX_BYTES: usize = 160;
         const { assert!(size_of::<Self>() <= BOX_BYTES) };
-        BOX_BYTES + self.names.0.footprint() + self.member_footprint + Order::footprint(self.len())
+        BOX_BYTES
+            + self.names.0.footprints().footprint
+            + self.member_footprint
+            + Order::footprint(self.len())
+    }
+
+    #[inline]
+    pub(super) fn overcount(&self) -> usize {
+        self.names.0.footprints().overcount
     }
 
     pub(super) fn member_index(&self) -> &dyn MemberIndex {
@@ -121,14 +133,18 @@ impl Ordered {
     /// The cursor runs over the chunks of the order, and then over the members.
     pub(super) fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
         if *cursor == 0 {
-            self.names.0.defragment(defrag);
             self.order.defragment(defrag);
         }
         let chunks = self.order.chunk_count();
-        let members = if self.member_footprint > 0 { self.len() } else { 0 };
+        let members = self.names.0.chunk_count();
         defrag.walk(cursor, chunks + members, |defrag, index| match index.checked_sub(chunks) {
             None => self.order.defragment_chunk(index, defrag),
-            Some(member) => defrag.bytes(&mut self.names.0.at_mut(member).name),
+            Some(chunk) => {
+                let members = self.names.0.defragment(chunk, defrag);
+                if self.member_footprint > 0 {
+                    members.iter_mut().for_each(|member| defrag.bytes(&mut member.name));
+                }
+            }
         })
     }
 

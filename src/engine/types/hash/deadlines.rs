@@ -1,0 +1,170 @@
+//! The order in which the fields of a large hash expire: by deadline, then by name.
+//!
+//! The rows store both, so this holds only their positions, in sorted runs of bounded length.
+
+use super::rows::Rows;
+use crate::engine::defrag::Defrag;
+use crate::engine::heap::allocated;
+use crate::engine::types::capacity::{Lean, shared_footprint};
+use crate::engine::types::chunk::{Chunk, Sharing};
+use crate::engine::types::column::chunk_bytes;
+use crate::engine::types::level_four;
+use crate::numbers::Millis;
+
+/// The accounted size of a deadline, excluding the field name.
+pub(super) const DEADLINE_OVERHEAD_BYTES: usize = 88;
+
+/// A longer run is split.
+const RUN_LEN_MAX: usize = 1024;
+/// A shorter run is merged with the next one.
+const RUN_LEN_MIN: usize = RUN_LEN_MAX / 8;
+
+/// Invariant: no run is empty. A row must not move or change its deadline while it is listed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct FieldDeadlines {
+    runs: Vec<Chunk<Vec<u32>>>,
+    len: usize,
+    /// Every access to the hash reads the earliest deadline.
+    first_ms: Millis,
+    /// The sum of the lengths of the fields.
+    payload: usize,
+    /// What level 4 counts for them.
+    rounded_payload: usize,
+}
+
+impl FieldDeadlines {
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.payload + self.len * DEADLINE_OVERHEAD_BYTES
+    }
+
+    /// The heap bytes, including the box that holds this, and an eighth of spare capacity.
+    pub fn footprint(&self) -> usize {
+        96 + self.len * 9 / 2
+    }
+
+    pub fn level_four_footprint(&self) -> usize {
+        self.rounded_payload + level_four::deadlines(self.len)
+    }
+
+    #[inline]
+    pub fn first_ms(&self) -> Millis {
+        self.first_ms
+    }
+
+    /// The positions in order of expiry.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = usize> {
+        self.runs.iter().flat_map(|run| run.iter()).map(|position| *position as usize)
+    }
+
+    /// The run, and the index in it, after the last position that `is_before`. Precondition: there
+    /// is a run.
+    fn partition(&self, is_before: impl Fn(&u32) -> bool) -> (usize, usize) {
+        let last = self.runs.len() - 1;
+        let run = self.runs[..last].partition_point(|run| is_before(&run[run.len() - 1]));
+        (run, self.runs[run].partition_point(is_before))
+    }
+
+    /// Where a row is or belongs. Fields expire at one end, and are usually added at the other.
+    fn seek(&self, rows: &Rows, position: usize) -> (usize, usize) {
+        let (expiry, run) = (rows.expiry(position), self.runs.len() - 1);
+        let is_before = |other: &u32| rows.expiry(*other as usize) < expiry;
+        match self.runs[run][..] {
+            _ if self.runs[0][0] as usize == position => (0, 0),
+            [.., last] if last as usize == position => (run, self.runs[run].len() - 1),
+            [.., last] if is_before(&last) => (run, self.runs[run].len()),
+            _ => self.partition(is_before),
+        }
+    }
+
+    /// The number of fields whose deadline has passed.
+    pub fn due_len(&self, rows: &Rows, clock_ms: Millis) -> usize {
+        let (run, index) = self.partition(|it| rows.expiry(*it as usize).0 <= clock_ms);
+        index + self.runs[..run].iter().map(|run| run.len()).sum::<usize>()
+    }
+
+    /// Precondition: the row has a deadline and is not listed.
+    pub fn insert(&mut self, rows: &Rows, position: usize) {
+        let (run, index) = if self.runs.is_empty() {
+            self.runs = vec![Chunk::default()];
+            (0, 0)
+        } else {
+            self.seek(rows, position)
+        };
+        let positions = self.runs[run].make_mut();
+        positions.make_room(1);
+        positions.insert(index, position as u32);
+        self.split_if_long(run);
+        let (at_ms, field) = rows.expiry(position);
+        self.len += 1;
+        self.payload += field.len();
+        self.rounded_payload += shared_footprint(field.len());
+        if (run, index) == (0, 0) {
+            self.first_ms = at_ms;
+        }
+    }
+
+    /// Precondition: the row is listed, and is not the only one.
+    pub fn remove(&mut self, rows: &Rows, position: usize) {
+        let (run, index) = self.seek(rows, position);
+        let positions = self.runs[run].make_mut();
+        assert!(positions.remove(index) as usize == position, "invariant: the runs are sorted");
+        positions.release_spare();
+        if positions.is_empty() {
+            self.runs.remove(run);
+        } else if positions.len() < RUN_LEN_MIN && run + 1 < self.runs.len() {
+            let (next, positions) = (self.runs.remove(run + 1), self.runs[run].make_mut());
+            positions.make_room(next.len());
+            positions.extend_from_slice(&next);
+            self.split_if_long(run);
+        }
+        self.runs.release_spare();
+        let field_len = rows.pair(position).0.len();
+        self.len -= 1;
+        self.payload -= field_len;
+        self.rounded_payload -= shared_footprint(field_len);
+        if (run, index) == (0, 0) {
+            self.first_ms = rows.expiry(self.runs[0][0] as usize).0;
+        }
+    }
+
+    /// Follows a listed row that is about to move.
+    pub fn renumber(&mut self, rows: &Rows, old: usize, new: usize) {
+        let (run, index) = self.seek(rows, old);
+        self.runs[run].make_mut()[index] = new as u32;
+    }
+
+    fn split_if_long(&mut self, run: usize) {
+        let positions = self.runs[run].make_mut();
+        if positions.len() > RUN_LEN_MAX {
+            let later = positions.split_off(RUN_LEN_MAX / 2);
+            positions.fit();
+            self.runs.make_room(1);
+            self.runs.insert(run + 1, Chunk::new(later));
+        }
+    }
+
+    pub fn chunk_count(&self) -> usize {
+        self.runs.len()
+    }
+
+    /// Relocates a run, and the directory with the first one.
+    pub fn defragment(&mut self, run: usize, defrag: &mut Defrag<'_>) {
+        if run == 0 {
+            defrag.vec(&mut self.runs);
+        }
+        if let Some(positions) = self.runs[run].get_mut() {
+            defrag.vec(positions);
+        }
+    }
+
+    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Box<Self> {
+        sharing.copied(allocated(size_of::<Self>()));
+        let runs = sharing.chunks(&mut self.runs, |run| chunk_bytes(run, |_| 0));
+        Box::new(Self { runs, ..*self })
+    }
+}

@@ -1,0 +1,73 @@
+//! What level 4 counts for the tables of hashes, sets and sorted sets. These formulas are
+//! replicated state and must never change. They describe the layout of version 0.4.
+//!
+//! From level 5, each table counts what it really takes, but never more than at level 4, so
+//! raising the level evicts nothing.
+
+use super::capacity::{buffer_footprint, tree_footprint};
+use crate::engine::heap::allocated;
+
+/// The box of a large set.
+pub(super) const SET_BYTES: usize = 80;
+
+/// The size of a value at both levels.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Footprints {
+    pub footprint: usize,
+    /// How much more level 4 counts.
+    pub overcount: usize,
+}
+
+impl Footprints {
+    #[inline]
+    pub fn new(real: usize, at_level_four: usize) -> Self {
+        let footprint = real.min(at_level_four);
+        Self { footprint, overcount: at_level_four - footprint }
+    }
+}
+
+/// The size class of the smallest Swiss table for `len` positions.
+#[inline]
+fn index(len: usize) -> usize {
+    match len {
+        0..=3 => 48,
+        4..=7 => 64,
+        8..=57_344 => 96 << ((len - 1) / 7).ilog2(),
+        _ => (80 << ((len - 1) / 7).ilog2()) + 4096,
+    }
+}
+
+/// A vector of `len` items with an index. Near a power of two, the index can have either of two
+/// sizes, so their mean is counted.
+#[inline]
+pub(super) fn table(len: usize, item_bytes: usize) -> usize {
+    buffer_footprint(len * item_bytes) + (index(len) + index(len + len / 6)) / 2
+}
+
+/// A large hash, excluding one allocation per pair.
+#[inline]
+pub(super) fn hash(len: usize) -> usize {
+    160 + table(len, 24)
+}
+
+/// The deadlines of `len` fields, excluding one shared allocation per name.
+pub(super) fn deadlines(len: usize) -> usize {
+    2 * tree_footprint(len, 24)
+}
+
+/// The table of a set, excluding one allocation per long member: chunks of 64 slots, their
+/// directory, and two buckets per member.
+#[inline]
+pub(super) fn set(len: usize) -> usize {
+    let in_last = if len > 512 { 0 } else { len % 64 };
+    let slots = (len - in_last).next_multiple_of(64) + allocated(in_last * 32) / 32;
+    allocated(len.div_ceil(64) * 24) + slots * 32 + len * 8
+}
+
+#[test]
+fn an_index_counts_five_bytes_per_bucket_and_is_at_most_seven_eighths_full() {
+    for len in (0..120_000_usize).chain((15..29).flat_map(|bit| [7 << bit, (7 << bit) + 1])) {
+        let buckets = (len * 8).div_ceil(7).next_power_of_two().max(4);
+        assert_eq!(index(len), allocated(buckets * 5 + 16), "{len}");
+    }
+}

@@ -1,0 +1,153 @@
+//! A set whose members are the fields of a hash: one in the `hashtable` encoding, or one that has
+//! had a member TTL. Only the latter has the accounted size and the undo steps of its hash.
+
+use super::{Form, Set};
+use crate::engine::bytes::{INLINE_MAX, SmallBytes};
+use crate::engine::heap::allocated;
+use crate::engine::types::chunk::Sharing;
+use crate::engine::types::hash::{self, Hash, HashEncoding};
+use crate::engine::types::level_four::{self, Footprints};
+use crate::engine::types::undo_log::UndoLog;
+
+/// The accounted size of a member, including up to [`INLINE_MAX`] bytes of it.
+const MEMBER_OVERHEAD_BYTES: usize = 40;
+
+const BOX_BYTES: usize = 64;
+const _: () = assert!(size_of::<Large>() <= BOX_BYTES);
+
+#[derive(Clone, Default)]
+pub(super) struct Large {
+    pub fields: Hash,
+    /// Whether the set has had a member TTL. The sizes below are then unused, and stay as they are.
+    pub is_expiring: bool,
+    /// The total length of the members above [`INLINE_MAX`] bytes.
+    payload: usize,
+    /// The same, each rounded to its size class.
+    rounded_payload: usize,
+    footprints: Footprints,
+    pub undo_log: UndoLog<Set>,
+}
+
+impl Large {
+    pub fn new(encoding: HashEncoding) -> Self {
+        let mut large = Self { fields: Hash::with_encoding(encoding), ..Self::default() };
+        large.recount();
+        large
+    }
+
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        match self.is_expiring {
+            true => self.fields.bytes(),
+            false => self.payload + self.fields.len() * MEMBER_OVERHEAD_BYTES,
+        }
+    }
+
+    #[inline]
+    pub fn footprints(&self) -> Footprints {
+        if !self.is_expiring {
+            return self.footprints;
+        }
+        self.footprints_with(self.fields.footprint() + self.fields.overcount())
+    }
+
+    /// The footprints, given what level 4 counts for the members.
+    #[inline]
+    fn footprints_with(&self, of_members: usize) -> Footprints {
+        Footprints::new(BOX_BYTES + self.fields.footprint(), level_four::SET_BYTES + of_members)
+    }
+
+    fn recount(&mut self) {
+        let of_members = level_four::set(self.fields.len()) + self.rounded_payload;
+        self.footprints = self.footprints_with(of_members);
+    }
+
+    pub fn members<'a>(&self, pairs: hash::Iter<'a>) -> super::Iter<'a> {
+        if self.is_expiring {
+            super::Iter::Expiring(pairs)
+        } else {
+            super::Iter::Table(Iter(pairs))
+        }
+    }
+
+    pub fn add(&mut self, member: &[u8]) -> bool {
+        if self.is_expiring {
+            return !self.fields.contains(member) && self.fields.set(member, b"");
+        }
+        if !self.fields.set_value(member, b"") {
+            return false;
+        }
+        if member.len() > INLINE_MAX {
+            self.payload += member.len();
+            self.rounded_payload += allocated(member.len());
+        }
+        self.recount();
+        self.undo_log.note(0, |set| set.remove_at(set.len() - 1));
+        true
+    }
+
+    /// Precondition: `index < len`.
+    pub fn remove_at(&mut self, index: usize) {
+        if self.is_expiring {
+            return self.fields.remove_at(index);
+        }
+        let (member, _) = self.fields.at(index).expect("invariant: index < len");
+        if member.len() > INLINE_MAX {
+            self.payload -= member.len();
+            self.rounded_payload -= allocated(member.len());
+        }
+        if self.undo_log.is_on() {
+            let member = SmallBytes::new(member);
+            self.undo_log.note(member.len(), move |set| put_back(set, index, &member));
+        }
+        self.fields.remove_at(index);
+        self.recount();
+    }
+
+    pub fn make_expiring(&mut self) {
+        if !self.is_expiring && self.undo_log.is_on() {
+            if self.fields.begin_undo_log() {
+                self.undo_log.note(0, |set| {
+                    if let Form::Large(large) = &mut set.form {
+                        large.is_expiring = false;
+                    }
+                });
+            } else {
+                // A small hash records no steps, so this one also undoes all later changes.
+                let old = Box::new(self.clone());
+                self.undo_log.note(old.bytes(), move |set| set.form = Form::Large(old));
+            }
+        }
+        self.is_expiring = true;
+    }
+
+    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Box<Self>> {
+        let fields = self.fields.share(sharing)?;
+        sharing.copied(BOX_BYTES);
+        Some(Box::new(Self { fields, undo_log: UndoLog::default(), ..*self }))
+    }
+}
+
+/// Undoes the removal of the member at `index`.
+fn put_back(set: &mut Set, index: usize, member: &[u8]) {
+    let moved = set.at(index).map(|moved| SmallBytes::new(&moved));
+    set.add(member);
+    if let Some(moved) = moved {
+        // This puts the member at `index`, and takes out the one that had been moved there.
+        set.remove_at(index);
+        set.add(&moved);
+    }
+}
+
+/// Members in order.
+#[derive(Clone, Debug)]
+pub struct Iter<'a>(hash::Iter<'a>);
+
+impl<'a> Iterator for Iter<'a> {
+    type Item = &'a [u8];
+
+    #[inline]
+    fn next(&mut self) -> Option<&'a [u8]> {
+        self.0.next().map(|(member, _)| member)
+    }
+}
