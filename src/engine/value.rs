@@ -119,7 +119,7 @@ impl Value {
         }
     }
 
-    /// A read-only value for a snapshot, which shares this one's chunks. Returns `None` if the value
+    /// A read-only value for a snapshot, which shares this one's chunks. Returns `None` if it
     /// has to be copied instead. See [`super::types::chunk`].
     pub(super) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
         match self {
@@ -131,7 +131,7 @@ impl Value {
         }
     }
 
-    /// Drops chunks that a snapshot has written, so that the live value need not copy them. Only the
+    /// Drops chunks that a snapshot has written, so that the live value need not copy them. Only
     /// later items can then be read. Precondition: this is a result of [`Value::share`].
     pub(super) fn release_before(&mut self, consumed: Consumed) {
         match self {

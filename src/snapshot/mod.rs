@@ -33,8 +33,8 @@
 //!
 //! A large value is written over several calls, at the receiver's pace. A large collection that
 //! changes meanwhile shares its chunks with the snapshot, and copies only those that it modifies. A
-//! string is copied whole. If the node lacks the memory for a copy,
-//! the snapshot is aborted ([`crate::engine::keyspace::Keyspace::limit_walk`]).
+//! string is copied whole. If the node lacks the memory for a copy, the snapshot is aborted
+//! ([`crate::engine::keyspace::Keyspace::limit_walk`]).
 //!
 //! A 16-byte key with a 64-byte value takes about 112 bytes in a snapshot. Apart from the state it
 //! is building, the receiver holds only the in-flight chunks.

@@ -23,6 +23,7 @@ mod migration;
 mod parts;
 mod prefetch;
 mod recovery;
+mod removed_value;
 mod reseed;
 mod scan;
 mod sharing;
@@ -59,6 +60,7 @@ use memory::Account;
 pub use parts::Part;
 pub(super) use prefetch::Hint;
 pub use prefetch::WARM_RUN;
+use removed_value::RemovedValue;
 pub(crate) use scan::digest_of;
 use sharing::Sharing;
 pub use sharing::UsageReport;
@@ -740,8 +742,9 @@ impl Keyspace {
             if let Some(snapshot_iter) = &mut self.snapshot_iter {
                 snapshot_iter.keep(database, entry);
             }
-        } else {
-            self.unlink(database, hash, position, |_, _| ());
+        } else if let Some(value) = self.unlink(database, hash, position, RemovedValue::take_large)
+        {
+            self.free_value_lazily(value);
         }
     }
 

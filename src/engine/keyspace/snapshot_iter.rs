@@ -25,6 +25,7 @@ use std::mem;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use super::removed_value::RemovedValue;
 use super::table::{Detached, Position};
 use super::{DATABASES_MAX, Entry, EntryRef, Keyspace, Stamp, Table};
 use crate::engine::defrag::Defrag;
@@ -360,6 +361,8 @@ impl SnapshotIter {
 pub(super) struct LazyFreeQueue {
     tables: Vec<Detached>,
     entries: VecDeque<Preserved>,
+    /// Only the latest one waits. Removing another frees it at once.
+    value: Option<RemovedValue>,
     shared_keys: Vec<SharedKey>,
     /// The footprint of the databases flushed since the queue was last empty.
     flushed_bytes: usize,
@@ -375,7 +378,10 @@ const FLUSHED_SHARE: usize = 16;
 impl LazyFreeQueue {
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.tables.is_empty() && self.entries.is_empty() && self.shared_keys.is_empty()
+        self.tables.is_empty()
+            && self.entries.is_empty()
+            && self.value.is_none()
+            && self.shared_keys.is_empty()
     }
 
     pub fn add_flushed(&mut self, table: Option<Detached>, bytes: usize) {
@@ -391,7 +397,9 @@ impl LazyFreeQueue {
 
     /// The number of queued keys.
     pub fn len(&self) -> usize {
-        self.tables.iter().map(Detached::len).sum::<usize>() + self.entries.len()
+        self.tables.iter().map(Detached::len).sum::<usize>()
+            + self.entries.len()
+            + usize::from(self.value.is_some())
     }
 
     fn free_some(&mut self) {
@@ -419,9 +427,11 @@ impl Keyspace {
         self.snapshot_iter = Some(Box::new(SnapshotIter::new(self.version)));
     }
 
-    /// An upper bound on the memory of flushed keys that have not been freed yet.
+    /// An upper bound on the memory of flushed or removed keys that have not been freed yet.
     pub(crate) fn lazy_free_bytes(&self) -> usize {
-        if self.lazy_free.is_empty() { 0 } else { self.lazy_free.flushed_bytes }
+        let queue = &self.lazy_free;
+        let flushed_bytes = if queue.is_empty() { 0 } else { queue.flushed_bytes };
+        flushed_bytes + queue.value.as_ref().map_or(0, |value| value.bytes)
     }
 
     /// Limits the iteration that has just begun to the keys of these hash slots.
@@ -536,11 +546,18 @@ impl Keyspace {
         }
     }
 
+    #[cold]
+    pub(super) fn free_value_lazily(&mut self, value: Value) {
+        self.lazy_free.value = Some(RemovedValue::new(value, self.footprint()));
+    }
+
     /// Frees part of the lazy-free queue. Returns false if the queue was empty.
     pub fn free_some(&mut self) -> bool {
         let has_some = self.has_condemned();
         if has_some {
             self.unshare_some();
+            let data_bytes = self.footprint();
+            self.lazy_free.value.take_if(|value| value.free_some(data_bytes));
             self.lazy_free.free_some();
         }
         has_some
@@ -563,7 +580,7 @@ impl Keyspace {
     /// count them.
     #[cold]
     pub(in crate::engine) fn free_flushed_if_large(&mut self) {
-        if self.lazy_free.flushed_bytes > self.ceiling().data_bytes_max() / FLUSHED_SHARE {
+        if self.lazy_free_bytes() > self.ceiling().data_bytes_max() / FLUSHED_SHARE {
             let shared_keys = mem::take(&mut self.lazy_free.shared_keys);
             self.lazy_free = LazyFreeQueue { shared_keys, ..LazyFreeQueue::default() };
         }

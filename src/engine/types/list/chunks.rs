@@ -28,7 +28,7 @@ pub(super) struct Chunks {
     pub chunks: VecDeque<Chunk<Packed>>,
     len: usize,
     size: usize,
-    /// The leading elements that a snapshot's list has dropped. They still count in `len` and `size`.
+    /// Leading elements that a snapshot's list has dropped. They still count in `len` and `size`.
     released: usize,
     pub undo_log: UndoLog<List>,
 }

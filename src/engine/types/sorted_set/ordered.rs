@@ -300,7 +300,7 @@ impl Ordered {
         self.undo_log.note(bytes, move |set| set.put_back_many(&saved));
     }
 
-    /// Undoes [`Ordered::remove_many`]. Each entry comes with the number of remaining ones before it.
+    /// Undoes [`Ordered::remove_many`]. Each entry comes with the number of kept ones before it.
     fn put_back_many(&mut self, saved: &[(u32, Member)]) {
         let kept = self.len() as u32;
         let original = |position: u32| match position.checked_sub(kept) {

@@ -27,8 +27,8 @@ use crate::engine::types::chunk::Sharing;
 use crate::engine::types::undo_log::UndoLog;
 use crate::engine::value::{Kind, Value};
 
-/// The nodes of a tree can be relocated only by rebuilding it, which must fit in one step. Of larger
-/// groups and producers, only the groups' pending entries are relocated.
+/// The nodes of a tree can be relocated only by rebuilding it, which must fit in one step. Of
+/// larger groups and producers, only the groups' pending entries are relocated.
 const RELOCATED_BYTES_MAX: usize = 128 << 10;
 
 /// Defragmentation cursors from here on count parts of the pending entries, not blocks of the log.
