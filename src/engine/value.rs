@@ -127,19 +127,21 @@ impl Value {
             Self::Stream(stream) => stream.share(sharing).map(Box::new).map(Self::Stream),
             Self::Set(set) => set.share(sharing).map(Self::Set),
             Self::Hash(hash) => hash.share(sharing).map(Self::Hash),
-            Self::String(_) | Self::SortedSet(_) => None,
+            Self::SortedSet(sorted_set) => sorted_set.share(sharing).map(Self::SortedSet),
+            Self::String(_) => None,
         }
     }
 
     /// Drops chunks that a snapshot has written, so that the live value need not copy them. Only
-    /// later items can then be read. Precondition: this is a result of [`Value::share`].
+    /// later items can then be read. Precondition: the value does not belong to a live key.
     pub(super) fn release_before(&mut self, consumed: Consumed) {
         match self {
             Self::List(list) => list.release_before(consumed.index),
             Self::Stream(stream) => stream.log.release_before(consumed.id),
             Self::Set(set) => set.release_before(consumed.index),
             Self::Hash(hash) => hash.release_before(consumed.index),
-            Self::String(_) | Self::SortedSet(_) => {}
+            Self::SortedSet(sorted_set) => sorted_set.release_before(consumed.index),
+            Self::String(_) => {}
         }
     }
 

@@ -614,6 +614,8 @@ impl Keyspace {
     /// Visits some entries as they were when the iteration began, including expired ones that had
     /// not been removed. Each entry is visited once across all calls. Returns when the visitor
     /// breaks, or after a bounded amount of work. Without an active iterator, reports completion.
+    ///
+    /// The visitor must read a hash, set or sorted set by position. A preserved one has no index.
     pub fn walk_some(
         &mut self,
         mut visit: impl FnMut(u8, EntryRef<'_>) -> ControlFlow<()>,

@@ -1,6 +1,7 @@
 //! Tests of large collections that share their chunks with a snapshot.
 
 use super::*;
+use crate::engine::rdb::{FieldDeadlines, FileWriter};
 use crate::sys::counting::heap_bytes;
 
 const LEN: usize = 6000;
@@ -13,6 +14,9 @@ const QUEUES: [Shape; 2] = [("RPUSH k #_", "LPOP k"), ("XADD k #-1 f _", "XTRIM 
 
 const OTHERS: &[Shape] = &[
     ("RPUSH k #_", "LSET k # x; LINSERT k BEFORE x _; LREM k 1 x"),
+    ("ZADD k # #_", "ZINCRBY k 9000 #_; ZPOPMIN k"),
+    ("HSET k # _", "HDEL k #"),
+    ("SADD k #_", "SREM k #_"),
     ("XADD k #-1 f _", "XDEL k #-1"),
     ("HSET k # _", "HDEL k #"),
     ("HSETEX k EX 1# FIELDS 1 # _", "HPERSIST k FIELDS 1 #"),
@@ -114,5 +118,22 @@ fn no_memory_remains_after_a_snapshot() {
         while engine.keyspace.free_some() {}
         let left = heap_bytes().wrapping_sub(start).cast_signed();
         assert!(left < 5000, "{add}: {left}");
+    }
+}
+
+#[test]
+fn an_rdb_file_is_the_same_whether_or_not_its_value_changes() {
+    for (add, change) in QUEUES.iter().chain(OTHERS) {
+        let mut engine = filled(add);
+        let [quiet, busy] = ["EXISTS k", change].map(|line| {
+            let mut writer = FileWriter::begin(&mut engine, FieldDeadlines::Redis, true);
+            let mut pieces = Vec::new();
+            while let Some(piece) = writer.next_piece(&mut engine.keyspace, 20_000) {
+                pieces.push(piece.to_vec());
+                apply(&mut engine, line, pieces.len() * 97 % LEN);
+            }
+            pieces.concat()
+        });
+        assert!(quiet == busy, "{change}");
     }
 }

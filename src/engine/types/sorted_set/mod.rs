@@ -20,6 +20,7 @@ use self::packed::{Packed, PackedRange};
 use crate::engine::defrag::Defrag;
 use crate::engine::error::CommandError;
 use crate::engine::heap::allocated;
+use crate::engine::types::chunk::Sharing;
 use crate::engine::types::lookup::MemberIndex;
 use crate::engine::value::{Kind, Value};
 use crate::sys::prefetch_all;
@@ -175,6 +176,18 @@ impl SortedSet {
                 }
                 ordered.defragment(cursor, defrag)
             }
+        }
+    }
+
+    /// See [`Value::share`]. The result can be read only by position, not by name, rank or score.
+    pub(in crate::engine) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
+        Some(Self(Form::Ordered(Box::new(self.large()?.share(sharing)))))
+    }
+
+    /// See [`Value::release_before`].
+    pub(in crate::engine) fn release_before(&mut self, position: usize) {
+        if let Some(ordered) = self.large() {
+            ordered.release_before(position);
         }
     }
 

@@ -109,6 +109,11 @@ impl Order {
         self.chunks.len()
     }
 
+    /// Frees the chunks beyond the first `len` items. Afterwards the index can only be freed.
+    pub fn free_beyond(&mut self, len: usize) {
+        self.chunks.truncate(self.counts.locate(len).0);
+    }
+
     /// Relocates the per-chunk arrays.
     pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {
         defrag.vec(&mut self.chunks);

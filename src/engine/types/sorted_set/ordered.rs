@@ -11,6 +11,7 @@ use super::order::{Items, Order};
 use crate::engine::bytes::{SmallBytes, are_same};
 use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
+use crate::engine::types::chunk::Sharing;
 use crate::engine::types::indexed::{Indexed, Named};
 use crate::engine::types::lookup::{Lookahead, MemberIndex, hash_of};
 use crate::engine::types::undo_log::UndoLog;
@@ -146,6 +147,17 @@ impl Ordered {
                 }
             }
         })
+    }
+
+    /// A snapshot does not need the order, so a write never copies any of it.
+    pub(super) fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+        let (order, undo_log) = Default::default();
+        Self { names: Names(self.names.0.share(sharing)), order, undo_log, ..*self }
+    }
+
+    pub(super) fn release_before(&mut self, position: usize) {
+        self.names.0.release_before(position);
+        self.order.free_beyond(self.len().saturating_sub(position));
     }
 
     pub fn score(&self, name: &[u8]) -> Option<f64> {
