@@ -89,8 +89,8 @@
 //! A node uses a feature only after applying the entry that raised the level, so everything that
 //! needs the feature comes after that entry in every log.
 //!
-//! Level 4 changes how memory is counted and limited, so an upgraded cluster stays below it while
-//! that would evict keys or refuse writes ([`Obstacle::Memory`]).
+//! Levels 4 and 5 change how memory is counted and limited, so an upgraded cluster stays below them
+//! while that would evict keys or refuse writes ([`Obstacle::Memory`]).
 //!
 //! A node that has just left may return with its old binary, so the raise waits for
 //! [`LEVEL_WAIT_MS`](crate::limits::LEVEL_WAIT_MS). `raft.upgrade hold` keeps a rollback possible

@@ -25,7 +25,7 @@ pub enum Obstacle {
         slot: String,
         level: Level,
     },
-    /// Level 4 would evict keys or refuse writes, because of how it counts and limits the data.
+    /// The next level would evict keys or refuse writes, because of how it limits memory.
     Memory {
         data_megabytes: usize,
         /// The `maxmemory` that would fit the data, unless the nodes are too small for it.
@@ -69,10 +69,13 @@ impl fmt::Display for Obstacle {
                 write!(f, "node {slot} (level {level}) left recently and may return")
             }
             Self::Memory { data_megabytes, fitting_megabytes } => {
-                write!(f, "the data takes {data_megabytes} MB at level 4 and would not fit; ")?;
+                write!(f, "the data takes {data_megabytes} MB and would not fit the next level; ")?;
                 match fitting_megabytes {
                     Some(megabytes) => write!(f, "set maxmemory to {megabytes}mb"),
-                    None => write!(f, "delete keys or give the nodes more memory"),
+                    None => write!(
+                        f,
+                        "delete keys, locks, scripts or users, or give the nodes more memory"
+                    ),
                 }
             }
         }

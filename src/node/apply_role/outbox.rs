@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
 use super::state_machine::{LevelChange, StateMachine};
 use crate::engine::Engine;
 use crate::engine::acl::Acl;
+use crate::engine::pools::Pools;
 use crate::engine::pubsub::forwarding::Outgoing;
 use crate::engine::reply::Reply;
 use crate::level::{Feature, Level};
@@ -185,6 +186,12 @@ impl Outbox {
         status.shares_usage.store(keyspace.shares_usage(), Relaxed);
         self.shared.bus.functions.store(machine.engine.scripts.libraries.digest(), Relaxed);
         status.footprint.store(keyspace.footprint(), Relaxed);
+        if !machine.engine.level().has(Feature::CountedState) {
+            let limit = keyspace.ceiling().bytes().unwrap_or(self.shared.memory.limit.bytes);
+            status.ceiling_bytes.store(limit, Relaxed);
+            status.metadata_bytes.store(machine.engine.metadata_bytes(), Relaxed);
+            status.exceeds_quotas.store(machine.engine.exceeds_quotas(Pools::of(limit)), Relaxed);
+        }
         status.can_make_room.store(keyspace.can_make_room(), Relaxed);
         status.write_room.store(keyspace.write_room().unwrap_or(usize::MAX), Relaxed);
         status.planned_bound.store(keyspace.planned_bound().unwrap_or(0), Relaxed);

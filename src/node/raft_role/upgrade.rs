@@ -77,12 +77,8 @@ impl Upgrade {
         let next = level::next(level, &others, live.holds_level && !is_new_shard);
         self.is_new_cluster &= !matches!(next, Err(Obstacle::Setting | Obstacle::Older(..)));
         let next = match next {
-            Ok(Some(next)) if next >= Level::FOURTH_RELEASE && !self.is_new_cluster => {
-                match Fit::of(shared, live).obstacle() {
-                    Some(_) if level < Level::THIRD_RELEASE => Ok(Some(Level::THIRD_RELEASE)),
-                    Some(obstacle) if level < Level::FOURTH_RELEASE => Err(obstacle),
-                    _ => Ok(Some(next)),
-                }
+            Ok(Some(next)) if !self.is_new_cluster => {
+                Fit::of(shared, live).highest_level(level, next).map(Some)
             }
             next => next,
         };

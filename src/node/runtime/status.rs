@@ -86,6 +86,11 @@ pub struct ApplyStatus {
     pub data_bytes: AtomicUsize,
     /// The same as level 4 counts them, even at a lower level.
     pub footprint: AtomicUsize,
+    /// Kept only below level 5: the ceiling or else this node's limit, the footprint of the
+    /// metadata, and whether that exceeds a quota of level 5.
+    pub(crate) ceiling_bytes: AtomicU64,
+    pub(crate) metadata_bytes: AtomicUsize,
+    pub(crate) exceeds_quotas: AtomicBool,
     /// The highest value that `data_bytes` has had.
     pub data_bytes_peak: AtomicUsize,
     pub defrag: DefragStatus,
@@ -124,6 +129,9 @@ impl Default for ApplyStatus {
             next_deadline_ms: AtomicU64::new(u64::MAX),
             data_bytes: AtomicUsize::new(0),
             footprint: AtomicUsize::new(0),
+            ceiling_bytes: AtomicU64::new(u64::MAX),
+            metadata_bytes: AtomicUsize::new(0),
+            exceeds_quotas: AtomicBool::new(false),
             data_bytes_peak: AtomicUsize::new(0),
             defrag: DefragStatus::default(),
             is_freeing: AtomicBool::new(false),

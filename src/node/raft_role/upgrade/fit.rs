@@ -1,10 +1,11 @@
-//! Checks that the data fits the limits of level 4, so that raising the level neither evicts keys
-//! nor makes the cluster refuse writes.
+//! Checks that the data fits the limits of levels 4 and 5, so that raising the level neither
+//! evicts keys nor makes the cluster refuse writes.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::ceiling::{Ceiling, MemoryReport};
-use crate::level::Obstacle;
+use crate::engine::pools::Pools;
+use crate::level::{Feature, Level, Obstacle};
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::MemberId;
@@ -16,13 +17,15 @@ const MARGIN_SHARE: usize = 32;
 
 #[derive(Clone, Copy)]
 pub(super) struct Fit {
-    /// The size of the data as level 4 counts it, and as lower levels do.
+    /// The size of the data as level 4 counts it, and as the current level does.
     footprint: usize,
     logical: usize,
     maxmemory: Option<usize>,
     evicts: bool,
-    /// This node's memory limit. Below level 4, the other voters do not report theirs.
+    /// The ceiling. Below level 4, only this node's memory limit is known.
     limit_bytes: u64,
+    metadata_bytes: usize,
+    exceeds_quotas: bool,
 }
 
 impl Fit {
@@ -33,11 +36,35 @@ impl Fit {
             logical: shared.apply.data_bytes.load(Relaxed),
             maxmemory: setting("maxmemory").parse().ok().filter(|bytes| *bytes > 0),
             evicts: setting("maxmemory-policy") != "noeviction",
-            limit_bytes: shared.memory.limit.bytes,
+            limit_bytes: shared.memory.limit.bytes.min(shared.apply.ceiling_bytes.load(Relaxed)),
+            metadata_bytes: shared.apply.metadata_bytes.load(Relaxed),
+            exceeds_quotas: shared.apply.exceeds_quotas.load(Relaxed),
         }
     }
 
-    pub fn obstacle(self) -> Option<Obstacle> {
+    /// The highest level above `now`, up to `next`, at which the state fits.
+    pub fn highest_level(self, now: Level, next: Level) -> Result<Level, Obstacle> {
+        let gains = |feature| next.has(feature) && !now.has(feature);
+        let stop_at = |level, obstacle| if now < level { Ok(level) } else { Err(obstacle) };
+        let data_alone = Self { metadata_bytes: 0, ..self };
+        if gains(Feature::RealMemory)
+            && let Some(obstacle) = data_alone.obstacle()
+        {
+            return stop_at(Level::THIRD_RELEASE, obstacle);
+        }
+        // No data counts for more at level 5 than at level 4, so only the metadata matters.
+        let obstacle = if self.exceeds_quotas {
+            let data_megabytes = (self.footprint + self.metadata_bytes).div_ceil(MEGABYTE);
+            Some(Obstacle::Memory { data_megabytes, fitting_megabytes: None })
+        } else {
+            self.obstacle()
+                .filter(|_| self.bound(self.maxmemory) < data_alone.bound(self.maxmemory))
+        };
+        let obstacle = obstacle.filter(|_| gains(Feature::CountedState));
+        obstacle.map_or(Ok(next), |obstacle| stop_at(Level::FOURTH_RELEASE, obstacle))
+    }
+
+    fn obstacle(self) -> Option<Obstacle> {
         let Self { footprint, logical, maxmemory, .. } = self;
         let bound = self.bound(maxmemory);
         // Data that already exceeds `maxmemory` loses nothing if it counts for less.
@@ -54,11 +81,12 @@ impl Fit {
         })
     }
 
-    /// The size above which level 4 evicts keys or refuses writes.
+    /// The size above which keys would be evicted or writes refused.
     fn bound(self, maxmemory: Option<usize>) -> usize {
         let report =
             MemoryReport { limit_bytes: self.limit_bytes, is_short: false, data_cap: None };
-        let ceiling = Ceiling::from_reports([(MemberId::NONE, report)].into());
+        let mut ceiling = Ceiling::from_reports([(MemberId::NONE, report)].into());
+        ceiling.deduction = Pools::of(self.limit_bytes).deduction(self.metadata_bytes);
         match self.evicts {
             true => ceiling.cache_bytes(maxmemory),
             false => ceiling.data_bytes_max().min(maxmemory.unwrap_or(usize::MAX)),
@@ -70,11 +98,34 @@ impl Fit {
 mod tests {
     use super::*;
 
+    const FULL_CACHE: Fit = Fit {
+        footprint: 577 << 20,
+        logical: 577 << 20,
+        maxmemory: None,
+        evicts: true,
+        limit_bytes: 1 << 30,
+        metadata_bytes: 1 << 20,
+        exceeds_quotas: false,
+    };
+
+    #[test]
+    fn level_5_is_held_only_if_counting_the_metadata_would_cost_keys_or_writes() {
+        let (fourth, fifth) = (Level::FOURTH_RELEASE, Feature::CountedState.level());
+        let raise = |fit: Fit| fit.highest_level(fourth, fifth).map_err(|it| it.to_string());
+        assert_eq!(raise(FULL_CACHE), Ok(fifth));
+        let with_locks = Fit { metadata_bytes: 40 << 20, ..FULL_CACHE };
+        assert!(raise(with_locks).unwrap_err().ends_with("set maxmemory to 596mb"));
+        assert_eq!(raise(Fit { maxmemory: Some(596 << 20), ..with_locks }), Ok(fifth));
+        let over_quota = Fit { footprint: 0, exceeds_quotas: true, ..with_locks };
+        assert!(raise(over_quota).unwrap_err().ends_with("more memory"));
+        assert_eq!(over_quota.highest_level(Level::FIRST, fifth), Ok(fourth));
+    }
+
     /// The advice on a node with 1,024 MB. All sizes are in MB.
     fn advice(footprint: usize, logical: usize, maxmemory: usize, evicts: bool) -> Option<String> {
         let [footprint, logical, maxmemory] = [footprint, logical, maxmemory].map(|it| it << 20);
         let maxmemory = Some(maxmemory).filter(|bytes| *bytes > 0);
-        let fit = Fit { footprint, logical, maxmemory, evicts, limit_bytes: 1 << 30 };
+        let fit = Fit { footprint, logical, maxmemory, evicts, ..FULL_CACHE };
         Some(fit.obstacle()?.to_string().split_once("; ")?.1.to_owned())
     }
 
