@@ -165,6 +165,21 @@ struct Collector {
     grace: Option<usize>,
 }
 
+impl Collector {
+    fn new(prelude: &Table, limits: &Limits, meter: &Meter) -> mlua::Result<Self> {
+        Ok(Self {
+            strengthen: prelude.get("strengthen")?,
+            weaken: prelude.get("weaken")?,
+            held: AtomicUsize::new(0),
+            due: AtomicUsize::new(limits.memory / GARBAGE_SHARE),
+            first: limits.memory / GARBAGE_SHARE,
+            grace: meter.is_metered().then(|| {
+                2 * limits.allotted_memory + limits.spare_memory.map_or(0, |_| limits.kept_memory())
+            }),
+        })
+    }
+}
+
 /// The chunk names of scripts and libraries, as shown in errors.
 const SCRIPT_NAME: &str = "@user_script";
 const LIBRARY_NAME: &str = "@user_function";
@@ -214,16 +229,7 @@ impl Vm {
             lua.set_app_data(lib::ArrayMetatable(api.get("array_metatable")?));
         }
         let keys_of = prelude.get("keys_of")?;
-        lua.set_app_data(Collector {
-            strengthen: prelude.get("strengthen")?,
-            weaken: prelude.get("weaken")?,
-            held: AtomicUsize::new(0),
-            due: AtomicUsize::new(limits.memory / GARBAGE_SHARE),
-            first: limits.memory / GARBAGE_SHARE,
-            grace: meter.is_metered().then(|| {
-                2 * limits.allotted_memory + limits.spare_memory.map_or(0, |_| limits.kept_memory())
-            }),
-        });
+        lua.set_app_data(Collector::new(&prelude, &limits, &meter)?);
         lua.load(PATTERN).set_name(PRELUDE_NAME).call::<()>((&api, &prelude))?;
         let library = lua.load(library).set_name(PRELUDE_NAME);
         let library: Table = library.call((&api, &prelude))?;
