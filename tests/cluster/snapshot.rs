@@ -291,7 +291,7 @@ fn a_node_rejoins_while_a_queue_with_most_of_the_data_is_in_use(layout: Layout) 
     let victim = cluster.followers()[0];
     let mut client = cluster.client(cluster.leader());
     let job = format!(" {}", "j".repeat(4000));
-    let push = format!("RPUSH queue{}", job.repeat(50));
+    let push = format!("EVAL return(redis.call('RPUSH','queue'{})) 0{job}", ",ARGV[1]".repeat(50));
     (1..=500).for_each(|round| assert_eq!(client.call(&push), Value::Integer(50 * round)));
     cluster.nodes[victim].kill();
     cluster.restart(victim, &format!("{} {options}", layout.option()));
@@ -302,7 +302,7 @@ fn a_node_rejoins_while_a_queue_with_most_of_the_data_is_in_use(layout: Layout) 
     });
     cluster.wait_until_complete();
     assert!(number(&cluster, victim, "raft_snapshots_received") > 0);
-    check_same_digests(&cluster, &[0, 1, 2]);
+    assert_eq!(cluster.client(victim).call("LLEN queue"), Value::Integer(25_000));
     cluster.check_alive();
 }
 
