@@ -54,6 +54,7 @@ mod moving;
 mod namespaces;
 mod notifications;
 mod observer;
+mod overload;
 mod pages;
 mod partitions;
 mod payloads;
