@@ -102,6 +102,7 @@ pub struct ApplyRole {
     defragmenter: Defragmenter,
     gate: MemoryGate,
     state_charge: Charge,
+    scratch_charge: Charge,
     strays: Strays,
     settings: Live,
     /// Scratch space for the replies to entries that other nodes answer.
@@ -134,6 +135,7 @@ impl ApplyRole {
             defragmenter: Defragmenter::new(),
             gate: MemoryGate::default(),
             state_charge: shared.ledger.charge(Pool::State),
+            scratch_charge: shared.ledger.charge(Pool::Scratch),
             strays: Strays::default(),
             eviction: Eviction::new(shared.boot as u64),
             usage: UsageSender::default(),
@@ -164,10 +166,22 @@ impl ApplyRole {
     pub fn set_now(&mut self, now: Now) {
         let log_ms = self.shared.raft.log_ms.load(Relaxed);
         self.machine.engine.keyspace.move_usage_clock(log_ms);
-        self.gate.now_ms = now.monotonic_ms;
+        if std::mem::replace(&mut self.gate.now_ms, now.monotonic_ms) != now.monotonic_ms {
+            self.charge_engine();
+        }
         self.usage.now_ms = now.monotonic_ms;
         self.hotkeys.set_now(now, log_ms);
         self.background.replicas.now_ms = now.monotonic_ms;
+    }
+
+    /// Updates the engine's pools, and drops its caches if the node needs their memory.
+    fn charge_engine(&mut self) {
+        let engine = &mut self.machine.engine;
+        self.state_charge.set(engine.state_bytes());
+        self.scratch_charge.set(engine.scratch_bytes());
+        if self.scratch_charge.bytes() > 0 && self.shared.ledger.excess(Pool::Scratch) > 0 {
+            engine.shed_scratch();
+        }
     }
 
     /// Handles all queued messages. Returns whether there was any work.
@@ -184,7 +198,6 @@ impl ApplyRole {
         }
         worked |= self.send_usage();
         worked |= self.gate.is_closed() && self.retry_waiting_entries();
-        self.state_charge.set(self.machine.engine.keyspace.footprint());
         let Self { machine, outbox, background, hotkeys, shared, .. } = self;
         hotkeys.turn(machine, outbox);
         shared.observed.sampling.offer_engine(&machine.engine, machine.applied_index());
@@ -495,6 +508,7 @@ impl ApplyRole {
     }
 
     fn report(&mut self, client: ClientHandle, raft: Box<RaftReport>) {
+        self.charge_engine();
         let machine = &mut self.machine;
         let mut engine = Box::new(EngineReport::of(&machine.engine, machine.applied_index()));
         engine.replicas = self.background.replicas.describe(&mut machine.engine.keyspace);
