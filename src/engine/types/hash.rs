@@ -259,7 +259,22 @@ impl Hash {
     }
 
     /// Sets the field and clears its TTL. Returns whether the field is new.
+    #[inline]
     pub fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
+        match &mut self.form {
+            // There is no step to record, no deadline to clear and no form to change.
+            Form::Table(table)
+                if !table.undo_log.is_on()
+                    && table.first_deadline() == 0
+                    && table.len() > PACKED_TABLE_LEN_MAX =>
+            {
+                table.set(field, value)
+            }
+            _ => self.set_and_persist(field, value),
+        }
+    }
+
+    fn set_and_persist(&mut self, field: &[u8], value: &[u8]) -> bool {
         let is_new = self.set_value(field, value);
         self.clear_deadline(field);
         is_new

@@ -8,8 +8,8 @@ use std::ops::Deref;
 use super::chunk::Sharing;
 use super::column::{Column, chunk_bytes};
 use super::level_four::{self, Footprints};
-use super::lookup::MemberIndex;
-use super::positions::{POSITION_BYTES, Positions};
+use super::lookup::{Item, MemberIndex};
+use super::positions::{Bucket, POSITION_BYTES, Positions};
 use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
 use crate::sys::prefetch_start;
@@ -53,7 +53,7 @@ impl<T: Named> Indexed<T> {
     /// The position of the item with this name and hash.
     #[inline]
     pub fn find(&self, name: &[u8], hash: u32) -> Option<usize> {
-        self.positions.find(hash, |index| self.items[index].is(name, hash).then_some(index))
+        self.positions.search(hash).find(|index| self.items[*index].is(name, hash))
     }
 
     /// Precondition: the caller does not change the item's name.
@@ -64,7 +64,8 @@ impl<T: Named> Indexed<T> {
 
     /// Precondition: no item has the same name.
     pub fn push(&mut self, item: T) {
-        self.positions.push(item.hash(), self.items.len());
+        let hash = item.hash();
+        self.positions.push(self.positions.search(hash).vacancy(), hash, self.items.len());
         self.items.push(item);
         self.at_level_four = level_four::table(self.items.len(), size_of::<T>());
     }
@@ -123,16 +124,20 @@ impl<T: Named> Indexed<T> {
 }
 
 impl<T: Named> MemberIndex for Indexed<T> {
-    fn prefetch_bucket(&self, hash: u32) {
-        self.positions.prefetch(hash);
+    fn prefetch_bucket(&self, hash: u32) -> Bucket<'_> {
+        self.positions.prefetch(hash)
     }
 
-    fn prefetch_item(&self, hash: u32) -> Option<usize> {
-        self.positions.find(hash, Some).inspect(|index| prefetch_start(&self.items[*index]))
+    fn prefetch_item(&self, position: usize) -> Option<&dyn Item> {
+        let item = &self.items[position];
+        prefetch_start(item);
+        Some(item)
     }
+}
 
-    fn prefetch_target(&self, position: usize) {
-        prefetch_start(self.items[position].content());
+impl<T: Named> Item for T {
+    fn prefetch_member(&self, _: usize) {
+        prefetch_start(self.content());
     }
 }
 

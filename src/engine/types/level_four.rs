@@ -59,9 +59,10 @@ pub(super) fn deadlines(len: usize) -> usize {
 /// directory, and two buckets per member.
 #[inline]
 pub(super) fn set(len: usize) -> usize {
-    let in_last = if len > 512 { 0 } else { len % 64 };
-    let slots = (len - in_last).next_multiple_of(64) + allocated(in_last * 32) / 32;
-    allocated(len.div_ceil(64) * 24) + slots * 32 + len * 8
+    let chunks = len.div_ceil(64);
+    let slots =
+        if len > 512 { chunks * 64 } else { len - len % 64 + allocated(len % 64 * 32) / 32 };
+    allocated(chunks * 24) + slots * 32 + len * 8
 }
 
 #[test]

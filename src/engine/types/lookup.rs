@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, Hasher};
 
 use smallvec::SmallVec;
 
+use super::positions::Bucket;
 use crate::hashing::SecretState;
 use crate::sys::{prefetch, prefetch_all};
 
@@ -15,7 +16,7 @@ const RUN: usize = 16;
 const COMPACT_BYTES_MAX: usize = 256;
 
 /// The hash of a field or member, in all types of collection.
-#[inline]
+#[inline(always)]
 pub(super) fn hash_of(name: &[u8]) -> u32 {
     let mut hasher = SecretState.build_hasher();
     hasher.write(name);
@@ -26,20 +27,21 @@ pub(super) fn hash_of(name: &[u8]) -> u32 {
 /// what the one before it has prefetched.
 pub(in crate::engine) trait MemberIndex {
     /// Prefetches the part of the index for a member with this [`hash_of`].
-    fn prefetch_bucket(&self, hash: u32);
+    fn prefetch_bucket(&self, hash: u32) -> Bucket<'_>;
 
-    /// Returns the member's likely position.
-    fn prefetch_item(&self, hash: u32) -> Option<usize>;
+    fn prefetch_item(&self, position: usize) -> Option<&dyn Item>;
+}
 
-    /// Prefetches what the item points to.
-    fn prefetch_target(&self, position: usize);
+/// What a table has at a position.
+pub(in crate::engine) trait Item {
+    /// Prefetches the bytes of the member at this position.
+    fn prefetch_member(&self, position: usize);
 }
 
 struct Probe<'a> {
     index: &'a dyn MemberIndex,
     hash: u32,
-    /// The member's likely position.
-    found: Option<usize>,
+    bucket: Bucket<'a>,
 }
 
 /// Members to be prefetched together, which may belong to different collections.
@@ -52,21 +54,21 @@ impl<'a> MemberProbes<'a> {
         if self.0.len() == RUN {
             self.flush();
         }
-        self.0.push(Probe { index, hash: hash_of(member), found: None });
+        let hash = hash_of(member);
+        self.0.push(Probe { index, hash, bucket: index.prefetch_bucket(hash) });
     }
 
     /// Prefetches the members that have been added since the last call.
     pub fn flush(&mut self) {
-        for Probe { index, hash, .. } in &self.0 {
-            index.prefetch_bucket(*hash);
+        if self.0.is_empty() {
+            return;
         }
-        for Probe { index, hash, found } in &mut self.0 {
-            *found = index.prefetch_item(*hash);
+        let mut items = [None; RUN];
+        for (Probe { index, hash, bucket }, item) in self.0.iter().zip(&mut items) {
+            *item = bucket.position(*hash).and_then(|at| Some((index.prefetch_item(at)?, at)));
         }
-        for Probe { index, found, .. } in &self.0 {
-            if let Some(position) = found {
-                index.prefetch_target(*position);
-            }
+        for (item, position) in items[..self.0.len()].iter().flatten() {
+            item.prefetch_member(*position);
         }
         self.0.clear();
     }

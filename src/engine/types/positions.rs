@@ -39,6 +39,27 @@ struct Segment {
     homes: u32,
 }
 
+/// The slots of a segment, from the home of a hash onwards.
+#[derive(Default)]
+pub(in crate::engine) struct Bucket<'a>(&'a [u64]);
+
+impl Bucket<'_> {
+    /// The first position with that hash.
+    #[inline]
+    pub fn position(&self, hash: u32) -> Option<usize> {
+        let lowest = slot_of(hash, 0);
+        let position = self.0.iter().find(|slot| **slot >= lowest)? ^ lowest;
+        (position < u32::MAX.into()).then_some(position as usize)
+    }
+}
+
+/// Where a new element belongs, until the index changes.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Vacancy {
+    segment: usize,
+    index: usize,
+}
+
 #[inline]
 fn slot_of(hash: u32, position: usize) -> u64 {
     u64::from(hash) << 32 | position as u64
@@ -107,15 +128,16 @@ impl Segment {
         index
     }
 
-    #[inline]
-    fn insert(&mut self, mut slot: u64) {
-        let mut index = self.seek(slot);
-        while slot != EMPTY {
-            mem::swap(&mut slot, &mut self.slots[index]);
-            index += 1;
+    #[inline(always)]
+    fn insert(&mut self, index: usize, mut slot: u64) {
+        for next in &mut self.slots[index..] {
+            mem::swap(&mut slot, next);
+            if slot == EMPTY {
+                break;
+            }
         }
         self.len += 1;
-        if index == self.slots.len() || self.len as usize * 20 > self.slots.len() * 17 {
+        if self.slots.last() != Some(&EMPTY) || self.len as usize * 20 > self.slots.len() * 17 {
             self.rebuild();
         }
     }
@@ -145,10 +167,39 @@ impl Segment {
         let first = self.seek(old >> 32 << 32);
         if self.slots[first + 1] >> 32 == old >> 32 {
             self.remove(old);
-            self.insert(new);
+            self.insert(self.seek(new), new);
         } else {
             self.slots[first] = new;
         }
+    }
+}
+
+/// The positions that have one hash.
+pub(super) struct Search<'a> {
+    slots: &'a [u64],
+    lowest: u64,
+    next: Vacancy,
+}
+
+impl Search<'_> {
+    #[inline(always)]
+    pub fn vacancy(mut self) -> Vacancy {
+        while self.next().is_some() {}
+        self.next
+    }
+}
+
+impl Iterator for Search<'_> {
+    type Item = usize;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<usize> {
+        let position = self.slots[self.next.index] ^ self.lowest;
+        if position >= u32::MAX.into() {
+            return None;
+        }
+        self.next.index += 1;
+        Some(position as usize)
     }
 }
 
@@ -161,38 +212,38 @@ impl Positions {
         if number < count { number } else { number & mask >> 1 }
     }
 
-    /// Calls `check` with the positions that have this hash, until it returns something.
+    /// The positions that have this hash.
     #[inline(always)]
-    pub fn find<T>(&self, hash: u32, check: impl Fn(usize) -> Option<T>) -> Option<T> {
-        let (segment, lowest) = (&**self.segments.get(self.number(hash))?, slot_of(hash, 0));
-        let mut index = segment.seek(lowest);
-        while let position @ ..0xffff_ffff = segment.slots[index] ^ lowest {
-            if let Some(found) = check(position as usize) {
-                return Some(found);
-            }
-            index += 1;
-        }
-        None
+    pub fn search(&self, hash: u32) -> Search<'_> {
+        let (segment, lowest) = (self.number(hash), slot_of(hash, 0));
+        let (slots, index) = match self.segments.get(segment) {
+            Some(segment) => (&*segment.slots, segment.seek(lowest)),
+            None => (&[EMPTY][..], 0),
+        };
+        Search { slots, lowest, next: Vacancy { segment, index } }
     }
 
     #[inline]
-    pub fn prefetch(&self, hash: u32) {
-        if let Some(segment) = self.segments.get(self.number(hash)) {
-            let Segment { slots, homes, .. } = &**segment;
-            let home = slots.as_ptr().wrapping_add(home_of(slot_of(hash, 0), *homes));
-            prefetch(home);
-            prefetch(home.wrapping_add(4));
-        }
+    pub fn prefetch(&self, hash: u32) -> Bucket<'_> {
+        let Some(segment) = self.segments.get(self.number(hash)) else { return Bucket::default() };
+        let Segment { slots, homes, .. } = &**segment;
+        let slots = &slots[home_of(slot_of(hash, 0), *homes)..];
+        prefetch(slots.as_ptr());
+        prefetch(slots.as_ptr().wrapping_add(4));
+        Bucket(slots)
     }
 
     /// Adds the position after all others.
-    #[inline]
-    pub fn push(&mut self, hash: u32, position: usize) {
+    #[inline(always)]
+    pub fn push(&mut self, vacancy: Vacancy, hash: u32, position: usize) {
         assert!(position < u32::MAX as usize, "invariant: memory ends before");
+        if self.segments.is_empty() {
+            self.split();
+        }
+        self.segments[vacancy.segment].make_mut().insert(vacancy.index, slot_of(hash, position));
         if position >= self.segments.len() * SEGMENT_LEN {
             self.split();
         }
-        self.segment_mut(hash).insert(slot_of(hash, position));
     }
 
     /// Removes a position, which leaves `len` others.
@@ -268,7 +319,7 @@ fn equal_and_extreme_hashes_are_found_as_the_index_grows_and_shrinks() {
         if step < 8000 {
             let extreme = [0, 1 << 31, u32::MAX - 1, u32::MAX].get(random.below(300));
             hashes.push(extreme.copied().unwrap_or(random.below(1 << 32) as u32));
-            positions.push(hashes[step], step);
+            positions.push(positions.search(hashes[step]).vacancy(), hashes[step], step);
         } else {
             let position = random.below(hashes.len());
             positions.remove(hashes.swap_remove(position), position, hashes.len());
@@ -277,9 +328,10 @@ fn equal_and_extreme_hashes_are_found_as_the_index_grows_and_shrinks() {
             }
         }
         for (position, &hash) in hashes.iter().enumerate().take_while(|_| step % 500 == 3) {
-            assert!(positions.find(hash, |found| (found == position).then_some(())).is_some());
-            assert!(positions.find(hash, |found| (hashes[found] != hash).then_some(())).is_none());
+            assert!(positions.search(hash).any(|found| found == position));
+            assert!(positions.search(hash).all(|found| hashes[found] == hash));
+            assert_eq!(positions.prefetch(hash).position(hash), positions.search(hash).next());
         }
     }
-    assert_eq!((positions.chunk_count(), positions.find(u32::MAX, Some)), (1, None));
+    assert_eq!((positions.chunk_count(), positions.search(u32::MAX).next()), (1, None));
 }

@@ -105,6 +105,7 @@ impl Set {
     }
 
     /// The accounted size, which depends only on the content and encoding.
+    #[inline]
     pub fn bytes(&self) -> usize {
         match &self.form {
             Form::Compact(compact) => compact.bytes(),
@@ -113,6 +114,7 @@ impl Set {
     }
 
     /// The heap bytes that the set takes, which also depend only on the content and encoding.
+    #[inline]
     pub fn footprint(&self) -> usize {
         match &self.form {
             Form::Compact(compact) => compact.footprint(),

@@ -20,7 +20,7 @@ use crate::engine::defrag::Defrag;
 use crate::engine::heap::allocated;
 use crate::engine::types::chunk::{Chunk, Sharing};
 use crate::numbers::Millis;
-use crate::sys::{prefetch, prefetch_all};
+use crate::sys::{prefetch, prefetch_start};
 
 /// The number of rows in each block of an indexed hash.
 pub(super) const BLOCK_LEN: usize = 32;
@@ -93,7 +93,7 @@ pub(super) fn long_footprint(field_len: usize, len: usize) -> usize {
 /// The size of the marks for `len` rows. Their tags take twice as much.
 #[inline]
 fn marks_size(len: usize) -> usize {
-    len.next_multiple_of(BLOCK_LEN) / MARK_STEP * 2
+    ((len + BLOCK_LEN - 1) & !(BLOCK_LEN - 1)) / MARK_STEP * 2
 }
 
 impl<'a> Row<'a> {
@@ -231,10 +231,16 @@ impl Block {
         are_same(other, field).then_some((offset, value))
     }
 
-    /// The rows that may have a field with this hash.
-    #[inline]
-    pub fn candidates(&self, hash: u32) -> impl Iterator<Item = usize> {
-        memchr::memchr_iter(hash as u8, &self.bytes[marks_size(self.len())..][..self.len()])
+    /// The field's row, offset and value, by a search of the tags.
+    #[inline(never)]
+    pub fn find(&self, field: &[u8], hash: u32) -> Option<(usize, usize, &[u8])> {
+        let tags = &self.bytes[marks_size(self.len())..][..self.len()];
+        for row in memchr::memchr_iter(hash as u8, tags) {
+            if let Some((offset, value)) = self.matching(row, field) {
+                return Some((row, offset, value));
+            }
+        }
+        None
     }
 
     /// Prefetches the marks, and the row's record if all records have about the same size.
@@ -251,7 +257,7 @@ impl Block {
     }
 
     pub fn prefetch_tags(&self) {
-        prefetch_all(&self.bytes[..self.start.into()]);
+        prefetch_start(&self.bytes[marks_size(self.len())..]);
     }
 
     pub fn prefetch_long_pairs(&self) {
@@ -373,9 +379,12 @@ impl Block {
     }
 
     /// Detaches the record from its allocation, if it has one.
-    #[inline]
+    #[inline(always)]
     fn take_long(&mut self, offset: usize) -> Option<Long> {
-        let number = self.long_number(offset)?;
+        self.long_number(offset).map(|number| self.detach(offset, number))
+    }
+
+    fn detach(&mut self, offset: usize, number: usize) -> Long {
         self.bytes[offset + 1] = 0;
         let mut all = mem::take(&mut self.long).into_vec();
         let long = all.swap_remove(number);
@@ -387,7 +396,7 @@ impl Block {
             self.bytes[moved + HEAD_BYTES] = number as u8;
         }
         self.long = all.into();
-        Some(long)
+        long
     }
 
     #[cold]

@@ -14,8 +14,8 @@ use crate::engine::heap::allocated;
 use crate::engine::types::COMPACT_STRING_BYTES_MAX;
 use crate::engine::types::chunk::{Chunk, Sharing};
 use crate::engine::types::column::{Column, chunk_bytes};
-use crate::engine::types::lookup::{MemberIndex, hash_of};
-use crate::engine::types::positions::{POSITION_BYTES, Positions};
+use crate::engine::types::lookup::{Item, MemberIndex, hash_of};
+use crate::engine::types::positions::{Bucket, POSITION_BYTES, Positions, Vacancy};
 use crate::numbers::Millis;
 use crate::sys::prefetch_start;
 
@@ -136,18 +136,21 @@ impl Rows {
     }
 
     #[inline(always)]
-    pub fn find(&self, field: &[u8], hash: u32) -> Option<(Place, &[u8])> {
-        match &self.store {
-            Store::Flat(block) => block.candidates(hash).find_map(|position| {
-                let (offset, value) = block.matching(position, field)?;
-                Some((Place { position, offset }, value))
-            }),
-            Store::Indexed(blocks, positions) => positions.find(hash, |position| {
-                let block = &blocks[position / BLOCK_LEN];
-                let (offset, value) = block.matching(position % BLOCK_LEN, field)?;
-                Some((Place { position, offset }, value))
-            }),
+    pub fn find(&self, field: &[u8], hash: u32) -> Result<(Place, &[u8]), Vacancy> {
+        let (blocks, mut search) = match &self.store {
+            Store::Flat(block) => {
+                let (position, offset, value) = block.find(field, hash).ok_or(Vacancy::default())?;
+                return Ok((Place { position, offset }, value));
+            }
+            Store::Indexed(blocks, positions) => (blocks, positions.search(hash)),
+        };
+        for position in &mut search {
+            let block = &blocks[position / BLOCK_LEN];
+            if let Some((offset, value)) = block.matching(position % BLOCK_LEN, field) {
+                return Ok((Place { position, offset }, value));
+            }
         }
+        Err(search.vacancy())
     }
 
     /// A row's block and the offset of its record.
@@ -232,18 +235,18 @@ impl Rows {
         self.put(position, row);
     }
 
-    /// Precondition: the field is new.
+    /// Appends a field that was not found.
     #[inline]
-    pub fn push(&mut self, field: &[u8], value: &[u8], hash: u32) {
-        self.append(self.len(), Row::new(field, value, hash, 0), hash);
+    pub fn push(&mut self, vacancy: Vacancy, field: &[u8], value: &[u8], hash: u32) {
+        self.append(vacancy, self.len(), Row::new(field, value, hash, 0), hash);
         self.totals.count(1, field.len(), value.len());
         self.settle();
     }
 
     #[inline(always)]
-    fn append(&mut self, position: usize, row: Row<'_>, hash: u32) {
+    fn append(&mut self, vacancy: Vacancy, position: usize, row: Row<'_>, hash: u32) {
         if let Store::Indexed(blocks, positions) = &mut self.store {
-            positions.push(hash, position);
+            positions.push(vacancy, hash, position);
             if position.is_multiple_of(BLOCK_LEN) {
                 let mut block = Block::default();
                 if blocks.len() >= PREALLOCATED_BLOCKS_MIN {
@@ -320,7 +323,11 @@ impl Rows {
         let mut buffer = [0; _];
         for position in 0..old.len() {
             let hash = hash_of(old.pair(position).0);
-            self.append(position, old.take(position, &mut buffer), hash);
+            let vacancy = match &self.store {
+                Store::Flat(_) => Vacancy::default(),
+                Store::Indexed(_, positions) => positions.search(hash).vacancy(),
+            };
+            self.append(vacancy, position, old.take(position, &mut buffer), hash);
         }
     }
 
@@ -382,22 +389,27 @@ fn share_chunk(
 }
 
 impl MemberIndex for Rows {
-    fn prefetch_bucket(&self, hash: u32) {
+    fn prefetch_bucket(&self, hash: u32) -> Bucket<'_> {
         match &self.store {
-            Store::Flat(block) => block.prefetch_tags(),
+            Store::Flat(block) => {
+                block.prefetch_tags();
+                Bucket::default()
+            }
             Store::Indexed(_, positions) => positions.prefetch(hash),
         }
     }
 
-    fn prefetch_item(&self, hash: u32) -> Option<usize> {
-        let Store::Indexed(blocks, positions) = &self.store else { return None };
-        positions.find(hash, Some).inspect(|found| prefetch_start(&blocks[found / BLOCK_LEN]))
+    fn prefetch_item(&self, position: usize) -> Option<&dyn Item> {
+        let Store::Indexed(blocks, _) = &self.store else { return None };
+        let block = &blocks[position / BLOCK_LEN];
+        prefetch_start(block);
+        Some(block)
     }
+}
 
-    fn prefetch_target(&self, position: usize) {
-        if let Store::Indexed(blocks, _) = &self.store {
-            blocks[position / BLOCK_LEN].prefetch(position % BLOCK_LEN);
-        }
+impl Item for Block {
+    fn prefetch_member(&self, position: usize) {
+        self.prefetch(position % BLOCK_LEN);
     }
 }
 

@@ -95,12 +95,12 @@ impl Table {
 
     #[inline]
     pub fn get(&self, field: &[u8]) -> Option<&[u8]> {
-        Some(self.rows.find(field, hash_of(field))?.1)
+        Some(self.rows.find(field, hash_of(field)).ok()?.1)
     }
 
     /// The field's position in iteration order.
     pub fn index(&self, field: &[u8]) -> Option<usize> {
-        Some(self.rows.find(field, hash_of(field))?.0.position)
+        Some(self.rows.find(field, hash_of(field)).ok()?.0.position)
     }
 
     /// The field and value at `index` in iteration order.
@@ -122,10 +122,13 @@ impl Table {
     /// new.
     pub fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
         let hash = hash_of(field);
-        let Some((place, old)) = self.rows.find(field, hash) else {
-            self.rows.push(field, value, hash);
-            self.recount();
-            return true;
+        let (place, old) = match self.rows.find(field, hash) {
+            Ok(found) => found,
+            Err(vacancy) => {
+                self.rows.push(vacancy, field, value, hash);
+                self.recount();
+                return true;
+            }
         };
         if old.len() != value.len() {
             self.rows.set_value(place, field, value, hash);

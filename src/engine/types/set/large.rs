@@ -74,7 +74,7 @@ impl Large {
         if self.is_expiring {
             return !self.fields.contains(member) && self.fields.set(member, b"");
         }
-        if !self.fields.set_value(member, b"") {
+        if !self.fields.set(member, b"") {
             return false;
         }
         if member.len() > INLINE_MAX {
