@@ -47,8 +47,8 @@ pub const CLIENT_OUTPUT_SOFT_BYTES: usize = 1 << 20;
 /// change the setting.
 pub const CLIENTS_MEMORY_MIN: u64 = 128 << 10;
 
-/// If memory is low and `maxmemory-clients` is not set, client buffers may use `1 /
-/// CLIENTS_MEMORY_SHARE` of the node's memory.
+/// Unused, and kept because it was released. The clients pool bounds client buffers.
+#[doc(hidden)]
 pub const CLIENTS_MEMORY_SHARE: u64 = 8;
 
 /// Maximum unanswered commands per client, regardless of reply size. This makes a long pipeline

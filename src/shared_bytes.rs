@@ -81,6 +81,22 @@ impl SharedBytes {
         self.owner.held()
     }
 
+    /// The part of that buffer that was written, and is therefore resident.
+    pub(crate) fn buffer_len(&self) -> usize {
+        match &self.owner {
+            Owner::Aligned(buffer) => buffer.len(),
+            Owner::Plain(bytes) => bytes.len(),
+        }
+    }
+
+    /// Identifies that buffer for as long as it is alive.
+    pub(crate) fn buffer_id(&self) -> usize {
+        match &self.owner {
+            Owner::Aligned(buffer) => Arc::as_ptr(buffer).addr(),
+            Owner::Plain(bytes) => Arc::as_ptr(bytes).addr(),
+        }
+    }
+
     /// Converts to a vector, without copying if this is the only reference.
     pub fn into_vec(self) -> Vec<u8> {
         match self.owner {

@@ -388,9 +388,9 @@ pub(super) static GENERAL: &[D] = &[
         "maxmemory-clients",
         "0",
         Kind::BytesOrShare,
-        "Limit the total size of all client buffers, in bytes or as a percentage of maxmemory such \
-         as 5%. Above the limit, the clients with the largest buffers are disconnected; 0 applies \
-         a limit only when the node is low on memory",
+        "Limit the memory of all clients, in bytes or as a percentage of maxmemory such as 5%. \
+         Above the limit, the largest clients are disconnected; with 0, that happens only when \
+         the node runs low on memory",
     ),
     D::at_start(
         Limits,

@@ -310,6 +310,24 @@ impl Batch {
         self.shape.len() * 4 + self.blob.len()
     }
 
+    /// The memory of its own buffers, without attachments.
+    pub(crate) fn capacity_bytes(&self) -> usize {
+        self.shape.capacity() * 4 + self.blob.capacity()
+    }
+
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.shape.shrink_to_fit();
+        self.blob.shrink_to_fit();
+    }
+
+    /// About how much it allocates to take this command.
+    pub(crate) fn growth_bytes(&self, argv: &[&[u8]]) -> usize {
+        let bytes: usize = argv.iter().map(|argument| argument.len()).sum();
+        let growth = |needed, capacity| if needed > capacity { 2 * capacity } else { 0 };
+        growth(self.blob.len() + bytes, self.blob.capacity())
+            + 4 * growth(self.shape.len() + argv.len() + 2, self.shape.capacity())
+    }
+
     pub fn clear(&mut self) {
         self.shape.clear();
         self.blob.clear();

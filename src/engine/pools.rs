@@ -119,6 +119,36 @@ impl Pools {
     }
 }
 
+/// Bounds within the clients pool.
+impl Pools {
+    /// Push messages in flight to a net role: more than a subscriber may queue by default.
+    pub fn pushes(self) -> usize {
+        let bytes = self.limit / crate::limits::OUTPUT_MEMORY_SHARE / 2 * 3;
+        bytes.min(crate::limits::PUBLISHED_BYTES_MAX as u64) as usize
+    }
+
+    /// All subscriptions, of which one client may have half. They borrow little, because ending
+    /// them takes memory too.
+    pub fn subscriptions(self) -> usize {
+        2 * self.size(Pool::Clients) as usize
+    }
+
+    /// The table of tracked keys.
+    pub fn tracked_keys(self, is_exhausted: bool) -> usize {
+        self.size(Pool::Clients) as usize / if is_exhausted { 32 } else { 2 }
+    }
+
+    /// The unsent output that the kernel takes per client, unless the node can afford the default.
+    pub fn socket_output(self) -> Option<u32> {
+        (self.limit <= 4 << 30).then_some((self.limit >> 12) as u32)
+    }
+
+    /// The output that is encrypted at a time per client: at least one TLS record.
+    pub fn encrypted_output(self) -> usize {
+        ((self.limit >> 28).max(1) << 14) as usize
+    }
+}
+
 /// Thresholds for the memory that the whole process uses, in ascending order.
 impl Pools {
     /// Up to here, a pool may borrow what the others leave unused.

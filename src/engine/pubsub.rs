@@ -4,7 +4,7 @@
 //! Subscriptions are node-local: they are not part of the replicated state, digests or snapshots.
 //!
 //! Messages are buffered per net role until the apply role takes them. If a buffer exceeds
-//! [`PUBLISHED_BYTES_MAX`], its messages are dropped and their receivers disconnected, because a
+//! its bound, its messages are dropped and their receivers disconnected, because a
 //! subscriber that stays connected must not miss any message.
 //!
 //! # Life of a message
@@ -24,6 +24,7 @@ pub mod forwarding;
 use std::collections::{BTreeMap, BTreeSet};
 
 use rkyv::{Archive, Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use self::forwarding::Forwarding;
 use super::reply::Reply;
@@ -100,6 +101,8 @@ pub struct Subscribers {
     /// One buffer per net role, up to the last role that has had a subscriber.
     published: Vec<Published>,
     has_published: bool,
+    /// The bound on each buffer, if it is not [`PUBLISHED_BYTES_MAX`].
+    pub(crate) bytes_max: Option<usize>,
     /// PUBLISH counts the subscribers of all nodes also outside scripts.
     pub counts_cluster: bool,
     pub forwarding: Forwarding,
@@ -126,8 +129,11 @@ struct Delivery {
     topic: Topic,
     pattern_len: usize,
     channel_len: usize,
-    payload_len: usize,
+    /// `None` if the payload is that of the previous delivery.
+    payload_len: Option<usize>,
     receivers: usize,
+    /// The receivers are those of the previous delivery, and are not stored again.
+    repeats_receivers: bool,
 }
 
 /// A message and the clients that receive it through the same subscription.
@@ -177,20 +183,25 @@ impl Subscribers {
     }
 
     fn publish_to_some(&mut self, is_sharded: bool, channel: &[u8], payload: &[u8]) -> usize {
-        let Self { channels, patterns, shards, published, has_published, .. } = self;
+        let Self { channels, patterns, shards, published, has_published, bytes_max, .. } = self;
+        let mut gathering = Gathering {
+            published,
+            bytes_max: bytes_max.unwrap_or(PUBLISHED_BYTES_MAX),
+            have_payload: SmallVec::new(),
+        };
         let (topic, names) = match is_sharded {
             true => (Topic::Shard, shards),
             false => (Topic::Channel, channels),
         };
         let mut count = 0;
         if let Some(subscribers) = names.get(channel) {
-            count += gather(published, topic, [b"", channel, payload], subscribers);
+            count += gathering.add(topic, [b"", channel, payload], subscribers);
         }
         if !is_sharded {
             for (pattern, subscribers) in patterns {
                 if glob_match(pattern, channel) {
                     let parts = [pattern, channel, payload];
-                    count += gather(published, Topic::Pattern, parts, subscribers);
+                    count += gathering.add(Topic::Pattern, parts, subscribers);
                 }
             }
         }
@@ -284,21 +295,33 @@ impl Subscribers {
     }
 }
 
-/// Queues a message for each net role that owns any of `subscribers`. Returns the number of
-/// subscribers.
-fn gather(
-    published: &mut [Published],
-    topic: Topic,
-    parts: [&[u8]; 3],
-    subscribers: &BTreeSet<Subscriber>,
-) -> usize {
-    let mut rest = subscribers.iter().copied().peekable();
-    while let Some(first) = rest.peek().copied() {
-        let published = &mut published[usize::from(first.stream)];
-        let same = std::iter::from_fn(|| rest.next_if(|it| it.stream == first.stream));
-        published.add(topic, parts, same.map(|subscriber| subscriber.connection));
+/// Queues one message, with one copy of its payload per net role however many patterns match.
+struct Gathering<'a> {
+    published: &'a mut [Published],
+    bytes_max: usize,
+    have_payload: SmallVec<[Stream; 8]>,
+}
+
+impl Gathering<'_> {
+    /// Returns the number of subscribers.
+    fn add(
+        &mut self,
+        topic: Topic,
+        parts: [&[u8]; 3],
+        subscribers: &BTreeSet<Subscriber>,
+    ) -> usize {
+        let [pattern, channel, payload] = parts;
+        let mut rest = subscribers.iter().copied().peekable();
+        while let Some(Subscriber { stream, .. }) = rest.peek().copied() {
+            let payload = (!self.have_payload.contains(&stream)).then_some(payload);
+            self.have_payload.extend(payload.map(|_| stream));
+            let same = std::iter::from_fn(|| rest.next_if(|it| it.stream == stream));
+            let receivers = same.map(|subscriber| subscriber.connection);
+            let published = &mut self.published[usize::from(stream)];
+            published.add(topic, (pattern, channel, payload), receivers, self.bytes_max);
+        }
+        subscribers.len()
     }
-    subscribers.len()
 }
 
 impl Published {
@@ -317,29 +340,47 @@ impl Published {
         self.bytes.len() + deliveries + self.receivers.len() * size_of::<u64>()
     }
 
-    fn add(&mut self, topic: Topic, parts: [&[u8]; 3], receivers: impl Iterator<Item = u64>) {
+    fn add(
+        &mut self,
+        topic: Topic,
+        (pattern, channel, payload): (&[u8], &[u8], Option<&[u8]>),
+        receivers: impl Iterator<Item = u64>,
+        bytes_max: usize,
+    ) {
+        let parts = [pattern, channel, payload.unwrap_or_default()];
         let before = self.receivers.len();
         self.receivers.extend(receivers);
         let [pattern_len, channel_len, payload_len] = parts.map(<[u8]>::len);
         let receivers = self.receivers.len() - before;
+        let (earlier, new) = self.receivers.split_at(before);
+        let repeats_receivers = self.deliveries.last().is_some_and(|it| it.receivers == receivers)
+            && earlier.ends_with(new);
+        if repeats_receivers {
+            self.receivers.truncate(before);
+        }
         let added = pattern_len + channel_len + payload_len + size_of::<Delivery>();
-        if self.is_lost || self.bytes() + added > PUBLISHED_BYTES_MAX {
+        if self.is_lost || self.bytes() + added > bytes_max {
             *self = Self::lost();
             return;
         }
         parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
-        let delivery = Delivery { topic, pattern_len, channel_len, payload_len, receivers };
+        let payload_len = payload.map(<[u8]>::len);
+        let delivery =
+            Delivery { topic, pattern_len, channel_len, payload_len, receivers, repeats_receivers };
         self.deliveries.push(delivery);
     }
 
     pub fn messages(&self) -> impl Iterator<Item = Message<'_>> {
-        let (mut bytes, mut receivers) = (&self.bytes[..], &self.receivers[..]);
-        self.deliveries.iter().map(move |delivery| Message {
-            topic: delivery.topic,
-            pattern: take(&mut bytes, delivery.pattern_len),
-            channel: take(&mut bytes, delivery.channel_len),
-            payload: take(&mut bytes, delivery.payload_len),
-            receivers: take(&mut receivers, delivery.receivers),
+        let (mut bytes, mut all_receivers) = (&self.bytes[..], &self.receivers[..]);
+        let (mut payload, mut receivers) = (&[][..], &[][..]);
+        self.deliveries.iter().map(move |delivery| {
+            let pattern = take(&mut bytes, delivery.pattern_len);
+            let channel = take(&mut bytes, delivery.channel_len);
+            payload = delivery.payload_len.map_or(payload, |len| take(&mut bytes, len));
+            if !delivery.repeats_receivers {
+                receivers = take(&mut all_receivers, delivery.receivers);
+            }
+            Message { topic: delivery.topic, pattern, channel, payload, receivers }
         })
     }
 }
@@ -360,6 +401,12 @@ impl Message<'_> {
     }
 
     pub fn write(&self, reply: &mut Reply) {
+        self.write_head(reply);
+        reply.bulk(self.payload);
+    }
+
+    /// Writes what precedes the payload.
+    pub(crate) fn write_head(&self, reply: &mut Reply) {
         match self.topic {
             Topic::Channel => {
                 reply.push(3);
@@ -376,7 +423,6 @@ impl Message<'_> {
             }
         }
         reply.bulk(self.channel);
-        reply.bulk(self.payload);
     }
 }
 

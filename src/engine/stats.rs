@@ -56,12 +56,13 @@ impl EngineStats {
 }
 
 /// Counts an error under its code: the text up to the first space or line break. New codes beyond
-/// the limit are ignored.
+/// the limit are ignored, and so are very long ones, which a script can return.
 pub fn count_error(errors: &mut BTreeMap<String, u64>, text: &str) {
+    const CODE_BYTES_MAX: usize = 256;
     let code = text.split([' ', '\r', '\n']).next().unwrap_or_default();
     if let Some(count) = errors.get_mut(code) {
         *count += 1;
-    } else if errors.len() < ERROR_CODES_MAX {
+    } else if errors.len() < ERROR_CODES_MAX && code.len() <= CODE_BYTES_MAX {
         errors.insert(code.to_owned(), 1);
     }
 }

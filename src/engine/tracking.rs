@@ -97,6 +97,10 @@ pub struct Tracking {
     sessions: BTreeMap<u64, Subscriber>,
     keys: IndexMap<SmallBytes, Readers, SecretState>,
     items: usize,
+    /// The total length of the tracked keys.
+    key_bytes: usize,
+    /// The bound on the memory of `keys`.
+    bytes_max: usize,
     prefixes: BTreeMap<Vec<u8>, BTreeSet<Subscriber>>,
     /// The maximum number of tracked keys, or `None` for no limit.
     keys_max: Option<usize>,
@@ -121,6 +125,8 @@ impl Default for Tracking {
             sessions: BTreeMap::new(),
             keys: IndexMap::default(),
             items: 0,
+            key_bytes: 0,
+            bytes_max: usize::MAX,
             prefixes: BTreeMap::new(),
             keys_max: Some(TRACKED_KEYS_DEFAULT),
             random: Random::new(0),
@@ -195,12 +201,33 @@ impl Tracking {
     fn forget_keys(&mut self) {
         self.keys = IndexMap::default();
         self.items = 0;
+        self.key_bytes = 0;
     }
 
     /// Sets the maximum number of tracked keys. 0 means no limit.
     pub fn set_keys_max(&mut self, keys_max: usize) {
         self.keys_max = Some(keys_max).filter(|max| *max > 0);
         self.keep_bound();
+    }
+
+    /// The memory of the tracked keys and the pending invalidations.
+    pub(crate) fn bytes(&self) -> usize {
+        self.table_bytes(self.keys.capacity()) + self.gathered_bytes
+    }
+
+    fn table_bytes(&self, capacity: usize) -> usize {
+        let slots = capacity * size_of::<(SmallBytes, Readers, [usize; 2])>();
+        let further_readers = (self.items - self.keys.len()) * 2 * size_of::<Subscriber>();
+        slots + self.key_bytes + self.key_bytes / 8 + further_readers
+    }
+
+    /// Bounds the memory of the tracked keys, and frees what the table no longer needs.
+    pub(crate) fn set_bytes_max(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max;
+        self.keep_bound();
+        if self.bytes() > bytes_max && self.keys.capacity() > 4 * self.keys.len() {
+            self.keys.shrink_to_fit();
+        }
     }
 
     /// Attributes subsequent commands to this client.
@@ -264,6 +291,7 @@ impl Tracking {
         let Some(client) = self.current else { return };
         let readers = self.keys.entry(SmallBytes::new(key)).or_default();
         if let Err(position) = readers.binary_search(&client) {
+            self.key_bytes += if readers.is_empty() { key.len() } else { 0 };
             readers.insert(position, client);
             self.items += 1;
             self.keep_bound();
@@ -273,11 +301,14 @@ impl Tracking {
     /// Evicts random keys until the table is within its limit, and invalidates them for their
     /// readers.
     fn keep_bound(&mut self) {
-        while self.keys_max.is_some_and(|max| self.keys.len() > max) {
+        while self.keys_max.is_some_and(|max| self.keys.len() > max)
+            || self.table_bytes(2 * self.keys.len()) > self.bytes_max
+        {
             let index = self.random.below(self.keys.len());
             let forgotten = self.keys.swap_remove_index(index);
             let (key, readers) = forgotten.expect("invariant: the index is below the length");
             self.items -= readers.len();
+            self.key_bytes -= key.len();
             readers.into_iter().for_each(|reader| self.lose(reader, &key));
         }
     }
@@ -301,12 +332,14 @@ impl Tracking {
     fn invalidate_readers(&mut self, key: &SmallBytes) {
         let Some(readers) = self.keys.swap_remove(key) else { return };
         self.items -= readers.len();
+        self.key_bytes -= key.len();
         // A NOLOOP client stays registered after its own change, so that it is notified of the next
         // one.
         let (stay, notified): (Readers, Readers) =
             readers.into_iter().partition(|reader| self.is_own(*reader));
         if !stay.is_empty() {
             self.items += stay.len();
+            self.key_bytes += key.len();
             self.keys.insert(key.clone(), stay);
         }
         notified.into_iter().for_each(|reader| self.lose(reader, key));

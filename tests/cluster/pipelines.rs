@@ -63,10 +63,10 @@ fn a_pipeline_completes_if_it_is_sent_before_any_reply_is_read(layout: Layout) {
     assert_eq!(client.read_to_end(), b"");
 }
 
-/// Sends up to 200 MB without reading. Returns whether the node has closed the connection.
+/// Sends up to 300 MB without reading. Returns whether the node has closed the connection.
 fn is_cut_off(mut client: Client) -> bool {
     let request = encode(&[b"ECHO", &PAGE]);
-    let error = (0..20_000).find_map(|_| client.send(&request).err());
+    let error = (0..30_000).find_map(|_| client.send(&request).err());
     error.is_some_and(|error| error.kind() != std::io::ErrorKind::WouldBlock)
 }
 
@@ -81,15 +81,15 @@ fn a_pipeline_beyond_the_limit_is_disconnected(layout: Layout) {
 
 fn pipelines_share_one_memory_limit(layout: Layout) {
     let _permit = permit::heavy();
-    // Each client may buffer 64 MiB, and so may all of them together.
-    let cluster = Cluster::start_many(1, layout, "--memory-limit 512mb");
-    let before = peak_memory(cluster.nodes[0].pid());
-    let clients = [(); 8].map(|()| cluster.client(0));
+    // Each client may buffer more than the node has.
+    let cluster =
+        Cluster::start_many(1, layout, "--memory-limit 256mb --client-query-buffer-limit 1gb");
+    let clients = [(); 3].map(|()| cluster.client(0));
     let senders = clients.map(|client| std::thread::spawn(|| is_cut_off(client)));
     assert!(senders.into_iter().all(|sender| sender.join().unwrap()));
-    let grown = (peak_memory(cluster.nodes[0].pid()) - before) as usize;
-    assert!(grown < 200 * MIB, "grew by {} MiB", grown / MIB);
-    assert!(cluster.nodes[0].log().contains("no memory is left for pipelined requests"));
+    let peak = peak_memory(cluster.nodes[0].pid()) as usize;
+    assert!(peak < 256 * MIB, "took {} MiB", peak / MIB);
+    assert!(cluster.nodes[0].log().contains("no memory is left for clients"));
     assert_eq!(cluster.client(0).call("SET k v"), Value::ok());
 }
 

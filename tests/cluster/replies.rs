@@ -146,6 +146,7 @@ fn clients_that_hold_most_are_closed_first(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let mut admin = cluster.client(1);
     admin.call_words(&[b"SET", b"large", &long(40)]);
+    admin.call_words(&[b"SET", b"spared", &long(40)]);
     admin.call_words(&[b"SET", b"small", &long(20)]);
     assert_eq!(admin.call("CONFIG SET maxmemory-clients 65mb"), Value::ok());
     let ask = |key: &str| {
@@ -155,7 +156,7 @@ fn clients_that_hold_most_are_closed_first(layout: Layout) {
     };
     let (mut small, mut spared) = (ask("small"), cluster.client(1));
     assert_eq!(spared.call("CLIENT NO-EVICT ON"), Value::ok());
-    spared.send_command("GET large");
+    spared.send_command("GET spared");
     let mut large = ask("large");
     wait::until_true("a client is closed", LONG, || {
         admin.info("evicted_clients").as_deref() == Some("1")

@@ -97,6 +97,10 @@ pub struct Arguments {
 }
 
 impl Arguments {
+    pub(crate) fn capacity_bytes(&self) -> usize {
+        self.ranges.capacity() * size_of::<Range<usize>>() + self.unquoted.capacity()
+    }
+
     /// The arguments as slices. `input` must be the buffer that was passed to [`parse`].
     #[inline]
     pub fn slices<'a>(&'a self, input: &'a [u8]) -> SmallVec<[&'a [u8]; 8]> {

@@ -15,10 +15,11 @@ use socket2::{SockAddr, Socket};
 use crate::raft::types::{PAYLOAD_ALIGNMENT, Payload};
 use crate::shared_bytes::SharedBytes;
 
-use super::CloseReason;
 use super::epoll::Readiness;
-use super::layer::Layer;
+use super::layer::{Layer, SEAL_BYTES_MAX};
+use super::meter::Meter;
 use super::uring::Operations;
+use super::{CloseReason, SPARE_BYTES_MAX};
 
 /// Maximum bytes per send. With more, the kernel's copy would take too long for one pass (1 MiB
 /// takes about 100 µs), and a slow reader's progress would not be visible.
@@ -26,6 +27,9 @@ pub(super) const SEND_BYTES_MAX: usize = 1 << 20;
 
 /// Maximum pieces per send.
 const SEND_PIECES_MAX: usize = 128;
+
+/// The capacity that the empty queue of a metered connection keeps.
+const KEPT_PIECES_MAX: usize = 16;
 
 static PADDING: [u8; PAYLOAD_ALIGNMENT] = [0; PAYLOAD_ALIGNMENT];
 
@@ -107,6 +111,14 @@ pub(super) struct Endpoint {
     queue: VecDeque<Piece>,
     /// Invariant: the total size of all pieces, minus `front_sent`.
     queue_bytes: usize,
+    /// The capacity of the [`Piece::Bytes`] in the queue, and of `gather`.
+    owned_bytes: usize,
+    /// The largest shared buffer that was queued since the queue was last empty.
+    pinned_bytes: usize,
+    /// If it is metered: its part of the meter's count, without shared buffers.
+    metered: Option<usize>,
+    /// Maximum plaintext bytes per TLS send.
+    seal_bytes: usize,
     /// Bytes of the first piece that are already sent.
     front_sent: usize,
     /// The kernel may be reading the first pieces.
@@ -146,6 +158,10 @@ impl Endpoint {
             output: Vec::new(),
             queue: VecDeque::new(),
             queue_bytes: 0,
+            owned_bytes: 0,
+            pinned_bytes: 0,
+            metered: None,
+            seal_bytes: SEAL_BYTES_MAX,
             front_sent: 0,
             sending: false,
             gather: None,
@@ -187,6 +203,39 @@ impl Endpoint {
         self.queue_bytes + self.output.len()
     }
 
+    pub(super) fn start_metering(&mut self, seal_bytes: usize, meter: &mut Meter) {
+        (self.metered, self.seal_bytes) = (Some(0), seal_bytes.min(SEAL_BYTES_MAX));
+        self.recount(meter);
+    }
+
+    pub(super) fn stop_metering(&mut self, meter: &mut Meter) {
+        let Some(counted) = self.metered.take() else { return };
+        meter.bytes -= counted;
+        for piece in &self.queue {
+            if let Piece::Shared(slice) = piece {
+                meter.remove_slice(slice);
+            }
+        }
+    }
+
+    #[inline]
+    pub(super) fn recount(&mut self, meter: &mut Meter) {
+        let Some(counted) = self.metered else { return };
+        let mut bytes =
+            self.output.capacity() + self.owned_bytes + self.queue.capacity() * size_of::<Piece>();
+        if let Layer::Tls(tls) = &self.layer {
+            bytes += tls.bytes(self.queued_bytes().min(self.seal_bytes));
+        }
+        meter.bytes = meter.bytes + bytes - counted;
+        self.metered = Some(bytes);
+    }
+
+    /// A connection is not to blame for the size of the spare buffers that it was given.
+    pub(super) fn held_bytes(&self) -> usize {
+        let owned = (self.output.capacity() + self.owned_bytes).saturating_sub(2 * SPARE_BYTES_MAX);
+        self.queued_bytes().max(owned + self.pinned_bytes)
+    }
+
     pub(super) fn has_unsent(&self) -> bool {
         self.queued_bytes() > 0
             || matches!(&self.layer, Layer::Tls(tls) if tls.has_unsent(&self.stage))
@@ -208,9 +257,14 @@ impl Endpoint {
     }
 
     /// Appends shared bytes without copying them.
-    pub(super) fn push_shared(&mut self, bytes: SharedBytes) {
+    pub(super) fn push_shared(&mut self, bytes: SharedBytes, meter: &mut Meter) {
+        if self.metered.is_some() && !bytes.is_empty() {
+            meter.add_slice(&bytes);
+            self.pinned_bytes = self.pinned_bytes.max(bytes.buffer_len());
+        }
         self.queue_output();
         self.push(Piece::Shared(bytes));
+        self.recount(meter);
     }
 
     /// Moves the appended output to the end of the queue, where it is immutable.
@@ -226,6 +280,9 @@ impl Endpoint {
         let len = piece.as_slice().len();
         if len > 0 {
             self.queue_bytes += len;
+            if let Piece::Bytes(bytes) = &piece {
+                self.owned_bytes += bytes.capacity();
+            }
             self.queue.push_back(piece);
         }
     }
@@ -240,7 +297,7 @@ impl Endpoint {
             Layer::Tls(tls) => {
                 let mut skip = self.front_sent;
                 let plain = self.queue.iter().map(|it| &it.as_slice()[mem::take(&mut skip)..]);
-                let records = tls.next_records(plain, &self.stage);
+                let records = tls.next_records(plain, self.seal_bytes, &self.stage);
                 self.sending = !records.is_empty();
                 return self
                     .sending
@@ -262,6 +319,7 @@ impl Endpoint {
     fn gather_message(&mut self) -> *const libc::msghdr {
         let gather = self.gather.get_or_insert_with(|| Box::new(Gather::new()));
         gather.vector.clear();
+        let capacity = gather.vector.capacity();
         let mut left = SEND_BYTES_MAX;
         let mut skip = self.front_sent;
         for piece in self.queue.iter().take(SEND_PIECES_MAX) {
@@ -275,6 +333,7 @@ impl Endpoint {
                 break;
             }
         }
+        self.owned_bytes += (gather.vector.capacity() - capacity) * size_of::<libc::iovec>();
         gather.header.msg_iov = gather.vector.as_mut_ptr();
         gather.header.msg_iovlen = gather.vector.len() as _;
         ptr::from_ref(&gather.header)
@@ -282,7 +341,12 @@ impl Endpoint {
 
     /// Handles a completed send by removing `sent` bytes from the front. Emptied buffers are passed
     /// to `spare`.
-    pub(super) fn on_sent(&mut self, sent: usize, mut spare: impl FnMut(Vec<u8>)) {
+    pub(super) fn on_sent(
+        &mut self,
+        sent: usize,
+        meter: &mut Meter,
+        mut spare: impl FnMut(Vec<u8>),
+    ) {
         self.sending = false;
         let sent = match &mut self.layer {
             Layer::Tls(tls) => tls.on_sent(sent),
@@ -297,11 +361,27 @@ impl Endpoint {
                 break;
             }
             sent -= len;
-            if let Some(Piece::Bytes(bytes)) = self.queue.pop_front() {
-                spare(bytes);
+            match self.queue.pop_front() {
+                Some(Piece::Bytes(bytes)) => {
+                    self.owned_bytes -= bytes.capacity();
+                    spare(bytes);
+                }
+                Some(Piece::Shared(slice)) if self.metered.is_some() => meter.remove_slice(&slice),
+                _ => {}
             }
         }
         self.front_sent = sent;
+        if self.pinned_bytes > 0 && self.queue.is_empty() {
+            self.pinned_bytes = 0;
+            self.queue.shrink_to(KEPT_PIECES_MAX);
+        }
+        self.recount(meter);
+    }
+
+    /// Frees the output that no send in flight can cover. Precondition: the connection is closing.
+    pub(super) fn drop_waiting(&mut self) {
+        self.output = Vec::new();
+        self.queue.truncate(if self.sending { SEND_PIECES_MAX } else { 0 });
     }
 
     /// Drops all output. Precondition: no send is in flight.

@@ -26,7 +26,10 @@ use crate::tls::{Gate, Port, Refusal, Session, is_hello};
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Maximum plaintext bytes per send, which take about 100 µs to encrypt.
-const SEAL_BYTES_MAX: usize = 256 * 1024;
+pub(super) const SEAL_BYTES_MAX: usize = 256 * 1024;
+
+/// An estimate of a session's keys and its buffer for an incomplete record.
+const SESSION_BYTES: usize = 16 * 1024;
 
 /// Reading from a connection pauses while this many bytes are waiting for a handshake step.
 const BACKLOG_BYTES_MAX: usize = 16 * 1024;
@@ -95,12 +98,18 @@ pub(super) struct Tls {
 }
 
 impl Tls {
+    /// Its memory, once it has encrypted `plain_bytes` for the next send.
+    pub(super) fn bytes(&self, plain_bytes: usize) -> usize {
+        SESSION_BYTES + self.records.capacity().max(plain_bytes)
+    }
+
     /// The TLS records to send next. If none are pending, encrypts the start of `plain`.
     ///
     /// Precondition: no send is in flight.
     pub(super) fn next_records<'a>(
         &mut self,
         plain: impl Iterator<Item = &'a [u8]>,
+        seal_bytes: usize,
         stage: &Stage,
     ) -> &[u8] {
         if self.records.is_empty() && self.backlog.is_none() {
@@ -108,7 +117,7 @@ impl Tls {
             if self.is_established {
                 let mut pieces: SmallVec<[IoSlice<'_>; 8]> = SmallVec::new();
                 for piece in plain {
-                    let len = piece.len().min(SEAL_BYTES_MAX - self.sealed_bytes);
+                    let len = piece.len().min(seal_bytes - self.sealed_bytes);
                     if len == 0 {
                         break;
                     }

@@ -38,6 +38,7 @@ mod epoll;
 mod handshake_workers;
 mod interface;
 mod layer;
+mod meter;
 mod owned;
 #[cfg(test)]
 mod tests;
@@ -67,6 +68,7 @@ use crate::tls::Refusal;
 use direct::Direct;
 use endpoint::{Endpoint, FinalEvent, Flow, Stage};
 use layer::{Handshakes, Layer};
+use meter::Meter;
 
 /// The maximum number and size of buffers kept for reuse: at most 32 MiB per core.
 const SPARES_MAX: usize = 1024;
@@ -204,6 +206,7 @@ pub struct Ring<Tail: ?Sized = [()]> {
     /// Connections that may be ready to be released.
     finished: Vec<u32>,
     spares: Vec<Vec<u8>>,
+    meter: Meter,
     direct: Direct,
     bell: Doorbell,
     handshakes: Handshakes,
@@ -220,6 +223,7 @@ impl Ring<[(); 0]> {
             dirty: Vec::new(),
             finished: Vec::new(),
             spares: Vec::new(),
+            meter: Meter::default(),
             direct: Direct::default(),
             bell,
             handshakes: Handshakes::new(),
@@ -289,7 +293,8 @@ impl Ring {
 
     /// Schedules the appended output to be sent as one piece in the next pass.
     pub fn flush(&mut self, connection: Connection) {
-        if self.live(connection).is_some() {
+        if let Some((endpoint, meter)) = self.live_with_meter(connection) {
+            endpoint.recount(meter);
             self.mark_dirty(connection.index);
         }
     }
@@ -312,10 +317,10 @@ impl Ring {
 
     /// Queues shared bytes after the appended output, without copying them.
     pub fn send_shared(&mut self, connection: Connection, bytes: SharedBytes) {
-        if let Some(endpoint) = self.live(connection)
+        if let Some((endpoint, meter)) = self.live_with_meter(connection)
             && endpoint.takes_output()
         {
-            endpoint.push_shared(bytes);
+            endpoint.push_shared(bytes, meter);
             self.mark_dirty(connection.index);
         }
     }
@@ -487,10 +492,10 @@ impl Ring {
 
     /// Handles a completed send of `sent` bytes. `sent` is 0 if the send has to be retried.
     fn on_sent(&mut self, index: u32, sent: usize, handle: &mut impl FnMut(&mut Self, Event<'_>)) {
-        let Self { slots, spares, .. } = self;
+        let Self { slots, spares, meter, .. } = self;
         let endpoint = &mut slots[index as usize].endpoint;
         let endpoint = endpoint.as_mut().expect("invariant: the slot is taken");
-        endpoint.on_sent(sent, |buffer| keep_spare(spares, buffer));
+        endpoint.on_sent(sent, meter, |buffer| keep_spare(spares, buffer));
         if endpoint.is_closing() {
             return;
         }
@@ -526,7 +531,11 @@ impl Ring {
 
     /// Precondition: the connection is not closing yet.
     fn begin_close(&mut self, index: u32, final_event: FinalEvent) {
-        self.endpoint(index).stage = Stage::Closing(final_event);
+        let endpoint = self.slots[index as usize].endpoint.as_mut();
+        let endpoint = endpoint.expect("invariant: the slot is taken");
+        endpoint.stage = Stage::Closing(final_event);
+        endpoint.stop_metering(&mut self.meter);
+        endpoint.drop_waiting();
         self.mark_dirty(index);
         self.finished.push(index);
     }

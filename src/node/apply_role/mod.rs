@@ -125,10 +125,12 @@ impl ApplyRole {
         engine.script_clock.wall_clock = Some(unix_micros);
         engine.crash = |crash| signals::crash(crash == Crash::Kill);
         engine.set_reply_bound(REPLY_BOUND);
+        engine.subscribers.bytes_max = Some(shared.ledger.pools().pushes());
+        engine.tracking.set_bytes_max(shared.ledger.pools().tracked_keys(false));
         engine.subscribers.counts_cluster = settings.cluster_enabled() == Some(false);
         engine.runtime.show_scripts_to(long_script::look);
         Self {
-            responder: Responder::new(nets.len(), shared.boot as u64),
+            responder: Responder::new(nets.len(), shared.boot as u64, &shared.ledger),
             lease_check: LeaseCheck::default(),
             background: Background::new(Arc::clone(&settings)),
             loader: SnapshotLoader::Idle,
@@ -197,6 +199,8 @@ impl ApplyRole {
             self.send_usage();
         }
         worked |= self.send_usage();
+        self.responder.pushes.account(&mut self.machine.engine, &self.outbox);
+        self.responder.send_invalidations(&mut self.machine.engine, &self.outbox);
         worked |= self.gate.is_closed() && self.retry_waiting_entries();
         let Self { machine, outbox, background, hotkeys, shared, .. } = self;
         hotkeys.turn(machine, outbox);

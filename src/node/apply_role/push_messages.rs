@@ -9,19 +9,38 @@ use std::sync::{Arc, Once};
 
 use super::outbox::Outbox;
 use crate::engine::Engine;
+use crate::engine::pools::{Pool, Pools};
 use crate::engine::pubsub::Published;
-use crate::limits::{PUBLISHED_BYTES_MAX, PUBLISHED_SEND_BYTES};
+use crate::limits::PUBLISHED_SEND_BYTES;
+use crate::node::memory::{Charge, Ledger, gauge};
 use crate::node::runtime::mailbox::{Invalidations, Queued, ToNet};
 use crate::numbers::Stream;
 
 pub(super) struct PushMessages {
     /// Per net role: the bytes that were sent to it and that it has not processed yet.
     backlog: Vec<Arc<AtomicUsize>>,
+    pools: Pools,
+    /// For the messages in flight and the tracked keys.
+    charge: Charge,
 }
 
 impl PushMessages {
-    pub fn new(net_count: usize) -> Self {
-        Self { backlog: (0..net_count).map(|_| Arc::default()).collect() }
+    pub fn new(net_count: usize, ledger: &Arc<Ledger>) -> Self {
+        let backlog = (0..net_count).map(|_| Arc::default()).collect();
+        Self { backlog, pools: ledger.pools(), charge: ledger.charge(Pool::Clients) }
+    }
+
+    /// Updates the charge. If memory is exhausted, this invalidates tracked keys.
+    #[inline]
+    pub fn account(&mut self, engine: &mut Engine, outbox: &Outbox) {
+        let mut bytes = outbox.shared.observed.monitoring.queued_bytes();
+        bytes += self.backlog.iter().map(|it| it.load(Ordering::Relaxed)).sum::<usize>();
+        if engine.tracking.is_active() {
+            let is_exhausted = gauge::in_use() > self.pools.shed_above();
+            engine.tracking.set_bytes_max(self.pools.tracked_keys(is_exhausted));
+            bytes += engine.tracking.bytes();
+        }
+        self.charge.set(bytes);
     }
 
     #[inline]
@@ -118,6 +137,6 @@ impl PushMessages {
     }
 
     fn would_overflow(&self, net: usize, bytes: usize) -> bool {
-        self.backlog[net].load(Ordering::Relaxed) + bytes > PUBLISHED_BYTES_MAX
+        self.backlog[net].load(Ordering::Relaxed) + bytes > self.pools.pushes()
     }
 }

@@ -1,5 +1,6 @@
 //! Answers this node's clients, and orders each reply with the messages that must precede it.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::blocked_clients::LocalBlockedClients;
@@ -16,7 +17,7 @@ use crate::engine::command::lookup;
 use crate::engine::random::Random;
 use crate::engine::reply::{Protocol, Reply};
 use crate::engine::script_log::ScriptCall;
-use crate::node::memory::REPLY_BOUND;
+use crate::node::memory::{Ledger, REPLY_BOUND};
 use crate::node::runtime::mailbox::{ClientHandle, LeasedReads, Pending, Replies, ToNet, ToRaft};
 use crate::node::stats::monitor::{SCRIPT, write_line};
 use crate::numbers::{Millis, Stream, Ticket};
@@ -35,11 +36,11 @@ pub(super) struct Responder {
 }
 
 impl Responder {
-    pub fn new(net_count: usize, seed: u64) -> Self {
+    pub fn new(net_count: usize, seed: u64, ledger: &Arc<Ledger>) -> Self {
         Self {
             queues: (0..net_count).map(|_| PassQueue::default()).collect(),
             blocked: LocalBlockedClients::new(net_count),
-            pushes: PushMessages::new(net_count),
+            pushes: PushMessages::new(net_count, ledger),
             read_random: Random::new(seed),
             eviction_ended: false,
         }

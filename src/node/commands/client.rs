@@ -303,7 +303,7 @@ pub fn describe_at(
         buffers.input_free,
         buffers.output,
         buffers.output,
-        buffers.input + buffers.input_free + buffers.output + multi_bytes,
+        buffers.input + buffers.input_free + buffers.output + session.held_bytes(),
         text(&session.user.name),
         session.redirects_to(),
         if session.protocol == Protocol::Resp3 { 3 } else { 2 },

@@ -1,5 +1,7 @@
 //! SUBSCRIBE, UNSUBSCRIBE and their variants, and PUBSUB.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::{
     Arguments, CommandError, NodeCommand, NodeView, Outcome, Reply, Scope, Session, Wait, help,
     scope, subcommand, unknown_subcommand,
@@ -9,6 +11,7 @@ use crate::engine::pubsub::{Question, Topic};
 use crate::engine::sharding::{CROSS_SLOT, Route, redirection};
 use crate::glob;
 use crate::limits::CHANNEL_PATTERN_PASSES_MAX;
+use crate::node::session::Subscriptions;
 
 /// The error for a command that a subscribed RESP2 client may not send.
 pub fn subscriber_refusal(
@@ -64,6 +67,10 @@ pub fn change(
         NodeCommand::Ssubscribe => check_slot(names, view)?,
         _ => {}
     }
+    if matches!(command, NodeCommand::Subscribe | NodeCommand::Psubscribe | NodeCommand::Ssubscribe)
+    {
+        check_memory(names, session, view)?;
+    }
     match command {
         NodeCommand::Subscribe => subscribe("subscribe", Topic::Channel, names, session, reply),
         NodeCommand::Psubscribe => subscribe("psubscribe", Topic::Pattern, names, session, reply),
@@ -78,6 +85,22 @@ pub fn change(
             unsubscribe("sunsubscribe", Topic::Shard, names, session, reply);
         }
         _ => unreachable!("invariant: it changes subscriptions"),
+    }
+    Ok(())
+}
+
+/// Refuses subscriptions beyond the bound for one client, or for all.
+fn check_memory(
+    names: Arguments<'_, '_>,
+    session: &Session,
+    view: &NodeView<'_>,
+) -> Result<(), CommandError> {
+    let added: usize = names.iter().map(|name| Subscriptions::bytes_of(name)).sum();
+    let bytes_max = view.shared.ledger.pools().subscriptions();
+    if session.subscriptions.bytes() + added > bytes_max / 2
+        || view.shared.net.subscription_bytes.load(Relaxed) + added > bytes_max
+    {
+        return Err(CommandError::text("OOM too many subscriptions for this node's memory"));
     }
     Ok(())
 }

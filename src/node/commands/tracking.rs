@@ -128,6 +128,10 @@ fn follow(
     if mode == Mode::Broadcast && added.is_empty() {
         added.push(Vec::new());
     }
+    let new =
+        added.iter().filter(|prefix| previous.is_none_or(|it| !it.prefixes.contains(*prefix)));
+    let prefix_bytes = previous.map_or(0, |it| it.prefix_bytes)
+        + new.map(|prefix| Tracking::bytes_of(prefix)).sum::<usize>();
     let previous = session.tracking.take().map(|it| (it.prefixes, it.unreported, it.is_reported));
     let (mut prefixes, mut unreported, is_reported) = previous.unwrap_or_default();
     prefixes.extend(added.iter().cloned());
@@ -137,6 +141,7 @@ fn follow(
         mode,
         is_noloop,
         prefixes,
+        prefix_bytes,
         unreported,
         is_reported,
         redirect,

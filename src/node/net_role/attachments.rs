@@ -15,6 +15,7 @@ use crate::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
 use crate::net::ring::{AHEAD_BYTES_MAX, Connection, Ring};
 use crate::node::runtime::mailbox::ToRaft;
 
+use super::NetRole;
 use super::clients::{Client, Hold};
 use super::dispatch::Dispatched;
 use super::env::Env;
@@ -46,6 +47,10 @@ impl PartialArgument {
     /// Bytes received so far.
     pub fn bytes(&self) -> usize {
         self.buffer.len()
+    }
+
+    pub fn capacity(&self) -> usize {
+        self.len
     }
 
     /// Receives directly from the socket. Returns the number of bytes.
@@ -82,40 +87,44 @@ impl Attachments {
     }
 }
 
-/// If the client's input ends inside an argument, reserves memory for the rest: a separate buffer
-/// for a large argument, and otherwise room in the input buffer.
-#[inline]
-pub(super) fn reserve_for_partial_argument(client: &mut Client, env: &Env) {
-    let Some(range) = client.parse.cut() else { return };
-    if range.len() >= ATTACHED_LEN_MIN {
-        move_to_own_buffer(client, env);
-    } else if (RESERVE_AFTER_BYTES..range.end).contains(&client.input.len()) {
-        client.input.reserve(range.end + CRLF_BYTES - client.input.len());
+impl NetRole {
+    /// If the client's input ends inside an argument, reserves memory for the rest: a separate
+    /// buffer for a large argument, and otherwise room in the input buffer.
+    #[inline]
+    pub(super) fn reserve_for_partial_argument(&mut self, ring: &mut Ring, client: &mut Client) {
+        let Some(range) = client.parse.cut() else { return };
+        if range.len() >= ATTACHED_LEN_MIN {
+            self.move_to_own_buffer(ring, client);
+        } else if (RESERVE_AFTER_BYTES..range.end).contains(&client.input.len()) {
+            let missing = range.end + CRLF_BYTES - client.input.len();
+            self.reserve_input(ring, client, missing);
+        }
     }
-}
 
-#[cold]
-fn move_to_own_buffer(client: &mut Client, env: &Env) {
-    let Some(&Range { start, end }) = client.parse.cut() else { return };
-    if client.input.len() >= end + CRLF_BYTES {
-        // The argument is complete, and the parser waits for later ones.
-        return;
+    #[cold]
+    fn move_to_own_buffer(&mut self, ring: &mut Ring, client: &mut Client) {
+        let Some(&Range { start, end }) = client.parse.cut() else { return };
+        if client.input.len() >= end + CRLF_BYTES {
+            // The argument is complete, and the parser waits for later ones.
+            return;
+        }
+        let len = end - start;
+        let bytes = client.input.len() + client.parse.long_bytes() + len;
+        if len > FRAME_BYTES_MAX
+            || bytes > self.env.settings.client_query_buffer_limit
+            || !self.env.shared.level().has(Feature::Attachments)
+            || !self.admit_bytes(ring, client, len)
+        {
+            return;
+        }
+        client.parse.take_cut();
+        // The kernel commits the buffer's pages only as they are filled.
+        let buffer = AlignedVec::with_capacity(len);
+        let mut partial = PartialArgument { start, buffer, len, crlf_left: CRLF_BYTES };
+        partial.fill(&mut &client.input[start..]);
+        client.input.truncate(start);
+        client.partial_argument = Some(partial);
     }
-    let len = end - start;
-    let bytes = client.input.len() + client.parse.long_bytes() + len;
-    if len > FRAME_BYTES_MAX
-        || bytes > env.settings.client_query_buffer_limit
-        || !env.shared.level().has(Feature::Attachments)
-    {
-        return;
-    }
-    client.parse.take_cut();
-    // The kernel commits the buffer's pages only as they are filled.
-    let buffer = AlignedVec::with_capacity(len);
-    let mut partial = PartialArgument { start, buffer, len, crlf_left: CRLF_BYTES };
-    partial.fill(&mut &client.input[start..]);
-    client.input.truncate(start);
-    client.partial_argument = Some(partial);
 }
 
 /// Offers the command's attachments to the batch that it will enter, so that the batch refers to
@@ -144,8 +153,22 @@ pub(super) fn withdraw(client: &mut Client, pass: &mut Pass) {
     }
 }
 
+/// Pre-replicates the attachments of a transaction, if EXEC needs that. Returns whether it does.
+pub(super) fn pre_replicate_transaction(client: &mut Client, env: &Env) -> bool {
+    let Some(queued) = &client.session.transaction else { return false };
+    let is_needed = (queued.writes || client.session.watches)
+        && queued.commands.attached_bytes() >= PRE_REPLICATION_BYTES_MIN
+        && !queued.aborted
+        && !std::mem::take(&mut client.is_pre_replicated);
+    if is_needed {
+        let attached = queued.commands.attached().to_vec();
+        pre_replicate(client, attached, env);
+    }
+    is_needed
+}
+
 /// Holds the client while the raft role sends the attachments to the other members.
-pub(super) fn pre_replicate(client: &mut Client, attachments: Vec<Attachment>, env: &Env) {
+fn pre_replicate(client: &mut Client, attachments: Vec<Attachment>, env: &Env) {
     client.hold = Hold::PreReplication;
     env.mailboxes.raft.send(ToRaft::HandOut { client: env.handle(client.connection), attachments });
 }

@@ -1,10 +1,6 @@
 //! The bytes that a client has sent while it was on hold.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-
-use crate::node::runtime::mailbox::Queued;
 
 /// The largest chunk, and therefore the most that a client parses in one turn.
 const CHUNK_BYTES_MAX: usize = 64 << 10;
@@ -12,8 +8,9 @@ const CHUNK_BYTES_MAX: usize = 64 << 10;
 /// A queue of chunks, so that no operation copies or allocates in proportion to its length.
 #[derive(Default)]
 pub(super) struct Backlog {
-    chunks: VecDeque<Queued<Vec<u8>>>,
+    chunks: VecDeque<Vec<u8>>,
     len: usize,
+    capacity: usize,
 }
 
 impl Backlog {
@@ -27,11 +24,15 @@ impl Backlog {
         self.len == 0
     }
 
-    /// Appends bytes. Each chunk's capacity is part of `total` until the chunk is dropped.
-    pub fn push(&mut self, mut bytes: &[u8], total: &Arc<AtomicUsize>) {
+    #[inline]
+    pub fn capacity(&self) -> usize {
+        self.capacity
+    }
+
+    pub fn push(&mut self, mut bytes: &[u8]) {
         self.len += bytes.len();
         loop {
-            if let Some(Queued { content: last, .. }) = self.chunks.back_mut() {
+            if let Some(last) = self.chunks.back_mut() {
                 let (head, rest) = bytes.split_at(bytes.len().min(last.capacity() - last.len()));
                 last.extend_from_slice(head);
                 bytes = rest;
@@ -40,13 +41,15 @@ impl Backlog {
                 return;
             }
             let capacity = self.len.min(CHUNK_BYTES_MAX);
-            self.chunks.push_back(Queued::new(Vec::with_capacity(capacity), capacity, total));
+            self.chunks.push_back(Vec::with_capacity(capacity));
+            self.capacity += capacity;
         }
     }
 
-    pub fn pop(&mut self) -> Option<Queued<Vec<u8>>> {
+    pub fn pop(&mut self) -> Option<Vec<u8>> {
         let chunk = self.chunks.pop_front()?;
-        self.len -= chunk.content.len();
+        self.len -= chunk.len();
+        self.capacity -= chunk.capacity();
         if self.is_empty() {
             self.chunks = VecDeque::new();
         }
@@ -55,20 +58,19 @@ impl Backlog {
 }
 
 #[test]
-fn bytes_keep_their_order_and_are_counted_until_they_are_dropped() {
-    use std::sync::atomic::Ordering::Relaxed;
+fn bytes_keep_their_order_and_are_counted_until_they_are_popped() {
     let bytes: Vec<u8> = (0..300_000).map(|at| (at % 251) as u8).collect();
     for piece in [1, 1000, bytes.len()] {
-        let (mut backlog, total) = (Backlog::default(), Arc::default());
-        bytes.chunks(piece).for_each(|piece| backlog.push(piece, &total));
+        let mut backlog = Backlog::default();
+        bytes.chunks(piece).for_each(|piece| backlog.push(piece));
         assert_eq!(backlog.len(), bytes.len());
-        assert!((bytes.len()..bytes.len() + CHUNK_BYTES_MAX).contains(&total.load(Relaxed)));
+        assert!((bytes.len()..bytes.len() + CHUNK_BYTES_MAX).contains(&backlog.capacity()));
         let mut popped = Vec::new();
         while let Some(chunk) = backlog.pop() {
-            assert!(chunk.content.len() <= CHUNK_BYTES_MAX);
-            popped.extend_from_slice(&chunk.content);
+            assert!(chunk.len() <= CHUNK_BYTES_MAX);
+            popped.extend_from_slice(&chunk);
         }
         assert!(popped == bytes && backlog.is_empty());
-        assert_eq!(total.load(Relaxed), 0);
+        assert_eq!(backlog.capacity(), 0);
     }
 }

@@ -1,15 +1,10 @@
-//! Limits on client buffers: output backpressure, `client-output-buffer-limit` and
-//! `maxmemory-clients`. The periodic sweep that enforces them also closes idle clients.
-//!
-//! When the buffers of all clients together exceed `maxmemory-clients`, the clients with the
-//! largest buffers are disconnected, as in Redis. If it is not set, a limit applies only while the
-//! node is low on memory and would otherwise have to reject every client's writes.
+//! Limits on each client's output: backpressure and `client-output-buffer-limit`. The periodic
+//! sweep that enforces the soft limit also closes idle clients.
 
-use std::cmp::Reverse;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::config::OutputLimit;
-use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, CLIENTS_MEMORY_SHARE, SWEEP_MS};
+use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, SWEEP_MS};
 use crate::net::ring::Ring;
 use crate::node::stats::counts::{BufferSizes, NetCounts};
 use crate::numbers::Millis;
@@ -25,15 +20,13 @@ const FLUSH_TIMEOUT_MS: Millis = 30_000;
 pub(super) struct BufferLimits {
     /// No limit applies to a client with at most this much queued output.
     unchecked_output_bytes: usize,
-    /// The size of this role's client buffers at the last sweep.
-    swept_bytes: u64,
     /// When the next sweep is due, on the monotonic clock.
     next_sweep_ms: Millis,
 }
 
 impl BufferLimits {
     pub fn new(env: &Env) -> Self {
-        let mut limits = Self { unchecked_output_bytes: 0, swept_bytes: 0, next_sweep_ms: 0 };
+        let mut limits = Self { unchecked_output_bytes: 0, next_sweep_ms: 0 };
         limits.on_settings_changed(env);
         limits
     }
@@ -71,9 +64,7 @@ impl BufferLimits {
     ) {
         if env.now.monotonic_ms >= self.next_sweep_ms {
             self.next_sweep_ms = env.now.monotonic_ms + SWEEP_MS;
-            let sizes = sweep(ring, clients, env);
-            counts.set_buffers(sizes);
-            self.limit_total(ring, clients, sizes.total as u64, env);
+            counts.set_buffers(sweep(ring, clients, env));
         }
     }
 
@@ -81,36 +72,10 @@ impl BufferLimits {
         let hard = client.output_limit(&env.settings.client_output_buffer_limit).hard;
         if hard > 0 && queued as u64 > hard {
             self.close_at_hard_limit(ring, client, env);
-        } else if queued > CLIENT_OUTPUT_SOFT_BYTES {
-            if client.hold == Hold::None {
-                client.hold = Hold::OutputBackpressure;
-            }
-            if total_bytes_max(env).is_some() {
-                // This buffer may have pushed the total over its limit, so sweep in the next turn.
-                self.next_sweep_ms = 0;
-            }
+        } else if queued > CLIENT_OUTPUT_SOFT_BYTES && client.hold == Hold::None {
+            client.hold = Hold::OutputBackpressure;
         }
     }
-
-    /// Evicts clients if the node's total is over its limit. This role's clients use `own` bytes.
-    fn limit_total(&mut self, ring: &mut Ring, clients: &mut Clients, own: u64, env: &Env) {
-        let change = own.wrapping_sub(std::mem::replace(&mut self.swept_bytes, own));
-        let all = env.shared.clients.buffer_bytes.fetch_add(change, Relaxed).wrapping_add(change);
-        let Some(max) = total_bytes_max(env) else { return };
-        // If every role stays within an equal share, the total stays within the limit.
-        let share = max / env.mailboxes.nets.len() as u64;
-        let excess = all.saturating_sub(max).min(own.saturating_sub(share));
-        if excess > 0 {
-            evict(ring, clients, excess, env);
-        }
-    }
-}
-
-/// The current limit on the buffers of all clients of the node, if there is one.
-fn total_bytes_max(env: &Env) -> Option<u64> {
-    let is_low = || env.shared.raft.is_short_of_memory.load(Relaxed);
-    let share = || is_low().then(|| env.shared.memory.limit.bytes / CLIENTS_MEMORY_SHARE);
-    env.settings.maxmemory_clients.or_else(share)
 }
 
 /// Closes clients that have been idle or over their soft output limit for too long. Returns the
@@ -154,30 +119,5 @@ fn sweep(ring: &mut Ring, clients: &mut Clients, env: &Env) -> BufferSizes {
             ring.close(client.connection);
         }
     }
-    sizes
-}
-
-/// Closes the clients with the largest buffers until `excess` bytes are freed.
-#[cold]
-fn evict(ring: &mut Ring, clients: &mut Clients, excess: u64, env: &Env) {
-    let is_exempt = |client: &Client| client.session.no_evict || client.session.is_replica();
-    let size = |client: &Client| client.input_bytes() + ring.queued_bytes(client.connection);
-    let candidates = clients.iter_mut().filter(|client| !is_exempt(client));
-    let mut candidates: Vec<_> = candidates.map(|client| (size(client), client)).collect();
-    candidates.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
-    let mut freed = 0;
-    for (bytes, client) in candidates {
-        if freed >= excess || bytes == 0 {
-            break;
-        }
-        log::warn!(
-            "evicting client {} with {bytes} bytes of buffers: client buffers use too much memory \
-             in total (see maxmemory-clients)",
-            client.session.id
-        );
-        env.shared.clients.evicted.fetch_add(1, Relaxed);
-        client.discard_input();
-        ring.close(client.connection);
-        freed += bytes as u64;
-    }
+    BufferSizes { total: clients.bytes() + ring.metered_bytes(), ..sizes }
 }

@@ -1,5 +1,8 @@
 //! The client table, and the state of each connection in it.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
 use crate::config::{OutputLimit, OutputLimits};
 use crate::engine::batch::Caller;
 use crate::net::resp::{Authentication, ParseState};
@@ -7,6 +10,7 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::commands::Wait;
 use crate::node::session::Session;
 use crate::numbers::{Millis, Ticket};
+use crate::shared_bytes::SharedBytes;
 
 use super::attachments::PartialArgument;
 use super::backlog::Backlog;
@@ -16,16 +20,37 @@ use super::pipeline::PipelineWindow;
 use super::read_ahead::{Progress, Reading};
 use super::tracking::Tracker;
 
+/// The memory of an idle connection, including its entries in the tables of the ring and the roles.
+const CONNECTION_BYTES: usize = size_of::<Client>() + 1024;
+
 /// The clients of one net role, indexed by [`Connection::index`].
 ///
 /// To run a client's commands, the role takes the client out of the table and puts it back after.
 /// Lookups do not find it in between.
 #[derive(Default)]
-pub(super) struct Clients(Vec<Option<Box<Client>>>);
+pub(super) struct Clients {
+    table: Vec<Option<Box<Client>>>,
+    /// The memory of all clients, without their output in the ring.
+    bytes: Arc<AtomicUsize>,
+}
+
+/// A client's part of [`Clients::bytes`].
+pub(super) struct Counted {
+    bytes: usize,
+    total: Arc<AtomicUsize>,
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Relaxed);
+    }
+}
 
 pub(super) struct Client {
     pub connection: Connection,
     pub session: Session,
+    /// `None` once it has been [disconnected](Self::disconnect).
+    pub counted: Option<Counted>,
     /// Whether any bytes have arrived yet.
     pub has_sent: bool,
     /// It arrived when the node was at `maxclients`, and does not count towards that limit.
@@ -54,8 +79,8 @@ pub(super) struct Client {
     pub hold: Hold,
     /// Its most recent blocking command, if that was a LOCK.
     pub lock: Option<SubmittedLock>,
-    /// Whether it is included in INFO's `pubsub_clients`.
-    pub counts_as_subscriber: bool,
+    /// The size of its subscriptions, as included in the node's total.
+    pub subscription_bytes: usize,
     pub exec: Option<Box<PendingExec>>,
     pub deferred_pushes: Option<Box<DeferredPushes>>,
     /// When its queued output went above the soft limit, on the monotonic clock.
@@ -114,43 +139,53 @@ pub(super) enum Closing {
 }
 
 impl Clients {
-    pub fn insert(&mut self, client: Client) {
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
+    pub fn insert(&mut self, mut client: Client) {
+        client.counted = Some(Counted { bytes: 0, total: Arc::clone(&self.bytes) });
         let index = client.connection.index();
-        if self.0.len() <= index {
-            self.0.resize_with(index + 1, || None);
+        if self.table.len() <= index {
+            self.table.resize_with(index + 1, || None);
         }
         self.put_back(Box::new(client));
     }
 
     #[inline]
     pub fn get(&self, connection: Connection) -> Option<&Client> {
-        self.0.get(connection.index())?.as_deref().filter(|client| client.connection == connection)
+        self.table
+            .get(connection.index())?
+            .as_deref()
+            .filter(|client| client.connection == connection)
     }
 
     #[inline]
     pub fn get_mut(&mut self, connection: Connection) -> Option<&mut Client> {
-        let client = self.0.get_mut(connection.index())?.as_deref_mut()?;
+        let client = self.table.get_mut(connection.index())?.as_deref_mut()?;
         (client.connection == connection).then_some(client)
     }
 
     #[inline]
     pub fn take(&mut self, connection: Connection) -> Option<Box<Client>> {
-        let entry = self.0.get_mut(connection.index())?;
+        let entry = self.table.get_mut(connection.index())?;
         if entry.as_ref()?.connection == connection { entry.take() } else { None }
     }
 
     #[inline]
-    pub fn put_back(&mut self, client: Box<Client>) {
+    pub fn put_back(&mut self, mut client: Box<Client>) {
+        client.recount();
         let index = client.connection.index();
-        self.0[index] = Some(client);
+        self.table[index] = Some(client);
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Client> {
-        self.0.iter().filter_map(Option::as_deref)
+        self.table.iter().filter_map(Option::as_deref)
     }
 
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Client> {
-        self.0.iter_mut().filter_map(Option::as_deref_mut)
+        self.table.iter_mut().filter_map(Option::as_deref_mut)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -163,6 +198,7 @@ impl Client {
         Self {
             connection,
             session,
+            counted: None,
             has_sent: false,
             is_over_limit: false,
             is_own_thread: false,
@@ -179,7 +215,7 @@ impl Client {
             window: PipelineWindow::default(),
             hold: Hold::None,
             lock: None,
-            counts_as_subscriber: false,
+            subscription_bytes: 0,
             exec: None,
             deferred_pushes: None,
             over_soft_since_ms: None,
@@ -187,6 +223,31 @@ impl Client {
             closing: Closing::No,
             flush: Progress::default(),
         }
+    }
+
+    /// Counts its memory again. Putting it back into the table does that too.
+    #[inline]
+    pub fn recount(&mut self) {
+        let Some(counted) = &mut self.counted else { return };
+        let bytes = CONNECTION_BYTES
+            + self.session.held_bytes()
+            + self.input.capacity()
+            + self.partial_argument.as_ref().map_or(0, PartialArgument::capacity)
+            + self.parse.long_bytes()
+            + self.backlog.capacity()
+            + self.window.deferred_bytes()
+            + self.exec.as_ref().map_or(0, |exec| exec.bytes())
+            + self.deferred_pushes.as_ref().map_or(0, |it| it.bytes.capacity());
+        if bytes != counted.bytes {
+            counted.total.fetch_add(bytes.wrapping_sub(counted.bytes), Relaxed);
+            counted.bytes = bytes;
+        }
+    }
+
+    /// The memory that it holds beyond that of an idle connection.
+    pub fn size(&self, ring: &Ring) -> usize {
+        let counted = self.counted.as_ref().map_or(0, |it| it.bytes - CONNECTION_BYTES);
+        counted + ring.held_bytes(self.connection)
     }
 
     /// Whether the next command in its input may be parsed.
@@ -239,12 +300,22 @@ impl Client {
     pub fn push(&mut self, ring: &mut Ring, message: &[u8]) -> Option<usize> {
         let of_exec = self.exec.as_mut().map(|exec| &mut exec.deferred);
         if let Some(deferred) = of_exec.or(self.deferred_pushes.as_mut().map(|it| &mut it.bytes)) {
-            deferred.extend_from_slice(message);
+            ring.is_live(self.connection).then(|| deferred.extend_from_slice(message))?;
+            self.recount();
             return Some(self.queued_bytes(ring));
         }
         ring.output(self.connection)?.extend_from_slice(message);
         ring.flush(self.connection);
         Some(ring.queued_bytes(self.connection))
+    }
+
+    /// Like [`Self::push`], but copies the message only if it is deferred.
+    pub fn push_shared(&mut self, ring: &mut Ring, message: &SharedBytes) -> Option<usize> {
+        if self.exec.is_some() || self.deferred_pushes.is_some() {
+            return self.push(ring, message);
+        }
+        ring.send_shared(self.connection, message.clone());
+        ring.is_live(self.connection).then(|| ring.queued_bytes(self.connection))
     }
 
     /// The size of its unsent output, including deferred push messages.
@@ -266,6 +337,7 @@ impl Client {
     pub fn send_deferred_pushes(&mut self, ring: &mut Ring, answered: Ticket) {
         if let Some(deferred) = self.deferred_pushes.take_if(|it| it.ticket <= answered) {
             self.push(ring, &deferred.bytes);
+            self.recount();
         }
     }
 
@@ -285,8 +357,14 @@ impl Client {
         unparsed + self.parse.long_bytes() + self.window.deferred_bytes()
     }
 
-    /// Frees those requests. Precondition: the connection is being closed.
-    pub fn discard_input(&mut self) {
+    /// Closes the connection and frees its buffers. The rest goes when the ring reports the close.
+    pub fn disconnect(&mut self, ring: &mut Ring) {
+        ring.close(self.connection);
+        self.closing = Closing::AfterReplies;
+        self.counted = None;
+        self.session.transaction = None;
+        self.deferred_pushes = None;
+        self.exec.iter_mut().for_each(|exec| exec.deferred = Vec::new());
         self.input = Vec::new();
         self.partial_argument = None;
         self.backlog = Backlog::default();

@@ -182,6 +182,6 @@ fn push_entry(kind: LogKind, value: u64, argv: Vec<Vec<u8>>, session: Option<&Se
         value,
         words: argv,
         client: session.map_or("?:0".to_owned(), |session| session.shown(session.peer)),
-        client_name: session.map_or(Vec::new(), |session| session.name.clone()),
+        client_name: session.map_or(Vec::new(), |session| session.logged_name().to_vec()),
     });
 }

@@ -54,9 +54,17 @@ impl NetRole {
         if let Err(error) = socket::set_keepalive(&socket, env.settings.tcp_keepalive) {
             log::debug!("cannot set TCP keepalive; the client may have disconnected: {error}");
         }
+        let pools = env.shared.ledger.pools();
+        // A cgroup charges socket buffers too, so output waits here, where it is counted.
+        if let Some(bytes) = pools.socket_output().filter(|_| local != socket::UNIX_ADDRESS)
+            && let Err(error) = socket.set_tcp_notsent_lowat(bytes)
+        {
+            log::debug!("cannot limit the send buffer of a client: {error}");
+        }
         let gate = access::tls_gate(kind, local, env);
         let (is_plain, fd) = (gate.takes_plain, socket.as_raw_fd());
         let connection = ring.adopt_through(socket, gate);
+        ring.start_metering(connection, pools.encrypted_output());
         let mut session = Session::new(
             env.shared.net.client_ids.take(),
             peer,
@@ -67,7 +75,7 @@ impl NetRole {
         (session.face, session.fd) = (kind, fd);
         session.unix_path =
             (local == socket::UNIX_ADDRESS).then(|| env.settings.shared().get("unixsocket").into());
-        let is_over_limit = connected > env.settings.maxclients;
+        let is_over_limit = connected > env.settings.maxclients || self.pool.is_full();
         // A TLS client gets the error of protected mode after its handshake instead.
         let is_denied = is_plain && access::protected_mode_denies(&session, &self.users, env);
         if is_over_limit || is_denied {
@@ -123,6 +131,7 @@ impl NetRole {
             self.receive(ring, &mut client, bytes);
         }
         self.clients.put_back(client);
+        self.check_growth(ring);
     }
 
     /// The client has closed its side. It still gets the replies to everything it has sent, up to a

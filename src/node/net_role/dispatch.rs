@@ -11,9 +11,10 @@ use crate::engine::error::CommandError;
 use crate::net::resp::{Limits, Parsed, parse};
 use crate::net::ring::Ring;
 use crate::node::commands;
-use crate::node::session::{ListenerKind, ReplyMode, Transaction};
+use crate::node::session::{ListenerKind, ReplyMode, Subscriptions, Transaction};
 
 use super::clients::{Client, Hold};
+use super::pool::ADMITTED_BYTES_MIN;
 use super::{NetRole, access, admission, attachments, pipeline, proposals, pubsub};
 
 /// The outcome of [`NetRole::dispatch`].
@@ -50,6 +51,12 @@ impl NetRole {
                     }
                     let mut argv = SmallVec::new();
                     found.fill(rest, &mut argv);
+                    if taken >= ADMITTED_BYTES_MIN
+                        && !self.admit_request(ring, client, &argv, taken)
+                    {
+                        consumed = input.len();
+                        break;
+                    }
                     let has_attachments = client.parse.has_long();
                     let dispatched = match has_attachments {
                         true => self.dispatch_with_attachments(ring, client, &argv, taken),
@@ -82,6 +89,24 @@ impl NetRole {
         found.drop_long();
         self.scratch_argv = found;
         consumed
+    }
+
+    /// Makes room for the copies of a large request: in the batch, and in its archive.
+    #[cold]
+    fn admit_request(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        argv: &[&[u8]],
+        bytes: usize,
+    ) -> bool {
+        // Each argument may become a subscription or a tracked prefix.
+        let is_indexed = lookup(argv[0]).is_some_and(|id| match spec(id).handler {
+            Handler::Node(it) => it == NodeCommand::Client || commands::is_subscription(it),
+            _ => false,
+        });
+        let indexed = argv.iter().filter(|_| is_indexed).map(|name| Subscriptions::bytes_of(name));
+        self.admit_bytes(ring, client, 2 * bytes + indexed.sum::<usize>())
     }
 
     /// Precondition: `argv` is not empty.

@@ -13,9 +13,9 @@ use crate::limits::CLIENT_INPUT_KEPT_BYTES;
 use crate::net::ring::{AHEAD_BYTES_MAX, Ring};
 
 use super::NetRole;
-use super::attachments::{self, CRLF_BYTES};
+use super::attachments::CRLF_BYTES;
 use super::clients::{Client, Hold};
-use super::read_ahead::{self, Limit};
+use super::read_ahead;
 
 /// The rest of an argument of at least this length is received directly.
 const DIRECT_ARGUMENT_BYTES_MIN: usize = 4 << 10;
@@ -37,7 +37,7 @@ impl NetRole {
         if client.may_parse()
             && let Some(chunk) = client.backlog.pop()
         {
-            self.consume(ring, client, &chunk.content);
+            self.consume(ring, client, &chunk);
             self.read_ahead.on_consumed(ring, client, &self.env);
             if client.may_parse() && !client.backlog.is_empty() {
                 client.hold = Hold::Yielded;
@@ -61,6 +61,7 @@ impl NetRole {
             if self.attachments.receive(client, bytes, &self.env) {
                 self.parse_input(ring, client);
             }
+            self.on_argument_filled(ring, client, bytes.len());
         } else if client.input.is_empty() {
             bytes = &bytes[self.parse(ring, client, bytes)..];
             if bytes.is_empty() {
@@ -68,18 +69,33 @@ impl NetRole {
             }
             client.input = std::mem::take(&mut self.spare_input);
             client.input.extend_from_slice(bytes);
-        } else {
+        } else if self.reserve_input(ring, client, bytes.len()) {
             client.input.extend_from_slice(bytes);
             self.parse_input(ring, client);
         }
-        attachments::reserve_for_partial_argument(client, &self.env);
+        self.reserve_for_partial_argument(ring, client);
         self.check_request_size(ring, client);
     }
 
+    /// Makes room for `bytes` more input. Returns false if the client was disconnected instead.
+    pub(super) fn reserve_input(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        bytes: usize,
+    ) -> bool {
+        let (needed, capacity) = (client.input.len() + bytes, client.input.capacity());
+        let fits = needed <= capacity || self.admit_bytes(ring, client, needed.max(2 * capacity));
+        if fits {
+            client.input.reserve(bytes);
+        }
+        fits
+    }
+
     fn check_request_size(&self, ring: &mut Ring, client: &mut Client) {
-        let bytes = client.input.len() + client.parse.long_bytes();
-        if bytes > self.env.settings.client_query_buffer_limit {
-            read_ahead::disconnect(ring, client, Limit::Client, &self.env);
+        let bytes = client.input.len() + client.parse.long_bytes() + client.session.queued_bytes();
+        if bytes > self.env.settings.client_query_buffer_limit && ring.is_live(client.connection) {
+            read_ahead::disconnect(ring, client, &self.env);
         }
     }
 
@@ -101,6 +117,8 @@ impl NetRole {
             if client.partial_argument.is_none() {
                 self.parse_input(ring, client);
                 self.check_request_size(ring, client);
+            } else {
+                self.on_argument_filled(ring, client, received);
             }
         }
     }
@@ -114,6 +132,9 @@ impl NetRole {
         let consumed = self.parse(ring, client, &input);
         input.drain(..consumed);
         if !input.is_empty() {
+            if consumed > CLIENT_INPUT_KEPT_BYTES {
+                input.shrink_to(2 * input.len());
+            }
             client.input = input;
         } else if (self.spare_input.capacity()..=CLIENT_INPUT_KEPT_BYTES)
             .contains(&input.capacity())

@@ -14,7 +14,8 @@
 //!
 //! `pubsub`, `tracking`, `replicas`, `sentinel` and `pipeline` keep their state in each client.
 //! `proposals` adds the node's own commands to a pass. `surveys` and `node_messages` reach the
-//! clients of other net roles and nodes.
+//! clients of other net roles and nodes. `pool` bounds the memory of all clients together, and
+//! `fan_out` stores the output for many of them once.
 //!
 //! The role stops parsing a client while it waits for another role, while it has too many unread
 //! replies (output backpressure), while too many bytes are uncommitted (proposal backpressure), and
@@ -36,6 +37,7 @@ mod connections;
 mod dispatch;
 mod drain;
 mod env;
+mod fan_out;
 mod input;
 mod local_commands;
 mod migrations;
@@ -48,6 +50,7 @@ mod pattern_deletes;
 mod pause;
 mod pending_exec;
 mod pipeline;
+mod pool;
 mod proposals;
 mod pubsub;
 mod read_ahead;
@@ -94,6 +97,7 @@ use outage::Outage;
 use pass::Pass;
 use pattern_deletes::PatternDeletes;
 use pause::ClientPause;
+use pool::ClientsPool;
 use read_ahead::ReadAhead;
 use reserve::Reserve;
 use sharding::Sharding;
@@ -111,6 +115,7 @@ pub struct NetRole {
     reserve: Reserve,
     http_guard: HttpGuard,
     buffers: BufferLimits,
+    pool: ClientsPool,
     read_ahead: ReadAhead,
     outage: Outage,
     attachments: Attachments,
@@ -161,6 +166,7 @@ impl NetRole {
             reserve: Reserve::default(),
             http_guard: HttpGuard::default(),
             buffers: BufferLimits::new(&env),
+            pool: ClientsPool::new(&env),
             read_ahead: ReadAhead::default(),
             outage: Outage::default(),
             attachments: Attachments::default(),
@@ -168,7 +174,7 @@ impl NetRole {
             pause: ClientPause::default(),
             sharding: Sharding::default(),
             throttle: Throttle::default(),
-            monitor: Monitor::default(),
+            monitor: Monitor::new(&env),
             stats: CommandStats::new(&env),
             surveys: Surveys::default(),
             migrations: Migrations::default(),
@@ -207,6 +213,7 @@ impl NetRole {
         while let Ok(message) = self.inbox.try_recv() {
             worked = true;
             self.on_message(ring, message);
+            self.check_growth(ring);
         }
         if self.deletes.has_waiting() {
             self.propose_delete_steps(ring);
@@ -231,6 +238,7 @@ impl NetRole {
             self.drain.report_if_done(is_committed, &self.clients, &self.env);
         }
         self.outage.end_refusals(ring, &mut self.clients);
+        self.check_pool_if_due(ring);
         worked || !self.yielded.is_empty()
     }
 
@@ -256,10 +264,10 @@ impl NetRole {
             ToNet::Notable(notable) => self.stats.log_notable(notable, clients, env),
             ToNet::ScriptLines(lines) => self.monitor.record_script_lines(&lines),
             ToNet::ScriptDenials(denials) => self.users.log_script_denials(denials, clients, env),
-            ToNet::Monitored(lines) => monitor::deliver(ring, &lines.lines, clients, env),
+            ToNet::Monitored(it) => self.deliver_monitored(ring, &it.lines, |it| it.monitors),
             ToNet::Users(acl) => self.users.replace(ring, acl, clients, env),
             ToNet::Shard(shard) => self.on_shard_changed(ring, shard),
-            ToNet::Published(it) => pubsub::deliver(ring, &it.content, None, clients, pass, env),
+            ToNet::Published(it) => self.deliver_published(ring, &it.content, None),
             ToNet::Replica(connection, message) => {
                 replicas::feed(ring, connection, message, clients, env);
             }

@@ -8,11 +8,9 @@
 //! that the gap does not go unnoticed.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::command::{CommandSpec, Flags, resolve, spec};
-use crate::limits::{MONITOR_LEASE_MS, PUBLISHED_BYTES_MAX};
-use crate::net::ring::Ring;
+use crate::limits::MONITOR_LEASE_MS;
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::node_message::NodeMessage;
 use crate::node::runtime::survey::Survey;
@@ -20,7 +18,7 @@ use crate::node::session::{LocalWork, Session, Transaction};
 use crate::node::stats::monitor::write_line;
 use crate::numbers::{MemberId, Millis};
 
-use super::clients::{Client, Clients};
+use super::clients::Clients;
 use super::env::Env;
 use super::node_messages;
 use super::pass::Pass;
@@ -34,6 +32,8 @@ pub(super) struct Monitor {
     /// Lines recorded since the last broadcast.
     lines: Vec<u8>,
     has_lost_lines: bool,
+    /// The bound on those lines, and on the lines in flight.
+    bytes_max: usize,
     /// The members that want this role's lines, and until when.
     watchers: Vec<(MemberId, Millis)>,
     /// When to ask the other nodes again, if a client of this role may be monitoring them.
@@ -41,6 +41,14 @@ pub(super) struct Monitor {
 }
 
 impl Monitor {
+    pub fn new(env: &Env) -> Self {
+        Self { bytes_max: env.shared.ledger.pools().pushes(), ..Self::default() }
+    }
+
+    pub fn buffer(&mut self) -> &mut Vec<u8> {
+        &mut self.lines
+    }
+
     #[inline]
     pub fn refresh(&mut self, env: &Env) {
         self.is_active = env.shared.observed.monitoring.has_monitors();
@@ -138,7 +146,7 @@ impl Monitor {
         let monitoring = &env.shared.observed.monitoring;
         let lines: Arc<[u8]> = match monitoring.queued_bytes() {
             _ if has_lost_lines => Arc::from([]),
-            queued if queued + self.lines.len() > PUBLISHED_BYTES_MAX => Arc::from([]),
+            queued if queued + self.lines.len() > self.bytes_max => Arc::from([]),
             _ => Arc::from(&self.lines[..]),
         };
         self.lines.clear();
@@ -167,31 +175,13 @@ impl Monitor {
         let is_hidden = resolved.flags.intersects(Flags::SKIP_MONITOR.union(Flags::ADMIN));
         // Redis flags EVAL and FCALL as `skip_monitor`, but still shows them when they start.
         if !is_hidden || resolved.runs_script() {
-            write_line(argv, database, &session.peer, &mut self.lines);
+            // A byte that is not printable takes up to four.
+            let width = |byte: &u8| if (b' '..=b'~').contains(byte) { 1 } else { 4 };
+            let bytes: usize = argv.iter().copied().flatten().map(width).sum();
+            self.has_lost_lines |= self.lines.len() + bytes > self.bytes_max;
+            if !self.has_lost_lines {
+                write_line(argv, database, &session.peer, &mut self.lines);
+            }
         }
-    }
-}
-
-/// Sends this node's lines to the monitoring clients of this role.
-pub(super) fn deliver(ring: &mut Ring, lines: &[u8], clients: &mut Clients, env: &Env) {
-    let monitors = clients.iter_mut().filter(|client| client.session.monitors);
-    monitors.for_each(|client| deliver_to(ring, lines, client, env));
-}
-
-/// Sends another node's lines to the clients that monitor the whole cluster.
-pub(super) fn deliver_from_others(ring: &mut Ring, lines: &[u8], clients: &mut Clients, env: &Env) {
-    let monitors = clients.iter_mut().filter(|client| client.session.monitors_cluster);
-    monitors.for_each(|client| deliver_to(ring, lines, client, env));
-}
-
-fn deliver_to(ring: &mut Ring, lines: &[u8], client: &mut Client, env: &Env) {
-    let Some(queued) = client.push(ring, lines) else { return };
-    env.count_output(lines.len());
-    let limit = env.settings.client_output_buffer_limit.pubsub;
-    if lines.is_empty() || limit.hard > 0 && queued as u64 > limit.hard {
-        let id = client.session.id;
-        log::warn!("closing client {id}: it cannot keep up with the output of MONITOR");
-        env.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
-        ring.close(client.connection);
     }
 }

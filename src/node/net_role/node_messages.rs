@@ -14,7 +14,7 @@ use crate::numbers::MemberId;
 use super::env::Env;
 use super::pass::Pass;
 use super::proposals::command_id;
-use super::{NetRole, monitor, pubsub, surveys, tracking};
+use super::{NetRole, pubsub, surveys, tracking};
 
 /// Proposes a message for these members. Returns false if it is too large.
 pub(super) fn send(message: &NodeMessage, to: &[MemberId], pass: &mut Pass, env: &Env) -> bool {
@@ -68,7 +68,7 @@ impl NetRole {
                 tracking::on_redirect_broken(ring, connection, clients, env);
             }
             Some(NodeMessage::Monitored(lines)) => {
-                monitor::deliver_from_others(ring, &lines, clients, env);
+                self.deliver_monitored(ring, &lines, |it| it.monitors_cluster);
             }
             Some(NodeMessage::Invalidate { .. } | NodeMessage::RedirectBroken(_)) => {}
             None => log::debug!("ignoring an invalid RAFT.SEND from member {from}"),
@@ -79,7 +79,7 @@ impl NetRole {
     #[cold]
     pub(super) fn on_node_messages_missed(&mut self, ring: &mut Ring) {
         tracking::flush_targets(ring, &mut self.clients, &self.env);
-        monitor::deliver_from_others(ring, &[], &mut self.clients, &self.env);
+        self.deliver_monitored(ring, &[], |it| it.monitors_cluster);
     }
 
     /// Makes up for what this role could not get into the log.

@@ -23,7 +23,7 @@ use crate::level::Feature;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_WRITTEN_BYTES_MAX, SPARE_PASSES_MAX};
 use crate::net::ring::Connection;
 use crate::node::host::clock::nanoseconds;
-use crate::node::runtime::mailbox::{Pending, Source, ToApply, ToRaft, Wants};
+use crate::node::runtime::mailbox::{Pending, Source, Step, ToApply, ToRaft, Wants};
 use crate::numbers::Ticket;
 use crate::raft::types::Payload;
 
@@ -101,6 +101,32 @@ impl Pass {
     #[inline]
     pub fn unanswered_write_bytes(&self) -> u64 {
         self.written_bytes() - self.answered_write_bytes
+    }
+
+    /// The bytes of the reads and canned replies that are submitted but not answered.
+    pub fn unanswered_read_bytes(&self) -> usize {
+        self.in_flight_bytes - (self.submitted_write_bytes - self.answered_write_bytes) as usize
+    }
+
+    /// Frees the unused buffers that are larger than `bytes_max`. Returns the size of the others.
+    pub fn trim(&mut self, bytes_max: usize) -> usize {
+        let trim_batch = |batch: &mut Batch| {
+            if batch.capacity_bytes() > bytes_max {
+                batch.shrink_to_fit();
+            }
+            batch.capacity_bytes()
+        };
+        let mut bytes = trim_batch(&mut self.writes);
+        for pending in self.spare.iter_mut().chain([&mut self.pending, &mut self.independent]) {
+            bytes += trim_batch(&mut pending.reads) + pending.steps.capacity() * size_of::<Step>();
+            for buffer in [&mut pending.canned, &mut pending.replied] {
+                if buffer.capacity() > bytes_max {
+                    buffer.shrink_to_fit();
+                }
+                bytes += buffer.capacity();
+            }
+        }
+        bytes
     }
 
     /// Records that `bytes` of this pass are evictions, which must not hold up clients.
@@ -265,8 +291,8 @@ impl Pass {
         }
     }
 
-    pub fn add_subscription_changes(&mut self, changes: impl Iterator<Item = Change>) {
-        self.subscription_changes.extend(changes);
+    pub fn add_subscription_change(&mut self, change: Change) {
+        self.subscription_changes.push(change);
     }
 
     /// Sends the subscription changes to the apply role. It must get them before any later command

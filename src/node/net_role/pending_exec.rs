@@ -6,6 +6,7 @@ use crate::node::session::{LocalCommand, Transaction};
 pub(super) struct PendingExec {
     /// The local commands that have not run yet, in order.
     local: std::vec::IntoIter<LocalCommand>,
+    local_bytes: usize,
     /// The number of queued commands.
     total: u32,
     /// The position of the next command among them.
@@ -27,6 +28,7 @@ impl PendingExec {
         reply.array(total as usize);
         Self {
             local: transaction.asides.clone().into_iter(),
+            local_bytes: transaction.bytes() - transaction.commands.bytes(),
             total,
             position: 0,
             engine_replies: Vec::new(),
@@ -62,6 +64,14 @@ impl PendingExec {
     /// Adds the reply to the current local command.
     pub fn append(&mut self, reply: &[u8]) {
         self.reply.extend_from_slice(reply);
+    }
+
+    /// The memory that it takes.
+    pub fn bytes(&self) -> usize {
+        self.local_bytes
+            + self.engine_replies.capacity()
+            + self.reply.capacity()
+            + self.deferred.capacity()
     }
 
     pub fn reply_bytes(&self) -> usize {

@@ -145,6 +145,7 @@ pub(super) fn try_hold(
 /// Keeps the reads that the apply role has deferred, until the client has read its output.
 pub(super) fn defer(ring: &Ring, client: &mut Client, reads: Undone, pass: &mut Pass, env: &Env) {
     client.window.deferred = Some(Box::new(reads));
+    client.recount();
     // If CLIENT REPLY has dropped the replies, there is no output to wait for.
     if ring.queued_bytes(client.connection) == 0 {
         resubmit_deferred(client, pass, env);
@@ -156,6 +157,7 @@ pub(super) fn defer(ring: &Ring, client: &mut Client, reads: Undone, pass: &mut 
 pub(super) fn resubmit_deferred(client: &mut Client, pass: &mut Pass, env: &Env) {
     let Some(deferred) = client.window.deferred.take() else { return };
     let Undone { steps, reads, canned, .. } = *deferred;
+    client.recount();
     client.outstanding -= steps.len() as u32;
     client.window.deferrable_pass = pass.ticket();
     pass.pending.reads.append(&reads);

@@ -1,5 +1,5 @@
 //! Pub/Sub. Subscription changes go to the apply role, which matches published messages against
-//! them and sends the messages here for delivery.
+//! them and sends the messages here for delivery (`fan_out`).
 //!
 //! They also go through the log, to the subscriber directory. The client gets its confirmation
 //! after that, so that a PUBLISH on any node then counts it.
@@ -9,15 +9,15 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::command::{Handler, NodeCommand, spec};
-use crate::engine::pubsub::{Change, Message, Published, Question, Topic};
-use crate::engine::reply::{Protocol, Reply};
+use crate::engine::pubsub::{Change, Question, Topic};
 use crate::level::Feature;
 use crate::limits::DIRECTORY_NAME_BYTES_MAX;
-use crate::net::ring::{Connection, Ring};
+use crate::net::ring::Ring;
 use crate::node::commands;
-use crate::node::runtime::mailbox::{Segment, Source, ToApply};
+use crate::node::runtime::mailbox::{Source, ToApply};
 use crate::node::runtime::state::NodeState;
-use crate::numbers::{MemberId, Ticket};
+use crate::node::session::subscriptions::SubscriptionChange;
+use crate::numbers::MemberId;
 
 use super::clients::{Client, Clients};
 use super::env::Env;
@@ -32,23 +32,23 @@ pub(super) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -
     if changes.is_empty() {
         return false;
     }
-    let subscribes = !client.session.subscriptions.is_empty();
+    let bytes = client.session.subscriptions.bytes();
+    let before = std::mem::replace(&mut client.subscription_bytes, bytes);
+    env.shared.net.subscription_bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
+    client.recount();
     let subscribed = &env.shared.clients.subscribed;
-    match (std::mem::replace(&mut client.counts_as_subscriber, subscribes), subscribes) {
+    match (before > 0, bytes > 0) {
         (false, true) => subscribed.fetch_add(1, Relaxed),
         (true, false) => subscribed.fetch_sub(1, Relaxed),
         _ => 0,
     };
     let subscriber = env.subscriber(client.connection);
-    pass.add_subscription_changes(changes.iter().map(|change| Change {
-        subscriber,
-        topic: change.topic,
-        name: change.name.clone(),
-        subscribes: change.subscribes,
-    }));
     let is_reported = env.shared.level().has(Feature::ClusterClients);
-    for change in changes.iter().filter(|_| is_reported) {
-        report(change.subscribes, (change.topic, &change.name), pass, env);
+    for SubscriptionChange { topic, name, subscribes } in changes {
+        pass.add_subscription_change(Change { subscriber, topic, name: name.clone(), subscribes });
+        if is_reported {
+            report(subscribes, (topic, &name), pass, env);
+        }
     }
     is_reported
 }
@@ -121,69 +121,6 @@ pub(super) fn query(client: &Client, question: &Question, pass: &mut Pass, env: 
         protocol: client.session.protocol,
         question: question.clone(),
     });
-}
-
-/// Delivers messages. If a pass of this role has published them, `own` is its ticket and segments:
-/// as in Redis, the clients in it get their replies first.
-pub(super) fn deliver(
-    ring: &mut Ring,
-    published: &Published,
-    own: Option<(Ticket, &[Segment])>,
-    clients: &mut Clients,
-    pass: &mut Pass,
-    env: &Env,
-) {
-    if published.is_lost {
-        return close_subscribers(ring, clients, "published messages were dropped");
-    }
-    if let Some((ticket, segments)) = own {
-        for segment in segments {
-            let client = clients.get_mut(segment.connection);
-            let subscriber = client.filter(|client| !client.session.subscriptions.is_empty());
-            subscriber.into_iter().for_each(|client| client.defer_pushes(ticket));
-        }
-    }
-    // Each message is encoded at most once per protocol.
-    let mut encoded = [Reply::new(Protocol::Resp2), Reply::new(Protocol::Resp3)];
-    for message in published.messages() {
-        for reply in &mut encoded {
-            reply.buffer.clear();
-        }
-        for receiver in message.receivers {
-            if let Some(client) = clients.get_mut(Connection::from_bits(*receiver)) {
-                deliver_to(ring, client, &message, &mut encoded, pass, env);
-            }
-        }
-    }
-}
-
-fn deliver_to(
-    ring: &mut Ring,
-    client: &mut Client,
-    message: &Message<'_>,
-    encoded: &mut [Reply; 2],
-    pass: &mut Pass,
-    env: &Env,
-) {
-    // The client may have unsubscribed since the apply role sent this message.
-    if !client.session.subscriptions.has(message.topic, message.name()) {
-        return;
-    }
-    let reply = &mut encoded[usize::from(client.session.protocol == Protocol::Resp3)];
-    if reply.buffer.is_empty() {
-        message.write(reply);
-    }
-    let Some(queued) = client.push(ring, &reply.buffer) else { return };
-    env.count_output(reply.buffer.len());
-    let limit = env.settings.client_output_buffer_limit.pubsub;
-    if limit.hard > 0 && queued as u64 > limit.hard {
-        let id = client.session.id;
-        log::warn!("closing subscriber {id}: hard client-output-buffer-limit exceeded");
-        env.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
-        client.session.subscriptions.clear();
-        ring.close(client.connection);
-        collect_changes(client, pass, env);
-    }
 }
 
 /// Disconnects all subscribers. Missed messages cannot be resent, and a disconnect is the only way

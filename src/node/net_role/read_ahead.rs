@@ -6,19 +6,20 @@
 //! - If it hangs up, the rest of its input is read, which the socket's buffer bounds.
 //! - If its wait has no deadline, reading continues as far as memory allows. Above all, that is a
 //!   client that sends a whole pipeline before it reads any reply, and would otherwise deadlock.
-//! - If memory allows no more, the largest such client is disconnected.
+//! - If memory allows no more, it waits. Once it counts as deadlocked, reading continues anyway,
+//!   so that the `pool` disconnects the largest client.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::ceiling::reserve;
-use crate::limits::CLIENTS_MEMORY_SHARE;
+use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::numbers::Millis;
 
 use super::NetRole;
 use super::clients::{Client, Clients, Closing, Hold};
 use super::env::Env;
+use super::pool;
 
 const WINDOW_BYTES: usize = 16 << 10;
 
@@ -30,14 +31,13 @@ const STALL_MS: Millis = 100;
 /// After this long without progress, a client that has no room left counts as deadlocked.
 const DEADLOCK_MS: Millis = 2000;
 
-/// On a node that is nearly full, all backlogs together may take its memory divided by this.
-const TIGHT_MEMORY_SHARE: u64 = 64;
-
 /// How far a client's socket is read while the client is on hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reading {
     ToWindow,
     Stopped,
+    /// While the pool has room.
+    ToRoom,
     ToLimit,
     ToEnd,
 }
@@ -64,12 +64,12 @@ impl Progress {
 impl ReadAhead {
     /// Adds bytes to the backlog of a client on hold.
     pub fn add(&mut self, ring: &mut Ring, client: &mut Client, bytes: &[u8], env: &Env) {
-        client.backlog.push(bytes, &env.shared.net.backlog_bytes);
+        client.backlog.push(bytes);
         let is_full = match client.reading {
             Reading::ToWindow => client.backlog.len() >= WINDOW_BYTES,
-            Reading::ToLimit => {
+            Reading::ToRoom | Reading::ToLimit => {
                 ring.pace(client.connection);
-                reached_limit(client, env).is_some()
+                is_at_limit(client, env) || client.reading == Reading::ToRoom && !has_room(env)
             }
             Reading::Stopped | Reading::ToEnd => false,
         };
@@ -98,7 +98,7 @@ impl ReadAhead {
     fn check(&mut self, ring: &mut Ring, clients: &mut Clients, env: &Env) -> Vec<Connection> {
         let now_ms = env.now.monotonic_ms;
         self.next_check_ms = now_ms + CHECK_MS;
-        let (mut hung_up, mut stuck, mut lacks_memory) = (Vec::new(), Vec::new(), false);
+        let mut hung_up = Vec::new();
         self.watched.retain(|&connection, progress| {
             let client = clients.get_mut(connection).filter(|_| ring.is_live(connection));
             let Some(client) = client else { return false };
@@ -109,29 +109,19 @@ impl ReadAhead {
                 return true;
             }
             let is_stuck = ring.queued_bytes(connection) > 0 || client.session.is_blocked;
-            if stalled_ms < STALL_MS || !is_stuck && client.hold != Hold::Paused {
+            if !is_stopped || stalled_ms < STALL_MS || !is_stuck && client.hold != Hold::Paused {
                 return true;
             }
-            match reached_limit(client, env) {
-                _ if !is_stopped => {}
-                None => {
-                    ring.pace(connection);
-                    set_reading(ring, client, Reading::ToLimit, env);
-                }
-                Some(_) if !is_stuck || stalled_ms < DEADLOCK_MS => {}
-                Some(Limit::Client) => disconnect(ring, client, Limit::Client, env),
-                Some(Limit::Node) => lacks_memory = true,
+            let is_deadlocked = is_stuck && stalled_ms >= DEADLOCK_MS;
+            let reading = if is_deadlocked { Reading::ToLimit } else { Reading::ToRoom };
+            if !is_at_limit(client, env) && (is_deadlocked || has_room(env)) {
+                ring.pace(connection);
+                set_reading(ring, client, reading, env);
+            } else if is_deadlocked {
+                disconnect(ring, client, env);
             }
-            stuck.extend(is_stuck.then_some((client.backlog.len(), connection)));
             true
         });
-        if lacks_memory
-            && is_node_full(env)
-            && let Some((_, largest)) = stuck.into_iter().max_by_key(|(bytes, _)| *bytes)
-            && let Some(client) = clients.get_mut(largest)
-        {
-            disconnect(ring, client, Limit::Node, env);
-        }
         hung_up
     }
 }
@@ -163,53 +153,31 @@ fn set_reading(ring: &mut Ring, client: &mut Client, reading: Reading, env: &Env
     }
 }
 
-#[derive(Clone, Copy)]
-pub(super) enum Limit {
-    Client,
-    Node,
+fn is_at_limit(client: &Client, env: &Env) -> bool {
+    client.input_bytes() + client.session.queued_bytes() >= env.settings.client_query_buffer_limit
+        || !client.session.authenticated
 }
 
-fn reached_limit(client: &Client, env: &Env) -> Option<Limit> {
-    let is_over = client.input_bytes() >= env.settings.client_query_buffer_limit;
-    match is_over || !client.session.authenticated {
-        true => Some(Limit::Client),
-        false => is_node_full(env).then_some(Limit::Node),
-    }
+/// Backlogs stop short of the limit, so that the replies to other clients still fit.
+fn has_room(env: &Env) -> bool {
+    pool::has_room(CLIENT_OUTPUT_SOFT_BYTES, env)
 }
 
-/// Whether the backlogs of all clients have used up their memory. They stop growing before the node
-/// would have to refuse writes or evict keys for them.
-fn is_node_full(env: &Env) -> bool {
-    let (shared, settings) = (&*env.shared, &env.settings);
-    let limit = shared.memory.limit.bytes;
-    let is_tight = (shared.raft.memory_headroom.load(Relaxed) as u64) < reserve(limit) / 2 * 3;
-    let bytes_max = match is_tight || shared.raft.is_short_of_memory.load(Relaxed) {
-        true => limit / TIGHT_MEMORY_SHARE,
-        false => (limit / CLIENTS_MEMORY_SHARE).max(settings.client_query_buffer_limit as u64),
-    };
-    let bytes_max = bytes_max.min(settings.maxmemory_clients.unwrap_or(u64::MAX));
-    shared.net.backlog_bytes.load(Relaxed) as u64 >= bytes_max
-}
-
-/// Closes a client whose unprocessed input has reached a limit.
+/// Closes a client whose unprocessed input has reached its limit.
 #[cold]
-pub(super) fn disconnect(ring: &mut Ring, client: &mut Client, limit: Limit, env: &Env) {
-    let (session, counters) = (&client.session, &env.shared.clients);
-    let (cause, counter) = match limit {
-        Limit::Client if !session.authenticated => {
-            ("too much input before authentication", &counters.query_limit_closed)
-        }
-        Limit::Client => ("client-query-buffer-limit exceeded", &counters.query_limit_closed),
-        Limit::Node => ("no memory is left for pipelined requests", &counters.evicted),
+pub(super) fn disconnect(ring: &mut Ring, client: &mut Client, env: &Env) {
+    let session = &client.session;
+    let cause = match session.authenticated {
+        true => "client-query-buffer-limit exceeded",
+        false => "too much input before authentication",
     };
     log::warn!(
         "closing client {}: {cause}: {} has sent {} bytes that cannot run yet; send smaller \
-         requests or pipelines, or read the replies while sending",
+         requests, transactions or pipelines, or read the replies while sending",
         session.id,
         session.shown(session.peer),
-        client.input_bytes()
+        client.input_bytes() + session.queued_bytes()
     );
-    counter.fetch_add(1, Relaxed);
-    client.discard_input();
-    ring.close(client.connection);
+    env.shared.clients.query_limit_closed.fetch_add(1, Relaxed);
+    client.disconnect(ring);
 }

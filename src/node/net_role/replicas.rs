@@ -56,6 +56,7 @@ pub(super) fn feed(
     let Some(replica) = client.and_then(|it| it.session.replica.as_mut()) else { return };
     match message {
         ToReplica::Send(bytes) => {
+            ring.stop_metering(connection);
             replica.queued_bytes += bytes.len();
             env.count_output(bytes.len());
             if bytes.len() >= SHARED_LEN_MIN {

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::blocked::{Served, WaitEnd};
+use crate::engine::pools::Pool;
 use crate::engine::reply::Reply;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Wait};
@@ -12,7 +13,7 @@ use crate::numbers::Ticket;
 use super::cleanup::SubmittedLock;
 use super::clients::{Client, Closing, Hold};
 use super::reply_buffer::{self, ClientReplies, PassReplies};
-use super::{NetRole, blocked, command_stats, pipeline, pubsub, replicas, tracking};
+use super::{NetRole, blocked, command_stats, pipeline, replicas, tracking};
 
 impl NetRole {
     /// Builds a reply and [writes](Self::write) it.
@@ -57,8 +58,7 @@ impl NetRole {
             mut pending,
         } = replies;
         if let Some(published) = published {
-            let (Self { clients, pass, env, .. }, own) = (&mut *self, (pending.ticket, &*segments));
-            pubsub::deliver(ring, &published.content, Some(own), clients, pass, env);
+            self.deliver_published(ring, &published.content, Some((pending.ticket, &segments)));
             pending.defers_pushes = true;
         }
         command_stats::record_pass_latency(&pending, &self.env);
@@ -67,6 +67,10 @@ impl NetRole {
         self.env.count_output(bytes.len() + lent_bytes);
         let shared = reply_buffer::share_if_large(&mut bytes);
         let mut all = PassReplies::new(&bytes, shared.as_ref(), &lent);
+        if shared.as_ref().is_some_and(|it| !self.env.shared.ledger.admits(Pool::Clients, it.len()))
+        {
+            all.share_with_all();
+        }
         for segment in &segments {
             let replies = all.next(segment.len);
             if is_aborted
@@ -268,6 +272,7 @@ impl NetRole {
             self.resume(ring, &mut client);
         }
         self.clients.put_back(client);
+        self.check_growth(ring);
     }
 
     /// Runs the buffered commands of a client whose hold has ended.

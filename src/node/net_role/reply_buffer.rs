@@ -16,6 +16,8 @@ pub(super) struct PassReplies<'a> {
     lent: &'a [Lent],
     /// The same bytes, if they are worth sharing.
     shared: Option<&'a SharedBytes>,
+    /// A client with fewer bytes of replies gets a copy.
+    shared_len_min: usize,
     at: usize,
 }
 
@@ -36,7 +38,14 @@ pub(super) fn share_if_large(bytes: &mut Vec<u8>) -> Option<SharedBytes> {
 
 impl<'a> PassReplies<'a> {
     pub fn new(bytes: &'a [u8], shared: Option<&'a SharedBytes>, lent: &'a [Lent]) -> Self {
-        Self { bytes: shared.map_or(bytes, |shared| shared), lent, shared, at: 0 }
+        let bytes = shared.map_or(bytes, |shared| shared);
+        // A slice keeps the whole buffer alive, so only a client that uses most of it gets one.
+        Self { bytes, lent, shared, shared_len_min: bytes.len() / 2, at: 0 }
+    }
+
+    /// Call this if there is no memory for copies.
+    pub fn share_with_all(&mut self) {
+        self.shared_len_min = SHARED_LEN_MIN;
     }
 
     /// The replies in the next `len` bytes.
@@ -49,8 +58,7 @@ impl<'a> PassReplies<'a> {
             let count = self.lent.partition_point(|lent| lent.at < end);
             (lent, self.lent) = self.lent.split_at(count);
         }
-        // A slice keeps the whole buffer alive, so only a client that uses most of it gets one.
-        let shared = self.shared.filter(|shared| len >= shared.len() / 2);
+        let shared = self.shared.filter(|_| len >= self.shared_len_min);
         ClientReplies { bytes: &self.bytes[start..end], lent, start, shared }
     }
 }

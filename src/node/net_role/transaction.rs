@@ -22,7 +22,6 @@ use crate::engine::batch::Called;
 use crate::engine::command::{CommandId, CommandSpec, NodeCommand, SessionCommand, stat_slot};
 use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
-use crate::limits::PRE_REPLICATION_BYTES_MIN;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Outcome};
 use crate::node::memory::with_bounded_reply;
@@ -32,7 +31,7 @@ use crate::node::session::{self, LocalWork, Session, Transaction};
 use super::clients::{Client, Hold};
 use super::dispatch::Dispatched;
 use super::pending_exec::PendingExec;
-use super::{NetRole, attachments, pipeline, proposals, pubsub, tracking};
+use super::{NetRole, attachments, pipeline, proposals, pubsub, read_ahead, tracking};
 
 impl NetRole {
     /// Queues a command if its client is in a transaction. Returns whether it has been answered.
@@ -44,10 +43,14 @@ impl NetRole {
         spec: &'static CommandSpec,
         argv: &[&[u8]],
     ) -> bool {
-        let Some(transaction) = &mut client.session.transaction else { return false };
+        let Some(transaction) = &client.session.transaction else { return false };
         if session::is_never_queued(spec) {
             return false;
         }
+        let growth = transaction.commands.growth_bytes(argv);
+        self.admit_bytes(ring, client, growth);
+        // A client that was disconnected has no transaction.
+        let Some(transaction) = &mut client.session.transaction else { return true };
         // The queue uses memory, so Redis rejects any command here, even a read.
         let queued = if self.env.shared.apply.denies_growth.load(Ordering::Acquire) {
             Err(CommandError::OutOfMemory)
@@ -55,6 +58,9 @@ impl NetRole {
             transaction.queue(id, argv)
         };
         match queued {
+            Ok(()) if transaction.bytes() > self.env.settings.client_query_buffer_limit => {
+                read_ahead::disconnect(ring, client, &self.env);
+            }
             Ok(()) => self.reply(ring, client, |reply| reply.simple("QUEUED")),
             Err(error) => {
                 self.stats.counts().reject(stat_slot(id, argv.get(1)), &error.to_string());
@@ -148,15 +154,16 @@ impl NetRole {
             client.hold = Hold::Barrier;
             return Dispatched::NotYet;
         }
-        if let Some(queued) = queued
-            && (queued.writes || client.session.watches)
-            && queued.commands.attached_bytes() >= PRE_REPLICATION_BYTES_MIN
-            && !queued.aborted
-            && !std::mem::take(&mut client.is_pre_replicated)
-        {
-            let attached = queued.commands.attached().to_vec();
-            attachments::pre_replicate(client, attached, &self.env);
+        if attachments::pre_replicate_transaction(client, &self.env) {
             return Dispatched::NotYet;
+        }
+        let queued = client.session.transaction.as_deref();
+        // The commands are copied into the batch, and again into its archive.
+        let copied = queued
+            .filter(|it| !it.aborted)
+            .map_or(0, |it| it.bytes() - it.commands.attached_bytes());
+        if !self.admit_bytes(ring, client, 2 * copied) {
+            return Dispatched::Done;
         }
         let queued = client.session.transaction.take();
         let queued = *queued.expect("invariant: the caller found an open transaction");
@@ -281,6 +288,8 @@ impl NetRole {
                 }
                 Outcome::Replied | Outcome::ReplyAndClose | Outcome::Shutdown => {}
             }
+            self.check_growth_of(ring, client);
+            client.exec.take_if(|_| client.counted.is_none());
         }
     }
 }

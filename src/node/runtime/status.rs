@@ -3,8 +3,8 @@
 //!
 //! Each struct is aligned to a cache line, so that writers on different cores do not contend.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::client_ids::ClientIds;
 use super::defrag_status::DefragStatus;
@@ -182,8 +182,26 @@ pub struct NetStatus {
     pub client_ids: ClientIds,
     /// During shutdown: how many net roles have closed their clients and ended their sessions.
     pub drained_nets: AtomicUsize,
-    /// The memory taken by the input of all clients that are on hold.
-    pub(crate) backlog_bytes: Arc<AtomicUsize>,
+    /// The memory that the subscriptions of all clients take.
+    pub(crate) subscription_bytes: AtomicUsize,
+    eviction: Mutex<ClientEviction>,
+}
+
+/// How the net roles agree on which clients to disconnect for lack of memory.
+#[derive(Default)]
+pub(crate) struct ClientEviction {
+    /// Per net role: at least the size of its largest client.
+    pub largest: Vec<usize>,
+    /// What the clients pool could hold at a recent eviction. It may hold that much until the
+    /// memory is released, so that no further client is disconnected for the same shortage.
+    pub allowance: usize,
+    pub released_at_ms: u64,
+}
+
+impl ClientEviction {
+    pub fn lock(status: &NetStatus) -> MutexGuard<'_, Self> {
+        status.eviction.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl NetStatus {
@@ -191,7 +209,8 @@ impl NetStatus {
         Self {
             client_ids: ClientIds::new(boot),
             drained_nets: AtomicUsize::new(0),
-            backlog_bytes: Arc::default(),
+            subscription_bytes: AtomicUsize::new(0),
+            eviction: Mutex::default(),
         }
     }
 }
@@ -225,7 +244,7 @@ pub struct ClientCounters {
     pub output_bytes: AtomicU64,
     pub output_limit_closed: AtomicU64,
     pub query_limit_closed: AtomicU64,
-    /// Clients disconnected by `maxmemory-clients`.
+    /// Clients disconnected by `maxmemory-clients` or the clients pool.
     pub evicted: AtomicU64,
     /// The total bytes in client buffers, as last measured.
     pub buffer_bytes: AtomicU64,

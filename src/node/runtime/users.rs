@@ -15,6 +15,9 @@ use crate::config::acl_file::UserLines;
 /// Identical denials within this interval share one entry.
 const ENTRY_AGE_MAX_MS: Millis = 60_000;
 
+/// Longer names and client descriptions are truncated.
+const TEXT_BYTES_MAX: usize = 2048;
+
 /// The users of the configuration, and this node's log and counters of denials.
 #[derive(Default)]
 pub struct OwnUsers {
@@ -72,14 +75,18 @@ impl AclLog {
     /// entries.
     pub fn note(
         &self,
-        denied: Denied,
+        mut denied: Denied,
         count: u64,
-        client: Vec<u8>,
+        mut client: Vec<u8>,
         now_ms: Millis,
         len_max: usize,
     ) {
         if len_max == 0 {
             return;
+        }
+        for text in [&mut denied.object, &mut denied.user, &mut client] {
+            text.truncate(TEXT_BYTES_MAX);
+            text.shrink_to_fit();
         }
         let mut log = self.lock();
         let is_alike = |entry: &Entry| {

@@ -29,6 +29,8 @@ pub use subscriptions::Subscriptions;
 pub use tracking::Tracking;
 pub use transaction::{LocalCommand, LocalWork, Transaction, is_never_queued, may_write};
 
+const LOGGED_NAME_BYTES_MAX: usize = 256;
+
 /// The port that a client has connected to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenerKind {
@@ -189,6 +191,28 @@ impl Session {
     /// Formats the peer or local address as Redis does.
     pub fn shown(&self, end: SocketAddr) -> String {
         self.unix_path.as_ref().map_or_else(|| end.to_string(), |path| format!("{path}:0"))
+    }
+
+    /// The memory that the client's commands have added to the session.
+    #[inline]
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.name.len()
+            + self.library_name.len()
+            + self.library_version.len()
+            + self.watched.len() * 2 * size_of::<u64>()
+            + self.subscriptions.bytes()
+            + self.transaction.as_ref().map_or(0, |it| it.held_bytes())
+            + self.tracking.as_ref().map_or(0, |it| it.prefix_bytes)
+    }
+
+    /// The size of the commands queued since MULTI.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |it| it.bytes())
+    }
+
+    /// As much of the name as logs keep.
+    pub(crate) fn logged_name(&self) -> &[u8] {
+        &self.name[..self.name.len().min(LOGGED_NAME_BYTES_MAX)]
     }
 
     /// Records a WATCH.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{ListenerKind, Session};
+use crate::engine::heap::allocated;
 use crate::engine::pubsub::Topic;
 use crate::engine::reply::{Protocol, Reply};
 
@@ -14,6 +15,7 @@ pub struct Subscriptions {
     shards: BTreeSet<Vec<u8>>,
     /// Changes that have not been reported to the apply role yet, oldest first.
     changes: Vec<SubscriptionChange>,
+    bytes: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +26,16 @@ pub struct SubscriptionChange {
 }
 
 impl Subscriptions {
+    /// The memory that a subscription takes here and in the apply role's index.
+    pub(crate) fn bytes_of(name: &[u8]) -> usize {
+        2 * allocated(name.len()) + 340
+    }
+
+    #[inline]
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub fn is_empty(&self) -> bool {
         self.channels.is_empty() && self.patterns.is_empty() && self.shards.is_empty()
     }
@@ -89,6 +101,10 @@ impl Subscriptions {
     }
 
     pub(crate) fn note(&mut self, topic: Topic, name: Vec<u8>, subscribes: bool) {
+        match subscribes {
+            true => self.bytes += Self::bytes_of(&name),
+            false => self.bytes -= Self::bytes_of(&name),
+        }
         self.changes.push(SubscriptionChange { topic, name, subscribes });
     }
 

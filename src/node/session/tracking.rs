@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{Session, is_keyword};
+use crate::engine::heap::allocated;
 use crate::engine::pubsub::Subscriber;
 use crate::engine::reply::{Protocol, Reply};
 use crate::engine::tracking::Terms;
@@ -16,6 +17,8 @@ pub struct Tracking {
     pub(crate) is_noloop: bool,
     /// For [`Mode::Broadcast`]. The empty prefix matches all keys.
     pub(crate) prefixes: BTreeSet<Vec<u8>>,
+    /// The memory that they take here and in the apply role.
+    pub(crate) prefix_bytes: usize,
     /// The prefixes that have not been reported to the apply role yet.
     pub(crate) unreported: BTreeSet<Vec<u8>>,
     /// Whether the apply role already has the remaining prefixes.
@@ -50,6 +53,10 @@ pub(crate) struct Redirect {
 }
 
 impl Tracking {
+    pub(crate) fn bytes_of(prefix: &[u8]) -> usize {
+        3 * allocated(prefix.len()) + 390
+    }
+
     /// Whether the keys that the next command reads are tracked.
     pub fn remembers(&self) -> bool {
         match self.mode {

@@ -115,6 +115,14 @@ impl Transaction {
         self.commands.bytes() + self.local_bytes
     }
 
+    /// The memory that it takes.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let lists = (self.asides.capacity() - self.asides.len()) * size_of::<LocalCommand>()
+            + self.config_places.capacity() * 4;
+        let commands = self.commands.capacity_bytes() + self.commands.attached_bytes();
+        size_of::<Self>() + lists + commands + self.local_bytes
+    }
+
     /// The number of queued commands.
     pub fn queued_count(&self) -> usize {
         self.count as usize + self.asides.len()
@@ -166,10 +174,11 @@ impl Transaction {
                     self.database = selected(argv[1], self.databases).unwrap_or(self.database);
                 }
                 let place = self.queued_count() as u32;
+                self.local_bytes +=
+                    bytes + size_of::<LocalCommand>() + argv.len() * size_of::<Vec<u8>>();
                 let argv = argv.iter().map(|argument| argument.to_vec()).collect();
                 self.asides
                     .push(LocalCommand { place, work: LocalWork::Run { command, words: argv } });
-                self.local_bytes += bytes;
             }
             _ => {
                 let is_checked = spec.runs_script() && !self.user.is_unrestricted();

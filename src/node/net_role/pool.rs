@@ -1,0 +1,294 @@
+//! Keeps the memory of all clients within the clients pool and `maxmemory-clients`.
+//!
+//! The client table counts what each client holds, and the ring counts their output, both as it
+//! changes. The sum is charged and checked whenever it has grown by [`STEP_BYTES`], and a large
+//! allocation is [admitted](NetRole::admit_bytes) first. If there is too much:
+//!
+//! 1. Buffers that are kept for reuse are freed.
+//! 2. The largest clients are disconnected. Each net role publishes the size of its largest, and
+//!    leaves this step to a role that has a larger one.
+//! 3. If only small clients are left, new connections are treated as beyond `maxclients`.
+//!
+//! CLIENT NO-EVICT exempts a client from `maxmemory-clients`, but not from the pool. The output of
+//! Redis replicas belongs to the replication pool.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::engine::pools::Pool;
+use crate::limits::BATCH_BYTES_MAX;
+use crate::net::resp::Arguments;
+use crate::net::ring::Ring;
+use crate::node::memory::{Charge, gauge};
+use crate::node::runtime::status::ClientEviction;
+use crate::numbers::Millis;
+
+use super::NetRole;
+use super::clients::Client;
+use super::env::Env;
+
+/// How much a role's clients may grow between two checks.
+const STEP_BYTES: usize = 64 << 10;
+
+/// Smaller allocations are counted afterwards.
+pub(super) const ADMITTED_BYTES_MIN: usize = 256 << 10;
+
+/// The time between checks without growth, which notice that other pools need their memory back.
+const CHECK_MS: Millis = 10;
+
+/// Clients up to this size are disconnected only if together they take half of the limit.
+const SMALL_CLIENT_BYTES: usize = 64 << 10;
+
+/// How long the memory of a disconnected client may take to return to the system.
+const RELEASE_MS: Millis = 250;
+
+/// A larger buffer is not kept for reuse.
+const REUSED_BYTES_MAX: usize = 3 * BATCH_BYTES_MAX;
+
+/// One net role's part of the pool.
+pub(super) struct ClientsPool {
+    charge: Charge,
+    /// The part of the charge that clients hold, which counts towards `maxmemory-clients`.
+    client_bytes: usize,
+    /// The part that is buffers for reuse.
+    reused_bytes: usize,
+    /// Bytes of large arguments received since the resident size was measured for them.
+    filled_bytes: u64,
+    next_check_ms: Millis,
+    /// The pool has an excess, and no client is worth disconnecting.
+    is_full: bool,
+}
+
+impl ClientsPool {
+    pub fn new(env: &Env) -> Self {
+        ClientEviction::lock(&env.shared.net).largest.resize(env.mailboxes.nets.len(), 0);
+        let charge = env.shared.ledger.charge(Pool::Clients);
+        Self {
+            charge,
+            client_bytes: 0,
+            reused_bytes: 0,
+            filled_bytes: 0,
+            next_check_ms: 0,
+            is_full: false,
+        }
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.is_full
+    }
+}
+
+/// Whether clients may take `bytes` more without any being disconnected.
+pub(super) fn has_room(bytes: usize, env: &Env) -> bool {
+    !exceeds_setting(bytes, env) && env.shared.ledger.admits(Pool::Clients, bytes)
+}
+
+fn exceeds_setting(added: usize, env: &Env) -> bool {
+    let total = || env.shared.clients.buffer_bytes.load(Relaxed) + added as u64;
+    env.settings.maxmemory_clients.is_some_and(|max| total() > max)
+}
+
+/// If the pool is too full for `added` more bytes, the most that it may hold.
+fn exceeded_allowance(added: usize, env: &Env) -> Option<usize> {
+    let ledger = &env.shared.ledger;
+    if added > 0 && ledger.admits(Pool::Clients, added) {
+        return None;
+    }
+    let (excess, used) = (ledger.excess(Pool::Clients), ledger.used(Pool::Clients));
+    if excess + added == 0 {
+        return None;
+    }
+    let mut allowance = used.saturating_sub(excess) + ledger.room(Pool::Clients);
+    let eviction = ClientEviction::lock(&env.shared.net);
+    if env.now.monotonic_ms < eviction.released_at_ms {
+        allowance = allowance.max(eviction.allowance);
+    }
+    (used + added > allowance).then_some(allowance)
+}
+
+/// Publishes the size of this role's largest client. Returns whether another role has a clearly
+/// larger one.
+fn publish_largest(bytes: usize, env: &Env) -> bool {
+    let largest = &mut ClientEviction::lock(&env.shared.net).largest;
+    largest[usize::from(env.stream)] = bytes;
+    largest.iter().any(|other| *other > bytes + bytes / 8)
+}
+
+impl NetRole {
+    /// Call this after anything that may have added to a client's memory.
+    #[inline]
+    pub(super) fn check_growth(&mut self, ring: &mut Ring) {
+        if self.has_grown(ring) {
+            self.make_room(ring, None, 0);
+        }
+    }
+
+    /// Like [`Self::check_growth`], while a client is out of the table.
+    pub(super) fn check_growth_of(&mut self, ring: &mut Ring, client: &mut Client) {
+        client.recount();
+        if self.has_grown(ring) {
+            self.make_room(ring, Some(client), 0);
+        }
+    }
+
+    #[inline]
+    fn has_grown(&self, ring: &Ring) -> bool {
+        self.clients.bytes() + ring.metered_bytes() > self.pool.client_bytes + STEP_BYTES
+    }
+
+    /// The buffer of a large argument becomes resident as it fills, unseen by the allocator.
+    pub(super) fn on_argument_filled(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        bytes: usize,
+    ) {
+        self.pool.filled_bytes += bytes as u64;
+        if self.pool.filled_bytes >= self.env.shared.ledger.pools().step() {
+            self.pool.filled_bytes = 0;
+            gauge::measure();
+            client.recount();
+            self.make_room(ring, Some(client), 0);
+        }
+    }
+
+    #[inline]
+    pub(super) fn check_pool_if_due(&mut self, ring: &mut Ring) {
+        if self.env.now.monotonic_ms >= self.pool.next_check_ms {
+            self.pool.next_check_ms = self.env.now.monotonic_ms + CHECK_MS;
+            self.trim_reused(ring, REUSED_BYTES_MAX);
+            self.make_room(ring, None, 0);
+        }
+    }
+
+    /// Makes room for `bytes` that are about to be allocated for a client that is out of the table.
+    /// Returns false if that client has been disconnected instead.
+    #[inline]
+    pub(super) fn admit_bytes(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        bytes: usize,
+    ) -> bool {
+        bytes < ADMITTED_BYTES_MIN || {
+            client.recount();
+            self.make_room(ring, Some(client), bytes);
+            ring.is_live(client.connection)
+        }
+    }
+
+    #[cold]
+    fn make_room(&mut self, ring: &mut Ring, asking: Option<&mut Client>, added: usize) {
+        self.update_charge(ring);
+        let mut allowance = exceeded_allowance(added, &self.env);
+        if allowance.is_some() {
+            ring.drop_spares();
+            self.trim_reused(ring, 0);
+            // The gauge takes the unused capacity of new buffers for resident memory.
+            gauge::measure();
+            self.update_charge(ring);
+            allowance = exceeded_allowance(added, &self.env);
+        }
+        if allowance.is_some() || exceeds_setting(0, &self.env) {
+            self.evict_largest(ring, asking, added, allowance);
+        } else {
+            self.pool.is_full = false;
+            // The sum stands in for the largest client, which would take a scan to find.
+            publish_largest(self.pool.client_bytes, &self.env);
+        }
+    }
+
+    fn update_charge(&mut self, ring: &Ring) {
+        let bytes = self.clients.bytes() + ring.metered_bytes();
+        let before = std::mem::replace(&mut self.pool.client_bytes, bytes);
+        let change = (bytes as u64).wrapping_sub(before as u64);
+        self.env.shared.clients.buffer_bytes.fetch_add(change, Relaxed);
+        self.pool.charge.set(bytes + self.pool.reused_bytes + self.pass.unanswered_read_bytes());
+    }
+
+    /// Frees the reused buffers that are larger than `bytes_max`, and measures the rest.
+    fn trim_reused(&mut self, ring: &Ring, bytes_max: usize) {
+        if self.scratch_argv.capacity_bytes() > bytes_max {
+            self.scratch_argv = Arguments::default();
+        }
+        self.scratch_reply.buffer.clear();
+        let mut bytes = ring.spare_bytes() + self.scratch_argv.capacity_bytes();
+        for buffer in [&mut self.scratch_reply.buffer, &mut self.spare_input, self.monitor.buffer()]
+        {
+            if buffer.capacity() > bytes_max {
+                buffer.shrink_to_fit();
+            }
+            bytes += buffer.capacity();
+        }
+        self.pool.reused_bytes = bytes + self.pass.trim(bytes_max);
+    }
+
+    /// Disconnects clients until `maxmemory-clients` holds, and the pool is within `allowance` even
+    /// after `asking` has allocated `added` bytes.
+    fn evict_largest(
+        &mut self,
+        ring: &mut Ring,
+        mut asking: Option<&mut Client>,
+        mut added: usize,
+        allowance: Option<usize>,
+    ) {
+        let all = self.clients.iter().map(|it| (it, 0)).chain(asking.as_deref().zip(Some(added)));
+        let mut candidates: Vec<_> = all
+            .filter(|(it, _)| !it.is_own_thread && !it.session.is_replica())
+            .map(|(it, added)| (it.size(ring) + added, it.connection, it.session.no_evict))
+            .filter(|(bytes, ..)| *bytes > 0)
+            .collect();
+        candidates.sort_unstable_by_key(|(bytes, ..)| *bytes);
+        let mut sum: usize = candidates.iter().map(|(bytes, ..)| bytes).sum();
+        let pools = self.env.shared.ledger.pools();
+        let limit = self.env.settings.maxmemory_clients.unwrap_or(u64::MAX);
+        let share = limit.min(pools.size(Pool::Clients)) as usize / self.env.mailboxes.nets.len();
+        loop {
+            let env = &self.env;
+            let allowance =
+                allowance.filter(|it| env.shared.ledger.used(Pool::Clients) + added > *it);
+            let largest = candidates.pop_if(|it| it.0 > SMALL_CLIENT_BYTES || sum > share / 2);
+            let has_larger = publish_largest(largest.map_or(0, |it| it.0), env);
+            self.pool.is_full = allowance.is_some() && largest.is_none() && !has_larger;
+            let Some((bytes, connection, no_evict)) = largest else { return };
+            let can_wait = gauge::in_use() + added as u64 <= pools.shed_above();
+            if has_larger && can_wait || allowance.is_none() && !exceeds_setting(0, env) {
+                return;
+            }
+            sum -= bytes;
+            let asker = asking.take_if(|it| it.connection == connection).inspect(|_| added = 0);
+            if let Some(client) = asker.or(self.clients.get_mut(connection))
+                && (allowance.is_some() || !no_evict)
+            {
+                evict(ring, client, bytes, allowance, env);
+                self.update_charge(ring);
+            }
+        }
+    }
+}
+
+fn evict(ring: &mut Ring, client: &mut Client, bytes: usize, allowance: Option<usize>, env: &Env) {
+    let mut cause = "maxmemory-clients is exceeded";
+    if let Some(allowance) = allowance {
+        cause = "no memory is left for clients (see mem_pool_clients in INFO memory)";
+        let (mut eviction, now_ms) = (ClientEviction::lock(&env.shared.net), env.now.monotonic_ms);
+        if now_ms >= eviction.released_at_ms {
+            (eviction.allowance, eviction.released_at_ms) = (allowance, now_ms + RELEASE_MS);
+        }
+    }
+    if ring.is_live(client.connection) {
+        let session = &client.session;
+        log::warn!(
+            "evicting client {} (addr={} name={}): {cause}, and it is the largest, needing {bytes} \
+             bytes (input {}, MULTI {}, output {}, subscriptions {})",
+            session.id,
+            session.shown(session.peer),
+            session.logged_name().escape_ascii(),
+            client.input_bytes(),
+            session.queued_bytes(),
+            client.queued_bytes(ring),
+            session.subscriptions.bytes(),
+        );
+        env.shared.clients.evicted.fetch_add(1, Relaxed);
+    }
+    client.disconnect(ring);
+}
