@@ -10,7 +10,7 @@ use crate::skip;
 use crate::wait::{self, LONG};
 
 /// The CPUs that a process or thread may run on, such as `0-3`.
-fn allowed(folder: &Path) -> Option<String> {
+pub fn allowed(folder: &Path) -> Option<String> {
     let status = fs::read_to_string(folder.join("status")).ok()?;
     let list = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"))?;
     Some(list.trim().to_owned())

@@ -339,6 +339,10 @@ impl Endpoint {
         ptr::from_ref(&gather.header)
     }
 
+    pub(super) fn on_send_failed(&mut self) {
+        self.sending = false;
+    }
+
     /// Handles a completed send by removing `sent` bytes from the front. Emptied buffers are passed
     /// to `spare`.
     pub(super) fn on_sent(

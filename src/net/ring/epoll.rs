@@ -385,7 +385,7 @@ fn send(ring: &mut Ring, index: u32, handle: &mut impl FnMut(&mut Ring, Event<'_
     match unsafe { calls::send(fd, &outgoing) } {
         Ok(sent) => ring.on_sent(index, sent, handle),
         Err(error) => {
-            endpoint.on_sent(0, drop);
+            endpoint.on_send_failed();
             match error.kind() {
                 // Epoll will report when the socket is writable again.
                 io::ErrorKind::WouldBlock => endpoint.epoll.is_writable = false,

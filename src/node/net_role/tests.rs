@@ -9,6 +9,7 @@ use crate::config::Settings;
 use crate::level::Level;
 use crate::limits::TICK_MS;
 use crate::net::ring::OwnedRing;
+use crate::node::memory::Ledger;
 use crate::node::runtime::mailbox::{Mailbox, Pending, ToApply, ToRaft};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::state::NodeState;
@@ -32,11 +33,16 @@ impl Fixture {
     }
 
     pub fn with(settings: Settings) -> Self {
+        Self::with_ledger(settings, Ledger::new(u64::MAX))
+    }
+
+    fn with_ledger(settings: Settings, ledger: Arc<Ledger>) -> Self {
         let (net, inbox) = flume::unbounded();
         let (raft, to_raft) = flume::unbounded();
         let (apply, to_apply) = flume::unbounded();
         let text = |text: &str| text.to_owned();
-        let shared = Shared::new(text("a"), 1, text("a:1"), text("a:2"), 1, text("folded"));
+        let mut shared = Shared::new(text("a"), 1, text("a:1"), text("a:2"), 1, text("folded"));
+        shared.ledger = ledger;
         shared.set_state(NodeState::Up);
         shared.apply.set_level(Level::HIGHEST);
         let mailboxes = Mailboxes {
@@ -115,6 +121,23 @@ fn a_large_argument_may_be_completed_while_its_client_is_on_hold() {
     assert_eq!(fixture.client().hold, Hold::Yielded, "other clients get their turn");
     while fixture.role.turn(&mut fixture.ring) {}
     assert_eq!((fixture.client().outstanding, fixture.client().input_bytes()), (2, 0));
+}
+
+#[test]
+fn a_pool_that_is_full_of_small_clients_keeps_them_and_refuses_new_ones() {
+    let ledger = Ledger::with_gauge(256 << 20, || 256 << 20);
+    let mut others = ledger.charge(crate::engine::pools::Pool::Clients);
+    let mut fixture = Fixture::with_ledger(Settings::default(), ledger);
+    fixture.receive(b"CLIENT SETNAME small\r\n");
+    for (monotonic_ms, bytes, is_refused) in [(100, 4 << 20, true), (200, 0, false)] {
+        others.set(bytes);
+        fixture.role.set_now(Now { monotonic_ms, ..Now::default() });
+        fixture.role.turn(&mut fixture.ring);
+        let (socket, _peer) = std::os::unix::net::UnixStream::pair().unwrap();
+        fixture.role.adopt(&mut fixture.ring, socket.into(), ListenerKind::Data);
+        assert_eq!(fixture.role.clients.iter().last().unwrap().is_over_limit, is_refused);
+        assert!(fixture.ring.is_live(fixture.connection));
+    }
 }
 
 #[test]

@@ -166,7 +166,7 @@ impl Uring {
             // The next pass retries a send that made no progress.
             ..=0 | libc::EINTR | libc::EAGAIN => ring.on_sent(index, sent, handle),
             errno => {
-                ring.endpoint(index).on_sent(0, drop);
+                ring.endpoint(index).on_send_failed();
                 ring.fail(index, io::Error::from_raw_os_error(errno));
             }
         }
