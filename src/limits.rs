@@ -277,13 +277,10 @@ const _: () = assert!(2 * SNAPSHOT_PIECE_BYTES <= SNAPSHOT_WINDOW_BYTES);
 /// less but for longer, and would accumulate more copy-on-write data.
 pub const SNAPSHOT_TIME_SHARE: u32 = 4;
 
-/// The fixed part of the copy-on-write limit: bytes of old values kept for a snapshot, in addition
-/// to [`SNAPSHOT_COW_SHARE`] and the largest such value. Above the limit, the snapshot is
-/// aborted and later retried with twice the limit. Including the window and in-flight chunks, a
-/// first attempt needs at most 15% of the data set plus 64 MiB, plus one copy of the largest value.
+/// The copy-on-write data that the startup check allows for. The replication pool sets the limit.
 pub const SNAPSHOT_COW_BYTES: usize = 32 << 20;
 
-/// The proportional part of the copy-on-write limit: the estimated snapshot size divided by this.
+/// Unused, and kept only because it was released.
 pub const SNAPSHOT_COW_SHARE: usize = 8;
 
 /// Maximum Redis replicas per node, each with its own backlog. Further replicas are refused.
@@ -778,7 +775,7 @@ pub use self::{
 /// log entry. The oldest are dropped, and so is whatever an entry publishes beyond it.
 pub const SHARD_BACKLOG_BYTES_MAX: usize = 32 << 20;
 
-/// On a small node, those messages take at most its memory divided by this.
+/// Unused, and kept only because it was released.
 pub const SHARD_BACKLOG_MEMORY_SHARE: u64 = 32;
 
 /// How long those messages are kept. It covers a failover of the sender or of the receiver.

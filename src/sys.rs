@@ -7,6 +7,7 @@ pub mod allocator;
 #[cfg(test)]
 pub(crate) mod counting;
 pub mod lua;
+pub(crate) mod page_limit;
 mod prefetch;
 mod streaming;
 mod threads;
@@ -232,12 +233,6 @@ pub fn fork(work: impl FnOnce()) -> io::Result<Forked> {
             unsafe { libc::_exit(i32::from(ended.is_err())) }
         }
         pid => Ok(Forked(pid)),
-    }
-}
-
-impl Forked {
-    pub fn pid(&self) -> libc::pid_t {
-        self.0
     }
 }
 

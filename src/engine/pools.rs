@@ -149,6 +149,48 @@ impl Pools {
     }
 }
 
+/// Bounds within the replication pool.
+impl Pools {
+    /// The unacknowledged entries for one peer. Its link holds them even after compaction.
+    pub fn peer_window(self) -> usize {
+        (self.size(Pool::Replication) as usize / 4).min(crate::limits::INFLIGHT_BYTES_MAX)
+    }
+
+    /// What a transfer may retain of old values, or of the log, under any pressure. It lets a node
+    /// that is almost full be copied while it takes few writes.
+    pub fn transfer_floor(self) -> usize {
+        self.size(Pool::Replication) as usize / 16
+    }
+
+    /// The output in flight to a Redis replica. It is small enough that a backup is not
+    /// disconnected for the size of its buffer.
+    pub fn replica_window(self) -> usize {
+        (self.size(Pool::Clients) as usize / 32).min(crate::limits::REPLICA_WINDOW_BYTES)
+    }
+
+    /// The attachments that may wait for their entry under any pressure. An entry needs all of its
+    /// attachments at once, so this exceeds what a client may send by default.
+    pub fn attachments_floor(self) -> usize {
+        self.limit as usize / 4
+    }
+
+    /// The published messages that are kept for other shards.
+    pub fn shard_backlog(self) -> usize {
+        (self.size(Pool::Replication) as usize / 3).min(crate::limits::SHARD_BACKLOG_BYTES_MAX)
+    }
+
+    /// Loading a snapshot or a file fails if the process uses more than this. It is as high as is
+    /// safe, so that the data of a full node fits into another of the same size.
+    pub fn load_below(self) -> u64 {
+        self.wait_above() - self.step()
+    }
+
+    /// A limit under which a process that uses `bytes` is not short of memory.
+    pub fn limit_for(bytes: u64) -> u64 {
+        bytes + 2 * Self::of(bytes).margin()
+    }
+}
+
 /// Thresholds for the memory that the whole process uses, in ascending order.
 impl Pools {
     /// Up to here, a pool may borrow what the others leave unused.

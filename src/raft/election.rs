@@ -60,6 +60,9 @@ impl Raft {
     /// Dissertation 4.2.2: a removed voter still campaigns until its removal is committed, because
     /// it may have the only log that can win. It does not count its own vote.
     fn may_campaign(&self) -> bool {
+        if !self.has_state() {
+            return false;
+        }
         self.possible_configurations().any(|configuration| configuration.is_voter(self.id))
     }
 

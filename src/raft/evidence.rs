@@ -93,7 +93,7 @@ impl Raft {
         if !self.is_quorum_lost() {
             return Err(Doubt::QuorumNotLost);
         }
-        if !self.possible_configurations().any(|it| it.is_voter(self.id)) {
+        if !self.possible_configurations().any(|it| it.is_voter(self.id)) || !self.has_state() {
             return Err(Doubt::NotVoter);
         }
         let said = |round: &[(MemberId, Witness)], id: MemberId| {
@@ -134,7 +134,7 @@ impl Raft {
             return Err(Objection::NotVoter);
         }
         let own = self.last_log_id();
-        if (own, id) > (last, self.id) {
+        if (own, id) > (last, self.id) && self.has_state() {
             return Err(Objection::LongerLog { last: own });
         }
         if !self.yielded_to.contains(&id) {

@@ -5,15 +5,21 @@
 //! of the commands that the snapshot covers. So batches are queued here, in arrival order, while a
 //! responsive voter lags too far. A voter that is unresponsive, disconnected or already receiving a
 //! snapshot does not block anything.
+//!
+//! The caller can also limit the rate of batches, while it cannot compact the log.
 
 use std::collections::VecDeque;
 
 use super::Raft;
 use super::progress::{Progress, ProgressState};
 use super::role::Role;
-use super::types::{EntryBody, Index, MemberId, Payload, Seq, Stream};
+use super::types::{ENTRY_HEADER_BYTES, EntryBody, Index, MemberId, Payload, Seq, Stream};
 
-/// A forwarded batch that is waiting to be appended.
+/// Credit and debt are limited to this many refills. The first bounds a burst, and the second how
+/// long a proposal queue waits for its turn.
+const REFILLS_MAX: isize = 32;
+
+/// A batch that is waiting to be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct HeldBatch {
     origin: MemberId,
@@ -29,9 +35,21 @@ pub(crate) struct Flow {
     /// Every responsive voter must have acknowledged the log up to this index.
     hold_below: Index,
     held: VecDeque<HeldBatch>,
+    /// Under a rate limit, the bytes that may still be appended.
+    credit: Option<isize>,
 }
 
 impl Flow {
+    fn has_credit(&self) -> bool {
+        self.credit.is_none_or(|bytes| bytes > 0)
+    }
+
+    fn spend(&mut self, payload: &Payload) {
+        if let Some(credit) = &mut self.credit {
+            *credit = credit.saturating_sub_unsigned(payload.weight() + ENTRY_HEADER_BYTES);
+        }
+    }
+
     /// Drops the held batches. Their origins resend them to the next leader.
     pub(crate) fn forget_held(&mut self) {
         self.held.clear();
@@ -44,6 +62,23 @@ impl Raft {
     pub fn hold_below(&mut self, index: Index) {
         self.dirty |= index < self.flow.hold_below;
         self.flow.hold_below = index;
+    }
+
+    /// Lets the leader append `refill` more bytes of batches, or any amount. Called at a fixed
+    /// interval, this limits their rate.
+    pub(crate) fn limit_rate(&mut self, refill: Option<usize>) {
+        self.flow.credit = refill.map(|bytes| {
+            let bytes = bytes.clamp(1, (isize::MAX / (2 * REFILLS_MAX)) as usize) as isize;
+            let most = bytes * REFILLS_MAX;
+            self.flow.credit.unwrap_or(most).clamp(-most, most) + bytes
+        });
+        self.dirty |= !self.flow.held.is_empty();
+    }
+
+    /// The size of this node's uncommitted batches, and of those that it holds for other members.
+    pub(crate) fn proposed_bytes(&self) -> usize {
+        let forwarded = self.flow.held.iter().filter(|batch| batch.origin != self.id);
+        self.origin.bytes() + forwarded.map(|batch| batch.payload.weight()).sum::<usize>()
     }
 
     /// Whether a responsive voter lags too far behind.
@@ -61,7 +96,7 @@ impl Raft {
         })
     }
 
-    /// Appends a forwarded batch, or holds it until the voters have caught up.
+    /// Appends a batch, or holds it until the voters have caught up and the rate limit allows it.
     ///
     /// Precondition: `seq` follows [`Self::last_taken`].
     pub(super) fn take_batch(
@@ -71,7 +106,8 @@ impl Raft {
         seq: Seq,
         payload: Payload,
     ) {
-        if self.flow.held.is_empty() && !self.is_held() {
+        if self.flow.held.is_empty() && self.flow.has_credit() && !self.is_held() {
+            self.flow.spend(&payload);
             self.append(EntryBody::Batch { origin, stream, seq, payload });
         } else {
             self.dirty = true;
@@ -91,7 +127,23 @@ impl Raft {
         if self.flow.held.is_empty() || !self.accepts_proposals() || self.is_held() {
             return;
         }
-        for HeldBatch { origin, stream, seq, payload } in std::mem::take(&mut self.flow.held) {
+        while !self.flow.held.is_empty() && self.flow.has_credit() {
+            self.release_round();
+        }
+    }
+
+    /// Under a rate limit, appends only one batch per proposal queue, so that no queue times out
+    /// behind another.
+    fn release_round(&mut self) {
+        let mut served = Vec::new();
+        for batch in std::mem::take(&mut self.flow.held) {
+            if served.contains(&(batch.origin, batch.stream)) {
+                self.flow.held.push_back(batch);
+                continue;
+            }
+            let HeldBatch { origin, stream, seq, payload } = batch;
+            served.extend(self.flow.credit.map(|_| (origin, stream)));
+            self.flow.spend(&payload);
             // A member that has since been removed has no watermarks left to deduplicate against.
             if self.configuration().member(origin).is_some() {
                 self.append(EntryBody::Batch { origin, stream, seq, payload });

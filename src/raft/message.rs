@@ -50,6 +50,9 @@ pub enum Body {
     /// The follower has no entry at `prev_index` with `prev_term`. It suggests retrying from
     /// `hint_index`: the largest index at or before `prev_index` whose term (`hint_term`) does not
     /// exceed `prev_term`.
+    ///
+    /// No log conflicts at index 0. With that `prev_index`, a later hint is a committed entry, and
+    /// the follower [needs a snapshot](super::Raft::discard_state) that covers it.
     AppendRejected {
         prev_index: Index,
         hint_index: Index,

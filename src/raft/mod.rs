@@ -191,6 +191,8 @@ pub struct Raft {
     commit_index: Index,
     /// Invariant: handed_out_index <= commit_index.
     handed_out_index: Index,
+    /// Set while the caller has no state: a committed entry that the log lacks.
+    discarded_for: Option<LogId>,
     /// The configuration in effect at the start of the log, followed by those in the log, oldest
     /// first. The last one is active. Invariant: not empty, and indexes increase.
     configurations: Vec<(Index, Arc<Configuration>)>,
@@ -285,6 +287,7 @@ impl Raft {
             log: Log::after_snapshot(Index::ZERO, Term(0), 0),
             commit_index: Index::ZERO,
             handed_out_index: Index::ZERO,
+            discarded_for: None,
             configurations: vec![(Index::ZERO, Arc::new(Configuration::default()))],
             watermarks_base: Watermarks::default(),
             watermarks: Watermarks::default(),

@@ -177,6 +177,10 @@ impl Origin {
         self.streams.iter().map(|stream| stream.queue.len()).sum()
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.streams.iter().flat_map(|stream| &stream.queue).map(Outstanding::bytes).sum()
+    }
+
     pub(crate) fn submit(
         &mut self,
         stream: Stream,

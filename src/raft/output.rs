@@ -96,7 +96,7 @@ impl Raft {
     }
 
     fn deliver_committed(&mut self) {
-        if self.handed_out_index == self.commit_index {
+        if self.handed_out_index == self.commit_index || !self.has_state() {
             return;
         }
         let (now, awake_ms) = (self.now.monotonic_ms, self.request_clock.awake_ms);

@@ -106,6 +106,10 @@ impl Raft {
         if !self.is_quorum_lost() {
             return Err(RecoverError::QuorumNotLost);
         }
+        // A member without state has nothing to recover, and can only wait for the others.
+        if !self.has_state() {
+            return Err(RecoverError::QuorumNotLost);
+        }
         if last != self.last_log_id() {
             return Err(RecoverError::WrongLastLogId { last: self.last_log_id() });
         }

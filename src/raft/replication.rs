@@ -122,6 +122,9 @@ impl Raft {
         if !self.is_well_formed(previous, &entries) {
             return;
         }
+        if let Some(lacked) = self.discarded_for {
+            return self.request_snapshot(from, prev_index, lacked, round);
+        }
         // Raft 5.3, the consistency check. Committed entries are in the log of every later leader
         // (5.4.3), so there is nothing to compare up to the commit index.
         if prev_index > self.commit_index && self.log.term_at(prev_index) != Some(prev_term) {
@@ -238,6 +241,9 @@ impl Raft {
         let Some(peer) = self.peer_mut(from) else { return };
         peer.heard(round, now);
         peer.rejected(prev_index, agree_index);
+        if prev_index == Index::ZERO && hint.0 > prev_index {
+            self.on_snapshot_request(from, hint);
+        }
     }
 
     /// Handles a batch forwarded by another member. Each sequence number is appended once and in
@@ -288,9 +294,8 @@ impl Raft {
         origin.pump(window_bytes, now, |stream, seq, payload| {
             if leader_id != self.id {
                 self.send(leader_id, Body::Forward { stream, seq, payload: payload.clone() });
-            } else if seq == self.watermarks.get(self.id, stream).next() {
-                let payload = payload.clone();
-                self.append(EntryBody::Batch { origin: self.id, stream, seq, payload });
+            } else if seq == self.last_taken(self.id, stream).next() {
+                self.take_batch(self.id, stream, seq, payload.clone());
             }
         });
         self.origin = origin;

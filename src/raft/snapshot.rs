@@ -7,8 +7,8 @@ use super::log::Log;
 use super::message::Body;
 use super::origin::{Watermark, Watermarks};
 use super::progress::ProgressState;
-use super::types::{Configuration, Index, MemberId, Millis, Term};
-use super::{NUMBER_MAX, Raft};
+use super::types::{Configuration, Index, MemberId, Millis, Round, Term};
+use super::{LogId, NUMBER_MAX, Raft};
 
 /// The Raft state as of entry `last_index`. It is sent along with the snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -85,12 +85,70 @@ impl Raft {
         self.watermarks_base = base;
         self.commit_index = last_index;
         self.handed_out_index = last_index;
+        self.discarded_for = None;
         self.out.configuration = Some(Arc::clone(self.configuration()));
         self.dirty = true;
         if let Some(leader_id) = self.leader_id() {
             self.send(leader_id, Body::SnapshotInstalled { last_index });
         }
         true
+    }
+
+    /// Asks whether the caller may free its state to make room for `incoming`, a snapshot that it
+    /// is receiving. If so, this member only votes until it has installed a snapshot, and the
+    /// caller must serve no reads.
+    ///
+    /// It may if the log lacks the snapshot's last entry. That entry is committed, so this member
+    /// could not have won an election anyway.
+    #[must_use]
+    pub fn discard_state(&mut self, incoming: &SnapshotState) -> bool {
+        let (index, term) = (incoming.last_index, incoming.last_term);
+        let is_behind = index > self.commit_index && self.log.term_at(index) != Some(term);
+        let is_following = self.leader_id().is_some_and(|leader| leader != self.id);
+        let may_discard = is_behind && is_following && self.has_state();
+        if may_discard {
+            self.discarded_for = Some(LogId { term, index });
+        }
+        may_discard
+    }
+
+    /// False from [`Self::discard_state`] until a snapshot is installed.
+    pub fn has_state(&self) -> bool {
+        self.discarded_for.is_none()
+    }
+
+    /// Answers an append request while this member has no state to apply entries to.
+    pub(super) fn request_snapshot(
+        &mut self,
+        to: MemberId,
+        at: Index,
+        lacked: LogId,
+        round: Round,
+    ) {
+        let rejection = |prev_index, hint: LogId| Body::AppendRejected {
+            prev_index,
+            hint_index: hint.index,
+            hint_term: hint.term,
+            round,
+        };
+        self.send(to, rejection(Index::ZERO, lacked));
+        // A leader below level 5 ignores that, but sends a snapshot to a member with an empty log.
+        if at > Index::ZERO {
+            self.send(to, rejection(at, LogId::default()));
+        }
+    }
+
+    /// Precondition: this member is the leader.
+    pub(super) fn on_snapshot_request(&mut self, from: MemberId, (index, term): (Index, Term)) {
+        // A new leader may not know that the entry is committed, and may need this very peer to
+        // commit anything. Its snapshots would then stay too old for the peer to install.
+        if index > self.commit_index && self.log.term_at(index) == Some(term) {
+            self.commit_index = index;
+        }
+        if let Some(peer) = self.peer_mut(from).filter(|it| it.state != ProgressState::Snapshot) {
+            peer.become_snapshot();
+            self.out.snapshots_wanted.push(from);
+        }
     }
 
     /// Reports that the snapshot for `id` could not be sent or loaded. If still needed, it is

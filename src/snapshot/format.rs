@@ -62,6 +62,11 @@ pub enum SnapshotError {
     Twice,
     #[error("the snapshot is truncated or its end marker is misplaced")]
     Incomplete,
+    #[error(
+        "the data needs a memory limit of about {} MB, but this node has {} MB; restart it with \
+         more memory", .needed >> 20, .limit >> 20
+    )]
+    TooLarge { needed: u64, limit: u64 },
 }
 
 impl From<Malformed> for SnapshotError {
@@ -198,6 +203,11 @@ pub(super) fn access(bytes: &[u8], due: u64) -> Result<&ArchivedContent, Snapsho
         return Err(SnapshotError::Sequence(sequence, due));
     }
     Ok(&chunk.content)
+}
+
+/// Whether this chunk, which has `before` chunks of the engine before it, ends its snapshot.
+pub(crate) fn is_last_chunk(bytes: &[u8], before: u64) -> Result<bool, SnapshotError> {
+    Ok(matches!(access(bytes, ENGINE_SEQUENCE + before)?, ArchivedContent::End { .. }))
 }
 
 /// Writes the first chunk of a snapshot.

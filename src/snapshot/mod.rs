@@ -28,7 +28,7 @@
 //! ([`crate::engine::keyspace::Keyspace::begin_walk`]), with copy-on-write per key: if a key is
 //! changed or removed before the iterator reaches it, its old entry is saved, written with
 //! priority, and then dropped. The sender thus holds only the in-flight chunks and the saved
-//! entries, and [`crate::limits`] bounds both. A write costs at most one copy of the old value per
+//! entries, and the node bounds both. A write costs at most one copy of the old value per
 //! key and snapshot, and less if it replaces or removes the whole value.
 //!
 //! A large value is written over several calls, at the receiver's pace. A large collection that
@@ -64,6 +64,7 @@ mod usage;
 mod users;
 mod writer;
 
+pub(crate) use format::is_last_chunk;
 pub use format::{CHUNK_BYTES, SnapshotError, read_consensus, write_consensus};
 pub use reader::{Loaded, Progress as ReadProgress, Reader};
 pub use writer::{Progress as WriteProgress, Writer, write};

@@ -178,6 +178,16 @@ impl Reader {
         })
     }
 
+    /// The memory of the keys that have been read completely.
+    pub(crate) fn footprint(&self) -> usize {
+        match &self.state {
+            State::Loading(Loading { engine, .. }) | State::Ended(Some(Loaded { engine, .. })) => {
+                engine.keyspace.footprint()
+            }
+            State::Empty | State::Ended(None) => 0,
+        }
+    }
+
     /// Returns the engine. Precondition: the last chunk was read.
     pub fn finish(self) -> Result<Loaded, SnapshotError> {
         match self.state {

@@ -70,6 +70,7 @@ mod recovery;
 mod redis_conf;
 mod redis_migration;
 mod replication;
+mod replication_pool;
 mod replies;
 mod reserve;
 mod restore;

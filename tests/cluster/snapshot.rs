@@ -201,7 +201,7 @@ fn change_all(cluster: &Cluster, through: usize, stop: &AtomicBool) -> i64 {
 }
 
 /// Stops the clients on drop, even if the test fails.
-struct StopAtEnd<'a>(&'a AtomicBool);
+pub struct StopAtEnd<'a>(pub &'a AtomicBool);
 
 impl Drop for StopAtEnd<'_> {
     fn drop(&mut self) {
@@ -250,7 +250,7 @@ fn a_newcomer_loads_while_clients_write(layout: Layout) {
     cluster.check_alive();
 }
 
-/// The value alone exceeds the snapshot's copy-on-write limit.
+/// Every snapshot has to copy the value.
 fn a_newcomer_loads_while_a_large_value_changes(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);

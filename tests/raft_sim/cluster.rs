@@ -565,6 +565,9 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
 
     /// Runs the reads whose index has been applied.
     fn run_reads(&mut self, pid: Pid) {
+        if !self.processes[pid].raft.has_state() {
+            return;
+        }
         let Process { machine, watched, clients, lineage, .. } = &mut self.processes[pid];
         let oracle = &mut self.lineages[*lineage].oracle;
         while let Some((ready, read)) = clients.next_read(watched.applied) {

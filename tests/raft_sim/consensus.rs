@@ -139,6 +139,13 @@ pub trait Consensus: Debug + Sized {
     fn install(&mut self, _state: SnapshotState) -> bool {
         false
     }
+    /// Whether the state may be freed to make room for this snapshot.
+    fn discard_state(&mut self, _incoming: &SnapshotState) -> bool {
+        false
+    }
+    fn has_state(&self) -> bool {
+        true
+    }
     /// Reports that the snapshot for `id` could not be sent or loaded.
     fn snapshot_failed(&mut self, _id: MemberId) {}
 

@@ -154,6 +154,14 @@ impl Consensus for Core {
         self.raft.install_snapshot(state)
     }
 
+    fn discard_state(&mut self, incoming: &SnapshotState) -> bool {
+        self.raft.discard_state(incoming)
+    }
+
+    fn has_state(&self) -> bool {
+        self.raft.has_state()
+    }
+
     fn snapshot_failed(&mut self, id: MemberId) {
         self.raft.snapshot_failed(id);
     }

@@ -17,7 +17,8 @@ const TICK_MS: Millis = 5;
 const LEASE_MS: Millis = ELECTION_TIMEOUT_MS / 2;
 const LEASE_WITH_MARGIN_MS: Millis = LEASE_MS + LEASE_MS / 8 + 2;
 
-const EARLY_COMMIT: Features = Features { apply_ms: 1, leases: None, mixes_timeouts: false };
+const EARLY_COMMIT: Features =
+    Features { apply_ms: 1, leases: None, mixes_timeouts: false, discards_state: false };
 const LEASES: Features = Features {
     leases: Some(Leases { drift_percent: 0, tick_ms: TICK_MS, ..Leases::SOUND }),
     ..EARLY_COMMIT

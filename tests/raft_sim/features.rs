@@ -28,6 +28,8 @@ pub struct Features {
     pub leases: Option<Leases>,
     /// Whether members have different election timeouts.
     pub mixes_timeouts: bool,
+    /// Whether followers may free their state while they receive a snapshot.
+    pub discards_state: bool,
 }
 
 impl Features {
@@ -107,6 +109,7 @@ const LEASES: Scenario = Scenario {
         apply_ms: [0, 1, 3][seed as usize % 3],
         leases: Some(Leases { tick_ms: [1, 1, 5][seed as usize / 3 % 3], ..Leases::SOUND }),
         mixes_timeouts: seed % 4 < 2,
+        discards_state: false,
     },
     ..THREE
 };
@@ -116,6 +119,16 @@ const RECOVERY_WITH_LEASES: Scenario = Scenario {
     disaster: Disaster::QuorumLost,
     size: |seed| Size { voters: [3, 5][seed as usize % 2], observers: 0 },
     faults: |seed| Faults { rival: 0, remove: 0, ..(LEASES.faults)(seed) },
+    ..LEASES
+};
+
+const DISCARDED_STATE: Scenario = Scenario {
+    name: "discarded state",
+    faults: |seed| Faults { compact: 20, rival: 0, ..(LEASES.faults)(seed) },
+    features: |seed| {
+        let others = [LEASES.features, EARLY_COMMIT.features][seed as usize % 2](seed);
+        Features { discards_state: true, ..others }
+    },
     ..LEASES
 };
 
@@ -141,6 +154,12 @@ fn early_commit_keeps_every_promise() {
     let Some(total) = check(&EARLY_COMMIT, 3) else { return };
     assert!(total.early_commits > 100 && total.answered_reads > 100, "{total:?}");
     assert!(total.crashes > 0 && total.snapshots_installed > 0, "{total:?}");
+}
+
+#[test]
+fn members_that_discard_their_state_keep_every_promise() {
+    let Some(total) = check(&DISCARDED_STATE, 4) else { return };
+    assert!(total.states_discarded > 10 && total.crashes > 0, "{total:?}");
 }
 
 #[test]

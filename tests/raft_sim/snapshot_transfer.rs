@@ -1,5 +1,6 @@
 //! Snapshot transfer. A leader writes a snapshot piece by piece and sends it chunk by chunk over
-//! virtual time, and a follower loads it next to its old state. Both keep running meanwhile.
+//! virtual time, and a follower loads it next to its old state, or discards that first. Both keep
+//! running meanwhile.
 //!
 //! As in a node, one snapshot is written at a time, for all members that needed one when it
 //! started. The sender stays a few chunks ahead of the reader. A member that stalls or loses its
@@ -242,6 +243,17 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         self.reply(pid, from, Event::ChunkRead { from: pid, to: from, last_index, count });
         if is_whole {
             self.install(pid);
+        } else if self.features.discards_state && self.rng.once_in(2) {
+            self.discard_state(pid);
+        }
+    }
+
+    /// Any later use of the empty machine shows up as a wrong reply or digest.
+    fn discard_state(&mut self, pid: Pid) {
+        let Process { incoming, raft, machine, outgoing, .. } = &mut self.processes[pid];
+        if incoming.as_ref().is_some_and(|it| raft.discard_state(&it.state)) {
+            (*machine, *outgoing) = (M::new(), Outgoing::default());
+            self.stats.states_discarded += 1;
         }
     }
 

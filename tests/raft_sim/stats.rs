@@ -63,6 +63,7 @@ stats! {
     foreign,
     snapshots_begun,
     snapshots_installed,
+    states_discarded,
     snapshots_failed,
     promotions,
     configurations,

@@ -12,8 +12,8 @@
 //!    drops the message, which Raft retransmits.
 //!
 //! A member keeps unreferenced attachments for [`ATTACHMENT_KEPT_MS`] after their sender's last
-//! piece, up to [`ATTACHMENTS_KEPT_BYTES`] in total. After that, an attachment is available only
-//! while the log, a value or a reply holds it.
+//! piece, up to [`ATTACHMENTS_KEPT_BYTES`] in total if it has the memory. After that, an attachment
+//! is available only while the log, a value or a reply holds it.
 
 use std::cell::Cell;
 use std::collections::{HashMap, VecDeque};
@@ -51,6 +51,9 @@ pub(super) struct AttachmentStore {
     handed_out: Vec<HandedOut>,
     /// When to scan next for attachments that are no longer needed.
     next_scan_ms: Millis,
+    /// What the node's memory allows it to keep, and to queue for one peer, if that is known.
+    affordable_bytes: Option<usize>,
+    queued_bytes_max: Option<usize>,
 }
 
 struct Known {
@@ -115,6 +118,10 @@ impl PeerAttachments {
         self.has.contains_key(&id)
     }
 
+    fn queued_bytes(&self) -> usize {
+        self.queue.iter().map(|(it, sent)| it.buffer.len() - sent).sum()
+    }
+
     fn is_due(&self, id: AttachmentId) -> bool {
         self.has.get(&id) == Some(&false) || self.queue.iter().any(|(it, _)| it.id == id)
     }
@@ -158,6 +165,16 @@ impl AttachmentStore {
         self.newest.push_back(id);
     }
 
+    fn bytes_max(&self) -> usize {
+        self.affordable_bytes.unwrap_or(usize::MAX).min(ATTACHMENTS_KEPT_BYTES)
+    }
+
+    fn unreferenced_bytes(&self) -> usize {
+        let known = self.newest.iter().filter_map(|id| self.known.get(id));
+        let kept = known.filter(|it| !it.is_named.get()).filter_map(|it| it.kept.as_ref());
+        kept.map(|buffer| buffer.len()).chain(self.arriving.iter().map(|it| it.len)).sum()
+    }
+
     /// Makes room for `len` more bytes by releasing referenced attachments first, then the oldest.
     fn make_room(&mut self, len: usize) {
         self.newest.retain(|id| {
@@ -166,10 +183,7 @@ impl AttachmentStore {
             known.kept.is_some()
         });
         loop {
-            let arriving: usize = self.arriving.iter().map(|it| it.len).sum();
-            let kept = self.newest.iter().filter_map(|id| self.known[id].kept.as_ref());
-            let held = arriving + kept.map(|buffer| buffer.len()).sum::<usize>();
-            if held + len <= ATTACHMENTS_KEPT_BYTES {
+            if self.unreferenced_bytes() + len <= self.bytes_max() {
                 return;
             }
             match self.newest.pop_front().and_then(|id| self.known.get_mut(&id)) {
@@ -211,6 +225,19 @@ fn send_piece(ring: &mut Ring, to: Connection, attachment: &Attachment, at: usiz
 }
 
 impl Links {
+    /// The size of the attachments that wait for their entry or for a peer. Peers share buffers.
+    pub(crate) fn attachment_bytes(&self) -> usize {
+        let queued = self.peers.iter().map(|peer| peer.attachments.queued_bytes()).max();
+        self.store.unreferenced_bytes() + queued.unwrap_or(0)
+    }
+
+    /// Lets attachments take `room` more bytes. Those that arrive may always take `floor`.
+    pub(crate) fn limit_attachments(&mut self, room: usize, floor: usize) {
+        let kept = self.store.unreferenced_bytes().saturating_add(room);
+        self.store.affordable_bytes = Some(kept.max(floor));
+        self.store.queued_bytes_max = Some(room.clamp(1, ATTACHMENTS_KEPT_BYTES));
+    }
+
     /// Pre-replicates attachments to all connected members. [`LinkEvent::HandedOut`] follows once
     /// they have them, or as soon as it is clear that they will not get them.
     pub fn hand_out(
@@ -226,10 +253,10 @@ impl Links {
             if peer.attachments.queue.is_empty() {
                 peer.attachments.moved_awake_ms = self.awake_ms;
             }
+            let queued = peer.attachments.queued_bytes();
             let PeerAttachments { has, queue, .. } = &mut peer.attachments;
-            let queued: usize = queue.iter().map(|(it, sent)| it.buffer.len() - sent).sum();
             // A slow peer receives them later, with the message that references them.
-            if queued >= ATTACHMENTS_KEPT_BYTES {
+            if queued >= self.store.queued_bytes_max.unwrap_or(ATTACHMENTS_KEPT_BYTES) {
                 continue;
             }
             for attachment in attachments {

@@ -12,6 +12,12 @@ use crate::numbers::ClusterId;
 use crate::raft::message::Message;
 
 impl Links {
+    /// The most bytes that are queued for one peer.
+    pub(crate) fn longest_queue_bytes(&self, ring: &Ring) -> usize {
+        let open = self.peers.iter().filter_map(|peer| peer.consensus.open());
+        open.map(|connection| ring.queued_bytes(connection)).max().unwrap_or(0)
+    }
+
     /// Sends a message, or drops it if the link is down or its queue is full. Raft retransmits lost
     /// messages.
     pub fn send(&mut self, ring: &mut Ring, mut message: Message) {

@@ -3,9 +3,11 @@
 //!
 //! Each job sees the state as of its start. The keyspace has a single snapshot iterator, so one job
 //! runs at a time, and a snapshot for members preempts the others.
+//!
+//! Their copy-on-write data and backlogs are charged to the replication pool. A job is aborted if
+//! the pool must shrink and the job holds more than a small amount.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use super::digests::Digests;
@@ -16,9 +18,11 @@ use super::snapshot_builder::SnapshotBuilder;
 use super::state_machine::StateMachine;
 use crate::engine::Engine;
 use crate::engine::keyspace::Keyspace;
-use crate::limits::SNAPSHOT_COW_BYTES;
+use crate::engine::pools::Pool::Replication;
+use crate::limits::MIGRATION_QUEUE_BYTES;
 use crate::node::export::Feeds;
-use crate::node::runtime::mailbox::{MakingNews, MakingOrder};
+use crate::node::memory::{Charge, Ledger};
+use crate::node::runtime::mailbox::MakingOrder;
 use crate::node::runtime::settings::{Live, SharedSettings};
 use crate::node::runtime::shared::Shared;
 use crate::snapshot::WriteProgress;
@@ -31,16 +35,20 @@ pub(super) struct Background {
     pub replicas: Feeds,
     pub pace: Pace,
     settings: Live,
+    charge: Charge,
 }
 
 impl Background {
-    pub fn new(settings: Arc<SharedSettings>) -> Self {
+    pub fn new(settings: Arc<SharedSettings>, ledger: &Arc<Ledger>) -> Self {
         let settings = Live::new(settings);
+        let mut replicas = Feeds::new(settings.client_output_buffer_limit.replica);
+        replicas.window_bytes = ledger.pools().replica_window();
         Self {
             snapshot: None,
             digests: Digests::default(),
             migration: Migration::default(),
-            replicas: Feeds::new(settings.client_output_buffer_limit.replica),
+            replicas,
+            charge: ledger.charge(Replication),
             pace: Pace::new(),
             settings,
         }
@@ -74,9 +82,9 @@ impl Background {
     ) {
         let current = self.snapshot.as_mut().filter(|snapshot| snapshot.number == number);
         match (order, current) {
-            (MakingOrder::Begin { given_up }, _) => {
+            (MakingOrder::Begin { .. }, _) => {
                 self.interrupt(&mut machine.engine.keyspace);
-                self.snapshot = Some(SnapshotBuilder::begin(machine, outbox, number, given_up));
+                self.snapshot = Some(SnapshotBuilder::begin(machine, outbox, number));
                 machine.engine.keyspace.limit_walk(spare_bytes(&outbox.shared));
             }
             (MakingOrder::Grant { bytes }, Some(snapshot)) => snapshot.granted_bytes = bytes,
@@ -97,13 +105,36 @@ impl Background {
         keyspace.end_walk();
     }
 
-    /// Aborts a snapshot or digest whose copy-on-write data has grown too large.
-    pub fn enforce_copy_limits(&mut self, keyspace: &mut Keyspace, outbox: &Outbox) {
-        if let Some(snapshot) = self.snapshot.take_if(|snapshot| snapshot.must_abort(keyspace)) {
-            self.interrupt(keyspace);
-            snapshot.report(outbox, MakingNews::GivenUp);
+    /// Updates the charge, and aborts the jobs that hold more than the node can afford.
+    #[inline]
+    pub fn enforce_limits(&mut self, keyspace: &mut Keyspace, outbox: &Outbox) {
+        let backlogs = self.migration.buffered_bytes() + self.replicas.buffered_bytes();
+        self.charge.set(keyspace.displaced_bytes() + backlogs);
+        if self.charge.bytes() > 0 || keyspace.is_walk_aborted() {
+            self.abort_if_full(keyspace, outbox);
         }
-        self.digests.enforce_copy_limit(keyspace, outbox);
+    }
+
+    #[cold]
+    fn abort_if_full(&mut self, keyspace: &mut Keyspace, outbox: &Outbox) {
+        let ledger = &outbox.shared.ledger;
+        let is_too_much =
+            |bytes| bytes > ledger.pools().transfer_floor() && ledger.excess(Replication) > 0;
+        let copied = if self.migration.is_copying() { keyspace.displaced_bytes() } else { 0 };
+        let behind = self.migration.buffered_bytes().saturating_sub(MIGRATION_QUEUE_BYTES);
+        if is_too_much(copied + behind) {
+            let reason = "the source has no memory for the changes to the slots; retry with fewer \
+                          slots or fewer writes";
+            self.migration.fail(keyspace, reason);
+        }
+        if keyspace.is_walk_aborted() || is_too_much(keyspace.displaced_bytes()) {
+            if let Some(snapshot) = self.snapshot.take() {
+                keyspace.end_walk();
+                snapshot.abort(outbox);
+            }
+            self.replicas.end_snapshot(keyspace, "its snapshot exceeded the copy-on-write limit");
+            self.digests.abort(keyspace, outbox);
+        }
     }
 
     /// Sends the latest changes to the Redis replicas.
@@ -115,7 +146,7 @@ impl Background {
         if shared.state().refusal().is_some() {
             self.replicas.end_all(&mut engine.keyspace, "this node is not in a cluster");
         }
-        self.replicas.turn(engine, shared.raft.is_short_of_memory.load(Relaxed));
+        self.replicas.turn(engine, shared.ledger.excess(Replication) > 0);
     }
 
     fn is_turn_of_migration(&self) -> bool {
@@ -150,8 +181,8 @@ impl Background {
     }
 }
 
-/// The memory that a job or a replica may use. The rest of the headroom is for allocator overhead
-/// and for the writes that arrive in the meantime.
+/// The memory that a job or a replica may take before the next check. The log gives way to it, so
+/// it is never less than a part of the pool.
 fn spare_bytes(shared: &Shared) -> usize {
-    (shared.raft.memory_headroom.load(Relaxed) / 4 * 3).max(SNAPSHOT_COW_BYTES)
+    shared.ledger.room(Replication).max(4 * shared.ledger.pools().transfer_floor())
 }

@@ -7,7 +7,7 @@ use super::outbox::Outbox;
 use super::state_machine::StateMachine;
 use crate::engine::keyspace::{Keyspace, WalkProgress};
 use crate::engine::reply::{Protocol, Reply};
-use crate::limits::{SNAPSHOT_COW_BYTES, SNAPSHOT_PIECE_BYTES};
+use crate::limits::SNAPSHOT_PIECE_BYTES;
 use crate::node::runtime::mailbox::ClientHandle;
 use crate::numbers::Index;
 
@@ -62,12 +62,9 @@ impl Digests {
         }
     }
 
-    /// Fails the running request if clients change the data much faster than it is hashed.
-    pub fn enforce_copy_limit(&mut self, keyspace: &mut Keyspace, outbox: &Outbox) {
-        if self.running.is_some()
-            && (keyspace.displaced_bytes_beside_largest() > SNAPSHOT_COW_BYTES
-                || keyspace.is_walk_aborted())
-        {
+    /// Fails the running request, because clients change the data much faster than it is hashed.
+    pub fn abort(&mut self, keyspace: &mut Keyspace, outbox: &Outbox) {
+        if self.running.is_some() {
             keyspace.end_walk();
             let text = "ERR digest aborted: the data is changing too fast; retry with fewer writes";
             self.finish(outbox, |reply| reply.error_text(text));

@@ -3,11 +3,18 @@
 //! The survivor cannot tell which of its unapplied entries were acknowledged, and a process killed
 //! by the OOM killer cannot report why. So a forked child applies the entries first, and reports
 //! each request before running it. If the child survives, nothing is skipped.
+//!
+//! The child shares the node's memory limit, and one OOM kill may take the whole cgroup. So it
+//! exits before its new and copied pages exhaust the free memory. The running request is blamed
+//! only if it has allocated most of that itself, since the node will not have to copy pages.
+//! Otherwise a new child tries the remaining entries, without the effects of the earlier ones.
 
 use std::fs;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use super::outbox::Outbox;
 use super::state_machine::StateMachine;
@@ -15,18 +22,19 @@ use crate::engine::batch::{ArchivedBatch, Commands};
 use crate::engine::quarantine::Request;
 use crate::engine::random::Random;
 use crate::engine::reply::{Reply, ReplyBound};
-use crate::limits::BUSY_MS_MAX;
-use crate::node::memory::ResidentMemory;
+use crate::limits::{BUSY_MS_MAX, HEADROOM_BYTES_MIN};
+use crate::node::memory::gauge;
 use crate::node::runtime::long_script;
 use crate::node::runtime::mailbox::{DryRun, ToRaft};
 use crate::raft::types::{Entry, EntryBody};
-use crate::sys::{self, Forked};
+use crate::sys::allocator::live_bytes;
+use crate::sys::{self, Forked, page_limit};
 
-/// How often the child's memory is measured. It can grow by only a few megabytes in this time.
-const MEASURE_EVERY: Duration = Duration::from_millis(2);
+/// With less memory than this for the child, even starting it is a risk.
+const CHILD_BYTES_MIN: u64 = 2 << 20;
 
-/// The child may grow by this much even if the node is at its memory limit.
-const GROWTH_BYTES_MIN: u64 = 16 << 20;
+/// The child's page tables take the resident size divided by this.
+const PAGE_TABLE_SHARE: u64 = 512;
 
 /// A progress report from the child: the position of an entry, and of a request within it.
 type Step = [u32; 2];
@@ -35,6 +43,9 @@ type Step = [u32; 2];
 const NO_REQUEST: u32 = u32::MAX;
 
 const DONE: Step = [u32::MAX; 2];
+
+/// The child has run out of memory, and its last request is not to blame.
+const INTERRUPTED: Step = [u32::MAX, 0];
 
 /// Starts a dry run of `entries`, which follow the last applied one. The raft role gets the result.
 #[cold]
@@ -49,33 +60,60 @@ fn fork_and_watch(
     outbox: &Outbox,
     entries: Vec<Entry>,
 ) -> io::Result<()> {
-    let (steps, mut reports) = UnixStream::pair()?;
-    steps.set_read_timeout(Some(MEASURE_EVERY))?;
-    // The child shares the memory limit with this process, which must not be OOM-killed.
-    let used = ResidentMemory::of_this_process().bytes().unwrap_or(0);
-    let free = outbox.shared.memory.limit.bytes.saturating_sub(used);
-    let bytes_max = used + (free / 4 * 3).max(GROWTH_BYTES_MIN);
+    let (steps, reports) = UnixStream::pair()?;
+    // The other members would have replaced a leader that took longer for one step.
+    steps.set_read_timeout(Some(Duration::from_millis(BUSY_MS_MAX)))?;
+    sys::give_memory_back();
+    let used = gauge::measure();
+    let free = outbox.shared.memory.limit.bytes.saturating_sub(used + used / PAGE_TABLE_SHARE);
+    // The rest is for the pages that this process writes to in the meantime.
+    let bytes_max = free - (free / 2).min(outbox.shared.ledger.pools().margin());
+    if bytes_max < CHILD_BYTES_MIN {
+        return Err(io::Error::other("not enough free memory"));
+    }
+    let progress = Arc::new(Progress { reports, live_bytes: AtomicU64::new(live_bytes()) });
     let child = sys::fork(|| {
         log::set_max_level(log::LevelFilter::Off);
         long_script::abandon();
         // Without /proc the OOM killer still prefers the child, which is the larger process.
         let _ = fs::write("/proc/self/oom_score_adj", "1000");
-        // If a report fails, the parent is gone.
-        let mut report =
-            |step: Step| _ = reports.write_all(step.map(u32::to_le_bytes).as_flattened());
-        for (position, entry) in (0..).zip(&entries) {
-            run(machine, entry, |request| report([position, request]));
+        let own = Arc::clone(&progress);
+        if page_limit::exit_above(bytes_max, move || own.on_exhausted(bytes_max)).is_err() {
+            return;
         }
-        report(DONE);
+        for (position, entry) in (0..).zip(&entries) {
+            run(machine, entry, |request| progress.report([position, request]));
+        }
+        progress.report(DONE);
     })?;
-    drop(reports);
+    drop(progress);
     let raft = outbox.raft.clone();
     sys::spawn("dry-run", move || {
-        let last_step = watch(child, steps, bytes_max);
-        let result = last_step.map_or_else(DryRun::Failed, |step| result_of(&entries, step));
-        raft.send(ToRaft::DryRun(result));
+        raft.send(ToRaft::DryRun(watch(child, steps, entries).unwrap_or_else(DryRun::Failed)));
     })?;
     Ok(())
+}
+
+/// The child's end of the connection.
+struct Progress {
+    reports: UnixStream,
+    /// The allocator's count at the last step.
+    live_bytes: AtomicU64,
+}
+
+impl Progress {
+    fn report(&self, step: Step) {
+        self.live_bytes.store(live_bytes(), Relaxed);
+        // If this fails, the parent is gone.
+        let _ = (&self.reports).write_all(step.map(u32::to_le_bytes).as_flattened());
+    }
+
+    fn on_exhausted(&self, bytes_max: u64) {
+        let allocated = live_bytes().saturating_sub(self.live_bytes.load(Relaxed));
+        if allocated <= (bytes_max / 4 * 3).max(HEADROOM_BYTES_MIN as u64) {
+            self.report(INTERRUPTED);
+        }
+    }
 }
 
 fn commands_of(entry: &Entry) -> Commands<'_> {
@@ -104,42 +142,34 @@ fn run(machine: &mut StateMachine, entry: &Entry, mut report: impl FnMut(u32)) {
     machine.engine.take_served();
 }
 
-/// Returns the child's last step. Kills the child if it uses too much memory, or if one step takes
-/// so long that the other members would have replaced a leader.
-fn watch(child: Forked, mut steps: UnixStream, bytes_max: u64) -> io::Result<Step> {
-    let (mut last, mut unread, mut buffer) = (None, Vec::new(), [0; 4096]);
-    let (mut stepped, mut measured) = (Instant::now(), Instant::now());
-    let memory = ResidentMemory::of(child.pid());
-    let mut child = Some(child);
-    loop {
-        match steps.read(&mut buffer) {
-            Ok(0) => {
-                return last.ok_or_else(|| io::Error::other("the dry run process did not start"));
+/// Follows the child until it exits or is stuck. Returning kills it, and so frees its memory.
+fn watch(_child: Forked, steps: UnixStream, mut entries: Vec<Entry>) -> io::Result<DryRun> {
+    let (mut steps, mut last, mut bytes) = (BufReader::new(steps), None, [[0; 4]; 2]);
+    let is_interrupted = loop {
+        match steps.read_exact(bytes.as_flattened_mut()).map(|()| bytes.map(u32::from_le_bytes)) {
+            Ok(DONE) => return Ok(DryRun::Survived),
+            Ok(INTERRUPTED) => break true,
+            Ok(step) => last = Some(step),
+            Err(it) if matches!(it.kind(), ErrorKind::UnexpectedEof | ErrorKind::WouldBlock) => {
+                break false;
             }
-            Ok(len) => {
-                unread.extend_from_slice(&buffer[..len]);
-                let whole = unread.len() - unread.len() % size_of::<Step>();
-                if let [.., entry, request] = unread[..whole].as_chunks().0 {
-                    last = Some([*entry, *request].map(u32::from_le_bytes));
-                }
-                unread.drain(..whole);
-                stepped = Instant::now();
-            }
-            Err(error)
-                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(error) => return Err(error),
         }
-        if measured.elapsed() >= MEASURE_EVERY {
-            measured = Instant::now();
-            let is_stuck = stepped.elapsed() > Duration::from_millis(BUSY_MS_MAX);
-            // Dropping the child kills it. Its remaining reports are still read.
-            child.take_if(|_| is_stuck || memory.bytes().is_some_and(|it| it > bytes_max));
-        }
+    };
+    let last = last.ok_or_else(|| io::Error::other("the dry run process did not start"))?;
+    if !is_interrupted {
+        return Ok(result_of(&entries, last));
     }
+    // A later entry gets another try, with all of the memory.
+    if last[0] == 0 {
+        let index = entries[0].index;
+        log::warn!("not enough memory to finish the dry run of entry {index}; it will be applied");
+    }
+    Ok(DryRun::Interrupted(entries.split_off(last[0].max(1) as usize)))
 }
 
 fn result_of(entries: &[Entry], [position, request]: Step) -> DryRun {
-    let Some(entry) = entries.get(position as usize) else { return DryRun::Survived };
+    let entry = &entries[position as usize];
     let mut commands = commands_of(entry);
     if request == NO_REQUEST {
         return DryRun::Crashed(entry.index, None);
@@ -148,21 +178,21 @@ fn result_of(entries: &[Entry], [position, request]: Step) -> DryRun {
     DryRun::Crashed(entry.index, commands.next().map(|command| Request::of(&command, &commands)))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_child_that_outgrows_its_memory_is_killed_at_its_last_step() {
-        let (steps, mut reports) = UnixStream::pair().unwrap();
-        steps.set_read_timeout(Some(MEASURE_EVERY)).unwrap();
-        reports.write_all(&[1, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 4, 0, 0, 0]).unwrap();
-        // The child waits for an answer that never comes.
-        let child = sys::fork(|| _ = reports.read(&mut [0])).unwrap();
-        drop(reports);
-        let pid = child.pid();
-        assert!(ResidentMemory::of(pid).bytes().is_some_and(|bytes| bytes > 4096));
-        assert_eq!(watch(child, steps, 4096).unwrap(), [3, 4]);
-        assert_eq!(ResidentMemory::of(pid).bytes(), None);
-    }
+#[test]
+fn copied_pages_count_towards_the_limit_but_not_against_the_request() {
+    const BYTES_MAX: u64 = 8 << 20;
+    let mut shared_pages = vec![1_u8; 8 * BYTES_MAX as usize];
+    let (mut steps, reports) = UnixStream::pair().unwrap();
+    let progress = Arc::new(Progress { reports, live_bytes: AtomicU64::new(u64::MAX) });
+    let _child = sys::fork(|| {
+        let own = Arc::clone(&progress);
+        page_limit::exit_above(BYTES_MAX, move || own.on_exhausted(BYTES_MAX)).unwrap();
+        std::hint::black_box(&mut shared_pages).fill(2);
+        progress.report(DONE);
+    })
+    .unwrap();
+    drop(progress);
+    let mut step = [[0; 4]; 2];
+    steps.read_exact(step.as_flattened_mut()).unwrap();
+    assert_eq!(step.map(u32::from_le_bytes), INTERRUPTED);
 }

@@ -40,6 +40,13 @@ impl Migration {
         self.running.as_ref().is_some_and(|running| running.sender.is_copying())
     }
 
+    /// The size of the data and the changes that have yet to be sent.
+    #[inline]
+    pub fn buffered_bytes(&self) -> usize {
+        let backlog = self.running.as_ref().map(|running| &running.feed.backlog);
+        backlog.map_or(0, |it| it.queued.load(Relaxed) + it.recorded.load(Relaxed))
+    }
+
     pub fn begin(&mut self, engine: &mut Engine, feed: Feed) {
         self.end(&mut engine.keyspace, None);
         let job = engine.sharding.shard().and_then(|shard| shard.sending());

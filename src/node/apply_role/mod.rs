@@ -69,6 +69,7 @@ use crate::node::host::clock::{nanoseconds, unix_micros, unix_seconds};
 use crate::node::memory::{Charge, REPLY_BOUND};
 use crate::node::runtime::mailbox::{ClientHandle, DryRun, Mailbox, Run, ToApply, ToNet, ToRaft};
 use crate::node::runtime::payloads::migration::Order;
+use crate::node::runtime::payloads::transfer::{FromReplica, ToReplica};
 use crate::node::runtime::settings::{Live, SharedSettings};
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::OUTCOME_UNKNOWN;
@@ -80,7 +81,7 @@ use crate::node::sharding::strays::Strays;
 use crate::node::stats::latency::{EXPIRE_CYCLE, SNAPSHOT_INSTALL};
 use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::numbers::{Index, MemberId, Seq, Stream, Term};
-use crate::raft::types::EntryBody;
+use crate::raft::types::{EntryBody, Payload};
 use crate::raft::{Committed, Now, ReadReady};
 use crate::signals;
 
@@ -132,7 +133,7 @@ impl ApplyRole {
         Self {
             responder: Responder::new(nets.len(), shared.boot as u64, &shared.ledger),
             lease_check: LeaseCheck::default(),
-            background: Background::new(Arc::clone(&settings)),
+            background: Background::new(Arc::clone(&settings), &shared.ledger),
             loader: SnapshotLoader::Idle,
             defragmenter: Defragmenter::new(),
             gate: MemoryGate::default(),
@@ -210,8 +211,8 @@ impl ApplyRole {
             if machine.engine.panics.has_unlogged() {
                 machine.engine.panics.take_unlogged().iter().for_each(|it| log::error!("{it}"));
             }
-            background.enforce_copy_limits(&mut machine.engine.keyspace, outbox);
         }
+        background.enforce_limits(&mut machine.engine.keyspace, outbox);
         if worked && background.migration.is_active() {
             background.migration.turn(&mut machine.engine);
         }
@@ -292,6 +293,9 @@ impl ApplyRole {
                 engine.subscribers.answer(&question, &mut reply);
                 outbox.answer(client, reply);
             }
+            ToApply::Replica(client, FromReplica::Asks(_)) if !responder.has_state => {
+                outbox.net_of(client).send(ToNet::Replica(client.connection, ToReplica::Close));
+            }
             ToApply::Replica(client, message) => {
                 background.replicas.on_message(engine, (client, outbox.net_of(client)), message);
             }
@@ -305,13 +309,10 @@ impl ApplyRole {
             }
             ToApply::Migration(Order::Begin(feed)) => background.migration.begin(engine, *feed),
             ToApply::Migration(Order::Wake) => {}
-            ToApply::BeginSnapshot { transfer } => *loader = SnapshotLoader::begin(transfer),
-            ToApply::ReadSnapshot { transfer, payload } => {
-                if let Some(result) = loader.read(transfer, &payload) {
-                    outbox.raft.send(ToRaft::SnapshotRead { transfer, result });
-                }
-            }
+            ToApply::BeginSnapshot { transfer } => loader.begin(transfer, &self.shared.ledger),
+            ToApply::ReadSnapshot { transfer, payload } => self.read_snapshot(transfer, &payload),
             ToApply::InstallSnapshot { transfer, level } => self.install_snapshot(transfer, level),
+            ToApply::DiscardState => self.discard_state(),
             ToApply::DropSnapshot => *loader = SnapshotLoader::Idle,
             // Entries that the old cluster committed beyond this node's log will never arrive, so
             // reads that wait for them run once the new cluster has started.
@@ -480,12 +481,10 @@ impl ApplyRole {
     /// it may include a later write of their client. The raft role's next run aborts the writes
     /// that it covers.
     fn install_snapshot(&mut self, transfer: u64, level: Level) {
+        self.drop_waiting_entries();
         let Self { machine, outbox, responder, background, loader, shared, .. } = self;
         let snapshot = loader.take(transfer);
-        if self.gate.is_closed() {
-            self.gate.waiting.clear();
-            responder.abort_all(machine, outbox);
-        }
+        responder.has_state = true;
         responder.queues.iter_mut().for_each(|queue| queue.abort_overtaken_reads(|_| true));
         let keyspace = &mut machine.engine.keyspace;
         background.replicas.end_all(keyspace, "this node has restored a snapshot");
@@ -509,6 +508,35 @@ impl ApplyRole {
         outbox.nets.iter().for_each(|net| net.send(ToNet::NodeMessagesMissed));
         responder.send_pushes(engine, outbox);
         responder.answer_ready(machine, outbox);
+    }
+
+    fn read_snapshot(&mut self, transfer: u64, chunk: &Payload) {
+        if let Some(result) = self.loader.read(transfer, chunk) {
+            self.outbox.raft.send(ToRaft::SnapshotRead { transfer, result });
+        }
+    }
+
+    /// A snapshot takes the place of the entries at the memory gate.
+    fn drop_waiting_entries(&mut self) {
+        if self.gate.is_closed() {
+            self.gate.waiting.clear();
+            self.responder.abort_all(&mut self.machine, &mut self.outbox);
+        }
+    }
+
+    /// Frees the keys at once: the next chunks need the memory, and no client can be served anyway.
+    /// Users and settings stay in force.
+    #[cold]
+    fn discard_state(&mut self) {
+        self.drop_waiting_entries();
+        let keyspace = &mut self.machine.engine.keyspace;
+        self.responder.has_state = false;
+        self.background.replicas.end_all(keyspace, "this node is loading a snapshot");
+        self.background.migration.fail(keyspace, "the source's leader is loading a snapshot");
+        self.background.interrupt(keyspace);
+        keyspace.flush_all();
+        while keyspace.free_some() {}
+        crate::sys::give_memory_back();
     }
 
     fn report(&mut self, client: ClientHandle, raft: Box<RaftReport>) {

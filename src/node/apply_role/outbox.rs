@@ -10,7 +10,6 @@ use crate::engine::pools::Pools;
 use crate::engine::pubsub::forwarding::Outgoing;
 use crate::engine::reply::Reply;
 use crate::level::{Feature, Level};
-use crate::limits::{SHARD_BACKLOG_BYTES_MAX, SHARD_BACKLOG_MEMORY_SHARE};
 use crate::node::import;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet, ToRaft};
 use crate::node::runtime::settings::SharedSettings;
@@ -108,10 +107,9 @@ impl Outbox {
     /// Queues the messages that the entry at `index` has published for the other shards.
     #[cold]
     pub fn forward_published(&self, engine: &mut Engine, index: Index) {
-        let Shared { bus, memory, raft, .. } = &*self.shared;
+        let Shared { bus, ledger, raft, .. } = &*self.shared;
         let Outgoing { bytes, count, dropped } = engine.subscribers.forwarding.take_outgoing();
-        let share = usize::try_from(memory.limit.bytes / SHARD_BACKLOG_MEMORY_SHARE);
-        let bytes_max = share.unwrap_or(usize::MAX).min(SHARD_BACKLOG_BYTES_MAX);
+        let bytes_max = ledger.pools().shard_backlog();
         if count > 0 {
             bus.backlog.push(index.0, bytes.into(), count, bytes_max);
         }

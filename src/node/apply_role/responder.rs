@@ -21,14 +21,16 @@ use crate::node::memory::{Ledger, REPLY_BOUND};
 use crate::node::runtime::mailbox::{ClientHandle, LeasedReads, Pending, Replies, ToNet, ToRaft};
 use crate::node::stats::monitor::{SCRIPT, write_line};
 use crate::numbers::{Millis, Stream, Ticket};
-use crate::raft::GivenUp;
 use crate::raft::types::Entry;
+use crate::raft::{GiveUpReason, GivenUp};
 
 pub(super) struct Responder {
     /// One per net role.
     pub queues: Vec<PassQueue>,
     pub blocked: LocalBlockedClients,
     pub pushes: PushMessages,
+    /// False while the keys are discarded. Reads that do not wait for the snapshot then fail.
+    pub has_state: bool,
     /// For random reads such as RANDOMKEY, on which nodes need not agree.
     read_random: Random,
     /// Cleared by [`Responder::take_eviction_ended`].
@@ -41,6 +43,7 @@ impl Responder {
             queues: (0..net_count).map(|_| PassQueue::default()).collect(),
             blocked: LocalBlockedClients::new(net_count),
             pushes: PushMessages::new(net_count, ledger),
+            has_state: true,
             read_random: Random::new(seed),
             eviction_ended: false,
         }
@@ -187,6 +190,9 @@ impl Responder {
     #[inline]
     fn answer(&mut self, engine: &mut Engine, outbox: &mut Outbox, pass: Pending, action: Action) {
         match action {
+            Action::Read { .. } if !self.has_state => {
+                self.answer(engine, outbox, pass, Action::Abort(GiveUpReason::OutcomeUnknown));
+            }
             Action::Read { at_ms } => {
                 let (seed, now_ms) =
                     (self.read_random.next(), at_ms.max(engine.keyspace.clock_ms()));

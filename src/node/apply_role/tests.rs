@@ -9,7 +9,6 @@ use crate::engine::command::{CommandId, lookup};
 use crate::engine::pubsub::{Change, Subscriber, Topic};
 use crate::engine::reply::Protocol;
 use crate::level::Level;
-use crate::limits::SNAPSHOT_DISPLACED_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::runtime::mailbox::{
     MakingNews, MakingOrder, Pending, SnapshotProgress, Source, Step, Wants,
@@ -41,7 +40,9 @@ impl Bench {
         let (raft, to_raft) = flume::unbounded();
         let (net, to_net) = flume::unbounded();
         let text = |text: &str| text.to_owned();
-        let shared = Shared::new(text("a"), 1, text("a:1"), text("a:2"), 1, text("folded"));
+        let mut shared = Shared::new(text("a"), 1, text("a:1"), text("a:2"), 1, text("folded"));
+        // Under this pressure, the replication pool has 36 MB.
+        shared.ledger = crate::node::memory::Ledger::with_gauge(3 << 30, || 3 << 30);
         let nets = vec![Mailbox::new(net, None)];
         let settings = Arc::new(SharedSettings::new(Settings::default(), None));
         let raft = Mailbox::new(raft, None);
@@ -400,26 +401,22 @@ fn write(index: u64, command: &str, words: &[&[u8]]) -> ToApply {
     theirs(index, &batch)
 }
 
-/// One value above the copy-on-write limit does not abort a snapshot. Other changes still count,
-/// and each retry doubles the limit.
 #[test]
-fn the_copy_on_write_limit_excludes_the_largest_value_and_doubles_on_retry() {
+fn discarded_keys_are_never_read() {
     let mut bench = Bench::new();
-    let huge = SNAPSHOT_DISPLACED_BYTES * 3 / 2;
-    bench.send(write(1, "setrange", &[b"huge", huge.to_string().as_bytes(), b"x"]));
-    bench.send(writes(2, 40_000, &[b'v'; 1_000]));
-    for (given_up, is_given_up) in [(0, true), (1, false)] {
-        let number = u64::from(given_up) + 1;
-        bench.send(order(number, MakingOrder::Begin { given_up }));
-        bench.news();
-        let at = 2 * number + 1;
-        bench.send(write(at, "setrange", &[b"huge", b"0", b"y"]));
-        assert_eq!(bench.news(), []);
-        bench.send(writes(at + 1, 40_000, &[b'w'; 1_000]));
-        let expected = [(number, MakingNews::GivenUp)];
-        assert_eq!(bench.news(), expected[..usize::from(is_given_up)]);
-    }
-    assert!(bench.role.machine.engine.keyspace.displaced_bytes() > huge + SNAPSHOT_DISPLACED_BYTES);
+    let read = |bench: &mut Bench, ticket| {
+        let mut reads = Batch::default();
+        reads.push(id("exists"), 0, &[b"key"]);
+        bench.wait(ticket, Wants::Turn, Source::Reads, reads);
+        bench.replies()
+    };
+    bench.send(write(1, "set", &[b"key", b"old"]));
+    bench.send(ToApply::DiscardState);
+    assert_eq!(bench.role.machine.engine.keyspace.len(0), 0);
+    assert_eq!(read(&mut bench, 1), ["OutcomeUnknown"]);
+    bench.read(1, &chunks());
+    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::FIRST });
+    assert_eq!(read(&mut bench, 2), [":1\r\n"]);
 }
 
 #[test]

@@ -19,6 +19,10 @@ impl Backlog {
         self.end
     }
 
+    pub fn bytes(&self) -> usize {
+        self.blocks.len() * BLOCK_BYTES
+    }
+
     /// Whether the backlog holds everything from `offset` on.
     pub fn reaches(&self, offset: u64) -> bool {
         (self.start..=self.end).contains(&offset)

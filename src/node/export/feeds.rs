@@ -8,7 +8,7 @@ use super::replica::{Link, OVER_LIMIT, Phase, Replica};
 use crate::config::OutputLimit;
 use crate::engine::Engine;
 use crate::engine::keyspace::Keyspace;
-use crate::limits::{REPLICA_WINDOW_BYTES, REPLICAS_MAX, SNAPSHOT_COW_BYTES, SNAPSHOT_COW_SHARE};
+use crate::limits::{REPLICA_WINDOW_BYTES, REPLICAS_MAX};
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::{FromReplica, Request};
 use crate::numbers::Millis;
@@ -29,6 +29,8 @@ pub struct Feeds {
     pub limit: OutputLimit,
     /// The free memory of the node, which also bounds the output for replicas.
     pub spare_bytes: usize,
+    /// The most output in flight to one replica.
+    pub(crate) window_bytes: usize,
     /// The monotonic clock.
     pub now_ms: Millis,
     /// The last value of [`Keyspace::visibility_changes`].
@@ -41,6 +43,7 @@ impl Feeds {
             replicas: Vec::new(),
             limit,
             spare_bytes: usize::MAX,
+            window_bytes: REPLICA_WINDOW_BYTES,
             now_ms: 0,
             visibility_changes: 0,
         }
@@ -49,6 +52,11 @@ impl Feeds {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.replicas.is_empty()
+    }
+
+    #[inline]
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.replicas.iter().map(Replica::buffered_bytes).sum()
     }
 
     /// Whether a replica's snapshot is using the snapshot iterator.
@@ -74,7 +82,7 @@ impl Feeds {
         let now_ms = self.now_ms;
         match (message, self.replicas.iter_mut().find(|replica| replica.is_client(client))) {
             (FromReplica::Asks(request), _) => {
-                self.admit(engine, *request, Link::new(client, net.clone()));
+                self.admit(engine, *request, Link::new(client, net.clone(), self.window_bytes));
             }
             // The replica has been dropped in the meantime.
             (_, None) => {}
@@ -142,20 +150,19 @@ impl Feeds {
         self.distribute(keyspace);
         for replica in &mut self.replicas {
             replica.send(self.now_ms);
+            if is_short_of_memory || replica.buffered_bytes() > self.spare_bytes {
+                replica.shrink();
+            }
             if let Some(reason) = replica.fault(self.limit, self.now_ms) {
                 replica.end(keyspace, reason);
             }
         }
-        let mut displaced_max = SNAPSHOT_COW_BYTES;
-        if is_short_of_memory {
-            let lags = |replica: &Replica| replica.waiting_bytes() > REPLICA_WINDOW_BYTES as u64;
-            self.end_where(keyspace, "this node has no memory left", lags);
-        } else {
-            displaced_max += keyspace.memory() / SNAPSHOT_COW_SHARE;
-            displaced_max = displaced_max.max(self.bytes_max());
-        }
-        if keyspace.displaced_bytes_beside_largest() > displaced_max || keyspace.is_walk_aborted() {
-            self.end_snapshot(keyspace, "its snapshot exceeded the copy-on-write limit");
+        // One at a time, because that may free enough for the others.
+        if is_short_of_memory
+            && let Some(slowest) = self.replicas.iter_mut().max_by_key(|it| it.waiting_bytes())
+            && slowest.waiting_bytes() > self.window_bytes as u64
+        {
+            slowest.end(keyspace, "this node has no memory left");
         }
         self.replicas.retain(|replica| replica.phase != Phase::Ended);
         self.set_recording(keyspace);
@@ -166,10 +173,10 @@ impl Feeds {
     }
 
     fn set_recording(&self, keyspace: &mut Keyspace) {
-        match self.replicas.iter().any(Replica::follows) {
-            // Half, because the effects are copied once more into a replica's backlog.
-            true => keyspace.record_effects(self.bytes_max().min(self.spare_bytes / 2)),
-            false => keyspace.stop_recording(),
+        match self.replicas.iter().filter(|replica| replica.follows()).count() {
+            0 => keyspace.stop_recording(),
+            // The effects are copied once more into each replica's backlog.
+            count => keyspace.record_effects(self.bytes_max().min(self.spare_bytes / (count + 1))),
         }
     }
 

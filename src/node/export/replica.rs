@@ -10,8 +10,7 @@ use crate::engine::effects::Recorded;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::rdb::{FieldDeadlines, FileWriter};
 use crate::limits::{
-    REPLICA_KEPT_BYTES, REPLICA_PING_MS, REPLICA_TIMEOUT_MS, REPLICA_WINDOW_BYTES,
-    SNAPSHOT_PIECE_BYTES,
+    REPLICA_KEPT_BYTES, REPLICA_PING_MS, REPLICA_TIMEOUT_MS, SNAPSHOT_PIECE_BYTES,
 };
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::{Request, ToReplica};
@@ -23,17 +22,21 @@ const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 pub(super) const OVER_LIMIT: &str =
     "its pending output exceeds client-output-buffer-limit for replicas";
 
+const CHANGED: &str = "this node has no memory to buffer its snapshot, and the data has changed \
+     since it was measured; pause writes, or use a client that sends REPLCONF capa eof";
+
 /// A replica's connection, which its net role owns.
 pub(super) struct Link {
     client: ClientHandle,
     net: Mailbox<ToNet>,
     /// Bytes handed to the net role but not yet to the kernel.
     inflight: usize,
+    window_bytes: usize,
 }
 
 impl Link {
-    pub fn new(client: ClientHandle, net: Mailbox<ToNet>) -> Self {
-        Self { client, net, inflight: 0 }
+    pub fn new(client: ClientHandle, net: Mailbox<ToNet>, window_bytes: usize) -> Self {
+        Self { client, net, inflight: 0, window_bytes }
     }
 
     fn tell(&self, message: ToReplica) {
@@ -50,7 +53,7 @@ impl Link {
     }
 
     fn has_room(&self) -> bool {
-        self.inflight < REPLICA_WINDOW_BYTES
+        self.inflight < self.window_bytes
     }
 
     pub fn refuse(mut self, reason: &str) {
@@ -71,6 +74,18 @@ pub(super) enum Phase {
     Ended,
 }
 
+/// How a replica learns where its snapshot ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Framing {
+    Mark,
+    /// The length comes first, so the snapshot is buffered.
+    Buffered,
+    /// There is no memory for that. The snapshot is written once only to add up its length.
+    Measuring(usize),
+    /// It is written again, and must have this many more bytes.
+    Measured(usize),
+}
+
 pub(super) struct Replica {
     request: Request,
     /// The replication id.
@@ -81,6 +96,9 @@ pub(super) struct Replica {
     link: Option<Link>,
     pub phase: Phase,
     writer: Option<FileWriter>,
+    framing: Framing,
+    /// The latest piece of a measured snapshot. Without it, one that is too long looks incomplete.
+    withheld: Option<SharedBytes>,
     /// Pieces of the snapshot, buffered until its length is known.
     held: VecDeque<SharedBytes>,
     held_bytes: usize,
@@ -98,6 +116,8 @@ pub(super) struct Replica {
 impl Replica {
     pub fn new(request: Request, link: Link, id: String, mark: String, now_ms: Millis) -> Self {
         Self {
+            framing: if request.takes_mark { Framing::Mark } else { Framing::Buffered },
+            withheld: None,
             request,
             id,
             mark,
@@ -141,14 +161,17 @@ impl Replica {
     /// Whether its snapshot has not started yet. Until then it accepts keepalive newlines and
     /// errors.
     fn awaits_snapshot(&self) -> bool {
-        self.phase == Phase::Queued || (self.phase == Phase::Writing && !self.request.takes_mark)
+        let lacks_length = matches!(self.framing, Framing::Buffered | Framing::Measuring(_));
+        self.phase == Phase::Queued || (self.phase == Phase::Writing && lacks_length)
     }
 
     pub fn begin_snapshot(&mut self, engine: &mut Engine) {
         log::info!("starting a snapshot for replica {}", self.name());
         let Request { field_deadlines, only_functions, takes_mark, .. } = self.request;
         let link = self.link.as_mut().expect("invariant: a queued replica is connected");
-        if self.request.position.is_some() {
+        if let Framing::Measured(length) = self.framing {
+            link.say(&format!("${length}\r\n"));
+        } else if self.request.position.is_some() {
             link.say(&format!("+FULLRESYNC {} 0\r\n", self.id));
         }
         if takes_mark {
@@ -168,21 +191,35 @@ impl Replica {
         let (Some(writer), Some(link)) = (&mut self.writer, link) else { return false };
         // The last call writes no key, so no set is missed.
         let has_member_deadlines = writer.has_dropped_member_deadlines();
-        match (writer.next_piece(keyspace, SNAPSHOT_PIECE_BYTES), self.request.takes_mark) {
+        match (writer.next_piece(keyspace, SNAPSHOT_PIECE_BYTES), &mut self.framing) {
             (Some(piece), _) if piece.is_empty() => {}
-            (Some(piece), true) => link.send(piece),
-            (Some(piece), false) => {
+            (Some(piece), Framing::Mark) => link.send(piece),
+            (Some(piece), Framing::Buffered) => {
                 self.held_bytes += piece.len();
                 self.held.push_back(piece);
             }
-            (None, true) => {
+            (None, Framing::Mark) => {
                 link.say(&self.mark);
                 (self.writer, self.phase) = (None, Phase::Loading);
             }
-            (None, false) => {
+            (None, Framing::Buffered) => {
                 link.say(&format!("${}\r\n", self.held_bytes));
                 (self.writer, self.phase) = (None, Phase::Online);
             }
+            (Some(piece), Framing::Measuring(length)) => *length += piece.len(),
+            (None, Framing::Measuring(length)) => {
+                self.framing = Framing::Measured(*length);
+                (self.writer, self.phase, self.backlog) = (None, Phase::Queued, Backlog::default());
+            }
+            (Some(piece), Framing::Measured(left)) if piece.len() <= *left => {
+                *left -= piece.len();
+                self.withheld.replace(piece).into_iter().for_each(|piece| link.send(piece));
+            }
+            (None, Framing::Measured(0)) => {
+                self.withheld.take().into_iter().for_each(|piece| link.send(piece));
+                (self.writer, self.phase) = (None, Phase::Online);
+            }
+            (_, Framing::Measured(_)) => self.end(keyspace, CHANGED),
         }
         if has_member_deadlines {
             self.note_member_deadlines();
@@ -304,6 +341,19 @@ impl Replica {
         (self.request, self.link, self.phase) = (request, Some(link), Phase::Online);
         (self.sent, self.reached, self.moved_ms) = (offset, offset, now_ms);
         log::info!("replica {} resumed at offset {offset}", self.name());
+    }
+
+    pub fn buffered_bytes(&self) -> usize {
+        self.backlog.bytes() + self.held_bytes
+    }
+
+    /// Frees what the replica can do without.
+    pub fn shrink(&mut self) {
+        self.backlog.forget_before(self.sent);
+        if self.phase == Phase::Writing && self.framing == Framing::Buffered {
+            self.framing = Framing::Measuring(std::mem::take(&mut self.held_bytes));
+            self.held.clear();
+        }
     }
 
     /// Bytes that are queued because the connection is full.

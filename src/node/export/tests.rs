@@ -122,3 +122,28 @@ fn a_replica_that_has_left_gives_its_place_to_another() {
     bench.tell(0, FromReplica::Closed);
     assert!(bench.psync(99, "?", -1).starts_with("+FULLRESYNC"));
 }
+
+#[test]
+fn without_memory_to_buffer_a_snapshot_its_length_is_measured_first() {
+    let sync = |spare_bytes| {
+        let mut bench = Bench::new();
+        bench.feeds.spare_bytes = spare_bytes;
+        bench.run("SETRANGE long 900000 x");
+        bench.tell(1, FromReplica::Asks(Box::default()))
+    };
+    assert!(sync(0).len() > 900_000 && sync(0) == sync(usize::MAX));
+}
+
+#[test]
+fn a_snapshot_that_differs_from_its_measured_length_stays_incomplete() {
+    for change in ["APPEND long x", "DEL long"] {
+        let mut bench = Bench::new();
+        bench.run("SETRANGE long 900000 x");
+        let client = ClientHandle { stream: 0, connection: Connection::from_bits(1) };
+        let asks = FromReplica::Asks(Box::default());
+        bench.feeds.on_message(&mut bench.engine, (client, &bench.net), asks);
+        bench.feeds.write_piece(&mut bench.engine);
+        bench.feeds.turn(&mut bench.engine, true);
+        assert!(bench.run(change).ends_with("Close") && bench.costs_nothing(), "{change}");
+    }
+}

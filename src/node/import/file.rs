@@ -2,7 +2,8 @@
 //!
 //! The file is imported through the log, so later members receive its data in the usual way. Until
 //! all of it is applied, the node serves no client and admits no member, and if the file cannot be
-//! read completely, the process exits. A partial load is therefore never visible.
+//! read completely or does not fit into memory, the process exits. A partial load is therefore
+//! never visible.
 //!
 //! With a peer list, `raft::decide_restore` chooses the node.
 
@@ -12,17 +13,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
 
-use super::propose::{Idle, Periodic, Proposer, tell};
+use super::propose::{Periodic, Proposer, tell};
 use super::session::SessionError;
 use super::{POLL_INTERVAL, load};
 use crate::engine::import::Import;
+use crate::engine::pools::Pools;
 use crate::engine::rdb::file::Feed;
+use crate::limits::IMPORT_WINDOW_BYTES;
+use crate::node::memory::gauge;
 use crate::node::runtime::importing::Loading;
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::shared::{Ending, Shared};
 use crate::node::runtime::state::NodeState;
 use crate::node::sharding::Local;
 use crate::node::sharding::restore::Contents;
+use crate::snapshot::SnapshotError;
 use crate::sys;
 
 /// Starts a thread that loads the file.
@@ -70,12 +75,13 @@ fn attempt(shared: &Arc<Shared>, path: &str, shard: Option<&Local>) -> Result<()
     }
     // The number of databases is set by a second settings proposal, which must precede the keys.
     shared.importing.net.get().ok_or(SessionError::Over)?.send(ToNet::OfferSettings);
-    let mut file = OpenFile(BufReader::new(File::open(path).map_err(unreadable)?));
+    let reader = BufReader::new(File::open(path).map_err(unreadable)?);
+    let mut file = OpenFile { reader, read_bytes: 0, shared };
     change(shared, &[b"FOLLOW", b"file", b"0", b"", b""], Import::is_active)?;
     let (mut proposer, _) = Proposer::begin(shared)?;
     let mut contents = Contents::default();
     load::replace_data(&mut proposer, &mut file, |item| contents.note(item))?;
-    proposer.settle(&mut Idle)?;
+    proposer.settle(&mut file)?;
     shard.map_or(Ok(()), |local| contents.check(local)).map_err(SessionError::Failed)?;
     change(shared, &[b"STOP"], |import| !import.is_active())
 }
@@ -106,19 +112,34 @@ fn unreadable(error: io::Error) -> SessionError {
     })
 }
 
-struct OpenFile(BufReader<File>);
+struct OpenFile<'a> {
+    reader: BufReader<File>,
+    read_bytes: u64,
+    shared: &'a Shared,
+}
 
-impl Feed for OpenFile {
+impl Feed for OpenFile<'_> {
     type Error = SessionError;
 
     fn fill(&mut self, buffer: &mut [u8]) -> Result<(), SessionError> {
-        self.0.read_exact(buffer).map_err(unreadable)
+        self.read_bytes += buffer.len() as u64;
+        self.reader.read_exact(buffer).map_err(unreadable)
     }
 }
 
-/// A file needs no acknowledgements.
-impl Periodic for OpenFile {
+impl Periodic for OpenFile<'_> {
+    /// Fails before memory runs out, and extrapolates from the part that has been applied.
     fn periodic(&mut self, _: &Import) -> Result<(), SessionError> {
-        Ok(())
+        let pools = self.shared.ledger.pools();
+        if !gauge::exceeds(pools.load_below()) {
+            return Ok(());
+        }
+        let length = self.reader.get_ref().metadata().map_err(unreadable)?.len();
+        let applied = self.read_bytes - (self.read_bytes / 2).min(IMPORT_WINDOW_BYTES as u64);
+        let ratio =
+            self.shared.apply.footprint.load(Ordering::Relaxed) as f64 / applied.max(1) as f64;
+        let rest = (length.saturating_sub(applied) as f64 * ratio.max(1.0)) as u64;
+        let (needed, limit) = (Pools::limit_for(gauge::in_use() + rest), pools.limit());
+        Err(SessionError::Failed(SnapshotError::TooLarge { needed, limit }.to_string()))
     }
 }

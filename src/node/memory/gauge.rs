@@ -46,3 +46,12 @@ pub(crate) fn purge() -> bool {
     }
     is_due
 }
+
+/// Whether the process uses more than `bytes` even without its freed memory. Unlike [`purge`], this
+/// has no rate limit, so it is for callers that give up if so.
+pub(crate) fn exceeds(bytes: u64) -> bool {
+    in_use() > bytes && {
+        sys::give_memory_back();
+        measure() > bytes
+    }
+}

@@ -15,11 +15,7 @@ impl ResidentMemory {
         Self(File::open("/proc/self/statm").ok())
     }
 
-    pub fn of(pid: i32) -> Self {
-        Self(File::open(format!("/proc/{pid}/statm")).ok())
-    }
-
-    /// `None` if `/proc` is not mounted or the process is gone.
+    /// `None` if `/proc` is not mounted.
     pub fn bytes(&self) -> Option<u64> {
         let mut buffer = [0; 128];
         let len = self.0.as_ref()?.read_at(&mut buffer, 0).ok()?;

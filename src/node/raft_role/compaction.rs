@@ -66,8 +66,8 @@ impl Compactor {
     ///
     /// Entries that have not been sent to a follower are also kept, within the budget. Entries that
     /// follow a snapshot in transfer are kept up to twice the byte budget or the size of the
-    /// snapshot, whichever is larger. With less, a member that loads more slowly than clients write
-    /// would never catch up.
+    /// snapshot, whichever is larger, and twice as much with each retry. With less, a member that
+    /// loads more slowly than clients write would never catch up.
     pub fn enforce_budget(
         &mut self,
         raft: &mut Raft,
@@ -98,16 +98,10 @@ impl Compactor {
             }
         }
         if let Some(Pin { after, snapshot_bytes }) = outgoing.pin(raft, tail) {
-            if raft.log_bytes() <= snapshot_bytes.max(2 * bytes) {
+            if raft.log_bytes() <= snapshot_bytes.max(2 * bytes).saturating_mul(outgoing.effort()) {
                 through = through.min(after);
             } else {
-                for id in outgoing.take_outrun() {
-                    log::warn!(
-                        "aborting the snapshot for member {id}: the log outgrew its limit during \
-                         the transfer"
-                    );
-                    raft.snapshot_failed(id);
-                }
+                abort_transfers(raft, outgoing);
             }
         }
         self.dropping_through = through;
@@ -182,6 +176,17 @@ impl Compactor {
     }
 }
 
+/// Stops retaining the log for the members that are receiving a snapshot or catching up after one.
+pub(super) fn abort_transfers(raft: &mut Raft, outgoing: &mut OutgoingSnapshots) {
+    for id in outgoing.take_outrun() {
+        log::warn!(
+            "aborting the snapshot for member {id}: the log outgrew its limit during the transfer; \
+             it will be retried, with slower writes if necessary"
+        );
+        raft.snapshot_failed(id);
+    }
+}
+
 /// Drops the applied entries that all members have. On the leader, announces how far that is.
 pub(super) fn drop_replicated(
     raft: &mut Raft,
@@ -212,11 +217,11 @@ pub(super) fn drop_through(raft: &mut Raft, outgoing: &mut OutgoingSnapshots, ap
     if outgoing.is_beginning() {
         return;
     }
+    let pin = outgoing.pin(raft, raft.commit_index());
     let status = raft.status();
     let following = status.peers.iter().filter(|it| it.state == ProgressState::Replicate);
     let received = following.map(|peer| peer.match_index).min();
     let applied = received.map_or(applied, |index| index.min(applied));
-    let pin = outgoing.pin(raft, applied);
     raft.compact(pin.map_or(applied, |pin| pin.after.min(applied)));
 }
 

@@ -68,6 +68,10 @@ impl MemoryWatch {
             self.trim(member, log_budget, shared);
         }
         self.measure(shared, now_ms);
+        // Until a snapshot is restored, the size of the data says nothing about the memory in use.
+        if !member.raft.has_state() || super::applied_index(shared) < member.snapshot_end.0 {
+            self.data_cap = DataCap::default();
+        }
     }
 
     /// Drops the entries that no member needs, and returns freed memory to the operating system.

@@ -27,6 +27,7 @@ mod memory_pressure;
 mod memory_report;
 mod rear_guard;
 mod replica_waits;
+mod replication_pool;
 mod reporting;
 mod settings;
 mod sharding;
@@ -53,12 +54,12 @@ use self::memory_pressure::MemoryWatch;
 use self::memory_report::MemoryReporter;
 use self::rear_guard::ApplyWatch;
 use self::replica_waits::ReplicaWaits;
+use self::replication_pool::ReplicationPool;
 use self::settings::RaftSettings;
 use self::sharding::ShardWatch;
 use self::silent_members::{SilentMembers, skip_blocked_clients};
 use self::upgrade::Upgrade;
 use self::usage::UsageExchange;
-use crate::engine::pools::Pool;
 use crate::level::Feature;
 use crate::limits::{APPLY_LAG_MAX, TICK_MS};
 use crate::logging;
@@ -68,7 +69,7 @@ use crate::net::ring::Ring;
 use crate::node::bootstrap::inbound_peers::InboundPeers;
 use crate::node::bootstrap::{Bootstrap, Event};
 use crate::node::lifecycle::readiness::Readiness;
-use crate::node::memory::{Charge, Pressure};
+use crate::node::memory::Pressure;
 use crate::node::recovery::{Outcome, Recovery};
 use crate::node::runtime::admin::{Admin, Answers, Awaited};
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, Run, ToApply, ToNet, ToRaft};
@@ -77,6 +78,7 @@ use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::{NodeEvent, NodeState};
 use crate::numbers::{Index, Millis};
+use crate::raft::message::{Body, Message};
 use crate::raft::types::{Configuration, EntryBody};
 use crate::raft::{Committed, Now, Output};
 
@@ -128,7 +130,7 @@ pub struct RaftRole {
     forwarder: Forwarder,
     departures: Departures,
     usage: UsageExchange,
-    log_charge: Charge,
+    pool: ReplicationPool,
 }
 
 impl RaftRole {
@@ -142,7 +144,7 @@ impl RaftRole {
         now: Now,
     ) -> Self {
         let pressure = Pressure::new(shared.memory.limit.bytes, shared.memory.writes(&live));
-        let settings = RaftSettings::of(&live, shared.boot, false);
+        let settings = RaftSettings::of(&live, &shared, false);
         shared.keepalive.follow_this_thread();
         shared.keepalive.set_pace(&settings.raft);
         Self {
@@ -182,7 +184,7 @@ impl RaftRole {
             forwarder: Forwarder::default(),
             departures: Departures::default(),
             usage: UsageExchange::default(),
-            log_charge: shared.ledger.charge(Pool::Replication),
+            pool: ReplicationPool::new(&shared.ledger),
             shared,
         }
     }
@@ -239,7 +241,7 @@ impl RaftRole {
             self.replica_waits.poll(&member.raft, &self.answers, &self.live, now_ms);
             let timeout_ms = self.settings.raft.election_timeout_ms;
             worked |= member.send_snapshots(ring, &self.apply, timeout_ms, now_ms);
-            self.log_charge.set(member.raft.log_bytes());
+            self.pool.charge(&member.raft);
         }
         if self.is_stopping && !self.leads_other_voters() {
             self.shared.report(NodeEvent::HandoverEnded);
@@ -250,7 +252,8 @@ impl RaftRole {
 
     fn drain_inbox(&mut self, ring: &mut Ring) -> bool {
         let mut worked = false;
-        while !self.apply_lags() {
+        // A node that waits for memory refuses writes, and must still answer INFO.
+        while !self.apply_lags() || self.shared.apply.waits_for_memory.load(Ordering::Relaxed) {
             let Ok(message) = self.inbox.try_recv() else { break };
             worked = true;
             self.on_message(ring, message);
@@ -264,9 +267,7 @@ impl RaftRole {
         let lag = member.raft.commit_index().0.saturating_sub(applied_index(&self.shared).0);
         // Unapplied entries stay in the log, whatever its budget.
         let lag_bytes = member.raft.log_bytes() as u64 / member.raft.log_entries().max(1) * lag;
-        (lag > APPLY_LAG_MAX || lag_bytes > self.settings.log_budget.bytes as u64)
-            // Such a node refuses writes, and must still answer INFO.
-            && !self.shared.apply.waits_for_memory.load(Ordering::Relaxed)
+        lag > APPLY_LAG_MAX || lag_bytes > self.pool.fit(self.settings.log_budget).bytes as u64
     }
 
     #[inline]
@@ -339,6 +340,7 @@ impl RaftRole {
     }
 
     fn drain_links(&mut self, ring: &mut Ring) -> bool {
+        let refuses_entries = self.pool.is_full() && self.apply_lags();
         let now_ms = self.now.monotonic_ms;
         let Some(member) = &mut self.member else { return false };
         self.coalescer.release(now_ms, |message| member.links.send(ring, message));
@@ -348,6 +350,10 @@ impl RaftRole {
         let mut findings = Vec::new();
         for event in events {
             match event {
+                // Unapplied entries cannot be compacted. The leader sends these again.
+                LinkEvent::Message(Message {
+                    body: Body::AppendRequest { entries, .. }, ..
+                }) if refuses_entries && !entries.is_empty() => {}
                 LinkEvent::Message(message) => {
                     self.coalescer.on_message(&message, now_ms);
                     member.hear(message);
@@ -359,6 +365,7 @@ impl RaftRole {
                 }
                 LinkEvent::Snapshot(message) => {
                     member.on_snapshot_message(ring, &self.apply, message, now_ms);
+                    replication_pool::make_room_for_snapshot(member, &self.shared, &self.apply);
                 }
                 LinkEvent::Up(id) => {
                     self.silent_members.on_connected(id);
@@ -403,12 +410,16 @@ impl RaftRole {
         member.raft.tick();
         self.coalescer.tick(&member.raft, now_ms);
         member.links.tick(ring, now_ms);
+        self.pool.tick(ring, member, shared, now_ms);
         self.memory_watch.tick(member, settings.log_budget, shared, now_ms);
 
-        let MemberState { raft, links, outgoing, .. } = member;
+        let MemberState { raft, links, outgoing, incoming, .. } = member;
         self.apply_watch.tick(ring, raft, links, &shared.apply, heartbeat_ms, now_ms);
         let data_cap = self.memory_watch.data_cap(shared);
-        self.memory_reporter.tick(raft, shared, &self.proposer, data_cap, now_ms);
+        // The memory that loading takes is no reason for the other members to evict keys.
+        if raft.has_state() && !incoming.is_busy() {
+            self.memory_reporter.tick(raft, shared, &self.proposer, data_cap, now_ms);
+        }
         self.silent_members.tick(raft, shared.level(), &self.apply, election_ms, now_ms);
         let state = shared.state();
         if self.is_stopping || state == NodeState::Wrong {
@@ -442,7 +453,7 @@ impl RaftRole {
         if !self.live.refresh() {
             return;
         }
-        self.settings = RaftSettings::of(&self.live, self.shared.boot, self.is_stopping);
+        self.settings = RaftSettings::of(&self.live, &self.shared, self.is_stopping);
         logging::set_level(self.live.loglevel);
         self.shared.keepalive.set_pace(&self.settings.raft);
         member.raft.set_config(self.settings.raft.clone());
@@ -497,7 +508,7 @@ impl RaftRole {
             self.answers.transfer_ended(end);
         }
         self.leader_watch.on_output(member, &mut self.answers, &self.proposer, &self.shared);
-        let budget = self.memory_watch.log_budget(self.settings.log_budget);
+        let budget = self.pool.fit(self.memory_watch.log_budget(self.settings.log_budget));
         member.compact(budget, applied_index(&self.shared));
         member.bound_lag(budget);
         true
@@ -558,7 +569,7 @@ impl RaftRole {
         }
         self.shared.report(NodeEvent::StopRequested);
         self.on_bootstrap(Event::Stop);
-        self.settings = RaftSettings::of(&self.live, self.shared.boot, true);
+        self.settings = RaftSettings::of(&self.live, &self.shared, true);
         self.readiness.stop(&self.answers);
         if let Some(member) = &mut self.member {
             member.raft.set_config(self.settings.raft.clone());

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use super::compaction::LogBudget;
 use crate::config::Tunables;
-use crate::limits::{APPEND_BYTES_MAX, INFLIGHT_BYTES_MAX, STOPPING_NO_LEADER_TIMEOUT};
-use crate::numbers::{Boot, Millis};
+use crate::limits::{APPEND_BYTES_MAX, STOPPING_NO_LEADER_TIMEOUT};
+use crate::node::runtime::shared::Shared;
+use crate::numbers::Millis;
 use crate::raft;
 
 #[derive(Clone, Debug)]
@@ -19,7 +20,7 @@ pub(super) struct RaftSettings {
 }
 
 impl RaftSettings {
-    pub fn of(tunables: &Tunables, boot: Boot, stopping: bool) -> Self {
+    pub fn of(tunables: &Tunables, shared: &Shared, stopping: bool) -> Self {
         let ms = |duration: Duration| duration.as_millis() as u64;
         let no_leader_max = if stopping { STOPPING_NO_LEADER_TIMEOUT } else { Duration::MAX };
         Self {
@@ -28,9 +29,9 @@ impl RaftSettings {
                 heartbeat_interval_ms: ms(tunables.request_timeout),
                 append_bytes_max: tunables.append_req_max_size.min(APPEND_BYTES_MAX),
                 inflight_messages_max: tunables.append_req_max_count,
-                inflight_bytes_max: INFLIGHT_BYTES_MAX,
+                inflight_bytes_max: shared.ledger.pools().peer_window(),
                 no_leader_timeout_ms: ms(tunables.no_leader_timeout.min(no_leader_max)),
-                seed: boot as u64,
+                seed: shared.boot as u64,
             },
             wants_lease: tunables.read_leases && tunables.quorum_reads,
             silent_voter_ms: tunables.silent_voter_timeout.map(ms),

@@ -128,7 +128,10 @@ impl MemberState {
             }
             SnapshotBody::Refused => {
                 if self.outgoing.on_refused(from, last_index) {
-                    log::warn!("member {from} refused the snapshot at index {last_index}");
+                    log::warn!(
+                        "member {from} refused the snapshot at index {last_index}; see its log"
+                    );
+                    self.outgoing.back_off(&self.raft, from, now_ms);
                     self.raft.snapshot_failed(from);
                 }
             }

@@ -137,6 +137,11 @@ impl Recovery {
     /// voters, so they get a dry run first.
     pub fn start(&mut self, raft: &mut Raft, attempt: Attempt) -> Outcome {
         let Attempt { admin, last, .. } = attempt;
+        if !raft.has_state() {
+            let reason = "this node has discarded its data to load a snapshot; recover another \
+                          survivor, or restart all nodes and restore a backup";
+            return refuse(admin, reason);
+        }
         if let Err(error) = raft.check_recovery(last) {
             return refuse(admin, &error.to_string());
         }
@@ -170,6 +175,11 @@ impl Recovery {
                      skipped. Repeating FORCE-RECOVER applies it and will probably lose all data"
                 );
                 refuse(attempt.admin, &reason)
+            }
+            DryRun::Interrupted(rest) if rest.is_empty() => self.finish(raft, attempt, None),
+            DryRun::Interrupted(rest) => {
+                self.in_flight = Some(attempt);
+                Outcome::DryRun(rest)
             }
             DryRun::Failed(error) => {
                 log::warn!("recovering without a dry run of the unapplied entries: {error}");

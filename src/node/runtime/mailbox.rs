@@ -132,6 +132,8 @@ pub enum DryRun {
     Survived,
     /// The copy crashed at this entry, and in this request if it was running one.
     Crashed(Index, Option<crate::engine::quarantine::Request>),
+    /// The copy ran out of memory through no fault of a request. These entries remain to be tried.
+    Interrupted(Vec<crate::raft::types::Entry>),
     /// Forking or waiting for the copy has failed.
     Failed(std::io::Error),
 }
@@ -300,6 +302,8 @@ pub enum ToApply {
     InstallSnapshot { transfer: u64, level: Level },
     /// The snapshot being received is dropped.
     DropSnapshot,
+    /// Free all keys, and serve no reads until a snapshot is installed.
+    DiscardState,
     /// This node is the only voter after a forced recovery. The new cluster starts with the entry
     /// at `index`.
     Recovered { index: Index },

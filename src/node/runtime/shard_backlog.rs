@@ -53,6 +53,10 @@ impl Backlog {
         self.news.notify_all();
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.lock().bytes
+    }
+
     pub fn drop_expired(&self) {
         let is_old = |entry: &Entry| entry.queued.elapsed().as_millis() > SHARD_BACKLOG_MS.into();
         self.lock().drop_while(|_, entry| is_old(entry));

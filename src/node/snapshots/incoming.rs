@@ -50,6 +50,11 @@ impl IncomingSnapshot {
         self.receiving.is_some()
     }
 
+    /// The consensus state of the snapshot, and the size of the chunks that have arrived.
+    pub(crate) fn progress(&self) -> Option<(&SnapshotState, u64)> {
+        self.receiving.as_ref().map(|it| (&it.state, it.bytes))
+    }
+
     /// Registers a chunk.
     pub fn arrived(
         &mut self,

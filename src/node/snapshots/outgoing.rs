@@ -14,8 +14,9 @@
 //!
 //! A receiver is dropped from the round if its link breaks or if it stalls for
 //! [`SNAPSHOT_STALL_MS`], and the round ends with its last receiver. The apply role aborts a round
-//! that exceeds the copy-on-write limit. Each consecutive abort raises both the backoff before the
-//! next round and that limit, so heavy writes cannot keep members from joining.
+//! whose copy-on-write data does not fit into the replication pool. Each consecutive abort raises
+//! the backoff before the next round, in which writers are slowed down more, so heavy writes cannot
+//! keep members from joining. A member that keeps refusing snapshots has a backoff of its own.
 
 use std::collections::VecDeque;
 
@@ -34,6 +35,11 @@ use crate::node::runtime::mailbox::MakingOrder;
 #[doc(hidden)]
 pub use crate::node::compat::outgoing::Outgoing;
 
+/// The backoff after a member's first refusal, and after many. A member that is too small for the
+/// data refuses only at the end, so each attempt costs a whole snapshot.
+const REFUSED_PAUSE_MS: Millis = 500;
+const REFUSED_PAUSE_MS_MAX: Millis = 120_000;
+
 #[derive(Default)]
 pub struct OutgoingSnapshots {
     /// Members that need a snapshot and are not being sent one yet.
@@ -49,6 +55,9 @@ pub struct OutgoingSnapshots {
     orders: VecDeque<(u64, MakingOrder)>,
     /// Members that have read their snapshot but are still far behind the leader's log.
     catching_up: Vec<CatchingUp>,
+    refusals: Vec<Refusal>,
+    /// How many transfers were recently aborted because clients wrote too fast.
+    pub(crate) overruns: u32,
     pub created: u64,
     pub newest: Option<Newest>,
 }
@@ -94,6 +103,12 @@ struct Receiver {
     read_bytes: u64,
     /// When it last read a chunk, or was sent one while it had none outstanding.
     progress_ms: Millis,
+}
+
+struct Refusal {
+    peer: MemberId,
+    at_ms: Millis,
+    pause_ms: Millis,
 }
 
 struct CatchingUp {
@@ -172,7 +187,9 @@ impl OutgoingSnapshots {
             raft.peer_status(*id).is_some_and(|peer| peer.state == ProgressState::Snapshot)
         };
         self.wanted.retain(needs);
-        let (ready, others) = self.wanted.iter().partition(|id| is_there(**id));
+        let backs_off =
+            |id| self.refusals.iter().any(|it| it.peer == id && now_ms < it.at_ms + it.pause_ms);
+        let (ready, others) = self.wanted.iter().partition(|id| !backs_off(**id) && is_there(**id));
         self.wanted = others;
         let ready: Vec<MemberId> = ready;
         if !ready.is_empty() {
@@ -263,6 +280,7 @@ impl OutgoingSnapshots {
         let pause_ms = SNAPSHOT_PAUSE_MS << self.given_up.min(16);
         self.next_round_ms = now_ms + pause_ms.min(SNAPSHOT_PAUSE_MS_MAX);
         self.given_up += 1;
+        self.overruns += 1;
         match self.round.take() {
             Some(Round::Beginning(peers)) => peers,
             Some(Round::Sending(sending)) => sending.receivers.iter().map(|it| it.peer).collect(),
@@ -310,6 +328,7 @@ impl OutgoingSnapshots {
                 made_in_ms: now_ms.saturating_sub(sending.began_ms),
             });
             sending.receivers.remove(at);
+            self.refusals.retain(|it| it.peer != peer);
             self.catching_up.push(CatchingUp { peer, last_index, snapshot_bytes });
         }
         sending.drop_read();
@@ -326,6 +345,36 @@ impl OutgoingSnapshots {
         let was_receiver = sending.receivers.len() < before;
         self.end_if_without_receivers();
         was_receiver
+    }
+
+    /// Delays the next snapshot for a member that has refused one.
+    pub(crate) fn back_off(&mut self, raft: &Raft, peer: MemberId, at_ms: Millis) {
+        let last = self.refusals.iter().find(|it| it.peer == peer);
+        let pause_ms =
+            last.map_or(REFUSED_PAUSE_MS, |it| REFUSED_PAUSE_MS_MAX.min(it.pause_ms * 8));
+        self.refusals.retain(|it| it.peer != peer && raft.peer_status(it.peer).is_some());
+        self.refusals.push(Refusal { peer, at_ms, pause_ms });
+    }
+
+    /// When a member for which the log is retained last made progress.
+    pub(crate) fn progress_ms(&self, raft: &Raft) -> Option<Millis> {
+        let heard = |it: &CatchingUp| raft.peer_status(it.peer)?.last_heard_ms;
+        let read = match &self.round {
+            Some(Round::Sending(it)) => it.receivers.iter().map(|it| it.progress_ms).max(),
+            _ => None,
+        };
+        self.catching_up.iter().filter_map(heard).chain(read).max()
+    }
+
+    /// The size of the chunks that some receiver has yet to read.
+    pub(crate) fn window_bytes(&self) -> usize {
+        let Some(Round::Sending(sending)) = &self.round else { return 0 };
+        bytes_of(&sending.chunks) as usize
+    }
+
+    /// Doubles with each recent overrun, up to a limit at which writers still get their turn.
+    pub(crate) fn effort(&self) -> usize {
+        1 << self.overruns.min(8)
     }
 
     /// Removes the receivers that have read nothing for too long, and returns them.
@@ -368,6 +417,7 @@ impl OutgoingSnapshots {
     /// Cancels all transfers, because the log can no longer be retained for their receivers, which
     /// now need a newer snapshot. Returns those receivers.
     pub fn take_outrun(&mut self) -> Vec<MemberId> {
+        self.overruns += 1;
         self.catching_up.clear();
         match self.end_round() {
             Some(Round::Sending(sending)) => sending.receivers.iter().map(|it| it.peer).collect(),

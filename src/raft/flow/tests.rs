@@ -115,3 +115,25 @@ fn held_batches_of_a_removed_member_are_dropped() {
     raft.take_output();
     assert_eq!(last_index(&raft), 13);
 }
+
+#[test]
+fn under_a_rate_limit_the_proposal_queues_take_turns() {
+    let mut raft = three();
+    raft.limit_rate(Some(1));
+    for number in 1..=3 {
+        pass(&mut raft, message(2, 1, 2, forward(number)));
+    }
+    (1..=2).for_each(|ticket| raft.submit(0, Ticket(ticket), payload(b"own")));
+    raft.take_output();
+    assert_eq!(last_index(&raft), 12);
+    (0..=super::REFILLS_MAX).for_each(|_| raft.limit_rate(Some(1)));
+    raft.take_output();
+    assert_eq!(last_index(&raft), 14);
+    raft.limit_rate(None);
+    raft.take_output();
+    let batch = |index| match &raft.entry(Index(index)).unwrap().body {
+        EntryBody::Batch { origin, seq, .. } => (origin.0, seq.0),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!([13, 14, 15, 16].map(batch), [(2, 2), (1, 1), (2, 3), (1, 2)]);
+}

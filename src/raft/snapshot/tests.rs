@@ -288,3 +288,43 @@ fn a_snapshot_of_another_term_than_the_log_has_there_replaces_the_log() {
     assert_eq!((status.first_index, status.last_index), (Index(4), Index(3)));
     assert_eq!(raft.last_log_id().term, Term(3));
 }
+
+fn request(index: u64, term: u64) -> Body {
+    let (hint_index, hint_term) = (Index(index), Term(term));
+    Body::AppendRejected { prev_index: Index::ZERO, hint_index, hint_term, round: Round(0) }
+}
+
+#[test]
+fn a_member_without_state_only_votes_until_it_has_a_snapshot() {
+    let mut raft = Raft::join(config(), MemberId(3), at(0));
+    assert!(raft.install_snapshot(snapshot(40, 0)));
+    pass(&mut raft, message(1, 3, 2, append((40, 2), 40, vec![noop(41, 2)])));
+    assert!(!raft.discard_state(&snapshot(41, 0)), "it may be needed as the next leader");
+    assert!(raft.discard_state(&snapshot(50, 0)));
+    let output = pass(&mut raft, message(1, 3, 2, append((41, 2), 42, vec![noop(42, 2)])));
+    assert_eq!(sent_to(&output, 1)[0], &request(50, 2));
+    assert!(output.committed.is_empty() && raft.campaign_now().is_err());
+    for now in [10 * T, 1000 * T] {
+        assert!(tick_at(&mut raft, now).messages.is_empty());
+    }
+    assert!(raft.is_quorum_lost() && raft.force_recover(raft.last_log_id()).is_err());
+    assert!(raft.make_way_for(MemberId(2), Default::default()).is_ok());
+    for (last, granted) in [(40, false), (41, true)] {
+        let body =
+            Body::VoteRequest { last_index: Index(last), last_term: Term(2), transfer: false };
+        let output = pass(&mut raft, message(2, 3, 3, body));
+        assert_eq!(sent_to(&output, 2), [&Body::VoteResponse { granted }]);
+    }
+    assert!(raft.install_snapshot(snapshot(45, 0)));
+    assert!(raft.campaign_now().is_ok());
+}
+
+#[test]
+fn a_snapshot_request_is_served_despite_the_log_and_proves_a_commit() {
+    let mut raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3]);
+    raft.tick_entry();
+    let output = pass(&mut raft, message(3, 1, 2, request(12, 1)));
+    assert_eq!((output.snapshots_wanted, raft.commit_index()), (vec![MemberId(3)], Index(11)));
+    let output = pass(&mut raft, message(3, 1, 2, request(12, 2)));
+    assert_eq!((output.snapshots_wanted, raft.commit_index()), (vec![], Index(12)));
+}

@@ -393,3 +393,16 @@ fn a_lost_leadership_ends_the_round_at_every_stage() {
     assert!(!outgoing.is_busy());
     assert_eq!(orders(&mut outgoing), [(1, MakingOrder::End)]);
 }
+
+#[test]
+fn a_member_that_keeps_refusing_waits_longer_each_time() {
+    let (raft, mut outgoing) = (leader_with_a_learner_behind(), OutgoingSnapshots::default());
+    for pause_ms in [500, 4000, 32_000, 120_000, 120_000] {
+        outgoing.back_off(&raft, learner_of(&raft), 0);
+        outgoing.want(learner_of(&raft));
+        for now_ms in [pause_ms - 1, pause_ms] {
+            outgoing.begin_if_wanted(&raft, now_ms, |_| true);
+            assert_eq!(outgoing.is_busy(), now_ms == pause_ms);
+        }
+    }
+}

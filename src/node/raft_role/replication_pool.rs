@@ -1,0 +1,135 @@
+//! Keeps the raft role's part of the replication pool within what the ledger allows: the log,
+//! batches in flight, attachments, snapshot chunks and the messages for other shards.
+//!
+//! As the pool fills up:
+//!
+//! 1. The log's budget shrinks.
+//! 2. A leader that retains its log for a snapshot's receiver slows down all writers of the
+//!    cluster. It does not do so for a receiver that has stalled.
+//! 3. It aborts the transfer. Each abort halves the rate of writes during the next attempt.
+//!
+//! A follower drops new entries while the pool is full of unapplied ones, and discards its state
+//! if a snapshot does not fit next to it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::applied_index;
+use super::compaction::{self, LogBudget};
+use super::member::MemberState;
+use crate::engine::pools::Pool::Replication;
+use crate::limits::{SNAPSHOT_WINDOW_BYTES, TICK_MS};
+use crate::net::ring::Ring;
+use crate::node::memory::{Charge, Ledger, gauge};
+use crate::node::runtime::mailbox::{Mailbox, ToApply};
+use crate::node::runtime::shared::Shared;
+use crate::numbers::Millis;
+use crate::raft::Raft;
+
+/// During a first attempt, writers may go as fast as would fill the pool's room in this time.
+const FILL_MS: Millis = 2000;
+
+/// During a first attempt, a receiver counts as stalled after this long without progress.
+const STALLED_MS: Millis = 1000;
+
+/// Aborts are forgotten after this long without a transfer.
+const FORGET_MS: Millis = 30_000;
+
+pub(super) struct ReplicationPool {
+    charge: Charge,
+    /// The following three are as of the last tick.
+    other_bytes: usize,
+    log_bytes_max: usize,
+    is_full: bool,
+    last_transfer_ms: Millis,
+}
+
+impl ReplicationPool {
+    pub fn new(ledger: &Arc<Ledger>) -> Self {
+        Self {
+            charge: ledger.charge(Replication),
+            other_bytes: 0,
+            log_bytes_max: usize::MAX,
+            is_full: false,
+            last_transfer_ms: 0,
+        }
+    }
+
+    #[inline]
+    pub fn charge(&mut self, raft: &Raft) {
+        self.charge.set(raft.log_bytes() + self.other_bytes);
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// Lowers the log's budget to what the pool can hold.
+    pub fn fit(&self, budget: LogBudget) -> LogBudget {
+        LogBudget { bytes: budget.bytes.min(self.log_bytes_max), ..budget }
+    }
+
+    pub fn tick(&mut self, ring: &Ring, member: &mut MemberState, shared: &Shared, now_ms: Millis) {
+        let MemberState { raft, links, outgoing, .. } = member;
+        let (ledger, pools) = (&shared.ledger, shared.ledger.pools());
+        // A link's queue shares its entries with the log until they are compacted.
+        self.other_bytes = links.longest_queue_bytes(ring).saturating_sub(raft.log_bytes())
+            + links.attachment_bytes()
+            + raft.proposed_bytes()
+            + outgoing.window_bytes()
+            + shared.bus.backlog.bytes();
+        self.charge(raft);
+        let room = ledger.room(Replication);
+        self.is_full = room == 0;
+        // The last third lets the rest of the pool grow until the log has made way.
+        let available = raft.log_bytes().saturating_add(room);
+        self.log_bytes_max = (available / 3 * 2).max(pools.transfer_floor());
+        links.limit_attachments(room, pools.attachments_floor());
+
+        if outgoing.pin(raft, raft.commit_index()).is_none() {
+            if now_ms > self.last_transfer_ms + FORGET_MS {
+                outgoing.overruns = 0;
+            }
+            return raft.limit_rate(None);
+        }
+        self.last_transfer_ms = now_ms;
+        let effort = outgoing.effort();
+        let is_recent = |ms| now_ms < ms + STALLED_MS * effort as Millis;
+        let refill = room.max(pools.transfer_floor()) / (FILL_MS / TICK_MS) as usize / effort;
+        raft.limit_rate(outgoing.progress_ms(raft).is_some_and(is_recent).then_some(refill));
+        if self.is_full && !outgoing.is_beginning() {
+            compaction::drop_through(raft, outgoing, applied_index(shared));
+            self.charge(raft);
+            if raft.log_bytes() > pools.transfer_floor() && ledger.excess(Replication) > 0 {
+                compaction::abort_transfers(raft, outgoing);
+            }
+        }
+    }
+}
+
+/// Has the apply role free its keys if the rest of the incoming snapshot is unlikely to fit next to
+/// them. A snapshot does not state its size, so it is assumed to be as large as the old data.
+pub(super) fn make_room_for_snapshot(
+    member: &mut MemberState,
+    shared: &Shared,
+    apply: &Mailbox<ToApply>,
+) {
+    let Some((state, arrived)) = member.incoming.progress() else { return };
+    if !member.raft.has_state() || applied_index(shared).0 == 0 {
+        return;
+    }
+    let old = shared.apply.footprint.load(Relaxed) as u64;
+    // Loaded data is larger than its chunks, so only the start can be compared with the old size.
+    let window = SNAPSHOT_WINDOW_BYTES as u64;
+    let expected = if arrived < window { old + window } else { window };
+    let fits = || gauge::in_use() + expected <= shared.ledger.pools().lend_below();
+    if !(fits() || gauge::purge() && fits()) && member.raft.discard_state(state) {
+        log::warn!(
+            "discarding {} MB of outdated data to make room for the snapshot at index {}; this \
+             node serves no data until it has loaded a snapshot",
+            old >> 20,
+            state.last_index
+        );
+        apply.send(ToApply::DiscardState);
+    }
+}
