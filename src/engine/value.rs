@@ -315,7 +315,7 @@ impl<'a> ValueRef<'a> {
     }
 
     /// The memory of the heap allocations that a [`Value`] with this content has.
-    #[inline]
+    #[inline(always)]
     pub(super) fn footprint(self) -> usize {
         match self {
             Self::String(string) => string.footprint(),

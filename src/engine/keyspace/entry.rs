@@ -57,6 +57,20 @@ pub(super) struct Size {
     pub overcount: usize,
 }
 
+impl Size {
+    /// The part of an entry's size that depends on the elements of its collection.
+    #[inline(always)]
+    pub fn of_elements(value: ValueRef<'_>) -> Self {
+        let footprint = value.footprint() + field_deadline_bytes(value);
+        Self { logical: value.bytes(), footprint, overcount: value.overcount() }
+    }
+}
+
+#[inline(always)]
+fn field_deadline_bytes(value: ValueRef<'_>) -> usize {
+    if value.field_deadline() != 0 { FIELD_DEADLINE_BYTES } else { 0 }
+}
+
 impl AddAssign for Size {
     #[inline]
     fn add_assign(&mut self, other: Self) {
@@ -110,8 +124,7 @@ impl EntryRef<'_> {
     #[inline(always)]
     pub fn footprint(&self) -> usize {
         let of_deadline = if self.deadline_ms != 0 { size_of::<Millis>() } else { 0 };
-        let of_fields = if self.value.field_deadline() != 0 { FIELD_DEADLINE_BYTES } else { 0 };
-        table::footprint(self.key, self.value) + of_deadline + of_fields
+        table::footprint(self.key, self.value) + of_deadline + field_deadline_bytes(self.value)
     }
 
     #[inline(always)]

@@ -3,6 +3,7 @@
 //! deadline order. Expired fields that are still present are hidden from reads, and a write to the
 //! key removes them first.
 
+use super::memory::Scope;
 use super::table::Position;
 use super::{Change, Keyspace, Notify};
 use crate::engine::bytes::SmallBytes;
@@ -227,7 +228,7 @@ impl Keyspace {
         }
         self.before_unversioned_change(database, hash);
         self.note_due_fields(database, position, limit);
-        self.open(database, position, Change::Deadline);
+        self.open(database, position, Change::Deadline, Scope::Entry);
         let table = &mut self.databases[usize::from(database)].table;
         let entry = table.at(position);
         let (class, event) = expiry_event(entry.value);

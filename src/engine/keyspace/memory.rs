@@ -22,7 +22,7 @@ use self::limit::Limit;
 use super::table::Position;
 use super::{Change, Deadline, EntryRef, Keyspace, Size};
 use crate::engine::settings::{Policy, SettingId, Settings};
-use crate::engine::value::Value;
+use crate::engine::value::{Value, ValueRef};
 use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 
@@ -32,10 +32,28 @@ pub(super) struct Account {
     size: Size,
     /// The entry that may be under modification. Its position is valid until [`Keyspace::settle`].
     open: Option<(u8, Position)>,
+    scope: Scope,
     limit: Limit,
     ttl: TtlBounds,
     /// Whether client writes are rejected.
     read_only: bool,
+}
+
+/// What may change in the open entry. The rest of it stays in the total.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Scope {
+    #[default]
+    Entry,
+    /// Only the elements of a collection, whose size is much cheaper to find.
+    Elements,
+}
+
+impl Scope {
+    /// For a change that keeps the value's type. A string shares its record with its key.
+    #[inline(always)]
+    pub fn of(value: ValueRef<'_>) -> Self {
+        if matches!(value, ValueRef::String(_)) { Self::Entry } else { Self::Elements }
+    }
 }
 
 impl Account {
@@ -112,8 +130,13 @@ impl Keyspace {
         size
     }
 
+    /// The size of what is open of an entry.
     fn size_at(&self, database: u8, position: Position) -> Size {
-        self.databases[usize::from(database)].table.at(position).size()
+        let table = &self.databases[usize::from(database)].table;
+        match self.account.scope {
+            Scope::Entry => table.at(position).size(),
+            Scope::Elements => Size::of_elements(table.value(position)),
+        }
     }
 
     /// The accounted size of all keys and values, which limits apply to.
@@ -176,12 +199,13 @@ impl Keyspace {
 
     /// Opens an entry for modification: subtracts it from the total, and journals it for replicas.
     #[inline]
-    pub(super) fn open(&mut self, database: u8, position: Position, change: Change) {
+    pub(super) fn open(&mut self, database: u8, position: Position, change: Change, scope: Scope) {
         self.note(database, position, change);
         if self.undo.is_on {
             self.save(database, position, change);
         }
         self.settle();
+        self.account.scope = scope;
         let size = self.size_at(database, position);
         self.databases[usize::from(database)].size -= size;
         self.account.forget(size);
@@ -201,6 +225,7 @@ impl Keyspace {
         if self.undo.is_on {
             self.save(database, position, Change::Made);
         }
+        self.account.scope = Scope::Entry;
         self.account.open = Some((database, position));
     }
 

@@ -56,7 +56,7 @@ use events::Events;
 use interest::Interest;
 pub use interest::{Place, SessionId, WatchError, Watching};
 pub(super) use journal::{Change, Journal, Note, Removed};
-use memory::Account;
+use memory::{Account, Scope};
 pub use parts::Part;
 pub(super) use prefetch::Hint;
 pub use prefetch::WARM_RUN;
@@ -306,7 +306,7 @@ impl Keyspace {
     pub fn get_mut(&mut self, database: u8, key: &[u8]) -> Option<&mut Value> {
         let hash = self.hash(key);
         let position = self.live_position(database, hash, key)?;
-        self.begin_change(database, hash, position, Notify::Yes);
+        self.begin_change(database, hash, position, Notify::Yes, Scope::Entry);
         Some(self.databases[usize::from(database)].table.value_mut(&self.hasher, position))
     }
 
@@ -340,7 +340,7 @@ impl Keyspace {
         deadline: Deadline,
     ) {
         let old_type = self.overwritten_type(database, key);
-        self.open(database, position, Change::Whole);
+        self.open(database, position, Change::Whole, Scope::Entry);
         let table = &mut self.databases[usize::from(database)].table;
         let old = table.at(position);
         let (old_ms, fields) =
@@ -425,7 +425,7 @@ impl Keyspace {
         let Some(position) = self.live_position(database, hash, key) else { return false };
         self.before_change(database, hash, position);
         self.touch(database, hash, key);
-        self.open(database, position, Change::Deadline);
+        self.open(database, position, Change::Deadline, Scope::Entry);
         match self.usage.is_lrm {
             true => self.mark_written(database, position),
             false => self.databases[usize::from(database)]
@@ -649,16 +649,24 @@ impl Keyspace {
         position: Position,
         notify: Notify,
     ) -> Result<&mut K, CommandError> {
-        K::read(self.databases[usize::from(database)].table.value(position))?;
-        self.begin_change(database, hash, position, notify);
+        let value = self.databases[usize::from(database)].table.value(position);
+        K::read(value)?;
+        self.begin_change(database, hash, position, notify, Scope::of(value));
         K::of_mut(self.databases[usize::from(database)].table.value_mut(&self.hasher, position))
     }
 
     /// Prepares an entry for a change of its value in place.
     #[inline(always)]
-    fn begin_change(&mut self, database: u8, hash: u64, position: Position, notify: Notify) {
+    fn begin_change(
+        &mut self,
+        database: u8,
+        hash: u64,
+        position: Position,
+        notify: Notify,
+        scope: Scope,
+    ) {
         self.before_change(database, hash, position);
-        self.open(database, position, Change::InPlace);
+        self.open(database, position, Change::InPlace, scope);
         self.mark_written(database, position);
         if notify == Notify::Yes {
             self.touch_at(database, hash, position);

@@ -1,5 +1,6 @@
 //! Writes strings without building a [`Value`] first, where the table can copy them into place.
 
+use super::memory::Scope;
 use super::{Content, Deadline, Keyspace, Notify, Position};
 use crate::engine::error::CommandError;
 use crate::engine::types::string::StringValue;
@@ -74,13 +75,13 @@ impl Keyspace {
         let old = StringValue::read(value)?.integer();
         let Some(sum) = old.and_then(|old| old.checked_add(delta)) else {
             // A failed increment changes the version too, which digests cover.
-            self.begin_change(database, hash, position, Notify::No);
+            self.begin_change(database, hash, position, Notify::No, Scope::Entry);
             return Err(old.map_or(CommandError::NotInteger, |_| CommandError::Overflow));
         };
         let mut digits = itoa::Buffer::new();
         let digits = digits.format(sum).as_bytes();
         if !self.overwrite(database, (hash, key), position, digits, Deadline::Keep) {
-            self.begin_change(database, hash, position, Notify::No);
+            self.begin_change(database, hash, position, Notify::No, Scope::Entry);
             let table = &mut self.databases[usize::from(database)].table;
             table.set(&self.hasher, position, key, Content::String(digits));
             self.touch(database, hash, key);

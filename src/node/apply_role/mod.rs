@@ -180,6 +180,8 @@ impl ApplyRole {
     /// Updates the engine's pools, and drops its caches if the node needs their memory.
     fn charge_engine(&mut self) {
         let engine = &mut self.machine.engine;
+        self.responder.pushes.account(engine, &self.outbox);
+        self.responder.send_invalidations(engine, &self.outbox);
         self.state_charge.set(engine.state_bytes());
         self.scratch_charge.set(engine.scratch_bytes());
         if self.scratch_charge.bytes() > 0 && self.shared.ledger.excess(Pool::Scratch) > 0 {
@@ -197,11 +199,13 @@ impl ApplyRole {
         while let Ok(message) = self.inbox.try_recv() {
             worked = true;
             self.on_message(message);
+            // A turn can be long, and the other roles must know what can be shed.
+            if self.shared.raft.is_short_of_memory.load(Relaxed) {
+                self.charge_engine();
+            }
             self.send_usage();
         }
         worked |= self.send_usage();
-        self.responder.pushes.account(&mut self.machine.engine, &self.outbox);
-        self.responder.send_invalidations(&mut self.machine.engine, &self.outbox);
         worked |= self.gate.is_closed() && self.retry_waiting_entries();
         let Self { machine, outbox, background, hotkeys, shared, .. } = self;
         hotkeys.turn(machine, outbox);
