@@ -3,16 +3,7 @@
 use super::directives::find;
 use super::settings::Settings;
 use super::value::{OutputLimits, Value};
-use crate::limits::{
-    LOG_MEMORY_SHARE, OUTPUT_MEMORY_SHARE, QUERY_MEMORY_SHARE, UNCOMMITTED_MEMORY_SHARE,
-};
-
-/// Size settings, each with the divisor that caps it relative to the node's memory.
-const SCALED: [(&str, u64); 3] = [
-    ("raft.log-max-cache-size", LOG_MEMORY_SHARE),
-    ("uncommitted-bytes-max", UNCOMMITTED_MEMORY_SHARE),
-    ("client-query-buffer-limit", QUERY_MEMORY_SHARE),
-];
+use crate::engine::pools::Pools;
 
 const BYTES_MIN: i64 = 1 << 20;
 
@@ -20,13 +11,18 @@ impl Settings {
     /// Lowers the defaults for a node with this much memory. Explicit values are not changed.
     pub fn fit_memory(&mut self, memory: u64) {
         self.memory = memory;
-        let part = |share: u64| i64::try_from(memory / share).unwrap_or(i64::MAX).max(BYTES_MIN);
-        for (name, share) in SCALED {
+        let pools = Pools::of(memory);
+        let part = |bytes: u64| (bytes as i64).max(BYTES_MIN);
+        for (name, cap) in [
+            ("raft.log-max-cache-size", pools.log()),
+            ("uncommitted-bytes-max", pools.uncommitted()),
+            ("client-query-buffer-limit", pools.client_input()),
+        ] {
             let index = find(name).expect("invariant: the table has what is fitted");
             if !self.explicit.contains(index)
                 && let Value::Number(bytes) = &mut self.values[index]
             {
-                *bytes = part(share).min(*bytes);
+                *bytes = part(cap).min(*bytes);
             }
         }
         // An append request must fit into the log.
@@ -41,7 +37,7 @@ impl Settings {
         if !self.explicit.contains(index)
             && let Value::OutputLimit(OutputLimits { pubsub, .. }) = &mut self.values[index]
         {
-            let hard = part(OUTPUT_MEMORY_SHARE) as u64;
+            let hard = part(pools.subscriber_output()) as u64;
             pubsub.hard = pubsub.hard.min(hard);
             pubsub.soft = pubsub.soft.min(hard);
         }

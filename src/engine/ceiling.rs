@@ -63,6 +63,12 @@ impl Ceiling {
         ((bytes - reserve(bytes)) as usize).saturating_sub(self.deduction)
     }
 
+    /// From level 5, the size above which data without an eviction policy accepts no more growth.
+    pub(crate) fn store_bytes(&self) -> usize {
+        let Some(bytes) = self.bytes() else { return usize::MAX };
+        (Pools::of(bytes).data_max() as usize).saturating_sub(self.deduction)
+    }
+
     /// The smallest size to which a voter has asked a cache to shrink.
     pub fn data_cap(&self) -> usize {
         self.worst.and_then(|worst| worst.data_cap).map_or(usize::MAX, |bytes| bytes as usize)

@@ -4,7 +4,11 @@
 //! [ceiling](super::ceiling) instead, and changing such a bound needs a new level.
 
 use super::metadata::Kind;
-use crate::limits::{EVICTION_SLACK_BYTES, MEMORY_RESERVE_BYTES_MAX, MEMORY_RESERVE_SHARE};
+use crate::limits::{
+    EVICTION_SLACK_BYTES, INFLIGHT_BYTES_MAX, LOG_MEMORY_SHARE, MEMORY_RESERVE_BYTES_MAX,
+    MEMORY_RESERVE_SHARE, OUTPUT_MEMORY_SHARE, PUBLISHED_BYTES_MAX, QUERY_MEMORY_SHARE,
+    REPLICA_WINDOW_BYTES, SHARD_BACKLOG_BYTES_MAX, UNCOMMITTED_MEMORY_SHARE,
+};
 
 /// The resident memory that a node may need regardless of its data, not counting the log.
 const PROCESS_BYTES: u64 = 48 << 20;
@@ -112,6 +116,13 @@ impl Pools {
         (usable / 5 * 4).min(self.limit / 3 * 2).max(self.limit / 8)
     }
 
+    /// From level 5, the size at which data without an eviction policy stops growing. One entry can
+    /// take it there, so even on a small node it leaves room for the process.
+    pub fn data_max(self) -> u64 {
+        let fitting = self.shed_above().saturating_sub(PROCESS_BYTES);
+        fitting.clamp(self.limit / 2, self.limit - self.margin())
+    }
+
     /// The size to which a cache's `maxmemory` is lowered: the data alone would take the margins.
     pub fn cache_max(self) -> u64 {
         let usable = self.limit - 2 * self.margin();
@@ -119,12 +130,31 @@ impl Pools {
     }
 }
 
+/// Caps on the defaults of settings.
+impl Pools {
+    pub fn log(self) -> u64 {
+        self.limit / LOG_MEMORY_SHARE
+    }
+
+    pub fn uncommitted(self) -> u64 {
+        self.limit / UNCOMMITTED_MEMORY_SHARE
+    }
+
+    pub fn client_input(self) -> u64 {
+        self.limit / QUERY_MEMORY_SHARE
+    }
+
+    pub fn subscriber_output(self) -> u64 {
+        self.limit / OUTPUT_MEMORY_SHARE
+    }
+}
+
 /// Bounds within the clients pool.
 impl Pools {
     /// Push messages in flight to a net role: more than a subscriber may queue by default.
     pub fn pushes(self) -> usize {
-        let bytes = self.limit / crate::limits::OUTPUT_MEMORY_SHARE / 2 * 3;
-        bytes.min(crate::limits::PUBLISHED_BYTES_MAX as u64) as usize
+        let bytes = self.subscriber_output() / 2 * 3;
+        bytes.min(PUBLISHED_BYTES_MAX as u64) as usize
     }
 
     /// All subscriptions, of which one client may have half. They borrow little, because ending
@@ -153,7 +183,7 @@ impl Pools {
 impl Pools {
     /// The unacknowledged entries for one peer. Its link holds them even after compaction.
     pub fn peer_window(self) -> usize {
-        (self.size(Pool::Replication) as usize / 4).min(crate::limits::INFLIGHT_BYTES_MAX)
+        (self.size(Pool::Replication) as usize / 4).min(INFLIGHT_BYTES_MAX)
     }
 
     /// What a transfer may retain of old values, or of the log, under any pressure. It lets a node
@@ -165,7 +195,7 @@ impl Pools {
     /// The output in flight to a Redis replica. It is small enough that a backup is not
     /// disconnected for the size of its buffer.
     pub fn replica_window(self) -> usize {
-        (self.size(Pool::Clients) as usize / 32).min(crate::limits::REPLICA_WINDOW_BYTES)
+        (self.size(Pool::Clients) as usize / 32).min(REPLICA_WINDOW_BYTES)
     }
 
     /// The attachments that may wait for their entry under any pressure. An entry needs all of its
@@ -176,7 +206,7 @@ impl Pools {
 
     /// The published messages that are kept for other shards.
     pub fn shard_backlog(self) -> usize {
-        (self.size(Pool::Replication) as usize / 3).min(crate::limits::SHARD_BACKLOG_BYTES_MAX)
+        (self.size(Pool::Replication) as usize / 3).min(SHARD_BACKLOG_BYTES_MAX)
     }
 
     /// Loading a snapshot or a file fails if the process uses more than this. It is as high as is
@@ -218,6 +248,11 @@ impl Pools {
     /// Above this, a node whose memory still grows stops applying entries.
     pub fn wait_above(self) -> u64 {
         self.limit - self.margin() / 4
+    }
+
+    /// Partly used huge pages take about 20 MB, which must fit between two thresholds.
+    pub fn affords_huge_pages(self) -> bool {
+        self.limit >= 512 << 20
     }
 
     /// A change in use that is worth reacting to.

@@ -246,6 +246,11 @@ pub fn anonymous_memory(pid: u32) -> u64 {
     status_bytes(pid, "RssAnon:")
 }
 
+/// The peak memory of a process without the pages of its binary, which the kernel can reclaim.
+pub fn peak_anonymous_memory(pid: u32) -> u64 {
+    peak_memory(pid) - status_bytes(pid, "RssFile:")
+}
+
 fn status_bytes(pid: u32, field: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();

@@ -211,6 +211,19 @@ fn at_level_4_a_voter_that_is_short_of_memory_stops_only_scripts() {
 }
 
 #[test]
+fn data_that_cannot_be_evicted_leaves_room_for_the_process() {
+    for (policy, megabytes) in [("noeviction", 72), ("volatile-lru", 38)] {
+        let mut engine = engine();
+        report(&mut engine, 1, 128, false);
+        check(&mut engine, &format!("RAFT.SETTING SET maxmemory-policy {policy}"), OK);
+        for key in 0..1000 {
+            run_line(&mut engine, Resp2, &format!("SETRANGE {key} 100000 x"));
+        }
+        assert_eq!(engine.keyspace.memory() >> 20, megabytes, "{policy}");
+    }
+}
+
+#[test]
 fn the_ceiling_follows_the_members() {
     let mut engine = small();
     report(&mut engine, 2, 1024, false);

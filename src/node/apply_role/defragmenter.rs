@@ -125,7 +125,8 @@ impl Defragmenter {
         let (resident, data) = (resident as usize, keyspace.memory());
         let sizes = Sizes { resident, data, maxmemory: keyspace.bound() };
         if shared.apply.has_cluster_settings.load(Relaxed) {
-            sys::allow_huge_pages(self.trimmer.allows_huge_pages(sizes));
+            let is_affordable = shared.ledger.pools().affords_huge_pages();
+            sys::allow_huge_pages(is_affordable && self.trimmer.allows_huge_pages(sizes));
         }
         if self.trimmer.should_purge(sizes, now_ms) {
             shared.raft.memory_returns.fetch_add(1, Relaxed);

@@ -310,7 +310,7 @@ fn fit_memory(config: &mut NodeConfig, layout: &Layout) -> Result<(), MemoryErro
     if let Some(warning) = memory.check(&memory.reach(bytes_of))? {
         log::warn!("{warning}");
     }
-    Trimmer::prepare(bytes_of("maxmemory") as usize);
+    Trimmer::prepare(bytes_of("maxmemory") as usize, memory.limit.bytes);
     Ok(())
 }
 

@@ -8,9 +8,10 @@
 //! **Huge pages.** mimalloc asks for them, and they save up to a tenth of the CPU time of a write.
 //! But they cost about 20 MB for partly used ones, and khugepaged refills purged memory around any
 //! block that is still live, without the allocator knowing. So they are turned off for a small
-//! `maxmemory`, and while the process is well below its peak size. Huge pages that it already has
-//! stay.
+//! `maxmemory` or memory limit, and while the process is well below its peak size. Huge pages that
+//! it already has stay.
 
+use crate::engine::pools::Pools;
 use crate::numbers::Millis;
 use crate::sys;
 
@@ -41,8 +42,8 @@ pub struct Trimmer {
 impl Trimmer {
     /// Turns huge pages off before a small cache makes its first large allocations. A `maxmemory`
     /// of 0 means none.
-    pub fn prepare(maxmemory: usize) {
-        sys::allow_huge_pages(!is_small(maxmemory));
+    pub fn prepare(maxmemory: usize, limit: u64) {
+        sys::allow_huge_pages(!is_small(maxmemory) && Pools::of(limit).affords_huge_pages());
     }
 
     pub fn should_purge(&mut self, sizes: Sizes, now_ms: Millis) -> bool {

@@ -12,11 +12,10 @@ use support::rng::Rng;
 
 use self::cgroup::Cgroup;
 use self::offenders::{CLEANUP, OFFENDERS, Run};
-use crate::budgets::check_unharmed;
 use crate::client::{Client, Value, encode};
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
 use crate::permit;
-use crate::process::peak_memory;
+use crate::process::peak_anonymous_memory;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(no_application_gets_a_node_killed,);
@@ -63,16 +62,17 @@ fn no_application_gets_a_node_killed(layout: Layout) {
                 node.resume();
             } else if fault == 1 {
                 println!("overload: {round}: restarting {}", node.port);
-                assert!(node.is_running() && peak_memory(node.pid()) <= megabytes << 20);
+                assert!(node.is_running() && peak_anonymous_memory(node.pid()) <= megabytes << 20);
                 node.kill();
                 cluster.restart(position, &options);
                 confine(&cluster, position);
             }
         });
         check_recovery(&mut cluster, round);
-        check_unharmed(&mut cluster, megabytes);
-        let peaks = cluster.nodes.iter().map(|node| peak_memory(node.pid()) >> 20);
-        println!("overload: {round}: peaks of {:?} MB", peaks.collect::<Vec<_>>());
+        check_same_digests(&cluster, &[0, 1, 2]);
+        let peaks = [0, 1, 2].map(|it| peak_anonymous_memory(cluster.nodes[it].pid()) >> 20);
+        println!("overload: {round}: peaks of {peaks:?} MB");
+        assert!(peaks.iter().all(|peak| *peak < megabytes), "{peaks:?}");
     }
 }
 

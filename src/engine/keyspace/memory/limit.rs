@@ -38,6 +38,8 @@ pub(super) struct Limit {
     /// Eviction stops at this size.
     low_watermark: usize,
     hard_bound: usize,
+    /// Above this size, growth is rejected unless a key can be evicted.
+    full_bytes: usize,
     /// Below this size, growth is never rejected.
     checked_bytes: usize,
 }
@@ -52,6 +54,7 @@ impl Default for Limit {
             bound: UNLIMITED,
             low_watermark: UNLIMITED,
             hard_bound: UNLIMITED,
+            full_bytes: UNLIMITED,
             checked_bytes: UNLIMITED,
         }
     }
@@ -100,9 +103,14 @@ impl Limit {
         } else {
             (maxmemory, maxmemory, UNLIMITED)
         };
+        self.full_bytes = match (self.level.has(Feature::CountedState), self.is_cache()) {
+            (false, _) => ceiling.data_bytes_max(),
+            (true, false) => ceiling.store_bytes(),
+            (true, true) => ceiling.cache_bytes(self.maxmemory()),
+        };
         self.checked_bytes = match self.is_any_voter_short() {
             true => 0,
-            false => maxmemory.min(self.ceiling.data_bytes_max()),
+            false => maxmemory.min(self.full_bytes),
         };
     }
 
@@ -135,7 +143,7 @@ impl Keyspace {
     #[cold]
     pub(in crate::engine) fn refusal_beyond_grace(&self) -> Option<CommandError> {
         let (grace, ceiling) = (self.pools()?.grace(), self.ceiling());
-        let bytes_max = self.account.limit.maxmemory.min(ceiling.data_bytes_max()) + grace;
+        let bytes_max = self.account.limit.maxmemory.min(self.account.limit.full_bytes) + grace;
         self.growth_refusal().filter(|_| self.memory() > bytes_max || ceiling.is_any_voter_short())
     }
 
@@ -270,7 +278,7 @@ impl Keyspace {
         let is_short = self.account.limit.is_any_voter_short();
         let is_at_ceiling = match self.can_make_room() {
             true => is_short && self.ceiling().is_any_voter_full(),
-            false => is_short || self.memory() > self.ceiling().data_bytes_max(),
+            false => is_short || self.memory() > self.account.limit.full_bytes,
         };
         is_at_ceiling.then_some(CommandError::AtCeiling)
     }

@@ -26,6 +26,9 @@ pub(super) struct Fit {
     limit_bytes: u64,
     metadata_bytes: usize,
     exceeds_quotas: bool,
+    can_make_room: bool,
+    /// Whether the bounds are those of level 5.
+    counts_state: bool,
 }
 
 impl Fit {
@@ -39,6 +42,8 @@ impl Fit {
             limit_bytes: shared.memory.limit.bytes.min(shared.apply.ceiling_bytes.load(Relaxed)),
             metadata_bytes: shared.apply.metadata_bytes.load(Relaxed),
             exceeds_quotas: shared.apply.exceeds_quotas.load(Relaxed),
+            can_make_room: shared.apply.can_make_room.load(Relaxed),
+            counts_state: true,
         }
     }
 
@@ -46,19 +51,20 @@ impl Fit {
     pub fn highest_level(self, now: Level, next: Level) -> Result<Level, Obstacle> {
         let gains = |feature| next.has(feature) && !now.has(feature);
         let stop_at = |level, obstacle| if now < level { Ok(level) } else { Err(obstacle) };
-        let data_alone = Self { metadata_bytes: 0, ..self };
+        let data_alone = Self { metadata_bytes: 0, counts_state: false, ..self };
         if gains(Feature::RealMemory)
             && let Some(obstacle) = data_alone.obstacle()
         {
             return stop_at(Level::THIRD_RELEASE, obstacle);
         }
-        // No data counts for more at level 5 than at level 4, so only the metadata matters.
+        // No data counts for more at level 5 than at level 4, so only a lower bound matters.
         let obstacle = if self.exceeds_quotas {
             let data_megabytes = (self.footprint + self.metadata_bytes).div_ceil(MEGABYTE);
             Some(Obstacle::Memory { data_megabytes, fitting_megabytes: None })
         } else {
-            self.obstacle()
-                .filter(|_| self.bound(self.maxmemory) < data_alone.bound(self.maxmemory))
+            // At level 4, a cache with nothing to evict grows as if it had no policy.
+            let before = Self { evicts: self.evicts && self.can_make_room, ..data_alone };
+            self.obstacle().filter(|_| self.bound(self.maxmemory) < before.bound(self.maxmemory))
         };
         let obstacle = obstacle.filter(|_| gains(Feature::CountedState));
         obstacle.map_or(Ok(next), |obstacle| stop_at(Level::FOURTH_RELEASE, obstacle))
@@ -89,6 +95,9 @@ impl Fit {
         ceiling.deduction = Pools::of(self.limit_bytes).deduction(self.metadata_bytes);
         match self.evicts {
             true => ceiling.cache_bytes(maxmemory),
+            false if self.counts_state => {
+                ceiling.store_bytes().min(maxmemory.unwrap_or(usize::MAX))
+            }
             false => ceiling.data_bytes_max().min(maxmemory.unwrap_or(usize::MAX)),
         }
     }
@@ -106,6 +115,8 @@ mod tests {
         limit_bytes: 1 << 30,
         metadata_bytes: 1 << 20,
         exceeds_quotas: false,
+        can_make_room: true,
+        counts_state: true,
     };
 
     #[test]
@@ -116,6 +127,11 @@ mod tests {
         let with_locks = Fit { metadata_bytes: 40 << 20, ..FULL_CACHE };
         assert!(raise(with_locks).unwrap_err().ends_with("set maxmemory to 596mb"));
         assert_eq!(raise(Fit { maxmemory: Some(596 << 20), ..with_locks }), Ok(fifth));
+        let unevictable = Fit { can_make_room: false, ..FULL_CACHE };
+        assert!(raise(unevictable).unwrap_err().ends_with("set maxmemory to 596mb"));
+        let small =
+            Fit { footprint: 200 << 20, limit_bytes: 256 << 20, evicts: false, ..unevictable };
+        assert!(raise(small).unwrap_err().ends_with("more memory"));
         let over_quota = Fit { footprint: 0, exceeds_quotas: true, ..with_locks };
         assert!(raise(over_quota).unwrap_err().ends_with("more memory"));
         assert_eq!(over_quota.highest_level(Level::FIRST, fifth), Ok(fourth));
