@@ -151,11 +151,14 @@ impl Keyspace {
         self.account.bytes_of(entry.size())
     }
 
-    /// The real memory of all keys and values. Below level 5 it includes the overcount, so that it
-    /// shows whether the data fits at level 4.
+    /// The real memory of all keys and values, at any level.
     pub fn footprint(&self) -> usize {
-        let Size { footprint, overcount, .. } = self.size();
-        footprint + if self.level().has(Feature::ChunkedCollections) { 0 } else { overcount }
+        self.size().footprint
+    }
+
+    /// How much more than the footprint level 4 counts.
+    pub(crate) fn overcount(&self) -> usize {
+        self.size().overcount
     }
 
     /// Recomputes [`Keyspace::memory`] from scratch, to verify it.

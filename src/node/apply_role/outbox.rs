@@ -184,6 +184,7 @@ impl Outbox {
         status.shares_usage.store(keyspace.shares_usage(), Relaxed);
         self.shared.bus.functions.store(machine.engine.scripts.libraries.digest(), Relaxed);
         status.footprint.store(keyspace.footprint(), Relaxed);
+        status.overcount.store(keyspace.overcount(), Relaxed);
         if !machine.engine.level().has(Feature::CountedState) {
             let limit = keyspace.ceiling().bytes().unwrap_or(self.shared.memory.limit.bytes);
             status.ceiling_bytes.store(limit, Relaxed);

@@ -84,8 +84,10 @@ pub struct ApplyStatus {
     pub has_garbage: AtomicBool,
     /// The bytes that count towards `maxmemory`.
     pub data_bytes: AtomicUsize,
-    /// The same as level 4 counts them, even at a lower level.
+    /// Their real memory, at any level.
     pub footprint: AtomicUsize,
+    /// How much more than that level 4 counts.
+    pub(crate) overcount: AtomicUsize,
     /// Kept only below level 5: the ceiling or else this node's limit, the footprint of the
     /// metadata, and whether that exceeds a quota of level 5.
     pub(crate) ceiling_bytes: AtomicU64,
@@ -129,6 +131,7 @@ impl Default for ApplyStatus {
             next_deadline_ms: AtomicU64::new(u64::MAX),
             data_bytes: AtomicUsize::new(0),
             footprint: AtomicUsize::new(0),
+            overcount: AtomicUsize::new(0),
             ceiling_bytes: AtomicU64::new(u64::MAX),
             metadata_bytes: AtomicUsize::new(0),
             exceeds_quotas: AtomicBool::new(false),

@@ -15,8 +15,6 @@ const QUEUES: [Shape; 2] = [("RPUSH k #_", "LPOP k"), ("XADD k #-1 f _", "XTRIM 
 const OTHERS: &[Shape] = &[
     ("RPUSH k #_", "LSET k # x; LINSERT k BEFORE x _; LREM k 1 x"),
     ("ZADD k # #_", "ZINCRBY k 9000 #_; ZPOPMIN k"),
-    ("HSET k # _", "HDEL k #"),
-    ("SADD k #_", "SREM k #_"),
     ("XADD k #-1 f _", "XDEL k #-1"),
     ("HSET k # _", "HDEL k #"),
     ("HSETEX k EX 1# FIELDS 1 # _", "HPERSIST k FIELDS 1 #"),

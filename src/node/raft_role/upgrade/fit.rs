@@ -35,7 +35,7 @@ impl Fit {
     pub fn of(shared: &Shared, live: &Live) -> Self {
         let setting = |name| live.shared().get(name);
         Self {
-            footprint: shared.apply.footprint.load(Relaxed),
+            footprint: shared.apply.footprint.load(Relaxed) + shared.apply.overcount.load(Relaxed),
             logical: shared.apply.data_bytes.load(Relaxed),
             maxmemory: setting("maxmemory").parse().ok().filter(|bytes| *bytes > 0),
             evicts: setting("maxmemory-policy") != "noeviction",
