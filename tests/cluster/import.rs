@@ -430,3 +430,18 @@ fn what_cannot_be_applied_ends_the_import_with_an_error(layout: Layout) {
     wait_until_followed(&mut here, &source);
     assert_eq!(here.call("GET k"), Value::bulk("w"));
 }
+
+#[test]
+fn a_source_that_is_too_large_ends_the_import_and_not_the_node() {
+    let _permit = crate::permit::heavy();
+    let cluster = Cluster::start_many(1, Layout::Folded, "--memory-limit 160mb");
+    let source = Source::start("--enable-debug-command yes");
+    assert_eq!(source.client().call("DEBUG POPULATE 50000 key 4000"), Value::ok());
+    let mut here = cluster.client(0);
+    follow(&mut here, &source);
+    wait::until_true("the failure", 2 * LONG, || {
+        here.info("import_failure").is_some_and(|why| why.contains("does not fit into memory"))
+    });
+    assert_eq!(here.call("REPLICAOF NO ONE"), Value::ok());
+    assert_eq!(here.call("FLUSHALL"), Value::ok());
+}

@@ -11,6 +11,7 @@ use crate::engine::command::{CommandId, lookup};
 use crate::engine::import::{Import, Reached, Unit};
 use crate::level::Level;
 use crate::limits::{IMPORT_WINDOW_BYTES, IMPORT_WINDOW_COMMANDS, TRANSACTION_BYTES_MAX};
+use crate::node::memory::gauge;
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::Units;
 use crate::node::runtime::shared::random_id;
@@ -159,6 +160,11 @@ impl Proposer {
         self.wait_until(periodic, |it| {
             it.bytes < IMPORT_WINDOW_BYTES && it.commands < IMPORT_WINDOW_COMMANDS
         })?;
+        if gauge::exceeds(self.shared.ledger.pools().load_below()) {
+            // A file fails here first, and says how much memory it needs.
+            periodic.periodic(&self.check()?)?;
+            return Err(SessionError::Failed("the data does not fit into memory".to_owned()));
+        }
         let unit = Unit { session: self.session, number: self.number, reached };
         let arguments = unit.words();
         let arguments: Vec<&[u8]> = arguments.iter().map(Vec::as_slice).collect();
