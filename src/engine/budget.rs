@@ -6,7 +6,7 @@
 //!   small multiple of its argument size, plus [`COMMAND_GROWTH_BYTES`].
 //! - A script or transaction has one [`Budget`] for all its commands, including the undo log, and
 //!   is rolled back if it exceeds the budget (`rollback`).
-//! - Above [`Ceiling::data_bytes_max`], commands that add data are rejected. This limits what a
+//! - Near the memory ceiling, commands that add data are rejected. This limits what a
 //!   pipeline can add. A cache evicts instead.
 //! - From level 5, a command without the `denyoom` flag that is about to add data calls
 //!   [`Context::check_growth`]. The `audit` test finds those that do not.
@@ -16,8 +16,6 @@
 //!
 //! Replies are not part of the budget. They exist on one node only, which limits them according to
 //! its own free memory ([`super::reply::ReplyBound`]).
-//!
-//! [`Ceiling::data_bytes_max`]: super::ceiling::Ceiling::data_bytes_max
 
 use super::command::{Context, spec};
 use super::error::CommandError;
@@ -100,7 +98,7 @@ impl Budget {
         // Always allow a request that does not grow the data: it may be the one that frees memory.
         let by_ceiling = match ceiling.is_any_voter_short() {
             true => start,
-            false => ceiling.data_bytes_max().max(start),
+            false => keyspace.full_bytes().max(start),
         };
         Self { data_bytes_max: by_maxmemory.min(by_ceiling), held_bytes_max }
     }

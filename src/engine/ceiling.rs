@@ -57,7 +57,7 @@ impl Ceiling {
         self.reports.values().any(|report| report.is_short && report.data_cap.is_none())
     }
 
-    /// The accounted data size above which growth is rejected.
+    /// The accounted data size from which budgets are derived. Level 4 rejects growth above it.
     pub fn data_bytes_max(&self) -> usize {
         let Some(bytes) = self.bytes() else { return usize::MAX };
         ((bytes - reserve(bytes)) as usize).saturating_sub(self.deduction)

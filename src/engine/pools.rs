@@ -215,9 +215,10 @@ impl Pools {
         self.wait_above() - self.step()
     }
 
-    /// A limit under which a process that uses `bytes` is not short of memory.
+    /// A limit under which a process that uses `bytes` still takes writes.
     pub fn limit_for(bytes: u64) -> u64 {
-        bytes + 2 * Self::of(bytes).margin()
+        let margin = Self::of(bytes).margin();
+        bytes + margin + margin.max(PROCESS_BYTES)
     }
 }
 

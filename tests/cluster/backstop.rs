@@ -44,6 +44,8 @@ fn a_leak_stops_the_writes(layout: Layout) {
         let refusal = until_refused(&mut client, "DEBUG LEAK 262144");
         assert!(refusal.starts_with("OOM command not allowed"), "{policy}: {refusal}");
         check_within_limit(&cluster);
+        let warning = "close to the memory limit of 128 MB (memory-limit)";
+        assert!(cluster.nodes.iter().any(|node| node.log().contains(warning)));
         let unaccounted: u64 = client.info("mem_unaccounted").unwrap().parse().unwrap();
         assert!(unaccounted > LIMIT_BYTES / 3, "{unaccounted}");
         assert_eq!(client.call("GET key"), Value::bulk("precious"));

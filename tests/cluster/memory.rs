@@ -35,7 +35,6 @@ fn who_has_no_memory_left_refuses_what_takes_more(layout: Layout) {
     let mut client = cluster.client(0);
     let refusal = fill(&mut client, "k", 10_000).expect("memory that comes to an end").text();
     assert!(refusal.starts_with("OOM command not allowed"), "{refusal}");
-    assert!(cluster.nodes[0].log().contains("close to the memory limit of 250 MB (memory-limit)"));
     for position in 0..3 {
         // This peak includes the memory of the binary itself.
         let taken = memory(&cluster, position, "used_memory_rss_peak");

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, Node, check_same_digests, start_node};
 use crate::permit;
-use crate::process::{free_ports, peak_memory, unique_name};
+use crate::process::{free_ports, peak_anonymous_memory, unique_name};
 use crate::snapshot::StopAtEnd;
 use crate::wait::{self, LONG};
 
@@ -38,10 +38,8 @@ fn number(node: &Node, field: &str) -> u64 {
     node.info(field).unwrap().parse().unwrap()
 }
 
-/// The pages of the binary do not count, since the kernel can reclaim them.
 fn check_peak(node: &Node, limit: u64) {
-    let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
-    let peak = peak_memory(node.pid()) - (number_after(&status, "RssFile:") << 10);
+    let peak = peak_anonymous_memory(node.pid());
     assert!(peak < limit, "{} MB: {}", peak >> 20, node.log());
 }
 

@@ -60,7 +60,7 @@ fn a_command_whose_result_does_not_fit_changes_nothing() {
         end
         redis.call('XGROUP', 'CREATE', 'x', 'g', 0, 'MKSTREAM')";
     assert_eq!(eval(&mut engine, fill), "$-1\r\n");
-    report(&mut engine, 1, 64, false);
+    report(&mut engine, 1, 80, false);
     let before = keys(&engine);
     let long = "c".repeat(1 << 20);
     for line in [
@@ -161,7 +161,7 @@ fn a_pipeline_ends_at_the_ceiling_and_can_clean_up() {
     let mut set =
         |key: usize| run_words(&mut engine, Resp2, &[b"SET", key.to_string().as_bytes(), &value]);
     let stored = (0..100).take_while(|key| set(*key) == OK.as_bytes()).count();
-    assert_eq!(stored, 56);
+    assert_eq!(stored, 32);
     check(&mut engine, "SET k v", &error(&CommandError::AtCeiling));
     assert!(eval(&mut engine, "redis.call('SET', 'k', 'v')").starts_with(SCRIPT_OVER_BUDGET));
     assert_eq!(eval(&mut engine, "return redis.call('DEL', 0, 1)"), ":2\r\n");

@@ -88,7 +88,7 @@ impl Keyspace {
 
     /// How much data can be added without rejecting writes or evicting keys.
     pub(in crate::engine) fn room_for_incoming(&self) -> usize {
-        let limit = self.bound().unwrap_or(usize::MAX).min(self.ceiling().data_bytes_max());
+        let limit = self.bound().unwrap_or(usize::MAX).min(self.full_bytes());
         if self.ceiling().is_any_voter_short() { 0 } else { limit.saturating_sub(self.memory()) }
     }
 

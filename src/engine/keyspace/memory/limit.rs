@@ -38,7 +38,6 @@ pub(super) struct Limit {
     /// Eviction stops at this size.
     low_watermark: usize,
     hard_bound: usize,
-    /// Above this size, growth is rejected unless a key can be evicted.
     full_bytes: usize,
     /// Below this size, growth is never rejected.
     checked_bytes: usize,
@@ -143,7 +142,7 @@ impl Keyspace {
     #[cold]
     pub(in crate::engine) fn refusal_beyond_grace(&self) -> Option<CommandError> {
         let (grace, ceiling) = (self.pools()?.grace(), self.ceiling());
-        let bytes_max = self.account.limit.maxmemory.min(self.account.limit.full_bytes) + grace;
+        let bytes_max = self.account.limit.maxmemory.min(self.full_bytes()) + grace;
         self.growth_refusal().filter(|_| self.memory() > bytes_max || ceiling.is_any_voter_short())
     }
 
@@ -162,6 +161,12 @@ impl Keyspace {
     #[inline]
     pub fn bound(&self) -> Option<usize> {
         Some(self.account.limit.bound).filter(|bound| *bound != UNLIMITED)
+    }
+
+    /// The size above which the ceiling rejects growth, unless a key can be evicted.
+    #[inline]
+    pub(in crate::engine) fn full_bytes(&self) -> usize {
+        self.account.limit.full_bytes
     }
 
     /// The bound of a cache while no voter is under memory pressure.
@@ -278,7 +283,7 @@ impl Keyspace {
         let is_short = self.account.limit.is_any_voter_short();
         let is_at_ceiling = match self.can_make_room() {
             true => is_short && self.ceiling().is_any_voter_full(),
-            false => is_short || self.memory() > self.account.limit.full_bytes,
+            false => is_short || self.memory() > self.full_bytes(),
         };
         is_at_ceiling.then_some(CommandError::AtCeiling)
     }

@@ -145,8 +145,9 @@ fn the_voters_bound_a_cache_and_pressure_refuses_nothing() {
 }
 
 #[test]
-fn a_derived_bound_refuses_nothing_when_no_key_is_evictable() {
+fn at_level_4_a_derived_bound_refuses_nothing_when_no_key_is_evictable() {
     let mut engine = cache("maxmemory-policy volatile-lru");
+    engine.set_level(Level::FOURTH_RELEASE);
     apply(&mut engine, [format!("RAFT.SETTING MEMORY {} 0", 64 << 20)]);
     assert_eq!(apply(&mut engine, writes(0..1000)), ":20000\r\n".repeat(1000));
     assert!(engine.keyspace.is_over_limit() && !engine.keyspace.can_make_room());
