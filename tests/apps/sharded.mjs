@@ -14,6 +14,12 @@ const INCREMENT = "return redis.call('INCR', KEYS[1])";
 // Without a listener, an error would end the process.
 const quiet = (emitter) => emitter.on("error", () => {});
 
+// ioredis reports a server's own `sunsubscribe` as an error event. If it has already seen the new
+// slot map and is closing that connection, it has removed all listeners, so the event is thrown.
+process.on("uncaughtException", (error) => {
+  if (!/^Command queue state error.* Last reply: sunsubscribe,/.test(error.message)) throw error;
+});
+
 const connectIoredis = (options) =>
   quiet(new Cluster([{ host: "127.0.0.1", port: ports[1] }], options));
 
