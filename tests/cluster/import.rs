@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use crate::client::{Client, Value};
+use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
-use crate::process::{Process, free_ports};
+use crate::process::{Process, free_ports, peak_anonymous_memory};
 use crate::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
 use crate::writers::SetOnDrop;
@@ -436,12 +436,25 @@ fn a_source_that_is_too_large_ends_the_import_and_not_the_node() {
     let _permit = crate::permit::heavy();
     let cluster = Cluster::start_many(1, Layout::Folded, "--memory-limit 160mb");
     let source = Source::start("--enable-debug-command yes");
-    assert_eq!(source.client().call("DEBUG POPULATE 50000 key 4000"), Value::ok());
     let mut here = cluster.client(0);
-    follow(&mut here, &source);
-    wait::until_true("the failure", 2 * LONG, || {
-        here.info("import_failure").is_some_and(|why| why.contains("does not fit into memory"))
-    });
-    assert_eq!(here.call("REPLICAOF NO ONE"), Value::ok());
-    assert_eq!(here.call("FLUSHALL"), Value::ok());
+    // Each is 200 MB, which the snapshot compresses to a few.
+    let list = "for i = 1, 2000 do redis.call('RPUSH', 'list', ('x'):rep(100000)) end";
+    let fills: [&[&[u8]]; 3] = [
+        &[b"DEBUG", b"POPULATE", b"50000", b"key", b"4000"],
+        &[b"DEBUG", b"POPULATE", b"20", b"key", b"10000000"],
+        &[b"EVAL", list.as_bytes(), b"0"],
+    ];
+    for fill in fills {
+        let mut there = source.client();
+        assert_eq!(there.call("FLUSHALL"), Value::ok());
+        there.send(&encode(fill)).unwrap();
+        there.receive().unwrap();
+        follow(&mut here, &source);
+        wait::until_true("the failure", 2 * LONG, || {
+            here.info("import_failure").is_some_and(|why| why.contains("does not fit into memory"))
+        });
+        assert_eq!(here.call("REPLICAOF NO ONE"), Value::ok());
+        assert_eq!(here.call("FLUSHALL"), Value::ok());
+    }
+    assert!(peak_anonymous_memory(cluster.nodes[0].pid()) < 160 << 20);
 }

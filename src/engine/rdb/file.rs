@@ -24,8 +24,7 @@ use super::{
 use crate::numbers::Millis;
 use templates::{Cursor, TEMPLATES_BYTES_MAX, Templates};
 
-/// The size at which a collection is split, since loading a part blocks everything else. Compressed
-/// elements can expand a few hundred times.
+/// The uncompressed size at which a collection is split. Loading a part blocks everything else.
 pub const PART_BYTES: usize = 256 << 10;
 
 /// The size limit for a string or other unsplittable value, including framing. By default, Redis
@@ -184,7 +183,7 @@ pub struct FileReader<F> {
 impl<F: Feed> FileReader<F> {
     pub fn new(feed: F) -> Self {
         Self {
-            input: Input { feed, crc: 0, taken: Vec::new(), takes: false },
+            input: Input { feed, crc: 0, taken: Vec::new(), takes: false, expansion: 0 },
             version: VERSION_EXPIRING,
             next: Part::default(),
             open: None,
@@ -199,6 +198,11 @@ impl<F: Feed> FileReader<F> {
         self.templates.bytes_max = Some(bytes);
     }
 
+    /// The bytes that decompression adds to the last [`Item::Part`].
+    pub(crate) fn expansion(&self) -> usize {
+        self.input.expansion
+    }
+
     /// Returns the feed. After [`Item::End`], exactly the file's bytes have been consumed from it.
     pub fn into_feed(self) -> F {
         self.input.feed
@@ -211,6 +215,7 @@ impl<F: Feed> FileReader<F> {
 
     /// The next item. Must not be called again after the end or an error.
     pub fn next_item(&mut self) -> Result<Item, F> {
+        self.input.expansion = 0;
         if !self.is_begun {
             self.begin()?;
         }
@@ -366,6 +371,8 @@ struct Input<F> {
     /// The bytes of the current value.
     taken: Vec<u8>,
     takes: bool,
+    /// The bytes that decompression adds to the strings of the current part.
+    expansion: usize,
 }
 
 impl<F: Feed> Bytes for Input<F> {
@@ -433,7 +440,8 @@ impl<F: Feed> Input<F> {
             Err(INT_32) => self.take(4),
             Err(LZF) => {
                 let packed = self.length()?;
-                self.length()?;
+                let unpacked = self.length()?.min(WHOLE_BYTES_MAX as u64);
+                self.expansion += unpacked.saturating_sub(packed) as usize;
                 self.take(packed)
             }
             Err(_) => Err(FileError::Damaged),
@@ -446,6 +454,7 @@ impl<F: Feed> Input<F> {
         self.takes = true;
         let read = self.string();
         let bytes = self.end_taking();
+        self.expansion = 0;
         read?;
         let text = super::read::Input::new(&bytes).string().map(std::borrow::Cow::into_owned);
         text.map_err(|_| FileError::Damaged)

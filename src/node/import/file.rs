@@ -18,9 +18,7 @@ use super::session::SessionError;
 use super::{POLL_INTERVAL, load};
 use crate::engine::import::Import;
 use crate::engine::pools::Pools;
-use crate::engine::rdb::file::Feed;
-use crate::limits::IMPORT_WINDOW_BYTES;
-use crate::node::memory::gauge;
+use crate::engine::rdb::file::{Feed, PART_BYTES};
 use crate::node::runtime::importing::Loading;
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::shared::{Ending, Shared};
@@ -128,18 +126,18 @@ impl Feed for OpenFile<'_> {
 }
 
 impl Periodic for OpenFile<'_> {
-    /// Fails before memory runs out, and extrapolates from the part that has been applied.
     fn periodic(&mut self, _: &Import) -> Result<(), SessionError> {
-        let pools = self.shared.ledger.pools();
-        if !gauge::exceeds(pools.load_below()) {
-            return Ok(());
-        }
-        let length = self.reader.get_ref().metadata().map_err(unreadable)?.len();
-        let applied = self.read_bytes - (self.read_bytes / 2).min(IMPORT_WINDOW_BYTES as u64);
+        Ok(())
+    }
+
+    /// Extrapolates from the part that has been applied.
+    fn out_of_memory(&self, bytes: u64) -> SessionError {
+        let length = self.reader.get_ref().metadata().map_or(0, |it| it.len());
+        let applied = self.read_bytes - (self.read_bytes / 2).min(PART_BYTES as u64);
         let ratio =
             self.shared.apply.footprint.load(Ordering::Relaxed) as f64 / applied.max(1) as f64;
         let rest = (length.saturating_sub(applied) as f64 * ratio.max(1.0)) as u64;
-        let (needed, limit) = (Pools::limit_for(gauge::in_use() + rest), pools.limit());
-        Err(SessionError::Failed(SnapshotError::TooLarge { needed, limit }.to_string()))
+        let (needed, limit) = (Pools::limit_for(bytes + rest), self.shared.ledger.pools().limit());
+        SessionError::Failed(SnapshotError::TooLarge { needed, limit }.to_string())
     }
 }

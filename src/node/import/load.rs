@@ -4,14 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::link::Link;
-use super::propose::{Periodic, Proposer, id_of};
+use super::propose::{Commands, Periodic, Proposer, id_of};
 use super::session::SessionError;
-use crate::engine::batch::Batch;
 use crate::engine::command::CommandId;
 use crate::engine::import::{Phase, Reached};
 use crate::engine::keyspace::database_among;
 use crate::engine::rdb::file::{Feed, FileError, FileReader, Item, Part};
-use crate::limits::{IMPORT_UNIT_BYTES, IMPORT_UNIT_COMMANDS};
 use crate::node::runtime::shared::Shared;
 
 /// Length of the mark that ends a snapshot whose size the source does not know in advance.
@@ -58,7 +56,7 @@ pub fn run(
         }
     }
     let reached = Reached { phase: Phase::Following, replid, offset, database };
-    proposer.propose(reached.clone(), &Batch::default(), 0, link)?;
+    proposer.propose(reached.clone(), &Commands::default(), link)?;
     proposer.settle(link)?;
     link.acknowledges = true;
     link.asked_at = Some(0);
@@ -91,7 +89,8 @@ pub fn replace_data(
         let is_last = item == Item::End;
         inspect(&item);
         loader.take(item)?;
-        if is_last || loader.is_full() {
+        loader.commands.expansion += reader.expansion();
+        if is_last || loader.commands.fill_a_unit() {
             loader.flush(*reader.feed_mut())?;
         }
         if is_last {
@@ -113,8 +112,7 @@ fn end_of(line: &str) -> Option<End> {
 /// Turns the items of the snapshot into units.
 struct Loader<'a> {
     proposer: &'a mut Proposer,
-    batch: Batch,
-    count: u32,
+    commands: Commands,
     restore: CommandId,
     extend: CommandId,
     /// The database that is selected for the first command after the snapshot.
@@ -127,8 +125,7 @@ impl<'a> Loader<'a> {
         Self {
             databases: proposer.databases(),
             proposer,
-            batch: Batch::default(),
-            count: 0,
+            commands: Commands::default(),
             restore: id_of("restore"),
             extend: id_of("raft.extend"),
             database: 0,
@@ -136,20 +133,14 @@ impl<'a> Loader<'a> {
     }
 
     fn push(&mut self, name: &str, database: u8, arguments: &[&[u8]]) {
-        self.batch.push(id_of(name), database, arguments);
-        self.count += 1;
-    }
-
-    fn is_full(&self) -> bool {
-        self.batch.bytes() >= IMPORT_UNIT_BYTES || self.count >= IMPORT_UNIT_COMMANDS
+        self.commands.push(id_of(name), database, arguments);
     }
 
     fn flush(&mut self, periodic: &mut impl Periodic) -> Result<(), SessionError> {
-        if self.count > 0 {
+        if !self.commands.is_empty() {
             let reached = Reached { phase: Phase::Loading, ..Reached::default() };
-            self.proposer.propose(reached, &self.batch, self.count, periodic)?;
-            self.batch.clear();
-            self.count = 0;
+            self.proposer.propose(reached, &self.commands, periodic)?;
+            self.commands.clear();
         }
         Ok(())
     }
@@ -183,10 +174,9 @@ impl<'a> Loader<'a> {
             SessionError::Failed(why)
         })?;
         let at_ms = part.deadline_ms.unwrap_or(0).to_string();
-        self.count += 1;
         if part.goes_on {
             let arguments: [&[u8]; 3] = [&part.key, at_ms.as_bytes(), &part.payload];
-            self.batch.push(self.extend, database, &arguments);
+            self.commands.push(self.extend, database, &arguments);
             return Ok(());
         }
         let idle = part.idle_seconds.map(|seconds| seconds.to_string());
@@ -198,7 +188,7 @@ impl<'a> Loader<'a> {
         } else if let Some(count) = &used {
             arguments.extend([&b"FREQ"[..], count.as_bytes()]);
         }
-        self.batch.push(self.restore, database, &arguments);
+        self.commands.push(self.restore, database, &arguments);
         Ok(())
     }
 }

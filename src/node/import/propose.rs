@@ -9,12 +9,53 @@ use super::{POLL_INTERVAL, Shared};
 use crate::engine::batch::Batch;
 use crate::engine::command::{CommandId, lookup};
 use crate::engine::import::{Import, Reached, Unit};
+use crate::engine::rdb::file::PART_BYTES;
 use crate::level::Level;
-use crate::limits::{IMPORT_WINDOW_BYTES, IMPORT_WINDOW_COMMANDS, TRANSACTION_BYTES_MAX};
+use crate::limits::{
+    IMPORT_UNIT_BYTES, IMPORT_UNIT_COMMANDS, IMPORT_WINDOW_BYTES, IMPORT_WINDOW_COMMANDS,
+    TRANSACTION_BYTES_MAX,
+};
 use crate::node::memory::gauge;
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::Units;
 use crate::node::runtime::shared::random_id;
+
+/// The commands of the next unit.
+#[derive(Default)]
+pub struct Commands {
+    pub batch: Batch,
+    pub count: u32,
+    /// The bytes that decompression adds to their payloads.
+    pub expansion: usize,
+}
+
+impl Commands {
+    pub fn push(&mut self, id: CommandId, database: u8, arguments: &[&[u8]]) {
+        self.batch.push(id, database, arguments);
+        self.count += 1;
+    }
+
+    pub fn clear(&mut self) {
+        self.batch.clear();
+        (self.count, self.expansion) = (0, 0);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    pub fn fill_a_unit(&self) -> bool {
+        self.batch.bytes() + self.expansion >= IMPORT_UNIT_BYTES
+            || self.count >= IMPORT_UNIT_COMMANDS
+    }
+
+    /// A high estimate of the memory that applying them takes. Tiny elements take several times
+    /// their encoded size, but a snapshot yields those in parts.
+    fn growth(&self) -> u64 {
+        let bytes = self.batch.bytes() + self.expansion;
+        (bytes + 8 * bytes.min(PART_BYTES)) as u64
+    }
+}
 
 /// The proposals of one session.
 pub struct Proposer {
@@ -26,22 +67,29 @@ pub struct Proposer {
     number: u64,
     /// The count of aborted units when the session started. Any increase ends the session.
     aborted: u64,
-    /// The units in flight. The next two fields are their totals.
+    /// The units in flight. The next three fields are their totals.
     in_flight: VecDeque<InFlight>,
     bytes: usize,
     commands: usize,
+    growth: u64,
 }
 
 struct InFlight {
     number: u64,
     bytes: usize,
     commands: usize,
+    growth: u64,
 }
 
 /// Periodic work that must continue while a session waits.
 pub trait Periodic {
     /// Called about every [`POLL_INTERVAL`].
     fn periodic(&mut self, import: &Import) -> Result<(), SessionError>;
+
+    /// The error for a unit that would take the process to `bytes`, which it cannot afford.
+    fn out_of_memory(&self, _bytes: u64) -> SessionError {
+        SessionError::Failed("the data does not fit into memory".to_owned())
+    }
 }
 
 /// No periodic work.
@@ -79,6 +127,7 @@ impl Proposer {
             in_flight: VecDeque::new(),
             bytes: 0,
             commands: 0,
+            growth: 0,
         };
         let import = proposer.attach()?;
         proposer.number = import.progress().units;
@@ -144,26 +193,28 @@ impl Proposer {
         if is_on { Ok(known.import.clone()) } else { Err(SessionError::Over) }
     }
 
-    /// Proposes a unit of `count` commands, once there is room in the window.
+    /// Proposes a unit, once there is room in the window and in memory. Imported commands are never
+    /// refused, and a node that they have stalled could not even apply the end of the import.
     pub fn propose(
         &mut self,
         reached: Reached,
-        commands: &Batch,
-        count: u32,
+        commands: &Commands,
         periodic: &mut impl Periodic,
     ) -> Result<(), SessionError> {
+        let (growth, count, commands) = (commands.growth(), commands.count, &commands.batch);
         if commands.bytes() > TRANSACTION_BYTES_MAX {
             let (bytes, max) = (commands.bytes(), TRANSACTION_BYTES_MAX);
             let why = format!("a transaction of {bytes} bytes exceeds the limit of {max}");
             return Err(SessionError::Failed(why));
         }
+        let in_use_max = self.shared.ledger.pools().load_below().saturating_sub(growth);
         self.wait_until(periodic, |it| {
-            it.bytes < IMPORT_WINDOW_BYTES && it.commands < IMPORT_WINDOW_COMMANDS
+            it.bytes < IMPORT_WINDOW_BYTES
+                && it.commands < IMPORT_WINDOW_COMMANDS
+                && (it.in_flight.is_empty() || gauge::in_use() + it.growth <= in_use_max)
         })?;
-        if gauge::exceeds(self.shared.ledger.pools().load_below()) {
-            // A file fails here first, and says how much memory it needs.
-            periodic.periodic(&self.check()?)?;
-            return Err(SessionError::Failed("the data does not fit into memory".to_owned()));
+        if gauge::exceeds(in_use_max) {
+            return Err(periodic.out_of_memory(gauge::in_use() + growth));
         }
         let unit = Unit { session: self.session, number: self.number, reached };
         let arguments = unit.words();
@@ -174,7 +225,8 @@ impl Proposer {
         let (number, bytes, commands) = (self.number, batch.bytes(), count as usize + 1);
         self.bytes += bytes;
         self.commands += commands;
-        self.in_flight.push_back(InFlight { number, bytes, commands });
+        self.growth += growth;
+        self.in_flight.push_back(InFlight { number, bytes, commands, growth });
         self.number += 1;
         self.net.send(ToNet::Import(Box::new(Units { batch, count: 1 })));
         Ok(())
@@ -210,6 +262,7 @@ impl Proposer {
             let first = self.in_flight.pop_front().expect("invariant: just seen");
             self.bytes -= first.bytes;
             self.commands -= first.commands;
+            self.growth -= first.growth;
         }
     }
 }

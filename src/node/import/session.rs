@@ -5,9 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::link::Link;
-use super::propose::{Idle, Proposer};
+use super::propose::{Commands, Idle, Proposer};
 use super::{load, stream};
-use crate::engine::batch::Batch;
 use crate::engine::import::{Phase, Reached, Source};
 use crate::node::runtime::payloads::transfer::MEMBER_TTL_CAPABILITY;
 use crate::node::runtime::settings::SharedSettings;
@@ -99,7 +98,7 @@ fn follow(
                 reached.replid = replid.as_bytes().to_vec();
             }
             link.acknowledges = true;
-            proposer.propose(reached.clone(), &Batch::default(), 0, &mut Idle)?;
+            proposer.propose(reached.clone(), &Commands::default(), &mut Idle)?;
             stream::run(proposer, &mut link, reached)
         }
         _ => Err(refused(&reply)),

@@ -1,16 +1,15 @@
 //! The replication stream: the source's writes that follow its snapshot.
 
 use super::link::Link;
-use super::propose::{Periodic, Proposer};
+use super::propose::{Commands, Periodic, Proposer};
 use super::rewrite::{is_duplicate, rewritten};
 use super::session::SessionError;
-use crate::engine::batch::Batch;
 use crate::engine::command::{CommandId, Flags, Handler, lookup, resolve, spec};
 use crate::engine::import::Reached;
 use crate::engine::keyspace::database_among;
 use crate::engine::number::parse_integer;
 use crate::level::Level;
-use crate::limits::{IMPORT_UNIT_BYTES, IMPORT_UNIT_COMMANDS, TRANSACTION_BYTES_MAX};
+use crate::limits::TRANSACTION_BYTES_MAX;
 use crate::net::resp::{Arguments, Authentication, Limits, ParseState, Parsed, parse};
 
 /// The source enforces its own limits. Here a command only has to fit into a unit.
@@ -34,7 +33,7 @@ pub fn run(proposer: &mut Proposer, link: &mut Link, reached: Reached) -> Result
                 }
                 link.take(consumed);
                 gathered.reached.offset += consumed as u64;
-                if gathered.is_full() {
+                if gathered.commands.fill_a_unit() {
                     gathered.flush(proposer, link)?;
                 }
             }
@@ -55,8 +54,7 @@ pub fn run(proposer: &mut Proposer, link: &mut Link, reached: Reached) -> Result
 
 /// Commands that have not been proposed yet.
 struct Gathered {
-    batch: Batch,
-    count: u32,
+    commands: Commands,
     /// The replication position after these commands.
     reached: Reached,
     /// The offset of the last proposal.
@@ -69,22 +67,11 @@ struct Gathered {
 impl Gathered {
     fn new(reached: Reached, databases: usize) -> Self {
         let proposed_offset = reached.offset;
-        Self {
-            batch: Batch::default(),
-            count: 0,
-            reached,
-            proposed_offset,
-            is_open: false,
-            databases,
-        }
-    }
-
-    fn is_full(&self) -> bool {
-        self.batch.bytes() >= IMPORT_UNIT_BYTES || self.count >= IMPORT_UNIT_COMMANDS
+        Self { commands: Commands::default(), reached, proposed_offset, is_open: false, databases }
     }
 
     fn flush(&mut self, proposer: &mut Proposer, link: &mut Link) -> Result<(), SessionError> {
-        if self.batch.bytes() > TRANSACTION_BYTES_MAX {
+        if self.commands.batch.bytes() > TRANSACTION_BYTES_MAX {
             return Err(SessionError::Failed(
                 "a transaction from the source is too large".to_owned(),
             ));
@@ -92,10 +79,9 @@ impl Gathered {
         if self.is_open || self.reached.offset == self.proposed_offset {
             return Ok(());
         }
-        proposer.propose(self.reached.clone(), &self.batch, self.count, link)?;
+        proposer.propose(self.reached.clone(), &self.commands, link)?;
         self.proposed_offset = self.reached.offset;
-        self.batch.clear();
-        self.count = 0;
+        self.commands.clear();
         Ok(())
     }
 
@@ -130,8 +116,8 @@ impl Gathered {
             return Ok(false);
         }
         let changed = rewritten(spec(id).name, &arguments[1..]);
-        self.batch.push(id, self.reached.database, changed.as_deref().unwrap_or(&arguments[1..]));
-        self.count += 1;
+        let arguments = changed.as_deref().unwrap_or(&arguments[1..]);
+        self.commands.push(id, self.reached.database, arguments);
         Ok(false)
     }
 }
@@ -186,8 +172,8 @@ mod tests {
         assert!(gathered.is_open);
         assert_eq!(take(&mut gathered, "exec"), Ok(false));
         assert!(!gathered.is_open);
-        let databases: Vec<u8> = gathered.batch.commands().map(|it| it.database).collect();
-        assert_eq!((databases.as_slice(), gathered.count), (&[3, 3, 4][..], 3));
+        let databases: Vec<u8> = gathered.commands.batch.commands().map(|it| it.database).collect();
+        assert_eq!((databases.as_slice(), gathered.commands.count), (&[3, 3, 4][..], 3));
         assert_eq!(gathered.reached.database, 4);
         assert_eq!(take(&mut gathered, "REPLCONF GETACK *"), Ok(true));
         assert_eq!(take(&mut gathered, "REPLCONF other"), Ok(false));

@@ -93,7 +93,7 @@ impl Open {
         let count_at = input.taken.len();
         input.taken.extend_from_slice(&[0; 8]);
         let mut count = 0u64;
-        while self.left > 0 && input.taken.len() < PART_BYTES {
+        while self.left > 0 && input.taken.len() + input.expansion < PART_BYTES {
             atoms.iter().try_for_each(|atom| input.atom(*atom))?;
             self.left -= 1;
             count += 1;
