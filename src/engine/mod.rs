@@ -63,5 +63,6 @@ pub use compat::{ahead, random, waiting, witness};
 
 pub use keyspace::WARM_RUN;
 pub use replicated::Replicated;
+pub(crate) use run::SharedReplies;
 pub use run::{Engine, Panics, Progress, Quota, Ran};
 pub use stats::{CommandStats, EngineStats, count_error};

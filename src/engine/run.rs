@@ -1,10 +1,12 @@
 //! [`Engine`] and its command loop: dispatch, error replies and statistics.
 
 mod batches;
+mod growth;
 mod overshoot;
 mod panics;
 mod permissions;
 mod rejection;
+mod shared_replies;
 mod transaction;
 mod unblocking;
 mod unit;
@@ -16,7 +18,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 pub use self::batches::{Progress, Quota};
+use self::growth::{Growth, GrowthHook};
 pub use self::panics::Panics;
+pub(crate) use self::shared_replies::SharedReplies;
 use self::unit::is_unit;
 use super::acl::Acl;
 use super::batch::{Command, Commands};
@@ -65,6 +69,8 @@ pub struct Engine {
     /// This node's pub/sub clients.
     pub subscribers: Subscribers,
     pub inbox: Inbox,
+    /// If set, takes the large replies to unblocked clients, whose [`Served`] reply is then empty.
+    pub(crate) shared_replies: Option<SharedReplies>,
     /// This node's clients that use CLIENT TRACKING.
     pub tracking: Tracking,
     /// The commands that scripts of this node's clients ran or were denied, for MONITOR and ACL
@@ -94,6 +100,7 @@ struct Local {
     member: MemberId,
     /// Limits the replies that the engine buffers itself.
     reply_bound: ReplyBound,
+    growth: Growth,
     /// Cleared by [`Engine::take_settings_change`].
     settings_changed: bool,
     /// Cleared by [`Engine::take_import_change`].
@@ -143,6 +150,7 @@ impl Engine {
             script_clock: ScriptClock::default(),
             subscribers: Subscribers::default(),
             inbox: Inbox::default(),
+            shared_replies: None,
             tracking: Tracking::default(),
             witness: ScriptLog::default(),
             panics: Panics::default(),
@@ -151,6 +159,7 @@ impl Engine {
                 stats: EngineStats::default(),
                 member: MemberId::NONE,
                 reply_bound: ReplyBound::None,
+                growth: Growth::default(),
                 settings_changed: false,
                 import_changed: false,
                 shard_changed: false,
@@ -179,6 +188,10 @@ impl Engine {
     /// node's clients.
     pub fn set_reply_bound(&mut self, bound: ReplyBound) {
         self.local.reply_bound = bound;
+    }
+
+    pub(crate) fn set_growth_hook(&mut self, hook: GrowthHook) {
+        self.local.growth.hook = hook;
     }
 
     /// The users of the cluster.

@@ -3,12 +3,14 @@
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::placement::allowed;
-use crate::process::{cap_address_space, peak_memory};
+use crate::process::{cap_address_space, peak_anonymous_memory, peak_memory};
 use crate::wait::{self, LONG};
 use crate::{permit, skip};
 
 on_both_layouts!(
     output_for_many_clients_is_stored_once,
+    a_stream_entry_for_many_blocked_readers_is_stored_once,
+    the_replies_of_many_passes_stay_within_the_limit,
     an_endless_transaction_is_disconnected_and_the_cache_keeps_its_keys,
 );
 
@@ -20,14 +22,14 @@ pub fn number(client: &mut Client, name: &str) -> usize {
     text.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).unwrap()
 }
 
-fn start(layout: Layout, options: &str) -> Cluster {
+pub fn start(layout: Layout, options: &str) -> Cluster {
     let cluster = Cluster::start_many(1, layout, &format!("--memory-limit 256mb {options}"));
     cap_address_space(cluster.nodes[0].pid());
     cluster
 }
 
 /// Opens a transaction, and queues this many MiB. Returns false if the client is disconnected.
-fn queue(client: &mut Client, mebibytes: usize) -> bool {
+pub fn queue(client: &mut Client, mebibytes: usize) -> bool {
     let request = encode(&[b"SET", b"k", &[b'v'; 16_000]]).repeat(64);
     assert_eq!(client.call("MULTI"), Value::ok());
     (0..mebibytes)
@@ -67,6 +69,47 @@ fn output_for_many_clients_is_stored_once(layout: Layout) {
     assert_eq!(admin.info("evicted_clients").unwrap(), "0");
     drop((subscribers, readers, monitors));
     wait::until_true("the release", LONG, || number(&mut admin, "mem_clients_normal") < MIB / 16);
+}
+
+fn a_stream_entry_for_many_blocked_readers_is_stored_once(layout: Layout) {
+    let _permit = permit::heavy();
+    let cluster = start(layout, "--maxmemory-clients 16mb");
+    let (mut admin, mut readers) = (cluster.client(0), [(); 300].map(|()| cluster.client(0)));
+    for (at, reader) in readers.iter_mut().enumerate() {
+        reader.call(&format!("HELLO {}", 2 + at % 2));
+        reader.send(b"INCR before\r\nXREAD BLOCK 0 STREAMS s $\r\nECHO after\r\n").unwrap();
+    }
+    wait::until_true("the readers", LONG, || admin.info("blocked_clients").unwrap() == "300");
+    admin.call_words(&[b"XADD", b"s", b"*", b"field", &vec![b'x'; MIB]]);
+    let expected = ["HELLO 2", "HELLO 3"].map(|hello| {
+        admin.call(hello);
+        admin.call("XREAD STREAMS s 0")
+    });
+    for (at, reader) in readers.iter_mut().enumerate() {
+        assert!(matches!(reader.receive().unwrap(), Value::Integer(_)));
+        assert!(reader.receive().unwrap() == expected[at % 2]);
+        assert_eq!(reader.receive().unwrap(), Value::bulk("after"));
+    }
+}
+
+/// The reads wait for a quorum, each in its own pass, and are then answered in one go.
+fn the_replies_of_many_passes_stay_within_the_limit(layout: Layout) {
+    let _permit = permit::heavy();
+    let options = "--memory-limit 128mb --raft.election-timeout 10000";
+    let cluster = Cluster::start_many(2, layout, options);
+    let position = cluster.leader();
+    let (leader, follower) = (&cluster.nodes[position], &cluster.nodes[1 - position]);
+    let (mut admin, mut readers) = (leader.client(), [(); 80].map(|()| leader.client()));
+    admin.pipeline(&vec![format!("RPUSH list {}", "v".repeat(1000)); 3000]).unwrap();
+    follower.pause();
+    for reader in &mut readers {
+        reader.send_command("LRANGE list 0 -1");
+        (0..2).for_each(|_| _ = admin.call("PING"));
+    }
+    follower.resume();
+    assert_eq!(admin.call("LLEN list"), Value::Integer(3000));
+    let peak = peak_anonymous_memory(leader.pid()) >> 20;
+    assert!(peak < 128, "{peak} MB: {}", leader.log());
 }
 
 fn an_endless_transaction_is_disconnected_and_the_cache_keeps_its_keys(layout: Layout) {

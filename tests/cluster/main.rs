@@ -66,6 +66,7 @@ mod probes;
 mod protected_mode;
 mod protocol;
 mod pubsub;
+mod reclaim;
 mod recovery;
 mod redis_conf;
 mod redis_migration;

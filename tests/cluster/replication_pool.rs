@@ -96,6 +96,37 @@ fn a_slow_node_joins_under_heavy_writes_within_the_leaders_limit() {
 }
 
 #[test]
+fn a_node_joins_while_a_collection_that_does_not_fit_twice_is_written() {
+    let _permit = permit::heavy();
+    let value = "v".repeat(4000);
+    for (fill, change) in [
+        ("HSET k # %", "HSET k # #"),
+        ("SADD k #%", "SREM k #%"),
+        ("ZADD k # #%", "ZINCRBY k 1000 #%"),
+        ("RPUSH k %", "LSET k # #"),
+        ("XADD k #-1 f %", "XDEL k #-1"),
+    ] {
+        let line = |form: &str, at: usize| form.replace('#', &at.to_string()).replace('%', &value);
+        let mut cluster = Cluster::start_many(1, Layout::Folded, OPTIONS);
+        let mut client = cluster.client(0);
+        for first in (0..25_000).step_by(250) {
+            let commands: Vec<_> = (first..first + 250).map(|at| line(fill, at)).collect();
+            client.pipeline(&commands).unwrap();
+        }
+        cluster.add(&format!("--layout folded {OPTIONS}"));
+        let mut at = 0;
+        wait::until_true(fill, 3 * LONG, || {
+            at = (at + 7919) % 25_000;
+            let reply = client.call(&line(change, at));
+            assert!(!matches!(reply, Value::Error(_)), "{change}: {reply:?}");
+            cluster.nodes[0].voters() == 2
+        });
+        cluster.nodes.iter().for_each(|node| check_peak(node, LIMIT));
+        check_same_digests(&cluster, &[0, 1]);
+    }
+}
+
+#[test]
 fn a_node_that_is_too_small_to_join_says_what_it_needs() {
     let _permit = permit::heavy();
     let mut cluster = Cluster::start_many(1, Layout::Folded, "");

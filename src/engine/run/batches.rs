@@ -61,12 +61,18 @@ impl Engine {
         random: &mut Random,
     ) -> Option<Progress> {
         let written_max = reply.written().saturating_add(quota.reply_bytes);
+        if rest.commands.remaining_words() == 0 {
+            self.replicated.keyspace.settle();
+            return None;
+        }
+        let mut growth = self.local.growth;
         let mut context = self.context(reply, now_ms, random);
         let mut requests = 0;
         let data_bytes = loop {
             context.keyspace.settle();
+            let data_bytes = growth.measure(context.keyspace);
             rest.look_ahead(context.keyspace);
-            let data_bytes = context.run_request(&mut rest.commands)?;
+            context.run_request(&mut rest.commands)?;
             requests += 1;
             if context.waits
                 || context.keyspace.has_ready()
@@ -84,8 +90,11 @@ impl Engine {
             self.unblock_ready(now_ms, random);
         }
         if data_bytes > self.replicated.keyspace.hard_bound() {
+            self.replicated.keyspace.settle();
+            growth.measure(&mut self.replicated.keyspace);
             self.limit_overshoot(data_bytes);
         }
+        self.local.growth = growth;
         Some(Progress { requests, last: waiting.map_or(Ran::Replied, Ran::Waits) })
     }
 
@@ -120,13 +129,11 @@ impl Context<'_> {
         (self.session, self.caller) = (None, None);
     }
 
-    /// Runs the next request, if there is one. Returns the size of the data before it.
-    /// Precondition: the keyspace is settled.
+    /// Runs the next request, if there is one. Precondition: the keyspace is settled.
     #[inline(always)]
-    fn run_request(&mut self, commands: &mut Commands<'_>) -> Option<usize> {
+    fn run_request(&mut self, commands: &mut Commands<'_>) -> Option<()> {
         let mut command = Command::blank();
         commands.read_into(&mut command)?;
-        let data_bytes = self.keyspace.memory();
         match command.group {
             _ if self.rejects(&command, commands) => {}
             None => self.run_timed(&command),
@@ -136,6 +143,6 @@ impl Context<'_> {
                 self.run_transaction(&command, count, ahead, queued);
             }
         }
-        Some(data_bytes)
+        Some(())
     }
 }

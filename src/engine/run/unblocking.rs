@@ -141,7 +141,12 @@ impl Engine {
                         reply,
                     );
                 }
-                None => self.replicated.waiting.note_served(waiter.session, reply),
+                None => {
+                    if let Some(shared) = &mut self.shared_replies {
+                        shared.offer(waiter.session, &mut reply.buffer);
+                    }
+                    self.replicated.waiting.note_served(waiter.session, reply);
+                }
             }
         }
     }

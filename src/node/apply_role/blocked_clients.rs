@@ -58,10 +58,15 @@ impl LocalBlockedClients {
             if is_remote && reported.replace(member) != Some(member) && status.leads.load(Relaxed) {
                 outbox.raft.send(ToRaft::Served(member));
             }
+            let shared = engine.shared_replies.as_mut().and_then(|it| it.take(served.session));
             if let Some((client, command)) = self.clients.remove(&served.session) {
                 if let Some(mut command) = command {
                     command.nanos += retry_nanos.get(&served.session).unwrap_or(&0);
+                    command.reply_bytes = shared.as_ref().map_or(0, |it| it.len());
                     report_unblocked(outbox, client, command, &served.end);
+                }
+                if let Some(reply) = shared {
+                    outbox.net_of(client).send(ToNet::SharedReply(client.connection, reply));
                 }
                 self.replies[usize::from(client.stream)].push((client.connection, served));
             } else if matches!(served.end, WaitEnd::Again(_)) {

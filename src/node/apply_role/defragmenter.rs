@@ -188,14 +188,8 @@ impl Sweep {
     /// Returns whether the sweep has reached the end of the keyspace.
     fn run_slice(&mut self, keyspace: &mut Keyspace, status: &DefragStatus) -> bool {
         let start = Instant::now();
-        let is_sparse = |address, bytes| self.pages.contains(address, bytes);
-        let mut defrag = Defrag::new(&is_sparse, SLICE_UNITS);
-        let is_complete = keyspace.defragment(&mut self.cursor, &mut defrag);
-        status.hits.fetch_add(defrag.hits, Relaxed);
-        status.misses.fetch_add(defrag.misses, Relaxed);
-        status.key_hits.fetch_add(defrag.key_hits, Relaxed);
-        status.key_misses.fetch_add(defrag.key_misses, Relaxed);
-        self.has_moved |= defrag.hits > 0;
+        let (is_complete, has_moved) = run_slice(keyspace, &mut self.cursor, &self.pages, status);
+        self.has_moved |= has_moved;
         let took = start.elapsed();
         self.cpu_time += took;
         let late = start.saturating_duration_since(self.next_slice_at).min(CATCH_UP);
@@ -209,6 +203,23 @@ impl Sweep {
         let gained_little = !self.has_moved || left_bytes > self.reclaimable_bytes / 4 * 3;
         gained_little.then_some(Setback { until_ms, index: self.index, left_bytes })
     }
+}
+
+/// Returns whether the cursor has reached the end of the keyspace, and whether a block was moved.
+pub(super) fn run_slice(
+    keyspace: &mut Keyspace,
+    cursor: &mut DefragCursor,
+    pages: &SparsePages,
+    status: &DefragStatus,
+) -> (bool, bool) {
+    let is_sparse = |address, bytes| pages.contains(address, bytes);
+    let mut defrag = Defrag::new(&is_sparse, SLICE_UNITS);
+    let is_complete = keyspace.defragment(cursor, &mut defrag);
+    status.hits.fetch_add(defrag.hits, Relaxed);
+    status.misses.fetch_add(defrag.misses, Relaxed);
+    status.key_hits.fetch_add(defrag.key_hits, Relaxed);
+    status.key_misses.fetch_add(defrag.key_misses, Relaxed);
+    (is_complete, defrag.hits > 0)
 }
 
 /// The percentage of CPU time that `reclaimable_bytes` are worth; `None` below the thresholds.

@@ -17,7 +17,7 @@ use crate::engine::timing::Notable;
 use crate::engine::{Engine, Quota, Ran};
 use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::Connection;
-use crate::node::memory::REPLY_BOUND;
+use crate::node::memory::{REPLY_BOUND, unchecked_reply_bytes};
 use crate::node::runtime::mailbox::{Pending, Segment, Source, Step, Undone};
 use crate::numbers::{Millis, Stream};
 
@@ -71,7 +71,7 @@ impl<'a> Execution<'a> {
         let mut entry = entry.map(Prefetched::new);
         let mut reads = Prefetched::new(pending.reads.commands());
         let mut canned = &pending.canned[..];
-        self.reply.set_bound(REPLY_BOUND);
+        self.reply.set_bound_after(REPLY_BOUND, unchecked_reply_bytes());
         let bytes_max = pending.reply_bytes_max;
         let bytes_max = if bytes_max == 0 { usize::MAX } else { bytes_max };
         for step in &pending.steps {

@@ -14,6 +14,7 @@
 //! - `usage` reports this node's reads to the other members, for eviction.
 //! - `hotkeys` gathers the counts of all nodes for HOTKEYS GET.
 //! - `defragmenter` keeps the resident memory close to the size of the data.
+//! - `reclaim` pauses an entry until there is memory for it.
 //! - `memory_gate` holds back the entries that the node cannot afford.
 //! - `dry_run` tries entries in a forked process before a recovery.
 //! - `outbox` is how all of them reach the other roles.
@@ -33,6 +34,7 @@ mod outbox;
 mod pace;
 mod pass_queue;
 mod push_messages;
+mod reclaim;
 mod responder;
 mod slow_log;
 mod snapshot_builder;
@@ -58,6 +60,7 @@ use self::snapshot_loader::SnapshotLoader;
 use self::state_machine::Stopwatch;
 pub use self::state_machine::{LevelChange, Outcome, StateMachine};
 use self::usage::UsageSender;
+use crate::engine::SharedReplies;
 use crate::engine::command::Crash;
 use crate::engine::keyspace::Part;
 use crate::engine::pools::Pool;
@@ -126,6 +129,8 @@ impl ApplyRole {
         engine.script_clock.wall_clock = Some(unix_micros);
         engine.crash = |crash| signals::crash(crash == Crash::Kill);
         engine.set_reply_bound(REPLY_BOUND);
+        engine.set_growth_hook(reclaim::on_growth);
+        engine.shared_replies = Some(SharedReplies::default());
         engine.subscribers.bytes_max = Some(shared.ledger.pools().pushes());
         engine.tracking.set_bytes_max(shared.ledger.pools().tracked_keys(false));
         engine.subscribers.counts_cluster = settings.cluster_enabled() == Some(false);
@@ -158,7 +163,7 @@ impl ApplyRole {
         self.outbox.migrations = Some(Threads::new(shared, settings, mailbox));
     }
 
-    /// Registers `pass` to be called periodically while a long script occupies this thread.
+    /// Registers `pass` to be called periodically while a script or an entry occupies this thread.
     pub fn during_long_scripts(&self, pass: impl FnMut() + 'static) {
         let settings = Live::new(Arc::clone(&self.outbox.settings));
         long_script::oversee(Arc::clone(&self.shared), settings, pass);

@@ -27,7 +27,7 @@ pub(super) fn report_unblocked(
     end: &WaitEnd,
 ) {
     let (WaitEnd::Reply(reply) | WaitEnd::Elements { reply, .. }) = end else { return };
-    command.reply_bytes = reply.len();
+    command.reply_bytes += reply.len();
     let thresholds = outbox.shared.observed.thresholds();
     if command.nanos >= thresholds.nanos || command.reply_bytes >= thresholds.reply_bytes {
         send_notable(outbox, usize::from(client.stream), vec![(client.connection, command)]);

@@ -1,12 +1,11 @@
 //! The memory of a node: its limit, the worst case that the settings allow, and what happens near
 //! the limit.
 //!
-//! 1. A node's limit is the lowest of its cgroup limits, or else the machine's memory. By default,
-//!    the log, writes in flight and client buffers are each capped at a fraction of it. Settings
-//!    that do not fit are reported at startup.
+//! 1. A node's limit is the lowest of its cgroup limits, or else the machine's memory. It is
+//!    divided into pools (`engine::pools`), whose use the `ledger` tracks. Settings that do not fit
+//!    are reported at startup.
 //! 2. Near its limit, a node keeps a shorter log. If keys can be evicted, it slows down writes and
-//!    asks for the cache to shrink (`data_cap`). Otherwise it refuses its own clients' commands
-//!    that may allocate.
+//!    asks for the cache to shrink (`data_cap`). Otherwise commands that may allocate are refused.
 //! 3. Voters publish their limits through the log (`engine::ceiling`). The smallest determines each
 //!    request's budget (`engine::budget`), and bounds a cache.
 //! 4. Only the client's node builds a reply, within its own free memory.
@@ -28,6 +27,7 @@ pub(super) use data_cap::DataCap;
 pub(crate) use ledger::{Charge, Ledger};
 pub use limit::{MemoryLimit, Source};
 pub use pressure::Pressure;
+pub(super) use process::unchecked_reply_bytes;
 pub use process::{ALLOCATOR, Allocator};
 pub(super) use process::{REPLY_BOUND, set_process_limit, with_bounded_reply};
 pub(super) use resident::ResidentMemory;

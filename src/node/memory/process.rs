@@ -20,6 +20,9 @@ pub const REPLY_BOUND: ReplyBound = ReplyBound::FreeMemory(can_allocate);
 /// about as much as filling the block.
 const PURGED_BLOCK_SHARE: u64 = 64;
 
+/// Ordinary reads work even while memory is exhausted.
+const UNCHECKED_REPLY_BYTES_MIN: usize = 64 << 10;
+
 /// Static, because the limit is that of the process.
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
 
@@ -45,6 +48,15 @@ fn can_allocate(bytes: usize) -> bool {
     let usable = Pools::of(LIMIT_BYTES.load(Relaxed)).shed_above();
     let fits = || gauge::measure() + bytes as u64 <= usable;
     fits() || (gauge::purge() && fits())
+}
+
+/// How large the replies of a pass may grow before free memory is checked. Many passes can be
+/// answered before any is sent, so each gets only a part of what is left.
+#[inline]
+pub(crate) fn unchecked_reply_bytes() -> usize {
+    let pools = Pools::of(LIMIT_BYTES.load(Relaxed));
+    let left = (pools.shed_above() + pools.step()).saturating_sub(gauge::in_use());
+    (left as usize / 4).clamp(UNCHECKED_REPLY_BYTES_MIN, REPLY_UNCHECKED_BYTES)
 }
 
 /// Runs a command that the node answers itself, and replaces its reply by an error if that does not

@@ -261,6 +261,7 @@ impl NetRole {
                     self.on_unblocked(ring, connection, served);
                 }
             }
+            ToNet::SharedReply(connection, reply) => self.write_shared(ring, connection, reply),
             ToNet::Notable(notable) => self.stats.log_notable(notable, clients, env),
             ToNet::ScriptLines(lines) => self.monitor.record_script_lines(&lines),
             ToNet::ScriptDenials(denials) => self.users.log_script_denials(denials, clients, env),

@@ -9,6 +9,7 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Wait};
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source};
 use crate::numbers::Ticket;
+use crate::shared_bytes::SharedBytes;
 
 use super::cleanup::SubmittedLock;
 use super::clients::{Client, Closing, Hold};
@@ -43,6 +44,13 @@ impl NetRole {
             output.extend_from_slice(reply);
             ring.flush(client.connection);
             self.buffers.check_output(ring, client, &self.env);
+        }
+    }
+
+    /// Writes the reply to a blocked client, whose earlier replies have all been written.
+    pub(super) fn write_shared(&self, ring: &mut Ring, connection: Connection, reply: SharedBytes) {
+        if self.clients.get(connection).is_some_and(|it| !it.session.replies.are_dropped()) {
+            ring.send_shared(connection, reply);
         }
     }
 
@@ -103,6 +111,8 @@ impl NetRole {
         pending.recycle();
         pending.keep_room(bytes, segments);
         self.pass.reuse(pending);
+        drop(shared);
+        self.check_growth(ring);
         let has_room = self.pass.in_flight_bytes() <= self.env.settings.uncommitted_bytes_max / 2;
         if has_room && !self.backpressured.is_empty() {
             self.resume_backpressured(ring);

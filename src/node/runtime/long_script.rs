@@ -64,9 +64,10 @@ impl LongScript {
     }
 }
 
-struct Overseer {
-    shared: Arc<Shared>,
-    settings: Live,
+/// What the engine's hooks can reach of the node.
+pub(crate) struct Overseer {
+    pub shared: Arc<Shared>,
+    pub settings: Live,
     pass: Box<dyn FnMut()>,
     /// When the running script was first seen, and when the other roles last had a pass.
     seen: Option<(Instant, Instant)>,
@@ -89,10 +90,20 @@ pub fn abandon() {
 
 /// The [`crate::engine::script::Look`] of a node.
 pub fn look(running: Option<Running>) -> bool {
-    OVERSEER.with_borrow_mut(|overseer| overseer.as_mut().is_some_and(|it| it.look(running)))
+    with_overseer(|it| it.look(running)).unwrap_or(false)
+}
+
+/// Does nothing in a forked process.
+pub(crate) fn with_overseer<T>(work: impl FnOnce(&mut Overseer) -> T) -> Option<T> {
+    OVERSEER.with_borrow_mut(|overseer| overseer.as_mut().map(work))
 }
 
 impl Overseer {
+    pub fn run_other_roles(&mut self) {
+        let _scope = panics::Scope::aborting();
+        (self.pass)();
+    }
+
     fn look(&mut self, running: Option<Running>) -> bool {
         let script = &self.shared.long_script;
         let Some(Running { is_of_library, may_write }) = running else {
@@ -103,25 +114,24 @@ impl Overseer {
             return false;
         };
         let now = Instant::now();
-        let (began, passed) = self.seen.get_or_insert((now, now));
-        if now - *passed < BETWEEN_PASSES {
+        let (began, passed) = *self.seen.get_or_insert((now, now));
+        if now - passed < BETWEEN_PASSES {
             return false;
         }
         self.settings.refresh();
         let threshold = Duration::from_millis(self.settings.busy_reply_ms);
-        if !script.is_busy() && !threshold.is_zero() && now - *began >= threshold {
+        if !script.is_busy() && !threshold.is_zero() && now - began >= threshold {
             log::warn!(
                 "a script has been running for {} ms; replying BUSY to other clients",
-                (now - *began).as_millis()
+                (now - began).as_millis()
             );
             let kind = (OF_LIBRARY * u8::from(is_of_library)) | (MAY_WRITE * u8::from(may_write));
             script.0.store(BUSY | kind, Relaxed);
         }
         if script.is_busy() {
-            let _scope = panics::Scope::aborting();
-            (self.pass)();
+            self.run_other_roles();
         }
-        *passed = Instant::now();
-        script.0.load(Relaxed) & KILLED != 0
+        self.seen = Some((began, Instant::now()));
+        self.shared.long_script.0.load(Relaxed) & KILLED != 0
     }
 }

@@ -28,6 +28,7 @@ use crate::net::ring::{Connection, Doorbell};
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Stream, Ticket};
 use crate::raft::types::{Applicant, Entry, Payload};
 use crate::raft::{Committed, FreshNode, GiveUpReason, GivenUp, LogId, ReadReady};
+use crate::shared_bytes::SharedBytes;
 use crate::snapshot::SnapshotError;
 
 use crate::node::runtime::node_message::SurveyId;
@@ -576,6 +577,8 @@ pub enum ToNet {
     HandedOut(Connection),
     /// Clients that have been unblocked, each with its outcome.
     Served(Vec<(Connection, Served)>),
+    /// A large reply to a blocked client. [`ToNet::Served`] follows, with an empty one.
+    SharedReply(Connection, SharedBytes),
     /// Commands of its clients that were slow or had large replies.
     Notable(Vec<(Connection, Notable)>),
     /// MONITOR lines for the commands that its clients' scripts have run. Empty if some lines were

@@ -1,0 +1,100 @@
+//! Pauses an entry that is about to exhaust the node's memory, and reclaims what the data has a
+//! right to: deleted values, memory that other pools have borrowed, and fragmented pages.
+//!
+//! The bound on the data is replicated, so it cannot depend on any of these. They are normally
+//! reclaimed in the background, which a pipeline that creates large values would outrun. During the
+//! pause, the other roles of the core keep running.
+
+use std::cell::RefCell;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::defragmenter::run_slice;
+use crate::engine::keyspace::{DefragCursor, Keyspace};
+use crate::engine::pools::Pool;
+use crate::node::memory::gauge;
+use crate::node::runtime::long_script::{Overseer, with_overseer};
+use crate::sys::{self, allocator::SparsePages};
+
+/// The time between two purges and measurements.
+const ROUND: Duration = Duration::from_millis(5);
+
+/// How many rounds the other pools get to return their memory.
+const RETURN_ROUNDS: usize = 50;
+
+#[derive(Default)]
+struct Reclaimer {
+    /// Kept between pauses, since each defragments only as much as it needs.
+    cursor: DefragCursor,
+    /// After a pause that has failed: the memory in use at which to try again.
+    retry_above: u64,
+}
+
+/// The node's [growth hook](crate::engine::Engine::set_growth_hook).
+pub(super) fn on_growth(keyspace: &mut Keyspace, added_bytes: usize) {
+    thread_local!(static RECLAIMER: RefCell<Reclaimer> = RefCell::default());
+    with_overseer(|core| RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, added_bytes)));
+}
+
+impl Reclaimer {
+    fn check(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, added_bytes: usize) {
+        let (pools, in_use) = (core.shared.ledger.pools(), gauge::measure());
+        // The next request may add as much again.
+        let threshold = pools.shed_above() - (added_bytes as u64).min(pools.margin());
+        if in_use <= threshold {
+            self.retry_above = 0;
+        } else if in_use > self.retry_above
+            && !self.reclaim(core, keyspace, threshold - pools.step())
+        {
+            self.retry_above = gauge::in_use() + pools.step();
+        }
+    }
+
+    /// Returns whether the process now uses at most `target` bytes.
+    #[cold]
+    fn reclaim(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, target: u64) -> bool {
+        if work_until(core, target, |_| keyspace.free_some()) {
+            return true;
+        }
+        let mut rounds = 0..RETURN_ROUNDS;
+        let wait_for_pools = |core: &Overseer| {
+            core.shared.raft.memory_returns.fetch_add(1, Relaxed);
+            thread::sleep(ROUND);
+            let owed = [Pool::Clients, Pool::Replication].map(|it| core.shared.ledger.excess(it));
+            owed != [0, 0] && rounds.next().is_some()
+        };
+        if work_until(core, target, wait_for_pools) {
+            return true;
+        }
+        core.settings.refresh();
+        // The first sweep may begin in the middle of the keyspace.
+        (0..2).any(|_| {
+            let pages = SparsePages::survey();
+            core.settings.defrag.is_enabled
+                && pages.reclaimable_bytes() as u64 >= core.shared.ledger.pools().step()
+                && work_until(core, target, |core| {
+                    !run_slice(keyspace, &mut self.cursor, &pages, &core.shared.apply.defrag).0
+                })
+        })
+    }
+}
+
+/// Repeats `step` until it returns false or the process uses at most `target` bytes. Returns
+/// whether it does.
+fn work_until(core: &mut Overseer, target: u64, mut step: impl FnMut(&Overseer) -> bool) -> bool {
+    let mut start = Instant::now();
+    loop {
+        let has_more = step(core);
+        if has_more && start.elapsed() < ROUND {
+            continue;
+        }
+        core.run_other_roles();
+        sys::give_memory_back();
+        let is_reached = gauge::measure() <= target;
+        if is_reached || !has_more {
+            return is_reached;
+        }
+        start = Instant::now();
+    }
+}
