@@ -20,8 +20,8 @@ pub const REPLY_BOUND: ReplyBound = ReplyBound::FreeMemory(can_allocate);
 /// about as much as filling the block.
 const PURGED_BLOCK_SHARE: u64 = 64;
 
-/// Ordinary reads work even while memory is exhausted.
-const UNCHECKED_REPLY_BYTES_MIN: usize = 64 << 10;
+/// Small reads work even while memory is exhausted.
+const UNCHECKED_REPLY_BYTES_MIN: usize = 4 << 10;
 
 /// Static, because the limit is that of the process.
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
@@ -56,7 +56,7 @@ fn can_allocate(bytes: usize) -> bool {
 pub(crate) fn unchecked_reply_bytes() -> usize {
     let pools = Pools::of(LIMIT_BYTES.load(Relaxed));
     let left = (pools.shed_above() + pools.step()).saturating_sub(gauge::in_use());
-    (left as usize / 4).clamp(UNCHECKED_REPLY_BYTES_MIN, REPLY_UNCHECKED_BYTES)
+    (left as usize / 16).clamp(UNCHECKED_REPLY_BYTES_MIN, REPLY_UNCHECKED_BYTES)
 }
 
 /// Runs a command that the node answers itself, and replaces its reply by an error if that does not
