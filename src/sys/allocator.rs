@@ -17,10 +17,7 @@ pub use live::live_bytes;
 use pages::UNCOUNTED_BYTES_MAX;
 pub use pages::{CLASS_BYTES_MAX, SparsePages};
 
-/// Smaller blocks never reach the callback.
-const LARGE_BYTES: usize = 2 << 20;
-
-/// An allocator event, with the block's size in bytes.
+/// An allocator event, with the block's size in bytes. Blocks of up to 56 KiB cause none.
 #[derive(Clone, Copy, Debug)]
 pub enum LargeBlock {
     WillAllocate(usize),
@@ -40,9 +37,7 @@ impl Allocator {
             live::add(bytes);
             return allocate();
         }
-        if bytes >= LARGE_BYTES {
-            (self.on_large)(LargeBlock::WillAllocate(bytes));
-        }
+        (self.on_large)(LargeBlock::WillAllocate(bytes));
         let block = allocate();
         if !block.is_null() {
             live::add(bytes);
@@ -54,9 +49,7 @@ impl Allocator {
     #[cold]
     fn on_freed(&self, address: usize, bytes: usize) {
         pages::count(address, bytes, -1);
-        if bytes >= LARGE_BYTES {
-            (self.on_large)(LargeBlock::Freed(bytes));
-        }
+        (self.on_large)(LargeBlock::Freed(bytes));
     }
 }
 

@@ -32,15 +32,29 @@ pub fn set_process_limit(bytes: u64) {
 
 /// The allocator keeps freed memory for seconds and may place the next block elsewhere. Budgets
 /// count only live memory, so freed memory is purged once half of the limit is resident.
+///
+/// A series of smaller blocks can take fresh pages just as fast, while the live bytes stay level.
+/// So it corrects the gauge at intervals, and causes a purge if memory is short.
 #[cold]
 fn purge_if_tight(event: LargeBlock) {
+    static UNMEASURED_BYTES: AtomicU64 = AtomicU64::new(0);
     let limit = LIMIT_BYTES.load(Relaxed);
     let (bytes, added) = match event {
         LargeBlock::WillAllocate(bytes) => (bytes as u64, bytes as u64),
         LargeBlock::Freed(bytes) => (bytes as u64, 0),
     };
-    if bytes >= limit / PURGED_BLOCK_SHARE && gauge::measure().saturating_add(added) > limit / 2 {
+    let block_bytes = limit / PURGED_BLOCK_SHARE;
+    let tight_above = if bytes >= block_bytes {
+        limit / 2
+    } else if added > 0 && UNMEASURED_BYTES.fetch_add(added, Relaxed) + added >= block_bytes / 2 {
+        UNMEASURED_BYTES.store(0, Relaxed);
+        Pools::of(limit).short_above(0)
+    } else {
+        return;
+    };
+    if gauge::measure().saturating_add(added) > tight_above {
         sys::give_memory_back();
+        gauge::measure();
     }
 }
 
