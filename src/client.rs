@@ -80,6 +80,11 @@ impl Client {
         Self { stream: BufReader::new(Stream::Plain(socket)), asks_for_reserve: false }
     }
 
+    /// The rest of the input, for a reply that is not RESP.
+    pub(crate) fn into_reader(self) -> impl BufRead {
+        self.stream
+    }
+
     /// Changes the timeout of each read and write.
     pub(crate) fn with_timeout(self, timeout: Duration) -> Result<Self, ClientError> {
         self.set_timeout(timeout).map(|()| self)

@@ -36,6 +36,9 @@ pub const VERSION: &str = env!("MAYFLY_VERSION");
 
 #[doc(hidden)]
 pub mod attachment;
+#[doc(hidden)]
+pub mod backup;
+mod backup_folder;
 pub mod client;
 #[doc(hidden)]
 pub mod config;

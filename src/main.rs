@@ -45,6 +45,7 @@ fn main() -> ExitCode {
             Err(error) => fail(&error),
         },
         Ok(Command::Status(config)) => mayfly::status::run(&config),
+        Ok(Command::Backup(command)) => mayfly::backup::run(&command),
         Ok(Command::Shard(command)) => mayfly::reshard::run(&command),
         Err(CliError::Answer(text)) => {
             print!("{text}");

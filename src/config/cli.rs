@@ -10,8 +10,9 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, value_parser};
 
 use super::{
-    BindAddress, ConfigError, DIRECTIVES, Directive, HttpPort, Kind, NodeConfig, Section,
-    ShardCommand, StatusConfig, certificates, directives, http, shard_command, short_help, status,
+    BackupCommand, BindAddress, ConfigError, DIRECTIVES, Directive, HttpPort, Kind, NodeConfig,
+    Section, ShardCommand, StatusConfig, backup, certificates, directives, http, shard_command,
+    short_help, status,
 };
 use crate::tls::authority::Request;
 
@@ -25,6 +26,7 @@ pub enum Command {
     Status(Box<StatusConfig>),
     Certificates(Request),
     Shard(Box<ShardCommand>),
+    Backup(Box<BackupCommand>),
 }
 
 /// A whole cluster on this machine.
@@ -97,6 +99,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Command, CliEr
         Some("node") => "mayfly node --help",
         Some("local") => "mayfly local --help",
         Some("certificates") => "mayfly certificates --help",
+        Some("backup") => "mayfly backup --help",
         Some("status") => "mayfly status --help",
         Some("shard") => shard_command::help(arguments.get(2).and_then(|word| word.to_str())),
         _ => "mayfly --help",
@@ -115,6 +118,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Command, CliEr
         Some(("node", matches)) => Ok(Command::Node(Box::new(node(matches)?))),
         Some(("local", matches)) => Ok(Command::Local(Box::new(local(matches)?))),
         Some(("status", matches)) => Ok(Command::Status(Box::new(status::config(matches)?))),
+        Some(("backup", matches)) => Ok(Command::Backup(Box::new(backup::config(matches)?))),
         Some(("shard", matches)) => Ok(Command::Shard(Box::new(shard_command::config(matches)?))),
         Some(("certificates", matches)) => {
             Ok(Command::Certificates(certificates::request(matches)))
@@ -132,6 +136,7 @@ pub fn command() -> clap::Command {
         .subcommand(node_command())
         .subcommand(local_command())
         .subcommand(status::command())
+        .subcommand(backup::command())
         .subcommand(shard_command::command())
         .subcommand(certificates::command())
 }

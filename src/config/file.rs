@@ -63,6 +63,8 @@ enum Problem {
     Quotes,
     #[error("unknown directive '{0}'; see 'mayfly node --help' for the supported ones")]
     Unknown(String),
+    #[error("an earlier line loads '{0}', and a node loads only one file or folder")]
+    SecondLoad(String),
     #[error("wrong number of arguments")]
     Arity,
     #[error("{0}")]
@@ -234,6 +236,12 @@ fn directive(name: &str, values: &[String], settings: &mut Settings) -> Result<(
     if value.contains(|c| raw::byte_of(c).is_some()) && !PASSWORDS.contains(&DIRECTIVES[index].name)
     {
         return Err(Problem::NotText);
+    }
+    let loaded = settings.text("load");
+    if DIRECTIVES[index].name == "load"
+        && !(loaded.is_empty() || value.is_empty() || loaded == value)
+    {
+        return Err(Problem::SecondLoad(loaded.to_owned()));
     }
     Ok(settings.preset(index, &value)?)
 }

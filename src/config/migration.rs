@@ -11,9 +11,9 @@ pub(super) static MIGRATION: &[D] = &[
         "load",
         "",
         Kind::Text,
-        "Load this RDB file when a new cluster is bootstrapped with --init or --peers. With \
-         --peers, one node that has the file is enough. A node that joins a running cluster \
-         ignores it",
+        "Load this RDB file, or the newest backup in this folder, when a new cluster is \
+         bootstrapped with --init or --peers. With --peers, one node that has the file is enough. \
+         A node that joins a running cluster ignores it",
     ),
     D::at_start(
         Network,

@@ -3,6 +3,7 @@
 
 pub mod acl_file;
 mod announce;
+mod backup;
 mod certificates;
 pub mod cli;
 mod clients;
@@ -44,6 +45,7 @@ use acl_file::UserLines;
 use announce::Advertised;
 use peers::{Own, PeerList};
 
+pub use backup::BackupCommand;
 pub use clients::MovingEndpoint;
 pub use defrag::DefragSettings;
 pub use directives::{

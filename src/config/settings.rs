@@ -306,6 +306,11 @@ impl Settings {
         self.is_explicit("cluster-enabled").then(|| self.boolean("cluster-enabled"))
     }
 
+    /// The value of a directive, if it was set explicitly at startup.
+    pub(crate) fn configured(&self, name: &str) -> Option<String> {
+        find(name).filter(|index| self.explicit.contains(*index)).and_then(|_| self.get(name))
+    }
+
     pub(super) fn is_explicit(&self, name: &str) -> bool {
         self.explicit.contains(find(name).expect("invariant: the table has it"))
     }

@@ -94,7 +94,6 @@ fn subcommand(name: &'static str, about: &str, more: &str, examples: &[&str]) ->
 
 fn with_common_options(command: clap::Command) -> clap::Command {
     let addresses = status::addresses().long("address").action(ArgAction::Append);
-    let login = ["user", "pass", "tls", "cacert", "cacertdir", "cert", "key", "sni", "insecure"];
     command
         .arg(addresses.help("Reach the cluster through any of these nodes (client addresses)"))
         .arg(flag("dry-run").help("Show what would be done, and change nothing"))
@@ -108,11 +107,14 @@ fn with_common_options(command: clap::Command) -> clap::Command {
         .disable_help_flag(true)
         .args(status::connection_options("admin commands"))
         .arg(
-            option("config", "file")
-                .value_parser(value_parser!(PathBuf))
-                .conflicts_with_all(login)
+            config_option()
                 .help("Connect with the login, cluster secret and TLS of this node configuration"),
         )
+}
+
+pub(super) fn config_option() -> Arg {
+    let login = ["user", "pass", "tls", "cacert", "cacertdir", "cert", "key", "sni", "insecure"];
+    option("config", "file").value_parser(value_parser!(PathBuf)).conflicts_with_all(login)
 }
 
 /// The command that prints the help of a subcommand.
@@ -170,7 +172,7 @@ pub(super) fn config(matches: &ArgMatches) -> Result<ShardCommand, ConfigError> 
 }
 
 /// Reads a node's settings without the checks that need its command line or its machine.
-fn read(path: &Path) -> Result<Tunables, ConfigError> {
+pub(super) fn read(path: &Path) -> Result<Tunables, ConfigError> {
     let mut settings = Settings::default();
     file::read(path, &mut settings)?;
     settings.load_keys()?;

@@ -20,6 +20,7 @@ pub mod error;
 pub mod handover;
 pub(crate) mod heap;
 pub mod histogram;
+pub(crate) mod history;
 pub mod hotkeys;
 pub mod import;
 pub mod inbox;

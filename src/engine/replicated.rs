@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::acl::Acl;
 use super::blocked::BlockedClients;
 use super::command::delmatch::Swaps;
+use super::history::History;
 use super::hotkeys::Session;
 use super::import::Import;
 use super::keyspace::{Keyspace, digest_of};
@@ -27,6 +28,7 @@ pub struct Replicated {
     pub scripts: Scripts,
     /// The last time that a script in the log got from TIME, in microseconds. 0 below level 5.
     pub(crate) last_script_time: u64,
+    pub(crate) history: History,
     pub quarantine: Quarantine,
     /// The subscriber counts of all nodes.
     pub directory: Directory,
@@ -60,6 +62,7 @@ impl Replicated {
             keyspace: Keyspace::new(hash_seed),
             scripts: Scripts::default(),
             last_script_time: 0,
+            history: History::default(),
             quarantine: Quarantine::default(),
             directory: Directory::default(),
             sharding: Sharding::default(),
@@ -83,6 +86,7 @@ impl Replicated {
             keyspace,
             scripts,
             last_script_time,
+            history,
             quarantine,
             directory,
             sharding,
@@ -126,6 +130,7 @@ impl Replicated {
             .wrapping_add(hotkeys.as_ref().map_or(0, digest_of))
             .wrapping_add(u128::from(*last_script_time) << 64)
             .wrapping_add(keyspace.initial_hash_seed.as_ref().map_or(0, digest_of))
+            .wrapping_add(history.digest())
             .wrapping_add(directory.digest())
             .wrapping_add(sharding.digest());
         [of_locks, of_swaps, of_handovers, of_quarantine, digest_of_safety(keyspace, *write_panics)]

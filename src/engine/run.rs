@@ -500,6 +500,7 @@ impl Engine {
             runtime: &mut self.runtime,
             script_clock: &mut self.script_clock,
             last_script_time: &mut self.replicated.last_script_time,
+            history: &mut self.replicated.history,
             origin: self.current.origin,
             settings: &mut self.replicated.settings,
             settings_changed: &mut self.local.settings_changed,

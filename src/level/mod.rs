@@ -38,6 +38,7 @@
 //! | 5 | 0.5.0 | | microseconds in TIME, short SCAN cursors, SORT of sets in scripts |
 //! | | | | a secret hash seed |
 //! | | | | RDB 15 payloads |
+//! | | | | the times of creation and backups, restored fencing tokens |
 //! | | | | ACL rules for unsupported commands |
 //! | | | | a recovered shard asks its seeds |
 //! | | | | the account of chunked collections and of all other state, the memory backstop |
@@ -195,6 +196,8 @@ pub enum Feature {
     SecretHashSeed,
     /// RDB 15 payloads (Redis 8.10) can be read, including their template hashes.
     Rdb15,
+    /// The cluster records when it was created, restored and backed up.
+    Backups,
     /// ACL rules can name commands and categories of Redis and Valkey that Mayfly does not have.
     ForeignAclRules,
     /// After a forced recovery, a shard asks its seeds for shards that the survivor never knew.
@@ -330,7 +333,7 @@ impl Feature {
             Self::ReadLeases | Self::EarlyCommit | Self::CompactFrames => Level(4),
             Self::LearnedAddresses => Level(4),
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
-            Self::ScriptResults | Self::SecretHashSeed => Level(5),
+            Self::ScriptResults | Self::SecretHashSeed | Self::Backups => Level(5),
             Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
         }

@@ -125,6 +125,9 @@ pub(super) enum Content {
     LastScriptTime(u64),
     /// Comes after the head and before any records. Since level 5.
     InitialHashSeed(u64),
+    /// Comes after the head and before any records. Since level 5.
+    /// Boxed, because a larger variant would change the layout of all chunks.
+    History(Box<crate::engine::history::History>),
 }
 
 #[derive(Archive, Serialize)]

@@ -110,6 +110,10 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
             engine.last_script_time = time.to_native();
             Ok(())
         }
+        ArchivedContent::History(history) => {
+            let history = rkyv::deserialize::<_, rkyv::rancor::Error>(history.get());
+            history.map(|history| engine.history = history).map_err(|_| SnapshotError::Kind)
+        }
         ArchivedContent::InitialHashSeed(seed) => {
             engine.keyspace.initial_hash_seed = Some(seed.to_native());
             Ok(())

@@ -64,6 +64,7 @@ impl Writer {
             keyspace,
             scripts,
             last_script_time,
+            history,
             quarantine,
             directory,
             sharding,
@@ -124,6 +125,7 @@ impl Writer {
             shard::section(sharding).map(Content::Shard),
             (*last_script_time > 0).then_some(Content::LastScriptTime(*last_script_time)),
             keyspace.initial_hash_seed.map(Content::InitialHashSeed),
+            (!history.is_empty()).then(|| Content::History(Box::new(*history))),
         ];
         optional.into_iter().flatten().for_each(|section| drop(output.push(section)));
         subscribers::write(directory, |section| drop(output.push(Content::Subscribers(section))));

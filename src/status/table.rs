@@ -109,9 +109,29 @@ fn summary(overview: &Overview, has_password: bool) -> String {
         ("Voters gone:", Some(gone)),
         ("Memory needed:", memory_needed(overview)),
         ("Cache:", cache(overview)),
+        ("Cluster age:", cluster_age(overview)),
+        ("Last backup:", last_backup(overview)),
         ("Back up with:", overview.backup_command()),
     ];
     facts(&lines, has_password)
+}
+
+fn cluster_age(Overview { view, .. }: &Overview) -> Option<String> {
+    let created = view.number("health_cluster_created_time")?;
+    let origin = view.number("health_restored_from_time").map_or(String::new(), |time| {
+        format!(", restored from a backup that was {} old", age(created.saturating_sub(time)))
+    });
+    Some(age(view.number("health_cluster_age_seconds")?) + &origin)
+}
+
+fn last_backup(Overview { view, .. }: &Overview) -> Option<String> {
+    view.number("health_cluster_age_seconds")?;
+    let last = view.number("health_backup_age_seconds");
+    let last = last.map_or("none".to_owned(), |seconds| format!("{} ago", age(seconds)));
+    Some(match view.number("health_backup_interval_seconds")? {
+        0 => last,
+        seconds => format!("{last}, scheduled every {}", age(seconds)),
+    })
 }
 
 /// One line for each fact that is known. Further lines of a fact are indented.

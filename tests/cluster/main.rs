@@ -14,6 +14,7 @@ mod acl;
 mod addresses;
 mod administration;
 mod backstop;
+mod backup;
 mod blocking;
 mod bootstrap;
 mod budgets;

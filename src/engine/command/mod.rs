@@ -326,6 +326,7 @@ pub struct Context<'a> {
     pub(in crate::engine) runtime: &'a mut Runtime,
     pub(in crate::engine) script_clock: &'a mut super::time::ScriptClock,
     pub(in crate::engine) last_script_time: &'a mut u64,
+    pub(in crate::engine) history: &'a mut super::history::History,
     /// The member whose clients sent the batch.
     pub(in crate::engine) origin: MemberId,
     /// The cluster-wide settings. Change them with `put_settings`.

@@ -8,6 +8,7 @@ use super::options::{check_database, is_word};
 use super::{CommandSpec, Context, Docs, Flags, Keys, NodeCommand};
 use crate::engine::ceiling::{Ceiling, MemoryReport};
 use crate::engine::error::CommandError;
+use crate::engine::history;
 use crate::engine::keyspace::WARM_RUN;
 use crate::engine::metadata::Kind;
 use crate::engine::number::integer;
@@ -40,6 +41,9 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
         word if is_word(word, "FOUND") => true,
         word if is_word(word, "MEMORY") && context.level.has(Feature::Budgets) => {
             return report_memory(context, &arguments[1..]);
+        }
+        word if is_word(word, "BACKUP") && context.level.has(Feature::Backups) => {
+            return history::record(context, &arguments[1..]);
         }
         word if is_word(word, "SILENT") && context.level.has(Feature::Backstop) => {
             return withdraw_pressure(context, &arguments[1..]);

@@ -12,7 +12,8 @@
 //! otherwise. For any input, reading ends with a value or an error, and uses no more memory than
 //! the input and its decoded form need.
 
-mod crc64;
+pub(crate) mod backup;
+pub(crate) mod crc64;
 pub mod file;
 mod library;
 mod packed;

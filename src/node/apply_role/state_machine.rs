@@ -147,6 +147,9 @@ impl StateMachine {
         if change.old == Level::FIRST && new.has(Feature::SecretHashSeed) {
             self.engine.keyspace.reseed(secret);
         }
+        if new.has(Feature::Backups) && !change.old.has(Feature::Backups) {
+            self.engine.history.created_ms = self.engine.keyspace.clock_ms();
+        }
         change
     }
 

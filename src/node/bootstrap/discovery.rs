@@ -21,13 +21,20 @@ pub fn write_state(
     file: LoadFile,
 ) {
     let cluster = cluster.map_or(String::new(), |cluster| format!("{cluster:032x}"));
-    let has_file = (file != LoadFile::NotConfigured).then_some(file == LoadFile::Present);
+    // Nodes that predate folders read a time stamp as a missing file. They still agree on who
+    // loads, because a file takes precedence over any folder.
+    let has_file = match file {
+        LoadFile::NotConfigured => None,
+        LoadFile::Missing | LoadFile::Folder => Some(0),
+        LoadFile::Present => Some(1),
+        LoadFile::Backup(stamp) => Some(stamp as i64),
+    };
     reply.array(3 + usize::from(has_file.is_some()));
     write_nodes(reply, std::slice::from_ref(own));
     reply.bulk(cluster.as_bytes());
     write_nodes(reply, nodes);
     if let Some(has_file) = has_file {
-        reply.integer(has_file.into());
+        reply.integer(has_file);
     }
 }
 
@@ -37,6 +44,7 @@ pub(super) fn load_file(reply: &client::Reply) -> LoadFile {
     match items.get(3) {
         None => LoadFile::NotConfigured,
         Some(client::Reply::Integer(1)) => LoadFile::Present,
+        Some(client::Reply::Integer(stamp @ 2..)) => LoadFile::Backup(stamp.unsigned_abs()),
         Some(_) => LoadFile::Missing,
     }
 }

@@ -49,6 +49,7 @@ impl Startup {
                 let file = match settings.get("load").as_str() {
                     "" => LoadFile::NotConfigured,
                     path if Path::new(path).try_exists().is_ok_and(|it| !it) => LoadFile::Missing,
+                    path if Path::new(path).is_dir() => LoadFile::Folder,
                     _ => LoadFile::Present,
                 };
                 Self::Search(Goal::Listed { others: texts(others), policy: *on_total_loss, file })
@@ -297,7 +298,7 @@ impl Bootstrap {
         else {
             return false;
         };
-        *file == LoadFile::Present && !others.is_empty() && init.admins.is_empty()
+        *file > LoadFile::Missing && !others.is_empty() && init.admins.is_empty()
     }
 
     /// Moves to `Searching`.

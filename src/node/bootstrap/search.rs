@@ -71,6 +71,8 @@ pub enum News {
 
 pub struct Search {
     pub goal: Goal,
+    /// The value of `--load`.
+    pub(crate) load: String,
     pub credentials: Credentials,
     pub shared: Arc<Shared>,
     /// How long to listen for inbound peers before this node may bootstrap a cluster alone.
@@ -193,9 +195,15 @@ impl Poller {
 
     fn round(&mut self) -> ToRaft {
         let own = self.search.shared.fresh_node();
-        let listed = self.ask_listed(&own);
+        let mut listed = self.ask_listed(&own);
+        if self.read_folder(&listed) {
+            // That may have taken long.
+            listed = self.ask_listed(&own);
+        }
         let (peers, listened) = self.ask_peers();
         let (seen, file) = match self.search.goal {
+            // No node bootstraps until all report the same list.
+            Goal::Listed { file: LoadFile::Folder, .. } => (Vec::new(), LoadFile::Folder),
             Goal::Listed { file, .. } => (seen(&own, &listed.answers), file),
             Goal::Alone(_) => Default::default(),
         };
@@ -230,6 +238,24 @@ impl Poller {
         ToRaft::Polled(Listed { seen, sees_cluster, is_looking, waits_for_others, waiting, file })
     }
 
+    /// Reads the folder of `--load` once no listed node has data, so that an ordinary restart does
+    /// not wait for the disk. Returns whether it did.
+    fn read_folder(&mut self, listed: &ListedAnswers) -> bool {
+        let Search { goal, load, shared, .. } = &mut self.search;
+        let Goal::Listed { file: file @ LoadFile::Folder, .. } = goal else { return false };
+        if !listed.answers.iter().all(|(_, answer)| matches!(answer, Answer::Fresh { .. })) {
+            return false;
+        }
+        *file = match shared.newest_backup(load) {
+            Ok(newest) => newest.map_or(LoadFile::NotConfigured, |it| LoadFile::Backup(it.stamp)),
+            Err(error) => {
+                log::error!("cannot load {load}: {error}");
+                LoadFile::Missing
+            }
+        };
+        true
+    }
+
     fn decide(
         &self,
         own: &FreshNode,
@@ -247,7 +273,8 @@ impl Poller {
                 if files.is_empty() {
                     return decide(own, answers, *policy);
                 }
-                let holders = files.iter().filter(|(_, file)| *file == LoadFile::Present);
+                let best = files.iter().map(|it| it.1).max().filter(|it| *it > LoadFile::Folder);
+                let holders = files.iter().filter(|(_, file)| Some(*file) == best);
                 let holders: Vec<_> = holders.map(|(node, _)| node.clone()).collect();
                 decide_restore(own, answers, *policy, &holders)
             }

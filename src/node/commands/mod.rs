@@ -210,7 +210,7 @@ fn try_run(
         NodeCommand::RaftWaitReady => return raft::wait_ready(arguments),
         // Every node serves reads and writes, so there is no mode to switch.
         NodeCommand::Readonly | NodeCommand::Readwrite => reply.ok(),
-        NodeCommand::Replconf => sync::configure(arguments, session, reply)?,
+        NodeCommand::Replconf => return sync::replconf(arguments, session, view, reply),
         NodeCommand::Replicaof => return replicaof::replica_of(arguments, view),
         NodeCommand::Role => return Ok(report(ReportKind::Role)),
         NodeCommand::Select => connection::select(arguments, session, view, reply)?,

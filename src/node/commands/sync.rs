@@ -3,10 +3,12 @@
 use super::{
     Arguments, NodeView, Outcome, QUOTED_BYTES_MAX, Session, Wait, excerpt, failure, is_keyword,
 };
+use crate::engine::command::lookup;
 use crate::engine::error::CommandError;
 use crate::engine::number::{integer, parse_integer};
 use crate::engine::rdb::FieldDeadlines;
 use crate::engine::reply::Reply;
+use crate::level::Feature;
 use crate::node::export::refusal;
 use crate::node::runtime::payloads::transfer::{MEMBER_TTL_CAPABILITY, Request};
 
@@ -16,8 +18,45 @@ const HOST_BYTES_MAX: usize = 255;
 /// The first major version of Valkey that supports hash field expiry.
 const VALKEY_WITH_FIELD_DEADLINES: i64 = 9;
 
-/// REPLCONF
-pub fn configure(
+/// REPLCONF. `mayfly backup` reports its schedule and its progress with it, which go into the log.
+pub fn replconf(
+    arguments: Arguments<'_, '_>,
+    session: &mut Session,
+    view: &NodeView<'_>,
+    reply: &mut Reply,
+) -> Result<Outcome, CommandError> {
+    let event = match arguments {
+        [option, value] if is_keyword(option, "backup") && is_keyword(value, "saved") => {
+            "SAVED".to_owned()
+        }
+        [option, value] if is_keyword(option, "backup") && is_keyword(value, "started") => {
+            "STARTED".to_owned()
+        }
+        [option, seconds] if is_keyword(option, "backup-every") => {
+            format!("EVERY {}", integer(seconds)?.saturating_mul(1000))
+        }
+        _ => return configure(arguments, session, reply).map(|()| Outcome::Replied),
+    };
+    check_backup_permission(session)?;
+    if let Some(refusal) = view.shared.state().refusal() {
+        return Err(CommandError::text(refusal));
+    }
+    if let Some(refusal) = view.shared.level().refuse(Feature::Backups.level(), "REPLCONF backup") {
+        return Err(failure(refusal));
+    }
+    let argv = ["raft.setting", "BACKUP"].into_iter().chain(event.split(' '));
+    Ok(Outcome::ThroughLog(argv.map(Vec::from).collect()))
+}
+
+/// The user of a replica may read all keys, but must not get the password hashes that way.
+fn check_backup_permission(session: &Session) -> Result<(), CommandError> {
+    let acl = lookup(b"acl").expect("invariant: it is in the table");
+    session.user.check(acl, &[b"acl", b"list"]).map_err(|_| {
+        CommandError::text("NOPERM a backup holds password hashes, so its user needs ACL LIST")
+    })
+}
+
+fn configure(
     arguments: Arguments<'_, '_>,
     session: &mut Session,
     reply: &mut Reply,
@@ -70,6 +109,7 @@ fn set(request: &mut Request, option: &[u8], value: &[u8]) -> Result<(), Command
                 request.field_deadlines = FieldDeadlines::Valkey;
             }
         }
+        b"backup" if is_keyword(value, "full") => request.is_backup = true,
         b"rdb-only" => match integer(value)? {
             flag @ 0..=1 => request.only_snapshot = flag == 1,
             _ => {
@@ -96,6 +136,9 @@ pub fn sync(
         return Ok(Outcome::Replied);
     }
     let mut request = session.replica.as_ref().map(|it| it.request.clone()).unwrap_or_default();
+    if request.is_backup {
+        check_backup_permission(session)?;
+    }
     request.position = match arguments {
         [_, _, argument, ..] if is_keyword(argument, "FAILOVER") => {
             return Err(CommandError::text("ERR PSYNC FAILOVER can't be sent to a master."));

@@ -177,7 +177,10 @@ impl Replica {
         if takes_mark {
             link.say(&format!("$EOF:{}\r\n", self.mark));
         }
-        let writer = FileWriter::begin(engine, field_deadlines, !only_functions);
+        let mut writer = FileWriter::begin(engine, field_deadlines, !only_functions);
+        if self.request.is_backup {
+            writer.include_state(engine);
+        }
         self.writer = Some(writer.with_member_deadlines(self.request.takes_member_deadlines));
         self.phase = Phase::Writing;
         if engine.keyspace.has_field_deadlines() {

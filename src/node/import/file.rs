@@ -1,4 +1,5 @@
-//! `--load`: the node that bootstraps a cluster fills it from an RDB file.
+//! `--load`: the node that bootstraps a cluster fills it from an RDB file, or from the newest
+//! backup in a folder.
 //!
 //! The file is imported through the log, so later members receive its data in the usual way. Until
 //! all of it is applied, the node serves no client and admits no member, and if the file cannot be
@@ -9,12 +10,14 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
 
 use super::propose::{Periodic, Proposer, tell};
 use super::session::SessionError;
+use super::state::Restorer;
 use super::{POLL_INTERVAL, load};
 use crate::engine::import::Import;
 use crate::engine::pools::Pools;
@@ -35,24 +38,34 @@ pub fn begin_loading(shared: &Arc<Shared>, path: &str) {
     begin(shared, path, None);
 }
 
-/// Like [`begin_loading`], for a new shard. It fails unless the file fits the shard's slots.
-pub(crate) fn begin_loading_shard(local: &Local, path: &str) {
+/// Like [`begin_loading`], but also restores users and settings. In a shard, it fails unless the
+/// file fits the shard's slots.
+pub(crate) fn begin_restore(local: &Local, path: &str) {
     begin(&local.shared, path, Some(local.clone()));
 }
 
-fn begin(shared: &Arc<Shared>, path: &str, shard: Option<Local>) {
+fn begin(shared: &Arc<Shared>, path: &str, local: Option<Local>) {
     shared.importing.lock().loading = Loading::InProgress;
     let (own, own_path) = (Arc::clone(shared), path.to_owned());
-    let work = move || run(&own, &own_path, shard.as_ref());
+    let work = move || run(&own, &own_path, local.as_ref());
     if let Err(error) = sys::spawn("load", work) {
         shared.end(Ending::NotLoaded(format!("{path}: {error}")));
     }
 }
 
-fn run(shared: &Arc<Shared>, path: &str, shard: Option<&Local>) {
+fn run(shared: &Arc<Shared>, given: &str, local: Option<&Local>) {
+    let file = match Path::new(given).is_dir() {
+        true => shared.newest_backup(given).map(|newest| newest.map(|it| it.path)),
+        false => Ok(Some(PathBuf::from(given))),
+    };
+    let file = match file {
+        Ok(file) => file,
+        Err(error) => return shared.end(Ending::NotLoaded(format!("{given}: {error}"))),
+    };
+    let path = file.as_deref().unwrap_or(Path::new(given)).display();
     log::info!("loading {path}");
     while shared.state() == NodeState::Joining {
-        match attempt(shared, path, shard) {
+        match attempt(shared, file.as_deref(), local) {
             Ok(()) => {
                 log::info!("{path} is loaded");
                 shared.importing.lock().loading = Loading::Done;
@@ -67,20 +80,29 @@ fn run(shared: &Arc<Shared>, path: &str, shard: Option<&Local>) {
     }
 }
 
-fn attempt(shared: &Arc<Shared>, path: &str, shard: Option<&Local>) -> Result<(), SessionError> {
+fn attempt(
+    shared: &Arc<Shared>,
+    path: Option<&Path>,
+    local: Option<&Local>,
+) -> Result<(), SessionError> {
     if !shared.apply.has_cluster_settings.load(Ordering::Acquire) {
         return Err(SessionError::Over);
     }
     // The number of databases is set by a second settings proposal, which must precede the keys.
     shared.importing.net.get().ok_or(SessionError::Over)?.send(ToNet::OfferSettings);
+    let Some(path) = path else { return Ok(()) };
     let reader = BufReader::new(File::open(path).map_err(unreadable)?);
     let mut file = OpenFile { reader, read_bytes: 0, shared };
     change(shared, &[b"FOLLOW", b"file", b"0", b"", b""], Import::is_active)?;
     let (mut proposer, _) = Proposer::begin(shared)?;
     let mut contents = Contents::default();
-    load::replace_data(&mut proposer, &mut file, |item| contents.note(item))?;
+    let mut restorer = local.map(|local| Restorer::new(shared, &local.settings));
+    load::replace_data(&mut proposer, &mut file, |item, loader| {
+        contents.note(item);
+        restorer.as_mut().map_or(Ok(()), |it| it.take(item, loader))
+    })?;
     proposer.settle(&mut file)?;
-    shard.map_or(Ok(()), |local| contents.check(local)).map_err(SessionError::Failed)?;
+    local.map_or(Ok(()), |local| contents.check(local)).map_err(SessionError::Failed)?;
     change(shared, &[b"STOP"], |import| !import.is_active())
 }
 

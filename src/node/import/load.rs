@@ -37,7 +37,7 @@ pub fn run(
     if let End::Length(length) = &end {
         transfer.total_bytes.store(*length, Ordering::Relaxed);
     }
-    let database = replace_data(proposer, link, |_| {})?;
+    let database = replace_data(proposer, link, |_, _| Ok(()))?;
     let read = transfer.read_bytes.load(Ordering::Relaxed);
     match end {
         End::Length(length) if length != read => {
@@ -69,7 +69,7 @@ pub fn run(
 pub fn replace_data(
     proposer: &mut Proposer,
     feed: &mut (impl Feed<Error = SessionError> + Periodic),
-    mut inspect: impl FnMut(&Item),
+    mut inspect: impl FnMut(&Item, &mut Loader<'_>) -> Result<(), SessionError>,
 ) -> Result<u8, SessionError> {
     let pools = proposer.shared.ledger.pools();
     let mut loader = Loader::new(proposer);
@@ -87,7 +87,7 @@ pub fn replace_data(
             error => SessionError::Failed(error.to_string()),
         })?;
         let is_last = item == Item::End;
-        inspect(&item);
+        inspect(&item, &mut loader)?;
         loader.take(item)?;
         loader.commands.expansion += reader.expansion();
         if is_last || loader.commands.fill_a_unit() {
@@ -110,14 +110,14 @@ fn end_of(line: &str) -> Option<End> {
 }
 
 /// Turns the items of the snapshot into units.
-struct Loader<'a> {
+pub struct Loader<'a> {
     proposer: &'a mut Proposer,
     commands: Commands,
     restore: CommandId,
     extend: CommandId,
     /// The database that is selected for the first command after the snapshot.
     database: u8,
-    databases: usize,
+    pub databases: usize,
 }
 
 impl<'a> Loader<'a> {
@@ -132,7 +132,7 @@ impl<'a> Loader<'a> {
         }
     }
 
-    fn push(&mut self, name: &str, database: u8, arguments: &[&[u8]]) {
+    pub fn push(&mut self, name: &str, database: u8, arguments: &[&[u8]]) {
         self.commands.push(id_of(name), database, arguments);
     }
 

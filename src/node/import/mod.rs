@@ -32,6 +32,7 @@ mod load;
 mod propose;
 mod rewrite;
 mod session;
+mod state;
 mod stream;
 
 use std::sync::Arc;
@@ -46,7 +47,7 @@ use crate::node::runtime::shared::Shared;
 use crate::sys;
 
 pub use file::begin_loading;
-pub(crate) use file::begin_loading_shard;
+pub(crate) use file::begin_restore;
 
 /// How often the thread checks whether this node leads, and whether its session is over.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -30,6 +30,7 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
         ("health_cluster_auth", view.settings.get("cluster-auth")),
         ("health_quorum_reads", view.settings.get("raft.quorum-reads")),
     ];
+    all.extend(history(engine, view));
     if let Some(expiry) = &view.settings.locks().keys().expiry {
         let now = view.unix_ms / 1000;
         all.extend(fields![
@@ -39,6 +40,20 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
         ]);
     }
     all
+}
+
+fn history(EngineReport { history, .. }: &EngineReport, view: &NodeView<'_>) -> Fields {
+    let time = |ms: u64| Value::optional((ms > 0).then_some(ms / 1000));
+    let age = |ms: u64| Value::optional((ms > 0).then(|| view.unix_ms.saturating_sub(ms) / 1000));
+    let backup_ms = if history.saves > 0 { history.saved_ms } else { history.restored_ms };
+    fields![
+        ("health_cluster_created_time", time(history.created_ms)),
+        ("health_cluster_age_seconds", age(history.created_ms)),
+        ("health_restored_from_time", time(history.restored_ms)),
+        ("health_backups", history.saves),
+        ("health_backup_age_seconds", age(backup_ms)),
+        ("health_backup_interval_seconds", history.interval_ms / 1000),
+    ]
 }
 
 /// The last fields of INFO health: what the health model makes of this node's other fields.

@@ -69,9 +69,11 @@ pub fn clients(sources: &Sources<'_>) -> Fields {
     ]
 }
 
-/// Nothing is ever saved, and data is loaded only from other nodes. Clients wait for `loading:0`.
+/// Only `mayfly backup` saves anything. Clients wait for `loading:0`.
 pub fn persistence(sources: &Sources<'_>) -> Fields {
-    let last_save = sources.view.shared.started_unix_ms / 1000;
+    let history = sources.engine.history;
+    let last_save_ms =
+        if history.saves > 0 { history.saved_ms } else { sources.view.shared.started_unix_ms };
     let is_joining = sources.view.shared.state() == NodeState::Joining;
     fields![
         ("loading", u8::from(is_joining)),
@@ -84,11 +86,11 @@ pub fn persistence(sources: &Sources<'_>) -> Fields {
         ("current_save_keys_total", 0),
         ("rdb_changes_since_last_save", 0),
         ("rdb_bgsave_in_progress", 0),
-        ("rdb_last_save_time", last_save),
+        ("rdb_last_save_time", last_save_ms / 1000),
         ("rdb_last_bgsave_status", "ok"),
         ("rdb_last_bgsave_time_sec", -1),
         ("rdb_current_bgsave_time_sec", -1),
-        ("rdb_saves", 0),
+        ("rdb_saves", history.saves),
         ("rdb_last_cow_size", 0),
         ("rdb_last_load_keys_expired", 0),
         ("rdb_last_load_keys_loaded", 0),

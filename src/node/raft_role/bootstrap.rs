@@ -100,6 +100,7 @@ impl RaftRole {
                     if self.shared.may_succeed { REDIAL_MS_MAX } else { REDIAL_MS_USUAL };
                 let search = Search {
                     goal,
+                    load: self.live.shared().get("load"),
                     credentials: credentials(),
                     shared: Arc::clone(&self.shared),
                     patience: Duration::from_millis(redial_ms.max(2 * self.settings.reconnect_ms)),
@@ -170,11 +171,10 @@ impl RaftRole {
         log::info!("created cluster {cluster:032x}");
         match self.live.shared().get("load").as_str() {
             "" => {}
-            path if self.shared.bus.options.is_some() => {
+            path => {
                 let (shared, settings) = (Arc::clone(&self.shared), self.live.to_shared());
-                import::begin_loading_shard(&Local { shared, settings }, path);
+                import::begin_restore(&Local { shared, settings }, path);
             }
-            path => import::begin_loading(&self.shared, path),
         }
         for admin in admins {
             self.answers.await_configuration(admin, Index(1), Awaited::Created);

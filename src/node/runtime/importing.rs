@@ -5,6 +5,8 @@ use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::mailbox::{Mailbox, ToNet};
+use super::shared::Shared;
+use crate::backup_folder::{self, Backup};
 use crate::engine::import::Import;
 
 #[derive(Default)]
@@ -66,6 +68,20 @@ impl Transfer {
     pub fn idle_seconds(&self, started: Instant) -> Option<u64> {
         let at_ms = self.last_io_ms.load(Ordering::Relaxed).checked_sub(1)?;
         Some((started.elapsed().as_millis() as u64).saturating_sub(at_ms) / 1000)
+    }
+}
+
+impl Shared {
+    /// The backup that this node would load from a folder. This reads the whole file.
+    pub(crate) fn newest_backup(&self, folder: &str) -> std::io::Result<Option<Backup>> {
+        let options = self.bus.options.as_ref();
+        let owns_slots = options.is_none_or(|it| !it.initial_slots.is_empty());
+        let shard = options.map_or("", |it| &it.name);
+        let newest = backup_folder::choose(folder.as_ref(), shard, owns_slots)?;
+        if newest.is_none() {
+            log::warn!("{folder} has no backup to restore");
+        }
+        Ok(newest)
     }
 }
 

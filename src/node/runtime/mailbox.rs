@@ -157,13 +157,17 @@ pub struct Listed {
     pub(crate) file: LoadFile,
 }
 
-/// Whether a listed node has a file for `--load`. It is checked once, at startup: if it could
-/// change, two nodes might each find that they are the first to have the file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// Whether a listed node has a file for `--load`. It is checked only once: if it could change, two
+/// nodes might each find that they are the first to have the file. The greatest value is loaded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LoadFile {
     #[default]
     NotConfigured,
     Missing,
+    /// A folder that has not been read yet.
+    Folder,
+    /// The time stamp of the newest intact backup in a folder.
+    Backup(u64),
     Present,
 }
 

@@ -135,6 +135,11 @@ impl SharedSettings {
         self.at_start.brought(level)
     }
 
+    /// The value that the command line or the configuration file gave a setting, if any.
+    pub(crate) fn configured(&self, name: &str) -> Option<String> {
+        self.at_start.configured(name)
+    }
+
     /// The path of the configuration file; empty without one.
     pub fn file(&self) -> String {
         self.file.as_ref().map_or(String::new(), |path| path.display().to_string())

@@ -1,6 +1,7 @@
 //! The data behind INFO and similar replies. The raft and apply roles each supply a report, and the
 //! client's net role formats the reply.
 
+use crate::engine::history::History;
 use crate::engine::keyspace::KeyCounts;
 use crate::engine::keyspace::KeyspaceStats;
 use crate::engine::quarantine::Quarantine;
@@ -158,6 +159,7 @@ pub struct EngineReport {
     pub tracked_prefixes: usize,
     pub scripts: ScriptReport,
     pub quarantine: Quarantine,
+    pub(crate) history: History,
     /// One INFO line for each Redis replica of this node.
     pub replicas: Vec<String>,
     pub total_commands: u64,
@@ -252,6 +254,7 @@ impl EngineReport {
                 functions: engine.scripts.libraries.function_count(),
             },
             quarantine: engine.quarantine.clone(),
+            history: engine.history,
             total_commands: stats.total_commands,
             total_errors: stats.total_errors,
             ..self

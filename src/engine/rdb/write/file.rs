@@ -4,13 +4,17 @@
 //! plain encoding, followed by its TTLs in auxiliary fields, which Redis and Valkey skip.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use super::{Position, Writer};
+use crate::engine::acl::Acl;
 use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
+use crate::engine::rdb::backup::{self, Manifest};
 use crate::engine::rdb::file::{MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, opcode};
 use crate::engine::rdb::{VERSION, VERSION_EXPIRING, VERSION_VALKEY, crc64, kind};
 use crate::engine::resume;
 use crate::engine::script::for_redis;
+use crate::engine::settings::Settings;
 use crate::engine::types::set::Set;
 use crate::engine::value::ValueRef;
 use crate::engine::{Engine, Replicated};
@@ -42,6 +46,8 @@ pub struct FileWriter {
     /// The checksum of the pieces so far, or `None` once it has been written.
     crc: Option<u64>,
     progress: WalkProgress,
+    /// The users of a backup and how many are written, until all are.
+    users: Option<(Arc<Acl>, usize)>,
 }
 
 impl FileWriter {
@@ -85,6 +91,7 @@ impl FileWriter {
             unfinished: None,
             crc: Some(0),
             progress,
+            users: None,
         }
     }
 
@@ -92,6 +99,38 @@ impl FileWriter {
     #[must_use]
     pub fn with_member_deadlines(self, with_member_deadlines: bool) -> Self {
         Self { with_member_deadlines, ..self }
+    }
+
+    /// Makes the file a [`backup`]. Precondition: `engine` is unchanged since [`Self::begin`], and
+    /// no piece has been taken.
+    pub(crate) fn include_state(&mut self, engine: &Engine) {
+        self.field(backup::MANIFEST, &Manifest::of(engine).encode());
+        let defaults = Settings::default();
+        for value in engine.settings.values().filter(|it| *it != defaults.value(it.id())) {
+            let pair = [value.id().setting().name, &value.to_string()];
+            self.field(backup::SETTING, &backup::join(pair));
+        }
+        if engine.acl.all_channels() {
+            self.field(backup::SETTING, &backup::join([backup::PUBSUB_DEFAULT, "allchannels"]));
+        }
+        self.users = engine.acl.is_seeded().then(|| (Arc::clone(&engine.acl), 0));
+    }
+
+    fn field(&mut self, name: &[u8], value: &[u8]) {
+        self.out.byte(opcode::AUX);
+        self.out.string(name);
+        self.out.string(value);
+    }
+
+    fn write_users(&mut self, acl: &Arc<Acl>, written: usize, bytes: usize) {
+        for (position, user) in acl.users().enumerate().skip(written) {
+            self.field(backup::USER, &backup::join([&user.name].into_iter().chain(&user.rules())));
+            if self.out.bytes.len() >= bytes {
+                self.users = Some((Arc::clone(acl), position + 1));
+                break;
+            }
+        }
+        self.cut();
     }
 
     /// Whether any set so far was written without the member TTLs that it has.
@@ -103,7 +142,10 @@ impl FileWriter {
     /// last one.
     pub fn next_piece(&mut self, keyspace: &mut Keyspace, bytes: usize) -> Option<SharedBytes> {
         if self.ready.is_empty() && self.progress == WalkProgress::Walking {
-            self.walk(keyspace, bytes);
+            match self.users.take() {
+                Some((acl, written)) => self.write_users(&acl, written, bytes),
+                None => self.walk(keyspace, bytes),
+            }
         }
         let Some(mut piece) = self.ready.pop_front() else {
             return self.crc.take().map(|crc| crc.to_le_bytes().to_vec().into());
@@ -173,9 +215,7 @@ impl FileWriter {
         if !members.is_empty() {
             let mut value = Writer::default();
             value.expiring_set(set, members.len(), members.into_iter());
-            self.out.byte(opcode::AUX);
-            self.out.string(MEMBER_TTLS);
-            self.out.string(&value.bytes);
+            self.field(MEMBER_TTLS, &value.bytes);
         }
     }
 

@@ -13,7 +13,11 @@ impl Overview {
         let node = survivor.or_else(|| self.members.iter().find(|it| Some(it.id) == viewer))?;
         let cli = self.redis_cli(node);
         let shard = self.view.get("shard_name").map_or(String::new(), |name| format!("-{name}"));
-        let download = format!("{cli} --rdb {}", quoted(&format!("dump{shard}.rdb")));
+        let download = match self.view.get("health_backups") {
+            // It has the same connection options.
+            Some(_) => cli.replacen("redis-cli", "mayfly backup .", 1),
+            None => format!("{cli} --rdb {}", quoted(&format!("dump{shard}.rdb"))),
+        };
         if survivor.is_none() || node.text("health_quorum_reads") == Some("no") {
             return Some(download);
         }

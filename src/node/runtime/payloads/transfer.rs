@@ -21,6 +21,8 @@ pub struct Request {
     pub takes_member_deadlines: bool,
     pub only_snapshot: bool,
     pub only_functions: bool,
+    /// The snapshot includes the users and settings.
+    pub(crate) is_backup: bool,
     /// The arguments of PSYNC: the replication id, and the 1-based offset of the next byte.
     pub position: Option<(Vec<u8>, i64)>,
 }

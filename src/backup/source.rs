@@ -1,0 +1,210 @@
+//! Chooses the node to download from, and talks to it.
+
+use std::io::{self, BufRead, ErrorKind, Read, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+
+use super::{Error, Result, warn};
+use crate::client::{Client, ClientError, Reply};
+use crate::config::BackupCommand;
+use crate::limits::REPLICA_TIMEOUT_MS;
+use crate::node::overview::{Dial, Info, Member, Overview, Role, Survey};
+use crate::node::runtime::contact::{Credentials, Unreachable, contact};
+use crate::numbers::ClusterId;
+use crate::signals::Signals;
+use crate::status::dial;
+use crate::tls::Mismatch;
+
+/// The length of the mark that ends a download.
+const MARK_BYTES: usize = 40;
+
+const LINE_BYTES_MAX: u64 = 4096;
+const READ_BYTES: usize = 256 << 10;
+
+/// A follower that is more entries behind is tried only after the leader.
+const LAG_MAX: u64 = 1000;
+
+const BAR_TEMPLATE: &str = "[{bar:20}] {bytes} of about {total_bytes}, {bytes_per_sec}";
+
+pub struct Cluster {
+    pub id: ClusterId,
+    /// Client addresses, best first. Invariant: not empty.
+    pub sources: Vec<String>,
+    /// The size of the data in memory.
+    pub bytes: u64,
+    /// Whether it has a leader, and a level that keeps track of backups.
+    can_record: bool,
+    dial: Dial,
+}
+
+impl Cluster {
+    pub fn find(command: &BackupCommand) -> Result<Self> {
+        let (config, settings) =
+            command.connection().map_err(|it| Error::Failed(it.to_string()))?;
+        let (addresses, timeout) = (config.addresses.clone(), config.timeout);
+        let dial: Dial = match settings.as_ref().map(Credentials::of) {
+            Some(credentials) => Arc::new(move |address| contact(address, &credentials, timeout)),
+            None => Arc::new(move |address| dial(address, &config)),
+        };
+        let mut survey = Survey::new(Arc::clone(&dial), timeout);
+        let answers = survey.ask(&addresses);
+        let infos = || addresses.iter().filter_map(|at| Some((at, answers[at].as_ref().ok()?)));
+        let Some((address, info)) = infos().min_by_key(|(_, info)| info.ignorance()) else {
+            let failed = answers.iter().filter_map(|(at, it)| Some((at, it.as_ref().err()?)));
+            let failed = failed.map(|(at, why)| format!("{at}: {why}{}", Mismatch::advice(why)));
+            return Err(Error::Failed(failed.collect::<Vec<_>>().join("; ")));
+        };
+        let id = id_of(info).ok_or(Error::Failed(format!("{address} is not in a cluster yet")))?;
+        if let Some((other, _)) = infos().find(|it| id_of(it.1).is_some_and(|other| other != id)) {
+            return Err(Error::Failed(format!(
+                "{address} and {other} are in different clusters or shards; back up each separately"
+            )));
+        }
+        let overview = Overview::gather(address, info.clone(), &mut survey);
+        let view = &overview.view;
+        if view.text("import_state") == "loading" {
+            return Err(Error::Failed("the cluster is still loading its data".to_owned()));
+        }
+        Ok(Self {
+            id,
+            sources: sources(&overview, address),
+            bytes: view.number("used_memory").unwrap_or(0),
+            can_record: overview.leader().is_some()
+                && view.number("health_cluster_age_seconds").is_some(),
+            dial,
+        })
+    }
+
+    fn connect(&self, address: &str) -> Result<Client> {
+        let mut client = (self.dial)(address).map_err(|why| Error::Node(why.to_string()))?;
+        let Reply::Bulk(text) = call(&mut client, &["INFO", "raft", "health"])? else {
+            return Err(Error::Node(Unreachable::Foreign.to_string()));
+        };
+        let info = Info::parse(&String::from_utf8_lossy(&text));
+        // Otherwise the data of a new cluster could be filed under the id of the old one.
+        if id_of(&info) != Some(self.id) {
+            return Err(Error::Node("it has left the cluster".to_owned()));
+        }
+        if info.get("health_backups").is_none() {
+            return Err(Error::Node("it is older than 0.5; use redis-cli --rdb".to_owned()));
+        }
+        client.with_timeout(Duration::from_millis(REPLICA_TIMEOUT_MS)).map_err(lost)
+    }
+
+    /// Sends a REPLCONF option that updates INFO. A backup is valid without it.
+    pub fn record(&self, option: &str, value: &str) {
+        let mut outcome = Ok(());
+        for address in self.sources.iter().filter(|_| self.can_record) {
+            let send = |mut client| call(&mut client, &["REPLCONF", option, value]).map(drop);
+            outcome = self.connect(address).and_then(send);
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        if let Err(error) = outcome {
+            warn(&format!("cannot update the backup fields of INFO: {error}"));
+        }
+    }
+
+    /// Writes an RDB file to `out`, and returns its size.
+    pub fn download(
+        &self,
+        address: &str,
+        out: &mut impl Write,
+        expected_bytes: u64,
+        signals: &Signals,
+    ) -> Result<u64> {
+        let mut client = self.connect(address)?;
+        call(&mut client, &["REPLCONF", "capa", "eof", "rdb-only", "1", "backup", "full"])?;
+        client.send(&[b"SYNC"]).map_err(lost)?;
+        let mut input = client.into_reader();
+        let mark = read_mark(&mut input, signals)?;
+        let style = ProgressStyle::with_template(BAR_TEMPLATE).expect("invariant: it is valid");
+        let bar = ProgressBar::new(expected_bytes).with_style(style.progress_chars("=> "));
+        let bar = bar.with_finish(ProgressFinish::AndClear);
+        // The last bytes are held back, since they may be the mark.
+        let (mut buffer, mut held, mut written) = (vec![0; READ_BYTES], 0, 0);
+        while buffer[..held] != mark {
+            check(signals)?;
+            let filled = match input.read(&mut buffer[held..]) {
+                Ok(0) => return Err(broken(&ErrorKind::UnexpectedEof.into())),
+                Ok(count) => held + count,
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) => return Err(broken(&error)),
+            };
+            held = filled.min(MARK_BYTES);
+            out.write_all(&buffer[..filled - held])?;
+            buffer.copy_within(filled - held..filled, 0);
+            written += (filled - held) as u64;
+            bar.set_length(expected_bytes.max(written));
+            bar.set_position(written);
+        }
+        Ok(written)
+    }
+}
+
+/// Healthy followers come first: a download costs CPU, and at the leader a join would abort it.
+/// Without a leader, only the operator can choose whose data to save.
+fn sources(overview: &Overview, asked_at: &str) -> Vec<String> {
+    let wrong = overview.view.text("raft_wrong_members");
+    let is_healthy =
+        |it: &&Member| it.state() == "up" && !wrong.split(' ').any(|id| id.parse() == Ok(it.id));
+    let mut members: Vec<_> = overview.members.iter().filter(is_healthy).collect();
+    if members.is_empty() || overview.leader().is_none() {
+        return vec![asked_at.to_owned()];
+    }
+    members.sort_by_key(|it| {
+        let lag = it.lag.unwrap_or(0).max(it.apply_lag().unwrap_or(0));
+        (lag > LAG_MAX, it.role == Role::Leader, it.id != overview.asked, lag)
+    });
+    // The advertised address may be unreachable from here, as with a forwarded port.
+    let addresses =
+        members.iter().map(|it| if it.id == overview.asked { asked_at } else { &it.address });
+    addresses.map(str::to_owned).collect()
+}
+
+/// Skips the keepalives that precede a download, and returns the mark that will end it.
+fn read_mark(input: &mut impl BufRead, signals: &Signals) -> Result<[u8; MARK_BYTES]> {
+    loop {
+        check(signals)?;
+        let mut line = String::new();
+        input.take(LINE_BYTES_MAX).read_line(&mut line).map_err(|error| broken(&error))?;
+        match line.as_str() {
+            "\n" => {}
+            "" => return Err(broken(&ErrorKind::UnexpectedEof.into())),
+            line => {
+                let line = line.trim_start_matches('-').replace(char::is_control, "");
+                let mark = line.strip_prefix("$EOF:").and_then(|it| it.as_bytes().try_into().ok());
+                return mark.ok_or(Error::Node(line));
+            }
+        }
+    }
+}
+
+fn id_of(info: &Info) -> Option<ClusterId> {
+    ClusterId::from_str_radix(info.get("raft_dbid")?, 16).ok()
+}
+
+fn call(client: &mut Client, arguments: &[&str]) -> Result<Reply> {
+    match client.call(arguments).map_err(lost)? {
+        Reply::Error(text) => Err(Error::Node(text)),
+        reply => Ok(reply),
+    }
+}
+
+fn check(signals: &Signals) -> Result {
+    if signals.stop_requested() { Err(Error::Failed("interrupted".to_owned())) } else { Ok(()) }
+}
+
+fn lost(error: ClientError) -> Error {
+    Error::Node(Unreachable::from(error).to_string())
+}
+
+fn broken(error: &io::Error) -> Error {
+    Error::Node(match error.kind() {
+        ErrorKind::WouldBlock | ErrorKind::TimedOut => "the download timed out".to_owned(),
+        _ => format!("the download was aborted ({error}); see that node's log"),
+    })
+}

@@ -1,0 +1,118 @@
+//! Adds backups to a folder and deletes old ones. Several processes may do so at once.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use super::{Error, Result, say, warn};
+use crate::backup_folder::{Backup, list, verify};
+use crate::engine::rdb::backup::Manifest;
+use crate::node::runtime::shared::random_id;
+use crate::numbers::ClusterId;
+
+const PARTIAL_PREFIX: &str = ".mayfly-partial-";
+
+pub fn create_folder(folder: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(folder)
+}
+
+pub fn last_size(folder: &Path, cluster: ClusterId) -> Option<u64> {
+    let last = list(folder).ok()?.into_iter().find(|it| it.cluster == cluster)?;
+    Some(last.path.metadata().ok()?.len())
+}
+
+/// A download in progress. Its file is locked, and is deleted unless it is committed.
+pub struct Partial<'a> {
+    pub file: File,
+    path: PathBuf,
+    folder: &'a Path,
+}
+
+impl<'a> Partial<'a> {
+    pub fn create(folder: &'a Path) -> io::Result<Self> {
+        remove_abandoned(folder)?;
+        let path = folder.join(format!("{PARTIAL_PREFIX}{:032x}", random_id()));
+        let file =
+            File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+        // Where locks are unsupported, no process takes the file for abandoned either.
+        let _ = file.lock();
+        Ok(Self { file, path, folder })
+    }
+
+    /// Verifies the file, and durably gives it its name. Also returns its number of keys.
+    pub fn commit(self, cluster: ClusterId) -> Result<(Backup, u64)> {
+        self.file.sync_all()?;
+        let manifest = verify(&self.file).map_err(|error| Error::Node(error.to_string()))?;
+        let backup = Backup::new(self.folder, cluster, &manifest)
+            .ok_or_else(|| Error::Node("the file has an invalid time or shard".to_owned()))?;
+        check_succession(self.folder, &backup, &manifest)?;
+        fs::rename(&self.path, &backup.path)?;
+        match File::open(self.folder)?.sync_all() {
+            // Some network file systems cannot sync a folder.
+            Err(error) if error.kind() != ErrorKind::InvalidInput => Err(error.into()),
+            _ => Ok((backup, manifest.keys)),
+        }
+    }
+}
+
+impl Drop for Partial<'_> {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
+/// Deletes the downloads of processes that were killed.
+fn remove_abandoned(folder: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(folder)?.flatten() {
+        // An empty file may be about to be locked.
+        if entry.file_name().to_string_lossy().starts_with(PARTIAL_PREFIX)
+            && entry.metadata().is_ok_and(|it| it.is_file() && it.len() > 0)
+            && File::options().write(true).open(entry.path()).is_ok_and(|it| it.try_lock().is_ok())
+        {
+            let _ = fs::remove_file(entry.path());
+        }
+    }
+    Ok(())
+}
+
+/// Guards the first backup of a cluster that has replaced another without loading its data. From
+/// then on, `--load` prefers the new cluster.
+fn check_succession(folder: &Path, new: &Backup, manifest: &Manifest) -> Result {
+    let mut all = list(folder)?;
+    all.retain(|it| it.shard == new.shard);
+    if manifest.was_restored || all.iter().any(|it| it.cluster == new.cluster) {
+        return Ok(());
+    }
+    let keys = |it: &Backup| Some(verify(&File::open(&it.path).ok()?).ok()?.keys);
+    let Some((earlier, keys @ 1..)) = all.iter().find_map(|it| Some((it, keys(it)?))) else {
+        return Ok(());
+    };
+    let earlier = format!("{} has {keys} keys of an earlier cluster", earlier.path.display());
+    if manifest.keys == 0 {
+        return Err(Error::Failed(format!(
+            "the cluster is empty, but {earlier}; restore it with --load, or use another folder"
+        )));
+    }
+    warn(&format!("{earlier}; that file is kept, but --load must name it to restore it"));
+    Ok(())
+}
+
+/// Deletes the backups of `new`'s shard beyond `keep`, except the last intact one of each cluster.
+pub fn rotate(folder: &Path, new: &Backup, keep: usize) -> io::Result<()> {
+    let mut others = list(folder)?;
+    others.retain(|it| it.shard == new.shard && it != new);
+    for (position, old) in others.iter().enumerate().skip(keep - 1) {
+        // Only a newer file supersedes one, so two processes cannot delete each other's last.
+        let is_superseded = old.cluster == new.cluster && old < new
+            || others[..position].iter().any(|it| it.cluster == old.cluster && it.verify().is_ok());
+        if is_superseded {
+            match fs::remove_file(&old.path) {
+                Ok(()) => say(&format!("Deleted {}", old.path.display())),
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,100 @@
+//! The command line of `mayfly backup`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::builder::ArgAction;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, value_parser};
+
+use super::status::{self, option};
+use super::units::Unit;
+use super::{ConfigError, NodeConfig, StatusConfig, Tunables, shard_command};
+
+/// A schedule without rotation would fill the disk.
+const SCHEDULED_KEEP: u32 = 7;
+
+#[derive(Clone, Debug)]
+pub struct BackupCommand {
+    pub(crate) folder: PathBuf,
+    pub(crate) every: Option<Duration>,
+    /// `None` deletes nothing.
+    pub(crate) keep: Option<u32>,
+    matches: ArgMatches,
+}
+
+impl BackupCommand {
+    /// The connection options, and the settings of `--config`. Each call reads their files again,
+    /// because a schedule outlives passwords and certificates.
+    pub(crate) fn connection(&self) -> Result<(StatusConfig, Option<Tunables>), ConfigError> {
+        let mut connection = status::connection(&self.matches)?;
+        let Some(path) = self.matches.get_one::<PathBuf>("config") else {
+            return Ok((connection, None));
+        };
+        let is_given = |name| self.matches.value_source(name) == Some(ValueSource::CommandLine);
+        if !["address", "host", "port"].into_iter().any(is_given) {
+            connection.addresses =
+                vec![NodeConfig::load(Some(path), &[])?.client_address.to_string()];
+        }
+        Ok((connection, Some(shard_command::read(path)?)))
+    }
+}
+
+pub(super) fn command() -> clap::Command {
+    let addresses = status::addresses().long("address").action(ArgAction::Append);
+    clap::Command::new("backup")
+        .about("Save a cluster's keys, users and settings to a folder, once or on a schedule")
+        .after_help(
+            "Examples:\n  mayfly backup backups -p 5001\n  mayfly backup /var/lib/mayfly --every \
+             15m --config /etc/mayfly/mayfly.conf\n\nTo restore, start the nodes with --load \
+             FOLDER. Each shard needs a backup of its own.\nExit status: 0 saved, or the schedule \
+             was stopped by a signal; 1 failed.",
+        )
+        .arg(
+            Arg::new("folder")
+                .value_name("FOLDER")
+                .required(true)
+                .value_parser(folder)
+                .help("Add the backup to this folder, which is created if necessary"),
+        )
+        .arg(option("every", "duration").value_parser(interval).help(
+            "Keep running, and take a backup at this interval, such as 15m; failures are retried",
+        ))
+        .arg(option("keep", "number").value_parser(value_parser!(u32).range(1..)).help(format!(
+            "Keep only this many backups, plus the last one of each earlier cluster [default: \
+             {SCHEDULED_KEEP} with --every, otherwise all]"
+        )))
+        .arg(addresses.help("Reach the cluster through any of these nodes (client addresses)"))
+        .disable_help_flag(true)
+        .args(status::connection_options("INFO, REPLCONF, SYNC and ACL LIST"))
+        .arg(shard_command::config_option().help(
+            "Connect with the address, login, cluster secret and TLS of this node configuration",
+        ))
+}
+
+fn folder(text: &str) -> Result<PathBuf, &'static str> {
+    if text.is_empty() || text.ends_with(".rdb") {
+        Err("expected a folder; the files in it are named automatically")
+    } else if !text.contains('/') && status::address(text).is_ok() {
+        Err("expected a folder; give the cluster's address with --address")
+    } else {
+        Ok(text.into())
+    }
+}
+
+fn interval(text: &str) -> Result<Duration, &'static str> {
+    let seconds = Unit::Seconds.convert(text).ok().and_then(|it| it.parse().ok());
+    let seconds = seconds.filter(|seconds| (1..=365 * 86_400).contains(seconds));
+    seconds.map(Duration::from_secs).ok_or("expected a duration from 1s to 365d, such as 15m")
+}
+
+pub(super) fn config(matches: &ArgMatches) -> Result<BackupCommand, ConfigError> {
+    let every = matches.get_one::<Duration>("every").copied();
+    let command = BackupCommand {
+        folder: matches.get_one::<PathBuf>("folder").expect("invariant: it is required").clone(),
+        every,
+        keep: matches.get_one("keep").copied().or(every.map(|_| SCHEDULED_KEEP)),
+        matches: matches.clone(),
+    };
+    command.connection().map(|_| command)
+}

@@ -1,0 +1,82 @@
+//! What a backup holds besides keys and functions. It is stored in auxiliary fields before the
+//! first key, which Redis and Valkey skip.
+//!
+//! Each value is a list of strings, each of which follows its length in 4 big-endian bytes. A later
+//! release may append to the manifest.
+
+use crate::engine::Engine;
+use crate::numbers::Millis;
+
+pub const MANIFEST: &[u8] = b"mayfly-backup";
+
+/// The name and value of a replicated setting that differs from its default.
+pub const SETTING: &[u8] = b"mayfly-setting";
+
+/// The name and rules of an ACL user. Passwords are hashed.
+pub const USER: &[u8] = b"mayfly-user";
+
+/// The one setting that is replicated with the users and is no secret.
+pub const PUBSUB_DEFAULT: &str = "acl-pubsub-default";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Manifest {
+    pub time_ms: Millis,
+    pub keys: u64,
+    /// The highest fencing token so far.
+    pub last_token: u64,
+    /// Whether the cluster had started from a file.
+    pub was_restored: bool,
+    /// Empty if the cluster is not sharded.
+    pub shard: String,
+}
+
+impl Manifest {
+    pub fn of(engine: &Engine) -> Self {
+        let keyspace = &engine.keyspace;
+        Self {
+            time_ms: engine.history.backup_time(keyspace.clock_ms()),
+            keys: keyspace.numbers().map(|number| keyspace.visible(number).keys as u64).sum(),
+            last_token: engine.locks.last_token(),
+            was_restored: engine.history.restored_ms > 0,
+            shard: engine.sharding.shard().map_or(String::new(), |it| it.name().to_owned()),
+        }
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let numbers = [self.time_ms, self.keys, self.last_token, self.was_restored.into()];
+        join(numbers.iter().map(u64::to_string).chain([self.shard.clone()]))
+    }
+
+    pub fn decode(value: &[u8]) -> Option<Self> {
+        let strings = split(value)?;
+        let text = |at: usize| str::from_utf8(strings.get(at)?).ok();
+        let number = |at| text(at)?.parse::<u64>().ok();
+        Some(Self {
+            time_ms: number(0)?,
+            keys: number(1)?,
+            last_token: number(2)?,
+            was_restored: number(3)? != 0,
+            shard: text(4)?.to_owned(),
+        })
+    }
+}
+
+pub fn join(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<u8> {
+    let mut value = Vec::new();
+    for string in strings {
+        value.extend((string.as_ref().len() as u32).to_be_bytes());
+        value.extend(string.as_ref());
+    }
+    value
+}
+
+pub fn split(mut value: &[u8]) -> Option<Vec<&[u8]>> {
+    let mut strings = Vec::new();
+    while !value.is_empty() {
+        let (length, rest) = value.split_first_chunk()?;
+        let (string, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
+        strings.push(string);
+        value = rest;
+    }
+    Some(strings)
+}

@@ -1,0 +1,124 @@
+//! Restores what a backup holds besides its data: users, settings and the fencing token.
+//!
+//! The node's configuration takes precedence. The other nodes log in with its password to join, and
+//! its limits may be those of a smaller machine.
+
+use super::load::Loader;
+use super::session::SessionError;
+use crate::engine::acl::{Acl, DEFAULT_USER, Seed};
+use crate::engine::number::parse_integer;
+use crate::engine::rdb::backup::{MANIFEST, Manifest, PUBSUB_DEFAULT, SETTING, USER, split};
+use crate::engine::rdb::file::Item;
+use crate::engine::settings::SettingId;
+use crate::level::{Feature, Level};
+use crate::node::runtime::settings::SharedSettings;
+use crate::node::runtime::shared::Shared;
+
+pub struct Restorer<'a> {
+    settings: &'a SharedSettings,
+    level: Level,
+    configured: Seed,
+    is_seeded: bool,
+    manifest: Manifest,
+}
+
+impl<'a> Restorer<'a> {
+    pub fn new(shared: &Shared, settings: &'a SharedSettings) -> Self {
+        let all_channels = settings.get(PUBSUB_DEFAULT) == "allchannels";
+        let mut configured = shared.users.seed(&settings.get("requirepass"), all_channels);
+        let level = shared.level();
+        if !level.has(Feature::ForeignAclRules) {
+            configured = configured.without_foreign_rules();
+        }
+        Self { settings, level, configured, is_seeded: false, manifest: Manifest::default() }
+    }
+
+    pub fn take(&mut self, item: &Item, loader: &mut Loader<'_>) -> Result<(), SessionError> {
+        match item {
+            Item::Aux { name, value } => self.field(name, value, loader).ok_or_else(|| {
+                SessionError::Failed(format!("its field {} is corrupt", name.escape_ascii()))
+            })?,
+            Item::End if self.level.has(Feature::Backups) => {
+                let [time, token] =
+                    [self.manifest.time_ms, self.manifest.last_token].map(|it| it.to_string());
+                let arguments = ["BACKUP", "RESTORED", &time, &token];
+                loader.push("raft.setting", 0, &arguments.map(str::as_bytes));
+            }
+            Item::End if self.manifest.last_token > 0 => {
+                log::warn!("not restoring the fencing token at cluster level {}", self.level);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn field(&mut self, name: &[u8], value: &[u8], loader: &mut Loader<'_>) -> Option<()> {
+        match name {
+            b"ctime" => {
+                let seconds = parse_integer(value).and_then(|it| u32::try_from(it).ok());
+                self.manifest.time_ms = u64::from(seconds.unwrap_or(0)) * 1000;
+            }
+            MANIFEST => self.manifest = Manifest::decode(value)?,
+            SETTING => {
+                let [name, value] = split(value)?[..] else { return None };
+                self.setting(str::from_utf8(name).ok()?, str::from_utf8(value).ok()?, loader);
+            }
+            USER => {
+                let strings = split(value)?;
+                let (name, rules) = strings.split_first()?;
+                self.user(name, rules, loader);
+            }
+            _ => {}
+        }
+        Some(())
+    }
+
+    fn setting(&mut self, name: &str, text: &str, loader: &mut Loader<'_>) {
+        let value = SettingId::find(name).and_then(|id| id.parse(text).ok());
+        let value = value.filter(|it| it.id().level() <= self.level);
+        if let Some(own) = self.settings.configured(name) {
+            if own != text {
+                log::warn!("the backup has {name} '{text}'; using the configured '{own}'");
+            }
+        } else if name == PUBSUB_DEFAULT {
+            self.seed_users(loader);
+            loader.push("raft.acl", 0, &["set", name, text].map(str::as_bytes));
+        } else if let Some(value) = value {
+            let (mut verb, text) = ("SET", value.at_level(self.level).to_string());
+            if value.id() == SettingId::Databases {
+                (verb, loader.databases) = ("FOUND", text.parse().unwrap_or(loader.databases));
+            }
+            loader.push("raft.setting", 0, &[verb, name, &text].map(str::as_bytes));
+        } else {
+            log::warn!("not restoring {name} '{text}': unsupported at level {}", self.level);
+        }
+    }
+
+    fn user(&mut self, name: &[u8], rules: &[&[u8]], loader: &mut Loader<'_>) {
+        self.seed_users(loader);
+        let Seed { users, requirepass, .. } = &self.configured;
+        if users.iter().any(|(configured, _)| configured == name) {
+            return log::info!("user {} keeps its configured rules", name.escape_ascii());
+        }
+        // `reset` would also set a flag that the user may not have had.
+        let reset =
+            ["resetpass", "resetkeys", "resetchannels", "clearselectors"].map(str::as_bytes);
+        let mut arguments = [&[b"SETUSER", name], &reset[..], rules].concat();
+        let password = [b">", &requirepass[..]].concat();
+        if name == DEFAULT_USER && !requirepass.is_empty() {
+            arguments.extend([b"resetpass", &password[..]]);
+        }
+        loader.push("acl", 0, &arguments);
+    }
+
+    /// The cluster ignores the configured users once it has any, so they must come first.
+    fn seed_users(&mut self, loader: &mut Loader<'_>) {
+        if !std::mem::replace(&mut self.is_seeded, true) {
+            let (rule, lines) =
+                (self.settings.get(PUBSUB_DEFAULT), Acl::lines(&self.configured.users));
+            let mut arguments = vec![b"seed", &self.configured.requirepass[..], rule.as_bytes()];
+            arguments.extend(lines.iter().map(Vec::as_slice));
+            loader.push("raft.acl", 0, &arguments);
+        }
+    }
+}
