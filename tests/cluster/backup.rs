@@ -89,8 +89,9 @@ fn a_cluster_with_scheduled_backups_comes_back_from_a_power_cut() {
     let user = "ACL SETUSER ann on >hers ~app:* &news +@read -keys (~own +set)";
     // As if the clocks were years ahead until the power cut.
     let future = "RAFT.SETTING BACKUP RESTORED 4000000000000 4000000000000000";
-    let settings = "CONFIG SET maxmemory-policy volatile-adaptive acl-pubsub-default allchannels";
-    send(&mut client, &["SET app:k kept EX 9999", user, settings, future]);
+    let settings = "CONFIG SET maxmemory-policy volatile-adaptive";
+    let channels = "CONFIG SET acl-pubsub-default allchannels";
+    send(&mut client, &["SET app:k kept EX 9999", user, settings, channels, future]);
     assert_eq!(client.call("LOCK first me 60000"), Value::from(4_000_000_000_000_001));
     let questions = ["ACL LIST", "CONFIG GET maxmemory-policy acl-pubsub-default requirepass"];
     let answers = questions.map(|it| client.call(it));

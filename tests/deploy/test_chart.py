@@ -80,6 +80,30 @@ class Chart(unittest.TestCase):
         self.assertTrue(selects(policy["podSelector"], node))
         self.assertFalse(selects(policy["podSelector"], check))
 
+    def test_each_shard_loads_the_folder_that_its_schedule_fills(self):
+        claim = {"persistentVolumeClaim": {"claimName": "backups"}}
+
+        def folder(pod):
+            mounts = pod["spec"]["containers"][0]["volumeMounts"]
+            [mount] = [it for it in mounts if it["mountPath"] == "/backups"]
+            self.assertIn({"name": mount["name"], **claim}, pod["spec"]["volumes"])
+            return mount["subPath"]
+
+        for shards in (0, 2):
+            manifest = render(backup={"volume": claim, "every": "5m"}, shards=shards)
+            policy = one(manifest, "NetworkPolicy")["spec"]
+            sets, schedules = every(manifest, "StatefulSet"), every(manifest, "Deployment")
+            for nodes, schedule in zip(sets, schedules, strict=True):
+                for item in (nodes, schedule):
+                    validate(item, OLDEST_KUBERNETES, strict=True)
+                    self.assertEqual(folder(item["spec"]["template"]), nodes["metadata"]["name"])
+                node, pod = nodes["spec"]["template"], schedule["spec"]["template"]
+                self.assertIn("--load=/backups", node["spec"]["containers"][0]["args"])
+                self.assertIn("--every=5m", pod["spec"]["containers"][0]["args"])
+                labels = pod["metadata"]["labels"]
+                self.assertTrue(selects(policy["ingress"][2]["from"][0]["podSelector"], labels))
+                self.assertFalse(selects(policy["podSelector"], labels))
+
     def test_the_check_is_left_out_on_request_and_for_an_image_that_lacks_it(self):
         for values in [{"upgradeCheck": False}, {"image": {"repository": "m", "tag": "0.1.0"}}]:
             self.assertEqual(every(render(**values), "Pod"), [])
@@ -88,6 +112,8 @@ class Chart(unittest.TestCase):
         for values, expected in [
             ({"image": {}}, "image.repository"),
             ({"replicas": 2}, "replicas"),
+            ({"backup": {"every": "5m"}}, "need backup.volume"),
+            ({"backup": {"volume": {"emptyDir": {}}}}, "must be shared"),
             ({"replicaCount": 3}, "replicaCount"),
             ({"resources": {"limits": {"memory": None}}}, "memory"),
             ({"terminationGracePeriodSeconds": 17}, "at least 13 above preStopSeconds"),

@@ -58,6 +58,7 @@ class Package(unittest.TestCase):
                 self.upgrade()
                 self.crash()
                 self.notify()
+                self.back_up()
                 self.stop_and_start()
                 self.remove()
             except Exception:
@@ -102,6 +103,15 @@ class Package(unittest.TestCase):
         self.assertEqual((self.unit("Type"), self.guest.run(f"{CLIENT} PING")), ("notify", "PONG"))
         self.guest.run("systemctl revert mayfly")
 
+    def back_up(self):
+        self.guest.run(f"""{CLIENT} -e SET saved yes
+            echo load /var/lib/mayfly >>/etc/mayfly/mayfly.conf
+            systemctl enable --now mayfly-backup""")
+        wait_until("a backup", lambda: self.guest.succeeds("ls /var/lib/mayfly/*.rdb"))
+        self.guest.run("systemctl restart mayfly")
+        self.await_service()
+        self.assertEqual(self.guest.run(f"{CLIENT} GET saved"), "yes")
+
     def stop_and_start(self):
         self.guest.run("systemctl stop mayfly")
         self.assertEqual((self.unit("Result"), self.unit("ExecMainStatus")), ("success", "0"))
@@ -118,5 +128,6 @@ class Package(unittest.TestCase):
         self.assertEqual(self.guest.run("ss -Hltn"), "")
         self.assertIn("timeout 77", self.guest.path("/etc/mayfly/mayfly.conf").read_text())
         self.guest.run("dpkg --purge mayfly")
+        self.assertEqual(self.guest.run("stat -c '%a %U' /var/lib/mayfly/*.rdb"), "600 mayfly")
         self.assertEqual([file for file in files if self.guest.path(file).exists()], [])
         self.assertEqual(self.guest.run("find /etc/systemd /var/lib/systemd -name 'mayfly*'"), "")

@@ -11,9 +11,10 @@ use crate::http::poll_until;
 use crate::status::await_status;
 
 /// Runs a command line in a shell, and returns its output.
-fn shell(folder: &Folder, password: Option<&str>, line: &str) -> String {
+pub fn shell(folder: &Folder, password: Option<&str>, line: &str) -> String {
     let mut shell = Command::new("sh");
-    shell.args(["-c", line]).current_dir(&folder.0).env_remove("REDISCLI_AUTH");
+    let line = format!("mayfly() {{ {} \"$@\"; }}; {line}", binary());
+    shell.args(["-c", &line]).current_dir(&folder.0).env_remove("REDISCLI_AUTH");
     let output = shell.envs(password.map(|it| ("REDISCLI_AUTH", it))).output().unwrap();
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
@@ -47,7 +48,7 @@ fn back_up_and_recover(
     assert!(!text.contains("RAFT.NODE REMOVE"), "that needs a leader: {text}");
     assert!(password.is_none_or(|it| !text.contains(it) && text.contains("REDISCLI_AUTH")));
     let backup = text.lines().find_map(|it| it.strip_prefix("Back up with:")).unwrap();
-    let output = run(&format!("{backup}; redis-check-rdb dump.rdb"));
+    let output = run(&format!("{backup}; redis-check-rdb mayfly-*.rdb"));
     assert!(output.contains(" 1 keys read"), "{backup}: {output}");
     await_reply("CONFIG GET quorum-reads", "quorum-reads\nyes\n");
     let recover = text.lines().find(|it| it.contains("FORCE-RECOVER")).unwrap();

@@ -12,7 +12,9 @@ pub const RULES: &str = include_str!("../../tuning/monitoring/rules.yml");
 
 /// The alert, the series that triggers it, and that series' healthy and faulty values. `a+b` starts
 /// at a and grows by b each minute, and `_` is no sample.
-const FAULTS: [(&str, &str, &str, &str); 19] = [
+const FAULTS: [(&str, &str, &str, &str); 21] = [
+    ("BackupStale", "mayfly_backup_age_seconds", "1000", "2000"),
+    ("ClusterRecreated", "mayfly_cluster_created_timestamp_seconds", "5", "9"),
     ("NodeDown", "up", "1", "0"),
     ("ClusterDown", "up", "1", "0"),
     ("TargetsMissing", "up", "1", "stale _"),
@@ -68,7 +70,9 @@ const CONDITIONS: [(&str, &str); 29] = [
 ];
 
 /// The other series that the rules need.
-const STEADY: [(&str, &str); 10] = [
+const STEADY: [(&str, &str); 12] = [
+    ("mayfly_backup_interval_seconds", "900"),
+    ("mayfly_cluster_age_seconds", "60"),
     ("mayfly_term", "1"),
     ("mayfly_is_leader", "1"),
     ("mayfly_quorum_lost", "1"),
@@ -137,6 +141,29 @@ fn each_rule_fires_at_its_fault_and_clears_afterwards() {
     // MayflyShardDown needs two shards, and has its own test.
     assert_eq!(RULES.matches("- alert: ").count(), alerts.len() + 1);
     run("rules", &tests);
+}
+
+#[test]
+fn new_pods_count_as_a_new_cluster_but_an_upgrade_does_not() {
+    let (created, age) = ("cluster_created_timestamp", "cluster_age");
+    let input = [
+        ("lost", 0, created, "5x10 stale"),
+        ("lost", 1, created, "_x20 1200x80"),
+        ("lost", 1, age, "_x20 0+60x80"),
+        ("lost", 1, "backup_age", "_x20 -1x80"),
+        ("lost", 1, "backup_interval", "_x20 900x80"),
+        ("upgraded", 0, created, "-1x19 1200x80"),
+        ("upgraded", 0, age, "-1x19 0+60x80"),
+        ("upgraded", 0, "backup_interval", "0x100"),
+    ];
+    let input = input.map(|(job, instance, name, values)| {
+        let series = format!("mayfly_{name}_seconds{{job='{job}',instance='{instance}'}}");
+        json!({"series": series, "values": values})
+    });
+    let checks = [("ClusterRecreated", "32m"), ("BackupStale", "96m")].map(|(alert, time)| {
+        [firing("", time, 1), firing(&format!("alertname='Mayfly{alert}',job='lost'"), time, 1)]
+    });
+    run("recreated", &[test(&input, checks.as_flattened())]);
 }
 
 #[test]

@@ -35,8 +35,8 @@ fn any_node_reports_all_shards_and_a_lost_shard_fails_no_probe_of_another() {
         "  8192-16383\n",
         &first,
         "yes, one in each shard",
-        "--rdb dump-1.rdb\n",
-        "--rdb dump-2.rdb\n",
+        "Back up with:       mayfly backup . -h",
+        "\n                    mayfly backup . -h",
     ];
     await_status(&second, 0, &phrases);
     let text = await_status(&format!("{second} --json"), 0, &[r#""keys":1"#]);

@@ -71,9 +71,10 @@ fn the_memory_estimate_grows_and_the_backup_command_works() {
     await_status(arguments.trim_end_matches(" --json"), 0, &["25.0% hits in 4 reads, 0 keys"]);
     assert_eq!(state["restart_obstacle"], "stopping the only voter would lose all data");
     let folder = Folder::new("backup");
-    let backup = format!("{} && redis-check-rdb dump.rdb", state["backup"].as_str().unwrap());
-    let done = Command::new("sh").args(["-c", &backup]).current_dir(&folder.0).output().unwrap();
-    assert!(String::from_utf8_lossy(&done.stdout).contains(" 1 keys read"), "{done:?}");
+    let backup = format!("{} && redis-check-rdb mayfly-*.rdb", state["backup"].as_str().unwrap());
+    let output = crate::recovery::shell(&folder, None, &backup);
+    assert!(output.contains(" 1 keys read"), "{output}");
+    await_status(arguments.trim_end_matches(" --json"), 0, &["Cluster age:", "s ago\n"]);
 }
 
 #[test]

@@ -52,11 +52,22 @@ tls:
   # How often to check for renewed certificates, in seconds.
   reloadSeconds: 60
 
+backup:
+  # A volume source that all pods can mount, such as {persistentVolumeClaim: {claimName: backups}}
+  # with ReadWriteMany. If set, backups are scheduled, and a cluster that has lost all its pods starts
+  # from the newest one.
+  volume: {}
+  # The interval, 15m if empty.
+  every: ""
+  # How many backups to keep, 7 if 0. The last one of each earlier cluster is kept too.
+  keep: 0
+
 restore:
   # An RDB file for a new cluster to load, as a path within the volume below. {shard} stands for the
   # number of each shard. Without it, all shards load the same file and keep their own part.
   file: ""
-  # With {shard}: the slots that each shard had at the backup, such as ["0-99,200-16383", "100-199"].
+  # With {shard} or backup.volume: the slots that each shard had at the backup, such as
+  # ["0-99,200-16383", "100-199"].
   slots: []
   # A volume source, such as {persistentVolumeClaim: {claimName: backups}}. While file is set, all
   # pods mount it, read-only.

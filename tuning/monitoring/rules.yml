@@ -55,6 +55,35 @@ groups:
             The nodes were deleted, or the scrape configuration no longer finds them. If the cluster
             was removed on purpose, silence this alert; it ends after a day.
 
+      - alert: MayflyClusterRecreated
+        # Compares across instances, because new pods have new addresses.
+        expr: >-
+          max by (namespace, job, shard)
+          (mayfly_cluster_created_timestamp_seconds and mayfly_cluster_age_seconds < 3600)
+          > min by (namespace, job, shard)
+          (min_over_time((mayfly_cluster_created_timestamp_seconds > 0)[1d:1m]))
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}{{ with $labels.shard }}/{{ . }}{{ end }} was created again"
+          description: >-
+            All nodes were lost, and with them every write since the last backup. "mayfly status"
+            shows whether the new cluster has loaded one. This alert ends after an hour.
+
+      - alert: MayflyBackupStale
+        # Without any backup, the age of the cluster counts.
+        expr: >-
+          min by (namespace, job, shard)
+          ((mayfly_backup_age_seconds >= 0 or mayfly_cluster_age_seconds)
+          > 2 * (mayfly_backup_interval_seconds > 0))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}{{ with $labels.shard }}/{{ . }}{{ end }} has no recent backup"
+          description: >-
+            Check that "mayfly backup --every" is running, and read its log; its disk may be full.
+            If the schedule was ended on purpose, send REPLCONF backup-every 0 to any node.
+
       - alert: MayflyNoLeader
         expr: max by (namespace, job, shard) (mayfly_has_leader) == 0
         for: 30s

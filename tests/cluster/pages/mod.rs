@@ -139,6 +139,11 @@ fn the_page_on_backups_can_be_typed() {
     shells.run_until(0, &node(page.command("CONFIG SET quorum-reads no")), "OK");
     let saved = shells.run(0, page.command("redis-cli -p 5001 --rdb"));
     assert!(saved.contains("finished with success"), "{saved}");
+    assert!(shells.run(0, page.command("mayfly backup backups -p")).starts_with("Saved "));
+    let (schedule, lines) = shells.start(0, page.command("mayfly backup backups --every"));
+    assert!(lines.recv_timeout(LONG).unwrap().starts_with("Saved "));
+    stop(schedule);
+    shells.run_until(0, &node(page.command("REPLCONF backup-every")), "OK");
     stop(original);
     let (restored, _lines) = shells.start(0, page.command("mayfly node --init --load"));
     shells.run_until(0, &node("GET kept"), "safe");

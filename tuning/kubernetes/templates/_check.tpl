@@ -88,7 +88,7 @@ spec:
     - name: tls
       secret: {secretName: {{ quote . }}, defaultMode: 288, optional: true}
     {{- end }}
-    {{- if (.Values.restore).file }}
+    {{- if or (.Values.restore).file (.Values.backup).volume }}
     - {{ include "mayfly.restoreVolume" . }}
     {{- end }}
 {{- end }}

@@ -24,6 +24,11 @@ app.kubernetes.io/name: mayfly-check
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{- define "mayfly.backupLabels" -}}
+app.kubernetes.io/name: mayfly-backup
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
 {{/* Ends inside the labels block, so that a template can append its own labels. */}}
 {{- define "mayfly.metadata" -}}
 namespace: {{ .Release.Namespace | quote }}

@@ -3,7 +3,7 @@ What the nodes' pods and the pods of the hooks have in common.
 
 `helm upgrade --reuse-values` takes its defaults from the previous chart, so all templates must cope
 without the values that 0.1.0 lacks: restore, upgradeCheck, auth.clusterSecret, tls.withoutCA,
-shards, enableSharding and rebalance.
+backup, shards, enableSharding and rebalance.
 */}}
 {{- define "mayfly.pod" -}}
 automountServiceAccountToken: false
@@ -40,6 +40,8 @@ volumeMounts:
 {{ include "mayfly.image" . }}
   {{- if (.Values.restore).file }}
   - {name: restore, mountPath: /restore, readOnly: true}
+  {{- else if (.Values.backup).volume }}
+  - {name: restore, mountPath: /backups, subPath: {{ include "mayfly.setName" . }}, readOnly: true}
   {{- end }}
 args:
   - node
@@ -55,8 +57,10 @@ args:
   {{- with .shard }}
   - --shard={{ . }}
   {{- end }}
-  {{- with (.Values.restore).file }}
-  - {{ print "--load=/restore/" . | replace "{shard}" $.shard | quote }}
+  {{- if (.Values.restore).file }}
+  - {{ print "--load=/restore/" .Values.restore.file | replace "{shard}" .shard | quote }}
+  {{- else if (.Values.backup).volume }}
+  - --load=/backups
   {{- end }}
 {{- end }}
 
@@ -73,8 +77,9 @@ args:
 {{- end }}
 
 {{- define "mayfly.restoreVolume" -}}
-{{- if not .Values.restore.volume }}
+{{- $volume := ternary (.Values.backup).volume (.Values.restore).volume (empty (.Values.restore).file) }}
+{{- if not $volume }}
 {{- fail "restore.file needs restore.volume, the volume that contains it" }}
 {{- end }}
-{{- merge (dict "name" "restore") .Values.restore.volume | toJson }}
+{{- merge (dict "name" "restore") $volume | toJson }}
 {{- end }}

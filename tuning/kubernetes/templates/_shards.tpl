@@ -90,7 +90,7 @@ initial-shards {{ include "mayfly.shards" . | replace " " "," }}
 {{- with $seeds }}
 shard-seeds {{ join "," . }}
 {{- end }}
-{{- if and (.Values.restore).file (or .Values.restore.slots (contains "{shard}" .Values.restore.file)) }}
+{{- if and (or (.Values.restore).file (.Values.backup).volume) (or (.Values.restore).slots (contains "{shard}" ((.Values.restore).file | default ""))) }}
 {{- if ne (len (.Values.restore.slots | default list)) (int .Values.shards) }}
 {{- fail "restore.slots must list the slots that each shard had at the backup, because a shard deletes the keys of all others" }}
 {{- end }}

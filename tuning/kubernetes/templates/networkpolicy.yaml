@@ -18,6 +18,12 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "mayfly.checkLabels" . | nindent 14 }}
+    {{- if (.Values.backup).volume }}
+    - ports: [{port: 6379}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "mayfly.backupLabels" . | nindent 14 }}
+    {{- end }}
     {{- /* An empty list gets no rule, since a rule without peers allows all traffic. */}}
     {{- with .Values.networkPolicy.clients }}
     - ports: [{port: 6379}]

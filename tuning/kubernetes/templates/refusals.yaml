@@ -20,7 +20,7 @@ would not notice or does not run. Without access to the cluster, lookup finds no
   {{- if not (has (print "--announce-address=$(POD_NAME)." (include "mayfly.domain" .)) $arguments) }}
     {{- fail (printf "clusterDomain: the running nodes know each other by names in another domain. Keep it, or %s" $move) }}
   {{- end }}
-  {{- if and (.Values.restore).file (not (contains "--load=" (join " " $arguments))) }}
+  {{- if and (.Values.restore).file (not (contains "--load=/restore/" (join " " $arguments))) }}
     {{- fail "restore.file: only a new cluster loads a backup. Uninstall the release, and install it again with this value" }}
   {{- end }}
 {{- end }}

@@ -79,7 +79,7 @@ spec:
               sleep: {seconds: {{ .Values.preStopSeconds }}}
           resources: {{- toYaml .Values.resources | nindent 12 }}
       volumes: {{- include "mayfly.volumes" . | nindent 8 }}
-        {{- if (.Values.restore).file }}
+        {{- if or (.Values.restore).file (.Values.backup).volume }}
         - {{ include "mayfly.restoreVolume" . }}
         {{- end }}
 {{- end }}

@@ -1,0 +1,45 @@
+{{- /* Not a sidecar, which would repeat each backup in every pod and affect its readiness. */}}
+{{- define "mayfly.backup" -}}
+{{- $labels := set (include "mayfly.backupLabels" . | fromYaml) "mayfly/backup-of" (include "mayfly.setName" .) -}}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ include "mayfly.setName" . }}-backup
+  {{- include "mayfly.metadata" . | nindent 2 }}
+spec:
+  replicas: 1
+  selector:
+    matchLabels: {{- toYaml $labels | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- merge (dict) $labels .Values.podLabels | toYaml | nindent 8 }}
+    spec:
+      {{- include "mayfly.pod" . | nindent 6 }}
+      containers:
+        - name: backup
+          {{- include "mayfly.image" . | nindent 10 }}
+            - {name: backups, mountPath: /backups, subPath: {{ include "mayfly.setName" . }}}
+          args:
+            - backup
+            - /backups
+            - --every={{ .Values.backup.every | default "15m" }}
+            - --keep={{ .Values.backup.keep | default 7 | int }}
+            - --address={{ include "mayfly.peers" . }}
+            - --config=/etc/mayfly/config/mayfly.conf
+          resources:
+            requests: {cpu: 10m, memory: 32Mi}
+            limits: {{- toYaml .Values.resources.limits | nindent 14 }}
+      volumes: {{- include "mayfly.volumes" . | nindent 8 }}
+        - {{ merge (dict "name" "backups") .Values.backup.volume | toJson }}
+{{- end }}
+
+{{- if (.Values.backup).volume }}
+  {{- if regexMatch "^v?0\\.[1-4]\\." (.Values.image.tag | default "") }}
+    {{- fail "backup.volume: this image cannot schedule backups. Upgrade to 0.5 or later first" }}
+  {{- else if or (hasKey .Values.backup.volume "emptyDir") (hasKey .Values.backup.volume "ephemeral") }}
+    {{- fail "backup.volume must be shared by all pods and outlive them, like a ReadWriteMany claim" }}
+  {{- end }}
+  {{- include "mayfly.forEachShard" (list "mayfly.backup" .) }}
+{{- else if or (.Values.backup).every (.Values.backup).keep }}
+  {{- fail "backup.every and backup.keep need backup.volume, the volume to write to" }}
+{{- end }}
