@@ -11,11 +11,12 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use indicatif::HumanBytes;
+
 use self::source::Cluster;
 use self::store::Partial;
 use crate::config::BackupCommand;
 use crate::signals::Signals;
-use crate::status::size;
 
 /// The initial and the maximum backoff after a scheduled backup has failed.
 const BACKOFF: Duration = Duration::from_secs(1);
@@ -101,7 +102,11 @@ fn save_from(
     let expected_bytes = store::last_size(&command.folder, cluster.id).unwrap_or(cluster.bytes);
     let bytes = cluster.download(address, &mut partial.file, expected_bytes, signals)?;
     let (backup, keys) = partial.commit(cluster.id)?;
-    say(&format!("Saved {} ({keys} keys, {}) from {address}", backup.path.display(), size(bytes)));
+    say(&format!(
+        "Saved {} ({keys} keys, {}) from {address}",
+        backup.path.display(),
+        HumanBytes(bytes)
+    ));
     if let Some(keep) = command.keep
         && let Err(error) = store::rotate(&command.folder, &backup, keep as usize)
     {

@@ -114,9 +114,7 @@ impl Writer {
         if let Some(section) = quarantine::section(quarantine) {
             output.push(Content::Quarantine(section));
         }
-        for section in locks::sections(locks) {
-            output.push(Content::Locks(section));
-        }
+        locks::sections(locks).into_iter().for_each(|it| drop(output.push(Content::Locks(it))));
         let optional = [
             safety::section(keyspace.ceiling(), *write_panics).map(Content::Safety),
             swaps::section(swaps).map(Content::Swaps),

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-pub(crate) use self::table::size;
 use crate::client::Client;
 use crate::config::StatusConfig;
 use crate::net::resolve::look_up;

@@ -187,6 +187,7 @@ fn users_are_private_and_the_configuration_takes_precedence() {
     nodes.start(0);
     let mut client = log_in(&nodes, 0, "s3cret");
     send(&mut client, &["SELECT 39", "SET k v", "ACL SETUSER copy on >pw +info +replconf +sync"]);
+    send(&mut client, &["CONFIG SET default-ttl 900000"]);
     // More than one piece of the download.
     for number in 0..40 {
         send(&mut client, &[&format!("ACL SETUSER u{number} ~{}", "x".repeat(10_000))]);
@@ -207,6 +208,9 @@ fn users_are_private_and_the_configuration_takes_precedence() {
     let mut client = log_in(&nodes, 0, "other");
     send(&mut client, &["SELECT 39"]);
     assert_eq!((client.call("GET k"), client.call("ACL USERS")), (Value::bulk("v"), users));
+    send(&mut client, &["SET new v"]);
+    assert_eq!(client.call("TTL k"), Value::from(-1));
+    assert!(matches!(client.call("TTL new"), Value::Integer(1..=900)));
     assert_eq!(number(&mut client, "maxmemory"), 80_000_000);
     for login in ["AUTH s3cret", "AUTH copy pw"] {
         assert!(client.call(login).text().starts_with("WRONGPASS"));

@@ -111,7 +111,7 @@ fn end_of(line: &str) -> Option<End> {
 
 /// Turns the items of the snapshot into units.
 pub struct Loader<'a> {
-    proposer: &'a mut Proposer,
+    pub proposer: &'a mut Proposer,
     commands: Commands,
     restore: CommandId,
     extend: CommandId,

@@ -107,8 +107,12 @@ pub fn id_of(name: &str) -> CommandId {
 
 /// Proposes RAFT.IMPORT with these arguments.
 pub fn tell(net: &Mailbox<ToNet>, arguments: &[&[u8]]) {
+    propose_alone(net, "raft.import", arguments);
+}
+
+fn propose_alone(net: &Mailbox<ToNet>, name: &str, arguments: &[&[u8]]) {
     let mut batch = Batch::default();
-    batch.push(id_of("raft.import"), 0, arguments);
+    batch.push(id_of(name), 0, arguments);
     net.send(ToNet::Import(Box::new(Units { batch, count: 1 })));
 }
 
@@ -174,6 +178,12 @@ impl Proposer {
     /// Reports a permanent error, which ends the import.
     pub fn fail(&self, why: &str) {
         self.tell(&[b"FAIL", self.session.to_string().as_bytes(), why.as_bytes()]);
+    }
+
+    /// Proposes RAFT.SETTING before the next unit. Inside a unit, it would bring back the TTL
+    /// limits that the unit has suspended.
+    pub fn change_setting(&self, arguments: &[&[u8]]) {
+        propose_alone(&self.net, "raft.setting", arguments);
     }
 
     fn tell(&self, arguments: &[&[u8]]) {

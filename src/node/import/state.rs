@@ -88,7 +88,7 @@ impl<'a> Restorer<'a> {
             if value.id() == SettingId::Databases {
                 (verb, loader.databases) = ("FOUND", text.parse().unwrap_or(loader.databases));
             }
-            loader.push("raft.setting", 0, &[verb, name, &text].map(str::as_bytes));
+            loader.proposer.change_setting(&[verb, name, &text].map(str::as_bytes));
         } else {
             log::warn!("not restoring {name} '{text}': unsupported at level {}", self.level);
         }
