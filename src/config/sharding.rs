@@ -1,10 +1,10 @@
 //! The directives that make a new cluster a shard, and their validated values.
 
-use super::directives::{Directive as D, Section::Cluster};
+use super::directives::{Directive as D, Section::Cluster, seconds};
 use super::{HostPort, Kind, Settings};
 use crate::engine::keyspace::digest_of;
 use crate::limits::{SHARD_NAME_BYTES_MAX, SHARDS_MAX};
-use crate::shard::{InvalidSlots, SlotSet, is_valid_name};
+use crate::shard::{ID_RECORD, InvalidSlots, SlotSet, is_valid_name};
 
 pub(super) static SHARDING: &[D] = &[
     D::at_start(
@@ -23,6 +23,15 @@ pub(super) static SHARDING: &[D] = &[
         Kind::Peers,
         "Find the other shards through these nodes (client addresses). Nodes of this shard are \
          ignored, so all shards can use the same list",
+    ),
+    D::at_run_time(
+        Cluster,
+        "shard-seed-timeout",
+        "0",
+        seconds(0),
+        "Stop waiting for a seed that does not respond after this many seconds, when a shard \
+         starts or is recovered and finds no running shard. 0 waits indefinitely. If that seed \
+         is only cut off, its slots can get a second owner",
     ),
     D::at_start(
         Cluster,
@@ -90,6 +99,8 @@ pub enum ShardError {
     Unlisted(String),
     #[error("--{0}: {1}")]
     Slots(&'static str, InvalidSlots),
+    #[error("--shard: the name '{ID_RECORD}' is reserved")]
+    Reserved,
 }
 
 impl ShardOptions {
@@ -104,6 +115,9 @@ impl ShardOptions {
         }
         if !name.is_empty() && !is_valid_name(name) {
             return Err(ShardError::Name("shard", name.to_owned()));
+        }
+        if name == ID_RECORD {
+            return Err(ShardError::Reserved);
         }
         let initial_shards = initial_shards(settings.text("initial-shards"))?;
         let slots =
@@ -183,6 +197,7 @@ mod tests {
             ("--shard a", "--shard requires --initial-shards"),
             ("--init --load a.rdb --load b.rdb", "--load names several files"),
             ("--shard a/b --shard-slots 1", "--shard 'a/b': a shard's name must"),
+            ("--shard _sharded-cluster-id_ --shard-slots 1", "--shard: the name"),
             ("--shard-seeds h:1", "--shard-seeds requires --shard"),
             ("--shard a --initial-shards a,b,a", "--initial-shards lists 'a' twice"),
             ("--shard c --initial-shards a,b", "--initial-shards does not list 'c'"),

@@ -40,7 +40,7 @@
 //! | | | | RDB 15 payloads |
 //! | | | | the times of creation and backups, restored fencing tokens |
 //! | | | | ACL rules for unsupported commands |
-//! | | | | a recovered shard asks its seeds |
+//! | | | | a recovered shard asks its seeds, ids of sharded clusters, disputed slots |
 //! | | | | the account of chunked collections and of all other state, the memory backstop |
 //!
 //! # What needs a level
@@ -208,6 +208,9 @@ pub enum Feature {
     CountedState,
     /// While a voter is short of memory, all nodes refuse growth that they cannot evict for.
     Backstop,
+    /// A sharded cluster has an id, and a shard stops serving slots to which another has a better
+    /// claim.
+    ShardIdentity,
 }
 
 /// The announcement channel for the cluster level.
@@ -334,6 +337,7 @@ impl Feature {
             Self::LearnedAddresses => Level(4),
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
             Self::ScriptResults | Self::SecretHashSeed | Self::Backups => Level(5),
+            Self::ShardIdentity => Level(5),
             Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
         }

@@ -124,6 +124,13 @@ pub fn show_layout(console: &Console<'_>, layout: &Layout) {
     rows.extend(layout.iter().map(|(name, it)| [name.clone(), it.len().to_string(), ranges(it)]));
     console.say(format!("Done. The cluster has {}:", count(layout.len(), "shard")));
     console.table(&rows, 1);
+    let names: Vec<_> = layout.keys().map(String::as_str).collect();
+    console.say(format!(
+        "Make sure that every node has this option at its next start. With an outdated list, \
+         shards that restart together can take the slots of others, or wait for a removed one:\n  \
+         --initial-shards {}",
+        names.join(",")
+    ));
 }
 
 fn ranges(slots: &SlotSet) -> String {

@@ -42,7 +42,8 @@ impl View {
 
     /// The records of the names that both views have.
     fn namesakes<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = [&'a Record; 2]> {
-        self.shards.iter().filter_map(|ours| Some([ours, other.shard(&ours.name)?]))
+        let shards = self.shards.iter().filter(|it| !it.is_id());
+        shards.filter_map(|ours| Some([ours, other.shard(&ours.name)?]))
     }
 
     /// Whether both views list the same Raft cluster. Those ids are random, so the views then
@@ -51,15 +52,42 @@ impl View {
         self.namesakes(other).any(|[a, b]| a.incarnation.cluster == b.incarnation.cluster)
     }
 
-    /// Whether both shards have joined, each with a namesake of the other, and have nothing else
-    /// in common.
-    pub(crate) fn is_foreign(&self, other: &Self) -> bool {
+    /// Whether the views must never be merged. Without ids, two clusters show in that both shards
+    /// have joined, each with a namesake of the other, and have nothing else in common.
+    pub fn is_foreign(&self, other: &Self) -> bool {
         let has_namesake = |a: &Self, b: &Self| a.has_joined && a.shard(&b.name).is_some();
         has_namesake(self, other) && has_namesake(other, self) && !self.is_related(other)
+            || self.has_other_id(other)
+            || self.has_split_from(other)
+    }
+
+    /// Whether one shard has overlooked the other, and their maps disagree about an owner.
+    fn has_split_from(&self, other: &Self) -> bool {
+        let unclaimed = other.map.unclaimed();
+        let differs = |Record { name, .. }: &Record| {
+            !self.map.slots_of(name).without(&other.map.slots_of(name).union(&unclaimed)).is_empty()
+        };
+        (self.has_overlooked(other) || other.has_overlooked(self))
+            && self.shards.iter().any(differs)
+    }
+
+    /// Whether this shard has joined without asking the other, a member that knows its name.
+    pub(super) fn has_overlooked(&self, other: &Self) -> bool {
+        let lists = |a: &Self, b: &Self| a.members().any(|it| it.name == b.name);
+        self.has_joined && other.has_joined && lists(other, self) && !lists(self, other)
+    }
+
+    /// Whether a slot means the same keys to both shards: they stem from one cluster, or the other
+    /// has started in the place of shards that this one has lost.
+    pub fn shares_slots_with(&self, other: &Self, is_gone: impl Fn(&Record) -> bool) -> bool {
+        let has_same_id = self.cluster_id().is_some_and(|id| other.cluster_id() == Some(id));
+        has_same_id
+            || self.is_related(other)
+            || other.has_overlooked(self) && self.namesakes(other).all(|[ours, _]| is_gone(ours))
     }
 
     /// The incarnations that must have stopped before the two views are merged.
-    pub(crate) fn displaced<'a>(&'a self, other: &'a Self) -> Vec<&'a Record> {
+    pub fn displaced<'a>(&'a self, other: &'a Self) -> Vec<&'a Record> {
         let is_related = self.is_related(other);
         let loser = |[ours, theirs]: [&'a Record; 2]| match () {
             () if ours.incarnation.cluster == theirs.incarnation.cluster => None,

@@ -112,13 +112,18 @@ impl Shard {
         Ok(())
     }
 
-    pub(super) fn learn(&mut self, view: &View, to: Option<u128>) -> Result<(), Refusal> {
+    pub(super) fn check_delivery(&self, view: &View, to: Option<u128>) -> Result<(), Refusal> {
         if !view.is_valid() {
             return Err(Refusal::Malformed);
         }
         if to.is_some_and(|cluster| cluster != self.view.own().incarnation.cluster) {
             return Err(Refusal::WrongCluster);
         }
+        Ok(())
+    }
+
+    pub(super) fn learn(&mut self, view: &View, to: Option<u128>) -> Result<(), Refusal> {
+        self.check_delivery(view, to)?;
         // A shard's earlier incarnations are ignored. The reply tells them why.
         let known = self.view.shard(&view.name).map(|record| record.incarnation);
         let is_outdated = known > Some(view.own().incarnation);
@@ -134,7 +139,7 @@ impl Shard {
         }
         match self.phase {
             Phase::Joining(_) => self.learn_while_joining(view),
-            Phase::Member => self.learn_as_member(view),
+            Phase::Member | Phase::Disputed(_) => self.learn_as_member(view),
             Phase::Superseded => Ok(()),
         }
     }

@@ -17,6 +17,8 @@
 
 mod codec;
 mod discovery;
+mod dispute;
+mod identity;
 mod map;
 mod membership;
 mod migration;
@@ -33,6 +35,8 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::limits::SHARD_EPOCH_MAX;
 
 pub use codec::{decode, encode};
+pub use dispute::Dispute;
+pub(crate) use identity::ID_RECORD;
 pub use map::{Claim, Epoch, SlotMap};
 pub use membership::Joining;
 pub use migration::{Finished, Incoming, Outcome, Outgoing, Stage};
@@ -48,6 +52,8 @@ pub enum Phase {
     Member,
     /// A newer incarnation has taken the shard's name. It serves nothing, and deletes nothing.
     Superseded,
+    /// A member, some of whose slots other shards claim too. Since level 5.
+    Disputed(Vec<Dispute>),
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq, Hash)]
@@ -68,6 +74,26 @@ pub struct Shard {
 /// Applies a request to a cluster's sharding state, which is `None` while it is not sharded. A
 /// refused request may still have changed the state, for example by merging its view.
 pub fn apply(state: &mut Option<Shard>, request: &Request) -> Result<(), Refusal> {
+    match (&state, request) {
+        (Some(shard), Request::Learn { view, to }) => shard.check_id(view, *to)?,
+        (Some(shard), Request::Accept { view, to, .. }) => shard.check_id(view, Some(*to))?,
+        _ => {}
+    }
+    apply_unchecked(state, request)
+}
+
+/// Like [`apply`], but without cluster ids and disputes.
+pub(crate) fn apply_at_level_4(
+    state: &mut Option<Shard>,
+    request: &Request,
+) -> Result<(), Refusal> {
+    match request {
+        Request::Identify { .. } | Request::Contest { .. } => Err(Refusal::Malformed),
+        _ => apply_unchecked(state, request),
+    }
+}
+
+fn apply_unchecked(state: &mut Option<Shard>, request: &Request) -> Result<(), Refusal> {
     if let Request::Enroll(enrollment) = request {
         *state = Some(Shard::enroll(state.as_ref(), enrollment)?);
         return Ok(());
@@ -103,12 +129,18 @@ impl Shard {
             }
             Request::Seal { id, units } => self.seal(*id, *units),
             Request::Discard { id, reason } => self.discard(*id, reason),
+            Request::Identify { id } => {
+                self.create_id(*id);
+                Ok(())
+            }
+            Request::Contest { view, yielded, to } => self.contest(view, yielded, *to),
         }
     }
 
     /// Takes the steps that follow from what the shard knows.
     fn settle(&mut self) {
         self.finish_joining();
+        self.end_disputes();
         self.drop_lost_targets();
         self.resolve_incoming();
     }
@@ -120,7 +152,8 @@ impl Shard {
         let is_valid =
             |(slots, epoch): (&SlotSet, Epoch)| slots.is_valid() && epoch < SHARD_EPOCH_MAX;
         self.view.is_valid()
-            && self.view.has_joined == (self.phase == Phase::Member)
+            && self.view.has_joined == matches!(self.phase, Phase::Member | Phase::Disputed(_))
+            && self.disputes().iter().all(Dispute::is_valid)
             && !matches!(&self.phase, Phase::Joining(joining) if !joining.is_valid())
             && self.garbage.is_valid()
             && jobs.all(is_valid)
@@ -172,7 +205,8 @@ impl Shard {
         if !self.view.has_joined {
             return SlotSet::default();
         }
-        self.view.map.slots_of(&self.view.name).without(&self.hidden().union(&self.held()))
+        let undisputed = self.view.map.slots_of(&self.view.name).without(&self.yielded());
+        undisputed.without(&self.hidden().union(&self.held()))
     }
 
     /// The slots that are about to change owners. Commands for them should wait.

@@ -51,6 +51,12 @@ pub enum Request {
     Seal { id: JobId, units: u64 },
     /// At the target: discards a copy that has not been sealed.
     Discard { id: JobId, reason: String },
+
+    /// Gives the sharded cluster an id, if this shard must create one. Since level 5.
+    Identify { id: u128 },
+    /// Compares claims with a shard whose view cannot be merged. That shard has stopped serving
+    /// the slots `yielded` in favour of this one. Since level 5.
+    Contest { view: View, yielded: SlotSet, to: u128 },
 }
 
 /// Why a request was refused. Its text is the error reply.
@@ -86,6 +92,8 @@ pub enum Refusal {
     Busy,
     #[error("ERR there is no such migration at this stage")]
     NoSuchMigration,
+    #[error("ERR the shard '{0}' belongs to another cluster")]
+    Foreign(String),
 }
 
 impl Refusal {

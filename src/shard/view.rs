@@ -140,6 +140,11 @@ impl View {
         self.members().filter(|record| record.name != self.name)
     }
 
+    /// Whether there is another shard, even a removed one.
+    pub(crate) fn knows_others(&self) -> bool {
+        self.shards.len() > 2 || self.shards.len() == 2 && !self.shards.iter().any(Record::is_id)
+    }
+
     /// Whether a view that was received from elsewhere can be merged.
     pub fn is_valid(&self) -> bool {
         self.shards.len() <= SHARDS_MAX

@@ -423,6 +423,7 @@ fn samples_of_level_5(samples: &mut Samples) {
     let chunks = write(&mut machine.engine, Index(3));
     samples.payload("level 5: snapshot: the last time of a script", &chunks[1]);
     samples.payload("level 5: snapshot: the initial hash seed", &chunks[2]);
+    samples.0.extend(super::shards::samples_of_level_5());
 }
 
 fn text(samples: &Samples) -> String {

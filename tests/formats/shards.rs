@@ -8,7 +8,7 @@ use mayfly::engine::reply::Reply;
 use mayfly::level::Level;
 use mayfly::numbers::Index;
 use mayfly::shard::{
-    Details, Enrollment, Health, Incarnation, Node, Progress, Request, SlotSet, View, encode,
+    Details, Enrollment, Health, Incarnation, Node, Progress, Request, SlotSet, View, apply, encode,
 };
 use mayfly::snapshot::write;
 
@@ -171,4 +171,27 @@ pub fn samples() -> Vec<(String, Vec<u8>)> {
         ("the state digest after each entry", shards.digests),
     ]);
     samples.into_iter().map(|(name, bytes)| (format!("level 4: shards: {name}"), bytes)).collect()
+}
+
+/// The shard `a` creates an id, and yields its slots to `b`.
+pub fn samples_of_level_5() -> Vec<(String, Vec<u8>)> {
+    let mut states = [None, None];
+    for (state, name) in states.iter_mut().zip(["a", "b"]) {
+        let how = Enrollment {
+            name: name.to_owned(),
+            incarnation: Incarnation { number: 9, cluster: name.as_bytes()[0].into() },
+            initial_slots: SlotSet::all(),
+            expected: Vec::new(),
+            has_seeds: false,
+        };
+        apply(state, &Request::Enroll(how)).unwrap();
+    }
+    let [mut a, b] = states;
+    let requests =
+        [Request::Identify { id: JOB }, b.unwrap().challenge(a.as_ref().unwrap().view())];
+    requests.iter().for_each(|request| apply(&mut a, request).unwrap());
+    assert_eq!(a.as_ref().unwrap().disputes().len(), 1);
+    let encoded = requests.iter().map(encode).chain([encode(&a)]);
+    let checksums = encoded.flat_map(|it| crc32fast::hash(&it).to_be_bytes()).collect();
+    vec![("level 5: shards: checksums of an id and a dispute".to_owned(), checksums)]
 }

@@ -37,7 +37,7 @@ const FAULTS: [(&str, &str, &str, &str); 21] = [
 ];
 
 /// The alert for each condition of the health model.
-const CONDITIONS: [(&str, &str); 29] = [
+const CONDITIONS: [(&str, &str); 31] = [
     ("no_cluster", "NodeNotServing"),
     ("quorum_lost", "QuorumLost"),
     ("no_leader", "NoLeader"),
@@ -63,6 +63,8 @@ const CONDITIONS: [(&str, &str); 29] = [
     ("shard_unreachable", "ShardUnreachable"),
     ("shard_joining", "ShardJoining"),
     ("shard_superseded", "ShardSuperseded"),
+    ("slots_disputed", "SlotsDisputed"),
+    ("restore_incomplete", "RestoreIncomplete"),
     ("migration_stuck", "MigrationStuck"),
     ("migration_failed", "MigrationFailed"),
     ("shards_differ", "ShardsDiffer"),

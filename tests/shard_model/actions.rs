@@ -22,6 +22,8 @@ pub struct Budget {
     pub descriptions: u8,
     /// Garbage is deleted in a step of its own, rather than at once.
     pub deletes_slowly: bool,
+    /// The cluster gets an id at any moment, as in an upgrade to level 5.
+    pub creates_id: bool,
 }
 
 impl Budget {
@@ -38,6 +40,7 @@ impl Budget {
         bad_clocks: 0,
         descriptions: 0,
         deletes_slowly: false,
+        creates_id: false,
     };
 }
 
@@ -51,6 +54,7 @@ pub enum Action {
     Deliver { message: usize, at: usize },
     Write { at: usize, slot: usize },
     Describe { at: usize },
+    Identify { at: usize },
     Migrate { at: usize, target: Name, slots: Mask },
     Start { at: usize },
     Drive { driver: usize, at: usize },
@@ -128,6 +132,7 @@ impl World {
             (left.aborts > 0 && !shard.outgoing().is_empty(), Action::Cancel { at }),
             (left.aborts > 0 && shard.incoming().is_some(), Action::Discard { at }),
             (!shard.garbage().is_empty(), Action::Delete { at }),
+            (left.creates_id && shard.must_create_id(), Action::Identify { at }),
             (left.descriptions > 0, Action::Describe { at }),
         ];
         actions.extend(possible.into_iter().filter(|it| it.0).map(|it| it.1));
@@ -197,6 +202,9 @@ impl World {
             }
             Action::Migrate { at, target, slots } => self.migrate(at, target, slots),
             Action::Start { at } => self.start(at),
+            Action::Identify { at } => {
+                self.request(at, Request::Identify { id: self.lives[at].machine.cluster });
+            }
             Action::Drive { driver, at } => self.drive(driver, at),
             Action::ChangeLeader { at } => {
                 let id = self.lives[at].machine.shard.sending().unwrap().id;

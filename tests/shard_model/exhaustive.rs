@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use stateright::{Checker, Model, Property};
 
 use crate::actions::Action;
-use crate::scenarios::{LARGE_SCENARIOS, SCENARIOS, STALE_OPTIONS};
+use crate::scenarios::{IDS, LARGE_SCENARIOS, SCENARIOS, STALE_OPTIONS};
 use crate::world::World;
 
 struct Shards {
@@ -62,7 +62,7 @@ fn explore(name: &str, start: World) {
 #[test]
 fn every_order_of_events_is_safe_and_settles() {
     let large = if cfg!(debug_assertions) { &[][..] } else { &LARGE_SCENARIOS };
-    for (name, start) in SCENARIOS.iter().chain(&STALE_OPTIONS).chain(large) {
+    for (name, start) in SCENARIOS.iter().chain(&STALE_OPTIONS).chain(&IDS).chain(large) {
         explore(name, start());
     }
 }

@@ -1,5 +1,6 @@
 //! The liveness property: once the faults stop, the shards settle.
 
+use crate::actions::Action;
 use crate::machine::{Mask, fingerprint};
 use crate::world::{NAMES, Name, World, name_of};
 
@@ -43,6 +44,9 @@ impl World {
             }
             self.delete_garbage(to);
             self.start(to);
+            if self.left.creates_id {
+                self.act(Action::Identify { at: to });
+            }
         }
         for driver in (0..self.drivers.len()).rev() {
             if let Some(at) = self.find(self.drivers[driver].recipient()) {
@@ -75,6 +79,8 @@ impl World {
         self.require(served == (1 << self.slots) - 1, "every slot is served");
         self.require(machines.iter().all(|it| it.digest == machines[0].digest), "all views agree");
         for machine in &machines {
+            let has_id = machine.shard.view().cluster_id().is_some();
+            self.require(has_id == self.left.creates_id, "every shard learns the id");
             let is_idle = machine.shard.outgoing().is_empty() && machine.shard.incoming().is_none();
             self.require(is_idle && machine.hidden == 0, "no job or garbage is left");
         }

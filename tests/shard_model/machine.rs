@@ -165,6 +165,14 @@ impl Machine {
                 Ok(())
             }
         };
+        // Any view may also arrive in a challenge, which must not stop a healthy shard.
+        let result = result.and_then(|()| match entry {
+            Entry::Request(Request::Learn { view, .. }) => match self.shard.outranked_by(view) {
+                slots if slots.is_empty() => Ok(()),
+                slots => Err(Refusal::Conflict(self.shard.name().into(), view.name.clone(), slots)),
+            },
+            _ => Ok(()),
+        });
         let shard = state.unwrap();
         (if shard == self.shard { self.clone() } else { Self::of(shard) }, result)
     }

@@ -22,4 +22,5 @@ mod machine;
 mod safety;
 mod scenarios;
 mod simulation;
+mod split;
 mod world;

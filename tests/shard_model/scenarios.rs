@@ -39,6 +39,15 @@ pub const STALE_OPTIONS: [(&str, Scenario); 5] = [
     ("the only seed with a map is recovered", || outgrown(&[&[1], &[2], &[]], &[0, 1], &[2], NONE)),
 ];
 
+/// The cluster gets its id in the midst of other events.
+pub const IDS: [(&str, Scenario); 3] = [
+    ("an id and a loss during the first start", || {
+        World::new(2, 2, Budget { losses: 1, creates_id: true, ..NONE })
+    }),
+    ("an upgrade and a loss", || upgraded(sealed(2, Budget { losses: 1, ..NONE }))),
+    ("an upgrade and a recovery", || upgraded(sealed(2, Budget { recoveries: 1, ..NONE }))),
+];
+
 /// Too large to exhaust in a debug build.
 pub const LARGE_SCENARIOS: [(&str, Scenario); 7] = [
     ("a recovery and a loss", || sealed(3, Budget { recoveries: 1, losses: 1, ..NONE })),
@@ -59,6 +68,11 @@ fn running(shards: usize, budget: Budget) -> World {
     let mut world = World::new(shards, 1, budget);
     world.settle(|_| false);
     world.write(0, 0);
+    world
+}
+
+fn upgraded(mut world: World) -> World {
+    world.left.creates_id = true;
     world
 }
 

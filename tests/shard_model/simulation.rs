@@ -8,7 +8,7 @@ use support::rng::Rng;
 
 use crate::actions::{Action, Budget};
 use crate::machine::{SLOTS_MAX, forget_transitions};
-use crate::scenarios::{LARGE_SCENARIOS, SCENARIOS, STALE_OPTIONS, Scenario};
+use crate::scenarios::{IDS, LARGE_SCENARIOS, SCENARIOS, STALE_OPTIONS, Scenario};
 use crate::world::World;
 
 const STEPS: usize = 400;
@@ -26,7 +26,7 @@ const BUSY: Budget = Budget {
 };
 
 /// The seed in `MAYFLY_SIM_SEED`, or as many seeds as `MAYFLY_SIM_SEEDS` says.
-fn seeds() -> Range<u64> {
+pub fn seeds() -> Range<u64> {
     let number = |name: &str| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     match number("MAYFLY_SIM_SEED") {
         Some(seed) => seed..seed + 1,
@@ -103,7 +103,7 @@ fn weight(action: &Action) -> u64 {
         Action::Migrate { .. } => 10,
         Action::DelayView { .. } | Action::DelayRequest { .. } | Action::Lag { .. } => 4,
         Action::Lose { .. } | Action::Abandon { .. } | Action::Recover { .. } => 2,
-        Action::ChangeLeader { .. } | Action::Remove { .. } => 2,
+        Action::ChangeLeader { .. } | Action::Remove { .. } | Action::Identify { .. } => 2,
         Action::Cancel { .. } | Action::Discard { .. } | Action::Describe { .. } | Action::Add => 1,
     }
 }
@@ -138,6 +138,12 @@ fn the_small_scenarios_run_in_random_orders() {
 #[test]
 fn shards_return_with_stale_options() {
     shuffle(&STALE_OPTIONS);
+}
+
+#[test]
+fn shards_agree_on_an_id() {
+    shuffle(&IDS);
+    simulate(Budget { losses: 3, recoveries: 2, creates_id: true, ..BUSY });
 }
 
 fn shuffle(scenarios: &[(&str, Scenario)]) {

@@ -30,6 +30,12 @@ pub fn third() -> Option<&'static str> {
     programs().iter().map(String::as_str).find(|program| program.contains(commit))
 }
 
+/// The binary of the first release with shards.
+pub fn fourth() -> Option<&'static str> {
+    let commit = commits().nth(3).expect("four releases");
+    programs().iter().map(String::as_str).find(|program| program.contains(commit))
+}
+
 /// The first release. If the git history is missing, reports that and returns `None`.
 pub fn first() -> Option<&'static str> {
     let commit = commits().next().expect("a release");

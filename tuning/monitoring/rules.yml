@@ -395,6 +395,26 @@ groups:
             The node serves no keys, but still holds the old data. Back that up if you need it, then
             stop all nodes of the old shard.
 
+      - alert: MayflySlotsDisputed
+        expr: >-
+          max by (namespace, job, shard) (mayfly_health_condition{condition="slots_disputed"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Another shard claims slots of {{ $labels.job }}/{{ $labels.shard }}"
+          description: >-
+            One of the two has stopped serving them, but both may have accepted writes.
+            "mayfly status" shows which, and how to reunite the cluster.
+
+      - alert: MayflyRestoreIncomplete
+        expr: mayfly_health_condition{condition="restore_incomplete"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Keys of the backup that {{ $labels.instance }} has loaded are missing"
+          description: >-
+            Their slots belong to a shard that has not loaded the same file. Keep the backup.
+            "mayfly status" names that shard.
+
       - alert: MayflyMigrationStuck
         expr: >-
           max by (namespace, job, shard) (mayfly_health_condition{condition="migration_stuck"}) == 1

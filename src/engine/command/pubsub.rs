@@ -7,7 +7,7 @@ use crate::engine::pubsub::Topic;
 use crate::engine::work::Scope;
 
 fn publish(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
-    if context.sharding.shard().is_some_and(|shard| shard.view().shards.len() > 1) {
+    if context.sharding.shard().is_some_and(|shard| shard.view().knows_others()) {
         context.subscribers.forwarding.push(arguments[0], arguments[1]);
     }
     publish_to(context, Topic::Channel, arguments)

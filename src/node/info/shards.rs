@@ -7,9 +7,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::value::fields;
 use super::{Fields, Sources, Value};
+use crate::node::runtime::bus::Restore;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
-use crate::shard::{JobId, Outcome, Phase, Record, Shard, SlotSet, Stage};
+use crate::shard::{Dispute, JobId, Outcome, Phase, Record, Shard, SlotSet, Stage};
 
 pub fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
     let shared = view.shared;
@@ -17,12 +18,14 @@ pub fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
     let Some(shard) = shared.sharding.get() else {
         return if option.is_empty() { Fields::new() } else { fields![("shard_option", option)] };
     };
+    let id = shard.view().cluster_id().map(|id| format!("{id:032x}"));
     let (map, problems) = (&shard.view().map, shared.bus.problems());
     let mut all = fields![
         ("shard_name", shard.name()),
         ("shard_option", option),
         ("shard_phase", phase(&shard)),
         ("shard_awaited", shard.awaited().join(",")),
+        ("shard_cluster_id", id.unwrap_or_default()),
         ("shard_count", shard.view().members().count()),
         ("shard_epoch", map.highest_epoch()),
         ("shard_slots_owned", map.slots_of(shard.name()).len()),
@@ -32,6 +35,12 @@ pub fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
         ("shard_unowned_ranges", map.unclaimed().to_string()),
     ];
     all.extend(numbered("shard", shard.view().members().map(|it| known_shard(it, &shard))));
+    all.extend(numbered("shard_dispute", shard.disputes().iter().map(dispute)));
+    if let Some(Restore { file, missing }) = shared.bus.restore() {
+        all.extend(fields![("shard_restore_file", file)]);
+        let record = |(owner, keys): (String, u64)| fields![("owner", owner), ("keys", keys)];
+        all.extend(numbered("shard_restore_missing", missing.into_iter().map(record)));
+    }
     let problems =
         problems.iter().map(|(to, error)| fields![("to", to.as_str()), ("error", text(error))]);
     all.extend(numbered("shard_link_error", problems));
@@ -49,7 +58,7 @@ fn phase(shard: &Shard) -> &'static str {
         Phase::Superseded => "superseded",
         _ if shard.view().own().is_removed => "removed",
         Phase::Joining(_) => "joining",
-        Phase::Member => "member",
+        Phase::Member | Phase::Disputed(_) => "member",
     }
 }
 
@@ -73,6 +82,15 @@ fn known_shard(record: &Record, own: &Shard) -> Fields {
         ]);
     }
     all
+}
+
+fn dispute(dispute: &Dispute) -> Fields {
+    fields![
+        ("rival", dispute.rival.as_str()),
+        ("address", text(&dispute.address)),
+        ("yielded", ranges(&dispute.yielded)),
+        ("kept", ranges(&dispute.kept)),
+    ]
 }
 
 fn running(shard: &Shard, now_ms: Millis) -> Vec<Fields> {

@@ -205,6 +205,8 @@ fn each_fault_of_another_shard_has_its_warning() {
         ("raft_writes_paused:yes", "writes_paused", "Shard 2: Writes are paused"),
         ("shard_phase:joining\nshard_awaited:1,3", "shard_joining", "heard from the shards 1,3."),
         ("shard_phase:superseded", "shard_superseded", "Shard 2: Another cluster"),
+        ("shard_dispute1:rival=3,yielded=,kept=4 7", "slots_disputed", "4,7, which that shard"),
+        ("shard_restore_missing1:owner=1,keys=9", "restore_incomplete", "9 keys of the backup"),
         ("shard_unowned_ranges:3-9", "slots_unowned", "No shard owns the slots 3-9"),
         ("shard9:name=3,reachable=no,slots=4", "shard_unreachable", "its 4 slots fail"),
         ("shard9:name=3,reachable=yes,users=0x2", "shards_differ", "1, 2 versus 3"),

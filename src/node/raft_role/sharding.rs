@@ -80,7 +80,7 @@ impl ShardWatch {
         }
         match shared.sharding.get()?.phase() {
             Phase::Joining(_) => Some(NOT_JOINED),
-            Phase::Member => None,
+            Phase::Member | Phase::Disputed(_) => None,
             Phase::Superseded => Some("another cluster has replaced this shard"),
         }
     }

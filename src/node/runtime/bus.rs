@@ -38,7 +38,17 @@ pub struct Bus {
     problems: Mutex<BTreeMap<String, String>>,
     last_call: Mutex<Option<(View, ClusterId)>>,
     wrong_name: OnceLock<String>,
+    restore: Mutex<Option<Restore>>,
     coordinator: OnceLock<Thread>,
+}
+
+/// What became of the file that this node has loaded into a shard.
+#[derive(Clone)]
+pub(crate) struct Restore {
+    /// Equal for all nodes that have loaded the same file.
+    pub file: String,
+    /// The number of its keys that no shard has loaded, by their owner. That may be empty.
+    pub missing: BTreeMap<String, u64>,
 }
 
 /// What the leader of a shard knows about its cluster.
@@ -121,6 +131,15 @@ impl Bus {
 
     pub(crate) fn set_last_call(&self, call: (View, ClusterId)) {
         *lock(&self.last_call) = Some(call);
+    }
+
+    pub(crate) fn restore(&self) -> Option<Restore> {
+        lock(&self.restore).clone()
+    }
+
+    /// Returns the previous value.
+    pub(crate) fn set_restore(&self, restore: Restore) -> Option<Restore> {
+        lock(&self.restore).replace(restore)
     }
 
     /// The value of `--shard`, if this node's cluster is a shard with another name.

@@ -16,7 +16,7 @@ use crate::engine::keyspace::digest_of;
 use crate::engine::settings::SettingId;
 use crate::level::Feature;
 use crate::node::runtime::bus::Leadership;
-use crate::shard::{Details, Phase, Request, Shard};
+use crate::shard::{Details, Dispute, Phase, Request, Shard};
 
 /// How often the leader looks for changed users, functions and settings.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -37,6 +37,8 @@ struct Coordinator<'a> {
     is_new: bool,
     /// The users at the last look, and their digest.
     users: Option<(Arc<Acl>, u64)>,
+    /// The disputes that have been logged.
+    disputes: Vec<Dispute>,
 }
 
 pub(super) fn run(local: &Local) {
@@ -65,7 +67,7 @@ pub(super) fn run(local: &Local) {
 impl<'a> Coordinator<'a> {
     fn new(local: &'a Local) -> Self {
         let (enroller, search, peers) = Default::default();
-        Self { local, enroller, search, peers, is_new: true, users: None }
+        Self { local, enroller, search, peers, is_new: true, users: None, disputes: Vec::new() }
     }
 
     /// Returns how long to wait for the next step if nothing changes.
@@ -98,10 +100,28 @@ impl<'a> Coordinator<'a> {
             return local.own().apply(&Request::Describe(details)).map(|_| INTERVAL);
         }
         self.update_peers(&shard);
+        if shard.must_create_id() && shared.level().has(Feature::ShardIdentity) {
+            let id = digest_of(&(shard.view().own().incarnation, &leadership.nodes));
+            local.own().apply(&Request::Identify { id })?;
+        }
+        self.log_disputes(&shard);
         let pause = self.search.poll(local, &shard, INTERVAL);
         let is_seed = |subject: &str| self.search.is_active() && subject.contains(':');
         shared.bus.retain_problems(|subject| self.peers.contains_key(subject) || is_seed(subject));
         Ok(pause)
+    }
+
+    fn log_disputes(&mut self, shard: &Shard) {
+        let new = shard.disputes().iter().filter(|it| !self.disputes.contains(it));
+        for Dispute { rival, address, yielded, kept, .. } in new {
+            log::error!(
+                "shard '{rival}' at {address} also claims the slots {}, of which this shard has \
+                 stopped serving {}; run 'mayfly status'",
+                yielded.union(kept),
+                yielded.len()
+            );
+        }
+        self.disputes = shard.disputes().to_vec();
     }
 
     fn details(&mut self, leadership: &Leadership) -> Details {

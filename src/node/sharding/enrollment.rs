@@ -56,7 +56,7 @@ impl Enroller {
             name => name.to_owned(),
         };
         let may_claim = !options.initial_slots.is_empty();
-        let asker = Asker { name: &name, may_claim, is_recovered: false };
+        let asker = Asker { name: &name, may_claim, recovered: None };
         let found = match self.survey.run(local, leadership, &asker) {
             Ok(found) => found,
             Err(obstacle) => return Ok(Some(obstacle)),
@@ -100,7 +100,8 @@ impl Enroller {
         let mut view = shard.view().clone();
         let is_recovered = view.has_map();
         let may_claim = is_recovered || !view.own().initial_slots.is_empty();
-        let asker = Asker { name: shard.name(), may_claim, is_recovered };
+        let asker =
+            Asker { name: shard.name(), may_claim, recovered: is_recovered.then(|| shard.view()) };
         let found =
             self.found.take().map_or_else(|| self.survey.run(local, leadership, &asker), Ok);
         let found = match found {

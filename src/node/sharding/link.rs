@@ -69,6 +69,7 @@ pub struct Link {
     failed: Vec<String>,
     /// The last address at which another cluster has answered.
     reused_address: Option<String>,
+    is_cut_off: bool,
 }
 
 struct Connection {
@@ -90,6 +91,7 @@ impl Link {
             connection: None,
             failed,
             reused_address: None,
+            is_cut_off: false,
         }
     }
 
@@ -163,6 +165,11 @@ impl Link {
         self.reused_address.take()
     }
 
+    /// Whether the last network error leaves open that a node runs at the address.
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.is_cut_off
+    }
+
     /// Gives up on a node whose reply makes no sense.
     pub fn fail_unexpected(&mut self) -> LinkError {
         self.fail("unexpected reply to RAFT.SHARD")
@@ -188,7 +195,7 @@ impl Link {
             return Err(LinkError::Refused(format!("NOAUTH {}", self.fail(&text))));
         }
         let is_undecided = UNDECIDED.iter().any(|code| text.starts_with(code));
-        // A reused_address may have taken over the address of one of the shard's nodes.
+        // Another cluster may have taken over the address of one of the shard's nodes.
         let is_stranger = matches!(self.target, Target::Shard(_))
             && (text == Refusal::NotSharded.to_string() || text.starts_with("ERR unknown command"));
         match is_not_run(&text) || is_undecided || is_stranger {
@@ -198,7 +205,9 @@ impl Link {
     }
 
     fn fail_with(&mut self, error: ClientError) -> LinkError {
-        match (Unreachable::from(error), &self.target) {
+        let why = Unreachable::from(error);
+        self.is_cut_off = may_hide_a_node(&why);
+        match (why, &self.target) {
             // Only an address from the operator can have the wrong port.
             (Unreachable::Closed, Target::Own | Target::Shard(_)) => {
                 self.fail("it closed the connection")
@@ -274,7 +283,10 @@ impl Link {
                     self.failed.retain(|it| *it != address);
                     return Ok(Connection { client, address, in_flight: 0 });
                 }
-                Err(error) => reasons.push(self.note_failure(address, &error.to_string())),
+                Err(error) => {
+                    self.is_cut_off = may_hide_a_node(&error);
+                    reasons.push(self.note_failure(address, &error.to_string()));
+                }
             }
         }
         if reasons.is_empty() {
@@ -306,6 +318,11 @@ impl Link {
         // Reads, writes and timeouts work alike on both kinds of socket.
         Ok(Client::over(TcpStream::from(OwnedFd::from(near))))
     }
+}
+
+/// A proxy closes the connection if nothing listens behind it.
+fn may_hide_a_node(why: &Unreachable) -> bool {
+    !why.is_absence() && !matches!(why, Unreachable::Closed | Unreachable::Foreign)
 }
 
 fn is_denied(error: &str) -> bool {

@@ -8,6 +8,7 @@
 //!   is down delays no other. A change is pushed at once by the shard that made it. Otherwise each
 //!   pair compares a digest every second, and an idle cluster appends no entries.
 //! - `seeds` looks for shards that are unknown or unreachable.
+//! - `rivals` confronts shards that serve slots of this one.
 //! - [`migration`] moves slots, while there are jobs.
 //! - [`strays`] puts back undelivered elements whose slot has moved.
 //!
@@ -21,6 +22,7 @@ pub mod link;
 pub mod migration;
 mod peer;
 pub(crate) mod restore;
+mod rivals;
 mod seeds;
 pub mod strays;
 mod survey;
@@ -58,7 +60,7 @@ impl Local {
         }
         let mailbox = net.clone();
         let started = sys::spawn("shard-link", move || {
-            let outcome = seeds::introduce(&self, &address);
+            let outcome = seeds::introduce(&self, &address, true);
             self.shared.bus.is_linking.store(false, Release);
             admin.answer(&mailbox, |reply| match outcome {
                 Ok(true) => reply.ok(),

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 use super::link::{Link, LinkError, Target};
-use super::{Local, survey};
+use super::{Local, rivals, survey};
 use crate::client::Reply;
 use crate::engine::command::view_digest;
 use crate::node::runtime::shard_backlog::Cursor;
 use crate::numbers::ClusterId;
-use crate::shard::{self, Request, Shard};
+use crate::shard::{self, Request, Shard, View};
 use crate::sys;
 
 /// How often the views are compared while neither shard has news.
@@ -111,6 +111,11 @@ impl Worker {
                     // The next probe calls again.
                     let _ = survey::call(&self.local, &address, control.cluster);
                 }
+                if matches!(&outcome, Err(LinkError::Refused(error)) if error.starts_with("ERR"))
+                    && let Ok(Some(other)) = self.link.state()
+                {
+                    rivals::confront(&self.local, other.view());
+                }
                 let pause = self.note(&outcome);
                 probe_at = Instant::now() + pause;
             }
@@ -141,7 +146,7 @@ impl Worker {
             Some((compared, outcome)) if *compared == pair => return outcome.clone(),
             _ => {}
         }
-        let outcome = exchange(&self.local, &mut self.link, *cluster);
+        let outcome = exchange(&self.local, &mut self.link, shard.view().clone(), *cluster);
         let is_final = outcome.as_ref().err().is_none_or(|it| it.to_string().starts_with("ERR"));
         self.compared = is_final.then(|| (pair, outcome.clone()));
         outcome
@@ -212,8 +217,13 @@ impl Worker {
 }
 
 /// Lets the Raft cluster `to` learn this shard's view, and learns its view in return.
-pub(super) fn exchange(local: &Local, link: &mut Link, to: ClusterId) -> Result<(), LinkError> {
-    let view = link.apply(&Request::Learn { view: local.shard()?.view().clone(), to: Some(to) })?;
+pub(super) fn exchange(
+    local: &Local,
+    link: &mut Link,
+    view: View,
+    to: ClusterId,
+) -> Result<(), LinkError> {
+    let view = link.apply(&Request::Learn { view, to: Some(to) })?;
     let (request, before) = (Request::Learn { view, to: None }, local.shard()?);
     let mut after = Some(Shard::clone(&before));
     let expected = shard::apply(&mut after, &request);

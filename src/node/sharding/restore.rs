@@ -1,11 +1,22 @@
 //! Checks that a file of `--load` fits the shard, which will delete the keys of all other slots.
 //!
-//! The check runs before the node admits a member, so no other leader can skip it.
+//! The check runs before the node admits a member, so no other leader can skip it. Whether
+//! the other shards have loaded the keys that this one drops shows only once they have all joined.
+//! An audit asks them then, and keeps the shard's health critical until they have.
 
-use super::{Local, seeds};
+use std::collections::BTreeMap;
+use std::thread::sleep;
+
+use super::Local;
+use super::seeds::{self, Backoff};
+use crate::client::Reply;
+use crate::engine::keyspace::digest_of;
 use crate::engine::rdb::file::{Item, SHARD_SLOTS};
 use crate::engine::slot::key_slot;
-use crate::shard::{SLOT_COUNT, SlotSet};
+use crate::node::runtime::bus::Restore;
+use crate::numbers::ClusterId;
+use crate::shard::{Record, SLOT_COUNT, Shard, SlotSet, View};
+use crate::sys;
 
 /// A run of empty slots that is less likely than this shows that a file has only some slots.
 const GAP_PROBABILITY_MIN: f64 = 1e-9;
@@ -35,13 +46,12 @@ impl Contents {
         }
     }
 
-    /// Fails if the restored cluster would lack keys. Otherwise logs how many this shard drops.
+    /// Fails if the restored cluster would lack keys. Otherwise starts the audit.
     pub fn check(&self, local: &Local) -> Result<(), String> {
         let Some(options) = &local.shared.bus.options else { return Ok(()) };
         let addresses: Vec<_> = options.seeds.iter().map(ToString::to_string).collect();
-        let states = seeds::for_each(local, &addresses, |local, seed| local.link_to(seed).state());
-        let member = states.into_iter().flatten().flatten().find(|it| it.view().has_joined);
-        let map = member.map(|it| it.view().map.clone()).unwrap_or_default();
+        let member = members_at(local, &addresses).into_iter().next();
+        let map = member.as_ref().map(|it| it.view().map.clone()).unwrap_or_default();
         let previous = map.slots_of(&options.name);
         let owned = previous.union(&options.initial_slots.intersection(&map.unclaimed()));
         // If one lost shard returns, the slots that it gave away have newer keys elsewhere.
@@ -50,11 +60,26 @@ impl Contents {
                 || local.settings.get("raft.sharding") == "yes";
             self.check_fit(&owned, is_chosen)?;
         }
+        let returns_to = member.iter().filter(|_| !previous.is_empty());
+        let heirs = returns_to.flat_map(|it| it.view().members()).filter(|it| {
+            it.name != options.name && self.keys_outside(&map.slots_of(&it.name).complement()) > 0
+        });
+        let has_survived = |heir: &&Record| {
+            let addresses: Vec<_> =
+                heir.details.nodes.iter().map(|it| it.address.clone()).collect();
+            !members_at(local, &addresses).is_empty()
+        };
+        let survivors = heirs.filter(has_survived).map(|it| it.incarnation.cluster).collect();
         if let dropped @ 1.. = self.keys_outside(&owned) {
-            log::warn!(
-                "dropping {dropped} keys of the file that are outside this shard's slots \
-                 ({owned}); the other shards must have them, or load the same file"
-            );
+            log::info!("leaving {dropped} keys of the file to the shards that own their slots");
+        }
+        let file = format!("{:032x}", digest_of(&self.keys));
+        let restore = Restore { file: file.clone(), missing: BTreeMap::new() };
+        // A load that is repeated needs no second audit.
+        if local.shared.bus.set_restore(restore).is_none() {
+            let audit = Audit { local: local.clone(), file, keys: self.keys.clone(), survivors };
+            sys::spawn("shard-restore", move || audit.run())
+                .map_err(|error| format!("cannot start a thread: {error}"))?;
         }
         Ok(())
     }
@@ -94,6 +119,75 @@ impl Contents {
         let gap = self.keys.split(|keys| *keys > 0).map(<[u64]>::len).max().unwrap_or(0) as f64;
         (used + 1.0) * (1.0 - gap / f64::from(SLOT_COUNT)).powf(used) < GAP_PROBABILITY_MIN
     }
+}
+
+/// Follows up the keys that this shard drops.
+struct Audit {
+    local: Local,
+    file: String,
+    /// The number of the file's keys in each slot.
+    keys: Vec<u64>,
+    /// The shards that have outlived this one, whose keys are newer than the file's.
+    survivors: Vec<ClusterId>,
+}
+
+impl Audit {
+    fn run(self) {
+        let (mut backoff, bus) = (Backoff::default(), &self.local.shared.bus);
+        // `None` until the shard has joined. Slots that it gives away later take their keys along.
+        let mut dropped: Option<SlotSet> = None;
+        while dropped.as_ref().is_none_or(|slots| !slots.is_empty()) {
+            let sharding = &self.local.shared.sharding;
+            let seen = sharding.changes();
+            let Some(shard) = sharding.get().filter(|it| it.view().has_joined) else {
+                sharding.wait(seen, backoff.next());
+                continue;
+            };
+            let view = shard.view();
+            let dropped = dropped.get_or_insert_with(|| {
+                let foreign = view.map.slots_of(&view.name).complement();
+                foreign.iter().filter(|slot| self.keys[usize::from(*slot)] > 0).collect()
+            });
+            let missing = self.follow_up(view, dropped);
+            let keys: u64 = missing.values().sum();
+            let old = bus.set_restore(Restore { file: self.file.clone(), missing });
+            if keys > 0 && old.is_none_or(|it| it.missing.is_empty()) {
+                log::warn!("no shard has loaded {keys} keys of the file yet; run 'mayfly status'");
+            }
+            sleep(backoff.next());
+        }
+    }
+
+    /// Takes the slots whose owners have the keys out of `dropped`. Counts the others' keys.
+    fn follow_up(&self, view: &View, dropped: &mut SlotSet) -> BTreeMap<String, u64> {
+        for owner in view.others() {
+            let slots = view.map.slots_of(&owner.name);
+            if slots.overlaps(dropped) && self.has_keys(owner) {
+                *dropped = dropped.without(&slots);
+            }
+        }
+        let owners = view.shards.iter().map(|it| (it.name.clone(), view.map.slots_of(&it.name)));
+        let count = |(name, slots): (String, SlotSet)| {
+            (name, slots.intersection(dropped).iter().map(|it| self.keys[usize::from(it)]).sum())
+        };
+        let all = owners.chain([(String::new(), view.map.unclaimed())]);
+        all.map(count).filter(|(_, keys)| *keys > 0).collect()
+    }
+
+    fn has_keys(&self, owner: &Record) -> bool {
+        let line = format!("shard_restore_file:{}", self.file);
+        self.survivors.contains(&owner.incarnation.cluster)
+            || owner.details.nodes.iter().any(|node| {
+                let info = self.local.link_to(&node.address).call(&[b"INFO", b"shards"]);
+                matches!(info, Ok(Reply::Bulk(it)) if String::from_utf8_lossy(&it).contains(&line))
+            })
+    }
+}
+
+/// The states of the shards at these addresses that have joined.
+fn members_at(local: &Local, addresses: &[String]) -> Vec<Shard> {
+    let states = seeds::for_each(local, addresses, |local, seed| local.link_to(seed).state());
+    states.into_iter().flatten().flatten().filter(|it| it.view().has_joined).collect()
 }
 
 #[cfg(test)]

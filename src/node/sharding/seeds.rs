@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::link::{Link, LinkError};
-use super::{Local, peer};
+use super::{Local, peer, rivals};
 use crate::node::bootstrap::discovery::identity;
 use crate::node::runtime::bus::is_marked_as_shard;
 use crate::numbers::ClusterId;
@@ -31,6 +31,10 @@ pub(super) enum Seed {
     Enrolling(ClusterId),
     /// A cluster that cannot say yet what it knows, for example because it has no leader.
     Busy(ClusterId, String),
+    /// The shard of this name, which is asking its own seeds after a forced recovery.
+    Recovering(ClusterId, String),
+    /// No answer, and no proof that nothing runs there.
+    CutOff(String),
     Shard(Box<Shard>),
 }
 
@@ -95,7 +99,7 @@ fn missing_seeds(local: &Local, shard: &Shard) -> Vec<String> {
 }
 
 fn ask_all(local: &Local, addresses: &[String]) {
-    for_each(local, addresses, |local, address| match introduce(local, address) {
+    for_each(local, addresses, |local, address| match introduce(local, address, false) {
         Ok(_) => drop(local.shared.bus.set_problem(address, None)),
         Err(LinkError::Failed(error)) => local.report(address, log::Level::Debug, &error),
         Err(LinkError::Refused(error)) => {
@@ -105,16 +109,16 @@ fn ask_all(local: &Local, addresses: &[String]) {
 }
 
 /// Exchanges views with the shard at an address, unless it is known and reachable. Returns false if
-/// the node there belongs to this shard.
-pub(super) fn introduce(local: &Local, address: &str) -> Result<bool, LinkError> {
+/// the node there belongs to this shard. Only with `may_unite` can it have another cluster id.
+pub(super) fn introduce(local: &Local, address: &str, may_unite: bool) -> Result<bool, LinkError> {
     let shard = local.shard()?;
-    let (view, mut link) = (shard.view(), local.link_to(address));
+    let (view, mut link) = (shard.view().clone(), local.link_to(address));
     let cluster = view.own().incarnation.cluster;
     let other = match ask(&mut link, cluster)? {
         Seed::Own => return Ok(false),
         Seed::Unsharded => return Err(LinkError::Refused(Refusal::NotSharded.to_string())),
-        Seed::Busy(_, error) => return Err(LinkError::Failed(error)),
-        Seed::Enrolling(_) => {
+        Seed::Busy(_, error) | Seed::CutOff(error) => return Err(LinkError::Failed(error)),
+        Seed::Enrolling(_) | Seed::Recovering(..) => {
             return Err(LinkError::Failed(format!("{address}: it has not enrolled")));
         }
         Seed::Shard(other) => other,
@@ -123,6 +127,7 @@ pub(super) fn introduce(local: &Local, address: &str) -> Result<bool, LinkError>
     if theirs.name == view.name {
         return Err(LinkError::Refused(format!("ERR both shards are named '{}'", view.name)));
     }
+    let view = if may_unite { view.without_id() } else { view };
     let known = view.shard(&theirs.name);
     if known.is_some_and(|it| it.incarnation == theirs.incarnation) {
         if shard.is_reachable(&theirs.name) && view.others().next().is_some() {
@@ -132,9 +137,10 @@ pub(super) fn introduce(local: &Local, address: &str) -> Result<bool, LinkError>
         // It may belong to another cluster. If not, its own seeds lead it here.
         return Err(LinkError::Failed(format!("{address}: it has not reached its own seeds")));
     } else {
-        check_same_cluster(local, view, other.view())?;
+        check_same_cluster(local, &view, other.view())
+            .inspect_err(|_| rivals::confront(local, other.view()))?;
     }
-    peer::exchange(local, &mut link, theirs.incarnation.cluster).map(|()| true)
+    peer::exchange(local, &mut link, view, theirs.incarnation.cluster).map(|()| true)
 }
 
 /// Fails if merging the views would mix two clusters, or replace a shard that is still running.
@@ -144,8 +150,7 @@ pub(super) fn check_same_cluster(
     theirs: &View,
 ) -> Result<(), LinkError> {
     if ours.is_foreign(theirs) {
-        let error = format!("ERR that shard '{}' belongs to another cluster", theirs.name);
-        return Err(LinkError::Refused(error));
+        return Err(LinkError::Refused(Refusal::Foreign(theirs.name.clone()).to_string()));
     }
     let own = ours.own().incarnation.cluster;
     ours.displaced(theirs).into_iter().try_for_each(|record| check_gone(local, record, own))
@@ -153,16 +158,18 @@ pub(super) fn check_same_cluster(
 
 /// Changes nothing at the other end.
 pub(super) fn ask(link: &mut Link, own: ClusterId) -> Result<Seed, LinkError> {
-    let cluster = match cluster_at(link)? {
-        Some(cluster) if cluster == own => return Ok(Seed::Own),
-        Some(cluster) => cluster,
-        None => return Err(link.fail("it is not in a cluster yet")),
+    let cluster = match cluster_at(link) {
+        Ok(Some(cluster)) if cluster == own => return Ok(Seed::Own),
+        Ok(Some(cluster)) => cluster,
+        Ok(None) => return Err(link.fail("it is not in a cluster yet")),
+        Err(LinkError::Failed(error)) if link.is_cut_off() => return Ok(Seed::CutOff(error)),
+        Err(error) => return Err(error),
     };
     let is_marked = is_marked_as_shard(cluster);
     Ok(match link.state() {
         Ok(Some(shard)) if !shard.is_discovering() => Seed::Shard(Box::new(shard)),
         Ok(Some(shard)) if shard.view().has_map() => {
-            Seed::Busy(cluster, format!("shard '{}' is being recovered", shard.name()))
+            Seed::Recovering(cluster, shard.name().to_owned())
         }
         Ok(None) if !is_marked => Seed::Unsharded,
         Ok(_) => Seed::Enrolling(cluster),

@@ -6,15 +6,15 @@
 
 use std::time::{Duration, Instant};
 
-use super::Local;
 use super::link::LinkError;
 use super::seeds::{self, Seed};
+use super::{Local, rivals};
 use crate::node::runtime::bus::Leadership;
 use crate::numbers::ClusterId;
-use crate::shard::{Record, Request, Shard};
+use crate::shard::{Record, Request, Shard, View};
 
-/// How long to wait for unreachable seeds if no member answers. One of them may be a member.
-const SILENT_SEED_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long to wait for seeds that are down if no member answers. They may be restarting.
+const ABSENT_SEED_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long to wait for a survivor's call if no member answers. It spans several of its probes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,8 +30,8 @@ pub(super) struct Asker<'a> {
     pub name: &'a str,
     /// It has initial slots or an old map, either of which may be out of date.
     pub may_claim: bool,
-    /// It holds data, so it cannot be restarted with other seeds, and waits for none for long.
-    pub is_recovered: bool,
+    /// Its view, after a forced recovery.
+    pub recovered: Option<&'a View>,
 }
 
 #[derive(Default)]
@@ -57,12 +57,12 @@ impl Survey {
         asker: &Asker<'_>,
     ) -> Result<Findings, String> {
         let elapsed = self.started.get_or_insert_with(Instant::now).elapsed();
-        let (mut found, mut answered) = (Findings::default(), Vec::new());
-        let (mut silent, mut running) = (Vec::new(), Vec::new());
+        let is_recovered = asker.recovered.is_some();
+        let (mut found, mut answered, mut missing) = (Findings::default(), Vec::new(), Vec::new());
         for (address, answer) in ask_all(local, leadership, asker) {
             found.has_seeds |= !matches!(answer, Ok(Seed::Own));
             match answer {
-                Ok(Seed::Unsharded) if !asker.is_recovered => {
+                Ok(Seed::Unsharded) if !is_recovered => {
                     return Err(format!("'mayfly shard enable' at {address}"));
                 }
                 Ok(Seed::Own | Seed::Unsharded) => {}
@@ -74,33 +74,90 @@ impl Survey {
                         found.shards.push((address, shard));
                     }
                 }
-                Ok(Seed::Busy(cluster, error)) => running.push((Some(cluster), error)),
-                Err(LinkError::Refused(error)) if error.starts_with("NOAUTH") => {
-                    running.push((None, error));
+                Ok(Seed::Busy(cluster, error)) => {
+                    missing.push((address, Doubt::Runs(Some(cluster)), error))
                 }
-                Err(error) => silent.push(error.to_string()),
+                Ok(Seed::Recovering(cluster, name)) => {
+                    // Two recovered shards must not wait for each other.
+                    let is_known = asker.recovered.is_some_and(|it| it.shard(&name).is_some());
+                    let doubt = if is_known { Doubt::None } else { Doubt::Runs(Some(cluster)) };
+                    missing.push((address, doubt, format!("shard '{name}' is being recovered")));
+                }
+                Ok(Seed::CutOff(error)) => missing.push((address, Doubt::MayRun, error)),
+                Err(LinkError::Refused(error)) if error.starts_with("NOAUTH") => {
+                    missing.push((address, Doubt::Runs(None), error));
+                }
+                Err(error) => missing.push((address, Doubt::None, error.to_string())),
             }
         }
         found.shards.sort_by_key(|(_, shard)| !shard.view().has_joined);
         if found.member().is_some() {
             return Ok(found);
         }
-        if !answered.is_empty() || asker.is_recovered {
+        if !answered.is_empty() || is_recovered {
             self.first_answer.get_or_insert_with(Instant::now);
         }
-        // A cluster that runs but cannot answer may own slots, however long that lasts.
-        running.retain(|(cluster, _)| cluster.is_none_or(|it| !answered.contains(&it)));
-        let has_waited = self.first_answer.is_some_and(|at| at.elapsed() > SILENT_SEED_TIMEOUT)
-            && (running.is_empty() || asker.is_recovered);
-        let errors: Vec<_> = running.into_iter().map(|(_, error)| error).chain(silent).collect();
-        if !errors.is_empty() && !has_waited {
-            return Err(format!("a node of another shard ({})", errors.join("; ")));
-        }
+        missing.retain(
+            |(_, doubt, _)| !matches!(doubt, Doubt::Runs(Some(it)) if answered.contains(it)),
+        );
+        self.check_missing(local, asker, &found, &missing)?;
         if asker.may_claim && elapsed < CALL_TIMEOUT {
             return Err("any running shard that knows this one".to_owned());
         }
         Ok(found)
     }
+
+    /// Fails while the shard must wait for seeds that have not answered. Each comes with its
+    /// address and its error.
+    fn check_missing(
+        &self,
+        local: &Local,
+        asker: &Asker<'_>,
+        found: &Findings,
+        missing: &[(String, Doubt, String)],
+    ) -> Result<(), String> {
+        let waited = self.first_answer.map_or(Duration::ZERO, |at| at.elapsed());
+        let runs = missing.iter().any(|(_, doubt, _)| matches!(doubt, Doubt::Runs(_)));
+        if !missing.is_empty() && waited <= ABSENT_SEED_TIMEOUT || runs && asker.recovered.is_none()
+        {
+            let errors: Vec<_> = missing.iter().map(|(.., error)| error.as_str()).collect();
+            return Err(format!("a node of another shard ({})", errors.join("; ")));
+        }
+        let timeout = local.settings.get("shard-seed-timeout").parse().unwrap_or(0);
+        if (1..=waited.as_secs()).contains(&timeout) {
+            return Ok(());
+        }
+        // The shards in these views are awaited anyway, or else their successors.
+        let views = found.shards.iter().map(|(_, it)| it.view()).chain(asker.recovered);
+        let known: Vec<_> = views.flat_map(View::members).collect();
+        let peers = local.settings.get("peers");
+        let is_unknown = |(address, doubt, _): &&(String, Doubt, String)| {
+            let is_its_shard = |it: &&Record| {
+                *doubt == Doubt::Runs(Some(it.incarnation.cluster))
+                    || it.details.nodes.iter().any(|node| node.address == *address)
+            };
+            *doubt != Doubt::None
+                && !known.iter().any(is_its_shard)
+                && !peers.split([',', ' ']).any(|peer| peer == address)
+        };
+        missing.iter().find(is_unknown).map_or(Ok(()), |(.., error)| {
+            Err(format!(
+                "a seed that may own slots ({error}); if it is gone for good, send CONFIG SET \
+                 shard-seed-timeout 3 to {}",
+                local.shared.client_address
+            ))
+        })
+    }
+}
+
+/// Whether a seed that has not answered may belong to a shard that owns slots.
+#[derive(PartialEq)]
+enum Doubt {
+    /// No: without a process, for example, there is no data.
+    None,
+    MayRun,
+    /// A node runs there, as a member of this Raft cluster.
+    Runs(Option<ClusterId>),
 }
 
 /// The answers of the seeds, and those of the caller's nodes that still belong to it.
@@ -123,7 +180,9 @@ fn ask_all(
         let answers = ask(details.nodes.into_iter().map(|node| node.address).collect());
         all.extend(answers.filter(|(_, answer)| match answer {
             Ok(Seed::Shard(it)) => it.view().own().incarnation.cluster == incarnation.cluster,
-            Ok(Seed::Busy(cluster, _)) => *cluster == incarnation.cluster,
+            Ok(Seed::Busy(cluster, _) | Seed::Recovering(cluster, _)) => {
+                *cluster == incarnation.cluster
+            }
             _ => false,
         }));
     }
@@ -136,7 +195,7 @@ fn ask_all(
 /// belongs to another cluster and has only inherited an address.
 fn caller(local: &Local, own: ClusterId, asker: &Asker<'_>) -> Option<Record> {
     let (view, lost) = local.shared.bus.last_call()?;
-    let options = local.shared.bus.options.iter().filter(|_| !asker.is_recovered);
+    let options = local.shared.bus.options.iter().filter(|_| asker.recovered.is_none());
     let mut initial = options.flat_map(|it| &it.initial_shards).filter(|it| *it != asker.name);
     let is_gone = |record| seeds::check_gone(local, record, own).is_ok();
     let is_meant = view.shard(asker.name)?.incarnation.cluster == lost
@@ -144,16 +203,21 @@ fn caller(local: &Local, own: ClusterId, asker: &Asker<'_>) -> Option<Record> {
     is_meant.then(|| view.own().clone())
 }
 
-/// Makes this shard known to a new cluster that has taken an address of the cluster `lost`.
+/// Makes this shard known to a new cluster that has taken an address of the cluster `lost`. If
+/// that has already joined, it may serve slots of this one.
 ///
 /// The request names `lost` as its recipient, so every release refuses it and changes nothing.
 pub(super) fn call(local: &Local, address: &str, lost: ClusterId) -> Result<(), LinkError> {
     let (view, mut link) = (local.shard()?.view().clone(), local.link_to(address));
-    if view.has_map()
-        && !view.own().is_removed
-        && let Seed::Enrolling(_) | Seed::Busy(..) = seeds::ask(&mut link, lost)?
-    {
-        link.apply(&Request::Learn { view, to: Some(lost) })?;
+    if !view.has_map() || view.own().is_removed {
+        return Ok(());
+    }
+    match seeds::ask(&mut link, lost)? {
+        Seed::Enrolling(_) | Seed::Busy(..) | Seed::Recovering(..) => {
+            link.apply(&Request::Learn { view, to: Some(lost) })?;
+        }
+        Seed::Shard(other) => rivals::confront(local, other.view()),
+        Seed::Own | Seed::Unsharded | Seed::CutOff(_) => {}
     }
     Ok(())
 }

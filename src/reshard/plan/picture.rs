@@ -140,6 +140,10 @@ impl Picture {
         let name = || state.name().to_owned();
         match state.phase() {
             Phase::Member => {}
+            Phase::Disputed(all) => {
+                let slots = all.iter().flat_map(|it| it.kept.ranges().chain(it.yielded.ranges()));
+                return Err(Obstacle::Contested(name(), slots.collect()));
+            }
             Phase::Superseded => return Err(Obstacle::Duplicate(name())),
             Phase::Joining(_) => {
                 let awaited = state.awaited().first().map(|other| format!("shard '{other}'"));

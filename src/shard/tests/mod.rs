@@ -2,6 +2,8 @@
 
 mod bounds;
 mod discovery;
+mod dispute;
+mod identity;
 mod membership;
 mod migration;
 

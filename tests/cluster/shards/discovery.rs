@@ -2,12 +2,24 @@
 
 use support::client::Value;
 use support::cluster::{Node, start_node};
-use support::process::{free_ports, is_free};
+use support::process::{binary, free_ports, is_free, run_tool};
 use support::shards::{Shards, slot_of};
 use support::wait::{self, LONG};
 
 fn wait_for_log(node: &Node, text: &str) {
     wait::until_true(text, LONG, || node.log().contains(text));
+}
+
+fn cluster_id(node: &Node) -> String {
+    wait::until("a cluster id", LONG, || node.info("shard_cluster_id").filter(|it| !it.is_empty()))
+}
+
+pub(super) fn wait_for_critical(node: &Node, text: &str) {
+    wait::until_true(text, LONG, || {
+        let (_, status) = run_tool(&binary(), &format!("status 127.0.0.1:{}", node.port));
+        let words = status.split_whitespace().collect::<Vec<_>>().join(" ");
+        words.contains("CRITICAL") && words.contains(text)
+    });
 }
 
 /// Starts a shard of one node.
@@ -35,6 +47,7 @@ fn lose_initial_shards(added_nodes: u16) -> (Shards, String) {
         source.call(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {id}"));
         target.call(&get) == Value::bulk("v")
     });
+    assert_eq!(cluster_id(&shards.shards[0].nodes[0]), cluster_id(&shards.shards[added].nodes[0]));
     (0..2).for_each(|shard| shards.kill_shard(shard));
     (shards, get)
 }
@@ -70,6 +83,50 @@ fn restarted_shards_wait_for_a_seed_that_has_lost_its_majority() {
     }
     assert!(first.client().call(&get).text().starts_with("MOVED"));
     assert_eq!(survivor.client().call(&get), Value::bulk("v"));
+}
+
+#[test]
+fn restarted_shards_wait_for_a_seed_that_is_cut_off() {
+    let (shards, get) = lose_initial_shards(1);
+    let (port, survivor) = (free_ports(2), &shards.shards[2].nodes[0]);
+    survivor.pause();
+    let seeds = [port, port + 1, survivor.port];
+    let nodes = [start(port, "1", "1,2", &seeds), start(port + 1, "2", "1,2", &seeds)];
+    nodes.iter().for_each(|node| wait_for_log(node, "a seed that may own slots"));
+    assert_eq!(nodes[0].client().call("CONFIG SET shard-seed-timeout 3"), Value::ok());
+    wait_for_log(&nodes[0], "enrolled as shard");
+    survivor.resume();
+    nodes[0].wait_ready();
+    wait::until_true("MOVED", LONG, || nodes[0].client().call(&get).text().starts_with("MOVED"));
+    assert_eq!(cluster_id(&nodes[0]), cluster_id(survivor));
+}
+
+#[test]
+fn a_second_owner_stops_serving_when_the_survivor_returns() {
+    let (mut shards, get) = lose_initial_shards(1);
+    let survivors = shards.shards.pop().unwrap();
+    let survivor = &survivors.nodes[0];
+    survivor.pause();
+    (0..2).for_each(|shard| shards.restart_shard(shard));
+    shards.wait_until_ready();
+    let (rival, key) = (&shards.shards[0].nodes[0], shards.key_in(0));
+    assert_eq!(rival.client().call(&format!("SET {key} other")), Value::ok());
+    survivor.resume();
+    wait_for_critical(rival, "which this shard has stopped serving");
+    wait_for_critical(survivor, "which that shard has stopped serving");
+    assert_ne!(cluster_id(rival), cluster_id(survivor));
+    assert!(rival.client().call(&get).text().starts_with("CLUSTERDOWN"));
+    assert_eq!(rival.client().call("SET b 1"), Value::ok());
+    assert_eq!(rival.client().call("DBSIZE"), Value::Integer(2));
+    assert_eq!(survivor.client().call(&get), Value::bulk("v"));
+
+    (0..2).for_each(|shard| shards.kill_shard(shard));
+    let again =
+        |shard| start(shards.ports(shard)[0], &Shards::name(shard), "1,2", &[survivor.port]);
+    let nodes = [0, 1].map(again);
+    nodes[0].wait_ready();
+    assert_eq!(survivor.info("shard_dispute1"), None);
+    wait::until_true("MOVED", LONG, || nodes[0].client().call(&get).text().starts_with("MOVED"));
 }
 
 #[test]

@@ -118,7 +118,7 @@ fn running_clusters_are_added_by_address_and_removed() {
     // The shard through which the tool reaches the cluster is the one that leaves.
     check(&a, "remove typo --yes", 1, &["there is no shard 'typo' (shards: a, b, c)"]);
     check(&a, "remove a --dry-run", 0, &["move 5462 slots", "remove shard 'a'"]);
-    check(&a, "remove a --yes", 0, &["Removed shard 'a'", "SHUTDOWN NOW"]);
+    check(&a, "remove a --yes", 0, &["Removed shard 'a'", "--initial-shards b,c", "SHUTDOWN NOW"]);
     for shard in [&a, &b, &c] {
         assert!(state(&mut shard.client(0)).unwrap().view().shard("a").unwrap().is_removed);
     }

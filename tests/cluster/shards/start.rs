@@ -11,6 +11,9 @@ use support::process::{Process, binary, free_ports, run_tool, unique_name};
 use support::shards::{Shards, ports, slot_of};
 use support::wait::{self, LONG};
 
+/// The keys `a` and `b`, which are in different halves of the slots.
+const BACKUP: &[u8] = b"REDIS0010\x00\x01a\x011\x00\x01b\x012\xff\0\0\0\0\0\0\0\0";
+
 fn moved(key: &str, port: u16) -> Value {
     Value::Error(format!("MOVED {} 127.0.0.1:{port}", slot_of(key)))
 }
@@ -126,14 +129,33 @@ fn a_running_cluster_copies_the_users_when_it_is_enrolled() {
 #[test]
 fn each_shard_keeps_its_part_of_one_backup() {
     let file = format!("{}/{}.rdb", env!("CARGO_TARGET_TMPDIR"), unique_name("shards"));
-    let backup = b"REDIS0010\x00\x01a\x011\x00\x01b\x012\xff\0\0\0\0\0\0\0\0";
-    std::fs::write(&file, backup).unwrap();
+    std::fs::write(&file, BACKUP).unwrap();
     let shards = Shards::start_with(2, 2, &format!("--load {file}"));
     for (shard, key, value) in [(0, "b", "2"), (1, "a", "1")] {
         let mut client = shards.shards[shard].client(1);
         assert_eq!(client.call("KEYS *"), Value::Array(vec![Value::bulk(key)]));
         assert_eq!(client.call(&format!("GET {key}")), Value::bulk(value));
     }
+    std::fs::remove_file(file).unwrap();
+}
+
+#[test]
+fn a_restore_is_critical_until_some_shard_has_loaded_each_key() {
+    let file = format!("{}/{}.rdb", env!("CARGO_TARGET_TMPDIR"), unique_name("shards"));
+    std::fs::write(&file, BACKUP).unwrap();
+    let mut shards = Shards::plan(2, 1, "");
+    shards.start_next();
+    shards.options = format!("--load {file}");
+    shards.start_next();
+    shards.wait_until_ready();
+    let text = "1 keys of the backup are missing: shard 1 owns their slots";
+    super::discovery::wait_for_critical(&shards.shards[0].nodes[0], text);
+
+    shards.restart_shard(0);
+    shards.wait_until_ready();
+    assert_eq!(shards.client().call("GET b"), Value::bulk("2"));
+    let is_complete = |it: &Cluster| it.nodes[0].info("shard_restore_missing1").is_none();
+    wait::until_true("a complete restore", LONG, || shards.shards.iter().all(is_complete));
     std::fs::remove_file(file).unwrap();
 }
 

@@ -89,6 +89,8 @@ initial-shards {{ include "mayfly.shards" . | replace " " "," }}
 {{- end }}
 {{- with $seeds }}
 shard-seeds {{ join "," . }}
+{{- /* Some networks drop what is sent to an empty Service. initial-shards lists every owner. */}}
+shard-seed-timeout 3
 {{- end }}
 {{- if and (or (.Values.restore).file (.Values.backup).volume) (or (.Values.restore).slots (contains "{shard}" ((.Values.restore).file | default ""))) }}
 {{- if ne (len (.Values.restore.slots | default list)) (int .Values.shards) }}

@@ -28,7 +28,9 @@ fn apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     if let Request::Learn { view, to: Some(to) } = &request {
         context.sharding.note_call(view, *to);
     }
-    context.change_shard(|state| shard::apply(state, &request))?;
+    let has_ids = context.level.has(Feature::ShardIdentity);
+    let apply = if has_ids { shard::apply } else { shard::apply_at_level_4 };
+    context.change_shard(|state| apply(state, &request))?;
     let shard = context.sharding.shard().ok_or(Refusal::NotSharded)?;
     if !context.reply.is_discarded() {
         context.reply.bulk(&shard::encode(shard.view()));

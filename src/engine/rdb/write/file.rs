@@ -54,7 +54,8 @@ impl FileWriter {
     /// Starts a file with the function libraries and, if requested, the keys. It uses the oldest
     /// RDB version that can represent them. Precondition: `engine` is between two log entries.
     pub fn begin(engine: &mut Engine, form: FieldDeadlines, with_keys: bool) -> Self {
-        let slots = engine.sharding.shard().map(|_| engine.sharding.slots().owned());
+        let slots =
+            engine.sharding.shard().map(|it| engine.sharding.slots().owned().union(&it.yielded()));
         let Replicated { keyspace, scripts, .. } = &mut **engine;
         let expires = with_keys && keyspace.has_field_deadlines();
         let magic = match form {

@@ -91,6 +91,8 @@ conditions! {
     SHARD_UNREACHABLE "shard_unreachable" Critical None;
     SHARD_JOINING "shard_joining" Critical None;
     SHARD_SUPERSEDED "shard_superseded" Critical None;
+    SLOTS_DISPUTED "slots_disputed" Critical None;
+    RESTORE_INCOMPLETE "restore_incomplete" Critical None;
     MIGRATION_STUCK "migration_stuck" Critical None;
     MIGRATION_FAILED "migration_failed" Warning None;
     SHARDS_DIFFER "shards_differ" Warning None;

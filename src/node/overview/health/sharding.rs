@@ -30,6 +30,8 @@ pub(super) fn warnings(overview: &Overview) -> Vec<Warning> {
             "They still hold the old data. Back it up if you need it, then stop all of them.",
         )),
         "member" => {
+            all.extend(view.numbered("shard_dispute").map(disputed));
+            all.extend(overview.members.iter().flat_map(unrestored));
             all.extend(unowned(view));
             all.extend(view.numbered("shard").filter_map(|line| unreachable(line, view)));
             all.extend(["users", "functions", "settings"].iter().filter_map(|it| differ(it, view)));
@@ -61,6 +63,37 @@ fn joining(view: &Info) -> Warning {
         format!("The shard serves no keys until it has heard from {awaited}."),
         format!("Start the missing shards, and check shard-seeds and initial-shards.{errors}"),
     )
+}
+
+fn disputed(line: &str) -> Warning {
+    let [rival, address] = ["rival", "address"].map(|name| part(line, name));
+    let sides = [("yielded", "this"), ("kept", "that")].into_iter().filter_map(|(name, side)| {
+        let slots = part(line, name).replace(' ', ",");
+        (!slots.is_empty()).then(|| format!("{slots}, which {side} shard has stopped serving"))
+    });
+    let slots = sides.collect::<Vec<_>>().join(", and ");
+    Condition::SLOTS_DISPUTED.warning(
+        format!("Shard {rival} at {address} also claims the slots {slots}."),
+        "The cluster has split, and both parts may have accepted writes. Back up the part that has \
+         stopped serving, stop all its shards, and start them with shard-seeds in the other part.",
+    )
+}
+
+fn unrestored(member: &Member) -> impl Iterator<Item = Warning> {
+    member.info().into_iter().flat_map(|it| it.numbered("shard_restore_missing")).map(|line| {
+        let why = match part(line, "owner") {
+            "" => "no shard owns their slots".to_owned(),
+            owner => format!("shard {owner} owns their slots, and has not loaded them"),
+        };
+        Condition::RESTORE_INCOMPLETE.warning(
+            format!("{} keys of the backup are missing: {why}.", part(line, "keys")),
+            format!(
+                "Restore their owner from the same file, or restore all shards with the slots of \
+                 their backups. To accept the loss, replace or restart {}.",
+                member.name()
+            ),
+        )
+    })
 }
 
 fn unowned(view: &Info) -> Option<Warning> {
