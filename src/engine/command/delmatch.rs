@@ -105,7 +105,7 @@ fn step(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     if context.swaps.get(&context.database).is_some_and(|index| *index >= start) {
         return Err(if context.sharding.shard().is_some() { SLOTS_MOVED } else { SWAPPED });
     }
-    if !context.sharding.slots().held.is_empty() {
+    if context.may_miss_moving_keys() {
         return Err(SLOTS_MOVED);
     }
     let (keys, next) = select(context, &filter, start, cursor)?;
@@ -138,7 +138,7 @@ fn select(
         previous = hash >> 1;
         work += 1 + steps_of_bytes(entry.key.len()) / 4;
         let is_selected = entry.version() < start
-            && !context.keyspace.is_hidden(entry.key)
+            && !context.is_foreign_key(entry.key)
             && filter.type_name.is_none_or(|name| name == entry.value.type_name())
             && filter.matches(entry.key, &mut work)?;
         if is_selected {

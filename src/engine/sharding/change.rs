@@ -9,6 +9,7 @@ use crate::engine::command::{Context, stat_slot};
 use crate::engine::error::CommandError;
 use crate::engine::keyspace::{SessionId, Watching};
 use crate::engine::slot::key_slot;
+use crate::level::Feature;
 use crate::shard::{Shard, SlotSet};
 
 impl Context<'_> {
@@ -41,7 +42,9 @@ impl Context<'_> {
     fn follow_slots(&mut self, old_slots: &Slots, is_enrollment: bool) {
         self.keyspace.hide_slots(&self.sharding.slots.hidden);
         let (old, new) = (old_slots.owned(), self.sharding.slots.owned());
-        if old != new {
+        let has_sealed =
+            !self.sharding.slots.held.without(&old_slots.held).without(&new).is_empty();
+        if old != new || has_sealed && self.level.has(Feature::MovingDeletes) {
             // A running DELMATCH may miss the keys that have moved.
             self.swaps.insert(0, self.keyspace.entry_index());
         }

@@ -15,6 +15,7 @@ use crate::engine::error::CommandError;
 use crate::engine::reply::Reply;
 use crate::engine::sharding::{CROSS_SLOT, Route, redirection, route};
 use crate::engine::slot::key_slot;
+use crate::level::Feature;
 use crate::limits::SLOT_HOLD_MS_MAX;
 use crate::net::ring::{Connection, Ring};
 use crate::node::session::{Transaction, is_never_queued};
@@ -74,6 +75,7 @@ impl Sharding {
         };
         let slot = match route {
             Route::Slot(slot) if self.held.contains(slot) => Some(slot),
+            _ if env.shared.level().has(Feature::MovingDeletes) => return false,
             // These would miss the keys that are changing owners.
             _ if matches!(spec(id).name, "flushall" | "flushdb" | "delmatch") => None,
             _ => return false,

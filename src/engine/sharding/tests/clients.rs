@@ -110,6 +110,19 @@ fn delmatch_fails_rather_than_miss_keys_that_move() {
     shards.freeze();
     expect(&mut shards.a, &[("RAFT.DELMATCH * 0 0", "-TRYAGAIN slots are moving")]);
     shards.hand_over();
+    tick(&mut shards.a, 249);
+    expect(&mut shards.a, &[("RAFT.DELMATCH * 0 0", "-TRYAGAIN")]);
     tick(&mut shards.a, 1);
     expect(&mut shards.a, &[(&next_step, "-TRYAGAIN"), ("RAFT.DELMATCH * 0 0", "*3|")]);
+}
+
+#[test]
+fn delmatch_fails_if_a_copy_is_sealed_behind_its_cursor() {
+    let mut shards = Shards::new();
+    shards.start(SLOT_OF_B);
+    let next_step = format!("RAFT.DELMATCH * {} 0", shards.b.keyspace.entry_index());
+    expect(&mut shards.b, &[(&next_step, "*3|")]);
+    shards.freeze();
+    shards.seal();
+    expect(&mut shards.b, &[(&next_step, "-TRYAGAIN")]);
 }

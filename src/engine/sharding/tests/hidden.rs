@@ -105,8 +105,22 @@ fn a_flush_ends_the_migrations_that_it_can() {
 }
 
 #[test]
-fn a_flush_keeps_a_sealed_copy() {
+fn deletes_include_a_sealed_copy() {
+    for delete in [("FLUSHALL", "+OK|"), ("RAFT.DELMATCH * 0 0", "*3|")] {
+        let mut shards = with_incoming_copy();
+        shards.freeze();
+        shards.hand_over();
+        tick(&mut shards.b, 1);
+        expect(&mut shards.b, &[delete]);
+        shards.gossip();
+        expect(&mut shards.b, &[("GET b", "$-1|"), ("DBSIZE", ":0|")]);
+    }
+}
+
+#[test]
+fn a_flush_keeps_a_sealed_copy_at_level_4() {
     let mut shards = with_incoming_copy();
+    shards.b.set_level(crate::level::Level::FOURTH_RELEASE);
     shards.freeze();
     shards.hand_over();
     assert!(exec(&mut shards.b, &["FLUSHALL"]).contains("-TRYAGAIN slots are moving"));
