@@ -252,6 +252,11 @@ impl BlockedClients {
         self.by_lock.get(place)?.first().copied()
     }
 
+    /// The locks for which clients wait, in the same order on all nodes.
+    pub(super) fn awaited_locks(&self) -> impl Iterator<Item = &Place> {
+        self.by_lock.keys()
+    }
+
     /// Whether any XREADGROUP is blocked. Such a client must be unblocked when its key is deleted.
     pub fn has_group_readers(&self) -> bool {
         self.group_readers > 0

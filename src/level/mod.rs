@@ -41,7 +41,7 @@
 //! | | | | the times of creation and backups, restored fencing tokens |
 //! | | | | ACL rules for unsupported commands |
 //! | | | | a recovered shard asks its seeds, ids of sharded clusters, disputed slots |
-//! | | | | deletes in moving slots |
+//! | | | | deletes and expiry in moving slots |
 //! | | | | the account of chunked collections and of all other state, the memory backstop |
 //!
 //! # What needs a level
@@ -214,6 +214,8 @@ pub enum Feature {
     ShardIdentity,
     /// FLUSHALL and DELMATCH include a sealed copy, and DELMATCH fails just after a handover.
     MovingDeletes,
+    /// No key expires during a handover, and a lease ends on time although expiry is delayed.
+    MovingExpiry,
 }
 
 /// The announcement channel for the cluster level.
@@ -340,7 +342,7 @@ impl Feature {
             Self::LearnedAddresses => Level(4),
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
             Self::ScriptResults | Self::SecretHashSeed | Self::Backups => Level(5),
-            Self::ShardIdentity | Self::MovingDeletes => Level(5),
+            Self::ShardIdentity | Self::MovingDeletes | Self::MovingExpiry => Level(5),
             Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
         }

@@ -49,7 +49,10 @@ impl Keyspace {
         }
         let key = self.earliest().map_or(fields::NEVER, |(deadline_ms, ..)| deadline_ms);
         match key.min(self.fields_due_ms) {
-            next if next > self.expiry_limit_ms() && next <= self.clock_ms => self.next_hidden(),
+            next if next > self.expiry_limit_ms() && next <= self.clock_ms => {
+                let pause_end = self.expiry_pause_end_ms().filter(|it| *it != fields::NEVER);
+                self.next_hidden().into_iter().chain(pause_end).min()
+            }
             next => Some(next).filter(|next| *next != fields::NEVER),
         }
     }

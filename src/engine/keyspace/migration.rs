@@ -5,8 +5,12 @@ use super::fields::NEVER;
 use super::{KeyCounts, Keyspace};
 use crate::engine::slot::{SlotBits, key_slot};
 use crate::engine::value::Value;
+use crate::level::Feature;
 use crate::numbers::Millis;
-use crate::shard::{Shard, SlotSet};
+use crate::shard::{Shard, SlotSet, Stage};
+
+/// For how long a sealed copy pauses expiry. A source that has failed must not stop it for good.
+const SEALED_PAUSE_MS: Millis = 2000;
 
 /// A copy of another shard's slots, which is not this shard's data yet.
 pub(super) struct Incoming {
@@ -31,14 +35,22 @@ impl Keyspace {
     /// A time up to which every key or field that expires is already dead.
     pub(in crate::engine) fn expired_until_ms(&self) -> Millis {
         let first = self.databases[0].table.first_deadline().unwrap_or(NEVER);
-        (first.min(self.fields_due_ms) - 1).max(self.clock_ms)
+        let until_ms = first.min(self.fields_due_ms) - 1;
+        if self.expiry_pause_end_ms().is_some() { until_ms } else { until_ms.max(self.clock_ms) }
     }
 }
 
 /// The target's side.
 impl Keyspace {
-    /// Follows the shard's incoming job. Nothing can change a sealed copy, so its keys may expire.
+    /// Follows the shard's jobs. No unit can extend a deadline in a sealed copy.
     pub(in crate::engine) fn protect_incoming(&mut self, shard: Option<&Shard>) {
+        let until_ms = |shard: &Shard| match shard.sending() {
+            Some(job) if job.stage == Stage::Frozen => Some(NEVER),
+            _ => {
+                Some(shard.status(shard.view().sealed?)?.updated_ms.saturating_add(SEALED_PAUSE_MS))
+            }
+        };
+        self.handover_until_ms = shard.and_then(until_ms).unwrap_or(0);
         self.incoming = shard.and_then(|shard| {
             let job = shard.incoming()?;
             let status = shard.status(job.id).filter(|_| shard.view().sealed.is_none());
@@ -83,7 +95,25 @@ impl Keyspace {
     /// The latest deadline that may be acted on. Keys expire in order, so it applies to all slots.
     #[inline]
     pub(super) fn expiry_limit_ms(&self) -> Millis {
+        if self.expiry_pause_end_ms().is_some() {
+            return 0;
+        }
         self.incoming.as_ref().map_or(NEVER, |incoming| incoming.expires_until_ms)
+    }
+
+    /// Both sides of a handover pause expiry, so that only the one that serves the slots afterwards
+    /// removes and reports their keys.
+    #[inline]
+    pub(super) fn expiry_pause_end_ms(&self) -> Option<Millis> {
+        (self.clock_ms < self.handover_until_ms && self.level().has(Feature::MovingExpiry))
+            .then_some(self.handover_until_ms)
+    }
+
+    /// Whether a migration keeps keys that have expired.
+    #[inline]
+    pub(in crate::engine) fn has_overdue_keys(&self) -> bool {
+        self.expiry_limit_ms() < self.clock_ms
+            && self.databases[0].table.first_deadline().is_some_and(|it| it <= self.clock_ms)
     }
 
     /// How much data can be added without rejecting writes or evicting keys.

@@ -116,6 +116,8 @@ pub struct Keyspace {
     /// An import is active, and its source decides when keys expire.
     imports: bool,
     incoming: Option<Box<migration::Incoming>>,
+    /// Until when a handover pauses expiry, or 0.
+    handover_until_ms: Millis,
     /// The buffers that hold the current commands' arguments, if long values may share them.
     sources: Vec<SharedBytes>,
     /// While set, collects every key that is looked up.
@@ -185,6 +187,7 @@ impl Keyspace {
             keeps_expired: false,
             imports: false,
             incoming: None,
+            handover_until_ms: 0,
             sources: Vec::new(),
             #[cfg(test)]
             looked_up: None.into(),

@@ -8,6 +8,7 @@ use crate::engine::keyspace::Place;
 use crate::engine::random::Random;
 use crate::engine::reply::{Reply, ReplyBound};
 use crate::engine::sharding::Route;
+use crate::level::Feature;
 use crate::limits::BLOCKED_REPLY_UNCHECKED_BYTES;
 use crate::numbers::Millis;
 
@@ -15,6 +16,9 @@ impl Engine {
     /// Expires keys and times out blocked clients, earliest first, up to about `limit` of each.
     pub fn expire_due(&mut self, limit: usize) {
         self.replicated.keyspace.expire_due(limit);
+        if self.replicated.keyspace.has_overdue_keys() {
+            self.end_awaited_leases();
+        }
         if self.replicated.keyspace.has_news() {
             propagate(&mut self.replicated.keyspace, &mut self.subscribers, &mut self.tracking);
         }
@@ -36,6 +40,20 @@ impl Engine {
         if self.replicated.keyspace.has_ready() {
             self.unblock_ready(now_ms, &mut random);
         }
+    }
+
+    /// Removes the expired locks for which clients wait, while a migration delays all other expiry.
+    #[cold]
+    fn end_awaited_leases(&mut self) {
+        if !self.level().has(Feature::MovingExpiry) {
+            return;
+        }
+        let has_ended = |(database, key): &&Place| {
+            self.keyspace.peek(*database, key).is_none() && self.sharding.serves_key(*database, key)
+        };
+        let ended: Vec<_> = self.waiting.awaited_locks().filter(has_ended).cloned().collect();
+        ended.iter().for_each(|(database, key)| self.keyspace.drop_due(*database, key));
+        self.keyspace.settle();
     }
 
     /// Propagates changes that no command has made, and retries the clients that they concern.

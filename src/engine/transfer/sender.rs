@@ -195,8 +195,8 @@ impl Sender {
         let Some(effects) = keyspace.migration_effects() else { return Ok(()) };
         let effects = effects.take_operations();
         self.write_effects(&effects);
-        self.caught_up_ms = keyspace.clock_ms();
         let until_ms = keyspace.expired_until_ms().min(i64::MAX as u64);
+        self.caught_up_ms = keyspace.clock_ms().min(until_ms);
         if self.has_open_piece() || until_ms >= self.marked_ms.saturating_add(MARK_INTERVAL_MS) {
             self.mark(until_ms);
         }

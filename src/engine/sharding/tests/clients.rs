@@ -33,6 +33,9 @@ fn no_lock_is_granted_in_a_frozen_slot() {
     shards.start(SLOT_OF_B);
     shards.freeze();
     tick(&mut shards.a, 10);
+    assert!(served(&mut shards.a).is_empty());
+    shards.hand_over();
+    tick(&mut shards.a, 0);
     assert_eq!(served(&mut shards.a), [format!("1={B_HAS_MOVED}")]);
     assert!(shards.a.locks().grants().is_empty() && shards.a.keyspace.is_empty(0));
 }

@@ -305,6 +305,35 @@ fn a_deadline_that_is_extended_in_flight_does_not_take_effect_at_the_target() {
 }
 
 #[test]
+fn a_key_that_expires_during_the_handover_is_reported_by_its_new_owner() {
+    let mut transfer = Transfer::after(&["SET b v PX 100"]);
+    transfer.seal();
+    let mut shards = transfer.shards;
+    say(&mut shards.b, "RAFT.SETTING SET notify-keyspace-events Ex");
+    for engine in [&mut shards.a, &mut shards.b] {
+        tick(engine, 200);
+        assert_eq!(engine.keyspace.len(0), 1);
+    }
+    (0..2).for_each(|_| shards.gossip());
+    shards.b.keyspace.expire_due(1);
+    assert_eq!(shards.b.keyspace.take_events().len(), 1);
+}
+
+#[test]
+fn a_silent_source_delays_no_lock_and_other_expiry_only_briefly() {
+    let mut transfer = Transfer::after(&[]);
+    transfer.seal();
+    let target = &mut transfer.shards.b;
+    expect(target, &[("SET d v PX 50", "+OK"), ("LOCK a ann 100", ":")]);
+    assert_eq!(say_in(target, (1, 0), "LOCK a bob 9000 WAIT 9000"), "blocked");
+    tick(target, 100);
+    assert!(served(target)[0].starts_with("1=:"));
+    assert_eq!(target.keyspace.next_deadline(), Some(target.keyspace.clock_ms() + 1900));
+    tick(target, 1900);
+    assert_eq!(target.keyspace.len(0), 1);
+}
+
+#[test]
 fn a_lease_is_not_shortened_by_a_clock_that_is_ahead() {
     let mut transfer = Transfer::after(&["LOCK b ann 1000", "LOCK c ann 1000"]);
     let token = say(&mut transfer.shards.a, "LOCK b ann 1000");
