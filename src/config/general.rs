@@ -507,6 +507,22 @@ pub(super) static GENERAL: &[D] = &[
     ),
     D::at_run_time(
         Consensus,
+        "leader-priority",
+        "0",
+        number(0, INT_MAX),
+        "Prefer this node as the leader: a leader hands over to a healthy voter with a higher \
+         value",
+    ),
+    D::at_run_time(
+        Consensus,
+        "raft.slow-leader-handover",
+        "yes",
+        Kind::YesNo,
+        "Hand over the leadership if this node is starved of CPU or has slow links, and another \
+         voter is clearly faster",
+    ),
+    D::at_run_time(
+        Consensus,
         "raft.log-max-cache-size",
         "256mb",
         bytes(MB),

@@ -101,6 +101,8 @@ pub struct Tunables {
     pub request_timeout: Duration,
     pub quorum_reads: bool,
     pub read_leases: bool,
+    pub(crate) leader_priority: u64,
+    pub(crate) hands_over_if_slow: bool,
     pub log_max_cache_size: usize,
     /// `None`: no limit.
     pub log_max_entries: Option<u64>,
@@ -404,6 +406,8 @@ impl Settings {
             request_timeout: self.milliseconds("raft.request-timeout"),
             quorum_reads: self.boolean("raft.quorum-reads"),
             read_leases: self.boolean("raft.read-leases"),
+            leader_priority: self.size("leader-priority") as u64,
+            hands_over_if_slow: self.boolean("raft.slow-leader-handover"),
             log_max_cache_size: self.size("raft.log-max-cache-size"),
             log_max_entries: NonZeroU64::new(self.size("raft.log-max-entries") as u64)
                 .map(u64::from),

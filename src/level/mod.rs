@@ -36,7 +36,7 @@
 //! | | | | the ACL users of blocked clients |
 //! | | | | sharding |
 //! | 5 | 0.5.0 | | microseconds in TIME, short SCAN cursors, SORT of sets in scripts |
-//! | | | | a secret hash seed |
+//! | | | vitals in pings | a secret hash seed |
 //! | | | | RDB 15 payloads |
 //! | | | | the times of creation and backups, restored fencing tokens |
 //! | | | | ACL rules for unsupported commands |

@@ -209,7 +209,7 @@ pub struct Ping {
     /// The members that the sender has recently heard from directly.
     pub reaches: Vec<u64>,
     /// Zero padding that makes the frame larger than any packet, to detect paths that drop only
-    /// large packets.
+    /// large packets. On an open link, it holds the sender's vitals or pads a bandwidth probe.
     pub filling: Vec<u8>,
 }
 

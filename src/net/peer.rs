@@ -57,6 +57,7 @@ mod relay;
 mod report;
 mod resolve;
 mod split;
+mod vitals;
 mod warnings;
 
 use std::sync::Arc;
@@ -595,6 +596,7 @@ impl Links {
         purpose: Purpose,
         frame: AlignedVec,
     ) -> Result<(), LinkError> {
+        self.peers[position].received_bytes += frame.len() as u64;
         let frame = match frame::decode_with(frame, &|id| self.store.find(id)) {
             Err(FrameError::Lacking(ids)) => {
                 self.report_missing(ring, position, ids);
@@ -602,8 +604,7 @@ impl Links {
             }
             frame => frame?,
         };
-        let peer = &self.peers[position];
-        let link = peer.link(purpose);
+        let (peer, link) = (&self.peers[position], self.peers[position].link(purpose));
         match (frame, purpose) {
             (Frame::Refused(refusal), _) if link.is_greeted() => {
                 self.on_refused(ring, position, purpose, refusal);

@@ -16,6 +16,7 @@ use super::Raft;
 use super::progress::Progress;
 use super::quorum::is_quorum;
 use super::role::Role;
+use super::slow::Slowness;
 use super::types::{Configuration, EntryBody, MemberId, Millis};
 
 /// A member that has announced its shutdown.
@@ -46,10 +47,9 @@ impl Raft {
     /// `since_ms` form a quorum without `id` and without any other member that is shutting down.
     /// Precondition: this member is the leader.
     ///
-    /// Learners do not count: they may still be far behind.
+    /// Voters that are far behind do not count, and neither do learners.
     pub fn is_dispensable(&self, id: MemberId, since_ms: Millis) -> bool {
-        let stays =
-            |other| other != id && !self.is_ending(other) && self.answers_since(other, since_ms);
+        let stays = |other| other != id && self.is_dependable(other, since_ms);
         !self.configuration().is_voter(id) || is_quorum(self.configuration(), stays)
     }
 
@@ -72,11 +72,17 @@ impl Raft {
         self.now.monotonic_ms - leader.elected_ms
     }
 
-    /// The voters that have not responded since `since_ms` or have announced their shutdown.
-    /// Precondition: this member is the leader.
+    /// The voters that have not responded since `since_ms`, are far behind, or have announced their
+    /// shutdown. Precondition: this member is the leader.
     pub fn missing_voters(&self, since_ms: Millis) -> Vec<MemberId> {
         let voters = self.configuration().voters.iter().copied();
-        voters.filter(|id| self.is_ending(*id) || !self.answers_since(*id, since_ms)).collect()
+        voters.filter(|id| !self.is_dependable(*id, since_ms)).collect()
+    }
+
+    fn is_dependable(&self, id: MemberId, since_ms: Millis) -> bool {
+        !self.is_ending(id)
+            && self.answers_since(id, since_ms)
+            && self.slowness(id) < Slowness::Behind
     }
 
     /// Whether `id` has announced its shutdown.
@@ -108,7 +114,7 @@ impl Raft {
 
     /// Whether `id` responded within the election timeout and is still connected. Precondition:
     /// this member is the leader.
-    fn answers(&self, id: MemberId) -> bool {
+    pub(crate) fn answers(&self, id: MemberId) -> bool {
         self.answers_since(id, 0)
     }
 

@@ -9,6 +9,7 @@ use thiserror::Error;
 use super::message::Body;
 use super::quorum::{VoteResult, is_quorum};
 use super::role::Role;
+use super::slow::Slowness;
 use super::types::{Index, MemberId, Term};
 use super::{NUMBER_MAX, Raft};
 
@@ -337,12 +338,14 @@ impl Raft {
     /// After a gap in contact, the message may belong to a transfer that has since been aborted,
     /// and an election would depose a healthy leader. So it is honored only once a heartbeat
     /// interval has passed since the gap, by which time all delayed messages have been processed.
+    /// A slow leader is exempt: its messages always follow a gap, and deposing it is no loss.
     pub(super) fn on_timeout_now(&mut self, from: MemberId) {
         let is_leader = matches!(self.role, Role::Follower { leader_id: Some(id) } if id == from);
         let interval = self.config.heartbeat_interval_ms;
         let is_hearing_old = self.is_leader_overdue()
             || self.contact_regained_ms.is_some_and(|ms| self.now.monotonic_ms < ms + interval);
-        if is_leader && !is_hearing_old && self.may_campaign() {
+        let is_slow = self.slowness(from) > Slowness::None;
+        if is_leader && (!is_hearing_old || is_slow) && self.may_campaign() {
             self.campaign(Campaign::Transfer);
         }
     }

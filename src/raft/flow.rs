@@ -1,10 +1,10 @@
-//! Flow control: the leader accepts batches no faster than its slowest voter can replicate them.
+//! Flow control: the leader accepts batches no faster than its voters can replicate them.
 //!
 //! Under sustained writes, a quorum could get arbitrarily far ahead of the other voters. A voter
 //! that falls behind the start of the log needs a snapshot, and its clients never learn the outcome
 //! of the commands that the snapshot covers. So batches are queued here, in arrival order, while a
-//! responsive voter lags too far. A voter that is unresponsive, disconnected or already receiving a
-//! snapshot does not block anything.
+//! responsive voter lags too far. A voter that is unresponsive, disconnected, already receiving a
+//! snapshot or much slower than the majority (`slow`) does not block anything.
 //!
 //! The caller can also limit the rate of batches, while it cannot compact the log.
 
@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 use super::Raft;
 use super::progress::{Progress, ProgressState};
 use super::role::Role;
+use super::slow::Slowness;
 use super::types::{ENTRY_HEADER_BYTES, EntryBody, Index, MemberId, Payload, Seq, Stream};
 
 /// Credit and debt are limited to this many refills. The first bounds a burst, and the second how
@@ -84,16 +85,25 @@ impl Raft {
     /// Whether a responsive voter lags too far behind.
     pub(super) fn is_held(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
-        let answers_since = |peer: &Progress| {
-            let patience_ms = self.config.election_timeout_ms;
-            peer.last_heard_ms.is_some_and(|ms| ms + patience_ms > self.now.monotonic_ms)
-        };
-        leader.peers.iter().any(|peer| {
-            peer.match_index < self.flow.hold_below
-                && peer.state == ProgressState::Replicate
-                && answers_since(peer)
-                && self.configuration().is_voter(peer.id)
-        })
+        leader.peers.iter().any(|peer| self.is_held_by(peer))
+    }
+
+    fn is_held_by(&self, peer: &Progress) -> bool {
+        let timeout_ms = self.config.election_timeout_ms;
+        self.is_beyond_lag_limit(peer)
+            && peer.state == ProgressState::Replicate
+            && peer.last_heard_ms.is_some_and(|ms| ms + timeout_ms > self.now.monotonic_ms)
+            && self.configuration().is_voter(peer.id)
+            && self.slowness(peer.id) < Slowness::Unawaited
+    }
+
+    /// Whether batches have to wait for `peer`, although not for a quorum, which has `reached`.
+    pub(super) fn is_held_only_by(&self, peer: &Progress, reached: Index) -> bool {
+        reached >= self.flow.hold_below && self.is_held_by(peer)
+    }
+
+    pub(super) fn is_beyond_lag_limit(&self, peer: &Progress) -> bool {
+        peer.match_index < self.flow.hold_below
     }
 
     /// Appends a batch, or holds it until the voters have caught up and the rate limit allows it.

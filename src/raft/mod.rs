@@ -83,6 +83,8 @@ mod replication;
 mod request_timeout;
 mod role;
 mod settled;
+#[doc(hidden)]
+pub mod slow;
 mod snapshot;
 pub mod specification;
 mod status;
@@ -203,6 +205,7 @@ pub struct Raft {
     own_reads: OwnReads,
     request_clock: RequestClock,
     flow: Flow,
+    slow_members: Vec<(MemberId, slow::Slowness)>,
     transfer: Option<Transfer>,
     /// Members that have announced their shutdown.
     shutdown_notices: Vec<dead_members::ShutdownNotice>,
@@ -295,6 +298,7 @@ impl Raft {
             own_reads: OwnReads::default(),
             request_clock: RequestClock::new(now.monotonic_ms),
             flow: Flow::default(),
+            slow_members: Vec::new(),
             transfer: None,
             shutdown_notices: Vec::new(),
             yielded_to: Vec::new(),

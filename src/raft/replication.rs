@@ -4,6 +4,7 @@
 //! The work per pass is proportional to the new entries and the number of peers. Requests are built
 //! once per peer and pass, and acknowledgements to the leader are coalesced.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
@@ -380,7 +381,7 @@ impl Raft {
     }
 
     /// A bitmask of the peers to contact just to confirm a read round: the fewest that form a
-    /// quorum with the leader, preferring those that responded most recently. Every request carries
+    /// quorum with the leader, preferring those that respond most promptly. Every request carries
     /// the current round, so if these peers fail to confirm it, the others do on the next
     /// heartbeat.
     fn round_confirmers(&self) -> u64 {
@@ -391,6 +392,9 @@ impl Raft {
             return ALL;
         }
         let missing = configuration.voters.len() / 2;
+        let rank = |(_, peer): &(usize, &Progress)| {
+            (Reverse(self.slowness(peer.id)), peer.round_acked, peer.last_heard_ms)
+        };
         let (mut chosen, mut count) = (0u64, 0);
         while count < missing {
             let is_free = |(position, peer): &(usize, &Progress)| {
@@ -399,7 +403,7 @@ impl Raft {
                     && configuration.voters.contains(&peer.id)
             };
             let peers = leader.peers.iter().enumerate().filter(is_free);
-            let Some((position, _)) = peers.max_by_key(|(_, peer)| peer.last_heard_ms) else {
+            let Some((position, _)) = peers.max_by_key(rank) else {
                 return ALL;
             };
             chosen |= 1 << position;

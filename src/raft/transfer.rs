@@ -1,13 +1,19 @@
 //! Leadership transfer (dissertation 3.10): the leader stops accepting proposals, brings the target
 //! up to date, and tells it to start an election immediately.
 
+use std::cmp::Reverse;
+
 use thiserror::Error;
 
 use super::message::Body;
 use super::progress::Progress;
 use super::role::Role;
+use super::slow::Slowness;
 use super::types::{MemberId, Millis};
 use super::{Config, Raft};
+
+/// A slow leader gets this many election timeouts to bring the target up to date, instead of one.
+const SLOW_TIMEOUTS: Millis = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 pub enum TransferError {
@@ -46,7 +52,8 @@ impl Raft {
         let target = target.or_else(|| self.best_successor());
         let is_valid = |id: &MemberId| *id != self.id && self.configuration().voters.contains(id);
         let target = target.filter(is_valid).ok_or(TransferError::InvalidTarget)?;
-        let deadline_ms = self.now.monotonic_ms + self.config.election_timeout_ms;
+        let timeouts = if self.slowness(self.id) == Slowness::None { 1 } else { SLOW_TIMEOUTS };
+        let deadline_ms = self.now.monotonic_ms + timeouts * self.config.election_timeout_ms;
         self.transfer = Some(Transfer { target, deadline_ms });
         self.dirty = true;
         self.review_leases();
@@ -55,13 +62,19 @@ impl Raft {
     }
 
     /// The other voter with the highest match index, preferring the one that responded last on a
-    /// tie. A voter that is shutting down is chosen only if there is no other.
+    /// tie. A voter that is shutting down or slow is chosen only if there is no other.
     pub(super) fn best_successor(&self) -> Option<MemberId> {
         let Role::Leader(leader) = &self.role else { return None };
         let voters = &self.configuration().voters;
         let candidates = leader.peers.iter().filter(|peer| voters.contains(&peer.id));
-        let rank =
-            |peer: &&Progress| (!self.is_ending(peer.id), peer.match_index, peer.last_heard_ms);
+        let rank = |peer: &&Progress| {
+            (
+                !self.is_ending(peer.id),
+                Reverse(self.slowness(peer.id)),
+                peer.match_index,
+                peer.last_heard_ms,
+            )
+        };
         candidates.max_by_key(rank).map(|peer| peer.id)
     }
 

@@ -83,6 +83,7 @@ mod sentinel;
 mod settings;
 mod shards;
 mod shared_usage;
+mod slow_members;
 mod snapshot;
 mod stale_dns;
 mod start;

@@ -92,6 +92,13 @@ impl Namespaces {
         thread::spawn(connect).join().unwrap()
     }
 
+    /// Limits the bandwidth to a machine, for example to `2mbit`.
+    pub fn limit_inbound(&self, place: usize, rate: &str) {
+        let tc =
+            format!("tc qdisc replace dev v{place} root tbf rate {rate} burst 64kb limit 64kb");
+        assert!(ip(&format!("netns exec {} {tc}", self.hub())), "{tc}");
+    }
+
     /// Loads nftables rules on a machine.
     pub fn filter(&self, place: usize, rules: &str) {
         let mut nft = Command::new("ip");

@@ -24,15 +24,15 @@ const PORT: u16 = 21_000;
 const PAUSE: Duration = Duration::from_millis(3500);
 
 /// Nodes in separate network namespaces.
-struct Net {
+pub struct Net {
     nodes: Vec<Process>,
-    places: Namespaces,
+    pub places: Namespaces,
     _permit: Permit,
 }
 
 impl Net {
     /// Starts a cluster of `count` nodes; `None` where namespaces are not possible.
-    fn start(count: usize) -> Option<Self> {
+    pub fn start(count: usize) -> Option<Self> {
         if skip::without_program("nft") {
             return None;
         }
@@ -55,15 +55,15 @@ impl Net {
         Some(net)
     }
 
-    fn client(&self, node: usize) -> Client {
+    pub fn client(&self, node: usize) -> Client {
         self.places.try_client(node, PORT).unwrap()
     }
 
-    fn info(&self, node: usize, name: &str) -> String {
+    pub fn info(&self, node: usize, name: &str) -> String {
         self.client(node).info(name).unwrap()
     }
 
-    fn leader(&self) -> usize {
+    pub fn leader(&self) -> usize {
         let leads = |node: &usize| self.info(*node, "raft_role") == "leader";
         wait::until("a leader", LONG, || (0..self.nodes.len()).find(leads))
     }

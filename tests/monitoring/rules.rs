@@ -37,7 +37,7 @@ const FAULTS: [(&str, &str, &str, &str); 21] = [
 ];
 
 /// The alert for each condition of the health model.
-const CONDITIONS: [(&str, &str); 31] = [
+const CONDITIONS: [(&str, &str); 32] = [
     ("no_cluster", "NodeNotServing"),
     ("quorum_lost", "QuorumLost"),
     ("no_leader", "NoLeader"),
@@ -53,6 +53,7 @@ const CONDITIONS: [(&str, &str); 31] = [
     ("too_few_voters", "TooFewVoters"),
     ("member_unavailable", "VoterGone"),
     ("member_behind", "MemberBehind"),
+    ("member_slow", "MemberSlow"),
     ("path_broken", "PathBroken"),
     ("request_quarantined", "RequestQuarantined"),
     ("memory_high", "MemoryHigh"),

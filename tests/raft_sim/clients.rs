@@ -135,7 +135,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         }
     }
 
-    fn submit_read(&mut self, pid: usize) {
+    pub fn submit_read(&mut self, pid: usize) {
         let Process { clients, raft, lineage, .. } = &mut self.processes[pid];
         if clients.read_count() >= OUTSTANDING_MAX {
             return;

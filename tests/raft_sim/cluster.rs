@@ -585,7 +585,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             () => 1,
         };
         let to = self.lineages[lineage].pids.get(&C::receiver(&message)).copied();
-        let slow_ms = to.map_or(0, |to| self.network.slowness(from, to));
+        let slow_ms = to.map_or(0, |to| self.network.carry(from, to, C::bytes(&message), self.now));
         for copy in 0..copies {
             let delay_ms = delay(&mut self.rng, self.faults.delay_ms) + slow_ms;
             // A duplicate may arrive very late.

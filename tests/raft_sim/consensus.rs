@@ -124,6 +124,10 @@ pub trait Consensus: Debug + Sized {
     fn configuration(&self) -> &Arc<Configuration>;
 
     fn receiver(message: &Self::Message) -> MemberId;
+    /// What a message takes of a narrow link.
+    fn bytes(_message: &Self::Message) -> u64 {
+        0
+    }
     /// A hash that is equal for equal messages, and in every run of a seed.
     fn fingerprint(message: &Self::Message) -> u64;
 

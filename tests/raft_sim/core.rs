@@ -21,7 +21,7 @@ const LEASE_CHANNEL: Stream = 9;
 
 /// The core, and the output that it fills.
 pub struct Core {
-    raft: Raft,
+    pub raft: Raft,
     output: Output,
 }
 
@@ -134,6 +134,14 @@ impl Consensus for Core {
 
     fn receiver(message: &Message) -> MemberId {
         message.to
+    }
+
+    fn bytes(message: &Message) -> u64 {
+        match &message.body {
+            Body::AppendRequest { entries, .. } => entries.iter().map(|it| it.bytes() as u64).sum(),
+            Body::Forward { payload, .. } => payload.len() as u64,
+            _ => 0,
+        }
     }
 
     fn fingerprint(message: &Message) -> u64 {

@@ -1,6 +1,6 @@
 //! A deterministic simulator of whole clusters (Raft, engine and clients) in one thread on virtual
 //! time. A seed determines all faults: message loss, delay, reordering and duplication, partitions,
-//! pauses, clock jumps, crashes, snapshots and membership changes.
+//! pauses, slow members, clock jumps, crashes, snapshots and membership changes.
 //!
 //! The [`invariants`] are checked after every step, and each reply is compared with a model
 //! ([`oracle`]). At the end all faults stop, and all outstanding requests must be answered. A seed
@@ -41,6 +41,7 @@ mod queue;
 mod reference;
 mod relay;
 mod scenario;
+mod slow;
 mod snapshot_transfer;
 mod stats;
 

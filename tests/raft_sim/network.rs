@@ -1,4 +1,4 @@
-//! The simulated network: events in flight, and links that are cut or slow.
+//! The simulated network: events in flight, and links that are cut, slow or narrow.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,17 +65,32 @@ pub enum Event<M, K> {
     },
 }
 
+struct Pipe {
+    bytes_per_ms: u64,
+    /// When its queue will be empty.
+    idle_micros: u64,
+}
+
 pub struct Network<M, K> {
     events: BTreeMap<Millis, Vec<Event<M, K>>>,
     /// Directions that are cut.
     cut: BTreeSet<(Pid, Pid)>,
     /// Directions with an additional delay.
     slow: BTreeMap<(Pid, Pid), Millis>,
+    /// Directions with a limited bandwidth.
+    narrow: BTreeMap<(Pid, Pid), Pipe>,
+    carried_bytes: BTreeMap<(Pid, Pid), u64>,
 }
 
 impl<M, K> Network<M, K> {
     pub fn new() -> Self {
-        Self { events: BTreeMap::new(), cut: BTreeSet::new(), slow: BTreeMap::new() }
+        Self {
+            events: BTreeMap::new(),
+            cut: BTreeSet::new(),
+            slow: BTreeMap::new(),
+            narrow: BTreeMap::new(),
+            carried_bytes: BTreeMap::new(),
+        }
     }
 
     pub fn schedule(&mut self, at_ms: Millis, event: Event<M, K>) {
@@ -107,6 +122,26 @@ impl<M, K> Network<M, K> {
 
     pub fn end_slowness(&mut self) {
         self.slow.clear();
+        self.narrow.clear();
+    }
+
+    pub fn narrow(&mut self, from: Pid, to: Pid, bytes_per_ms: u64) {
+        self.narrow.insert((from, to), Pipe { bytes_per_ms, idle_micros: 0 });
+    }
+
+    /// Sends `bytes`, and returns how much longer they take than on a healthy link.
+    pub fn carry(&mut self, from: Pid, to: Pid, bytes: u64, now: Millis) -> Millis {
+        let queued_ms = self.narrow.get_mut(&(from, to)).map_or(0, |pipe| {
+            *self.carried_bytes.entry((from, to)).or_default() += bytes;
+            pipe.idle_micros = pipe.idle_micros.max(now * 1000) + bytes * 1000 / pipe.bytes_per_ms;
+            pipe.idle_micros / 1000 - now
+        });
+        queued_ms + self.slowness(from, to)
+    }
+
+    /// The bytes that a link has carried while it was narrow.
+    pub fn carried_bytes(&self, from: Pid, to: Pid) -> u64 {
+        self.carried_bytes.get(&(from, to)).copied().unwrap_or(0)
     }
 
     pub fn slowness(&self, from: Pid, to: Pid) -> Millis {

@@ -156,6 +156,16 @@ groups:
             Its clients are delayed, and it may need a snapshot. Check its CPU and its network path
             to the leader.
 
+      - alert: MayflyMemberSlow
+        expr: mayfly_health_condition{condition="member_slow"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports a slow member"
+          description: >-
+            The cluster does not wait for it, and so has less redundancy. 'mayfly status' names the
+            member and the resource that it lacks.
+
       - alert: MayflySlowCommits
         expr: histogram_quantile(0.99, rate(mayfly_commit_duration_seconds_bucket[5m])) > 0.1
         for: 10m
@@ -223,7 +233,7 @@ groups:
             name it. Check its machine for faulty RAM.
 
       - alert: MayflyClockOff
-        expr: abs(mayfly_clock_offset_seconds) > 1
+        expr: abs(mayfly_clock_offset_seconds) > 1 unless mayfly_lag_seconds > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -256,7 +256,9 @@ impl Links {
             let queued = peer.attachments.queued_bytes();
             let PeerAttachments { has, queue, .. } = &mut peer.attachments;
             // A slow peer receives them later, with the message that references them.
-            if queued >= self.store.queued_bytes_max.unwrap_or(ATTACHMENTS_KEPT_BYTES) {
+            if peer.is_slow
+                || queued >= self.store.queued_bytes_max.unwrap_or(ATTACHMENTS_KEPT_BYTES)
+            {
                 continue;
             }
             for attachment in attachments {

@@ -9,6 +9,7 @@ use super::attachments::PeerAttachments;
 use super::echoes::Received;
 use super::link::Link;
 use super::resolve::Route;
+use super::vitals::ReceivedVitals;
 use crate::level::Feature;
 use crate::net::frame::Purpose;
 use crate::net::ring::Connection;
@@ -44,6 +45,11 @@ pub(super) struct Peer {
     pub(super) introduced_at: Option<IpAddr>,
     pub(super) attachments: PeerAttachments,
     pub(super) received: Received,
+    pub(super) received_bytes: u64,
+    pub(super) received_vitals: Option<ReceivedVitals>,
+    /// Encoded, and empty if there are none.
+    pub(super) unsent_vitals: Vec<u8>,
+    pub(super) is_slow: bool,
 }
 
 /// A peer's identity according to the log. Its hello must match this.
@@ -78,6 +84,10 @@ impl Peer {
             introduced_at: None,
             attachments: PeerAttachments::default(),
             received: Received::default(),
+            received_bytes: 0,
+            received_vitals: None,
+            unsent_vitals: Vec::new(),
+            is_slow: false,
         }
     }
 
@@ -173,6 +183,7 @@ impl Peer {
                 self.reaches = Arc::default();
                 self.attachments.interrupt();
                 self.received = Received::default();
+                self.received_vitals = None;
                 self.snapshot.is_wanted = false;
                 Some(LinkEvent::Down(self.id))
             }

@@ -25,6 +25,7 @@ use super::addresses::Exchange;
 use super::error::{Address, LinkError};
 use super::link::MtuCheck;
 use super::member::Peer;
+use super::vitals::ReceivedVitals;
 use super::{Links, send};
 use crate::level::{Feature, Level};
 use crate::limits::{MTU_CHECK_BYTES, PING_INTERVAL_MS, RELAY_QUEUE_BYTES_MAX};
@@ -33,6 +34,7 @@ use crate::net::ring::{Connection, Ring};
 use crate::numbers::{ClusterId, MemberId, Millis};
 use crate::raft::MEMBERS_MAX;
 use crate::raft::message::Message;
+use crate::raft::slow::Vitals;
 
 /// At most this much of the interval between two ticks counts as running time.
 const AWAKE_STEP_MS: Millis = 50;
@@ -41,7 +43,7 @@ const AWAKE_STEP_MS: Millis = 50;
 #[derive(Default)]
 pub(super) struct Pings {
     /// The members listed in the last ping.
-    told: Vec<u64>,
+    pub(super) told: Vec<u64>,
     due_ms: Millis,
     ticked_ms: Millis,
 }
@@ -101,25 +103,38 @@ impl Links {
             None => {
                 let reaches = ping.reaches.into_iter().take(MEMBERS_MAX).map(MemberId);
                 peer.reaches = reaches.collect();
+                if let Some(vitals) = Vitals::decode(&ping.filling) {
+                    let (from, arrived_ms, received_bytes) =
+                        (peer.id, self.now_ms, peer.received_bytes);
+                    peer.received_vitals =
+                        Some(ReceivedVitals { from, vitals, arrived_ms, received_bytes });
+                }
             }
         }
     }
 
-    /// Sends pings if they are due or the set of reachable members has changed.
+    pub(crate) fn is_ping_due(&self, now_ms: Millis) -> bool {
+        now_ms >= self.pings.due_ms
+    }
+
+    /// Sends pings if they are due, vitals are waiting, or the reachable members have changed.
     pub(super) fn send_pings(&mut self, ring: &mut Ring) {
         let now_ms = self.now_ms;
         self.awake_ms += now_ms.saturating_sub(self.pings.ticked_ms).min(AWAKE_STEP_MS);
         self.pings.ticked_ms = now_ms;
         let heard = || self.peers.iter().filter(|peer| self.hears(peer)).map(|peer| peer.id.0);
-        let is_news = !heard().eq(self.pings.told.iter().copied());
-        let is_due = now_ms >= self.pings.due_ms;
+        let is_news = !heard().eq(self.pings.told.iter().copied())
+            || self.peers.iter().any(|peer| !peer.unsent_vitals.is_empty());
+        let is_due = self.is_ping_due(now_ms);
         if !is_news && !is_due {
             return;
         }
         let reaches: Vec<_> = heard().collect();
-        for connection in self.peers.iter().filter_map(Peer::relay_connection) {
-            let ping = Ping { reaches: reaches.clone(), filling: Vec::new() };
-            send(ring, connection, encode_ping(ping));
+        for peer in &mut self.peers {
+            let filling = std::mem::take(&mut peer.unsent_vitals);
+            if let Some(connection) = peer.relay_connection() {
+                send(ring, connection, encode_ping(Ping { reaches: reaches.clone(), filling }));
+            }
         }
         self.pings.told = reaches;
         if is_due {

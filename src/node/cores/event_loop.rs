@@ -16,6 +16,7 @@ use crate::sys;
 
 use crate::node::apply_role::ApplyRole;
 use crate::node::host::clock::Clock;
+use crate::node::host::stalls::StallMeter;
 use crate::node::net_role::NetRole;
 use crate::node::raft_role::RaftRole;
 use crate::node::runtime::shared::Shared;
@@ -28,6 +29,7 @@ pub struct Core {
     pub clock: Clock,
     /// When the latest pass began.
     pub now: Now,
+    pub(crate) stalls: StallMeter,
     /// The core has its own CPU and receives work from other cores, so it polls briefly before it
     /// sleeps.
     pub looks_around: bool,
@@ -100,6 +102,7 @@ impl Core {
     fn take_events(&mut self) -> bool {
         let now = self.clock.now();
         self.now = now;
+        self.stalls.on_pass(&self.shared.core_loads, now.monotonic_ms);
         if let Some(net) = &mut self.net {
             net.set_now(now);
         }

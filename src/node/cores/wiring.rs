@@ -10,6 +10,7 @@ use crate::net::ring::{Doorbell, HandshakeWorkers, OwnedRing};
 use crate::node::apply_role::ApplyRole;
 use crate::node::bootstrap::Startup;
 use crate::node::host::placement::{CorePlan, Layout, Roles};
+use crate::node::host::stalls::StallMeter;
 use crate::node::lifecycle::preflight::Listeners;
 use crate::node::net_role::{Mailboxes, NetRole};
 use crate::node::raft_role::RaftRole;
@@ -128,6 +129,7 @@ pub(super) fn assemble(
     let core = Core {
         ring,
         now: clock.now(),
+        stalls: StallMeter::new(&shared.core_loads, clock.now().monotonic_ms),
         looks_around: core.cpu.is_some() && layout.cores.len() > 1,
         clock,
         shared,

@@ -10,6 +10,7 @@ use crate::node::overview::{Condition, Info, ONLY_VOTER, Overview};
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::state::NodeState;
 use crate::node::stats::report::{EngineReport, RaftReport};
+use crate::raft::slow::Assessment;
 use crate::raft::types::Member;
 
 /// The sections that [`conclusions`] are drawn from.
@@ -25,6 +26,8 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
         ("health_memory_needed", memory_needed(engine, view)),
         ("health_may_restart", may_restart),
         ("health_entries_behind", entries_behind(raft, engine)),
+        ("health_lag_ms", lag_ms(raft)),
+        ("health_slow_members", slow_members(raft)),
         ("health_voters_gone", voters_gone(raft)),
         ("health_voters_configured", view.shared.voters_configured.load(Relaxed)),
         ("health_cluster_auth", view.settings.get("cluster-auth")),
@@ -98,6 +101,23 @@ fn entries_behind(raft: &RaftReport, engine: &EngineReport) -> Fields {
     let others = others.map(|it| (it.id, status.last_index.0.saturating_sub(it.match_index.0)));
     let all = std::iter::once(own).chain(others);
     all.map(|(id, entries)| (id.to_string(), entries.into())).collect()
+}
+
+fn lag_ms(raft: &RaftReport) -> Fields {
+    assessments(raft).map(|it| (it.id.to_string(), it.lag_ms.into())).collect()
+}
+
+fn slow_members(raft: &RaftReport) -> Fields {
+    assessments(raft).filter_map(|it| Some((it.id.to_string(), it.lacks?.name().into()))).collect()
+}
+
+/// To a follower with a slow link, the others seem to lag, so only the leader reports on them.
+fn assessments(raft: &RaftReport) -> impl Iterator<Item = &Assessment> {
+    raft.status.iter().flat_map(|status| {
+        let leads = status.leader_id == Some(status.id);
+        let reported = raft.assessments.iter().filter(move |it| leads || it.id == status.id);
+        reported.filter(|it| status.configuration.may_serve(it.id))
+    })
 }
 
 fn voters_gone(raft: &RaftReport) -> Fields {

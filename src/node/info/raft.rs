@@ -96,7 +96,7 @@ fn readiness(raft: &RaftReport, engine: &EngineReport, state: NodeState) -> Fiel
     let status = raft.status.as_ref();
     let is_caught_up = status.is_some_and(|status| {
         let committed = status.commit_index.max(raft.told_commit_index);
-        status.leader_id.is_some() && engine.applied_index >= committed
+        status.leader_id.is_some() && engine.applied_index >= committed && !raft.is_stale
     });
     let reaches_all =
         status.is_some_and(|status| readiness::disconnected_voter(status, &raft.links).is_none());

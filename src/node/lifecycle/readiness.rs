@@ -7,8 +7,12 @@
 //! For a rolling restart to continue, the configuration must also be committed and not joint, and
 //! this node must stay connected to a majority of the voters if one more stops. With three voters,
 //! all must be connected; with five, one may be down. And whichever voter stops, the remaining ones
-//! must not have depended on it as a relay (`missing_link`).
+//! must not have depended on it as a relay (`missing_link`), nor be behind
+//! (`redundant_index`).
 
+use std::cmp::Reverse;
+
+use smallvec::SmallVec;
 use thiserror::Error;
 
 use crate::level::Feature;
@@ -16,6 +20,7 @@ use crate::limits::READY_WAITERS_MAX;
 use crate::net::peer::PeerReport;
 use crate::node::runtime::payloads::membership::Ready;
 use crate::numbers::{Index, MemberId, Millis, Stream, Ticket};
+use crate::raft::slow::Assessment;
 use crate::raft::types::Configuration;
 use crate::raft::{GivenUp, ReadReady, Status};
 
@@ -25,6 +30,11 @@ use crate::node::stats::report::RaftReport;
 
 /// The queue number of the reads that [`Readiness`] submits. No net role has this number.
 pub const READY_STREAM: Stream = Stream::MAX;
+
+/// The other voters report their progress within this time. A shorter wait cannot insist on that.
+const REPORT_MS_MAX: Millis = 400;
+
+const VOTER_BEHIND: &str = "a voter is too far behind to replace another";
 
 /// Why a node is not ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -79,6 +89,7 @@ pub fn obstacle(goal: Ready, status: &Status, links: &[PeerReport]) -> Option<Ob
 pub fn obstacle_of_node(goal: Ready, state: NodeState, raft: &RaftReport) -> Option<String> {
     match (&raft.status, state) {
         (None, _) => Some(Obstacle::NoCluster.to_string()),
+        (Some(_), NodeState::Up) if raft.is_stale => Some(Obstacle::Behind.to_string()),
         (Some(status), NodeState::Up) => {
             let unhealthy = Obstacle::of_health(goal, raft.restart_blocker);
             let obstacle = unhealthy.or_else(|| obstacle(goal, status, &raft.links));
@@ -96,6 +107,40 @@ fn critical_voter(status: &Status, links: &[PeerReport]) -> Option<MemberId> {
     let missing = voters.iter().filter(is_missing).count();
     let is_majority_left = voters.len() - missing > voters.len() / 2 + 1;
     if is_majority_left { None } else { disconnected_voter(status, links) }
+}
+
+/// The highest index that a majority would still have applied if any one voter stopped. Voters of
+/// versions that do not report their progress are assumed to have everything.
+pub(in crate::node) fn redundant_index(
+    status: &Status,
+    links: &[PeerReport],
+    assessments: &[Assessment],
+) -> Index {
+    let pivotal = pivotal_voter(status, links, assessments);
+    pivotal.map_or(Index(u64::MAX), |voter| voter.applied)
+}
+
+/// Why lag forbids a restart, if it does.
+pub(in crate::node) fn lag_blocker(
+    status: &Status,
+    links: &[PeerReport],
+    assessments: &[Assessment],
+) -> Option<&'static str> {
+    pivotal_voter(status, links, assessments)?.is_behind.then_some(VOTER_BEHIND)
+}
+
+/// The voter that commits would wait for if the most advanced one stopped.
+fn pivotal_voter<'a>(
+    status: &Status,
+    links: &[PeerReport],
+    assessments: &'a [Assessment],
+) -> Option<&'a Assessment> {
+    let voters = &status.configuration.voters;
+    let linked = voters.iter().filter(|id| **id == status.id || is_linked(**id, links));
+    let mut known: SmallVec<[_; 9]> =
+        linked.map(|id| assessments.iter().find(|it| it.id == *id)).collect();
+    known.sort_by_key(|voter| voter.map(|it| Reverse(it.applied)));
+    *known.get(voters.len() / 2 + 1)?
 }
 
 fn is_linked(id: MemberId, links: &[PeerReport]) -> bool {
@@ -159,6 +204,8 @@ pub struct Readiness {
     last_ticket: Ticket,
     /// The number of reads that consensus has yet to confirm or abort.
     pending: usize,
+    /// The latest [`redundant_index`].
+    pub(in crate::node) redundant: Option<Index>,
 }
 
 struct Waiter {
@@ -167,6 +214,7 @@ struct Waiter {
     deadline_ms: Millis,
     /// The read that was submitted once there was no obstacle.
     ticket: Option<Ticket>,
+    asked_ms: Millis,
     /// The read index, which must be applied.
     index: Option<Index>,
 }
@@ -187,7 +235,14 @@ impl Readiness {
             return answers
                 .error(admin, "ERR too many clients are waiting for this node to be ready");
         }
-        self.waiters.push(Waiter { admin, goal, deadline_ms, ticket: None, index: None });
+        self.waiters.push(Waiter {
+            admin,
+            goal,
+            deadline_ms,
+            ticket: None,
+            asked_ms: 0,
+            index: None,
+        });
     }
 
     /// Answers the clients whose wait is over; returns the reads to submit.
@@ -198,26 +253,31 @@ impl Readiness {
         now_ms: Millis,
         answers: &Answers,
     ) -> Vec<Ticket> {
-        let Self { waiters, last_ticket, pending } = self;
+        let Self { waiters, last_ticket, pending, redundant } = self;
         let mut reads = Vec::new();
         waiters.retain_mut(|waiter| {
             let obstacle = obstacle(waiter.goal);
+            let is_applied = waiter.index.is_some_and(|index| index <= applied_index);
             if obstacle.is_none() {
-                if waiter.index.is_some_and(|index| index <= applied_index) {
+                let is_redundant = waiter.goal == Ready::Serves
+                    || redundant.is_none_or(|index| waiter.index <= Some(index))
+                    || (waiter.deadline_ms..waiter.asked_ms + REPORT_MS_MAX).contains(&now_ms);
+                if is_applied && is_redundant {
                     answers.ok(waiter.admin);
                     return false;
                 }
                 if waiter.ticket.is_none() {
                     *last_ticket = last_ticket.next();
                     *pending += 1;
-                    waiter.ticket = Some(*last_ticket);
+                    (waiter.ticket, waiter.asked_ms) = (Some(*last_ticket), now_ms);
                     reads.push(*last_ticket);
                 }
             }
             if now_ms < waiter.deadline_ms {
                 return true;
             }
-            let reason = obstacle.unwrap_or(Obstacle::Behind);
+            let lag = if is_applied { Obstacle::Unhealthy(VOTER_BEHIND) } else { Obstacle::Behind };
+            let reason = obstacle.unwrap_or(lag);
             answers.error(waiter.admin, &format!("TIMEOUT not ready: {reason}"));
             false
         });
@@ -478,6 +538,40 @@ mod tests {
         bench.advance(None, 60, 50);
         assert_eq!(bench.replies(), ["+OK\r\n"]);
         assert!(!bench.readiness.is_awaited());
+    }
+
+    #[test]
+    fn a_wait_that_is_long_enough_also_needs_the_other_voters_progress() {
+        let timeout = format!("-TIMEOUT not ready: {VOTER_BEHIND}\r\n");
+        for (deadline_ms, redundant, reply) in
+            [(1000, 59, &*timeout), (1000, 60, "+OK\r\n"), (100, 59, "+OK\r\n")]
+        {
+            let mut bench = Bench::new();
+            bench.readiness.redundant = Some(Index(redundant));
+            bench.wait(deadline_ms);
+            let ticket = bench.advance(None, 60, 10)[0];
+            bench.confirm(ticket, 60);
+            bench.advance(None, 60, deadline_ms);
+            assert_eq!(bench.replies(), [reply]);
+        }
+    }
+
+    #[test]
+    fn lag_forbids_a_restart_only_if_a_majority_would_need_that_voter() {
+        for (voters, missing, behind, blocks) in
+            [(3, 0, 0, false), (3, 0, 1, true), (5, 0, 1, false), (5, 1, 1, true), (5, 0, 2, true)]
+        {
+            let (status, links) = with_missing(voters, missing);
+            let assess = |id| Assessment {
+                id: MemberId(id),
+                applied: Index(id),
+                lag_ms: 0,
+                is_behind: id <= behind,
+                lacks: None,
+            };
+            let all: Vec<_> = (1..=voters).map(assess).collect();
+            assert_eq!(lag_blocker(&status, &links, &all).is_some(), blocks, "{voters} {behind}");
+        }
     }
 
     #[test]

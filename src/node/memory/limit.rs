@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use crate::node::host::cgroup;
+
 /// Where the limit comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -29,14 +31,14 @@ pub struct MemoryLimit {
 
 /// The files that hold a cgroup's limit. Above `memory.high` the kernel throttles so heavily that
 /// it counts as a limit too.
-const FILES_OF_V2: &[&str] = &["memory.max", "memory.high"];
-const FILES_OF_V1: &[&str] = &["memory.limit_in_bytes"];
+const FILES: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 
 /// The lowest of the cgroup limits and the machine's memory. `root` is `/` except in tests.
 pub fn find(root: &Path) -> MemoryLimit {
     let machine = memory_of_machine(root);
-    let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
-    let limits = groups.lines().filter_map(|line| limit_of_line(root, line));
+    let groups = cgroup::directories(root, "memory");
+    let files = groups.iter().flat_map(|group| FILES.map(|file| group.join(file)));
+    let limits = files.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
     match limits.min().filter(|limit| *limit < machine) {
         Some(bytes) => MemoryLimit { bytes, source: Source::ControlGroup },
         None => MemoryLimit { bytes: machine, source: Source::Machine },
@@ -49,27 +51,6 @@ fn memory_of_machine(root: &Path) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
     let kilobytes = line.and_then(|line| line.trim().trim_end_matches(" kB").parse::<u64>().ok());
     kilobytes.map_or(u64::MAX, |kilobytes| kilobytes * 1024)
-}
-
-/// The lowest limit of a cgroup and its ancestors, given its line `id:controllers:path`.
-///
-/// A container may see the host's path while only its own cgroup is mounted, as the root. Missing
-/// directories are therefore skipped, and the root is always read.
-fn limit_of_line(root: &Path, line: &str) -> Option<u64> {
-    let mut fields = line.splitn(3, ':').skip(1);
-    let (controllers, path) = (fields.next()?, fields.next()?);
-    let (mounts, files): (&[&str], _) = match controllers {
-        "" => (&["sys/fs/cgroup", "sys/fs/cgroup/unified"], FILES_OF_V2),
-        _ if controllers.split(',').any(|name| name == "memory") => {
-            (&["sys/fs/cgroup/memory"], FILES_OF_V1)
-        }
-        _ => return None,
-    };
-    let groups = Path::new(path.trim_start_matches('/')).ancestors();
-    let places =
-        groups.flat_map(|group| mounts.iter().map(move |mount| root.join(mount).join(group)));
-    let limits = places.flat_map(|place| files.iter().map(move |file| place.join(file)));
-    limits.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()).min()
 }
 
 #[cfg(test)]

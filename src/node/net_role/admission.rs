@@ -6,6 +6,7 @@ use crate::engine::command::{CommandSpec, Flags, Handler, NodeCommand, SessionCo
 use crate::engine::error::CommandError;
 use crate::level::Level;
 use crate::node::commands;
+use crate::node::runtime::state::STALE;
 use crate::node::session::{Session, is_keyword};
 use crate::shard::{self, Request};
 
@@ -64,6 +65,9 @@ pub(super) fn refusal(
     {
         return Some(CommandError::text(refusal));
     }
+    if shared.raft.is_stale.load(Relaxed) && needs_log(spec, argv, env) {
+        return Some(CommandError::text(STALE));
+    }
     refusal_by_handler(session, spec, argv, users, env)
 }
 
@@ -73,11 +77,16 @@ fn refusal_for_memory(
     argv: &[&[u8]],
     env: &Env,
 ) -> Option<&'static str> {
-    let needs_log = needs_cluster(spec, argv) && (env.settings.quorum_reads || spec.changes(argv));
-    match needs_log && env.shared.apply.waits_for_memory.load(Relaxed) {
+    match needs_log(spec, argv, env) && env.shared.apply.waits_for_memory.load(Relaxed) {
         true => Some(WAITS_FOR_MEMORY),
         false => spec.flags.contains(Flags::DENYOOM).then_some(OUT_OF_MEMORY),
     }
+}
+
+/// Whether the command cannot be answered from outdated local data.
+#[cold]
+fn needs_log(spec: &'static CommandSpec, argv: &[&[u8]], env: &Env) -> bool {
+    needs_cluster(spec, argv) && (env.settings.quorum_reads || spec.changes(argv))
 }
 
 /// The checks for commands that the first release does not have.

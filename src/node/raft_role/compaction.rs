@@ -153,11 +153,11 @@ impl Compactor {
     /// Makes a leader hold back proposals while a voter lags by more than half of what compaction
     /// leaves. That voter then needs no snapshot, even after a change of leader.
     ///
-    /// The log is scanned only when its size has changed by a quarter of that amount.
+    /// The log is scanned only when its size has changed by an eighth of that amount.
     pub fn bound_lag(&mut self, raft: &mut Raft, budget: LogBudget) {
         let lag_max = budget.bytes / (2 * LOG_TAIL_SHARE);
         let bytes = raft.log_bytes();
-        if bytes.abs_diff(self.lag_measured_at) < lag_max / 4 {
+        if bytes.abs_diff(self.lag_measured_at) < lag_max / 8 {
             return;
         }
         self.lag_measured_at = bytes;

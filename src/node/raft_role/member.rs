@@ -3,6 +3,7 @@
 
 pub use super::compaction::LogBudget;
 use super::compaction::{self, Compactor};
+use super::slow_receivers::SlowReceivers;
 use crate::level::LEASES;
 use crate::net::peer::Links;
 use crate::net::ring::Ring;
@@ -11,6 +12,7 @@ use crate::node::snapshots::incoming::IncomingSnapshot;
 use crate::node::snapshots::outgoing::OutgoingSnapshots;
 use crate::numbers::{ClusterId, Index, MemberId, Millis, Term};
 use crate::raft::message::{Body, Message};
+use crate::raft::slow::Monitor;
 use crate::raft::{LogClock, Raft, RoleKind};
 
 pub struct MemberState {
@@ -29,6 +31,8 @@ pub struct MemberState {
     pub snapshot_end: (Index, Term),
     /// The highest commit index that a leader has reported. This node's log may not reach it yet.
     pub told_commit_index: Index,
+    pub(super) monitor: Monitor,
+    pub(super) slow_receivers: SlowReceivers,
     compactor: Compactor,
 }
 
@@ -47,6 +51,8 @@ impl MemberState {
             incoming: IncomingSnapshot::default(),
             snapshot_end: (Index::ZERO, Term(0)),
             told_commit_index: Index::ZERO,
+            monitor: Monitor::default(),
+            slow_receivers: SlowReceivers::default(),
             compactor: Compactor::new(),
         }
     }
@@ -97,6 +103,7 @@ impl MemberState {
         self.links.change_cluster(ring, cluster);
         // The old cluster's entries beyond this log will never arrive.
         self.told_commit_index = Index::ZERO;
+        self.monitor = Monitor::default();
         self.outgoing.forget_all();
         if self.incoming.is_busy() {
             self.incoming.abandon();

@@ -32,6 +32,8 @@ mod reporting;
 mod settings;
 mod sharding;
 mod silent_members;
+mod slow_members;
+mod slow_receivers;
 mod snapshot_transfer;
 mod upgrade;
 mod usage;
@@ -58,6 +60,7 @@ use self::replication_pool::ReplicationPool;
 use self::settings::RaftSettings;
 use self::sharding::ShardWatch;
 use self::silent_members::{SilentMembers, skip_blocked_clients};
+use self::slow_members::SlowMembers;
 use self::upgrade::Upgrade;
 use self::usage::UsageExchange;
 use crate::level::Feature;
@@ -120,6 +123,7 @@ pub struct RaftRole {
     leader_watch: LeaderWatch,
     leases: LeaseKeeper,
     silent_members: SilentMembers,
+    slow_members: SlowMembers,
     consistency: ConsistencyChecker,
     upgrade: Upgrade,
     shard_watch: ShardWatch,
@@ -174,6 +178,7 @@ impl RaftRole {
             leader_watch: LeaderWatch::default(),
             leases: LeaseKeeper::default(),
             silent_members: SilentMembers::default(),
+            slow_members: SlowMembers::default(),
             consistency: ConsistencyChecker::default(),
             upgrade: Upgrade::default(),
             shard_watch: ShardWatch::default(),
@@ -373,6 +378,7 @@ impl RaftRole {
                 }
                 LinkEvent::Down(id) => {
                     self.silent_members.on_disconnected(id);
+                    member.monitor.on_disconnected(id);
                     member.raft.peer_unreachable(id);
                     if !member.links.is_snapshot_open(id) {
                         member.abort_snapshots(&self.apply, id);
@@ -409,6 +415,8 @@ impl RaftRole {
         member.raft.want_lease(settings.wants_lease && may_lease);
         member.raft.tick();
         self.coalescer.tick(&member.raft, now_ms);
+        self.slow_members.tick(ring, member, (shared, &self.live), now_ms);
+        member.tick_slow_receivers(ring, now_ms);
         member.links.tick(ring, now_ms);
         self.pool.tick(ring, member, shared, now_ms);
         self.memory_watch.tick(member, settings.log_budget, shared, now_ms);

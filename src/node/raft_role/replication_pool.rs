@@ -5,7 +5,7 @@
 //!
 //! 1. The log's budget shrinks.
 //! 2. A leader that retains its log for a snapshot's receiver slows down all writers of the
-//!    cluster. It does not do so for a receiver that has stalled.
+//!    cluster. It does not do so for a receiver that has stalled, or is too slow to follow the log.
 //! 3. It aborts the transfer. Each abort halves the rate of writes during the next attempt.
 //!
 //! A follower drops new entries while the pool is full of unapplied ones, and discards its state
@@ -70,6 +70,7 @@ impl ReplicationPool {
     }
 
     pub fn tick(&mut self, ring: &Ring, member: &mut MemberState, shared: &Shared, now_ms: Millis) {
+        let progress_ms = member.receiver_progress_ms();
         let MemberState { raft, links, outgoing, .. } = member;
         let (ledger, pools) = (&shared.ledger, shared.ledger.pools());
         // A link's queue shares its entries with the log until they are compacted.
@@ -96,7 +97,7 @@ impl ReplicationPool {
         let effort = outgoing.effort();
         let is_recent = |ms| now_ms < ms + STALLED_MS * effort as Millis;
         let refill = room.max(pools.transfer_floor()) / (FILL_MS / TICK_MS) as usize / effort;
-        raft.limit_rate(outgoing.progress_ms(raft).is_some_and(is_recent).then_some(refill));
+        raft.limit_rate(progress_ms.is_some_and(is_recent).then_some(refill));
         if self.is_full && !outgoing.is_beginning() {
             compaction::drop_through(raft, outgoing, applied_index(shared));
             self.charge(raft);

@@ -49,10 +49,15 @@ impl RaftRole {
     pub(super) fn poll_readiness(&mut self) {
         let (shared, now_ms) = (&*self.shared, self.now.monotonic_ms);
         let is_removed = shared.state() == NodeState::Removed;
-        let known = self.member.as_ref().map(|MemberState { raft, links, .. }| {
+        let known = self.member.as_ref().map(|MemberState { raft, links, monitor, .. }| {
             let is_new = !self.live.holds_level
                 && self.memory_reporter.awaits_first_report(raft, shared, now_ms);
-            (raft.status(), links.report(), is_new)
+            let (status, links) = (raft.status(), links.report());
+            let assessments: Vec<_> = monitor.assessments().collect();
+            self.readiness.redundant =
+                Some(readiness::redundant_index(&status, &links, &assessments));
+            let lag_blocker = readiness::lag_blocker(&status, &links, &assessments);
+            (status, links, lag_blocker, is_new || monitor.is_too_stale())
         });
         // The node starts to serve shortly after the last entry of `--load`.
         let is_loading = shared.state() == NodeState::Joining
@@ -63,10 +68,10 @@ impl RaftRole {
             // A peer may have reported the removal before its entry arrived.
             Some(_) if is_removed => Some(Obstacle::NotVoter),
             Some(_) if is_loading => Some(Obstacle::Behind),
-            Some((status, links, is_new)) => Obstacle::of_health(goal, blocker)
+            Some((status, links, lag, is_behind)) => Obstacle::of_health(goal, blocker.or(*lag))
                 .or_else(|| readiness::obstacle(goal, status, links))
                 .or_else(|| of_shard.map(Obstacle::Unhealthy))
-                .or_else(|| is_new.then_some(Obstacle::Behind)),
+                .or_else(|| is_behind.then_some(Obstacle::Behind)),
         };
         let reads = self.readiness.advance(obstacle, applied_index(shared), now_ms, &self.answers);
         if let Some(member) = &mut self.member {
@@ -80,22 +85,26 @@ impl RaftRole {
             let waiting = self.bootstrap.last_round().map(|round| round.waiting.clone());
             return RaftReport { waiting, ..RaftReport::default() };
         };
-        let RaftReport { status, mut links, .. } = earlier;
+        let RaftReport { status, mut links, mut assessments, .. } = earlier;
         links.clear();
         links.extend(member.links.reports());
+        assessments.clear();
+        assessments.extend(member.monitor.assessments());
+        let status = member.raft.status_in(status.map(|it| it.peers).unwrap_or_default());
+        let lag_blocker = readiness::lag_blocker(&status, &links, &assessments);
         // An election should not take longer than this.
         let cut_off_ms = 2 * self.settings.raft.election_timeout_ms;
         RaftReport {
             cluster: member.cluster(),
             member: member.links.identity().member,
-            status: Some(member.raft.status_in(status.map(|it| it.peers).unwrap_or_default())),
+            status: Some(status),
             links,
             counters: member.links.counters,
             snapshots: member.snapshot_report(),
             told_commit_index: member.told_commit_index,
             level_held_by: self.upgrade.held_by(),
             wrong_members: self.consistency.wrong(),
-            restart_blocker: self.restart_blocker(),
+            restart_blocker: self.restart_blocker().or(lag_blocker),
             shard_obstacle: self.shard_watch.obstacle(&self.shared),
             waiting: self.waiting_for(member),
             is_cut_off: member.raft.leaderless_for_ms().is_some_and(|ms| ms >= cut_off_ms),
@@ -103,6 +112,8 @@ impl RaftRole {
             lease: self.leases.state(&member.raft),
             lease_reads: self.shared.apply.lease_reads.load(Relaxed),
             lease_holders: member.raft.lease_holders().count(),
+            assessments,
+            is_stale: self.shared.raft.is_stale.load(Relaxed),
         }
     }
 

@@ -29,7 +29,7 @@ impl MemberState {
         election_timeout_ms: Millis,
         now_ms: Millis,
     ) -> bool {
-        let Self { raft, links, outgoing, .. } = self;
+        let Self { raft, links, outgoing, slow_receivers, .. } = self;
         let without_link = RefCell::new(Vec::new());
         let is_ready = |id| {
             let heard_ms = raft.peer_status(id).and_then(|peer| peer.last_heard_ms);
@@ -39,7 +39,7 @@ impl MemberState {
             if is_responsive && !is_linked {
                 without_link.borrow_mut().push(id);
             }
-            is_responsive && is_linked
+            is_responsive && is_linked && !slow_receivers.deferred.contains(&id)
         };
         outgoing.begin_if_wanted(raft, now_ms, is_ready);
         without_link.into_inner().into_iter().for_each(|id| links.open_snapshot(id));

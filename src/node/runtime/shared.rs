@@ -10,10 +10,11 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use super::node_message::OtherMembers;
 use super::pause::Pause;
-use super::state::{AtomicState, DIVERGED, JOINING, NO_LEADER, NodeEvent, NodeState};
+use super::state::{AtomicState, DIVERGED, JOINING, NO_LEADER, NodeEvent, NodeState, STALE};
 use super::status::{ApplyStatus, ClientCounters, ExitRequest, NetStatus, RaftStatus};
 use crate::level::Level;
 use crate::net::ring::Interface;
+use crate::node::host::stalls::CoreLoads;
 use crate::node::memory::{Ledger, Memory};
 use crate::node::stats::Observed;
 use crate::numbers::{Boot, Millis};
@@ -79,6 +80,7 @@ pub struct Shared {
     pub bus: Bus,
     pub sentinels: Sentinels,
     pub keepalive: Keepalive,
+    pub(crate) core_loads: CoreLoads,
     pub long_script: LongScript,
     pub refusals: Refusals,
 }
@@ -139,6 +141,7 @@ impl Shared {
             bus: Bus::default(),
             sentinels: Sentinels::default(),
             long_script: LongScript::default(),
+            core_loads: CoreLoads::default(),
             keepalive: Keepalive::default(),
             refusals: Refusals::default(),
         }
@@ -206,6 +209,7 @@ impl Shared {
             {
                 Some("LOADING No Raft Cluster (joining now)")
             }
+            NodeState::Up if self.raft.is_stale.load(Ordering::Relaxed) => Some(STALE),
             NodeState::Wrong => Some(DIVERGED),
             NodeState::Removed => Some("MASTERDOWN this node has been removed from its cluster"),
             // A survivor of a lost quorum also replies PONG, because a liveness probe must not kill

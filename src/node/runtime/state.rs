@@ -18,6 +18,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 pub(super) const DIVERGED: &str =
     "LOADING this node is restarting because its data differs from the majority's";
 
+pub(crate) const STALE: &str = "LOADING this node is too far behind the cluster; use another node";
+
 /// The error that a removed node returns for data commands and to blocked clients.
 pub const REMOVED: &str = "NOCLUSTER No Raft Cluster (this node has been removed)";
 

@@ -37,6 +37,8 @@ pub struct RaftStatus {
     pub is_short_of_memory: AtomicBool,
     /// It is so short that even a cache must not grow.
     pub(crate) is_memory_exhausted: AtomicBool,
+    /// This node is so far behind the majority that it refuses requests.
+    pub(crate) is_stale: AtomicBool,
     /// Bytes left below the memory limit, as last measured.
     pub memory_headroom: AtomicUsize,
     /// Incremented to make all cores return freed memory to the operating system.
@@ -61,6 +63,7 @@ impl Default for RaftStatus {
             clock_jumps: AtomicU64::new(0),
             is_short_of_memory: AtomicBool::new(false),
             is_memory_exhausted: AtomicBool::new(false),
+            is_stale: AtomicBool::new(false),
             memory_headroom: AtomicUsize::new(usize::MAX),
             memory_returns: AtomicU64::new(0),
             survived_losses: AtomicU64::new(0),

@@ -356,14 +356,27 @@ impl OutgoingSnapshots {
         self.refusals.push(Refusal { peer, at_ms, pause_ms });
     }
 
-    /// When a member for which the log is retained last made progress.
-    pub(crate) fn progress_ms(&self, raft: &Raft) -> Option<Millis> {
+    /// When a member that `counts`, and for which the log is retained, last made progress.
+    pub(crate) fn progress_ms(
+        &self,
+        raft: &Raft,
+        counts: impl Fn(MemberId) -> bool,
+    ) -> Option<Millis> {
         let heard = |it: &CatchingUp| raft.peer_status(it.peer)?.last_heard_ms;
-        let read = match &self.round {
-            Some(Round::Sending(it)) => it.receivers.iter().map(|it| it.progress_ms).max(),
-            _ => None,
-        };
-        self.catching_up.iter().filter_map(heard).chain(read).max()
+        let read = self.receivers().iter().filter(|it| counts(it.peer)).map(|it| it.progress_ms);
+        self.catching_up.iter().filter(|it| counts(it.peer)).filter_map(heard).chain(read).max()
+    }
+
+    /// The members that are being sent a snapshot, and how many bytes each has read.
+    pub(crate) fn readers(&self) -> impl Iterator<Item = (MemberId, u64)> {
+        self.receivers().iter().map(|it| (it.peer, it.read_bytes))
+    }
+
+    fn receivers(&self) -> &[Receiver] {
+        match &self.round {
+            Some(Round::Sending(sending)) => &sending.receivers,
+            _ => &[],
+        }
     }
 
     /// The size of the chunks that some receiver has yet to read.

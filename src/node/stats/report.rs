@@ -10,6 +10,7 @@ use crate::engine::{CommandStats, Engine};
 use crate::net::peer::{LinkCounters, PeerReport};
 use crate::node::host::process::{self, CpuSeconds};
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Term};
+use crate::raft::slow::Assessment;
 use crate::raft::types::Member;
 use crate::raft::{LogId, Status};
 
@@ -43,6 +44,9 @@ pub struct RaftReport {
     pub lease_reads: u64,
     /// On the leader, the number of members that may hold a lease.
     pub lease_holders: usize,
+    pub assessments: Vec<Assessment>,
+    /// Whether this node refuses requests because it is far behind.
+    pub is_stale: bool,
 }
 
 /// Whether this node has a read lease.

@@ -216,7 +216,8 @@ impl Raft {
                 record.expected_index = self.log.last_index();
                 record.stale_ms = clock_ms + duration_ms.unwrap_or(0);
             }
-            let peer = peers.iter().find(|peer| peer.id == record.id);
+            let is_slow = self.slow_members.iter().any(|(id, _)| *id == record.id);
+            let peer = peers.iter().find(|peer| peer.id == record.id && !is_slow);
             let keeps_up = record.id == self.id
                 || peer.is_some_and(|peer| {
                     peer.state == ProgressState::Replicate && peer.match_index >= expected_index

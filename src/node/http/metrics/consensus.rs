@@ -34,6 +34,9 @@ pub fn write(out: &mut Exposition, reports: &Reports<'_>, info: &Sections) {
         .value(raft.voters_gone().count());
     out.family("mayfly_apply_lag_entries", "Committed entries that this node has yet to apply.")
         .value(raft.committed().0.saturating_sub(engine.applied_index.0));
+    let own = raft.assessments.iter().find(|it| it.id == raft.member);
+    out.family("mayfly_lag_seconds", "How far this node is behind the majority.")
+        .value(own.map_or(0, |it| it.lag_ms) as f64 / 1e3);
     out.family("mayfly_clock_offset_seconds", "Cluster clock minus this machine's clock.")
         .value(shared.raft.clock_offset_ms.load(Relaxed) as f64 / 1e3);
     let needed = field(info, "health_memory_needed").part("total");

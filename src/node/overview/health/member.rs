@@ -10,9 +10,13 @@ const LAG_MAX: u64 = 10_000;
 const CLOCK_OFFSET_MS_MAX: u64 = 1000;
 
 pub(super) fn warnings(member: &Member, overview: &Overview) -> impl Iterator<Item = Warning> {
-    let checks = [lagging, low_memory, clock_skew, relayed, certificate, optional_auth];
+    let checks = [low_memory, relayed, certificate, optional_auth];
+    let slow = slow(member, overview);
+    // A follower reads the cluster clock from the entries that it receives, so lag looks like skew.
+    let skew = clock_skew(member).filter(|_| slow.is_none());
     let unavailable = unavailable(member, overview.leader().is_some());
-    unavailable.into_iter().chain(checks.into_iter().filter_map(move |check| check(member)))
+    let first = [unavailable, slow, lagging(member), skew].into_iter().flatten();
+    first.chain(checks.into_iter().filter_map(move |check| check(member)))
 }
 
 fn unavailable(member: &Member, has_leader: bool) -> Option<Warning> {
@@ -45,6 +49,23 @@ fn unavailable(member: &Member, has_leader: bool) -> Option<Warning> {
         _ => return None,
     };
     Some(Condition::MEMBER_UNAVAILABLE.warning(format!("{kind} {id} ({name}) {fact}."), advice))
+}
+
+fn slow(member: &Member, overview: &Overview) -> Option<Warning> {
+    let (id, name) = (member.id.to_string(), member.name());
+    let mut reports = [Some(&overview.view), member.info()].into_iter().flatten();
+    let report = reports.find(|it| !part(it.text("health_slow_members"), &id).is_empty())?;
+    let lag = match part(report.text("health_lag_ms"), &id).parse::<u64>() {
+        Ok(ms @ 500..) => format!(" and {:.1} s behind the majority", ms as f64 / 1000.0),
+        _ => String::new(),
+    };
+    let (resource, advice) = match part(report.text("health_slow_members"), &id) {
+        _ if member.text("mem_is_stalled") == Some("yes") => ("memory", "Give it more memory."),
+        "cpu" => ("CPU", "Check its CPU limit, other load on its machine, swapping, and SLOWLOG."),
+        _ => ("network", "Check the bandwidth and packet loss between it and the leader."),
+    };
+    let text = format!("Member {id} ({name}) is slow{lag}, probably because of its {resource}.");
+    Some(Condition::MEMBER_SLOW.warning(text, advice))
 }
 
 fn lagging(member: &Member) -> Option<Warning> {

@@ -81,6 +81,7 @@ conditions! {
     TOO_FEW_VOTERS "too_few_voters" Warning None;
     MEMBER_UNAVAILABLE "member_unavailable" Warning None;
     MEMBER_BEHIND "member_behind" Warning None;
+    MEMBER_SLOW "member_slow" Warning None;
     PATH_BROKEN "path_broken" Warning None;
     REQUEST_QUARANTINED "request_quarantined" Warning None;
     MEMORY_HIGH "memory_high" Warning None;

@@ -1,0 +1,281 @@
+//! Slow members: detects them, so that the cluster neither waits for them nor is led by them.
+//!
+//! Members exchange [`Vitals`] outside of consensus. From these, each member's [`Monitor`] derives
+//! how far all members lag (`lag`) and how late their messages are (`path`). The leader's also
+//! measures what each follower costs the others (`drag`), and decides when to hand over
+//! (`handover`). Every judgment compares members with each other, so a cluster that is busy, or
+//! slow everywhere, has no slow member. Safety depends on none of this.
+//!
+//! All thresholds are multiples of one unit of time, normally the election timeout.
+
+mod drag;
+mod handover;
+mod lag;
+mod path;
+mod timers;
+mod vitals;
+
+pub use self::handover::{Handover, Reason};
+pub(crate) use self::timers::Backoff;
+pub use self::vitals::{Load, Vitals};
+
+use self::drag::Drag;
+use self::lag::History;
+use self::path::Path;
+use self::timers::{Debounce, Time};
+use super::Raft;
+use super::quorum::{is_quorum, reached_by_quorum};
+use super::types::{Index, MemberId, Millis};
+
+/// A member is behind once it lags by this many units, and until it lags by less than one.
+const BEHIND_UNITS: Millis = 2;
+
+/// A condition that has held for this many units is not a hiccup.
+const SUSTAINED_UNITS: Millis = 5;
+
+/// What consensus does about a member. Each degree includes the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Slowness {
+    None,
+    /// It gets no read lease, and others are preferred for read rounds and as successors.
+    Late,
+    /// Flow control does not wait for it.
+    Unawaited,
+    /// It does not count when another voter asks to exit.
+    Behind,
+}
+
+/// What a slow member most likely lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource {
+    Cpu,
+    Network,
+}
+
+impl Resource {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Cpu => "cpu",
+            Self::Network => "network",
+        }
+    }
+}
+
+/// What the caller knows about its own member.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Local {
+    pub unit_ms: Millis,
+    pub applied: Index,
+    pub load: Load,
+    pub priority: u64,
+    /// Whether it serves clients and is not about to stop.
+    pub is_up: bool,
+    pub hands_over_if_slow: bool,
+    pub is_sending_snapshot: bool,
+}
+
+/// The monitor's conclusions about one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Assessment {
+    pub id: MemberId,
+    pub applied: Index,
+    /// For how long a majority has had entries applied that this member has not.
+    pub lag_ms: Millis,
+    pub is_behind: bool,
+    /// Set if the member is slow, as opposed to healthy or silent.
+    pub lacks: Option<Resource>,
+}
+
+#[derive(Debug, Default)]
+pub struct Monitor {
+    time: Time,
+    /// All members of the configuration, including this one.
+    members: Vec<Member>,
+    history: History,
+    own: Vitals,
+    /// The applied index in the last vitals that were sent, and when.
+    sent: (Index, Millis),
+    is_too_stale: bool,
+    succession: handover::Succession,
+}
+
+#[derive(Debug, Default)]
+struct Member {
+    id: MemberId,
+    /// `None` without a direct link, and for versions that send no vitals.
+    vitals: Option<Vitals>,
+    heard_ms: Millis,
+    lag_ms: Millis,
+    is_behind: bool,
+    /// It is starved of CPU while a majority is not.
+    starved: Debounce,
+    /// It would be a better leader than this member.
+    better: Debounce,
+    path: Path,
+    drag: Drag,
+}
+
+impl Member {
+    fn fresh_vitals(&self, time: Time) -> Option<&Vitals> {
+        self.vitals.as_ref().filter(|_| time.now_ms < self.heard_ms + time.unit_ms * 3 / 2)
+    }
+
+    fn is_starved(&self) -> bool {
+        self.vitals.is_some_and(|it| it.load.is_starved())
+    }
+}
+
+impl Monitor {
+    /// `arrived_ms` is on the monotonic clock. `received_bytes` counts everything that has come
+    /// from this member so far.
+    pub fn on_vitals(
+        &mut self,
+        from: MemberId,
+        vitals: Vitals,
+        arrived_ms: Millis,
+        received_bytes: u64,
+    ) {
+        let Some(member) = self.members.iter_mut().find(|it| it.id == from) else { return };
+        member.path.on_vitals(&vitals, arrived_ms, received_bytes, self.time);
+        (member.vitals, member.heard_ms) = (Some(vitals), self.time.now_ms);
+    }
+
+    pub fn on_disconnected(&mut self, id: MemberId) {
+        self.members.iter_mut().filter(|it| it.id == id).for_each(|it| it.vitals = None);
+    }
+
+    /// Updates all judgments and passes them to `raft`. Returns the leadership transfer that it has
+    /// started, if any. Call it many times per unit.
+    pub fn tick(&mut self, raft: &mut Raft, local: &Local) -> Option<Handover> {
+        self.time.advance(raft.now.monotonic_ms, local.unit_ms);
+        self.follow_configuration(raft);
+        self.update_own(raft, local);
+        self.measure_lag(raft);
+        let (time, configuration) = (self.time, raft.configuration());
+        let is_fed = |id| self.member(id).is_some_and(|it| it.vitals.is_some() && !it.is_starved());
+        let is_majority_fed = is_quorum(configuration, is_fed);
+        for member in &mut self.members {
+            member.starved.update(member.is_starved() && is_majority_fed, time, SUSTAINED_UNITS);
+            member.path.tick(member.vitals.as_ref(), local.load, time);
+        }
+        drag::measure(&mut self.members, raft, time);
+        let degrees = self.members.iter().map(|it| (it.id, self.slowness(it, raft)));
+        raft.set_slow_members(degrees.filter(|it| it.1 > Slowness::None).collect());
+        self.consider_handover(raft, local)
+    }
+
+    /// Whether vitals should be sent now. Send them at least twice per unit in any case.
+    pub fn has_news(&self) -> bool {
+        self.own.applied != self.sent.0 && self.time.now_ms >= self.sent.1 + self.time.unit_ms / 4
+    }
+
+    /// The vitals to send to each other member.
+    pub fn take_vitals(&mut self, raft: &Raft) -> impl Iterator<Item = (MemberId, Vitals)> {
+        self.sent = (self.own.applied, self.time.now_ms);
+        let (probe_bytes, own) = (self.take_probe(raft), self.own);
+        self.members.iter().filter(|it| it.id != raft.id).map(move |Member { id, path, .. }| {
+            let is_probed = raft.configuration().is_voter(*id) && raft.leader_id() != Some(*id);
+            let vitals = Vitals {
+                transit_micros: path.transit_micros,
+                received_per_second: path.received_per_second,
+                probe_bytes: if is_probed { probe_bytes } else { 0 },
+                ..own
+            };
+            (*id, vitals)
+        })
+    }
+
+    /// The members whose vitals are known, including this one.
+    pub fn assessments(&self) -> impl Iterator<Item = Assessment> {
+        self.members.iter().filter_map(|it| {
+            let Member { id, lag_ms, is_behind, .. } = *it;
+            let is_slow = is_behind || it.starved.is_on() || it.drag.is_too_slow();
+            let resource = |vitals: &Vitals| match vitals.load.is_busy() || it.starved.is_on() {
+                true => Resource::Cpu,
+                false => Resource::Network,
+            };
+            let lacks = it.fresh_vitals(self.time).filter(|_| is_slow).map(resource);
+            Some(Assessment { id, applied: it.vitals?.applied, lag_ms, is_behind, lacks })
+        })
+    }
+
+    /// Whether this member lags so far that its clients are better off with an error.
+    pub fn is_too_stale(&self) -> bool {
+        self.is_too_stale
+    }
+
+    /// On the leader, whether a member fell behind while it was running and connected.
+    pub fn is_too_slow(&self, id: MemberId) -> bool {
+        self.member(id).is_some_and(|it| it.drag.is_too_slow())
+    }
+
+    pub fn is_starved(&self, id: MemberId) -> bool {
+        self.member(id).is_some_and(|it| it.starved.is_on())
+    }
+
+    fn member(&self, id: MemberId) -> Option<&Member> {
+        self.members.iter().find(|it| it.id == id)
+    }
+
+    fn follow_configuration(&mut self, raft: &Raft) {
+        let configuration = raft.configuration();
+        self.members.retain(|it| configuration.member(it.id).is_some());
+        for id in configuration.members.iter().map(|it| it.id) {
+            if self.member(id).is_none() {
+                self.members.push(Member { id, ..Member::default() });
+            }
+        }
+    }
+
+    fn update_own(&mut self, raft: &Raft, local: &Local) {
+        let Local { applied, load, priority, .. } = *local;
+        let applied_by = |id| match self.member(id).and_then(|it| it.vitals) {
+            _ if id == raft.id => applied.0,
+            vitals => vitals.map_or(0, |it| it.applied.0),
+        };
+        self.own = Vitals {
+            sent_ms: raft.now.monotonic_ms,
+            applied,
+            majority_applied: Index(reached_by_quorum(raft.configuration(), applied_by)),
+            load,
+            priority,
+            may_lead: local.is_up && self.could_lead(raft),
+            has_faster_links: self.is_quorum_with(raft, |it| it.path.is_proven(self.time)),
+            ..Vitals::default()
+        };
+        if let Some(own) = self.members.iter_mut().find(|it| it.id == raft.id) {
+            (own.vitals, own.heard_ms) = (Some(self.own), self.time.now_ms);
+        }
+    }
+
+    /// Whether this member and those that satisfy `counts` form a quorum.
+    fn is_quorum_with(&self, raft: &Raft, counts: impl Fn(&Member) -> bool) -> bool {
+        is_quorum(raft.configuration(), |id| id == raft.id || self.member(id).is_some_and(&counts))
+    }
+
+    fn slowness(&self, member: &Member, raft: &Raft) -> Slowness {
+        let is_delayed = match member.id == raft.id {
+            true => self.has_slow_links(raft),
+            false => member.path.is_delayed && raft.leader_id() == Some(member.id),
+        };
+        match () {
+            () if member.is_behind => Slowness::Behind,
+            () if member.drag.is_too_slow() => Slowness::Unawaited,
+            () if member.is_starved() || is_delayed || member.drag.is_late(self.time) => {
+                Slowness::Late
+            }
+            () => Slowness::None,
+        }
+    }
+}
+
+impl Raft {
+    pub(crate) fn slowness(&self, id: MemberId) -> Slowness {
+        self.slow_members.iter().find(|it| it.0 == id).map_or(Slowness::None, |it| it.1)
+    }
+
+    pub(super) fn set_slow_members(&mut self, members: Vec<(MemberId, Slowness)>) {
+        self.dirty |= members != self.slow_members;
+        self.slow_members = members;
+    }
+}

@@ -1,0 +1,122 @@
+//! What a member reports to another about its speed, and how that is encoded.
+
+use crate::numbers::{Index, Millis};
+
+/// Larger times and sizes are invalid, so that arithmetic on them cannot overflow.
+const QUANTITY_MAX: u64 = 1 << 48;
+
+/// Transit times may be negative. They are encoded with this added, and 0 means unknown.
+const TRANSIT_BIAS: i64 = 1 << 58;
+
+/// The first word. It tells vitals from zero padding.
+const VERSION: u64 = 1;
+
+/// How a member's most hindered core has spent the recent past.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Load {
+    pub running_percent: u64,
+    /// The share of time in which it should have run, but did not.
+    pub stalled_percent: u64,
+    /// The longest time between two of its passes, whatever the cause.
+    pub pause_ms: Millis,
+    /// The member's CPU quota as a share of one CPU, or 0 if it has none.
+    pub quota_percent: u64,
+}
+
+impl Load {
+    pub fn is_starved(self) -> bool {
+        self.stalled_percent >= 40 && self.running_percent <= 25
+    }
+
+    pub(super) fn is_busy(self) -> bool {
+        self.running_percent + self.stalled_percent >= 50
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Vitals {
+    /// The sender's monotonic clock.
+    pub(super) sent_ms: Millis,
+    pub(super) applied: Index,
+    /// A member with a congested link from the leader learns only this way how far the others are.
+    pub(super) majority_applied: Index,
+    pub(super) load: Load,
+    pub(super) priority: u64,
+    pub(super) may_lead: bool,
+    /// Probes have shown that its links to a quorum are much faster than the leader's.
+    pub(super) has_faster_links: bool,
+    /// The sender's measurements of the path from the receiver.
+    pub(super) transit_micros: Option<i64>,
+    pub(super) received_per_second: u64,
+    /// The caller sends this much padding ahead of these vitals, or resets it to 0.
+    pub probe_bytes: u64,
+}
+
+impl Vitals {
+    /// Little-endian 64-bit words. A later version may append more.
+    pub fn encode(&self) -> Vec<u8> {
+        let words = [
+            VERSION,
+            self.applied.0,
+            self.majority_applied.0,
+            self.transit_micros.map_or(0, |it| (it + TRANSIT_BIAS) as u64),
+            self.sent_ms,
+            self.load.running_percent,
+            self.load.stalled_percent,
+            self.load.pause_ms,
+            self.load.quota_percent,
+            self.priority,
+            u64::from(self.may_lead) | u64::from(self.has_faster_links) << 1,
+            self.received_per_second,
+            self.probe_bytes,
+        ];
+        words.map(u64::to_le_bytes).concat()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let words = bytes.as_chunks().0.first_chunk::<13>()?.map(u64::from_le_bytes);
+        let [version, applied, majority_applied, transit, quantities @ ..] = words;
+        let [sent_ms, running_percent, stalled_percent, pause_ms, rest @ ..] = quantities;
+        let [quota_percent, priority, flags, received_per_second, probe_bytes] = rest;
+        let is_valid = version == VERSION
+            && transit < 2 * TRANSIT_BIAS as u64
+            && quantities.iter().all(|it| *it < QUANTITY_MAX);
+        is_valid.then(|| Self {
+            sent_ms,
+            applied: Index(applied),
+            majority_applied: Index(majority_applied),
+            load: Load { running_percent, stalled_percent, pause_ms, quota_percent },
+            priority,
+            may_lead: flags & 1 != 0,
+            has_faster_links: flags & 2 != 0,
+            transit_micros: (transit > 0).then(|| transit as i64 - TRANSIT_BIAS),
+            received_per_second,
+            probe_bytes,
+        })
+    }
+}
+
+#[test]
+fn the_encoding_is_fixed_and_validated() {
+    let vitals = Vitals {
+        applied: Index(2),
+        majority_applied: Index(3),
+        transit_micros: Some(-4),
+        sent_ms: 5,
+        load: Load { running_percent: 6, stalled_percent: 7, pause_ms: 8, quota_percent: 9 },
+        priority: 10,
+        may_lead: false,
+        has_faster_links: true,
+        received_per_second: 12,
+        probe_bytes: 13,
+    };
+    let words = [1, 2, 3, (1 << 58) - 4, 5, 6, 7, 8, 9, 10, 2, 12, 13];
+    let mut bytes = words.map(u64::to_le_bytes).concat();
+    assert_eq!(vitals.encode(), bytes);
+    assert_eq!(Vitals::decode(&bytes[..bytes.len() - 1]), None);
+    bytes.push(7);
+    assert_eq!(Vitals::decode(&bytes), Some(vitals));
+    bytes[39] = 1;
+    assert_eq!(Vitals::decode(&bytes), None);
+    assert_eq!(Vitals::decode(&[0; 200]), None);
+}
