@@ -141,7 +141,9 @@ fn subscribers_are_counted_on_all_nodes_once_confirmed(layout: Layout) {
     assert_eq!(client.call("SPUBLISH shard x"), 1.into());
     wait::until_true("all are listed", LONG, || listed(&mut client, "TYPE pubsub") == 14);
     assert_eq!(listed(&mut client, "TYPE pubsub SCOPE NODE"), 0);
-    pattern.call("PUNSUBSCRIBE");
+    pattern.send_command("PUNSUBSCRIBE");
+    // Its node may have applied the last PUBLISH only after it had subscribed.
+    while matches!(pattern.receive().unwrap(), Value::Array(it) if it[0].text() == "pmessage") {}
     let script = b"return redis.call('INCRBY', 'count', redis.call('PUBLISH', 'room', 'x'))";
     assert_eq!(client.call_words(&[b"EVAL", script, b"0"]), 12.into());
     let lines = ["MULTI", "SUBSCRIBE own", "PUBSUB NUMSUB own", "EXEC"].map(str::to_owned);
