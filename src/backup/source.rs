@@ -10,7 +10,7 @@ use super::{Error, Result, warn};
 use crate::client::{Client, ClientError, Reply};
 use crate::config::BackupCommand;
 use crate::limits::REPLICA_TIMEOUT_MS;
-use crate::node::overview::{Dial, Info, Member, Overview, Role, Survey};
+use crate::node::overview::{Dial, Info, Member, Overview, Role, Survey, part};
 use crate::node::runtime::contact::{Credentials, Unreachable, contact};
 use crate::numbers::ClusterId;
 use crate::signals::Signals;
@@ -23,7 +23,7 @@ const MARK_BYTES: usize = 40;
 const LINE_BYTES_MAX: u64 = 4096;
 const READ_BYTES: usize = 256 << 10;
 
-/// A follower that is more entries behind is tried only after the leader.
+/// A follower that is slow or more entries behind is tried only after the leader.
 const LAG_MAX: u64 = 1000;
 
 const BAR_TEMPLATE: &str = "[{bar:20}] {bytes} of about {total_bytes}, {bytes_per_sec}";
@@ -157,7 +157,8 @@ fn sources(overview: &Overview, asked_at: &str) -> Vec<String> {
     }
     members.sort_by_key(|it| {
         let lag = it.lag.unwrap_or(0).max(it.apply_lag().unwrap_or(0));
-        (lag > LAG_MAX, it.role == Role::Leader, it.id != overview.asked, lag)
+        let slow = part(overview.view.text("health_slow_members"), &it.id.to_string());
+        (lag > LAG_MAX || !slow.is_empty(), it.role == Role::Leader, it.id != overview.asked, lag)
     });
     // The advertised address may be unreachable from here, as with a forwarded port.
     let addresses =
