@@ -55,6 +55,9 @@ pub const CLIENTS_MEMORY_SHARE: u64 = 8;
 /// take turns with other clients, as in Redis, which reads 16 KiB at a time.
 pub const COMMANDS_UNANSWERED_MAX: u64 = 512;
 
+/// The engine time after which a client's pipeline lets other clients run.
+pub(crate) const CLIENT_SLICE_NANOS: u64 = 20_000_000;
+
 /// Maximum unanswered commands per client whose replies could be of any size. Applies when the
 /// client's recent replies were small.
 pub const COMMANDS_AHEAD_MAX: u32 = 256;

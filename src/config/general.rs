@@ -279,8 +279,8 @@ pub(super) static GENERAL: &[D] = &[
         "busy-reply-threshold",
         "5000",
         Kind::Milliseconds { min: 0, max: i64::MAX },
-        "Reply BUSY to other clients once a script has run for this many milliseconds; 0 never \
-         does",
+        "Reply BUSY to other clients once a script has run for this many milliseconds, or any \
+         slow commands for no-leader-timeout if that is longer; 0 never does",
     )
     .alias("lua-time-limit"),
     D::at_run_time(

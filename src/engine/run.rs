@@ -305,6 +305,17 @@ impl Engine {
         self.local.stats.timing.set_clock(clock);
     }
 
+    /// Sets the function that is called between slow commands, every few milliseconds.
+    pub(crate) fn set_busy_hook(&mut self, hook: fn()) {
+        self.local.stats.timing.busy_hook = hook;
+    }
+
+    /// The stopwatch's last reading. It lags by at most one run of brief commands.
+    #[inline]
+    pub(crate) fn timed_nanos(&self) -> u64 {
+        self.local.stats.timing.mark
+    }
+
     /// Starts timing consecutive commands, until [`Engine::end_timing`]. If `is_own`, they come
     /// from this node's clients, and those above the thresholds are recorded for the slow log.
     pub fn begin_timing(&mut self, is_own: bool, thresholds: Thresholds) {

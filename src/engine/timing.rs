@@ -32,6 +32,9 @@ pub const ALONE_NANOS_MIN: u64 = 1_000_000;
 /// How many commands are timed individually after a slow run.
 const ALONE_AFTER_SLOW_RUN: u32 = 4096;
 
+/// The time that individually timed commands take between two calls of the busy hook.
+const BUSY_HOOK_NANOS: u64 = 5_000_000;
+
 /// One in this many nested commands is timed.
 const NESTED_SAMPLE: u64 = 8;
 
@@ -92,7 +95,9 @@ pub struct Timing {
     /// The duration of the last command that was timed individually.
     pub(super) last_nanos: u64,
     /// The time up to which commands have been charged.
-    mark: u64,
+    pub(super) mark: u64,
+    pub(super) busy_hook: fn(),
+    nanos_since_hook: u64,
     run: [u16; RUN_MAX],
     run_len: usize,
     alone_left: u32,
@@ -115,6 +120,8 @@ impl Default for Timing {
             hotkeys: Tracker::default(),
             last_nanos: 0,
             mark: 0,
+            busy_hook: || {},
+            nanos_since_hook: 0,
             run: [0; RUN_MAX],
             run_len: 0,
             alone_left: 0,
@@ -234,6 +241,12 @@ impl EngineStats {
         let is_notable = nanos >= thresholds.nanos || reply_bytes >= thresholds.reply_bytes;
         if is_notable && timing.is_own {
             self.record_notable(command, nanos, reply_bytes);
+        }
+        self.timing.nanos_since_hook += nanos;
+        if self.timing.nanos_since_hook >= BUSY_HOOK_NANOS {
+            self.timing.nanos_since_hook = 0;
+            (self.timing.busy_hook)();
+            self.timing.skip_elapsed();
         }
     }
 

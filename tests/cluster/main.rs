@@ -32,6 +32,7 @@ mod elements;
 mod everyday;
 mod eviction;
 mod failover;
+mod fairness;
 mod guides;
 mod history;
 mod hostile;

@@ -375,6 +375,12 @@ impl CommandSpec {
         self.flags.contains(Flags::NO_MANDATORY_KEYS)
     }
 
+    /// Whether the command may take much longer than the size of its arguments suggests.
+    #[inline]
+    pub(crate) fn may_be_slow(&self) -> bool {
+        !self.is_brief | self.amplifies
+    }
+
     /// Whether the command, or a subcommand, may add much more data than the size of its arguments.
     pub(in crate::engine) fn may_amplify(&self) -> bool {
         self.amplifies

@@ -2,7 +2,7 @@
 //!
 //! Output backpressure: once a client's replies exceed its soft output limit, its remaining reads
 //! are deferred if they allow it ([`Step::may_stay`]). The net role gets them back ([`Undone`]) and
-//! resubmits them when the client has caught up.
+//! resubmits them when the client has caught up. The same happens when its time slice is over.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ use crate::engine::reply::Reply;
 use crate::engine::script_log::ScriptDenial;
 use crate::engine::timing::Notable;
 use crate::engine::{Engine, Quota, Ran};
-use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
+use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, CLIENT_SLICE_NANOS};
 use crate::net::ring::Connection;
 use crate::node::memory::{REPLY_BOUND, unchecked_reply_bytes};
 use crate::node::runtime::mailbox::{Pending, Segment, Source, Step, Undone};
@@ -36,8 +36,8 @@ pub(super) struct Execution<'a> {
     pub denials: Vec<(Connection, ScriptDenial)>,
     /// Deferred reads.
     pub undone: Vec<Undone>,
-    /// Per client: the reply bytes so far of reads that could have been deferred.
-    owed: HashMap<Connection, usize>,
+    /// Per client: the reply bytes and nanoseconds so far of reads that could have been deferred.
+    owed: HashMap<Connection, (usize, u64)>,
 }
 
 impl<'a> Execution<'a> {
@@ -64,7 +64,7 @@ impl<'a> Execution<'a> {
 
     pub fn run(
         &mut self,
-        pending: &Pending,
+        pending: &mut Pending,
         entry: Option<Commands<'_>>,
         read_random: &mut Random,
     ) {
@@ -74,6 +74,7 @@ impl<'a> Execution<'a> {
         self.reply.set_bound_after(REPLY_BOUND, unchecked_reply_bytes());
         let bytes_max = pending.reply_bytes_max;
         let bytes_max = if bytes_max == 0 { usize::MAX } else { bytes_max };
+        let mut timed = self.engine.timed_nanos();
         for step in &pending.steps {
             if !self.undone.is_empty() && self.defer_if_behind(step, &mut reads, &mut canned) {
                 continue;
@@ -100,6 +101,11 @@ impl<'a> Execution<'a> {
                         self.reply.truncate(start);
                     }
                 }
+            }
+            if pending.may_be_slow {
+                self.engine.end_timing();
+                let began = std::mem::replace(&mut timed, self.engine.timed_nanos());
+                pending.client_nanos.push((step.connection, timed.saturating_sub(began)));
             }
             if self.engine.has_notable() {
                 let noted = self.engine.take_notable().into_iter();
@@ -142,7 +148,7 @@ impl<'a> Execution<'a> {
         waits
     }
 
-    /// Runs the reads of a step until the client's replies exceed its output limit.
+    /// Runs the reads of a step until the client exceeds its output limit or its time slice.
     fn read(
         &mut self,
         pending: &Pending,
@@ -150,31 +156,38 @@ impl<'a> Execution<'a> {
         reads: &mut Prefetched<'_>,
         read_random: &mut Random,
     ) {
-        let start = self.reply.written();
-        let (owed, bytes_max) = match (step.may_stay, pending.reply_bytes_max) {
-            (true, _) => (self.owed_to(step.connection), CLIENT_OUTPUT_SOFT_BYTES),
-            (false, 0) => (0, usize::MAX),
-            (false, max) => (0, max),
+        let (start, began) = (self.reply.written(), self.engine.timed_nanos());
+        let ((owed, nanos), bytes_max) = match (step.may_stay, pending.reply_bytes_max) {
+            (true, 0) => (self.owed_to(step.connection), CLIENT_OUTPUT_SOFT_BYTES),
+            (true, max) => (self.owed_to(step.connection), max),
+            (false, 0) => ((0, 0), usize::MAX),
+            (false, max) => ((0, 0), max),
         };
+        let spent = |engine: &Engine| nanos + engine.timed_nanos().saturating_sub(began);
+        let is_sliced = step.may_stay && pending.may_be_slow;
         let mut requests = step.count;
         while requests > 0 {
             let Some(reply_bytes) = bytes_max.checked_sub(owed + self.reply.written() - start)
             else {
                 return self.defer(step, requests, reads);
             };
+            if is_sliced && spent(self.engine) > CLIENT_SLICE_NANOS {
+                return self.defer(step, requests, reads);
+            }
             let Self { engine, reply, now_ms, .. } = self;
-            let quota = Quota { requests, reply_bytes };
+            let quota = Quota { requests: if is_sliced { 1 } else { requests }, reply_bytes };
             let ran = engine.run_some(reads, quota, reply, *now_ms, read_random);
             requests -= ran.map_or(requests, |ran| ran.requests);
         }
         if step.may_stay {
-            *self.owed.entry(step.connection).or_default() += self.reply.written() - start;
+            self.owed
+                .insert(step.connection, (owed + self.reply.written() - start, spent(self.engine)));
         }
     }
 
-    /// The reply bytes that earlier steps have produced for a client.
+    /// The reply bytes and nanoseconds of a client's earlier steps.
     #[cold]
-    fn owed_to(&self, connection: Connection) -> usize {
+    fn owed_to(&self, connection: Connection) -> (usize, u64) {
         self.owed.get(&connection).copied().unwrap_or_default()
     }
 

@@ -5,7 +5,8 @@
 //! feeds it from the mailbox and dispatches to these components:
 //!
 //! - `responder` answers passes: the commands that a net role collected in one iteration of its
-//!   event loop. It owns a `pass_queue` per net role, `blocked_clients` and `push_messages`.
+//!   event loop. It owns `blocked_clients`, `push_messages` and the `inbox`, which has a
+//!   `pass_queue` per net role and times out passes while the engine is busy.
 //! - `leased_reads` decides which reads a read lease covers.
 //! - `background` runs the `snapshot_builder`, `digests`, a slot `migration` and Redis replicas
 //!   between entries.
@@ -27,6 +28,7 @@ mod dry_run;
 mod eviction;
 mod execution;
 mod hotkeys;
+mod inbox;
 mod leased_reads;
 mod memory_gate;
 mod migration;
@@ -43,6 +45,7 @@ mod state_machine;
 mod usage;
 
 use std::io::ErrorKind;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
@@ -51,6 +54,7 @@ use self::background::Background;
 use self::defragmenter::Defragmenter;
 use self::eviction::Eviction;
 use self::hotkeys::Hotkeys;
+use self::inbox::Inbox;
 use self::leased_reads::LeaseCheck;
 use self::memory_gate::MemoryGate;
 use self::outbox::Outbox;
@@ -94,7 +98,6 @@ const BECAME_REPLICA: &str =
 
 pub struct ApplyRole {
     machine: StateMachine,
-    inbox: flume::Receiver<ToApply>,
     outbox: Outbox,
     responder: Responder,
     lease_check: LeaseCheck,
@@ -135,8 +138,10 @@ impl ApplyRole {
         engine.tracking.set_bytes_max(shared.ledger.pools().tracked_keys(false));
         engine.subscribers.counts_cluster = settings.cluster_enabled() == Some(false);
         engine.runtime.show_scripts_to(long_script::look);
+        engine.set_busy_hook(long_script::between_commands);
+        let inbox = Inbox::new(inbox, nets.clone(), Arc::clone(&shared));
         Self {
-            responder: Responder::new(nets.len(), shared.boot as u64, &shared.ledger),
+            responder: Responder::new(inbox, shared.boot as u64, &shared.ledger),
             lease_check: LeaseCheck::default(),
             background: Background::new(Arc::clone(&settings), &shared.ledger),
             loader: SnapshotLoader::Idle,
@@ -152,7 +157,6 @@ impl ApplyRole {
             discarded: Reply::borrowing(Vec::new()),
             outbox: Outbox::new(nets, raft, Arc::clone(&shared), settings, engine),
             machine,
-            inbox,
             shared,
         }
     }
@@ -167,6 +171,8 @@ impl ApplyRole {
     pub fn during_long_scripts(&self, pass: impl FnMut() + 'static) {
         let settings = Live::new(Arc::clone(&self.outbox.settings));
         long_script::oversee(Arc::clone(&self.shared), settings, pass);
+        let inbox = Rc::clone(&self.responder.inbox);
+        long_script::with_overseer(|it| it.on_busy = Box::new(move |live| inbox.on_busy(live)));
     }
 
     /// Sets the time. LRU and LFU record the log's clock, never this machine's: their clock cannot
@@ -201,7 +207,7 @@ impl ApplyRole {
         self.machine.engine.runtime.set_evaluator(self.settings.script_evaluator);
         let mut worked = false;
         let start = self.background.has_work().then(Instant::now);
-        while let Ok(message) = self.inbox.try_recv() {
+        while let Some(message) = self.responder.inbox.next_message() {
             worked = true;
             self.on_message(message);
             // A turn can be long, and the other roles must know what can be shed.
@@ -285,6 +291,7 @@ impl ApplyRole {
             }
             ToApply::Removed => responder.blocked.fail_all(outbox, REMOVED),
             ToApply::Silent(members) => self.on_silent(members),
+            ToApply::LeaderStalled { since_ms } => responder.inbox.on_leader_stalled(since_ms),
             ToApply::Usage(batch) => engine.keyspace.merge_usage(batch.content.reports()),
             ToApply::ResetStats => {
                 engine.reset_stats();
@@ -326,7 +333,7 @@ impl ApplyRole {
             // Entries that the old cluster committed beyond this node's log will never arrive, so
             // reads that wait for them run once the new cluster has started.
             ToApply::Recovered { index } => {
-                responder.queues.iter_mut().for_each(|queue| queue.cap_read_indexes(index));
+                responder.inbox.queues.iter().for_each(|queue| queue.cap_read_indexes(index));
             }
             ToApply::DryRun(_) if self.gate.is_closed() => {
                 outbox.raft.send(ToRaft::DryRun(DryRun::Failed(ErrorKind::OutOfMemory.into())));
@@ -363,7 +370,7 @@ impl ApplyRole {
         outbox.publish_users(&machine.engine);
         responder.blocked.report_members(&machine.engine, outbox);
         for ReadReady { stream, ticket, index, at_ms } in run.reads {
-            responder.queues[usize::from(stream)]
+            responder.inbox.queues[usize::from(stream)]
                 .decide(ticket, Verdict::Readable { index, at_ms });
         }
         responder.blocked.settled_index = run.settled;
@@ -388,9 +395,9 @@ impl ApplyRole {
         let Self { machine, outbox, responder, background, discarded, shared, .. } = self;
         assert_eq!(entry.index, machine.applied_index().next(), "entries are applied in log order");
         let own_pass = match (&entry.body, ticket) {
-            // The pass is gone if it timed out at the memory gate.
+            // The pass is gone if it has timed out.
             (&EntryBody::Batch { stream, .. }, Some(ticket)) => {
-                responder.queues[usize::from(stream)].get(ticket).map(|_| (stream, ticket))
+                responder.inbox.queues[usize::from(stream)].get(ticket).map(|_| (stream, ticket))
             }
             _ => None,
         };
@@ -494,7 +501,7 @@ impl ApplyRole {
         let Self { machine, outbox, responder, background, loader, shared, .. } = self;
         let snapshot = loader.take(transfer);
         responder.has_state = true;
-        responder.queues.iter_mut().for_each(|queue| queue.abort_overtaken_reads(|_| true));
+        responder.inbox.queues.iter().for_each(|queue| queue.abort_overtaken_reads(|_| true));
         let keyspace = &mut machine.engine.keyspace;
         background.replicas.end_all(keyspace, "this node has restored a snapshot");
         background.migration.fail(keyspace, "the source's leader has restored a snapshot");

@@ -1,10 +1,12 @@
 //! Answers this node's clients, and orders each reply with the messages that must precede it.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::blocked_clients::LocalBlockedClients;
 use super::execution::Execution;
+use super::inbox::Inbox;
 use super::leased_reads::LeaseCheck;
 use super::outbox::Outbox;
 use super::pass_queue::{Action, PassQueue, Verdict};
@@ -25,8 +27,7 @@ use crate::raft::types::Entry;
 use crate::raft::{GiveUpReason, GivenUp};
 
 pub(super) struct Responder {
-    /// One per net role.
-    pub queues: Vec<PassQueue>,
+    pub inbox: Rc<Inbox>,
     pub blocked: LocalBlockedClients,
     pub pushes: PushMessages,
     /// False while the keys are discarded. Reads that do not wait for the snapshot then fail.
@@ -38,9 +39,10 @@ pub(super) struct Responder {
 }
 
 impl Responder {
-    pub fn new(net_count: usize, seed: u64, ledger: &Arc<Ledger>) -> Self {
+    pub fn new(inbox: Inbox, seed: u64, ledger: &Arc<Ledger>) -> Self {
+        let net_count = inbox.queues.len();
         Self {
-            queues: (0..net_count).map(|_| PassQueue::default()).collect(),
+            inbox: Rc::new(inbox),
             blocked: LocalBlockedClients::new(net_count),
             pushes: PushMessages::new(net_count, ledger),
             has_state: true,
@@ -51,7 +53,7 @@ impl Responder {
 
     pub fn enqueue(&mut self, machine: &mut StateMachine, outbox: &mut Outbox, pass: Pending) {
         let net = usize::from(pass.stream);
-        self.queues[net].push(pass);
+        self.inbox.queues[net].push(pass);
         self.answer_ready_of(machine, outbox, net);
         // A read that misses may publish a `keymiss` event.
         self.send_pushes(&mut machine.engine, outbox);
@@ -62,9 +64,9 @@ impl Responder {
     #[cold]
     pub fn on_given_up(&mut self, given_up: Vec<GivenUp>) {
         for GivenUp { stream, ticket, reason } in given_up {
-            self.queues[usize::from(stream)].decide(ticket, Verdict::Aborted(reason));
+            self.inbox.queues[usize::from(stream)].decide(ticket, Verdict::Aborted(reason));
         }
-        for queue in &mut self.queues {
+        for queue in &self.inbox.queues {
             queue.abort_overtaken_reads(|write| write == Verdict::UNKNOWN);
         }
     }
@@ -72,13 +74,13 @@ impl Responder {
     /// Answers all queued passes, with errors where they would have to wait.
     #[cold]
     pub fn abort_all(&mut self, machine: &mut StateMachine, outbox: &mut Outbox) {
-        self.queues.iter_mut().for_each(PassQueue::abort_all);
+        self.inbox.queues.iter().for_each(PassQueue::abort_all);
         self.answer_ready(machine, outbox);
     }
 
     /// Answers the passes of each net role, up to its first undecided one.
     pub fn answer_ready(&mut self, machine: &mut StateMachine, outbox: &mut Outbox) {
-        (0..self.queues.len()).for_each(|net| self.answer_ready_of(machine, outbox, net));
+        (0..self.inbox.queues.len()).for_each(|net| self.answer_ready_of(machine, outbox, net));
     }
 
     /// Decides the passes that arrived under a read lease, and answers the independent ones.
@@ -91,9 +93,11 @@ impl Responder {
     ) {
         let (index, at_ms) = (machine.applied_index(), leased.at_ms);
         for (stream, ticket) in leased.passes.iter().copied() {
-            let queue = &mut self.queues[usize::from(stream)];
-            let Some(pass) = queue.get(ticket) else { continue };
-            if !check.allows(machine, pass) {
+            let queue = &self.inbox.queues[usize::from(stream)];
+            let Some(is_allowed) = queue.get(ticket).map(|it| check.allows(machine, &it)) else {
+                continue;
+            };
+            if !is_allowed {
                 outbox.raft.send(ToRaft::ReadIndex { stream, ticket });
                 continue;
             }
@@ -114,7 +118,7 @@ impl Responder {
         outbox: &mut Outbox,
         (stream, ticket): (Stream, Ticket),
     ) {
-        while let Some((pass, action)) = self.queues[usize::from(stream)].pop_before(ticket) {
+        while let Some((pass, action)) = self.inbox.queues[usize::from(stream)].pop_before(ticket) {
             self.answer(engine, outbox, pass, action);
         }
     }
@@ -128,7 +132,7 @@ impl Responder {
         entry: &Entry,
         commands: Commands<'_>,
     ) {
-        let pass = self.queues[usize::from(stream)].pop_committed(ticket);
+        let pass = self.inbox.queues[usize::from(stream)].pop_committed(ticket);
         self.eviction_ended |= pass.evicts;
         engine.begin_own_batch();
         self.run_pass(engine, outbox, pass, Some(commands), (entry.seed, entry.at_ms));
@@ -182,7 +186,7 @@ impl Responder {
     }
 
     fn answer_ready_of(&mut self, machine: &mut StateMachine, outbox: &mut Outbox, net: usize) {
-        while let Some((pass, action)) = self.queues[net].pop_ready(machine.applied_index()) {
+        while let Some((pass, action)) = self.inbox.queues[net].pop_ready(machine.applied_index()) {
             self.answer(&mut machine.engine, outbox, pass, action);
         }
     }
@@ -223,7 +227,9 @@ impl Responder {
         engine.witness.begin(observed.monitoring.has_monitors());
         engine.begin_timing(true, observed.thresholds());
         let mut execution = Execution::new(engine, &mut pass, Random::new(seed), now_ms);
-        execution.run(&pass, writes, &mut self.read_random);
+        self.inbox.begin_pass(&pass);
+        execution.run(&mut pass, writes, &mut self.read_random);
+        self.inbox.end_pass();
         let Execution { mut reply, segments, blocked, notable, denials, undone, .. } = execution;
         if !notable.is_empty() {
             send_notable(outbox, net, notable);

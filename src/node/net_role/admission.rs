@@ -6,6 +6,7 @@ use crate::engine::command::{CommandSpec, Flags, Handler, NodeCommand, SessionCo
 use crate::engine::error::CommandError;
 use crate::level::Level;
 use crate::node::commands;
+use crate::node::runtime::long_script::Stall;
 use crate::node::runtime::state::STALE;
 use crate::node::session::{Session, is_keyword};
 use crate::shard::{self, Request};
@@ -155,6 +156,14 @@ fn refusal_by_handler(
             (needs_cluster(spec, argv) && !enrolls).then(|| CommandError::text(refusal))
         }
     }
+}
+
+/// Whether the command would have to wait for a leader that is stuck in slow commands.
+pub(super) fn awaits_stalled_leader(spec: &'static CommandSpec, argv: &[&[u8]], env: &Env) -> bool {
+    let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
+    let is_local = !env.settings.quorum_reads && spec.only_reads(argv.get(1));
+    env.shared.long_script.is_stalled(Stall::Leader)
+        && (is_exec || needs_cluster(spec, argv) && !is_local)
 }
 
 /// Whether only a node that serves its cluster can run the command.

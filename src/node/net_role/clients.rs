@@ -126,6 +126,8 @@ pub(super) enum Hold {
     NoLeader,
     /// It has parsed a chunk of its backlog, and lets other clients run before the next.
     Yielded,
+    /// Its last commands have overrun its time slice, so its pipeline pauses.
+    Overrun,
 }
 
 /// When to close a connection. Pending replies are always sent first.

@@ -11,11 +11,12 @@ use crate::engine::error::CommandError;
 use crate::net::resp::{Limits, Parsed, parse};
 use crate::net::ring::Ring;
 use crate::node::commands;
+use crate::node::runtime::long_script::STALLED;
 use crate::node::session::{ListenerKind, ReplyMode, Subscriptions, Transaction};
 
 use super::clients::{Client, Hold};
 use super::pool::ADMITTED_BYTES_MIN;
-use super::{NetRole, access, admission, attachments, pipeline, proposals, pubsub};
+use super::{NetRole, access, admission, attachments, pipeline, proposals, pubsub, time_slice};
 
 /// The outcome of [`NetRole::dispatch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,6 +159,9 @@ impl NetRole {
         {
             return dispatched;
         }
+        if spec.may_be_slow() && time_slice::try_hold(client, (id, spec), argv, &mut self.pass) {
+            return Dispatched::NotYet;
+        }
         let is_queued =
             client.session.transaction.is_some() && self.try_queue(ring, client, id, spec, argv);
         match spec.handler {
@@ -239,6 +243,7 @@ impl NetRole {
             Some(refusal) => refusal,
             None if !self.env.shared.long_script.is_busy() => return true,
             None => match self.env.shared.long_script.answer(spec, argv) {
+                None if admission::awaits_stalled_leader(spec, argv, &self.env) => STALLED,
                 None => return true,
                 Some(Err(refusal)) => refusal,
                 Some(Ok(())) => {

@@ -12,10 +12,10 @@
 //! 3. [`NetRole::turn`] submits the pass and handles the messages from other roles.
 //! 4. `replies` writes the replies to a finished pass, and resumes the clients that waited for it.
 //!
-//! `pubsub`, `tracking`, `replicas`, `sentinel` and `pipeline` keep their state in each client.
-//! `proposals` adds the node's own commands to a pass. `surveys` and `node_messages` reach the
-//! clients of other net roles and nodes. `pool` bounds the memory of all clients together, and
-//! `fan_out` stores the output for many of them once.
+//! `pubsub`, `tracking`, `replicas`, `sentinel`, `pipeline` and `time_slice` keep their state in
+//! each client. `proposals` adds the node's own commands to a pass. `surveys` and `node_messages`
+//! reach the clients of other net roles and nodes. `pool` bounds the memory of all clients
+//! together, and `fan_out` stores the output for many of them once.
 //!
 //! The role stops parsing a client while it waits for another role, while it has too many unread
 //! replies (output backpressure), while too many bytes are uncommitted (proposal backpressure), and
@@ -64,6 +64,7 @@ mod surveys;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod time_slice;
 mod tracking;
 mod transaction;
 mod users;
@@ -137,6 +138,8 @@ pub struct NetRole {
     backpressured: Vec<Connection>,
     /// Clients that continue with their backlog in the next turn.
     yielded: Vec<Connection>,
+    /// Clients that have overrun their time slice, each with the end of its pause in nanoseconds.
+    overrun: Vec<(Connection, u64)>,
     /// The earliest time to make up for lost messages to other nodes again.
     resend_at_ms: Millis,
     /// The net role that gets the next accepted connection.
@@ -184,6 +187,7 @@ impl NetRole {
             moving: None,
             backpressured: Vec::new(),
             yielded: Vec::new(),
+            overrun: Vec::new(),
             resend_at_ms: 0,
             next_net: 0,
             scratch_reply: Reply::default(),
@@ -205,6 +209,9 @@ impl NetRole {
         self.stats.sample_rates(&self.env);
         self.check_stalled(ring);
         self.resume_yielded(ring);
+        if !self.overrun.is_empty() {
+            self.resume_overrun(ring);
+        }
         self.resume_paused(ring);
         self.resume_overdue(ring);
         self.cleanup.propose(&mut self.pass, &self.env);

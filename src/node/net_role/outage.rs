@@ -15,6 +15,7 @@ use crate::engine::command::{
 };
 use crate::engine::error::CommandError;
 use crate::net::ring::{Connection, Ring};
+use crate::node::runtime::long_script::Stall;
 use crate::node::runtime::state::NO_LEADER;
 use crate::numbers::Millis;
 
@@ -125,7 +126,9 @@ impl NetRole {
     pub(super) fn on_leaderless(&mut self, ring: &mut Ring, clock_ms: Option<Millis>) {
         // A stopping node leaves all timeouts to the raft role, which shortens them.
         self.outage.clock_ms = clock_ms.filter(|_| !self.drain.is_stopping());
-        let Some(now_ms) = self.outage.clock_ms else {
+        // Raft's clock stands still while the leader is busy. Resumed clients get BUSY then.
+        let is_stalled = self.env.shared.long_script.is_stalled(Stall::Leader);
+        let Some(now_ms) = self.outage.clock_ms.filter(|_| !is_stalled) else {
             for (connection, _) in std::mem::take(&mut self.outage.held) {
                 self.release(ring, connection, &Hold::NoLeader);
             }

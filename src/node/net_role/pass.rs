@@ -327,6 +327,8 @@ impl Pass {
             let mut pending = std::mem::replace(&mut self.independent, spare);
             (pending.ticket, pending.is_independent) = (Ticket(self.ticket.0 - 1), true);
             (pending.bytes, pending.write_bytes) = (pending.own_bytes(), 0);
+            pending.may_be_slow = self.pending.may_be_slow;
+            self.pending.may_be_slow &= has_others;
             self.send(pending, false, env);
         }
         if has_others {
@@ -346,6 +348,7 @@ impl Pass {
     fn send(&mut self, mut pending: Pending, has_writes: bool, env: &Env) {
         let (stream, ticket) = (env.stream, pending.ticket);
         pending.stream = stream;
+        pending.created_ms = env.now.monotonic_ms;
         self.submitted_write_bytes += pending.write_bytes as u64;
         pending.reply_bytes_max = env.settings.client_output_buffer_limit.normal.hard as usize;
         pending.wants = if has_writes {

@@ -11,7 +11,7 @@
 //! - Any other command with an unbounded reply waits until all earlier commands are answered.
 //!
 //! Regardless of reply sizes, a client has at most [`COMMANDS_UNANSWERED_MAX`] commands in flight,
-//! so that long pipelines take turns.
+//! so that long pipelines take turns. [`TimeSlice`] lowers that for slow commands.
 
 use crate::engine::command::{CommandSpec, Handler, SessionCommand};
 use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, COMMANDS_AHEAD_MAX, COMMANDS_UNANSWERED_MAX};
@@ -22,6 +22,7 @@ use crate::numbers::Ticket;
 use super::clients::{Client, Hold};
 use super::env::Env;
 use super::pass::Pass;
+use super::time_slice::TimeSlice;
 
 /// One client's window. It is reset whenever all of the client's commands are answered.
 #[derive(Default)]
@@ -38,6 +39,7 @@ pub(super) struct PipelineWindow {
     answered: u64,
     /// Reads that wait until the client has read its output.
     deferred: Option<Box<Undone>>,
+    pub slice: TimeSlice,
 }
 
 impl PipelineWindow {
@@ -48,6 +50,12 @@ impl PipelineWindow {
         if self.commands > self.commands_max && !is_write {
             self.deferrable_pass = ticket;
         }
+    }
+
+    /// Fills the window, so that only deferrable reads may still enter the pass `ticket`.
+    pub fn defer_reads(&mut self, ticket: Ticket) {
+        (self.commands, self.commands_max) = (self.commands.max(1), 0);
+        self.deferrable_pass = ticket;
     }
 
     #[inline]
@@ -70,6 +78,9 @@ impl PipelineWindow {
         self.reply_bytes = 0;
         self.deferrable_pass = Ticket::default();
         self.answered = sent;
+        if self.slice.has_requests() {
+            self.slice.end_round();
+        }
     }
 
     #[inline]
@@ -160,6 +171,7 @@ pub(super) fn resubmit_deferred(client: &mut Client, pass: &mut Pass, env: &Env)
     client.recount();
     client.outstanding -= steps.len() as u32;
     client.window.deferrable_pass = pass.ticket();
+    pass.pending.may_be_slow |= client.window.slice.has_requests();
     pass.pending.reads.append(&reads);
     pass.pending.canned.extend_from_slice(&canned);
     for Step { protocol, source, count, tracks, .. } in steps {

@@ -14,7 +14,7 @@ use crate::shared_bytes::SharedBytes;
 use super::cleanup::SubmittedLock;
 use super::clients::{Client, Closing, Hold};
 use super::reply_buffer::{self, ClientReplies, PassReplies};
-use super::{NetRole, blocked, command_stats, pipeline, replicas, tracking};
+use super::{NetRole, blocked, command_stats, pipeline, replicas, time_slice, tracking};
 
 impl NetRole {
     /// Builds a reply and [writes](Self::write) it.
@@ -71,6 +71,11 @@ impl NetRole {
         }
         command_stats::record_pass_latency(&pending, &self.env);
         self.pass.on_answered(&pending);
+        while let Some((connection, nanos)) = pending.client_nanos.pop() {
+            if let Some(client) = self.clients.get_mut(connection) {
+                client.window.slice.add_time(nanos);
+            }
+        }
         let lent_bytes: usize = lent.iter().map(|lent| lent.bytes.len()).sum();
         self.env.count_output(bytes.len() + lent_bytes);
         let shared = reply_buffer::share_if_large(&mut bytes);
@@ -178,6 +183,7 @@ impl NetRole {
         }
         if client.outstanding == 0 {
             client.send_deferred_pushes(ring, ticket);
+            time_slice::pause_if_overrun(client, &mut self.overrun);
             client.window.reset(client.session.commands);
             match client.hold {
                 Hold::Barrier => self.release(ring, connection, &Hold::Barrier),

@@ -33,6 +33,8 @@ pub struct MemberState {
     pub told_commit_index: Index,
     pub(super) monitor: Monitor,
     pub(super) slow_receivers: SlowReceivers,
+    /// The commit index in a keepalive that the leader has sent since the last tick.
+    pub(super) busy_commit_index: Option<Index>,
     compactor: Compactor,
 }
 
@@ -53,6 +55,7 @@ impl MemberState {
             told_commit_index: Index::ZERO,
             monitor: Monitor::default(),
             slow_receivers: SlowReceivers::default(),
+            busy_commit_index: None,
             compactor: Compactor::new(),
         }
     }
@@ -67,6 +70,9 @@ impl MemberState {
             &message.body
         {
             self.told_commit_index = self.told_commit_index.max(*commit_index);
+            if matches!(message.body, Body::Busy { .. }) {
+                self.busy_commit_index = Some(*commit_index);
+            }
         }
         self.raft.step(message);
     }

@@ -18,6 +18,7 @@ mod consistency;
 mod departures;
 mod failover;
 mod forwarding;
+mod leader_stall;
 mod leadership;
 mod leases;
 mod log_clock;
@@ -48,6 +49,7 @@ use self::consistency::ConsistencyChecker;
 use self::departures::Departures;
 use self::failover::{Failover, hand_over};
 use self::forwarding::Forwarder;
+use self::leader_stall::LeaderStall;
 use self::leadership::LeaderWatch;
 use self::leases::LeaseKeeper;
 use self::log_clock::Timekeeper;
@@ -120,6 +122,7 @@ pub struct RaftRole {
     coalescer: Coalescer,
     commit_notifier: CommitNotifier,
     apply_watch: ApplyWatch,
+    leader_stall: LeaderStall,
     leader_watch: LeaderWatch,
     leases: LeaseKeeper,
     silent_members: SilentMembers,
@@ -175,6 +178,7 @@ impl RaftRole {
             coalescer: Coalescer::default(),
             commit_notifier: CommitNotifier::default(),
             apply_watch: ApplyWatch::default(),
+            leader_stall: LeaderStall::default(),
             leader_watch: LeaderWatch::default(),
             leases: LeaseKeeper::default(),
             silent_members: SilentMembers::default(),
@@ -445,6 +449,7 @@ impl RaftRole {
         reporting::publish_other_members(raft, links, shared);
 
         member.abort_stalled_snapshots(ring, &self.apply, now_ms);
+        self.leader_stall.tick(member, (shared, &self.live), (&self.apply, &self.answers), now_ms);
         self.shard_watch.tick(member, &self.shared, &self.live);
         let is_held_back = self.awaits_second_voter || self.shard_watch.is_pending(shared);
         let may_serve = shared.state() == NodeState::Joining && !is_held_back;

@@ -1,8 +1,11 @@
 //! Handles a script that runs longer than `busy-reply-threshold`: other clients get `BUSY`, and may
 //! kill the script if that cannot affect replicated state.
 //!
-//! The script occupies the apply role's thread, so a hook inside the script runs passes of the
-//! other roles on that core.
+//! Any other slow commands, here or on the leader, count as a *stall* once they have run for too
+//! long together. Clients get `BUSY` then too.
+//!
+//! Both occupy the apply role's thread, so the engine's hooks run passes of the other roles on that
+//! core.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -24,6 +27,23 @@ const BUSY: u8 = 1;
 const OF_LIBRARY: u8 = 2;
 const MAY_WRITE: u8 = 4;
 const KILLED: u8 = 8;
+const STALLS: u8 = Stall::Local as u8 | Stall::Leader as u8;
+
+pub(crate) const STALLED: CommandError =
+    CommandError::text("BUSY the cluster is running slow commands; try again later");
+
+/// Whose engine is stalled.
+#[derive(Clone, Copy)]
+pub(crate) enum Stall {
+    Local = 16,
+    Leader = 32,
+}
+
+/// How long slow commands may hold up other clients' requests before those fail.
+pub(crate) fn stall_timeout(settings: &Live) -> Option<Duration> {
+    let threshold = Duration::from_millis(settings.busy_reply_ms);
+    (!threshold.is_zero()).then(|| threshold.max(settings.no_leader_timeout))
+}
 
 /// The state of the script, as net roles see it.
 #[derive(Default)]
@@ -35,6 +55,31 @@ impl LongScript {
         self.0.load(Relaxed) != 0
     }
 
+    pub(crate) fn is_stalled(&self, stall: Stall) -> bool {
+        self.has(stall as u8)
+    }
+
+    pub(crate) fn set_stall(&self, stall: Stall, is_stalled: bool) {
+        match is_stalled {
+            true => _ = self.0.fetch_or(stall as u8, Relaxed),
+            false => self.clear(stall as u8),
+        }
+    }
+
+    pub(crate) fn end_stalls(&self) {
+        self.clear(STALLS);
+    }
+
+    fn has(&self, bits: u8) -> bool {
+        self.0.load(Relaxed) & bits != 0
+    }
+
+    fn clear(&self, bits: u8) {
+        if self.has(bits) {
+            self.0.fetch_and(!bits, Relaxed);
+        }
+    }
+
     /// The reply to a command while a long script runs; `None` if the command is handled as usual.
     #[cold]
     pub fn answer(&self, spec: &CommandSpec, words: &[&[u8]]) -> Option<Result<(), CommandError>> {
@@ -42,8 +87,11 @@ impl LongScript {
         let meant = words.get(1).and_then(|name| spec.subcommand(name)).unwrap_or(spec);
         let is_allowed = meant.flags.contains(Flags::ALLOW_BUSY) && meant.name != "kill";
         // Other nodes send RAFT.* commands, which do not depend on the script.
-        if state == 0 || is_allowed || spec.name.starts_with("raft.") {
+        if is_allowed || spec.name.starts_with("raft.") {
             return None;
+        }
+        if state & BUSY == 0 {
+            return (state & Stall::Local as u8 != 0).then_some(Err(STALLED));
         }
         let family = if state & OF_LIBRARY == 0 { "script" } else { "function" };
         if (spec.name, meant.name, words.len()) != (family, "kill", 2) {
@@ -69,6 +117,8 @@ pub(crate) struct Overseer {
     pub shared: Arc<Shared>,
     pub settings: Live,
     pass: Box<dyn FnMut()>,
+    /// Called every few milliseconds while the engine runs slow commands.
+    pub on_busy: Box<dyn Fn(&Live)>,
     /// When the running script was first seen, and when the other roles last had a pass.
     seen: Option<(Instant, Instant)>,
 }
@@ -80,7 +130,8 @@ thread_local! {
 /// Watches the scripts that run on the calling thread. `pass` runs the other roles of its core
 /// once.
 pub fn oversee(shared: Arc<Shared>, settings: Live, pass: impl FnMut() + 'static) {
-    OVERSEER.set(Some(Overseer { shared, settings, pass: Box::new(pass), seen: None }));
+    let (pass, on_busy) = (Box::new(pass), Box::new(|_: &Live| {}));
+    OVERSEER.set(Some(Overseer { shared, settings, pass, on_busy, seen: None }));
 }
 
 /// Stops watching in a forked process, which must not touch its parent's sockets.
@@ -91,6 +142,14 @@ pub fn abandon() {
 /// The [`crate::engine::script::Look`] of a node.
 pub fn look(running: Option<Running>) -> bool {
     with_overseer(|it| it.look(running)).unwrap_or(false)
+}
+
+/// The node's [busy hook](crate::engine::Engine::set_busy_hook).
+pub(crate) fn between_commands() {
+    with_overseer(|it| {
+        it.settings.refresh();
+        it.serve_if_overdue();
+    });
 }
 
 /// Does nothing in a forked process.
@@ -104,13 +163,18 @@ impl Overseer {
         (self.pass)();
     }
 
+    fn serve_if_overdue(&mut self) {
+        (self.on_busy)(&self.settings);
+        if self.shared.long_script.is_busy() {
+            self.run_other_roles();
+        }
+    }
+
     fn look(&mut self, running: Option<Running>) -> bool {
         let script = &self.shared.long_script;
         let Some(Running { is_of_library, may_write }) = running else {
             self.seen = None;
-            if script.is_busy() {
-                script.0.store(0, Relaxed);
-            }
+            script.clear(!STALLS);
             return false;
         };
         let now = Instant::now();
@@ -120,17 +184,15 @@ impl Overseer {
         }
         self.settings.refresh();
         let threshold = Duration::from_millis(self.settings.busy_reply_ms);
-        if !script.is_busy() && !threshold.is_zero() && now - began >= threshold {
+        if !script.has(BUSY) && !threshold.is_zero() && now - began >= threshold {
             log::warn!(
                 "a script has been running for {} ms; replying BUSY to other clients",
                 (now - began).as_millis()
             );
             let kind = (OF_LIBRARY * u8::from(is_of_library)) | (MAY_WRITE * u8::from(may_write));
-            script.0.store(BUSY | kind, Relaxed);
+            script.0.fetch_or(BUSY | kind, Relaxed);
         }
-        if script.is_busy() {
-            self.run_other_roles();
-        }
+        self.serve_if_overdue();
         self.seen = Some((began, Instant::now()));
         self.shared.long_script.0.load(Relaxed) & KILLED != 0
     }

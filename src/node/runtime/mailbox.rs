@@ -320,6 +320,8 @@ pub enum ToApply {
     /// On the leader: the members that are unreachable or have left, each with the highest commit
     /// index that it can have learned.
     Silent(Vec<(MemberId, Index)>),
+    /// The leader has been stuck in slow commands for too long.
+    LeaderStalled { since_ms: Millis },
     /// Reports of another member's reads.
     Usage(Queued<UsageBatch>),
     /// Reset the statistics of commands and keys.
@@ -369,6 +371,12 @@ pub struct Pending {
     pub ended: Vec<Ended>,
     /// Undelivered elements that this pass puts back, in [`Source::Quiet`] steps.
     pub returned: Vec<Undelivered>,
+    /// Some of its commands may be slow, so the apply role fills `client_nanos`.
+    pub(crate) may_be_slow: bool,
+    /// The engine time that the steps have taken.
+    pub(crate) client_nanos: Vec<(Connection, u64)>,
+    /// When it was submitted, on the monotonic clock.
+    pub(crate) created_ms: Millis,
     /// The pass proposes keys to evict.
     pub evicts: bool,
     /// The pass proposes imported commands.
@@ -451,6 +459,7 @@ impl Pending {
         self.ended.clear();
         self.returned.clear();
         self.is_independent = false;
+        self.may_be_slow = false;
         self.evicts = false;
         self.imports = false;
         self.has_client_news = false;
@@ -682,7 +691,7 @@ pub struct Replies {
 }
 
 /// A client's last commands in a pass, deferred because its unread replies have reached their
-/// limit.
+/// limit or its time slice is over.
 pub struct Undone {
     pub connection: Connection,
     pub steps: Vec<Step>,

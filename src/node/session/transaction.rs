@@ -50,6 +50,8 @@ pub struct Transaction {
     pub may_change: bool,
     /// The slot of the queued commands. Only a shard keeps track of it.
     pub(crate) route: Route,
+    /// The kinds of queued commands that may be slow, for the net role's time slices.
+    pub(crate) slow_kinds: u128,
     pub asides: Vec<LocalCommand>,
     local_bytes: usize,
     bytes_max: usize,
@@ -90,6 +92,7 @@ impl Transaction {
             writes: false,
             may_change: false,
             route: Route::NoKeys,
+            slow_kinds: 0,
             asides: Vec::new(),
             local_bytes: 0,
             bytes_max: TRANSACTION_BYTES_MAX,
