@@ -537,6 +537,14 @@ pub(super) static GENERAL: &[D] = &[
     ),
     D::at_run_time(
         Consensus,
+        "raft.snapshot-interval",
+        "0",
+        seconds(0),
+        "Take a snapshot every this many seconds and keep it in memory, for joining nodes and \
+         'mayfly backup --snapshot'. It needs about as much memory as the data; 0 keeps none",
+    ),
+    D::at_run_time(
+        Consensus,
         "raft.upgrade",
         "auto",
         Kind::OneOf(UPGRADE),

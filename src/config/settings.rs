@@ -106,6 +106,7 @@ pub struct Tunables {
     pub log_max_cache_size: usize,
     /// `None`: no limit.
     pub log_max_entries: Option<u64>,
+    pub(crate) snapshot_interval: Option<Duration>,
     pub append_req_max_count: usize,
     pub append_req_max_size: usize,
     pub reconnect_interval: Duration,
@@ -411,6 +412,7 @@ impl Settings {
             log_max_cache_size: self.size("raft.log-max-cache-size"),
             log_max_entries: NonZeroU64::new(self.size("raft.log-max-entries") as u64)
                 .map(u64::from),
+            snapshot_interval: self.seconds("raft.snapshot-interval"),
             append_req_max_count: self.size("raft.append-req-max-count"),
             append_req_max_size: self.size("raft.append-req-max-size"),
             reconnect_interval: self.milliseconds("raft.reconnect-interval"),

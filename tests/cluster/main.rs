@@ -62,6 +62,7 @@ mod overload;
 mod pages;
 mod partitions;
 mod payloads;
+mod periodic_snapshots;
 mod pipelines;
 mod placement;
 mod probes;

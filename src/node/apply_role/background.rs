@@ -1,5 +1,5 @@
 //! Schedules the jobs that iterate over the whole keyspace between entries: a snapshot for other
-//! members, a slot migration, an RDB file for a Redis replica, or a digest.
+//! members, a slot migration, an RDB file for a Redis replica, a digest, or a periodic snapshot.
 //!
 //! Each job sees the state as of its start. The keyspace has a single snapshot iterator, so one job
 //! runs at a time, and a snapshot for members preempts the others.
@@ -14,6 +14,7 @@ use super::digests::Digests;
 use super::migration::Migration;
 use super::outbox::Outbox;
 use super::pace::Pace;
+use super::periodic_snapshot::PeriodicSnapshot;
 use super::snapshot_builder::SnapshotBuilder;
 use super::state_machine::StateMachine;
 use crate::engine::Engine;
@@ -29,6 +30,7 @@ use crate::snapshot::WriteProgress;
 
 pub(super) struct Background {
     pub snapshot: Option<SnapshotBuilder>,
+    pub periodic: PeriodicSnapshot,
     pub digests: Digests,
     pub migration: Migration,
     /// The Redis replicas of this node.
@@ -45,6 +47,7 @@ impl Background {
         replicas.window_bytes = ledger.pools().replica_window();
         Self {
             snapshot: None,
+            periodic: PeriodicSnapshot::default(),
             digests: Digests::default(),
             migration: Migration::default(),
             replicas,
@@ -56,6 +59,11 @@ impl Background {
 
     #[inline]
     pub fn has_work(&self) -> bool {
+        self.periodic.is_due || self.has_requested_work()
+    }
+
+    #[inline]
+    fn has_requested_work(&self) -> bool {
         self.snapshot.is_some()
             || !self.digests.is_empty()
             || self.replicas.needs_snapshot()
@@ -102,6 +110,7 @@ impl Background {
             self.migration.fail(keyspace, "a node of the source shard needed a snapshot");
         }
         self.digests.interrupt();
+        self.periodic.interrupt(keyspace);
         keyspace.end_walk();
     }
 
@@ -134,6 +143,7 @@ impl Background {
             }
             self.replicas.end_snapshot(keyspace, "its snapshot exceeded the copy-on-write limit");
             self.digests.abort(keyspace, outbox);
+            self.periodic.abort(keyspace, &outbox.shared);
         }
     }
 
@@ -156,7 +166,13 @@ impl Background {
 
     fn work(&mut self, machine: &mut StateMachine, outbox: &Outbox) -> bool {
         let start = Instant::now();
-        let worked = if let Some(snapshot) = &mut self.snapshot {
+        let is_requested = self.has_requested_work();
+        if is_requested {
+            self.periodic.interrupt(&mut machine.engine.keyspace);
+        }
+        let worked = if !is_requested {
+            self.periodic.write_piece(machine, &outbox.shared, spare_bytes(&outbox.shared))
+        } else if let Some(snapshot) = &mut self.snapshot {
             let progress = snapshot.write_piece(&mut machine.engine, outbox);
             if progress == Some(WriteProgress::Complete) {
                 self.snapshot = None;

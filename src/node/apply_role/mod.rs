@@ -8,8 +8,8 @@
 //!   event loop. It owns `blocked_clients`, `push_messages` and the `inbox`, which has a
 //!   `pass_queue` per net role and times out passes while the engine is busy.
 //! - `leased_reads` decides which reads a read lease covers.
-//! - `background` runs the `snapshot_builder`, `digests`, a slot `migration` and Redis replicas
-//!   between entries.
+//! - `background` runs the `snapshot_builder`, `digests`, a slot `migration`, Redis replicas and
+//!   the `periodic_snapshot` between entries.
 //! - `snapshot_loader` reads an incoming snapshot.
 //! - `eviction` chooses keys to evict on the leader.
 //! - `usage` reports this node's reads to the other members, for eviction.
@@ -35,6 +35,7 @@ mod migration;
 mod outbox;
 mod pace;
 mod pass_queue;
+mod periodic_snapshot;
 mod push_messages;
 mod reclaim;
 mod responder;
@@ -182,6 +183,8 @@ impl ApplyRole {
         self.machine.engine.keyspace.move_usage_clock(log_ms);
         if std::mem::replace(&mut self.gate.now_ms, now.monotonic_ms) != now.monotonic_ms {
             self.charge_engine();
+            let interval = self.settings.snapshot_interval.filter(|_| self.responder.has_state);
+            self.background.periodic.set_now(interval, &self.shared, now.monotonic_ms);
         }
         self.usage.now_ms = now.monotonic_ms;
         self.hotkeys.set_now(now, log_ms);
@@ -550,6 +553,7 @@ impl ApplyRole {
         self.background.replicas.end_all(keyspace, "this node is loading a snapshot");
         self.background.migration.fail(keyspace, "the source's leader is loading a snapshot");
         self.background.interrupt(keyspace);
+        self.background.periodic.is_due = false;
         keyspace.flush_all();
         while keyspace.free_some() {}
         crate::sys::give_memory_back();

@@ -20,7 +20,7 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
         version,
         general(raft, engine, view),
         log(raft, engine),
-        snapshot(raft),
+        snapshot(raft, view),
         links(raft, engine),
     ];
     groups.into_iter().flatten().map(|(name, value)| (format!("raft_{name}"), value)).collect()
@@ -32,7 +32,7 @@ pub fn raft_info(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) 
         ("RedisRaft", fields![("redisraft_version", VERSION)]),
         ("Raft", general(raft, engine, view)),
         ("Log", log(raft, engine)),
-        ("Snapshot", snapshot(raft)),
+        ("Snapshot", snapshot(raft, view)),
         ("Links", links(raft, engine)),
     ]);
     sections.to_text()
@@ -196,7 +196,9 @@ fn log(raft: &RaftReport, engine: &EngineReport) -> Fields {
     ]
 }
 
-fn snapshot(raft: &RaftReport) -> Fields {
+fn snapshot(raft: &RaftReport, view: &NodeView<'_>) -> Fields {
+    let store = view.shared.kept_snapshot.lock();
+    let kept = store.complete.as_ref();
     let snapshots = &raft.snapshots;
     fields![
         ("snapshot_last_idx", snapshots.last_index.0),
@@ -206,6 +208,11 @@ fn snapshot(raft: &RaftReport) -> Fields {
         ("snapshots_created", snapshots.created),
         ("snapshots_received", snapshots.received),
         ("snapshot_in_progress", snapshots.is_in_progress),
+        ("kept_snapshot_index", Value::optional(kept.map(|it| it.index.0))),
+        ("kept_snapshot_time", Value::optional(kept.map(|it| it.unix_ms / 1000))),
+        ("kept_snapshot_keys", Value::optional(kept.map(|it| it.keys as u64))),
+        ("kept_snapshot_bytes", store.complete_bytes()),
+        ("kept_snapshots_skipped", store.skipped),
     ]
 }
 

@@ -6,7 +6,8 @@
 //!   budget keeps taking fresh memory, which the kernel must zero and no cache holds. Only the
 //!   leader knows how far the members are, so it announces the index that all have reached. An
 //!   absent member holds that index back, and the log grows for it. With an eviction policy, even a
-//!   short log loses its start, so that new members get a snapshot.
+//!   short log loses its start, so that new members get a snapshot. The entries after a periodic
+//!   snapshot are exempt from this rule.
 
 use crate::level::{Feature, LEVELS, Level, RECEIVED};
 use crate::limits::{
@@ -197,6 +198,7 @@ pub(super) fn drop_replicated(
     let (first, received) = (raft.first_index(), raft.announced(RECEIVED).0);
     if received >= first.0 {
         let part = received.min(first.0 + LOG_DROP_ENTRIES);
+        let part = outgoing.kept_index.map_or(part, |kept| part.min(kept.0));
         return drop_through(raft, outgoing, Index(part).min(applied));
     }
     let level = Level::announced(raft.announced(LEVELS));

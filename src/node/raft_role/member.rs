@@ -3,6 +3,7 @@
 
 pub use super::compaction::LogBudget;
 use super::compaction::{self, Compactor};
+use super::kept_snapshot::KeptSender;
 use super::slow_receivers::SlowReceivers;
 use crate::level::LEASES;
 use crate::net::peer::Links;
@@ -26,6 +27,7 @@ pub struct MemberState {
     pub term: Term,
     pub leader: Option<MemberId>,
     pub outgoing: OutgoingSnapshots,
+    pub(super) kept: KeptSender,
     pub incoming: IncomingSnapshot,
     /// The last index and term of the newest snapshot that was built or received.
     pub snapshot_end: (Index, Term),
@@ -50,6 +52,7 @@ impl MemberState {
             term: Term(0),
             leader: None,
             outgoing: OutgoingSnapshots::default(),
+            kept: KeptSender::default(),
             incoming: IncomingSnapshot::default(),
             snapshot_end: (Index::ZERO, Term(0)),
             told_commit_index: Index::ZERO,

@@ -18,6 +18,7 @@ mod consistency;
 mod departures;
 mod failover;
 mod forwarding;
+mod kept_snapshot;
 mod leader_stall;
 mod leadership;
 mod leases;
@@ -249,7 +250,7 @@ impl RaftRole {
             self.usage.flush(ring, &mut member.links, &self.apply);
             self.replica_waits.poll(&member.raft, &self.answers, &self.live, now_ms);
             let timeout_ms = self.settings.raft.election_timeout_ms;
-            worked |= member.send_snapshots(ring, &self.apply, timeout_ms, now_ms);
+            worked |= member.send_snapshots(ring, &self.apply, &self.shared, timeout_ms, now_ms);
             self.pool.charge(&member.raft);
         }
         if self.is_stopping && !self.leads_other_voters() {
@@ -422,6 +423,7 @@ impl RaftRole {
         self.slow_members.tick(ring, member, (shared, &self.live), now_ms);
         member.tick_slow_receivers(ring, now_ms);
         member.links.tick(ring, now_ms);
+        member.tick_kept_snapshot(shared, self.live.snapshot_interval.is_some());
         self.pool.tick(ring, member, shared, now_ms);
         self.memory_watch.tick(member, settings.log_budget, shared, now_ms);
 

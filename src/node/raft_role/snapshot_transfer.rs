@@ -9,6 +9,7 @@ use crate::level::{LEVELS, Level};
 use crate::net::frame::{SnapshotBody, SnapshotMessage};
 use crate::net::ring::Ring;
 use crate::node::runtime::mailbox::{Mailbox, MakingNews, SnapshotProgress, ToApply};
+use crate::node::runtime::shared::Shared;
 use crate::node::snapshots::incoming::Arrived;
 use crate::node::stats::report::SnapshotReport;
 use crate::numbers::{Index, MemberId, Millis};
@@ -26,6 +27,7 @@ impl MemberState {
         &mut self,
         ring: &mut Ring,
         apply: &Mailbox<ToApply>,
+        shared: &Shared,
         election_timeout_ms: Millis,
         now_ms: Millis,
     ) -> bool {
@@ -48,8 +50,10 @@ impl MemberState {
             links.send_snapshot(ring, message);
             worked = true;
         }
-        while let Some((number, order)) = outgoing.next_order() {
-            apply.send(ToApply::MakeSnapshot { number, order });
+        while let Some((number, order)) = self.outgoing.next_order() {
+            if !self.serve_from_kept(shared, (number, order), now_ms) {
+                apply.send(ToApply::MakeSnapshot { number, order });
+            }
             worked = true;
         }
         worked

@@ -9,6 +9,7 @@ pub mod contact;
 pub mod defrag_status;
 pub mod importing;
 pub mod keepalive;
+pub(crate) mod kept_snapshot;
 pub mod long_script;
 pub mod mailbox;
 pub mod node_message;

@@ -23,6 +23,7 @@ use crate::signals::request_stop;
 use crate::sys;
 
 use super::bus::Bus;
+use super::kept_snapshot::KeptSnapshot;
 use super::long_script::LongScript;
 use super::rejection_log::Refusals;
 use super::sentinels::Sentinels;
@@ -81,6 +82,7 @@ pub struct Shared {
     pub sentinels: Sentinels,
     pub keepalive: Keepalive,
     pub(crate) core_loads: CoreLoads,
+    pub(crate) kept_snapshot: KeptSnapshot,
     pub long_script: LongScript,
     pub refusals: Refusals,
 }
@@ -140,6 +142,7 @@ impl Shared {
             sharding: Sharding::default(),
             bus: Bus::default(),
             sentinels: Sentinels::default(),
+            kept_snapshot: KeptSnapshot::default(),
             long_script: LongScript::default(),
             core_loads: CoreLoads::default(),
             keepalive: Keepalive::default(),

@@ -58,6 +58,8 @@ pub struct OutgoingSnapshots {
     refusals: Vec<Refusal>,
     /// How many transfers were recently aborted because clients wrote too fast.
     pub(crate) overruns: u32,
+    /// The index of a periodic snapshot. Within its budget, the log keeps the entries after it.
+    pub(crate) kept_index: Option<Index>,
     pub created: u64,
     pub newest: Option<Newest>,
 }
@@ -167,6 +169,11 @@ impl OutgoingSnapshots {
     /// unknown.
     pub fn is_beginning(&self) -> bool {
         matches!(self.round, Some(Round::Beginning(_)))
+    }
+
+    /// The members for which a round is beginning.
+    pub(crate) fn first_receivers(&self) -> &[MemberId] {
+        if let Some(Round::Beginning(peers)) = &self.round { peers } else { &[] }
     }
 
     /// Begins a round if there is none and a member is ready for it.

@@ -1,0 +1,145 @@
+//! Builds the [kept snapshot](crate::node::runtime::kept_snapshot) at each interval, in small pieces
+//! between entries. Any other job that needs the snapshot iterator makes it start over.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use super::state_machine::StateMachine;
+use crate::engine::keyspace::Keyspace;
+use crate::engine::pools::Pool::Replication;
+use crate::limits::SNAPSHOT_PIECE_BYTES;
+use crate::node::runtime::kept_snapshot::{Snapshot, Store};
+use crate::node::runtime::shared::Shared;
+use crate::numbers::Millis;
+use crate::snapshot::{WriteProgress, Writer};
+
+/// A new snapshot must leave this share of the replication pool free, as a divisor.
+const FREE_SHARE: usize = 3;
+
+#[derive(Default)]
+pub(super) struct PeriodicSnapshot {
+    pub is_due: bool,
+    writer: Option<Box<Writer>>,
+    now_ms: Millis,
+    /// When the last attempt ended, or the node began to serve.
+    ended_ms: Millis,
+    /// The last attempt was postponed because most keys were gone.
+    is_postponed: bool,
+}
+
+impl PeriodicSnapshot {
+    pub fn set_now(&mut self, interval: Option<Duration>, shared: &Shared, now_ms: Millis) {
+        self.now_ms = now_ms;
+        if shared.state().refusal().is_some() {
+            self.ended_ms = now_ms;
+        }
+        self.is_due = self.writer.is_some()
+            || interval.is_some_and(|it| now_ms >= self.ended_ms + it.as_millis() as Millis);
+    }
+
+    /// Frees the snapshot iterator. The next attempt replaces the draft.
+    pub fn interrupt(&mut self, keyspace: &mut Keyspace) {
+        if self.writer.take().is_some() {
+            keyspace.end_walk();
+        }
+    }
+
+    /// Skips a snapshot whose copy-on-write data does not fit.
+    pub fn abort(&mut self, keyspace: &mut Keyspace, shared: &Shared) {
+        if self.writer.is_some() {
+            self.end(keyspace, &mut shared.kept_snapshot.lock());
+        }
+    }
+
+    /// Returns whether it did any work. `spare_bytes` limits copy-on-write.
+    pub fn write_piece(
+        &mut self,
+        machine: &mut StateMachine,
+        shared: &Shared,
+        spare_bytes: usize,
+    ) -> bool {
+        let Some(writer) = &mut self.writer else {
+            return self.begin(machine, shared, spare_bytes);
+        };
+        let progress = writer.write_some(&mut machine.engine, SNAPSHOT_PIECE_BYTES);
+        let (keyspace, store) = (&mut machine.engine.keyspace, &mut *shared.kept_snapshot.lock());
+        // The raft role drops the draft if the memory is needed.
+        let Some(draft) = &mut store.draft else {
+            self.end(keyspace, store);
+            return true;
+        };
+        for chunk in writer.take_chunks() {
+            draft.charge.set(draft.charge.bytes() + chunk.len());
+            draft.chunks.push(chunk);
+        }
+        let missing = writer.estimated_bytes().saturating_sub(draft.charge.bytes());
+        let is_in_use = self.now_ms < store.in_use_until_ms;
+        if progress == WriteProgress::Complete && is_in_use {
+            store.draft = None;
+            self.interrupt(keyspace);
+        } else if progress == WriteProgress::Complete {
+            log::debug!("took a periodic snapshot at index {}", draft.index);
+            store.complete = store.draft.take();
+            self.is_postponed = false;
+            self.end(keyspace, store);
+        } else if !fits(shared, 0) {
+            // A node with room for only one snapshot would otherwise keep its first forever.
+            match missing < store.complete_bytes() && !is_in_use {
+                true => store.complete = None,
+                false => self.end(keyspace, store),
+            }
+        }
+        true
+    }
+
+    fn begin(&mut self, machine: &mut StateMachine, shared: &Shared, spare_bytes: usize) -> bool {
+        let (index, store) = (machine.applied_index(), &mut *shared.kept_snapshot.lock());
+        store.draft = None;
+        if self.now_ms < store.in_use_until_ms {
+            return false;
+        }
+        let keyspace = &mut machine.engine.keyspace;
+        let keys: usize = keyspace.numbers().map(|database| keyspace.len(database)).sum();
+        match &store.complete {
+            Some(old) if old.index == index => {}
+            // Otherwise a mistaken FLUSHALL could reach the snapshot a moment later.
+            Some(old) if 2 * keys < old.keys && !self.is_postponed => {
+                self.is_postponed = true;
+                log::warn!(
+                    "the number of keys has fallen from {} to {keys}; keeping the periodic \
+                     snapshot for one more interval. 'mayfly backup --snapshot' saves it",
+                    old.keys
+                );
+            }
+            // Data seldom shrinks to less than a quarter in a snapshot.
+            _ if !fits(shared, (keyspace.memory() / 4).saturating_sub(store.complete_bytes())) => {
+                store.warn("skipping", index);
+            }
+            _ => {
+                let unix_ms = shared.raft.log_ms.load(Relaxed);
+                let (level, charge) = (machine.engine.level(), shared.ledger.charge(Replication));
+                let chunks = Vec::new();
+                store.draft = Some(Snapshot { index, level, unix_ms, keys, chunks, charge });
+                self.writer = Some(Box::new(Writer::begin(&mut machine.engine, index)));
+                machine.engine.keyspace.limit_walk(spare_bytes);
+                return true;
+            }
+        }
+        self.end(keyspace, store);
+        false
+    }
+
+    /// Waits for the next interval. A remaining draft counts as skipped.
+    fn end(&mut self, keyspace: &mut Keyspace, store: &mut Store) {
+        self.interrupt(keyspace);
+        (self.is_due, self.ended_ms) = (false, self.now_ms);
+        if let Some(draft) = store.draft.take() {
+            store.warn("skipping", draft.index);
+        }
+    }
+}
+
+fn fits(shared: &Shared, bytes: usize) -> bool {
+    let free = shared.ledger.pools().size(Replication) as usize / FREE_SHARE;
+    shared.ledger.admits(Replication, free + bytes)
+}

@@ -1,0 +1,108 @@
+//! The raft role's part in the [kept snapshot](crate::node::runtime::kept_snapshot): it compacts
+//! the log up to it, frees it when memory is needed, and sends it to joining members. For those it
+//! takes the apply role's place in a round of [`crate::node::snapshots::outgoing`].
+
+use super::member::MemberState;
+use crate::engine::pools::Pool::Replication;
+use crate::limits::LOG_DROP_ENTRIES;
+use crate::node::runtime::mailbox::{MakingNews, MakingOrder};
+use crate::node::runtime::shared::Shared;
+use crate::numbers::{Index, MemberId, Millis};
+
+/// The snapshot is dropped once less than this share of the replication pool is free, as a divisor.
+const FREE_SHARE_MIN: usize = 6;
+
+#[derive(Default)]
+pub(super) struct KeptSender {
+    round: Option<Round>,
+    /// The highest id in any round so far. Ids grow, so a higher one is on its first attempt.
+    newest_receiver: Option<MemberId>,
+}
+
+#[derive(Clone, Copy)]
+struct Round {
+    number: u64,
+    index: Index,
+    chunks: usize,
+    bytes: u64,
+}
+
+impl MemberState {
+    pub(super) fn tick_kept_snapshot(&mut self, shared: &Shared, is_enabled: bool) {
+        let (ledger, store) = (&shared.ledger, &mut *shared.kept_snapshot.lock());
+        if !is_enabled {
+            (store.complete, store.draft) = (None, None);
+        }
+        let free_min = ledger.pools().size(Replication) as usize / FREE_SHARE_MIN;
+        if (store.draft.is_some() || store.complete.is_some())
+            && !ledger.admits(Replication, free_min)
+            && let Some(dropped) = store.draft.take().or_else(|| store.complete.take())
+        {
+            store.warn("dropping", dropped.index);
+        }
+        let first = self.raft.first_index();
+        let mut indexes = store.complete.iter().chain(&store.draft).map(|it| it.index);
+        self.outgoing.kept_index = indexes.find(|index| index.next() >= first);
+        if let Some(kept) = store.complete.as_ref().filter(|it| it.index >= first) {
+            let through = kept.index.min(Index(first.0 + LOG_DROP_ENTRIES));
+            // A follower that was away briefly must not need a snapshot because of this one.
+            let peers = self.raft.status().peers;
+            let matched = peers.iter().map(|it| it.match_index).filter(|it| it.next() >= first);
+            self.compact_through(matched.fold(through, Index::min));
+        }
+    }
+
+    /// Carries out an order from the kept snapshot. Returns false if it is for the apply role.
+    pub(super) fn serve_from_kept(
+        &mut self,
+        shared: &Shared,
+        (number, order): (u64, MakingOrder),
+        now_ms: Millis,
+    ) -> bool {
+        let news = match (order, self.kept.round.as_mut().filter(|it| it.number == number)) {
+            (MakingOrder::Begin { .. }, _) => {
+                let Some(index) = self.choose_kept(shared) else { return false };
+                log::info!("reusing the periodic snapshot at index {index}");
+                self.kept.round = Some(Round { number, index, chunks: 0, bytes: 0 });
+                MakingNews::Begun { last_index: index }
+            }
+            (MakingOrder::Grant { bytes }, Some(round)) => round.read(shared, bytes, now_ms),
+            (MakingOrder::End, Some(_)) => return true,
+            (_, None) => return false,
+        };
+        self.on_making_news(number, news, now_ms);
+        true
+    }
+
+    /// The index of the kept snapshot, if it suits the round that is beginning. A member with data
+    /// may need a newer one, and so may a member whose first attempt has failed.
+    fn choose_kept(&mut self, shared: &Shared) -> Option<Index> {
+        let (receivers, newest) = (self.outgoing.first_receivers(), self.kept.newest_receiver);
+        self.kept.newest_receiver = newest.max(receivers.iter().copied().max());
+        let index = shared.kept_snapshot.lock().complete.as_ref()?.index;
+        let is_joining = |id: &MemberId| {
+            Some(*id) > newest
+                && !self.raft.configuration().is_voter(*id)
+                && self.raft.peer_status(*id).is_some_and(|it| it.match_index == Index::ZERO)
+        };
+        (index.next() >= self.raft.first_index() && receivers.iter().all(is_joining))
+            .then_some(index)
+    }
+}
+
+impl Round {
+    fn read(&mut self, shared: &Shared, granted_bytes: u64, now_ms: Millis) -> MakingNews {
+        let mut store = shared.kept_snapshot.lock();
+        let (mut chunks, mut is_complete) = (Vec::new(), false);
+        while self.bytes < granted_bytes && !is_complete {
+            let Some((chunk, is_last)) = store.read(self.index, self.chunks, now_ms) else {
+                return MakingNews::GivenUp;
+            };
+            self.chunks += 1;
+            self.bytes += chunk.len() as u64;
+            chunks.push(chunk);
+            is_complete = is_last;
+        }
+        MakingNews::Made { chunks, estimated_bytes: store.complete_bytes(), is_complete }
+    }
+}

@@ -1,0 +1,69 @@
+//! The periodic snapshot of `raft.snapshot-interval`. The apply role builds it, the raft role sends
+//! it to joining members, and net roles send it to `mayfly backup --snapshot`.
+//!
+//! All of its chunks are here, also while it is being built or sent. The raft role can therefore
+//! free them at any time, even in the middle of a long entry.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::level::Level;
+use crate::node::memory::Charge;
+use crate::numbers::{Index, Millis};
+use crate::raft::types::Payload;
+
+/// A snapshot is not replaced for this long after a part of it was read, unless that was the last.
+const READER_TIMEOUT_MS: Millis = 10_000;
+
+#[derive(Default)]
+pub(crate) struct KeptSnapshot(Mutex<Store>);
+
+#[derive(Default)]
+pub(crate) struct Store {
+    pub complete: Option<Snapshot>,
+    pub draft: Option<Snapshot>,
+    /// How many were skipped or dropped for lack of memory.
+    pub skipped: u64,
+    pub in_use_until_ms: Millis,
+}
+
+pub(crate) struct Snapshot {
+    pub index: Index,
+    pub level: Level,
+    /// When it was taken, on the cluster clock.
+    pub unix_ms: Millis,
+    pub keys: usize,
+    /// The engine's chunks, without the consensus state.
+    pub chunks: Vec<Payload>,
+    /// Their size.
+    pub charge: Charge,
+}
+
+impl KeptSnapshot {
+    pub fn lock(&self) -> MutexGuard<'_, Store> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Store {
+    /// A chunk of the snapshot at `index`, and whether it is the last.
+    pub fn read(&mut self, index: Index, number: usize, now_ms: Millis) -> Option<(Payload, bool)> {
+        let chunks = &self.complete.as_ref().filter(|it| it.index == index)?.chunks;
+        let chunk = chunks.get(number)?.clone();
+        let is_last = number + 1 == chunks.len();
+        self.in_use_until_ms = if is_last { 0 } else { now_ms + READER_TIMEOUT_MS };
+        Some((chunk, is_last))
+    }
+
+    pub fn complete_bytes(&self) -> usize {
+        self.complete.as_ref().map_or(0, |it| it.charge.bytes())
+    }
+
+    /// Counts and logs a snapshot for which there is no memory.
+    pub fn warn(&mut self, action: &str, index: Index) {
+        self.skipped += 1;
+        log::warn!(
+            "{action} the periodic snapshot at index {index}: it does not fit into the free \
+             memory. Raise the memory limit, or set raft.snapshot-interval to 0"
+        );
+    }
+}
