@@ -4,6 +4,7 @@
 //! 2. `store` writes it under a temporary name, syncs it, reads it back, and renames it.
 //! 3. Only then are older backups deleted, and the backup is recorded in the cluster for INFO.
 
+mod snapshot;
 mod source;
 mod store;
 
@@ -100,7 +101,10 @@ fn save_from(
 ) -> Result {
     let mut partial = Partial::create(&command.folder)?;
     let expected_bytes = store::last_size(&command.folder, cluster.id).unwrap_or(cluster.bytes);
-    let bytes = cluster.download(address, &mut partial.file, expected_bytes, signals)?;
+    let bytes = match command.snapshot {
+        true => snapshot::download(cluster.connect(address)?, &mut partial.file, signals)?,
+        false => cluster.download(address, &mut partial.file, expected_bytes, signals)?,
+    };
     let (backup, keys) = partial.commit(cluster.id)?;
     say(&format!(
         "Saved {} ({keys} keys, {}) from {address}",
@@ -112,7 +116,10 @@ fn save_from(
     {
         warn(&format!("cannot delete old backups in {}: {error}", command.folder.display()));
     }
-    cluster.record("backup", "saved");
+    // A snapshot may be old, so it must not clear the alert for a stale backup.
+    if !command.snapshot {
+        cluster.record("backup", "saved");
+    }
     Ok(())
 }
 

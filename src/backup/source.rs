@@ -69,7 +69,8 @@ impl Cluster {
         }
         Ok(Self {
             id,
-            sources: sources(&overview, address),
+            // Each node's snapshot is of another time, so only the operator can choose one.
+            sources: if command.snapshot { addresses.clone() } else { sources(&overview, address) },
             bytes: view.number("used_memory").unwrap_or(0),
             can_record: overview.leader().is_some()
                 && view.number("health_cluster_age_seconds").is_some(),
@@ -77,7 +78,7 @@ impl Cluster {
         })
     }
 
-    fn connect(&self, address: &str) -> Result<Client> {
+    pub fn connect(&self, address: &str) -> Result<Client> {
         let mut client = (self.dial)(address).map_err(|why| Error::Node(why.to_string()))?;
         let Reply::Bulk(text) = call(&mut client, &["INFO", "raft", "health"])? else {
             return Err(Error::Node(Unreachable::Foreign.to_string()));
@@ -121,9 +122,7 @@ impl Cluster {
         client.send(&[b"SYNC"]).map_err(lost)?;
         let mut input = client.into_reader();
         let mark = read_mark(&mut input, signals)?;
-        let style = ProgressStyle::with_template(BAR_TEMPLATE).expect("invariant: it is valid");
-        let bar = ProgressBar::new(expected_bytes).with_style(style.progress_chars("=> "));
-        let bar = bar.with_finish(ProgressFinish::AndClear);
+        let bar = progress_bar(expected_bytes);
         // The last bytes are held back, since they may be the mark.
         let (mut buffer, mut held, mut written) = (vec![0; READ_BYTES], 0, 0);
         while buffer[..held] != mark {
@@ -143,6 +142,12 @@ impl Cluster {
         }
         Ok(written)
     }
+}
+
+pub fn progress_bar(bytes: u64) -> ProgressBar {
+    let style = ProgressStyle::with_template(BAR_TEMPLATE).expect("invariant: it is valid");
+    let bar = ProgressBar::new(bytes).with_style(style.progress_chars("=> "));
+    bar.with_finish(ProgressFinish::AndClear)
 }
 
 /// Healthy followers come first: a download costs CPU, and at the leader a join would abort it.
@@ -188,14 +193,14 @@ fn id_of(info: &Info) -> Option<ClusterId> {
     ClusterId::from_str_radix(info.get("raft_dbid")?, 16).ok()
 }
 
-fn call(client: &mut Client, arguments: &[&str]) -> Result<Reply> {
+pub fn call(client: &mut Client, arguments: &[&str]) -> Result<Reply> {
     match client.call(arguments).map_err(lost)? {
         Reply::Error(text) => Err(Error::Node(text)),
         reply => Ok(reply),
     }
 }
 
-fn check(signals: &Signals) -> Result {
+pub fn check(signals: &Signals) -> Result {
     if signals.stop_requested() { Err(Error::Failed("interrupted".to_owned())) } else { Ok(()) }
 }
 

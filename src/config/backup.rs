@@ -20,6 +20,7 @@ pub struct BackupCommand {
     pub(crate) every: Option<Duration>,
     /// `None` deletes nothing.
     pub(crate) keep: Option<u32>,
+    pub(crate) snapshot: bool,
     matches: ArgMatches,
 }
 
@@ -64,6 +65,16 @@ pub(super) fn command() -> clap::Command {
             "Keep only this many backups, plus the last one of each earlier cluster [default: \
              {SCHEDULED_KEEP} with --every, otherwise all]"
         )))
+        .arg(
+            Arg::new("snapshot")
+                .long("snapshot")
+                .action(ArgAction::SetTrue)
+                .conflicts_with_all(["every", "keep"])
+                .help(
+                    "Save the given node's periodic snapshot (raft.snapshot-interval) instead of \
+                     the current data. This process then needs memory for all the data",
+                ),
+        )
         .arg(addresses.help("Reach the cluster through any of these nodes (client addresses)"))
         .disable_help_flag(true)
         .args(status::connection_options("INFO, REPLCONF, SYNC and ACL LIST"))
@@ -94,6 +105,7 @@ pub(super) fn config(matches: &ArgMatches) -> Result<BackupCommand, ConfigError>
         folder: matches.get_one::<PathBuf>("folder").expect("invariant: it is required").clone(),
         every,
         keep: matches.get_one("keep").copied().or(every.map(|_| SCHEDULED_KEEP)),
+        snapshot: matches.get_flag("snapshot"),
         matches: matches.clone(),
     };
     command.connection().map(|_| command)

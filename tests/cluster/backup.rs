@@ -265,3 +265,43 @@ fn mistakes_in_the_options_are_explained() {
         assert!(!success && output.contains(why), "{line}: {output}");
     }
 }
+
+#[test]
+fn a_periodic_snapshot_undoes_a_flushall() {
+    let folder = Folder::new();
+    let mut nodes = ManualNodes::listed(3, &format!("--requirepass s3cret --load {}", folder.0));
+    (0..3).for_each(|position| nodes.start(position));
+    let (mut client, port) = (log_in(&nodes, 1, "s3cret"), nodes.ports[1]);
+    let refusal = |options| folder.run(port, &format!("--snapshot {options}"), false);
+    assert!(refusal("-a s3cret").contains("no periodic snapshot"));
+    assert!(refusal("--every 1s").contains("cannot be used with"));
+    let large = "v".repeat(1 << 20);
+    send(&mut client, &[&format!("SET large {large}"), "SET brief 1 EX 9000"]);
+    // A script is one chunk, which then takes several requests.
+    assert_eq!(client.call(&format!("SCRIPT LOAD --{large}")).text().len(), 40);
+    for (user, lacks) in [("ann", "sync"), ("bob", "acl"), ("cat", "config")] {
+        send(&mut client, &[&format!("ACL SETUSER {user} on >word +@all -{lacks}")]);
+    }
+    assert!(refusal("--user ann -a word").contains("needs SYNC"));
+    assert!(refusal("--user cat -a word").contains("CONFIG GET"));
+    assert!(refusal("--user bob -a word").contains("needs ACL LIST"));
+    send(&mut client, &["CONFIG SET raft.snapshot-interval 1"]);
+    wait::until_true("a snapshot", LONG, || number(&mut client, "raft_kept_snapshot_keys") == 2);
+    send(&mut client, &["CONFIG SET raft.snapshot-interval 1h", "FLUSHALL"]);
+    let index = number(&mut client, "raft_kept_snapshot_index");
+    for bad in ["0 0 0", "-1 0 0", "x", &format!("{index} 999 0"), &format!("{index} 0 9999999")] {
+        assert!(client.call(&format!("REPLCONF snapshot {bad}")).text().starts_with("ERR"));
+    }
+    assert!(folder.run(port, "--snapshot -a s3cret", true).contains("(2 keys"));
+
+    // The snapshot outlives the flush by an interval.
+    send(&mut client, &["CONFIG SET raft.snapshot-interval 1"]);
+    wait::until_true("a new one", LONG, || number(&mut client, "raft_kept_snapshot_keys") == 0);
+    assert!(nodes.process(1).complaints().contains("for one more interval"));
+
+    cut_power(&mut nodes);
+    let mut client = log_in(&nodes, 2, "s3cret");
+    assert!(client.call("GET large") == Value::bulk(&large));
+    assert!(matches!(client.call("TTL brief"), Value::Integer(1..=9000)));
+    send(&mut client, &["AUTH ann word"]);
+}

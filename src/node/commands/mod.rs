@@ -19,6 +19,7 @@ mod delmatch;
 mod docs;
 mod failover;
 mod hotkeys;
+mod kept_snapshot;
 mod latency;
 mod maintenance;
 mod memory;

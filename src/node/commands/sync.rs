@@ -26,6 +26,11 @@ pub fn replconf(
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
     let event = match arguments {
+        [option, rest @ ..] if is_keyword(option, "snapshot") => {
+            check_backup_permission(session)?;
+            return super::kept_snapshot::read(rest, session, view, reply)
+                .map(|()| Outcome::Replied);
+        }
         [option, value] if is_keyword(option, "backup") && is_keyword(value, "saved") => {
             "SAVED".to_owned()
         }

@@ -152,8 +152,7 @@ impl SharedSettings {
         config::rewrite(path, &settings, users)
     }
 
-    #[cfg(test)]
-    pub fn tunables(&self) -> Tunables {
+    pub(crate) fn tunables(&self) -> Tunables {
         self.lock().tunables()
     }
 
