@@ -37,6 +37,7 @@
 //! | | | | sharding |
 //! | 5 | 0.5.0 | | microseconds in TIME, short SCAN cursors, SORT of sets in scripts |
 //! | | | vitals in pings | a secret hash seed |
+//! | | | | members that were removed for their silence rejoin |
 //! | | | | RDB 15 payloads |
 //! | | | | the times of creation and backups, restored fencing tokens |
 //! | | | | ACL rules for unsupported commands |
@@ -216,6 +217,8 @@ pub enum Feature {
     MovingDeletes,
     /// No key expires during a handover, and a lease ends on time although expiry is delayed.
     MovingExpiry,
+    /// The log records which members were removed for their silence, and those rejoin.
+    Rejoining,
 }
 
 /// The announcement channel for the cluster level.
@@ -240,6 +243,10 @@ pub const QUARANTINED: Stream = 8;
 
 /// The announcement channel for the steps in which a shard deletes the keys of lost slots.
 pub const DELETIONS: Stream = 9;
+
+/// The first announcement channel of the record of removals for silence ([`Feature::Rejoining`]).
+/// All higher channels are reserved for it.
+pub(crate) const SILENT_REMOVALS: Stream = 256;
 
 impl Level {
     /// The level of the first release, which predates levels.
@@ -343,6 +350,7 @@ impl Feature {
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
             Self::ScriptResults | Self::SecretHashSeed | Self::Backups => Level(5),
             Self::ShardIdentity | Self::MovingDeletes | Self::MovingExpiry => Level(5),
+            Self::Rejoining => Level(5),
             Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
         }

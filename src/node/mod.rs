@@ -42,7 +42,7 @@ use self::cores::{Cores, Plan};
 use self::host::placement::Layout;
 use self::lifecycle::peer_list::PeerListWatch;
 use self::lifecycle::preflight::{Prepared, through_epoll};
-use self::lifecycle::restart::restart;
+use self::lifecycle::restart::{restart, restart_and_join};
 use self::lifecycle::{shutdown, systemd, tls_reload};
 use self::net_role::Mailboxes;
 use self::runtime::settings::Live;
@@ -101,7 +101,9 @@ pub fn run(prepared: Prepared, signals: &Signals) -> Result<(), NodeError> {
         None => Ok(()),
         Some(Ending::NotAdmitted(reason)) => Err(NodeError::NotAdmitted(reason)),
         Some(Ending::NotLoaded(reason)) => Err(NodeError::NotLoaded(reason)),
-        Some(Ending::Anew) => Err(NodeError::Anew(restart())),
+        Some(Ending::Anew) => Err(NodeError::Anew(
+            shared.rejoins_through.get().map_or_else(restart, |it| restart_and_join(it)),
+        )),
     }
 }
 

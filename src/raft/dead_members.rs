@@ -9,15 +9,21 @@
 //! Dead voters still count toward the quorum size. They are removed only when that lets the cluster
 //! tolerate one more failure ([`removable_count`]). One dead voter out of three is kept: two
 //! voters tolerate no more failures than three with one dead, and the third may come back.
+//!
+//! A member that is removed only for its silence may be alive behind a partition. The log records
+//! it, so that any member can later tell it from one that an operator removed.
 
 use std::sync::Arc;
 
-use super::Raft;
 use super::progress::Progress;
 use super::quorum::is_quorum;
 use super::role::Role;
 use super::slow::Slowness;
-use super::types::{Configuration, EntryBody, MemberId, Millis};
+use super::types::{Configuration, EntryBody, MemberId, Millis, Payload, Seq, Stream};
+use super::{MEMBERS_MAX, Raft};
+
+/// How many removals for silence are remembered. A member that is forgotten stays out.
+const SILENT_REMOVALS_MAX: u64 = MEMBERS_MAX as u64;
 
 /// A member that has announced its shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -41,6 +47,41 @@ impl Raft {
     /// announced their shutdown can count as dead.
     pub fn drop_silent_after(&mut self, silence_ms: Option<Millis>) {
         self.drop_silent_after_ms = silence_ms;
+    }
+
+    /// Starts to record removals for silence. The announcement channel `counter` counts them, and
+    /// the [`SILENT_REMOVALS_MAX`] channels after it are a ring of member ids.
+    pub(crate) fn record_silent_removals(&mut self, counter: Stream) {
+        self.silent_removals = Some(counter);
+    }
+
+    /// The members whose removal for silence is in the log, committed or not.
+    pub(crate) fn removed_for_silence(&self) -> impl Iterator<Item = MemberId> {
+        self.silent_removals.into_iter().flat_map(move |counter| {
+            let count = self.announced(counter).0.min(SILENT_REMOVALS_MAX) as Stream;
+            (1..=count).map(move |offset| MemberId(self.announced(counter + offset).0))
+        })
+    }
+
+    /// Appends a configuration that no operator has asked for, and records the members that it
+    /// removes, except those that are shutting down or have a successor with the same name.
+    ///
+    /// The record comes second: if a leader change loses it, the member merely stays out.
+    pub(super) fn append_automatic_change(&mut self, next: Configuration) {
+        let stays = |id| next.voters.contains(&id) || next.learners.contains(&id);
+        let is_taken = |name: &str| next.members.iter().any(|it| it.slot == name && stays(it.id));
+        let removed = self.configuration().members.iter().filter(|it| !is_taken(&it.slot));
+        let silent: Vec<_> = removed.map(|it| it.id).filter(|id| !self.is_ending(*id)).collect();
+        self.append(EntryBody::Configuration(Arc::new(next)));
+        let Some(counter) = self.silent_removals else { return };
+        for id in silent {
+            let count = self.announced(counter).0;
+            let position = counter + 1 + (count % SILENT_REMOVALS_MAX) as Stream;
+            for (stream, seq) in [(position, Seq(id.0)), (counter, Seq(count + 1))] {
+                let (origin, payload) = (MemberId::NONE, Payload::empty());
+                self.append(EntryBody::Batch { origin, stream, seq, payload });
+            }
+        }
     }
 
     /// Whether the cluster stays available if `id` exits: the voters that have responded since
@@ -187,7 +228,7 @@ impl Raft {
             next.voters.retain(|id| !dead.contains(id));
             next.voters_outgoing = active.voters.clone();
         }
-        self.append(EntryBody::Configuration(Arc::new(next)));
+        self.append_automatic_change(next);
     }
 }
 

@@ -250,7 +250,7 @@ impl Raft {
         next.voters.push(id);
         next.learners.retain(|learner| *learner != id);
         if self.is_reachable(&next.voters) {
-            self.append(EntryBody::Configuration(Arc::new(next)));
+            self.append_automatic_change(next);
         }
     }
 

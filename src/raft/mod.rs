@@ -213,6 +213,8 @@ pub struct Raft {
     yielded_to: Vec<MemberId>,
     /// A voter that is unresponsive for this long counts as dead. `None` disables this.
     drop_silent_after_ms: Option<Millis>,
+    /// The announcement channel that counts removals for silence, if they are recorded.
+    silent_removals: Option<Stream>,
     /// The log is known to match the current leader's up to this index.
     verified_index: Index,
     /// The acknowledgement waiting to be sent to the current leader.
@@ -303,6 +305,7 @@ impl Raft {
             shutdown_notices: Vec::new(),
             yielded_to: Vec::new(),
             drop_silent_after_ms: None,
+            silent_removals: None,
             verified_index: Index::ZERO,
             unacknowledged: None,
             acknowledged_index: Index::ZERO,

@@ -73,6 +73,7 @@ mod reclaim;
 mod recovery;
 mod redis_conf;
 mod redis_migration;
+mod rejoin;
 mod replication;
 mod replication_pool;
 mod replies;

@@ -1,11 +1,28 @@
 //! Handshake validation, which enforces the rules of volatile identity (see [`crate::raft`]). Each
 //! side of a link checks the other's hello. A refusal states the expected and the received value.
 
-use super::Peer;
+use super::{Links, Peer};
 use crate::engine::command::table;
 use crate::net::frame::{FrameError, Hello, Purpose, Refusal, RefusalKind};
 use crate::numbers::{Boot, ClusterId, MemberId};
 use crate::raft::types::Configuration;
+
+/// The reason that tells a removed member to rejoin. Nodes match on it.
+const MAY_REJOIN: &str = "REMOVED: the member was unreachable for too long, and may rejoin";
+
+impl Refusal {
+    pub(crate) fn invites_to_rejoin(&self) -> bool {
+        self.kind == RefusalKind::Removed && self.reason == MAY_REJOIN
+    }
+}
+
+impl Links {
+    /// Sets the members that are told to rejoin, once their removal is committed.
+    pub(crate) fn set_removed_for_silence(&mut self, ids: impl Iterator<Item = MemberId>) {
+        self.committed.removed_for_silence.clear();
+        self.committed.removed_for_silence.extend(ids);
+    }
+}
 
 /// The identity of this node in its cluster.
 #[derive(Clone, Debug)]
@@ -25,6 +42,8 @@ pub(super) struct Committed {
     members: Vec<MemberId>,
     /// The highest member id in any configuration so far.
     highest: MemberId,
+    names: Vec<String>,
+    removed_for_silence: Vec<MemberId>,
 }
 
 impl Committed {
@@ -32,6 +51,7 @@ impl Committed {
         self.members.clear();
         self.members.extend(configuration.members.iter().map(|member| member.id));
         self.highest = self.members.iter().copied().fold(self.highest, MemberId::max);
+        self.names = configuration.members.iter().map(|member| member.slot.clone()).collect();
     }
 
     /// Whether `id` is higher than every member id known from the log.
@@ -43,6 +63,14 @@ impl Committed {
     /// and all entries up to `highest` are committed, so any future member has a higher id.
     fn is_former(&self, id: MemberId) -> bool {
         id <= self.highest && !self.members.contains(&id)
+    }
+
+    /// A node whose name another process has taken would only compete with that process.
+    fn may_rejoin(&self, hello: &Hello) -> bool {
+        let id = MemberId(hello.member);
+        self.removed_for_silence.contains(&id)
+            && self.is_former(id)
+            && !self.names.contains(&hello.slot)
     }
 }
 
@@ -67,6 +95,10 @@ pub(super) fn check(
     committed: &Committed,
     hello: &Hello,
 ) -> Result<usize, Refusal> {
+    // The addressee does not matter: every member may have restarted while the sender was away.
+    if hello.cluster == mine.cluster && committed.may_rejoin(hello) {
+        return Err(refusal(RefusalKind::Removed, MAY_REJOIN.to_owned()));
+    }
     check_party(mine, hello)?;
     let id = MemberId(hello.member);
     let is_it = |peer: &Peer| peer.id == id && peer.leaving_since_ms.is_none();

@@ -71,7 +71,7 @@ use crate::engine::keyspace::Part;
 use crate::engine::pools::Pool;
 use crate::engine::reply::Reply;
 use crate::engine::sharding::{Deleted, News};
-use crate::level::{CHECKS, LEASES, Level, QUARANTINED, RECEIVED, RETURNS};
+use crate::level::{CHECKS, LEASES, Level, QUARANTINED, RECEIVED, RETURNS, SILENT_REMOVALS};
 use crate::net::frame::Finding;
 use crate::node::host::clock::{nanoseconds, unix_micros, unix_seconds};
 use crate::node::memory::{Charge, REPLY_BOUND};
@@ -488,7 +488,7 @@ impl ApplyRole {
                 self.outbox.raft.send(ToRaft::Finding(Finding { number: number.0, digest }));
             }
             // The raft role handles these.
-            RECEIVED | LEASES => {}
+            RECEIVED | LEASES | SILENT_REMOVALS.. => {}
             // A recovery has removed this entry's command.
             RETURNS | QUARANTINED => {}
             // A leader uses a new channel only once all members support it.

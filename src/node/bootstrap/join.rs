@@ -135,6 +135,7 @@ impl Backoff {
 
 impl Attempt {
     fn new(request: JoinRequest, shared: Arc<Shared>) -> Self {
+        shared.set_join_addresses(&request.addresses);
         Self { request, shared, started: Instant::now(), logged: (log::Level::Info, String::new()) }
     }
 

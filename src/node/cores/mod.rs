@@ -17,7 +17,7 @@ use crate::node::host::clock::Clock;
 use crate::node::host::placement::{CorePlan, Layout};
 use crate::node::lifecycle::error::NodeError;
 use crate::node::lifecycle::preflight::Listeners;
-use crate::node::lifecycle::restart::is_restarted;
+use crate::node::lifecycle::restart::{self, is_restarted};
 use crate::node::memory::Memory;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::{Shared, random_id};
@@ -68,11 +68,7 @@ impl Plan {
                 config.settings.clone(),
                 config.config_file.clone(),
             )),
-            start: match &config.start {
-                // A node that has restarted itself replaces a member, so it must listen first.
-                Start::InitNow if is_restarted() => Start::Init,
-                start => start.clone(),
-            },
+            start: restart::start(&config.start),
             clock: Clock::start(),
             layout: Arc::new(layout),
         }

@@ -15,6 +15,7 @@ use crate::node::bootstrap::join::{self, JoinRequest};
 use crate::node::bootstrap::search::Search;
 use crate::node::bootstrap::{Decision, Event, Startup};
 use crate::node::import;
+use crate::node::lifecycle::restart::members_to_join;
 use crate::node::runtime::admin::{Admin, Awaited};
 use crate::node::runtime::contact::Credentials;
 use crate::node::runtime::mailbox::Admission;
@@ -207,6 +208,12 @@ impl RaftRole {
                 "admitted to cluster {:032x}, but no member is left to send its data; restarting",
                 member.cluster()
             );
+            // If a partition has returned during a rejoin, `--init` would bootstrap a second
+            // cluster. A node with a peer list waits for the others by itself.
+            let has_list = self.shared.voters_configured.load(Ordering::Relaxed) > 1;
+            if !has_list && !members_to_join().is_empty() {
+                self.shared.rejoins_through.get_or_init(|| self.shared.join_addresses());
+            }
             self.shared.end(Ending::Anew);
             self.stop();
         }

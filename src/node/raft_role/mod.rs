@@ -28,6 +28,7 @@ pub mod membership;
 mod memory_pressure;
 mod memory_report;
 mod rear_guard;
+mod rejoin;
 mod replica_waits;
 mod replication_pool;
 mod reporting;
@@ -69,7 +70,6 @@ use self::usage::UsageExchange;
 use crate::level::Feature;
 use crate::limits::{APPLY_LAG_MAX, TICK_MS};
 use crate::logging;
-use crate::net::frame::RefusalKind;
 use crate::net::peer::{LinkEvent, Links};
 use crate::net::ring::Ring;
 use crate::node::bootstrap::inbound_peers::InboundPeers;
@@ -391,11 +391,7 @@ impl RaftRole {
                 }
                 LinkEvent::SnapshotDown(id) => member.abort_snapshots(&self.apply, id),
                 LinkEvent::Refused { refusal, .. } => {
-                    // Peers report a removal only once it is committed.
-                    let is_removed = refusal.kind == RefusalKind::Removed;
-                    if is_removed && self.shared.report(NodeEvent::Removed) {
-                        log::warn!("this node has been removed from its cluster");
-                    }
+                    rejoin::on_refused(&member.raft, &self.shared, &refusal);
                 }
             }
         }
@@ -415,6 +411,7 @@ impl RaftRole {
             (settings.raft.election_timeout_ms, settings.raft.heartbeat_interval_ms);
         self.next_tick_ms = now_ms + TICK_MS;
         member.raft.withhold_commits(shared.level().has(Feature::Returns));
+        rejoin::tick(member, shared);
         member.raft.count_readers(true);
         let may_lease = shared.level().has(Feature::ReadLeases) && !self.is_stopping;
         member.raft.want_lease(settings.wants_lease && may_lease);
@@ -571,7 +568,9 @@ impl RaftRole {
 
     /// Answers the main thread, which is shutting the node down.
     fn send_standing(&mut self, sender: &flume::Sender<Standing>) {
-        let standing = self.member.as_mut().map(|MemberState { raft, links, .. }| {
+        // A node that rejoins is no member, although its log may say so.
+        let member = self.member.as_mut().filter(|_| self.shared.rejoins_through.get().is_none());
+        let standing = member.map(|MemberState { raft, links, .. }| {
             self.departures.standing(raft, links, self.now.monotonic_ms)
         });
         // The main thread may have timed out.

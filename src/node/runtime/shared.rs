@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::Read;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use super::node_message::OtherMembers;
@@ -66,6 +66,10 @@ pub struct Shared {
     /// Why the cluster has not admitted this process yet. Written by the join thread and shown by
     /// INFO.
     join_refusal: Mutex<String>,
+    /// The client addresses at which this process last asked for admission.
+    join_addresses: Mutex<Vec<String>>,
+    /// Set before [`Ending::Anew`] if the next process must join through these client addresses.
+    pub(crate) rejoins_through: OnceLock<Vec<String>>,
     /// Set when the node stops itself.
     ending: Mutex<Option<Ending>>,
     /// The memory limit of the process.
@@ -130,6 +134,8 @@ impl Shared {
             exit: ExitRequest::default(),
             state: AtomicState::default(),
             join_refusal: Mutex::default(),
+            join_addresses: Mutex::default(),
+            rejoins_through: OnceLock::new(),
             ending: Mutex::default(),
             memory: Memory::default(),
             ledger: Ledger::new(u64::MAX),
@@ -201,6 +207,14 @@ impl Shared {
 
     pub fn set_join_refusal(&self, reason: &str) {
         *self.join_refusal.lock().unwrap_or_else(PoisonError::into_inner) = reason.to_owned();
+    }
+
+    pub(crate) fn join_addresses(&self) -> Vec<String> {
+        self.join_addresses.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_join_addresses(&self, addresses: &[String]) {
+        *self.join_addresses.lock().unwrap_or_else(PoisonError::into_inner) = addresses.to_vec();
     }
 
     /// The error that PING returns instead of PONG, if any. The usual Redis health probes know

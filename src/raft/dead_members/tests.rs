@@ -1,4 +1,4 @@
-use super::removable_count;
+use super::{SILENT_REMOVALS_MAX, removable_count};
 use crate::raft::MembershipError;
 use crate::raft::testing::{
     Members, T, accepted, applicant, configuration, message, pass, settled_leader, tick_at,
@@ -204,4 +204,45 @@ fn a_voter_counts_as_missing_as_soon_as_it_disconnects() {
     members.kill(3);
     assert!(!members.get(1).is_dispensable(MemberId(2), 0));
     assert!(members.get(1).has_answering_quorum());
+}
+
+fn recording(count: u64) -> Members {
+    let mut members = Members::voters(count);
+    for raft in &mut members.rafts {
+        raft.drop_silent_after(Some(5 * T));
+        raft.record_silent_removals(100);
+    }
+    members
+}
+
+#[test]
+fn only_removals_for_silence_are_recorded() {
+    let mut members = recording(6);
+    members.kill(6);
+    members.get(1).remove(MemberId(6)).unwrap();
+    members.run(2 * T);
+    end(&mut members, 5);
+    members.kill(4);
+    members.run(8 * T);
+    for (id, successor) in [(3, "slot-3"), (2, "elsewhere")] {
+        members.kill(id);
+        members.run(8 * T);
+        members.join(successor);
+        members.run(2 * T);
+    }
+    assert_eq!(members.voting_slots(), ["elsewhere", "slot-1", "slot-3"]);
+    assert_eq!(members.get(1).removed_for_silence().collect::<Vec<_>>(), [4, 2].map(MemberId));
+}
+
+#[test]
+fn the_record_keeps_the_latest_removals() {
+    let mut members = recording(3);
+    let mut removed = Vec::new();
+    for boot in 0..=SILENT_REMOVALS_MAX {
+        let index = members.get(1).admit(applicant("absent", 1000 + u128::from(boot))).unwrap();
+        removed.push(MemberId(index.0));
+        members.run(8 * T);
+    }
+    removed.swap_remove(0);
+    assert_eq!(members.get(2).removed_for_silence().collect::<Vec<_>>(), removed);
 }
