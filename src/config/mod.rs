@@ -239,6 +239,7 @@ impl NodeConfig {
                 source,
             })?;
         }
+        settings.overridden = overrides.iter().map(|(index, _)| *index).collect();
         settings.scale_election_timeout();
         let mut config = Self::from_settings(settings)?;
         // The path is only shown in INFO, so one that cannot be made absolute stays as it is.

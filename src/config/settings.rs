@@ -31,6 +31,8 @@ pub struct Settings {
     pub(super) users: Vec<(Vec<u8>, Vec<Vec<u8>>)>,
     /// The directives that were set explicitly at startup.
     pub(super) explicit: Explicit,
+    /// The indexes of those that were on the command line, which overrides the file.
+    pub(super) overridden: Vec<usize>,
     pub(super) renames: Renames,
     /// The keys loaded from the TLS directives. Clones of the settings share them.
     pub locks: SharedKeys,
@@ -137,6 +139,7 @@ impl Default for Settings {
             memory: u64::MAX,
             users: Vec::new(),
             explicit: Explicit::default(),
+            overridden: Vec::new(),
             renames: Renames::default(),
             locks: SharedKeys::default(),
         }
@@ -251,6 +254,16 @@ impl Settings {
             {
                 Some((own.id().setting().name, own.at_level(level).to_string()))
             }
+            _ => None,
+        });
+        values.collect()
+    }
+
+    /// The cluster-wide settings that were set explicitly, each with whether on the command line.
+    pub(crate) fn explicit_of_cluster(&self) -> Vec<(SettingValue, bool)> {
+        let explicit = self.values.iter().enumerate().filter(|it| self.explicit.contains(it.0));
+        let values = explicit.filter_map(|(index, value)| match value {
+            Value::OfCluster(own) => Some((*own, self.overridden.contains(&index))),
             _ => None,
         });
         values.collect()

@@ -13,6 +13,7 @@
 mod acl;
 mod addresses;
 mod administration;
+mod advice;
 mod backstop;
 mod backup;
 mod blocking;

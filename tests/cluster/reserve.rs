@@ -58,11 +58,13 @@ fn a_node_rejoins_and_is_monitored_while_the_others_are_full() {
     nodes.wait_ready(2);
     assert_eq!(nodes.client(2).call("GET k"), Value::bulk("v"));
     wait::until_true("mayfly status sees every node", LONG, || {
-        run_tool(&binary(), &format!("status 127.0.0.1:{}", nodes.ports[0])).0
+        run_tool(&binary(), &format!("status 127.0.0.1:{}", nodes.ports[0]))
+            .1
+            .contains("3 of 3 members up")
     });
     wait::until_true("the probe", LONG, || http_get(http, "/readyz").starts_with("HTTP/1.1 200"));
     wait::until_true("the live page sees every node", LONG, || {
-        http_get(http + 2, "/status").contains("\"health\":\"ok\"")
+        http_get(http + 2, "/status").matches("\"state\":\"up\"").count() == 3
     });
     assert_eq!(nodes.client(0).call("PING").text(), FULL);
 }

@@ -37,7 +37,7 @@ const FAULTS: [(&str, &str, &str, &str); 21] = [
 ];
 
 /// The alert for each condition of the health model.
-const CONDITIONS: [(&str, &str); 32] = [
+const CONDITIONS: &[(&str, &str)] = &[
     ("no_cluster", "NodeNotServing"),
     ("quorum_lost", "QuorumLost"),
     ("no_leader", "NoLeader"),
@@ -59,6 +59,8 @@ const CONDITIONS: [(&str, &str); 32] = [
     ("memory_high", "MemoryHigh"),
     ("maxmemory_near", "MaxmemoryNear"),
     ("clock_off", "ClockOff"),
+    ("clients_refused", "ClientsRefused"),
+    ("setting_conflict", "SettingConflict"),
     ("upgrade_unfinished", "UpgradeUnfinished"),
     ("slots_unowned", "SlotsUnowned"),
     ("shard_unreachable", "ShardUnreachable"),

@@ -365,6 +365,25 @@ groups:
             RAFT.QUARANTINE LIST shows it. Report the crash and fix its cause, then run
             RAFT.QUARANTINE CLEAR.
 
+      - alert: MayflyClientsRefused
+        expr: mayfly_health_condition{condition="clients_refused"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is refusing new clients"
+          description: >-
+            It has reached maxclients, or is out of memory for clients or of file descriptors.
+            "mayfly status" shows which.
+
+      - alert: MayflySettingConflict
+        expr: mayfly_health_condition{condition="setting_conflict"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "An option of {{ $labels.instance }} disagrees with a cluster-wide setting"
+          description: >-
+            The option has no effect, but would apply after a total loss. "mayfly status" shows
+            both values.
+
       - alert: MayflySlotsUnowned
         expr: max by (namespace, job) (mayfly_health_condition{condition="slots_unowned"}) == 1
         for: 1m

@@ -17,6 +17,7 @@ use super::bell::Doorbell;
 use super::endpoint::{Endpoint, FinalEvent, Stage};
 use super::{
     ACCEPT_BACKOFF, BufferShape, CloseReason, Connection, Event, GENERATIONS, Listener, Ring,
+    descriptors,
 };
 use crate::net::socket::address_of;
 
@@ -360,7 +361,10 @@ impl Epoll {
                 Some(libc::ECONNABORTED | libc::EINTR) => return true,
                 // Out of descriptors or memory. Backing off is also harmless for other errors, such
                 // as network errors.
-                _ => accepting.backoff_until = Some(Instant::now() + ACCEPT_BACKOFF),
+                errno => {
+                    descriptors::note_accept_error(errno);
+                    accepting.backoff_until = Some(Instant::now() + ACCEPT_BACKOFF);
+                }
             },
         }
         false

@@ -32,6 +32,7 @@
 //!   else here is bounded by the number of sockets.
 
 mod bell;
+pub(crate) mod descriptors;
 mod direct;
 mod endpoint;
 mod epoll;

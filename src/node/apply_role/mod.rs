@@ -332,7 +332,10 @@ impl ApplyRole {
             ToApply::ReadSnapshot { transfer, payload } => self.read_snapshot(transfer, &payload),
             ToApply::InstallSnapshot { transfer, level } => self.install_snapshot(transfer, level),
             ToApply::DiscardState => self.discard_state(),
-            ToApply::DropSnapshot => *loader = SnapshotLoader::Idle,
+            ToApply::DropSnapshot => {
+                *loader = SnapshotLoader::Idle;
+                *self.shared.apply.snapshot_load() = None;
+            }
             // Entries that the old cluster committed beyond this node's log will never arrive, so
             // reads that wait for them run once the new cluster has started.
             ToApply::Recovered { index } => {
@@ -531,6 +534,7 @@ impl ApplyRole {
 
     fn read_snapshot(&mut self, transfer: u64, chunk: &Payload) {
         if let Some(result) = self.loader.read(transfer, chunk) {
+            *self.shared.apply.snapshot_load() = self.loader.progress();
             self.outbox.raft.send(ToRaft::SnapshotRead { transfer, result });
         }
     }

@@ -4,10 +4,12 @@
 //! chunks, so that its error can say how much memory the data needs.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use crate::engine::pools::{Pool, Pools};
 use crate::node::memory::{Charge, Ledger, gauge};
 use crate::node::runtime::mailbox::SnapshotProgress;
+use crate::node::runtime::status::SnapshotLoad;
 use crate::raft::types::Payload;
 use crate::snapshot::{Loaded, ReadProgress, Reader, SnapshotError, is_last_chunk};
 use crate::sys::{self, allocator::live_bytes};
@@ -25,6 +27,7 @@ pub(super) struct Reading {
     reader: Reader,
     pools: Pools,
     charge: Charge,
+    started: Instant,
     chunks: u64,
     bytes: u64,
     overflow: Option<Overflow>,
@@ -42,8 +45,9 @@ struct Overflow {
 impl SnapshotLoader {
     pub fn begin(&mut self, transfer: u64, ledger: &Arc<Ledger>) {
         let (pools, charge) = (ledger.pools(), ledger.charge(Pool::Replication));
-        let reader = Reader::default();
-        let reading = Reading { reader, pools, charge, chunks: 0, bytes: 0, overflow: None };
+        let (reader, started) = (Reader::default(), Instant::now());
+        let reading =
+            Reading { reader, pools, charge, started, chunks: 0, bytes: 0, overflow: None };
         *self = Self::Reading(transfer, Box::new(reading));
     }
 
@@ -72,6 +76,13 @@ impl SnapshotLoader {
                 Ok(SnapshotProgress::Complete { last_index })
             }
         }))
+    }
+
+    pub fn progress(&self) -> Option<SnapshotLoad> {
+        let Self::Reading(_, reading) = self else { return None };
+        // A large value has no footprint until its last chunk.
+        let bytes = reading.bytes.max(reading.reader.footprint() as u64);
+        Some(SnapshotLoad { started: reading.started, bytes })
     }
 
     /// Precondition: [`SnapshotLoader::read`] has reported this transfer as complete.

@@ -2,6 +2,7 @@
 //! node's recent history, which the live page of any node can then draw.
 
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value};
@@ -41,6 +42,35 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
             ("health_certificate_seconds_left", expiry.seconds_left(now)),
             ("health_certificate_due", now >= expiry.warn_at),
         ]);
+    }
+    all.extend(occasional(view));
+    all
+}
+
+/// The fields that a healthy member omits.
+fn occasional(NodeView { shared, settings, .. }: &NodeView<'_>) -> Fields {
+    let mut all = Fields::new();
+    let limits = shared.net.refused.recent_limits(Instant::now());
+    if !limits.is_empty() {
+        all.extend(fields![("health_clients_refused", limits.join(","))]);
+    }
+    if let Some(load) = *shared.apply.snapshot_load() {
+        let record =
+            fields![("bytes", load.bytes), ("ms", load.started.elapsed().as_millis() as u64)];
+        all.extend(fields![("health_snapshot_loaded", record)]);
+    }
+    if shared.state() == NodeState::Joining {
+        all.extend(fields![("health_joins_through", shared.join_addresses().join(" "))]);
+        // Its settings may be those of an earlier part of the log.
+        return all;
+    }
+    for (number, (own, cluster)) in (1..).zip(settings.conflicts(shared.level())) {
+        let record = fields![
+            ("name", own.id().setting().name),
+            ("configured", own.to_string()),
+            ("cluster", cluster.to_string()),
+        ];
+        all.push((format!("health_setting_conflict{number}"), record.into()));
     }
     all
 }

@@ -87,6 +87,7 @@ impl NetRole {
         }
         self.clients.insert(Client { is_over_limit, ..Client::new(connection, session) });
         if is_over_limit {
+            env.shared.net.refused.note_over_limit(connected <= env.settings.maxclients);
             self.reserve.add(ring, connection, &mut self.clients, env);
         }
     }

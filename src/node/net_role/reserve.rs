@@ -7,6 +7,7 @@
 //! keep others out by holding on to a connection. Candidates never displace reserved connections.
 
 use std::collections::VecDeque;
+use std::time::Instant;
 
 use crate::client::RESERVE_REQUEST;
 use crate::limits::{
@@ -104,6 +105,7 @@ fn reject(ring: &mut Ring, client: &mut Client, env: &Env) {
     if std::mem::replace(&mut client.closing, Closing::AfterReplies) == Closing::AfterReplies {
         return;
     }
+    env.shared.net.refused.note_refusal(Instant::now());
     access::reject(ring, client.connection, MAX_CLIENTS, env);
     // The error would have to wait for the handshake, and hold a file descriptor meanwhile.
     if ring.awaits_handshake(client.connection) {

@@ -77,7 +77,7 @@ impl Overview {
             ("restart_obstacle", obstacle.as_deref().into()),
             ("voters_gone", Json::array(self.voters_gone().map(|voter| voter.id.into()))),
             ("backup", self.backup_command().as_deref().into()),
-            ("members", Json::array(self.members.iter().map(member))),
+            ("members", Json::array(self.members.iter().map(|it| member(it, self)))),
             ("warnings", Json::array(self.warnings().iter().map(warning))),
             ("events", self.events()),
         ]
@@ -146,7 +146,7 @@ fn migration(job: &Migration<'_>) -> Json {
     Json::object(texts.into_iter().chain(numbers).chain([ranges]))
 }
 
-fn member(member: &Member) -> Json {
+fn member(member: &Member, overview: &Overview) -> Json {
     let pool = |name| (name, member.number(&format!("mem_pool_{name}")).into());
     Json::object([
         ("id", member.id.into()),
@@ -165,6 +165,7 @@ fn member(member: &Member) -> Json {
         ("memory_unaccounted_bytes", member.number("mem_unaccounted").into()),
         ("clients", member.number("connected_clients").into()),
         ("requests_per_second", member.number("instantaneous_ops_per_sec").into()),
+        ("loading", overview.join_progress(member).map(|it| it.to_json()).into()),
         ("http_port", member.number("health_http_port").filter(|port| *port != 0).into()),
     ])
 }

@@ -6,6 +6,7 @@
 mod document;
 mod health;
 mod info;
+mod joining;
 mod json;
 mod shards;
 mod survey;
@@ -90,8 +91,14 @@ impl Role {
 }
 
 impl Overview {
-    /// Queries the members listed in `first`, which is the INFO of the node at `address`.
+    /// Queries the members listed in `first`, which is the INFO of the node at `address`. If that
+    /// node is still joining, the list may come from a member instead.
     pub fn gather(address: &str, first: Info, survey: &mut Survey) -> Self {
+        Self::for_joining_node(address, &first, survey)
+            .unwrap_or_else(|| Self::of_listed(address, first, survey))
+    }
+
+    fn of_listed(address: &str, first: Info, survey: &mut Survey) -> Self {
         let others: Vec<String> = member_addresses(&first).collect();
         Self::of(address, first, &survey.ask(&others))
     }

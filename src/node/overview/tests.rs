@@ -168,6 +168,19 @@ fn no_recovery_is_offered_while_a_majority_is_running() {
 }
 
 #[test]
+fn a_join_is_measured_against_the_data_of_the_leader() {
+    for (bytes, expected) in [
+        (0, ": 0% of the data loaded."),
+        (250, ": 25% of the data loaded, about 30s left."),
+        (2000, ": 99% of the data loaded, about 1s left."),
+    ] {
+        let third = format!("raft_state:joining\nhealth_snapshot_loaded:bytes={bytes},ms=10000");
+        let warning = &overview("mem_logical:1000", Ok(info(3, &third))).warnings()[0];
+        assert!(warning.text.ends_with(expected), "{}", warning.text);
+    }
+}
+
+#[test]
 fn hits_are_summed_and_evictions_are_counted_once() {
     let third = info(3, "keyspace_hits:5\nkeyspace_misses:2\nevicted_keys:40");
     let overview = overview("keyspace_hits:10\nkeyspace_misses:3\nevicted_keys:7", Ok(third));

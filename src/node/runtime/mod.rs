@@ -17,6 +17,7 @@ pub mod panics;
 pub mod pause;
 pub mod payloads;
 pub mod refusal;
+pub(crate) mod refused_clients;
 pub mod rejection_log;
 pub mod sentinels;
 pub mod settings;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::contact::Credentials;
 use crate::config::{self, RewriteError, SettingError, Settings, Tunables};
 use crate::engine::acl::Acl;
-use crate::engine::settings;
+use crate::engine::settings::{self, SettingValue};
 use crate::level::Level;
 use crate::tls::SharedKeys;
 
@@ -17,6 +17,8 @@ pub struct SharedSettings {
     /// The settings at startup. They are kept because the node may adopt a new level's defaults
     /// before it has proposed its own values for that level.
     at_start: Settings,
+    /// [`Settings::explicit_of_cluster`] as of the start or the last CONFIG REWRITE.
+    configured: Mutex<Vec<(SettingValue, bool)>>,
     /// The credentials before their latest change.
     previous_credentials: Mutex<Option<Credentials>>,
     /// The setting `databases`, which each SELECT reads.
@@ -34,6 +36,7 @@ impl SharedSettings {
         let databases = settings.get("databases").and_then(|count| count.parse().ok());
         Self {
             at_start: settings.clone(),
+            configured: Mutex::new(settings.explicit_of_cluster()),
             previous_credentials: Mutex::default(),
             databases: AtomicUsize::new(databases.expect("invariant: the table has this number")),
             settings: Mutex::new(settings),
@@ -140,6 +143,15 @@ impl SharedSettings {
         self.at_start.configured(name)
     }
 
+    /// The configured value and the cluster's value of each cluster-wide setting that would change
+    /// if this node bootstrapped a new cluster.
+    pub(crate) fn conflicts(&self, level: Level) -> Vec<(SettingValue, SettingValue)> {
+        let current = self.lock().explicit_of_cluster();
+        let configured = self.configured.lock().unwrap_or_else(PoisonError::into_inner);
+        let pairs = configured.iter().zip(current).map(|(own, current)| (own.0, current.0));
+        pairs.filter(|(own, current)| own != current && own.level() <= level).collect()
+    }
+
     /// The path of the configuration file; empty without one.
     pub fn file(&self) -> String {
         self.file.as_ref().map_or(String::new(), |path| path.display().to_string())
@@ -149,7 +161,17 @@ impl SharedSettings {
     pub fn rewrite(&self, users: Option<&Acl>) -> Result<(), RewriteError> {
         let settings = self.lock().clone();
         let path = self.file.as_deref().ok_or(RewriteError::NoFile)?;
-        config::rewrite(path, &settings, users)
+        config::rewrite(path, &settings, users)?;
+        let mut configured = self.configured.lock().unwrap_or_else(PoisonError::into_inner);
+        for (own, (written, is_overridden)) in
+            configured.iter_mut().zip(settings.explicit_of_cluster())
+        {
+            // The rewrite leaves immutable settings alone.
+            if !is_overridden && written.id() != settings::SettingId::Databases {
+                own.0 = written;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn tunables(&self) -> Tunables {

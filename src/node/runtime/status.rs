@@ -5,9 +5,11 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use super::client_ids::ClientIds;
 use super::defrag_status::DefragStatus;
+use super::refused_clients::RefusedClients;
 use crate::engine::ceiling::MemoryReport;
 use crate::level::Level;
 use crate::numbers::Boot;
@@ -122,6 +124,15 @@ pub struct ApplyStatus {
     memory_report: AtomicU64,
     /// The data cap in that report; 0 for none.
     reported_cap: AtomicU64,
+    snapshot_load: Mutex<Option<SnapshotLoad>>,
+}
+
+/// The progress of the snapshot that is being loaded.
+#[derive(Clone, Copy)]
+pub(crate) struct SnapshotLoad {
+    pub started: Instant,
+    /// The memory that the keys so far take, which is comparable with the sender's `mem_logical`.
+    pub bytes: u64,
 }
 
 impl Default for ApplyStatus {
@@ -152,11 +163,16 @@ impl Default for ApplyStatus {
             level: AtomicU32::new(Level::FIRST.to_hello()),
             memory_report: AtomicU64::new(0),
             reported_cap: AtomicU64::new(0),
+            snapshot_load: Mutex::default(),
         }
     }
 }
 
 impl ApplyStatus {
+    pub(crate) fn snapshot_load(&self) -> MutexGuard<'_, Option<SnapshotLoad>> {
+        self.snapshot_load.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The level of the cluster at the last applied entry.
     #[inline]
     pub fn level(&self) -> Level {
@@ -190,6 +206,7 @@ pub struct NetStatus {
     pub drained_nets: AtomicUsize,
     /// The memory that the subscriptions of all clients take.
     pub(crate) subscription_bytes: AtomicUsize,
+    pub(crate) refused: RefusedClients,
     eviction: Mutex<ClientEviction>,
 }
 
@@ -216,6 +233,7 @@ impl NetStatus {
             client_ids: ClientIds::new(boot),
             drained_nets: AtomicUsize::new(0),
             subscription_bytes: AtomicUsize::new(0),
+            refused: RefusedClients::default(),
             eviction: Mutex::default(),
         }
     }

@@ -10,7 +10,7 @@ use io_uring::{EnterFlags, cqueue, opcode};
 use socket2::Socket;
 
 use super::{Multishot, Operation, Uring};
-use crate::net::ring::{ACCEPT_BACKOFF, Event, Listener, Ring};
+use crate::net::ring::{ACCEPT_BACKOFF, Event, Listener, Ring, descriptors};
 use crate::net::socket::address_of;
 
 /// A pass re-enters the kernel while deferred work remains (Linux 6.13 and later run about 20 items
@@ -215,6 +215,7 @@ impl Uring {
             // Out of descriptors or memory, so an immediate retry would fail again. Backing off is
             // also harmless for other errors, such as network errors.
             _ if is_wanted => {
+                descriptors::note_accept_error(Some(-result));
                 let backoff = opcode::Timeout::new(&BACKOFF).build();
                 self.push(backoff, Operation::Backoff, index);
             }

@@ -19,8 +19,17 @@ fn leaderless(overview: &Overview) -> Option<Warning> {
     Some(match view.get("raft_dbid") {
         None => Condition::NO_CLUSTER.warning(
             format!("This node does not belong to a cluster{}.", wait_reason(view)),
-            "Remove the cause given above. A node finds its cluster through --peers or --join, or \
-             bootstraps one with --init.",
+            match view.get("health_joins_through") {
+                Some(addresses) => format!(
+                    "Remove the cause given above; 'mayfly status {addresses}' shows the cluster. \
+                     Do not restart those nodes: they may hold the last copy of the data."
+                ),
+                None => {
+                    "Remove the cause given above. A node finds its cluster through --peers or \
+                         --join, or bootstraps one with --init."
+                        .to_owned()
+                }
+            },
         ),
         Some(_) if view.text("raft_state") == "quorum_lost" => recovery::quorum_lost(overview),
         Some(_) => Condition::NO_LEADER.warning(

@@ -14,15 +14,15 @@ pub(super) fn warnings(member: &Member, overview: &Overview) -> impl Iterator<It
     let slow = slow(member, overview);
     // A follower reads the cluster clock from the entries that it receives, so lag looks like skew.
     let skew = clock_skew(member).filter(|_| slow.is_none());
-    let unavailable = unavailable(member, overview.leader().is_some());
+    let unavailable = unavailable(member, overview);
     let first = [unavailable, slow, lagging(member), skew].into_iter().flatten();
     first.chain(checks.into_iter().filter_map(move |check| check(member)))
 }
 
-fn unavailable(member: &Member, has_leader: bool) -> Option<Warning> {
+fn unavailable(member: &Member, overview: &Overview) -> Option<Warning> {
     let (id, name) = (member.id, member.name());
     let kind = if member.votes() { "Voter" } else { "Member" };
-    let replace = match has_leader {
+    let replace = match overview.leader().is_some() {
         true => format!("Restart it, or remove it permanently with RAFT.NODE REMOVE {id}"),
         false => "Check its process and its network. It can rejoin once there is a leader.".into(),
     };
@@ -32,10 +32,14 @@ fn unavailable(member: &Member, has_leader: bool) -> Option<Warning> {
         (Err(why), _) if why == NOT_ASKED => return None,
         (Err(why), _) => (
             format!("is connected to the cluster, but INFO failed: {why}"),
-            "Check that it is not busy, that its client port is open, and that INFO is allowed.",
+            "Check that it is not busy or out of file descriptors, that its client port is open, \
+             and that INFO is allowed.",
         ),
         (Ok(info), "joining") => (
-            format!("is joining{}", wait_reason(info)),
+            match overview.join_progress(member) {
+                Some(progress) => format!("is joining: {progress}"),
+                None => format!("is joining{}", wait_reason(info)),
+            },
             "Wait for it before restarting another node.",
         ),
         (_, "stopping") => ("is shutting down".to_owned(), replace.as_str()),

@@ -10,6 +10,7 @@
 //! rollout fixes, must not.
 
 mod cluster;
+mod configuration;
 mod member;
 pub(super) mod recovery;
 mod sharding;
@@ -87,6 +88,8 @@ conditions! {
     MEMORY_HIGH "memory_high" Warning None;
     MAXMEMORY_NEAR "maxmemory_near" Warning None;
     CLOCK_OFF "clock_off" Warning None;
+    CLIENTS_REFUSED "clients_refused" Warning None;
+    SETTING_CONFLICT "setting_conflict" Warning None;
     UPGRADE_UNFINISHED "upgrade_unfinished" Warning None;
     SLOTS_UNOWNED "slots_unowned" Critical None;
     SHARD_UNREACHABLE "shard_unreachable" Critical None;
@@ -134,6 +137,7 @@ impl Overview {
     pub fn warnings(&self) -> Vec<Warning> {
         let of_members = self.members.iter().flat_map(|it| member::warnings(it, self));
         let mut all: Vec<Warning> = cluster::warnings(self).chain(of_members).collect();
+        all.extend(configuration::warnings(self));
         all.extend(sharding::warnings(self));
         all.sort_by_key(|warning| Reverse(warning.severity));
         all

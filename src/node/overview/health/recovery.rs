@@ -1,6 +1,8 @@
 //! The commands that take a backup and that recover from a lost majority, ready to paste into a
 //! shell. They contain no password, which redis-cli reads from `REDISCLI_AUTH`.
 
+use std::cmp::Reverse;
+
 use super::{Condition, Warning};
 use crate::node::overview::{Member, Overview};
 
@@ -26,10 +28,11 @@ impl Overview {
         Some(format!("{set} no && {download}; {set} yes"))
     }
 
-    /// After a lost majority, the member with the most recent log.
+    /// After a lost majority, the member with the most recent log. The choice does not depend on
+    /// the node that was asked, or two operators could recover two clusters.
     fn best_survivor(&self) -> Option<&Member> {
         let survivors = self.members.iter().filter(|it| last_log_id(it).is_some());
-        let best = survivors.max_by_key(|it| (last_log_id(it), it.votes(), it.id == self.asked));
+        let best = survivors.max_by_key(|it| (last_log_id(it), it.votes(), Reverse(it.id)));
         best.filter(|_| self.leader().is_none())
     }
 

@@ -1,0 +1,64 @@
+//! The conditions that come from the nodes' limits and options. Nodes are usually configured alike,
+//! so one warning names all that are affected.
+
+use std::collections::BTreeMap;
+
+use super::{Condition, Warning};
+use crate::node::overview::{Info, Overview, part};
+
+pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
+    let limits = grouped(overview, |it| it.text("health_clients_refused").split_terminator(','));
+    let conflicts = grouped(overview, |it| it.numbered("health_setting_conflict"));
+    limits.map(clients_refused).chain(conflicts.map(setting_conflict))
+}
+
+/// Each distinct finding, with the names of the members that report it.
+fn grouped<'a, I: Iterator<Item = &'a str>>(
+    overview: &'a Overview,
+    findings: impl Fn(&'a Info) -> I,
+) -> impl Iterator<Item = (&'a str, String)> {
+    let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for member in &overview.members {
+        for finding in member.info().into_iter().flat_map(&findings) {
+            names.entry(finding).or_default().push(member.name());
+        }
+    }
+    names.into_iter().map(|(finding, names)| (finding, names.join(", ")))
+}
+
+fn clients_refused((limit, nodes): (&str, String)) -> Warning {
+    let (cause, fix) = match limit {
+        "maxclients" => (
+            "maxclients was reached",
+            "raise maxclients, which the open file limit (ulimit -n) caps",
+        ),
+        "memory" => ("the memory for clients was used up", "give the nodes more memory"),
+        "open_files" => (
+            "no file descriptor was left",
+            "raise the open file limit (ulimit -n, or fs.file-max for the machine)",
+        ),
+        other => (other, "raise that limit"),
+    };
+    Condition::CLIENTS_REFUSED.warning(
+        format!("{nodes} could not accept clients in the last minute: {cause}."),
+        format!("Check the applications for leaked connections, or {fix}."),
+    )
+}
+
+fn setting_conflict((line, nodes): (&str, String)) -> Warning {
+    let [name, own, cluster] = ["name", "configured", "cluster"].map(|it| part(line, it));
+    let (keep, change) = match name {
+        "databases" => ("", String::new()),
+        _ => (
+            ", or run CONFIG REWRITE if it is in a file",
+            format!(" To apply the option instead, run CONFIG SET {name} '{own}'"),
+        ),
+    };
+    Condition::SETTING_CONFLICT.warning(
+        format!("The cluster has {name} '{cluster}', but the options of {nodes} say '{own}'."),
+        format!(
+            "The option takes effect only in a new cluster, as after a total loss. Correct it and \
+             restart the nodes one at a time{keep}.{change}"
+        ),
+    )
+}
