@@ -104,6 +104,13 @@ class Chart(unittest.TestCase):
                 self.assertTrue(selects(policy["ingress"][2]["from"][0]["podSelector"], labels))
                 self.assertFalse(selects(policy["podSelector"], labels))
 
+    def test_the_cache_example_evicts_and_recovers_by_itself(self) -> None:
+        values = yaml.safe_load((CHART / "values-cache.yaml").read_text())
+        for shards in (0, 2):
+            files = str(every(render(shards=shards, **values), "ConfigMap"))
+            self.assertIn("maxmemory-policy allkeys-adaptive", files)
+            self.assertIn("on-majority-loss recover", files)
+
     def test_the_check_is_left_out_on_request_and_for_an_image_that_lacks_it(self):
         for values in [{"upgradeCheck": False}, {"image": {"repository": "m", "tag": "0.1.0"}}]:
             self.assertEqual(every(render(**values), "Pod"), [])

@@ -31,6 +31,10 @@ config:
   # static CPU manager or a CPU limit. With neither, all pods on a machine pin the same CPUs.
   layout: folded
 
+# Allows `on-majority-loss: recover` in config. Pods that are replaced while they still run behind a
+# partition can then form a second cluster. Meant for caches; see values-cache.yaml.
+acceptSplitBrain: false
+
 auth:
   # Your own Secret, with the keys users.conf, cluster-secret and http-password. If empty, the chart
   # creates a Secret with random values and keeps them across upgrades.

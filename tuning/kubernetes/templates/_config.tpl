@@ -49,8 +49,8 @@ port 6379
 {{- fail (printf "config.%s must include * or ::*, because a pod gets a new address at every start" $name) }}
 {{- else if has $name (list "requirepass" "masterauth" "user" "cluster-secret") }}
 {{- fail (printf "config.%s would be stored in a ConfigMap: use auth.existingSecret" $name) }}
-{{- else if and (eq $name "on-majority-loss") (eq (toString $value) "recover") }}
-{{- fail "config.on-majority-loss: with recover, a partitioned pod and its replacement could both serve clients" }}
+{{- else if and (eq $name "on-majority-loss") (eq (toString $value) "recover") (not $.Values.acceptSplitBrain) }}
+{{- fail "config.on-majority-loss: with recover, a partitioned pod and its replacement could both serve clients; if that is acceptable, as for a cache, set acceptSplitBrain" }}
 {{- end }}
 {{ $name }} {{ include "mayfly.value" $value }}
 {{- end }}
