@@ -20,6 +20,7 @@ fn bad_arguments_are_refused_by_name() {
         ("join --rate 0", "--rate"),
         ("join --clients 0", "--clients"),
         ("failover --kills 0", "--kills"),
+        ("failover --slowdowns 0", "--slowdowns"),
         ("failover --events kill-leader,shout", "shout"),
         ("failover --nodes 2", "--nodes"),
         ("failover --after NaN", "--after"),

@@ -10,6 +10,11 @@ use rustix::process::Signal;
 use crate::cluster::{Cluster, ClusterError, raft_info};
 use crate::process::wait_for;
 use crate::stats::Summary;
+use crate::watch::pause;
+
+/// A slow node runs for this long in each period. The period is the default of a cgroup.
+const QUOTA: Duration = Duration::from_millis(10);
+const QUOTA_PERIOD: Duration = Duration::from_millis(100);
 
 /// Limit on the time that a resumed node takes to follow the new leader.
 const RETURN_TIME: Duration = Duration::from_secs(60);
@@ -26,6 +31,10 @@ pub enum Event {
     TerminateLeader,
     /// Send SIGKILL to a follower while redis-benchmark loads the leader, then replace it
     KillFollower,
+    /// Let a follower run for a tenth of the time, under load; then kill and replace it
+    SlowFollower,
+    /// Let the leader run for a tenth of the time, under load; then kill and replace it
+    SlowLeader,
 }
 
 impl fmt::Display for Event {
@@ -50,13 +59,17 @@ impl Event {
         match self {
             Self::KillLeader => Goal::Median(Duration::from_millis(200)),
             Self::PauseLeader | Self::PauseAndKillLeader => Goal::Median(Duration::from_secs(1)),
-            Self::TerminateLeader => Goal::NoErrors,
+            Self::TerminateLeader | Self::SlowFollower | Self::SlowLeader => Goal::NoErrors,
             Self::KillFollower => Goal::NoPause,
         }
     }
 
     pub fn hits_the_leader(self) -> bool {
-        self != Self::KillFollower
+        !matches!(self, Self::KillFollower | Self::SlowFollower)
+    }
+
+    pub fn is_slow(self) -> bool {
+        matches!(self, Self::SlowFollower | Self::SlowLeader)
     }
 
     /// Whether redis-benchmark loads the leader meanwhile.
@@ -64,18 +77,25 @@ impl Event {
         self == Self::KillFollower
     }
 
+    /// For a slow node, this is one period of an exhausted CPU quota, which the caller repeats.
     pub fn strike(self, cluster: &mut Cluster, victim: u16) -> Result<(), ClusterError> {
         match self {
             Self::KillLeader | Self::KillFollower => cluster.kill(victim),
             Self::PauseLeader | Self::PauseAndKillLeader => cluster.signal(victim, Signal::STOP),
             Self::TerminateLeader => cluster.signal(victim, Signal::TERM),
+            Self::SlowFollower | Self::SlowLeader => {
+                cluster.signal(victim, Signal::STOP)?;
+                pause(QUOTA_PERIOD - QUOTA)?;
+                cluster.signal(victim, Signal::CONT)?;
+                Ok(pause(QUOTA)?)
+            }
         }
     }
 
     /// Restores the cluster: every node runs and votes.
     pub fn repair(self, cluster: &mut Cluster, victim: u16) -> Result<(), ClusterError> {
         match self {
-            Self::KillLeader | Self::KillFollower => {}
+            Self::KillLeader | Self::KillFollower | Self::SlowFollower | Self::SlowLeader => {}
             Self::PauseLeader => {
                 cluster.signal(victim, Signal::CONT)?;
                 wait_for("return of the old leader as a follower", RETURN_TIME, || {

@@ -1,10 +1,12 @@
 //! Measures how long clients of the other nodes wait when a node is lost, and whether each of their
 //! commands is still executed exactly once.
 //!
-//! [`event`] injects the failures, and [`count`] is the client.
+//! [`event`] injects the failures, and [`count`] is the client. [`slow`] measures nodes that are
+//! slow instead of lost.
 
 mod count;
 mod event;
+mod slow;
 
 use std::time::{Duration, Instant};
 
@@ -30,12 +32,19 @@ pub struct Options {
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "kill-leader,pause-leader,terminate-leader,kill-follower"
+        default_value = "kill-leader,pause-leader,terminate-leader,kill-follower,slow-follower,\
+                         slow-leader"
     )]
     events: Vec<Event>,
-    /// Repetitions of each event
+    /// Repetitions of each event that stops a node
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     kills: u32,
+    /// Repetitions of slow-follower and slow-leader
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    slowdowns: u32,
+    /// Seconds for which a node is slow; throughput is measured in the second half
+    #[arg(long, default_value = "12", value_parser = parse_seconds)]
+    slow_for: Duration,
     /// Number of nodes in the cluster
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(3..=9))]
     nodes: u16,
@@ -106,7 +115,8 @@ pub fn run(options: &Options) -> Result<(), FailoverError> {
         "",
     ]);
     let mut wrong = 0;
-    let outcome = options.events.iter().try_for_each(|event| {
+    let (slow, lost): (Vec<Event>, Vec<Event>) = options.events.iter().partition(|it| it.is_slow());
+    let outcome = lost.iter().try_for_each(|event| {
         let rounds = repeat(*event, options)?;
         wrong += rounds.iter().map(|round| round.wrong_counters).sum::<usize>();
         let goal = if options.leases { Goal::NoErrors } else { event.goal() };
@@ -114,20 +124,44 @@ pub fn run(options: &Options) -> Result<(), FailoverError> {
         Ok::<_, FailoverError>(())
     });
     // Results from before an error are valid, so they are printed.
-    print!("{}", table.to_text());
+    if !lost.is_empty() {
+        print!("{}", table.to_text());
+    }
     outcome?;
+    if !slow.is_empty() {
+        wrong += slow::run(&slow, options)?;
+    }
     match wrong {
         0 => Ok(()),
         _ => Err(FailoverError::Counters(wrong)),
     }
 }
 
+fn start(options: &Options) -> Result<Cluster, ClusterError> {
+    match options.leases {
+        true => Cluster::start_with(options.nodes, "--raft.read-leases yes"),
+        false => Cluster::start(options.nodes),
+    }
+}
+
+/// The ports of the leader, of the node that the event hits, and of all nodes that it spares.
+fn choose(
+    event: Event,
+    turn: u32,
+    cluster: &Cluster,
+) -> Result<(u16, u16, Vec<u16>), ClusterError> {
+    let (leader, followers) = cluster.roles()?;
+    let victim = match event.hits_the_leader() {
+        true => leader.port,
+        false => followers[turn as usize % followers.len()],
+    };
+    let all = std::iter::once(leader.port).chain(followers);
+    Ok((leader.port, victim, all.filter(|port| *port != victim).collect()))
+}
+
 /// Starts one cluster and repeats the event on it.
 fn repeat(event: Event, options: &Options) -> Result<Vec<Round>, FailoverError> {
-    let mut cluster = match options.leases {
-        true => Cluster::start_with(options.nodes, "--raft.read-leases yes")?,
-        false => Cluster::start(options.nodes)?,
-    };
+    let mut cluster = start(options)?;
     let mut rounds = Vec::new();
     for turn in 1..=options.kills {
         let round = once(event, turn, &mut cluster, options)?;
@@ -171,16 +205,10 @@ fn once(
     cluster: &mut Cluster,
     options: &Options,
 ) -> Result<Round, FailoverError> {
-    let (leader, followers) = cluster.roles()?;
-    let victim = match event.hits_the_leader() {
-        true => leader.port,
-        false => followers[turn as usize % followers.len()],
-    };
-    let all = std::iter::once(leader.port).chain(followers);
-    let others: Vec<u16> = all.filter(|port| *port != victim).collect();
+    let (leader, victim, others) = choose(event, turn, cluster)?;
     let load = event
         .is_under_load()
-        .then(|| Background::start(leader.port, options.clients, LOAD_KEYS))
+        .then(|| Background::start(leader, options.clients, LOAD_KEYS))
         .transpose()?;
     let clients = others.iter().map(|port| {
         let key = format!("failover:{event}:{turn}:{port}");
