@@ -182,6 +182,7 @@ impl Engine {
         self.replicated.level = level;
         self.replicated.keyspace.set_level(level);
         self.replicated.count_metadata();
+        self.local.growth.reset(&self.replicated.keyspace);
     }
 
     /// Limits the size of replies to blocked clients. With a limit, replies are built only for this
@@ -275,6 +276,7 @@ impl Engine {
         self.tracking.drop_all();
         self.replicated.keyspace.gather_changes(self.tracking.is_active());
         self.set_settings(self.replicated.settings.clone());
+        self.local.growth.reset(&self.replicated.keyspace);
     }
 
     /// A 128-bit hash of the whole replicated state, equal on nodes that have applied the same

@@ -24,6 +24,11 @@ impl Default for Growth {
 }
 
 impl Growth {
+    /// Ignores a change in size that no request has caused: a snapshot, or a new level's account.
+    pub fn reset(&mut self, keyspace: &Keyspace) {
+        (self.data_bytes, self.added_bytes) = (keyspace.memory(), 0);
+    }
+
     /// Returns the size of the data. Precondition: the keyspace is settled.
     #[inline(always)]
     pub fn measure(&mut self, keyspace: &mut Keyspace) -> usize {

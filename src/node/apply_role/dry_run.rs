@@ -63,8 +63,7 @@ fn fork_and_watch(
     let (steps, reports) = UnixStream::pair()?;
     // The other members would have replaced a leader that took longer for one step.
     steps.set_read_timeout(Some(Duration::from_millis(BUSY_MS_MAX)))?;
-    sys::give_memory_back();
-    let used = gauge::measure();
+    let used = gauge::purge_and_measure();
     let free = outbox.shared.memory.limit.bytes.saturating_sub(used + used / PAGE_TABLE_SHARE);
     // The rest is for the pages that this process writes to in the meantime.
     let bytes_max = free - (free / 2).min(outbox.shared.ledger.pools().margin());

@@ -15,13 +15,17 @@ use crate::engine::keyspace::{DefragCursor, Keyspace};
 use crate::engine::pools::Pool;
 use crate::node::memory::gauge;
 use crate::node::runtime::long_script::{Overseer, with_overseer};
-use crate::sys::{self, allocator::SparsePages};
+use crate::sys::allocator::SparsePages;
 
 /// The time between two purges and measurements.
 const ROUND: Duration = Duration::from_millis(5);
 
 /// How many rounds the other pools get to return their memory.
 const RETURN_ROUNDS: usize = 50;
+
+/// The longest that one pause defragments. A sweep over a large keyspace takes far longer, so the
+/// next pause continues it.
+const DEFRAG_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 struct Reclaimer {
@@ -68,13 +72,19 @@ impl Reclaimer {
             return true;
         }
         core.settings.refresh();
+        core.settings.defrag.is_enabled && self.defragment(core, keyspace, target)
+    }
+
+    fn defragment(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, target: u64) -> bool {
+        let start = Instant::now();
+        let has_time = || start.elapsed() < DEFRAG_TIME_MAX;
         // The first sweep may begin in the middle of the keyspace.
-        (0..2).any(|_| {
+        (0..2).take_while(|_| has_time()).any(|_| {
             let pages = SparsePages::survey();
-            core.settings.defrag.is_enabled
-                && pages.reclaimable_bytes() as u64 >= core.shared.ledger.pools().step()
+            pages.reclaimable_bytes() as u64 >= core.shared.ledger.pools().step()
                 && work_until(core, target, |core| {
-                    !run_slice(keyspace, &mut self.cursor, &pages, &core.shared.apply.defrag).0
+                    let status = &core.shared.apply.defrag;
+                    !run_slice(keyspace, &mut self.cursor, &pages, status).0 && has_time()
                 })
         })
     }
@@ -90,8 +100,7 @@ fn work_until(core: &mut Overseer, target: u64, mut step: impl FnMut(&Overseer) 
             continue;
         }
         core.run_other_roles();
-        sys::give_memory_back();
-        let is_reached = gauge::measure() <= target;
+        let is_reached = gauge::purge_and_measure() <= target;
         if is_reached || !has_more {
             return is_reached;
         }

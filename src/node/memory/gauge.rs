@@ -33,15 +33,21 @@ pub(crate) fn measure() -> u64 {
     resident
 }
 
-/// Returns freed memory to the system and measures again, unless that has just been done.
+/// Returns freed memory to the system, and then measures. This can take milliseconds.
+#[cold]
+pub(crate) fn purge_and_measure() -> u64 {
+    sys::give_memory_back();
+    measure()
+}
+
+/// Calls [`purge_and_measure`], unless this function has just done so. Returns whether it did.
 #[cold]
 pub(crate) fn purge() -> bool {
     static LAST: Mutex<Option<Instant>> = Mutex::new(None);
     let Ok(mut last) = LAST.try_lock() else { return false };
     let is_due = last.is_none_or(|last| last.elapsed() >= PURGE_INTERVAL);
     if is_due {
-        sys::give_memory_back();
-        measure();
+        purge_and_measure();
         *last = Some(Instant::now());
     }
     is_due
@@ -50,8 +56,5 @@ pub(crate) fn purge() -> bool {
 /// Whether the process uses more than `bytes` even without its freed memory. Unlike [`purge`], this
 /// has no rate limit, so it is for callers that give up if so.
 pub(crate) fn exceeds(bytes: u64) -> bool {
-    in_use() > bytes && {
-        sys::give_memory_back();
-        measure() > bytes
-    }
+    in_use() > bytes && purge_and_measure() > bytes
 }

@@ -8,7 +8,6 @@ use crate::engine::error::CommandError;
 use crate::engine::pools::Pools;
 use crate::engine::reply::{Reply, ReplyBound};
 use crate::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
-use crate::sys;
 pub use crate::sys::allocator::Allocator;
 use crate::sys::allocator::LargeBlock;
 
@@ -53,8 +52,7 @@ fn purge_if_tight(event: LargeBlock) {
         return;
     };
     if gauge::measure().saturating_add(added) > tight_above {
-        sys::give_memory_back();
-        gauge::measure();
+        gauge::purge_and_measure();
     }
 }
 
@@ -95,6 +93,7 @@ pub fn with_bounded_reply<T>(
 
 #[test]
 fn the_memory_account_has_the_size_classes_of_the_allocator() {
+    use crate::sys;
     for len in (1..5000).chain((5..600).flat_map(|kib| [kib << 10, (kib << 10) + 1])) {
         // Larger blocks take whole pages. The account must be the same on all nodes, so it assumes
         // pages of 4 KiB.
