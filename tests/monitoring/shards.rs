@@ -79,10 +79,11 @@ fn a_failed_migration_is_reported_until_one_succeeds() {
     let port = free_ports(1);
     let mut shards = Shards::plan(2, 1, &format!("--http-port {port}"));
     shards.start_next();
-    shards.options = "--maxmemory 2mb".to_owned();
+    shards.options = String::new();
     shards.start_next();
     shards.wait_until_ready();
     let (mut source, mut target) = (shards.shards[0].client(0), shards.shards[1].client(0));
+    assert_eq!(target.call("CONFIG SET maxmemory 2mb").text(), "OK");
     source.call(&format!("SETRANGE {} 4000000 x", shards.key_in(0)));
     let node = target.call("CLUSTER MYID").text();
     let migrate = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 8191 NODE {node}");
