@@ -63,6 +63,18 @@ class Namespace(unittest.TestCase):
         item = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "labels": labels}}
         self.shell("kubectl apply -f -", input=json.dumps({**item, **fields}))
 
+    def create_claim(self, mode):
+        """Creates the claim `backups`, and returns its folder."""
+        folder = self.folder / "backups"
+        folder.mkdir()
+        folder.chmod(0o777)
+        size, modes = {"storage": "1Gi"}, [mode]
+        volume = {"capacity": size, "accessModes": modes, "hostPath": {"path": str(folder)}}
+        self.apply("PersistentVolume", self.namespace, spec=volume)
+        claim = {"resources": {"requests": size}, "accessModes": modes}
+        self.apply("PersistentVolumeClaim", "backups", spec=claim)
+        return folder
+
     def get(self, what):
         return json.loads(self.shell(f"kubectl get {what} -o json"))
 

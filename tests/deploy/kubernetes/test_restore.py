@@ -22,7 +22,8 @@ class Restore(Release):
         stop, restore = manual("Stop and restore")
         *uninstall, delete = stop.splitlines()
         self.shell("\n".join(uninstall))
-        self.create_claim()
+        file = shutil.copy(self.folder / "dump.rdb", self.create_claim("ReadOnlyMany"))
+        run("chmod", "a+r", file)
         with self.assertRaisesRegex(CommandError, "of the previous cluster is still there"):
             self.shell(restore)
         began = time.monotonic()
@@ -44,15 +45,3 @@ class Restore(Release):
         version = run(program, "--version").split()[1]
         run(HERE / "kubernetes/import-image", f"{REPOSITORY}:{version}", program)
         self.install(f"{QUICK} --set image.tag={version}", chart="released/tuning/kubernetes")
-
-    def create_claim(self):
-        """The claim `backups`, with the file dump.rdb."""
-        folder = self.folder / "backups"
-        folder.mkdir()
-        shutil.copy(self.folder / "dump.rdb", folder)
-        run("chmod", "-R", "a+rX", folder)
-        size, modes = {"storage": "1Gi"}, ["ReadOnlyMany"]
-        volume = {"capacity": size, "accessModes": modes, "hostPath": {"path": str(folder)}}
-        self.apply("PersistentVolume", "backups", spec=volume)
-        claim = {"resources": {"requests": size}, "accessModes": modes}
-        self.apply("PersistentVolumeClaim", "backups", spec=claim)
