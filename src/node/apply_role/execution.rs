@@ -105,7 +105,8 @@ impl<'a> Execution<'a> {
             if pending.may_be_slow {
                 self.engine.end_timing();
                 let began = std::mem::replace(&mut timed, self.engine.timed_nanos());
-                pending.client_nanos.push((step.connection, timed.saturating_sub(began)));
+                // A coarse clock may not have advanced, and no time at all means aborted.
+                pending.client_nanos.push((step.connection, timed.saturating_sub(began).max(1)));
             }
             if self.engine.has_notable() {
                 let noted = self.engine.take_notable().into_iter();

@@ -90,7 +90,7 @@ impl TimeSlice {
     pub fn end_round(&mut self) {
         let Round { kinds, requests, nanos, .. } = std::mem::take(&mut self.round);
         // Requests that were aborted have taken no time, which does not make them cheap.
-        let Some(mean @ 1..) = nanos.checked_div(requests.into()) else { return };
+        let mean @ 1.. = nanos.div_ceil(requests.max(1).into()) else { return };
         let grown = self.requests_max.unwrap_or(0).max(requests * GROWTH);
         self.requests_max = Some(((CLIENT_SLICE_NANOS / mean) as u32).clamp(1, grown));
         let fits = nanos <= OVERRUN_NANOS;
@@ -203,6 +203,7 @@ mod tests {
     #[test]
     fn a_round_holds_what_fits_into_a_slice() {
         assert_eq!(sizes([FAST; 4]), [1, 16, 256, 256]);
+        assert_eq!(sizes([(FAST.0, 1); 3]), [1, 16, 256]);
         assert_eq!(sizes([MEDIUM; 3]), [1, 5, 5]);
         assert_eq!(sizes([SLOW; 3]), [1, 1, 1]);
     }
