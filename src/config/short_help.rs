@@ -15,7 +15,7 @@ const COMMON_OPTIONS: &[(&str, &str)] = &[
     ("peers", "Form a cluster of these nodes, or rejoin it"),
     ("init", "Bootstrap a new cluster from this node"),
     ("join", "Join a cluster through any of these nodes"),
-    ("load", "Load this RDB file or backup folder into a new cluster"),
+    ("load", "Bootstrap from this RDB file or backup folder"),
     ("requirepass", "Require this password from clients"),
     ("maxmemory", "Limit the memory used for data"),
     ("maxmemory-policy", "Choose which keys to evict at that limit"),

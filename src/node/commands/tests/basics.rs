@@ -565,7 +565,7 @@ fn old_names_of_settings_still_work() {
     ]);
     let all = fixture.send("RAFT.CONFIG GET *");
     let count = all.split('|').next();
-    assert_eq!(count, Some("*88"), "every old name has its setting: {all}");
+    assert_eq!(count, Some("*92"), "every old name has its setting: {all}");
 }
 
 /// Fails if a subcommand of the table has no handler, or a handler no entry in the table.
