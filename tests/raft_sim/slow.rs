@@ -215,6 +215,36 @@ fn a_slow_follower_costs_no_more_than_a_dead_one() {
 }
 
 #[test]
+fn a_reconnect_does_not_hide_lag() {
+    let mut world = World::new(0);
+    let [leader, healthy, slow] = world.roles();
+    world.afflict(slow, Ailment::Narrow);
+    world.run(healthy, 12 * T);
+    let [healthy_id, slow_id] = [healthy, slow].map(|pid| world.cluster.processes[pid].id);
+    world.cluster.network.cut(healthy, slow);
+    world.run(healthy, 2);
+    world.host(slow).monitor.on_disconnected(healthy_id);
+    world.host(slow).inbox.clear();
+    world.run(healthy, 2);
+    assert!(world.host(slow).monitor.is_too_stale());
+    let monitor = &mut world.hosts.get_mut(&leader).unwrap().monitor;
+    monitor.on_disconnected(slow_id);
+    monitor.on_connected(slow_id, &world.cluster.processes[leader].raft.raft);
+    assert!(monitor.assessments().any(|it| it.id == slow_id && it.is_behind));
+}
+
+#[test]
+fn jitter_does_not_put_the_blame_for_a_slow_follower_on_the_leader() {
+    let mut world = World::new(0);
+    let [leader, healthy, slow] = world.roles();
+    let network = &mut world.cluster.network;
+    network.narrow(leader, slow, NARROW_BYTES_PER_MS);
+    network.slow_down(healthy, slow, T / 10);
+    network.slow_down(leader, healthy, T / 15);
+    assert_eq!(world.run(healthy, 20 * T).elections, 0);
+}
+
+#[test]
 fn a_slow_leader_hands_over_once() {
     for seed in seeds() {
         for ailment in [Ailment::Starved, Ailment::Narrow] {

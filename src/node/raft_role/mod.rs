@@ -379,6 +379,7 @@ impl RaftRole {
                 }
                 LinkEvent::Up(id) => {
                     self.silent_members.on_connected(id);
+                    member.monitor.on_connected(id, &member.raft);
                     member.raft.peer_connected(id);
                 }
                 LinkEvent::Down(id) => {

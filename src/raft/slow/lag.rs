@@ -46,7 +46,9 @@ impl Monitor {
         let majority = reports.map(|it| it.majority_applied).max().unwrap_or_default();
         self.history.record(majority, time);
         for member in &mut self.members {
-            let trailing = member.vitals.filter(|it| it.applied < majority);
+            // A member that is cut off has an outage rather than lag. But one that is far behind
+            // stays so while congestion keeps the reports away.
+            let trailing = member.vitals.filter(|it| it.applied < majority || self.is_too_stale);
             member.lag_ms = trailing.map_or(0, |it| self.history.lag_ms(it.applied, time));
             let units = if member.is_behind { 1 } else { BEHIND_UNITS };
             member.is_behind = member.lag_ms >= units * time.unit_ms;

@@ -104,6 +104,8 @@ struct Member {
     id: MemberId,
     /// `None` without a direct link, and for versions that send no vitals.
     vitals: Option<Vitals>,
+    /// Kept while the link is down.
+    last_vitals: Option<Vitals>,
     heard_ms: Millis,
     lag_ms: Millis,
     is_behind: bool,
@@ -137,7 +139,16 @@ impl Monitor {
     ) {
         let Some(member) = self.members.iter_mut().find(|it| it.id == from) else { return };
         member.path.on_vitals(&vitals, arrived_ms, received_bytes, self.time);
-        (member.vitals, member.heard_ms) = (Some(vitals), self.time.now_ms);
+        (member.vitals, member.last_vitals) = (Some(vitals), Some(vitals));
+        member.heard_ms = self.time.now_ms;
+    }
+
+    /// Until new vitals arrive, the member is assumed to have made no progress.
+    pub fn on_connected(&mut self, id: MemberId, raft: &Raft) {
+        if let Some(member) = self.members.iter_mut().find(|it| it.id == id) {
+            member.vitals = member.last_vitals;
+            self.measure_lag(raft);
+        }
     }
 
     pub fn on_disconnected(&mut self, id: MemberId) {

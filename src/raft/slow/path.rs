@@ -12,6 +12,9 @@ use crate::numbers::Millis;
 /// A path is delayed if its round trip is longer than usual by this fraction of a unit.
 const DELAY_SHARE: Millis = 8;
 
+/// This fraction of such a delay shows a queue.
+const QUEUE_SHARE: Millis = 4;
+
 /// A probe that arrives within this fraction of a unit proves a path fast, for some units.
 const PROBE_SHARE: Millis = 4;
 const PROOF_UNITS: Millis = 25;
@@ -56,19 +59,26 @@ impl Path {
     /// Delay that the load at either end can explain is not the path's.
     pub fn tick(&mut self, theirs: Option<&Vitals>, own: Load, time: Time) {
         self.usual_micros = self.usual_micros.map(|it| it + time.step_ms / 10);
-        let delay_ms = (self.round_trip_micros / 1000).saturating_sub(self.usual_ms());
+        let delay_ms = self.delay_ms();
         let idle = theirs.map(|it| it.load).filter(|it| !it.is_busy() && !own.is_busy());
         let limit_ms = idle.map_or(Millis::MAX, |load| {
             (2 * own.pause_ms.max(load.pause_ms)).max(time.unit_ms / DELAY_SHARE)
         });
-        (self.is_delayed, self.has_queue) = (delay_ms > limit_ms, delay_ms > limit_ms / 4);
+        (self.is_delayed, self.has_queue) =
+            (delay_ms > limit_ms, delay_ms > limit_ms / QUEUE_SHARE);
     }
 
     pub fn usual_ms(&self) -> Millis {
         self.usual_micros.unwrap_or(0) / 1000
     }
 
+    fn delay_ms(&self) -> Millis {
+        (self.round_trip_micros / 1000).saturating_sub(self.usual_ms())
+    }
+
+    /// A probe tests one direction. A queue shows that its sender has the bottleneck in the other.
     pub fn is_proven(&self, time: Time) -> bool {
         time.now_ms < self.proven_until_ms
+            && self.delay_ms() <= time.unit_ms / DELAY_SHARE / QUEUE_SHARE
     }
 }
