@@ -158,7 +158,8 @@ impl Stage {
         self.call(0, "SET phase done");
         for (program, lines) in &mut self.programs {
             let lines = std::iter::from_fn(|| next_line(lines)).inspect(|line| println!("{line}"));
-            assert_eq!(lines.last().as_deref(), Some(PASSED), "{}", program.complaints());
+            // A library may still log after the verdict.
+            assert_eq!(lines.filter(|line| line == PASSED).count(), 1, "{}", program.complaints());
         }
         self.redis_rs.take().unwrap().join().unwrap();
         self.check_tools();

@@ -329,6 +329,10 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             false => process.log_clock.follow(now, last_at_ms),
         };
         process.raft.set_now(Now { unix_ms, ..now });
+        // An entry from the start of a long pause says nothing about the clock now.
+        if now.monotonic_ms - process.ran_ms > ELECTION_TIMEOUT_MS {
+            process.last_at_ms = last_at_ms;
+        }
         process.raft.resume(now.monotonic_ms - process.ran_ms);
         (process.ran_ms, process.is_busy) = (now.monotonic_ms, false);
         for event in mem::take(&mut process.inbox) {

@@ -48,6 +48,9 @@ pub fn suite() {
         let results = run(&folder, unit, port, &left_out(&skipped, unit, listed));
         println!("{unit} through the {part}, in {:.1} s:", started.elapsed().as_secs_f32());
         total.add(unit, &results, &rows, listed);
+        // A follower may still be running the unit's last slow script.
+        let is_busy = |node| cluster.client(node).call("PING").text().starts_with("BUSY");
+        wait::until_true("idle nodes", LONG, || !(0..cluster.nodes.len()).any(is_busy));
         cluster.check_alive();
         restore(&cluster, position, &settings);
     }
