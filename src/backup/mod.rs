@@ -123,7 +123,7 @@ fn save_from(
     Ok(())
 }
 
-/// Backups go on even if nobody reads the output.
+/// Backups continue even if nobody reads the output.
 fn say(text: &str) {
     let _ = writeln!(io::stdout(), "{text}");
 }

@@ -1,4 +1,4 @@
-//! Worlds with two clusters: strangers with the same shard names, and the parts of a cluster that
+//! Worlds with two clusters: unrelated ones with equal shard names, and the parts of a cluster that
 //! has split because assumption A1 did not hold. Any shard may find any other at an address.
 
 use mayfly::shard::{Phase, Record, Request, View};

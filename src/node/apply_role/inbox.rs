@@ -1,6 +1,6 @@
 //! The work that waits for the apply role: its messages and the unanswered passes.
 //!
-//! The engine calls back while it runs slow commands, and passes time out if that goes on for too
+//! The engine calls back while it runs slow commands, and passes time out if that takes too
 //! long. To find them, the callback moves the messages to a backlog, which keeps their order and
 //! has the same bounds as the mailbox.
 

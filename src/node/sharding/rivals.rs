@@ -7,7 +7,7 @@ use super::link::{Link, LinkError};
 use super::{Local, seeds};
 use crate::shard::{self, Record, Shard, View};
 
-/// Confronts the shards to which `theirs` gives slots of this one, unless they are strangers.
+/// Confronts the shards to which `theirs` gives slots of this one, unless they are unrelated.
 /// Nothing is retried here: the next probe finds the same view.
 pub(super) fn confront(local: &Local, theirs: &View) {
     let Ok(shard) = local.shard() else { return };
