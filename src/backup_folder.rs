@@ -7,9 +7,9 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Seek};
 use std::path::{Path, PathBuf};
 
-use crate::engine::rdb::backup::{MANIFEST, Manifest};
-use crate::engine::rdb::crc64;
-use crate::engine::rdb::file::{Feed, FileReader, Item};
+use crate::engine::export::rdb::backup::{MANIFEST, Manifest};
+use crate::engine::export::rdb::crc64;
+use crate::engine::export::rdb::file::{Feed, FileReader, Item};
 use crate::logging::civil;
 use crate::numbers::ClusterId;
 use crate::shard::is_valid_name;

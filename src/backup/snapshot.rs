@@ -10,7 +10,7 @@ use super::{Error, Result};
 use crate::client::Client;
 use crate::client::Reply::{Array, Bulk, Integer};
 use crate::engine::Engine;
-use crate::engine::rdb::{FieldDeadlines, FileWriter};
+use crate::engine::export::rdb::{FieldDeadlines, FileWriter};
 use crate::level::Level;
 use crate::limits::SNAPSHOT_PIECE_BYTES;
 use crate::raft::types::Payload;

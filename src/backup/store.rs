@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Error, Result, say, warn};
 use crate::backup_folder::{Backup, list, verify};
-use crate::engine::rdb::backup::Manifest;
+use crate::engine::export::rdb::backup::Manifest;
 use crate::node::runtime::shared::random_id;
 use crate::numbers::ClusterId;
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::engine::acl::{Acl, AclError, parse_line};
+use crate::engine::state::acl::{Acl, AclError, parse_line};
 use crate::limits::ACL_FILE_BYTES_MAX;
 use crate::text_file;
 

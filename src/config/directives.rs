@@ -23,7 +23,7 @@ use super::sharding::SHARDING;
 use super::tls::TLS;
 use super::units::Unit;
 use super::value::Kind;
-use crate::engine::settings::{Setting, SettingId};
+use crate::engine::base::settings::{Setting, SettingId};
 
 /// One setting of a node.
 #[derive(Clone, Copy, Debug)]

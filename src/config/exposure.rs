@@ -2,7 +2,7 @@
 
 use super::value::BindAddress;
 use super::{NodeConfig, Start};
-use crate::engine::acl::{Acl, Seed};
+use crate::engine::state::acl::{Acl, Seed};
 
 impl NodeConfig {
     /// The startup warning for a node that listens on a non-loopback address without a password.

@@ -15,7 +15,7 @@ use super::raw;
 use super::renames::RenameError;
 use super::settings::Settings;
 use super::value::ValueError;
-use crate::engine::acl::{Acl, AclError};
+use crate::engine::state::acl::{Acl, AclError};
 use crate::glob::{glob_match, is_glob};
 use crate::text_file;
 

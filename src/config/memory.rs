@@ -3,7 +3,7 @@
 use super::directives::find;
 use super::settings::Settings;
 use super::value::{OutputLimits, Value};
-use crate::engine::pools::Pools;
+use crate::engine::base::pools::Pools;
 
 const BYTES_MIN: i64 = 1 << 20;
 

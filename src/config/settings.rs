@@ -9,7 +9,7 @@ use super::foreign::{self, Module};
 use super::ignored::Explicit;
 use super::renames::Renames;
 use super::value::{BindAddress, Conflict, HostPort, Kind, OutputLimits, Value, ValueError};
-use crate::engine::settings::{self, SettingValue};
+use crate::engine::base::settings::{self, SettingValue};
 use crate::glob::{glob_match_nocase, is_glob};
 use crate::level::Level as ClusterLevel;
 use crate::limits::CLIENTS_MEMORY_MIN;

@@ -3,7 +3,7 @@ use std::ffi::OsString;
 use super::cli::{self, Command, LocalConfig, Respawn};
 use super::value::{Announced, Value, announce};
 use super::*;
-use crate::engine::settings;
+use crate::engine::base::settings;
 use crate::text_file::encodings;
 
 fn node(line: &str) -> NodeConfig {

@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use crate::engine::settings::parse_bytes;
+use crate::engine::base::settings::parse_bytes;
 
 /// What a bare number counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::units::{NotWhole, Unit};
-use crate::engine::settings::{self, SettingId, SettingValue, parse_bytes};
+use crate::engine::base::settings::{self, SettingId, SettingValue, parse_bytes};
 
 /// What a directive accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

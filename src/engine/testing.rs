@@ -3,12 +3,12 @@
 use std::ops::ControlFlow;
 
 use super::Engine;
-use super::batch::{Batch, Command};
 use super::command::lookup;
 use super::keyspace::{EntryRef, Keyspace, WalkProgress};
-use super::random::Random;
-use super::reply::{Protocol, Reply, ReplyBound};
+use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
+use crate::engine::command::batch::{Batch, Command};
 use crate::level::Level;
+use crate::random::Random;
 
 /// The initial clock of a test engine. The value is arbitrary.
 pub const START_MS: u64 = 1_700_000_000_000;

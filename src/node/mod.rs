@@ -49,7 +49,7 @@ use self::runtime::settings::Live;
 use self::runtime::shared::Ending;
 use self::runtime::{keepalive, sentinels};
 use crate::config::NodeConfig;
-use crate::engine::pools::Pool;
+use crate::engine::base::pools::Pool;
 use crate::net::ring::{Interface, Io};
 use crate::signals::Signals;
 use crate::sys::allocator::live_bytes;

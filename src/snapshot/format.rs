@@ -1,5 +1,5 @@
 //! The chunk format, and the chunk that holds the Raft state. Keys are stored as
-//! [records](crate::engine::records).
+//! [records](crate::engine::export::records).
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::usage::UsageSection;
 use super::users::{BlockedUsersSection, UsersRecord};
-pub use crate::engine::records::CHUNK_BYTES;
-use crate::engine::records::{Malformed, Records};
+pub use crate::engine::export::records::CHUNK_BYTES;
+use crate::engine::export::records::{Malformed, Records};
 use crate::numbers::{Index, MemberId, Seq, Term};
 use crate::raft::types::Payload;
 use crate::raft::{SnapshotState, Watermark};
@@ -127,7 +127,7 @@ pub(super) enum Content {
     InitialHashSeed(u64),
     /// Comes after the head and before any records. Since level 5.
     /// Boxed, because a larger variant would change the layout of all chunks.
-    History(Box<crate::engine::history::History>),
+    History(Box<crate::engine::state::history::History>),
 }
 
 #[derive(Archive, Serialize)]

@@ -6,8 +6,8 @@ use std::mem;
 use rkyv::{Archive, Serialize};
 
 use crate::engine::Engine;
-use crate::engine::bytes::SmallBytes;
-use crate::engine::handover::{Elements, Handover, Handovers, Taken};
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::state::handover::{Elements, Handover, Handovers, Taken};
 
 use super::format::{CHUNK_BYTES, SnapshotError, WaitRecord};
 use super::reader::waiter_of;

@@ -3,7 +3,7 @@
 use rkyv::{Archive, Serialize};
 
 use super::format::SnapshotError;
-use crate::engine::hotkeys::Session;
+use crate::engine::state::hotkeys::Session;
 
 #[derive(Archive, Serialize)]
 pub(super) struct HotkeysSection {

@@ -3,8 +3,8 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::engine::import::{Import, Phase, Progress, Reached, Source};
 use crate::engine::keyspace::Keyspace;
+use crate::engine::state::import::{Import, Phase, Progress, Reached, Source};
 
 use super::format::SnapshotError;
 

@@ -5,9 +5,9 @@ use std::mem;
 use rkyv::{Archive, Serialize};
 
 use crate::engine::Engine;
-use crate::engine::bytes::SmallBytes;
+use crate::engine::base::bytes::SmallBytes;
 use crate::engine::keyspace::SessionId;
-use crate::engine::locks::{Grant, Holder, Locks};
+use crate::engine::state::locks::{Grant, Holder, Locks};
 use crate::numbers::MemberId;
 
 use super::format::{CHUNK_BYTES, SnapshotError};

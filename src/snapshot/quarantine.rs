@@ -2,7 +2,7 @@
 
 use rkyv::{Archive, Serialize};
 
-use crate::engine::quarantine::{Quarantine, Request};
+use crate::engine::state::quarantine::{Quarantine, Request};
 use crate::limits::QUARANTINED_MAX;
 
 use super::format::SnapshotError;

@@ -4,15 +4,15 @@ use rkyv::tuple::ArchivedTuple2;
 use rkyv::vec::ArchivedVec;
 
 use crate::engine::Engine;
-use crate::engine::blocked::Waiter;
-use crate::engine::bytes::SmallBytes;
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::reply::Protocol;
 use crate::engine::command::{CommandId, command_count};
-use crate::engine::keyspace::{Entry, Keyspace, SessionId, Watching};
-use crate::engine::records::{
+use crate::engine::export::records::{
     ArchivedRecords, CONTINUES, FIRST, Kind, Partial, Stamp, USED, Words, string_of,
 };
-use crate::engine::reply::Protocol;
-use crate::engine::value::Value;
+use crate::engine::keyspace::{Entry, Keyspace, SessionId, Watching};
+use crate::engine::state::blocked::Waiter;
+use crate::engine::types::value::Value;
 use crate::numbers::{Index, MemberId, Millis};
 
 use super::format::{

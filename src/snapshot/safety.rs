@@ -4,7 +4,7 @@ use rkyv::{Archive, Serialize};
 
 use super::format::SnapshotError;
 use crate::engine::Engine;
-use crate::engine::ceiling::{Ceiling, MemoryReport};
+use crate::engine::base::ceiling::{Ceiling, MemoryReport};
 use crate::limits::MEMBERS_MAX;
 use crate::numbers::MemberId;
 

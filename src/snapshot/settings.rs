@@ -2,7 +2,7 @@
 
 use rkyv::{Archive, Serialize};
 
-use crate::engine::settings::{SettingId, Settings};
+use crate::engine::base::settings::{SettingId, Settings};
 use crate::level::Level;
 
 use super::format::SnapshotError;

@@ -4,7 +4,7 @@ use rkyv::{Archive, Serialize};
 
 use super::format::SnapshotError;
 use crate::engine::Engine;
-use crate::engine::sharding::{Deletion, Sharding};
+use crate::engine::state::sharding::{Deletion, Sharding};
 use crate::shard::{Shard, decode, encode};
 
 #[derive(Archive, Serialize)]
@@ -31,9 +31,9 @@ pub(super) fn restore(
 
 #[cfg(test)]
 mod tests {
-    use crate::engine::sharding::Deleted;
-    use crate::engine::sharding::tests::{Shards, expect, tick};
-    use crate::engine::slot::key_slot;
+    use crate::engine::base::slot::key_slot;
+    use crate::engine::state::sharding::Deleted;
+    use crate::engine::state::sharding::tests::{Shards, expect, tick};
     use crate::engine::testing::engine;
     use crate::numbers::Index;
     use crate::snapshot::{Reader, WriteProgress, Writer};

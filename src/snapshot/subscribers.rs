@@ -5,8 +5,8 @@ use std::mem;
 use rkyv::{Archive, Serialize};
 
 use super::format::{CHUNK_BYTES, SnapshotError};
-use crate::engine::pubsub::Topic;
-use crate::engine::pubsub::directory::{Directory, Owner, Row};
+use crate::engine::state::pubsub::Topic;
+use crate::engine::state::pubsub::directory::{Directory, Owner, Row};
 use crate::limits::DIRECTORY_BYTES_MAX;
 use crate::numbers::MemberId;
 

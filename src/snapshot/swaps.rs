@@ -4,7 +4,7 @@ use rkyv::{Archive, Serialize};
 
 use super::format::SnapshotError;
 use crate::engine::Engine;
-use crate::engine::command::delmatch::Swaps;
+use crate::engine::handlers::delmatch::Swaps;
 
 #[derive(Archive, Serialize)]
 pub(super) struct SwapsSection {

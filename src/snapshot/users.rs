@@ -3,8 +3,8 @@
 use rkyv::{Archive, Serialize};
 
 use super::format::{CHUNK_BYTES, SnapshotError};
-use crate::engine::acl::{Acl, Seed};
-use crate::engine::blocked::BlockedClients;
+use crate::engine::state::acl::{Acl, Seed};
+use crate::engine::state::blocked::BlockedClients;
 
 #[derive(Archive, Serialize)]
 pub(super) struct UsersRecord {
@@ -87,11 +87,11 @@ impl ArchivedBlockedUsersSection {
 #[cfg(test)]
 mod tests {
     use crate::engine::Engine;
-    use crate::engine::acl::Acl;
-    use crate::engine::batch::{Batch, Caller};
-    use crate::engine::blocked::{Served, WaitEnd};
+    use crate::engine::base::reply::{Protocol, ReplyBound};
+    use crate::engine::command::batch::{Batch, Caller};
     use crate::engine::command::lookup;
-    use crate::engine::reply::{Protocol, ReplyBound};
+    use crate::engine::state::acl::Acl;
+    use crate::engine::state::blocked::{Served, WaitEnd};
     use crate::engine::testing::{advance, engine, exec, run_batch, run_line};
     use crate::level::Level;
     use crate::numbers::Index;

@@ -2,11 +2,11 @@
 
 use std::mem;
 
-use crate::engine::blocked::Waiter;
-use crate::engine::bytes::SmallBytes;
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::reply::Protocol;
+use crate::engine::export::records::{self, Bookmark, Layout, Records, Sink};
 use crate::engine::keyspace::{SessionId, Visit, WalkProgress, Watching};
-use crate::engine::records::{self, Bookmark, Layout, Records, Sink};
-use crate::engine::reply::Protocol;
+use crate::engine::state::blocked::Waiter;
 use crate::engine::{Engine, Replicated};
 use crate::level::Feature;
 use crate::numbers::Index;

@@ -17,7 +17,7 @@ pub const PURE: [&str; 16] = [
     "src/snapshot/",
     "src/node/apply_role/state_machine.rs",
     "src/net/resp/",
-    "src/net/frame.rs",
+    "src/net/frame/mod.rs",
     "src/net/frame/",
     "src/wire.rs",
     "src/numbers.rs",
@@ -74,7 +74,7 @@ const PURE_LOCK: (&str, &str) = ("src/engine/types/chunk.rs", "Mutex");
 
 /// The places that may have `unsafe` code.
 pub const UNSAFE_ALLOWED: [&str; 4] =
-    ["src/net/ring/", "src/sys.rs", "src/sys/", "src/build/lua.rs"];
+    ["src/net/ring/", "src/sys/mod.rs", "src/sys/", "src/build/lua.rs"];
 
 /// Modules, each with the top-level modules that it must not depend on.
 pub const LAYERS: [(&str, &[&str]); 6] = [

@@ -1,4 +1,6 @@
-//! Accessors for [`CommandSpec`] fields, kept because the first release exported them.
+//! Released public items that have since been moved or replaced.
+
+pub use crate::engine::handlers::{debug::Crash, delmatch, migrate, shard::view_digest};
 
 use super::table::named;
 use super::{CommandSpec, KeySpec, Superseded};

@@ -1,7 +1,7 @@
 //! Replies shared by all container commands, whether the engine or the node runs them.
 
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 
 /// Writes the reply to a HELP subcommand. `lines` describe the subcommands.
 pub fn help(reply: &mut Reply, container: &str, lines: &[&str]) {

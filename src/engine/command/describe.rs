@@ -3,11 +3,11 @@
 //! A script can store these replies. They therefore cover only the commands of the cluster's level,
 //! and changing the description of a released command requires a new level.
 
-use super::options::is_word;
 use super::table::{self, resolve_at};
 use super::{Begin, CommandSpec, Find, Flags, Keys, categories, key_accesses, lookup, spec};
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
+use crate::engine::handlers::options::is_word;
 use crate::glob::glob_match_nocase;
 use crate::level::{Feature, Level};
 

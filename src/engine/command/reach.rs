@@ -1,9 +1,9 @@
 //! Which keys a command can read or modify, judging only by its arguments.
 
+use super::batch::{Arguments, Command};
 use super::keys::{Begin, keys_of};
-use super::options::is_word;
 use super::{CommandSpec, Flags, Handler, Keys, SessionCommand, spec};
-use crate::engine::batch::{Arguments, Command};
+use crate::engine::handlers::options::is_word;
 
 /// Whether a list of keys covers everything that a command does to the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

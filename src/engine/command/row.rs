@@ -10,7 +10,6 @@
 //!     .notifies(&["set"]).misses().superseded("6.2.0", "`SET` with the `!GET` argument"),
 //! ```
 
-use super::blocking::Awaited;
 use super::categories::Categories;
 use super::keys::{KeyAccess, KeyFinder, KeySpec};
 use super::{EngineHandler, Flags, Handler, Keys, NodeCommand, SessionCommand};
@@ -79,9 +78,22 @@ pub struct Docs {
     pub complexity: &'static str,
 }
 
+/// What a command can block on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Awaited {
+    List,
+    SortedSet,
+    /// New stream entries, with BLOCK.
+    Stream,
+    /// The release of a lock, with WAIT.
+    Lock,
+    /// Entries for a consumer group, or the deletion of the group or its stream, with BLOCK.
+    Group,
+}
+
 /// Which arguments are channel names that require ACL permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::engine) enum Channels {
+pub(crate) enum Channels {
     None,
     /// The first argument.
     One,
@@ -94,7 +106,7 @@ pub(in crate::engine) enum Channels {
 /// Where a command has its fields or members. They are counted from the last argument, since
 /// options may come first. An option that is taken for a member costs only a needless prefetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::engine) enum Members {
+pub(crate) enum Members {
     /// Every argument.
     Each,
     /// The first of each pair, as in HSET.
@@ -233,90 +245,90 @@ impl CommandSpec {
     }
 
     /// Sets how the keys are accessed, if the flags do not imply it.
-    pub(super) const fn uses(mut self, access: KeyAccess) -> Self {
+    pub(crate) const fn uses(mut self, access: KeyAccess) -> Self {
         self.access = Some(access);
         self
     }
 
     /// Sets explicit key specifications, for keys in several ranges or with different access.
-    pub(super) const fn keys_at(mut self, specs: &'static [KeySpec]) -> Self {
+    pub(crate) const fn keys_at(mut self, specs: &'static [KeySpec]) -> Self {
         self.key_specs = specs;
         self
     }
 
     /// Sets a function that finds the keys. The key specifications are then only descriptive.
-    pub(super) const fn keys_by(mut self, finder: KeyFinder) -> Self {
+    pub(crate) const fn keys_by(mut self, finder: KeyFinder) -> Self {
         self.key_finder = Some(finder);
         self
     }
 
-    /// Sets the events that the command raises. In tests, [`super::Context::notify`] checks against
+    /// Sets the events that the command raises. In tests, [`crate::engine::handlers::Context::notify`] checks against
     /// them.
-    pub(super) const fn notifies(mut self, events: &'static [&'static str]) -> Self {
+    pub(crate) const fn notifies(mut self, events: &'static [&'static str]) -> Self {
         self.events = events;
         self
     }
 
     /// Sets what the command can block on.
-    pub(super) const fn awaits(mut self, awaited: Awaited) -> Self {
+    pub(crate) const fn awaits(mut self, awaited: Awaited) -> Self {
         self.awaits = Some(awaited);
         self.flags = self.flags.union(Flags::BLOCKING);
         self
     }
 
     /// Sets which arguments are fields or members of the first key.
-    pub(super) const fn members(mut self, members: Members) -> Self {
+    pub(crate) const fn members(mut self, members: Members) -> Self {
         self.members = Some(members);
         self
     }
 
     /// Sets which arguments are channel names.
-    pub(super) const fn channels(mut self, channels: Channels) -> Self {
+    pub(crate) const fn channels(mut self, channels: Channels) -> Self {
         self.channels = channels;
         self
     }
 
     /// Marks a command whose first argument is a pattern for the keys that it writes.
-    pub(super) const fn writes_by_pattern(mut self) -> Self {
+    pub(crate) const fn writes_by_pattern(mut self) -> Self {
         self.writes_by_pattern = true;
         self
     }
 
     /// Makes a write command count hits and misses, and raise `keymiss` for missing keys.
-    pub(super) const fn misses(mut self) -> Self {
+    pub(crate) const fn misses(mut self) -> Self {
         self.tells_misses = true;
         self
     }
 
     /// Marks a command as fast even though Redis does not flag it FAST.
-    pub(super) const fn brief(mut self) -> Self {
+    pub(crate) const fn brief(mut self) -> Self {
         self.is_brief = true;
         self
     }
 
     /// Overrides the group's ACL categories. Categories implied by flags are kept.
-    pub(super) const fn in_categories(mut self, categories: Categories) -> Self {
+    pub(crate) const fn in_categories(mut self, categories: Categories) -> Self {
         self.own_categories = Some(categories);
         self
     }
 
-    pub(super) const fn tips(mut self, tips: &'static [&'static str]) -> Self {
+    pub(crate) const fn tips(mut self, tips: &'static [&'static str]) -> Self {
         self.tips = tips;
         self
     }
 
     /// Adds the command tip for nondeterministic output.
-    pub(super) const fn varies(self) -> Self {
+    pub(crate) const fn varies(self) -> Self {
         self.tips(&["nondeterministic_output"])
     }
 
     /// Adds the command tip for nondeterministic output order.
-    pub(super) const fn unordered(self) -> Self {
+    pub(crate) const fn unordered(self) -> Self {
         self.tips(&["nondeterministic_output_order"])
     }
 
     /// Names the command's replacement, and the Redis version that introduced it.
-    pub(super) const fn superseded(
+    pub(crate) const fn superseded(
         mut self,
         since: &'static str,
         replaced_by: &'static str,
@@ -326,32 +338,32 @@ impl CommandSpec {
     }
 
     /// Marks a write command that also returns stored data.
-    pub(super) const fn returns_data(mut self) -> Self {
+    pub(crate) const fn returns_data(mut self) -> Self {
         self.returns_data = true;
         self
     }
 
     /// Marks a write that may allocate much more than the size of its arguments. Its handler checks
-    /// [`super::Context::room`] first.
-    pub(super) const fn amplifies(mut self) -> Self {
+    /// [`crate::engine::handlers::Context::room`] first.
+    pub(crate) const fn amplifies(mut self) -> Self {
         self.amplifies = true;
         self
     }
 
     /// Lists the options that make the command a write. Without any of them it runs as a read, only
     /// on the client's node.
-    pub(super) const fn changes_with(mut self, options: &'static [&'static str]) -> Self {
+    pub(crate) const fn changes_with(mut self, options: &'static [&'static str]) -> Self {
         self.changes_with = options;
         self
     }
 
-    pub(super) const fn of_system(mut self) -> Self {
+    pub(crate) const fn of_system(mut self) -> Self {
         self.is_of_system = true;
         self
     }
 
     /// Sets the level that introduced the command. The default is level 1.
-    pub(super) const fn since(mut self, level: Level) -> Self {
+    pub(crate) const fn since(mut self, level: Level) -> Self {
         self.level = level;
         self
     }
@@ -460,7 +472,7 @@ impl CommandSpec {
     }
 
     /// Whether the command or one of its subcommands raises this event.
-    pub(super) fn has_event(&self, event: &str) -> bool {
+    pub(in crate::engine) fn has_event(&self, event: &str) -> bool {
         self.events.contains(&event) || self.subcommands.iter().any(|it| it.has_event(event))
     }
 

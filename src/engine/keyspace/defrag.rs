@@ -1,7 +1,7 @@
-//! Sweeps the keyspace for heap blocks to relocate. See [`crate::engine::defrag`].
+//! Sweeps the keyspace for heap blocks to relocate. See [`crate::engine::base::defrag`].
 
 use super::{Keyspace, table};
-use crate::engine::defrag::Defrag;
+use crate::engine::base::defrag::Defrag;
 
 /// How far a sweep has come. It stays valid however the keyspace changes.
 #[derive(Debug, Default)]

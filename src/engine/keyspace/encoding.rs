@@ -7,12 +7,12 @@
 //! read, which runs on one node only, would convert the value on that node alone.
 
 use super::Keyspace;
-use crate::engine::settings::{SettingId, Settings};
+use crate::engine::base::settings::{SettingId, Settings};
 use crate::engine::types::hash::{Hash, HashEncoding};
 use crate::engine::types::set::{Set, SetEncoding};
 use crate::engine::types::sorted_set::{SortedSet, SortedSetEncoding};
+use crate::engine::types::value::Value;
 use crate::engine::types::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
-use crate::engine::value::Value;
 
 /// The maximum number of fields or members, and the maximum length of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::ops::{AddAssign, SubAssign};
 
 use super::table;
 use super::usage::{USAGE_BITS, USAGE_MASK};
-use crate::engine::bytes::{INLINE_MAX, SmallBytes};
-use crate::engine::value::{Value, ValueRef};
+use crate::engine::base::bytes::{INLINE_MAX, SmallBytes};
+use crate::engine::types::value::{Value, ValueRef};
 use crate::numbers::Millis;
 
 /// The logical size of an entry, including up to [`INLINE_MAX`] bytes each of key and string.

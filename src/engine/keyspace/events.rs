@@ -3,8 +3,8 @@
 use std::cell::{Cell, RefCell};
 
 use super::Keyspace;
-use crate::engine::bytes::SmallBytes;
-use crate::engine::notifications::{Event, EventClasses, Subkeys};
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::event::{Event, EventClasses, Subkeys};
 
 #[derive(Debug, Default)]
 pub(super) struct Events {

@@ -1,7 +1,7 @@
 //! Removes expired keys, in order of deadline, database and hash, which is the same on every node.
 
 use super::{Database, Keyspace, fields};
-use crate::engine::notifications::EventClasses;
+use crate::engine::base::event::EventClasses;
 use crate::numbers::Millis;
 
 impl Keyspace {

@@ -6,13 +6,13 @@
 use super::memory::Scope;
 use super::table::Position;
 use super::{Change, Keyspace, Notify};
-use crate::engine::bytes::SmallBytes;
-use crate::engine::error::CommandError;
-use crate::engine::notifications::EventClasses;
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::event::EventClasses;
 use crate::engine::types::expiring::Expiring;
 use crate::engine::types::hash::{Hash, View};
 use crate::engine::types::set::{self, Set};
-use crate::engine::value::{Value, ValueRef};
+use crate::engine::types::value::{Value, ValueRef};
 use crate::level::Feature;
 use crate::numbers::Millis;
 

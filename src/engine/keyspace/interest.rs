@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hashbrown::HashTable;
 
 use super::events::Changed;
-use crate::engine::bytes::SmallBytes;
+use crate::engine::base::bytes::SmallBytes;
 use crate::limits::{WATCHED_BYTES_MAX, WATCHED_KEYS_MAX};
 use crate::numbers::MemberId;
 

@@ -1,4 +1,4 @@
-//! The journal of keys that a command modifies, from which its [effects](crate::engine::effects)
+//! The journal of keys that a command modifies, from which its [effects](crate::engine::export::effects)
 //! are generated. It is node-local, and is kept only while Redis replicas are attached to this
 //! node, or while it sends a slot migration.
 
@@ -6,10 +6,10 @@ use std::ops::Range;
 
 use super::table::Position;
 use super::{EntryRef, Keyspace};
-use crate::engine::bytes::SmallBytes;
-use crate::engine::effects::{Effects, EffectsMark};
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::export::effects::{Effects, EffectsMark};
 use crate::engine::types::stream::StreamId;
-use crate::engine::value::ValueRef;
+use crate::engine::types::value::ValueRef;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
 

@@ -1,10 +1,10 @@
-//! The keyspace's part in a slot migration ([`crate::engine::transfer`]). A shard has only
+//! The keyspace's part in a slot migration ([`crate::engine::export::transfer`]). A shard has only
 //! database 0.
 
 use super::fields::NEVER;
 use super::{KeyCounts, Keyspace};
-use crate::engine::slot::{SlotBits, key_slot};
-use crate::engine::value::Value;
+use crate::engine::base::slot::{SlotBits, key_slot};
+use crate::engine::types::value::Value;
 use crate::level::Feature;
 use crate::numbers::Millis;
 use crate::shard::{Shard, SlotSet, Stage};

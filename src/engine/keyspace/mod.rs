@@ -34,6 +34,7 @@ mod strings;
 mod table;
 #[cfg(test)]
 mod tests;
+pub(crate) mod top_keys;
 mod undo;
 mod usage;
 mod watch;
@@ -41,10 +42,10 @@ mod watch;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
-use super::bytes::are_same;
-use super::error::CommandError;
-use super::notifications::EventClasses;
-use super::value::{Kind, Readable, Value, ValueRef};
+use crate::engine::base::bytes::are_same;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::event::EventClasses;
+use crate::engine::types::value::{Kind, Readable, Value, ValueRef};
 use crate::numbers::Millis;
 use crate::shared_bytes::SharedBytes;
 pub use defrag::DefragCursor;

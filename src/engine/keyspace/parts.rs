@@ -10,7 +10,7 @@
 use std::hash::{Hash, Hasher};
 
 use super::{EntryRef, Keyspace};
-use crate::engine::value::ValueRef;
+use crate::engine::types::value::ValueRef;
 use crate::limits::{PART_BYTES, PART_ITEMS_MAX, PART_VALUE_BYTES_MAX};
 
 /// One of `1 << bits` parts. Successive rounds cycle through them.
@@ -121,7 +121,7 @@ impl Hasher for Beginning {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::reply::Protocol;
+    use crate::engine::base::reply::Protocol;
     use crate::engine::testing::{check, engine, run_line};
 
     #[test]

@@ -5,7 +5,7 @@
 
 use super::Keyspace;
 use super::table::{Position, Probe, Table};
-use crate::engine::value::Value;
+use crate::engine::types::value::Value;
 
 /// Keys prefetched at a time: enough to keep the memory bus busy, and few enough for their data to
 /// stay in the L1 cache and their pages in the first-level TLB.

@@ -1,8 +1,8 @@
 //! Makes the keyspace consistent again after a panic in the middle of a change.
 
 use super::Keyspace;
-use crate::engine::bytes::SmallBytes;
-use crate::engine::value::ValueRef;
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::types::value::ValueRef;
 
 impl Keyspace {
     /// Rebuilds the index of field deadlines if the open key is a hash or set. That index is

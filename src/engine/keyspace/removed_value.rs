@@ -1,9 +1,9 @@
 //! Frees a large collection a few chunks at a time, after its key has been removed.
 
 use super::table::{Position, Table};
-use crate::engine::resume::Consumed;
+use crate::engine::types::resume::Consumed;
 use crate::engine::types::stream::StreamId;
-use crate::engine::value::Value;
+use crate::engine::types::value::Value;
 
 /// Elements to free per log entry. This takes about 200 µs if each has its own allocation.
 const FREED_PER_STEP: usize = 16 << 10;

@@ -55,8 +55,8 @@ mod tests {
 
     use super::*;
     use crate::engine::Engine;
+    use crate::engine::base::reply::Protocol;
     use crate::engine::keyspace::{Visit, WalkProgress};
-    use crate::engine::reply::Protocol;
     use crate::engine::testing::{advance, check, engine, run_line, run_words_in, walked};
 
     fn filled() -> Engine {

@@ -5,8 +5,8 @@ use std::hash::{Hash, Hasher as _};
 use rapidhash::v3::{RapidSecrets, RapidStreamHasherV3};
 
 use super::{EntryRef, Keyspace};
-use crate::engine::random::Random;
 use crate::level::Feature;
+use crate::random::Random;
 
 /// How a cursor encodes a position in hash order: the top `bits` of a hash, plus `base`.
 #[derive(Clone, Copy)]

@@ -28,11 +28,11 @@ use std::sync::Arc;
 use super::removed_value::RemovedValue;
 use super::table::{Detached, Position};
 use super::{DATABASES_MAX, Entry, EntryRef, Keyspace, Stamp, Table};
-use crate::engine::defrag::Defrag;
-use crate::engine::resume::Consumed;
-use crate::engine::slot::{SlotBits, key_slot};
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::slot::{SlotBits, key_slot};
 use crate::engine::types::chunk::{Retained, Sharing};
-use crate::engine::value::Value;
+use crate::engine::types::resume::Consumed;
+use crate::engine::types::value::Value;
 use crate::shard::SlotSet;
 
 /// The maximum number of segments per call. This keeps a call to about 50 µs even if all keys are

@@ -63,9 +63,9 @@ impl Keyspace {
 #[cfg(test)]
 mod tests {
     use crate::engine::Engine;
-    use crate::engine::batch::{Batch, Caller};
+    use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
+    use crate::engine::command::batch::{Batch, Caller};
     use crate::engine::command::lookup;
-    use crate::engine::reply::{Protocol, Reply, ReplyBound};
     use crate::engine::testing::{START_MS, engine, run_batch, run_line, transaction, words};
     use crate::numbers::MemberId;
 

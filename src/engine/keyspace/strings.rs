@@ -2,9 +2,9 @@
 
 use super::memory::Scope;
 use super::{Content, Deadline, Keyspace, Notify, Position};
-use crate::engine::error::CommandError;
+use crate::engine::base::error::CommandError;
 use crate::engine::types::string::StringValue;
-use crate::engine::value::{Readable, Value};
+use crate::engine::types::value::{Readable, Value};
 use crate::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
 
 impl Keyspace {

@@ -20,7 +20,7 @@ use indexmap::IndexMap;
 use super::table::Position;
 use super::{Change, Database, Entry, EntryRef, Keyspace, Place};
 use crate::engine::types::undo_log::UndoLog;
-use crate::engine::value::{Value, ValueRef};
+use crate::engine::types::value::{Value, ValueRef};
 use crate::hashing::SecretState;
 use crate::numbers::Millis;
 

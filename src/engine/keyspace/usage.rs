@@ -16,9 +16,9 @@ use std::cell::Cell;
 
 use super::adaptive::{Adaptive, Population};
 use super::{EntryRef, Keyspace, Stamp};
-use crate::engine::random::Random;
-use crate::engine::settings::{SettingId, Settings};
+use crate::engine::base::settings::{SettingId, Settings};
 use crate::numbers::Millis;
+use crate::random::Random;
 
 /// The bits of an entry's stamp that hold LRU/LFU data. The rest hold its version.
 pub(crate) const USAGE_BITS: u32 = 20;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Keyspace, Place, SessionId, WatchError, Watching};
-use crate::engine::bytes::SmallBytes;
+use crate::engine::base::bytes::SmallBytes;
 use crate::numbers::MemberId;
 
 impl Keyspace {

@@ -1,13 +1,14 @@
 //! Runs the requests of a batch. A request is a command, or a whole transaction.
 
 use super::{Engine, Ran};
-use crate::engine::batch::{Command, Commands};
-use crate::engine::command::{CommandId, Context};
-use crate::engine::prefetch::Prefetched;
-use crate::engine::random::Random;
-use crate::engine::reply::Reply;
-use crate::engine::work::Work;
+use crate::engine::base::reply::Reply;
+use crate::engine::command::CommandId;
+use crate::engine::command::batch::{Command, Commands};
+use crate::engine::command::prefetch::Prefetched;
+use crate::engine::handlers::Context;
+use crate::engine::handlers::context::work::Work;
 use crate::numbers::Millis;
+use crate::random::Random;
 
 /// The capacity that the scratch buffer for discarded replies keeps between batches.
 const DISCARDED_REPLY_BYTES_MAX: usize = 64 << 10;

@@ -4,8 +4,8 @@
 //! lowered, is left to the leader, which evicts by the policy and in small steps.
 
 use super::{Engine, propagate};
-use crate::engine::random::Random;
 use crate::limits::FORCED_EVICTION_BYTES;
+use crate::random::Random;
 
 impl Engine {
     /// Ends a batch that [`Engine::begin_batch`] started.

@@ -2,9 +2,10 @@
 //! the cluster is read-only, and commands that may allocate while memory is low.
 
 use super::{is_unit, slot_of};
-use crate::engine::batch::{Command, Commands};
-use crate::engine::command::{Context, Flags, resolve, spec};
-use crate::engine::error::CommandError;
+use crate::engine::base::error::CommandError;
+use crate::engine::command::batch::{Command, Commands};
+use crate::engine::command::{Flags, resolve, spec};
+use crate::engine::handlers::Context;
 
 impl Context<'_> {
     /// Replies with an error and returns true if the command, or any command of its transaction,

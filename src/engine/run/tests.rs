@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::engine::batch::Batch;
+use crate::engine::command::batch::Batch;
 use crate::engine::command::{CommandId, lookup};
 use crate::engine::testing::{check, engine};
 

@@ -1,16 +1,16 @@
 //! Retries the commands of blocked clients when one of their keys changes or their timer fires.
 
 use super::{Engine, propagate};
-use crate::engine::batch::Command;
-use crate::engine::blocked::{Due, Waiter};
+use crate::engine::base::reply::{Reply, ReplyBound};
+use crate::engine::command::batch::Command;
 use crate::engine::command::{Awaited, spec};
 use crate::engine::keyspace::Place;
-use crate::engine::random::Random;
-use crate::engine::reply::{Reply, ReplyBound};
-use crate::engine::sharding::Route;
+use crate::engine::state::blocked::{Due, Waiter};
+use crate::engine::state::sharding::Route;
 use crate::level::Feature;
 use crate::limits::BLOCKED_REPLY_UNCHECKED_BYTES;
 use crate::numbers::Millis;
+use crate::random::Random;
 
 impl Engine {
     /// Expires keys and times out blocked clients, earliest first, up to about `limit` of each.

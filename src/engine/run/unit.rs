@@ -1,9 +1,10 @@
 //! Runs import units: numbered groups of commands from a Redis source, each applied exactly once.
 
-use crate::engine::batch::Command;
-use crate::engine::command::{Context, spec, traits};
-use crate::engine::import::{UNIT, Unit};
-use crate::engine::reply::{Reply, ReplyBound};
+use crate::engine::base::reply::{Reply, ReplyBound};
+use crate::engine::command::batch::Command;
+use crate::engine::command::{spec, traits};
+use crate::engine::handlers::Context;
+use crate::engine::state::import::{UNIT, Unit};
 
 /// Whether the command starts an import unit. A client's EXEC has no arguments.
 #[inline]

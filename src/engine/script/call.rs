@@ -5,20 +5,22 @@ use std::ops::Range;
 use super::host::{Host, Stop};
 use super::server_info;
 use super::slots::SlotRule;
-use crate::engine::acl::Denied;
-use crate::engine::batch::{Arguments, Command};
-use crate::engine::budget::request_share;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::integer;
+use crate::engine::base::reply::{Reply, ReplyBound};
+use crate::engine::command::batch::{Arguments, Command};
+use crate::engine::command::cost;
 use crate::engine::command::{
-    CommandId, CommandSpec, Context, Flags, Handler, NodeCommand, cost, lookup, resolve_at, spec,
+    CommandId, CommandSpec, Flags, Handler, NodeCommand, lookup, resolve_at, spec,
 };
-use crate::engine::error::CommandError;
+use crate::engine::handlers::Context;
+use crate::engine::handlers::context::budget::request_share;
+use crate::engine::handlers::context::rollback::Failure;
+use crate::engine::handlers::context::work::{Scope, Work, steps_of_bytes};
 use crate::engine::keyspace::database_among;
-use crate::engine::number::integer;
-use crate::engine::reply::{Reply, ReplyBound};
-use crate::engine::rollback::Failure;
 use crate::engine::run::Incident;
-use crate::engine::time::write_time;
-use crate::engine::work::{Scope, Work, steps_of_bytes};
+use crate::engine::state::acl::Denied;
+use crate::engine::state::time::write_time;
 use crate::level::Feature;
 use crate::limits::SCRIPT_MEMORY_MAX;
 

@@ -4,8 +4,8 @@
 use mlua::{Function, Lua, Table, Value};
 
 use super::host::Host;
-use crate::engine::number::{format_double, parse_integer};
-use crate::engine::reply::{Protocol, Reply};
+use crate::engine::base::number::{format_double, parse_integer};
+use crate::engine::base::reply::{Protocol, Reply};
 use crate::sys;
 
 /// The maximum nesting depth of a table returned as a reply.

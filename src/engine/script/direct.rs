@@ -7,8 +7,8 @@ use smallvec::SmallVec;
 use super::call::Caller;
 use super::convert::{format_argument, truncate};
 use super::host::{Host, Stop};
-use crate::engine::number::parse_integer;
-use crate::engine::reply::{Protocol, Reply};
+use crate::engine::base::number::parse_integer;
+use crate::engine::base::reply::{Protocol, Reply};
 use crate::sys::{Bridge, End, Service, Token};
 
 /// The functions of the `redis` table that use the bridge, indexed by their bridge number.

@@ -4,10 +4,10 @@ use super::library::{Libraries, Library, is_name, libraries_max};
 use super::portable;
 use super::shebang::{self, ScriptFlags};
 use super::{Arguments, Job, Sha, keys_and_arguments, permit, run};
-use crate::engine::command::Context;
-use crate::engine::error::CommandError;
-use crate::engine::metadata::Kind;
-use crate::engine::rdb::{self, RdbError};
+use crate::engine::base::error::CommandError;
+use crate::engine::export::rdb::{self, RdbError};
+use crate::engine::handlers::Context;
+use crate::engine::state::metadata::Kind;
 use crate::level::{Feature, Level};
 
 const NO_NAME: CommandError = CommandError::text(

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
-use crate::engine::reply::Protocol;
+use crate::engine::base::reply::Protocol;
 use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 use crate::sys;

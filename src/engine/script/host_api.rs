@@ -7,7 +7,7 @@ use super::host::{Host, Stop};
 use super::portable::VALKEY_CONSTANTS;
 use super::vm::{Lines, compile};
 use super::{Sha, lib, shebang};
-use crate::engine::reply::Protocol;
+use crate::engine::base::reply::Protocol;
 use crate::level::Level;
 use crate::sys;
 

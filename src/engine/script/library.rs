@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::cache::Sha;
 use super::shebang::ScriptFlags;
-use crate::engine::error::CommandError;
+use crate::engine::base::error::CommandError;
 use crate::engine::keyspace::digest_of;
 use crate::level::{Feature, Level};
 use crate::limits::{LIBRARIES_MAX, LIBRARIES_MAX_AT_FIRST, LIBRARY_BYTES_MAX};

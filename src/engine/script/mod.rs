@@ -50,10 +50,11 @@
 //! different speeds, so another node may already have finished the script.
 //!
 //! The client's node records the commands that a script was denied, for ACL LOG, and while MONITOR
-//! is active, the commands that it ran ([`crate::engine::script_log`]).
+//! is active, the commands that it ran ([`crate::engine::state::script_log`]).
 
 mod cache;
 mod call;
+pub(crate) mod commands;
 mod convert;
 mod direct;
 mod errors;
@@ -80,19 +81,19 @@ pub use library::{Libraries, Library, LibraryError, LibraryFunction};
 pub(in crate::engine) use portable::for_redis;
 pub use shebang::{NAMES as FLAG_NAMES, ScriptFlags, says_it_only_reads};
 
-use super::budget::request_share;
-use super::command::Context;
-use super::error::CommandError;
-use super::metadata;
-use super::number::parse_integer;
-use super::random::Random;
-use super::settings::SettingId;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::parse_integer;
+use crate::engine::base::settings::SettingId;
+use crate::engine::handlers::Context;
+use crate::engine::handlers::context::budget::request_share;
+use crate::engine::state::metadata;
 use crate::level::{Feature, Level};
 use crate::limits::{
     LIBRARY_INSTRUCTIONS_MAX, LIBRARY_MEMORY_ALLOTTED, SCRIPT_INSTRUCTIONS_ALLOTTED,
     SCRIPT_INSTRUCTIONS_MAX_AT_FIRST, SCRIPT_INSTRUCTIONS_PER_STEP, SCRIPT_MEMORY_ALLOTTED,
     SCRIPT_MEMORY_MAX,
 };
+use crate::random::Random;
 use call::{Buffers, Caller};
 use host::{Host, Stop};
 use slots::SlotRule;

@@ -4,15 +4,14 @@
 use std::fmt::Write;
 
 use super::call::NOT_ALLOWED;
-use crate::engine::command::{
-    Context, Flags, NodeCommand, describe, key_accesses, resolve_at, wait,
-};
-use crate::engine::error::CommandError;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
+use crate::engine::base::settings::SettingId;
+use crate::engine::base::slot::key_slot;
+use crate::engine::command::{Flags, NodeCommand, describe, key_accesses, resolve_at};
+use crate::engine::handlers::{Context, wait};
 use crate::engine::keyspace::KeyCounts;
-use crate::engine::pubsub::Question;
-use crate::engine::reply::Reply;
-use crate::engine::settings::SettingId;
-use crate::engine::slot::key_slot;
+use crate::engine::state::pubsub::Question;
 use crate::level::Feature;
 
 type Result = std::result::Result<(), CommandError>;

@@ -2,7 +2,7 @@
 
 use bitflags::bitflags;
 
-use crate::engine::error::CommandError;
+use crate::engine::base::error::CommandError;
 
 bitflags! {
     /// The flags of a script

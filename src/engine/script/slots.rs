@@ -1,10 +1,10 @@
 //! The hash slots that a script may access on a shard, by the rules of Redis Cluster.
 
 use super::ScriptFlags;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::slot::key_slot;
 use crate::engine::command::{CommandId, spec};
-use crate::engine::error::CommandError;
-use crate::engine::sharding::{Route, Sharding, route};
-use crate::engine::slot::key_slot;
+use crate::engine::state::sharding::{Route, Sharding, route};
 
 const NOT_LOCAL: CommandError =
     CommandError::text("ERR Script attempted to access a non local key in a cluster node");

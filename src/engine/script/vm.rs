@@ -19,7 +19,7 @@ use super::evaluator::{Program, Scratch};
 use super::host::{Host, Running, Stop};
 use super::host_api::host_api;
 use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib, shebang};
-use crate::engine::settings::SettingId;
+use crate::engine::base::settings::SettingId;
 use crate::level::{Feature, Level};
 use crate::limits::{
     LIBRARY_WORK_PER_STEP, SCRIPT_COMPILE_WORK_MAX, SCRIPT_MEMORY_MAX, SCRIPT_WORK_PER_STEP,

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::mem;
 use std::ops::Range;
 
-use crate::engine::heap::allocated;
+use crate::engine::base::heap::allocated;
 
 /// Larger blocks have no size classes to grow by.
 const CLASS_BYTES_MAX: usize = 512 << 10;

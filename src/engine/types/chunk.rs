@@ -27,8 +27,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::{fmt, mem};
 
-use crate::engine::heap::allocated;
-use crate::engine::value::Value;
+use super::value::Value;
+use crate::engine::base::heap::allocated;
 
 /// Returns the heap bytes that a chunk's content owns. It is called only when a shared chunk is
 /// copied or dropped, so it may look at every item.

@@ -4,8 +4,8 @@ use std::ops::Index;
 
 use super::capacity::Lean;
 use super::chunk::{Chunk, Sharing};
-use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::heap::allocated;
 
 /// Up to this many chunks, the last one grows by size classes. Beyond it, spare room matters
 /// little.

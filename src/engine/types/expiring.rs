@@ -2,7 +2,7 @@
 
 use super::hash::Hash;
 use super::set::Set;
-use crate::engine::value::{Kind, Readable};
+use super::value::{Kind, Readable};
 use crate::numbers::Millis;
 
 /// A collection whose elements, fields or members, can expire one by one. Expired elements count as

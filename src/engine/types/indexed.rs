@@ -10,8 +10,8 @@ use super::column::{Column, chunk_bytes};
 use super::level_four::{self, Footprints};
 use super::lookup::{Item, MemberIndex};
 use super::positions::{Bucket, POSITION_BYTES, Positions};
-use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::heap::allocated;
 use crate::sys::prefetch_start;
 
 const CHUNK_LEN: usize = 256;

@@ -5,7 +5,7 @@
 //! raising the level evicts nothing.
 
 use super::capacity::{buffer_footprint, tree_footprint};
-use crate::engine::heap::allocated;
+use crate::engine::base::heap::allocated;
 
 /// The box of a large set.
 pub(super) const SET_BYTES: usize = 80;

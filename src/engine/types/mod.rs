@@ -17,6 +17,7 @@ pub mod list;
 pub(super) mod lookup;
 pub mod packed;
 mod positions;
+pub mod resume;
 pub mod set;
 pub mod sorted_set;
 pub mod stream;
@@ -26,6 +27,7 @@ mod table_tests;
 #[cfg(test)]
 mod tests;
 pub mod undo_log;
+pub mod value;
 
 #[doc(hidden)]
 pub use super::compat::trail;

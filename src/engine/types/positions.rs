@@ -11,8 +11,8 @@ use std::mem;
 
 use super::capacity::Lean;
 use super::chunk::{Chunk, Sharing};
-use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::heap::allocated;
 use crate::sys::prefetch;
 
 /// The average heap bytes per element, with segments between 55 and 85 % full.

@@ -7,9 +7,9 @@ use super::list::{End, List};
 use super::set::Set;
 use super::sorted_set::SortedSet;
 use super::stream::{Delivery, Group, Limits, Stream, StreamId};
-use crate::engine::defrag::Defrag;
+use super::value::{Kind, Value};
+use crate::engine::base::defrag::Defrag;
 use crate::engine::keyspace::digest_of;
-use crate::engine::value::{Kind, Value};
 use crate::random::Random;
 use crate::sys::counting::heap_bytes;
 

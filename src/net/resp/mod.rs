@@ -1,5 +1,5 @@
 //! Parses the Redis serialization protocol as clients send it
-//! (<https://redis.io/docs/latest/develop/reference/protocol-spec/>). [`crate::engine::reply`]
+//! (<https://redis.io/docs/latest/develop/reference/protocol-spec/>). [`crate::engine::base::reply`]
 //! writes the replies.
 
 mod inline;

@@ -1,7 +1,7 @@
 //! Keeps the resident size of the node close to the size of its data.
 //!
 //! A few times a second it compares the two. If the allocator's sparse pages account for enough of
-//! the difference, it sweeps over the keyspace and moves their blocks ([`crate::engine::defrag`]),
+//! the difference, it sweeps over the keyspace and moves their blocks ([`crate::engine::base::defrag`]),
 //! in slices of a fraction of a millisecond between passes. Then the emptied pages are purged.
 //!
 //! Some blocks cannot be moved, such as those of the log and of Lua. So a sweep that gains little
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use super::state_machine::StateMachine;
 use crate::config::DefragSettings;
-use crate::engine::defrag::Defrag;
+use crate::engine::base::defrag::Defrag;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
 use crate::node::memory::{ResidentMemory, Sizes, Trimmer};
 use crate::node::runtime::defrag_status::DefragStatus;

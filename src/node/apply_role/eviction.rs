@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 
 use super::outbox::Outbox;
 use super::state_machine::StateMachine;
+use crate::engine::base::settings::SettingId;
 use crate::engine::keyspace::Victims;
-use crate::engine::random::Random;
-use crate::engine::settings::SettingId;
 use crate::limits::EVICT_PER_ENTRY_MAX;
 use crate::node::host::clock::{nanoseconds, unix_seconds};
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::stats::latency::EVICTION_CYCLE;
+use crate::random::Random;
 
 pub(super) struct Eviction {
     victims: Victims,

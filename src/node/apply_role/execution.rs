@@ -6,20 +6,20 @@
 
 use std::collections::HashMap;
 
-use crate::engine::batch::Commands;
+use crate::engine::base::reply::Reply;
+use crate::engine::command::batch::Commands;
+use crate::engine::command::prefetch::Prefetched;
 use crate::engine::keyspace::SessionId;
-use crate::engine::prefetch::Prefetched;
-use crate::engine::pubsub::Subscriber;
-use crate::engine::random::Random;
-use crate::engine::reply::Reply;
-use crate::engine::script_log::ScriptDenial;
-use crate::engine::timing::Notable;
+use crate::engine::state::pubsub::Subscriber;
+use crate::engine::state::script_log::ScriptDenial;
+use crate::engine::state::timing::Notable;
 use crate::engine::{Engine, Quota, Ran};
 use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, CLIENT_SLICE_NANOS};
 use crate::net::ring::Connection;
 use crate::node::memory::{REPLY_BOUND, unchecked_reply_bytes};
 use crate::node::runtime::mailbox::{Pending, Segment, Source, Step, Undone};
 use crate::numbers::{Millis, Stream};
+use crate::random::Random;
 
 pub(super) struct Execution<'a> {
     engine: &'a mut Engine,

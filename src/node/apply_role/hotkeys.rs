@@ -1,11 +1,11 @@
-//! Answers HOTKEYS GET, and reports this node's counts. See [`crate::engine::hotkeys`].
+//! Answers HOTKEYS GET, and reports this node's counts. See [`crate::engine::state::hotkeys`].
 //!
 //! A node runs one round of collection at a time. Clients that arrive during it share the next.
 
 use super::outbox::Outbox;
 use super::state_machine::StateMachine;
-use crate::engine::hotkeys::Session;
-use crate::engine::reply::{Protocol, Reply};
+use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::state::hotkeys::Session;
 use crate::node::host::process::cpu_seconds;
 use crate::node::runtime::mailbox::{ClientHandle, ToNet};
 use crate::numbers::{MemberId, Millis};

@@ -1,8 +1,8 @@
 //! Decides which reads may run under this node's read lease. The others get a read index.
 
 use super::state_machine::StateMachine;
-use crate::engine::batch::ArchivedBatch;
-use crate::engine::pending_writes::PendingWrites;
+use crate::engine::command::batch::ArchivedBatch;
+use crate::engine::run::pending_writes::PendingWrites;
 use crate::level::{LEVELS, Level};
 use crate::node::runtime::mailbox::{LeasedReads, Pending};
 use crate::numbers::Index;

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::pools::{Pool, Pools};
+use crate::engine::base::pools::{Pool, Pools};
 use crate::node::memory::gauge;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;

@@ -4,8 +4,8 @@
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
 
 use crate::engine::Engine;
+use crate::engine::export::transfer::{Failure, Sender};
 use crate::engine::keyspace::Keyspace;
-use crate::engine::transfer::{Failure, Sender};
 use crate::limits::{MIGRATION_BUFFER_BYTES_MAX, MIGRATION_QUEUE_BYTES};
 use crate::node::runtime::payloads::migration::{Feed, Item};
 use crate::shard::Stage;

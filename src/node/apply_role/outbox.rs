@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
 
 use super::state_machine::{LevelChange, StateMachine};
 use crate::engine::Engine;
-use crate::engine::acl::Acl;
-use crate::engine::pools::Pools;
-use crate::engine::pubsub::forwarding::Outgoing;
-use crate::engine::reply::Reply;
+use crate::engine::base::pools::Pools;
+use crate::engine::base::reply::Reply;
+use crate::engine::state::acl::Acl;
+use crate::engine::state::pubsub::forwarding::Outgoing;
 use crate::level::{Feature, Level};
 use crate::node::import;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet, ToRaft};

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::state_machine::StateMachine;
+use crate::engine::base::pools::Pool::Replication;
 use crate::engine::keyspace::Keyspace;
-use crate::engine::pools::Pool::Replication;
 use crate::limits::SNAPSHOT_PIECE_BYTES;
 use crate::node::runtime::kept_snapshot::{Snapshot, Store};
 use crate::node::runtime::shared::Shared;

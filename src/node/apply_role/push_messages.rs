@@ -9,8 +9,8 @@ use std::sync::{Arc, Once};
 
 use super::outbox::Outbox;
 use crate::engine::Engine;
-use crate::engine::pools::{Pool, Pools};
-use crate::engine::pubsub::Published;
+use crate::engine::base::pools::{Pool, Pools};
+use crate::engine::state::pubsub::Published;
 use crate::limits::PUBLISHED_SEND_BYTES;
 use crate::node::memory::{Charge, Ledger, gauge};
 use crate::node::runtime::mailbox::{Invalidations, Queued, ToNet};

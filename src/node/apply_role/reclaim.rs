@@ -11,8 +11,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::defragmenter::run_slice;
+use crate::engine::base::pools::Pool;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
-use crate::engine::pools::Pool;
 use crate::node::memory::gauge;
 use crate::node::runtime::long_script::{Overseer, with_overseer};
 use crate::sys::allocator::SparsePages;

@@ -14,17 +14,17 @@ use super::push_messages::PushMessages;
 use super::slow_log::send_notable;
 use super::state_machine::StateMachine;
 use crate::engine::Engine;
-use crate::engine::batch::{Command, Commands};
+use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::lookup;
-use crate::engine::random::Random;
-use crate::engine::reply::{Protocol, Reply};
-use crate::engine::script_log::ScriptCall;
+use crate::engine::state::script_log::ScriptCall;
 use crate::node::memory::{Ledger, REPLY_BOUND};
 use crate::node::runtime::mailbox::{ClientHandle, LeasedReads, Pending, Replies, ToNet, ToRaft};
 use crate::node::stats::monitor::{SCRIPT, write_line};
 use crate::numbers::{Millis, Stream, Ticket};
 use crate::raft::types::Entry;
 use crate::raft::{GiveUpReason, GivenUp};
+use crate::random::Random;
 
 pub(super) struct Responder {
     pub inbox: Rc<Inbox>,

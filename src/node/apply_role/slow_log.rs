@@ -1,8 +1,8 @@
 //! Reports commands for SLOWLOG, COMMANDLOG and LATENCY.
 
 use super::outbox::Outbox;
-use crate::engine::blocked::WaitEnd;
-use crate::engine::timing::Notable;
+use crate::engine::state::blocked::WaitEnd;
+use crate::engine::state::timing::Notable;
 use crate::net::ring::Connection;
 use crate::node::host::clock::unix_seconds;
 use crate::node::runtime::mailbox::{ClientHandle, ToNet};

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::engine::pools::{Pool, Pools};
+use crate::engine::base::pools::{Pool, Pools};
 use crate::node::memory::{Charge, Ledger, gauge};
 use crate::node::runtime::mailbox::SnapshotProgress;
 use crate::node::runtime::status::SnapshotLoad;

@@ -5,7 +5,7 @@
 
 use crate::attachment::Attachment;
 use crate::engine::Engine;
-use crate::engine::batch::{ArchivedBatch, Commands};
+use crate::engine::command::batch::{ArchivedBatch, Commands};
 use crate::level::{DELETIONS, Feature, LEVELS, Level};
 use crate::limits::EXPIRE_PER_ENTRY_MAX;
 use crate::numbers::{Index, Seq, Stream};
@@ -169,9 +169,9 @@ pub(super) struct Stopwatch<F> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::batch::Batch;
+    use crate::engine::base::reply::Reply;
+    use crate::engine::command::batch::Batch;
     use crate::engine::command::lookup;
-    use crate::engine::reply::Reply;
     use crate::level::CHECKS;
     use crate::numbers::{MemberId, Term};
     use crate::snapshot::{Reader, write};

@@ -72,7 +72,7 @@ impl UsageSender {
 mod tests {
     use super::*;
     use crate::engine::Engine;
-    use crate::engine::reply::Protocol;
+    use crate::engine::base::reply::Protocol;
     use crate::engine::testing::{START_MS, engine, run_line};
 
     struct Node {

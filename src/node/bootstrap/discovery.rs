@@ -2,7 +2,7 @@
 //! that it has seen.
 
 use crate::client;
-use crate::engine::reply::Reply;
+use crate::engine::base::reply::Reply;
 use crate::node::runtime::mailbox::LoadFile;
 use crate::numbers::{Boot, ClusterId};
 use crate::raft::{Answer, FreshNode};
@@ -119,7 +119,7 @@ fn hexadecimal(text: &str) -> Option<u128> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::reply::Protocol;
+    use crate::engine::base::reply::Protocol;
     use std::io::Write;
     use std::net::TcpListener;
     use std::thread;

@@ -8,12 +8,12 @@ use super::{
     unknown_subcommand,
 };
 use crate::config::acl_file::read_file;
-use crate::engine::acl::{Acl, CallSite, Denial, Denied, full_name};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::integer;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::{CommandId, NodeCommand, resolve, spec};
-use crate::engine::error::CommandError;
-use crate::engine::number::integer;
-use crate::engine::reply::Reply;
-use crate::engine::script_log::ScriptDenial;
+use crate::engine::state::acl::{Acl, CallSite, Denial, Denied, full_name};
+use crate::engine::state::script_log::ScriptDenial;
 use crate::node::runtime::shared::fill_randomly;
 
 /// The default and maximum length in bits of a password from ACL GENPASS.

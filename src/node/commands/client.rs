@@ -7,11 +7,11 @@ use super::{
     Arguments, NodeView, Outcome, Session, Wait, connection, excerpt, failure, help, is_keyword,
     scope, subcommand, tracking, unknown_subcommand,
 };
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::parse_integer;
+use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::{Handler, NodeCommand, spec};
-use crate::engine::error::CommandError;
-use crate::engine::number::parse_integer;
-use crate::engine::pubsub::Topic;
-use crate::engine::reply::{Protocol, Reply};
+use crate::engine::state::pubsub::Topic;
 use crate::node::runtime::pause::Paused;
 use crate::node::runtime::survey::{
     ClientFilter, Condition, Findings, KillReply, Property, Scope, Survey,

@@ -4,8 +4,8 @@ use std::mem::discriminant;
 
 use super::client::flags_of;
 use super::{Arguments, NodeView, Session, excerpt, failure, is_keyword};
-use crate::engine::error::CommandError;
-use crate::engine::number::parse_integer;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::parse_integer;
 use crate::node::runtime::survey::{ClientClass, ClientFilter, Condition, Property};
 use crate::node::session::ListenerKind;
 use crate::numbers::Millis;

@@ -11,10 +11,10 @@ use super::{
     Arguments, NodeView, Outcome, ReportKind, Session, admin, failover, help, report, subcommand,
     unknown_subcommand,
 };
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
+use crate::engine::base::slot::{SLOT_COUNT, key_slot};
 use crate::engine::command::NodeCommand;
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
-use crate::engine::slot::{SLOT_COUNT, key_slot};
 use crate::node::info::{host_and_port, mode, replicas, run_id};
 use crate::node::runtime::mailbox::AdminCommand;
 use crate::node::runtime::state::NodeState;
@@ -325,7 +325,7 @@ pub fn role(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
 /// WAIT numreplicas timeout. The client's earlier writes are already answered, and therefore
 /// committed.
 pub fn wait(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
-    let (wanted, timeout_ms) = crate::engine::command::wait::parse(arguments)?;
+    let (wanted, timeout_ms) = crate::engine::handlers::wait::parse(arguments)?;
     Ok(admin(AdminCommand::AwaitReplicas { wanted, timeout_ms }))
 }
 

@@ -24,8 +24,8 @@
 //! cluster mode.
 
 use super::{Arguments, NodeView, Session, is_keyword};
+use crate::engine::base::error::CommandError;
 use crate::engine::command::{NodeCommand, lookup, resolve, spec};
-use crate::engine::error::CommandError;
 use crate::node::info::mode;
 
 /// The `lib-name` of each library that probes with CLUSTER. StackExchange.Redis may add a suffix.

@@ -1,9 +1,9 @@
 //! COMMAND. It describes every command in this binary, whatever the cluster's level.
 
 use super::{Arguments, Session, docs, help, subcommand, unknown_subcommand};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::{NodeCommand, describe};
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
 use crate::level::Level;
 
 pub fn run(

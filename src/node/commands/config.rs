@@ -8,9 +8,9 @@ use super::{
     replicaof, subcommand, unknown_subcommand,
 };
 use crate::config::{SettingError, ValueError, is_of_cluster, raw, value_for_log};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::NodeCommand;
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
 use crate::node::info::mode;
 use crate::node::lifecycle::preflight;
 use crate::node::runtime::mailbox::AdminCommand;

@@ -8,12 +8,12 @@ use super::client::checked_name;
 use super::{
     Arguments, NodeView, Outcome, Scope, Session, Survey, Wait, excerpt, failure, is_keyword, scope,
 };
-use crate::engine::acl::DEFAULT_USER;
-use crate::engine::error::CommandError;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::parse_integer;
+use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::keyspace::database_among;
-use crate::engine::number::parse_integer;
-use crate::engine::reply::{Protocol, Reply};
-use crate::engine::time::write_time;
+use crate::engine::state::acl::DEFAULT_USER;
+use crate::engine::state::time::write_time;
 use crate::node::host::clock::distinct_unix_micros;
 use crate::node::info::mode;
 use crate::node::runtime::shared::Shared;

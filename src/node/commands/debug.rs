@@ -7,9 +7,9 @@ use super::{
     Arguments, NodeView, Outcome, Session, excerpt, failure, help, is_keyword, subcommand,
     unknown_subcommand,
 };
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::NodeCommand;
-use crate::engine::error::CommandError;
-use crate::engine::reply::{Protocol, Reply};
 
 /// The longest DEBUG SLEEP. To freeze a node for longer, stop its process.
 const SLEEP_MAX: Duration = Duration::from_secs(3600);

@@ -1,9 +1,9 @@
 //! The progress of a DELMATCH: the arguments of its next step, and its reply. See
-//! [`crate::engine::command::delmatch`] for the design.
+//! [`crate::engine::handlers::delmatch`] for the design.
 
 use super::{Arguments, Outcome, Wait};
-use crate::engine::command::delmatch::Filter;
-use crate::engine::error::CommandError;
+use crate::engine::base::error::CommandError;
+use crate::engine::handlers::delmatch::Filter;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PatternDelete {

@@ -2,9 +2,9 @@
 //! `history` field is omitted.
 
 use super::Arguments;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::describe::{Found, named};
 use crate::engine::command::{Argument, arguments_of};
-use crate::engine::reply::Reply;
 use crate::level::Level;
 
 /// COMMAND DOCS. Unknown names are skipped.

@@ -3,8 +3,8 @@
 //! when it starts.
 
 use super::{Arguments, Outcome, admin, is_keyword};
-use crate::engine::error::CommandError;
-use crate::engine::number::integer;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::integer;
 use crate::node::runtime::mailbox::{AdminCommand, FailoverTarget};
 use crate::numbers::Millis;
 

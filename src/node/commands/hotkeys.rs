@@ -1,9 +1,9 @@
 //! HOTKEYS GET and HELP. The engine runs the other subcommands.
 
 use super::{Arguments, NodeView, Outcome, Session, Wait, help, subcommand};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::NodeCommand;
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
 
 pub fn run(
     argv: Arguments<'_, '_>,

@@ -2,10 +2,10 @@
 //! node keeps no state for a download, so a slow client holds none of its memory.
 
 use super::{Arguments, NodeView, Session, is_keyword};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::integer;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::lookup;
-use crate::engine::error::CommandError;
-use crate::engine::number::integer;
-use crate::engine::reply::Reply;
 use crate::limits::SNAPSHOT_PIECE_BYTES;
 use crate::numbers::Index;
 

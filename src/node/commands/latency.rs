@@ -6,9 +6,9 @@ use super::{
     Arguments, NodeView, Outcome, ReportKind, Session, excerpt, failure, help, report, subcommand,
     unknown_subcommand,
 };
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::NodeCommand;
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
 use crate::node::host::clock::unix_seconds;
 use crate::node::info::statistics;
 use crate::node::stats::latency::{

@@ -1,7 +1,7 @@
 //! CLIENT MAINT_NOTIFICATIONS. See [`crate::node::session::maintenance`].
 
 use super::{Arguments, CommandError, Reply, Session, is_keyword};
-use crate::engine::reply::Protocol;
+use crate::engine::base::reply::Protocol;
 use crate::node::session::maintenance::Maintenance;
 
 /// A node advertises one address, so it serves for all of these.

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::{
     Arguments, NodeView, Outcome, ReportKind, Session, help, report, subcommand, unknown_subcommand,
 };
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::NodeCommand;
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
 use crate::node::info::Usage;
 use crate::node::runtime::shared::Shared;
 use crate::node::stats::report::{EngineReport, RaftReport};

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use super::{Arguments, Outcome, Wait, is_keyword};
-use crate::engine::error::CommandError;
-use crate::engine::number::integer;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::integer;
 use crate::node::export::migrate::{Migration, Stage, Target};
 use crate::node::runtime::contact::Credentials;
 

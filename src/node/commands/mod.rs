@@ -41,10 +41,10 @@ mod unsupported;
 
 use std::borrow::Cow;
 
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::{NodeCommand, help, lookup, resolve, spec, unknown_options};
-use crate::engine::error::CommandError;
-use crate::engine::pubsub::Question;
-use crate::engine::reply::Reply;
+use crate::engine::state::pubsub::Question;
 use crate::node::export::migrate::Migration;
 use crate::node::info::{self, NodeView};
 use crate::node::runtime::mailbox::AdminCommand;
@@ -227,7 +227,7 @@ fn try_run(
         NodeCommand::Sync => return sync::sync(arguments, session, view),
         NodeCommand::Time => connection::time(reply),
         NodeCommand::Wait => return cluster::wait(arguments),
-        NodeCommand::Waitaof => crate::engine::command::wait::wait_aof(arguments, reply)?,
+        NodeCommand::Waitaof => crate::engine::handlers::wait::wait_aof(arguments, reply)?,
     }
     Ok(Outcome::Replied)
 }

@@ -7,8 +7,8 @@ use super::{
     scope, subcommand, unknown_subcommand,
 };
 use crate::engine::command::{CommandSpec, Handler, SessionCommand, resolve};
-use crate::engine::pubsub::{Question, Topic};
-use crate::engine::sharding::{CROSS_SLOT, Route, redirection};
+use crate::engine::state::pubsub::{Question, Topic};
+use crate::engine::state::sharding::{CROSS_SLOT, Route, redirection};
 use crate::glob;
 use crate::limits::CHANNEL_PATTERN_PASSES_MAX;
 use crate::node::session::Subscriptions;

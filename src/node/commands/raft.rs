@@ -7,11 +7,11 @@ use super::{
     is_keyword, sentinel,
 };
 use crate::config::{HostPort, SettingError, module_parameters};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::parse_integer;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::table::resolve;
 use crate::engine::command::{CommandSpec, lookup, spec};
-use crate::engine::error::CommandError;
-use crate::engine::number::parse_integer;
-use crate::engine::reply::Reply;
 use crate::glob::glob_match_nocase;
 use crate::level::Level;
 use crate::net::ring::Failure;

@@ -2,9 +2,9 @@
 
 use super::{Arguments, NodeView, Outcome, is_keyword};
 use crate::config::raw;
-use crate::engine::error::CommandError;
-use crate::engine::import::Source;
-use crate::engine::number::parse_integer;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::parse_integer;
+use crate::engine::state::import::Source;
 use crate::node::info::mode;
 
 /// REPLICAOF. It goes through the log, so that all nodes know.

@@ -16,7 +16,7 @@
 use std::sync::Once;
 
 use super::{Arguments, NodeView, failure, is_keyword};
-use crate::engine::error::CommandError;
+use crate::engine::base::error::CommandError;
 use crate::level::{Feature, Level};
 use crate::node::info::mode;
 use crate::node::runtime::survey::Scope;

@@ -24,10 +24,10 @@ use super::{
     is_keyword, report,
 };
 use crate::config::raw;
-use crate::engine::acl::{Acl, DEFAULT_USER};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::lookup;
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
+use crate::engine::state::acl::{Acl, DEFAULT_USER};
 use crate::node::info::{mode, run_id};
 use crate::node::runtime::mailbox::AdminCommand;
 use crate::node::runtime::state::NodeState;

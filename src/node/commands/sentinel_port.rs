@@ -7,9 +7,9 @@ use super::sentinel::{NAME, SentinelQuery, ask, run_subcommand};
 use super::{
     Arguments, NodeView, Outcome, Session, Wait, acl, command, failure, is_keyword, unknown_command,
 };
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::{CommandId, Flags, Handler, NodeCommand, lookup, resolve, spec};
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
 use crate::node::runtime::survey::{Condition, Property, Scope, Survey};
 
 /// The commands that the client port has too. SENTINEL is the only other one.

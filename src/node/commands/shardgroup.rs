@@ -2,8 +2,8 @@
 
 use super::{Arguments, NodeView, Outcome, admin, is_keyword};
 use crate::config::HostPort;
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 use crate::node::runtime::mailbox::AdminCommand;
 use crate::shard::View;
 

@@ -3,10 +3,10 @@
 use super::{
     Arguments, NodeView, Outcome, Session, help, subcommand, unknown_options, unknown_subcommand,
 };
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::parse_integer;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::NodeCommand;
-use crate::engine::error::CommandError;
-use crate::engine::number::parse_integer;
-use crate::engine::reply::Reply;
 use crate::node::stats::commandlog::{LogEntry, LogKind};
 
 /// The number of entries that SLOWLOG GET shows by default.

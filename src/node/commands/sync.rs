@@ -3,11 +3,11 @@
 use super::{
     Arguments, NodeView, Outcome, QUOTED_BYTES_MAX, Session, Wait, excerpt, failure, is_keyword,
 };
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::{integer, parse_integer};
+use crate::engine::base::reply::Reply;
 use crate::engine::command::lookup;
-use crate::engine::error::CommandError;
-use crate::engine::number::{integer, parse_integer};
-use crate::engine::rdb::FieldDeadlines;
-use crate::engine::reply::Reply;
+use crate::engine::export::rdb::FieldDeadlines;
 use crate::level::Feature;
 use crate::node::export::refusal;
 use crate::node::runtime::payloads::transfer::{MEMBER_TTL_CAPABILITY, Request};

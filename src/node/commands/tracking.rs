@@ -7,7 +7,7 @@ use super::{
     Arguments, CommandError, NodeView, Outcome, Reply, Session, Wait, excerpt, failure, is_keyword,
     scope,
 };
-use crate::engine::number::integer;
+use crate::engine::base::number::integer;
 use crate::node::runtime::survey::{Findings, Scope};
 use crate::node::session::tracking::{Mode, Redirect, Tracking};
 

@@ -2,9 +2,9 @@
 //! otherwise an error that explains why or what to use instead.
 
 use super::{Arguments, NodeView, Session, help, subcommand, unknown_subcommand};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 use crate::engine::command::NodeCommand;
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
 
 /// Precondition: the command's handler is [`NodeCommand::Unsupported`].
 pub fn refusal(argv: Arguments<'_, '_>) -> CommandError {

@@ -6,9 +6,9 @@ use super::backlog::Backlog;
 use super::refusal;
 use crate::config::OutputLimit;
 use crate::engine::Engine;
-use crate::engine::effects::Recorded;
+use crate::engine::export::effects::Recorded;
+use crate::engine::export::rdb::{FieldDeadlines, FileWriter};
 use crate::engine::keyspace::Keyspace;
-use crate::engine::rdb::{FieldDeadlines, FileWriter};
 use crate::limits::{
     REPLICA_KEPT_BYTES, REPLICA_PING_MS, REPLICA_TIMEOUT_MS, SNAPSHOT_PIECE_BYTES,
 };

@@ -1,7 +1,7 @@
 use super::Feeds;
 use crate::config::OutputLimit;
 use crate::engine::Engine;
-use crate::engine::reply::Protocol;
+use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{advance, engine, run_line};
 use crate::limits::{
     REPLICA_PING_MS, REPLICA_TIMEOUT_MS, REPLICA_WINDOW_BYTES, REPLICAS_MAX, SNAPSHOT_PIECE_BYTES,

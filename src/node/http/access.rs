@@ -15,8 +15,8 @@ use hyper::HeaderMap;
 use hyper::http::uri::Authority;
 use sha2::{Digest, Sha256};
 
-use crate::engine::acl::{Acl, DEFAULT_USER};
 use crate::engine::command::lookup;
+use crate::engine::state::acl::{Acl, DEFAULT_USER};
 use crate::node::runtime::settings::Live;
 use crate::tls::ClientAuth;
 

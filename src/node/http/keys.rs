@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, Notify};
 
 use super::source::Source;
-use crate::engine::top_keys::{KeySearch, Ranking, TopKey};
+use crate::engine::keyspace::top_keys::{KeySearch, Ranking, TopKey};
 use crate::node::overview::Json;
 
 /// The pause after each step. The search covers nearly a million keys per second, and takes a few

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::engine::acl::Acl;
+use crate::engine::state::acl::Acl;
 use crate::net::ring::Doorbell;
 use crate::node::host::clock::Clock;
 use crate::node::host::process;

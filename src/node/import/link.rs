@@ -10,8 +10,8 @@ use super::propose::Periodic;
 use super::session::SessionError;
 use super::{POLL_INTERVAL, Shared};
 use crate::client;
-use crate::engine::import::{Import, Phase};
-use crate::engine::rdb::file::Feed;
+use crate::engine::export::rdb::file::Feed;
+use crate::engine::state::import::{Import, Phase};
 use crate::net::resolve::resolve;
 use crate::tls::{Dialler, Stream};
 

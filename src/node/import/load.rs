@@ -7,9 +7,9 @@ use super::link::Link;
 use super::propose::{Commands, Periodic, Proposer, id_of};
 use super::session::SessionError;
 use crate::engine::command::CommandId;
-use crate::engine::import::{Phase, Reached};
+use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, Part};
 use crate::engine::keyspace::database_among;
-use crate::engine::rdb::file::{Feed, FileError, FileReader, Item, Part};
+use crate::engine::state::import::{Phase, Reached};
 use crate::node::runtime::shared::Shared;
 
 /// Length of the mark that ends a snapshot whose size the source does not know in advance.

@@ -2,7 +2,7 @@
 //! replica, and proposes the commands that it receives.
 //!
 //! The source's address and the replication position are replicated state
-//! ([`crate::engine::import`]), and the position advances in the same entry as the data. The next
+//! ([`crate::engine::state::import`]), and the position advances in the same entry as the data. The next
 //! leader resumes from there, so nothing is applied twice:
 //!
 //! 1. The leader starts a session with a random id and waits until that is applied. From then on,
@@ -40,7 +40,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 pub use super::compat::import::*;
-use crate::engine::import::Import;
+use crate::engine::state::import::Import;
 use crate::node::runtime::importing::Loading;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 
 use super::session::SessionError;
 use super::{POLL_INTERVAL, Shared};
-use crate::engine::batch::Batch;
+use crate::engine::command::batch::Batch;
 use crate::engine::command::{CommandId, lookup};
-use crate::engine::import::{Import, Reached, Unit};
-use crate::engine::rdb::file::PART_BYTES;
+use crate::engine::export::rdb::file::PART_BYTES;
+use crate::engine::state::import::{Import, Reached, Unit};
 use crate::level::Level;
 use crate::limits::{
     IMPORT_UNIT_BYTES, IMPORT_UNIT_COMMANDS, IMPORT_WINDOW_BYTES, IMPORT_WINDOW_COMMANDS,

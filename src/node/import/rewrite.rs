@@ -1,6 +1,6 @@
 //! Rewrites commands that a source replicates in a form that Mayfly would reject or misread.
 
-use crate::engine::number::parse_integer;
+use crate::engine::base::number::parse_integer;
 
 /// Returns equivalent arguments that Mayfly accepts; `None` if no rewrite is needed.
 pub fn rewritten<'a>(name: &str, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::link::Link;
 use super::propose::{Commands, Idle, Proposer};
 use super::{load, stream};
-use crate::engine::import::{Phase, Reached, Source};
+use crate::engine::state::import::{Phase, Reached, Source};
 use crate::node::runtime::payloads::transfer::MEMBER_TTL_CAPABILITY;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;

@@ -5,11 +5,13 @@
 
 use super::load::Loader;
 use super::session::SessionError;
-use crate::engine::acl::{Acl, DEFAULT_USER, Seed};
-use crate::engine::number::parse_integer;
-use crate::engine::rdb::backup::{MANIFEST, Manifest, PUBSUB_DEFAULT, SETTING, USER, split};
-use crate::engine::rdb::file::Item;
-use crate::engine::settings::SettingId;
+use crate::engine::base::number::parse_integer;
+use crate::engine::base::settings::SettingId;
+use crate::engine::export::rdb::backup::{
+    MANIFEST, Manifest, PUBSUB_DEFAULT, SETTING, USER, split,
+};
+use crate::engine::export::rdb::file::Item;
+use crate::engine::state::acl::{Acl, DEFAULT_USER, Seed};
 use crate::level::{Feature, Level};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value};
-use crate::engine::pools::Pool;
+use crate::engine::base::pools::Pool;
 use crate::node::host::process;
 use crate::node::memory::Ledger;
 use crate::node::stats::report::EngineReport;

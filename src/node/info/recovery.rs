@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::value::fields;
 use super::{Fields, Value};
-use crate::engine::quarantine::Quarantine;
+use crate::engine::state::quarantine::Quarantine;
 use crate::node::runtime::shared::Shared;
 use crate::node::stats::report::{LostSlot, RaftReport};
 use crate::numbers::Boot;

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::members::peer_of;
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value, host_and_port, mode, replicas, run_id};
-use crate::engine::import::Phase;
+use crate::engine::state::import::Phase;
 use crate::raft::types::Member;
 
 /// Tools look for a master to find a node that accepts writes, so every such node reports `master`,

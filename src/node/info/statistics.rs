@@ -9,8 +9,8 @@ use super::value::fields;
 use super::{Fields, NodeView, Sources, Value};
 use crate::config::percentiles;
 use crate::engine::CommandStats;
+use crate::engine::base::histogram::Histogram;
 use crate::engine::command::stat_name;
-use crate::engine::histogram::Histogram;
 use crate::node::stats::counts::{Counted, add_histograms};
 use crate::node::stats::report::{DatabaseReport, EngineReport};
 

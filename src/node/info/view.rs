@@ -1,7 +1,7 @@
 //! The read-only view of a node that INFO and the other commands work from.
 
 use super::Value;
-use crate::engine::acl::Acl;
+use crate::engine::state::acl::Acl;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;

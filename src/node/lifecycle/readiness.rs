@@ -327,7 +327,7 @@ mod tests {
     use socket2::{Domain, Type};
 
     use super::*;
-    use crate::engine::reply::Protocol;
+    use crate::engine::base::reply::Protocol;
     use crate::level::Level;
     use crate::net::ring::{Connection, Ring};
     use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::gauge;
-use crate::engine::pools::{Pool, Pools};
+use crate::engine::base::pools::{Pool, Pools};
 use crate::sys::allocator::live_bytes;
 
 /// A pool keeps this share of its size under any pressure, as a divisor, so that an operator can

@@ -2,7 +2,7 @@
 //! commands that need more. Otherwise the OOM killer would end the process and lose its data.
 
 use super::gauge;
-use crate::engine::pools::Pools;
+use crate::engine::base::pools::Pools;
 use crate::limits::MEMORY_CHECK_MS;
 use crate::numbers::Millis;
 

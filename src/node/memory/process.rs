@@ -4,9 +4,9 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::gauge;
-use crate::engine::error::CommandError;
-use crate::engine::pools::Pools;
-use crate::engine::reply::{Reply, ReplyBound};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::pools::Pools;
+use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
 pub use crate::sys::allocator::Allocator;
 use crate::sys::allocator::LargeBlock;
@@ -98,7 +98,7 @@ fn the_memory_account_has_the_size_classes_of_the_allocator() {
         // Larger blocks take whole pages. The account must be the same on all nodes, so it assumes
         // pages of 4 KiB.
         let unit = if len > sys::allocator::CLASS_BYTES_MAX { sys::page_bytes() } else { 1 };
-        let accounted = crate::engine::heap::allocated(len).next_multiple_of(unit);
+        let accounted = crate::engine::base::heap::allocated(len).next_multiple_of(unit);
         assert_eq!(accounted, sys::allocator::class_of(len), "{len}");
     }
 }

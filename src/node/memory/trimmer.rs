@@ -11,7 +11,7 @@
 //! `maxmemory` or memory limit, and while the process is well below its peak size. Huge pages that
 //! it already has stay.
 
-use crate::engine::pools::Pools;
+use crate::engine::base::pools::Pools;
 use crate::numbers::Millis;
 use crate::sys;
 

@@ -1,6 +1,6 @@
 //! Answers each command of an aborted pass with an error that says whether it is safe to retry.
 
-use crate::engine::reply::Reply;
+use crate::engine::base::reply::Reply;
 use crate::net::ring::Ring;
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source, Step};
 use crate::node::runtime::state::{NO_LEADER, OUTCOME_UNKNOWN};

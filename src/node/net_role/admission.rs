@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::engine::base::error::CommandError;
 use crate::engine::command::{CommandSpec, Flags, Handler, NodeCommand, SessionCommand};
-use crate::engine::error::CommandError;
 use crate::level::Level;
 use crate::node::commands;
 use crate::node::runtime::long_script::Stall;

@@ -4,7 +4,7 @@
 //! client has disconnected by the time the element gets here, the element is returned to its key
 //! through the log.
 
-use crate::engine::blocked::{Served, UNBLOCKED, WaitEnd};
+use crate::engine::state::blocked::{Served, UNBLOCKED, WaitEnd};
 use crate::net::ring::{Connection, Ring};
 use crate::node::runtime::mailbox::Undelivered;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use crate::config::{OutputLimit, OutputLimits};
-use crate::engine::batch::Caller;
+use crate::engine::command::batch::Caller;
 use crate::net::resp::{Authentication, ParseState};
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::Wait;

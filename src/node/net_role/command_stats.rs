@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::command::{CommandId, Flags, brief, spec, stat_slot};
-use crate::engine::timing::{ALONE_NANOS_MIN, Notable, Thresholds, excerpt};
+use crate::engine::state::timing::{ALONE_NANOS_MIN, Notable, Thresholds, excerpt};
 use crate::net::ring::Connection;
 use crate::node::host::clock::{nanoseconds, unix_seconds};
 use crate::node::runtime::mailbox::{Pending, Wants};

@@ -5,7 +5,7 @@ use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::acl::User;
+use crate::engine::state::acl::User;
 use crate::net::ring::{Connection, Ring};
 use crate::net::socket;
 use crate::node::commands::{self, Wait};

@@ -4,10 +4,10 @@
 
 use smallvec::SmallVec;
 
+use crate::engine::base::error::CommandError;
 use crate::engine::command::{
     CommandId, CommandSpec, Handler, NodeCommand, SessionCommand, lookup, spec, stat_slot,
 };
-use crate::engine::error::CommandError;
 use crate::net::resp::{Limits, Parsed, parse};
 use crate::net::ring::Ring;
 use crate::node::commands;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::acl::Acl;
-use crate::engine::pubsub::Subscriber;
+use crate::engine::state::acl::Acl;
+use crate::engine::state::pubsub::Subscriber;
 use crate::net::ring::Connection;
 use crate::node::info::NodeView;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToApply, ToNet, ToRaft};

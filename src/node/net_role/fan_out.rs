@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::pubsub::{Message, Published};
-use crate::engine::reply::{Protocol, Reply};
+use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::state::pubsub::{Message, Published};
 use crate::net::ring::{Connection, Ring};
 use crate::node::runtime::mailbox::Segment;
 use crate::node::session::Session;

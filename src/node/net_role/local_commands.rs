@@ -2,8 +2,8 @@
 //!
 //! Such a command replies at once, or suspends its client until another role has responded.
 
+use crate::engine::base::reply::Reply;
 use crate::engine::command::{CommandId, NodeCommand, spec};
-use crate::engine::reply::Reply;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Outcome, Wait};
 use crate::node::info::NodeView;

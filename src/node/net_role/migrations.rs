@@ -1,8 +1,8 @@
 //! MIGRATE, in three stages: the engine reads the keys, a thread sends them to the target, and a
 //! log entry deletes those that have not changed in the meantime.
 
-use crate::engine::batch::Sender;
-use crate::engine::reply::{Protocol, Reply};
+use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::command::batch::Sender;
 use crate::limits::MIGRATIONS_MAX;
 use crate::net::ring::Connection;
 use crate::node::commands::Wait;

@@ -71,7 +71,7 @@ mod users;
 
 use std::sync::Arc;
 
-use crate::engine::reply::Reply;
+use crate::engine::base::reply::Reply;
 use crate::net::resp::Arguments;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands;

@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use crate::engine::reply::{Protocol, Reply};
+use crate::engine::base::reply::{Protocol, Reply};
 use crate::net::ring::Ring;
 use crate::node::runtime::mailbox::Move;
 use crate::node::session::maintenance::Notice;

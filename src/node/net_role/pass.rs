@@ -15,10 +15,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::batch::{Batch, Called};
+use crate::engine::base::reply::Protocol;
+use crate::engine::command::batch::{Batch, Called};
 use crate::engine::command::{CommandId, CommandSpec, Flags};
-use crate::engine::pubsub::Change;
-use crate::engine::reply::Protocol;
+use crate::engine::state::pubsub::Change;
 use crate::level::Feature;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_WRITTEN_BYTES_MAX, SPARE_PASSES_MAX};
 use crate::net::ring::Connection;

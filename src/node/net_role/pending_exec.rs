@@ -1,6 +1,6 @@
 //! Assembles the reply to an EXEC whose transaction mixes engine commands and local commands.
 
-use crate::engine::reply::{Reply, first_reply_len};
+use crate::engine::base::reply::{Reply, first_reply_len};
 use crate::node::session::{LocalCommand, Transaction};
 
 pub(super) struct PendingExec {

@@ -14,7 +14,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::pools::Pool;
+use crate::engine::base::pools::Pool;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::net::resp::Arguments;
 use crate::net::ring::Ring;

@@ -1,10 +1,10 @@
 //! Internal commands that the node itself proposes. No client waits for their replies.
 
-use crate::engine::batch::Caller;
-use crate::engine::ceiling::MemoryReport;
+use crate::engine::base::ceiling::MemoryReport;
+use crate::engine::base::reply::Protocol;
+use crate::engine::command::batch::Caller;
 use crate::engine::command::{CommandId, lookup};
 use crate::engine::keyspace::Victim;
-use crate::engine::reply::Protocol;
 use crate::node::runtime::mailbox::{Ended, HeldLocks, Undelivered};
 use crate::node::runtime::payloads::transfer::Units;
 use crate::node::session::Session;

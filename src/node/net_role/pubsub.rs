@@ -9,7 +9,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::command::{Handler, NodeCommand, spec};
-use crate::engine::pubsub::{Change, Question, Topic};
+use crate::engine::state::pubsub::{Change, Question, Topic};
 use crate::level::Feature;
 use crate::limits::DIRECTORY_NAME_BYTES_MAX;
 use crate::net::ring::Ring;

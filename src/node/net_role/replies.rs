@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::blocked::{Served, WaitEnd};
-use crate::engine::pools::Pool;
-use crate::engine::reply::Reply;
+use crate::engine::base::pools::Pool;
+use crate::engine::base::reply::Reply;
+use crate::engine::state::blocked::{Served, WaitEnd};
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Wait};
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source};

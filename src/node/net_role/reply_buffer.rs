@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use crate::engine::reply::Lent;
+use crate::engine::base::reply::Lent;
 use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::shared_bytes::{SHARED_LEN_MIN, SharedBytes};

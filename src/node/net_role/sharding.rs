@@ -10,11 +10,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
+use crate::engine::base::slot::key_slot;
 use crate::engine::command::{CommandId, Handler, SessionCommand, resolve, spec};
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
-use crate::engine::sharding::{CROSS_SLOT, Route, redirection, route};
-use crate::engine::slot::key_slot;
+use crate::engine::state::sharding::{CROSS_SLOT, Route, redirection, route};
 use crate::level::Feature;
 use crate::limits::SLOT_HOLD_MS_MAX;
 use crate::net::ring::{Connection, Ring};

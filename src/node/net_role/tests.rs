@@ -126,7 +126,7 @@ fn a_large_argument_may_be_completed_while_its_client_is_on_hold() {
 #[test]
 fn a_pool_that_is_full_of_small_clients_keeps_them_and_refuses_new_ones() {
     let ledger = Ledger::with_gauge(256 << 20, || 256 << 20);
-    let mut others = ledger.charge(crate::engine::pools::Pool::Clients);
+    let mut others = ledger.charge(crate::engine::base::pools::Pool::Clients);
     let mut fixture = Fixture::with_ledger(Settings::default(), ledger);
     fixture.receive(b"CLIENT SETNAME small\r\n");
     for (monotonic_ms, bytes, is_refused) in [(100, 4 << 20, true), (200, 0, false)] {

@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::ceiling::reserve;
+use crate::engine::base::ceiling::reserve;
 use crate::engine::command::{CommandSpec, Handler, SessionCommand};
 use crate::limits::{BATCH_WRITTEN_BYTES_MAX, TICK_MS};
 use crate::net::ring::{Connection, Ring};

@@ -11,9 +11,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use smallvec::{SmallVec, smallvec};
 
-use crate::engine::pubsub::Subscriber;
-use crate::engine::reply::{Protocol, Reply};
-use crate::engine::tracking::{Change, Invalidation};
+use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::state::pubsub::Subscriber;
+use crate::engine::state::tracking::{Change, Invalidation};
 use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::runtime::mailbox::{Invalidations, ToApply, ToNet};

@@ -18,10 +18,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::engine::batch::Called;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
+use crate::engine::command::batch::Called;
 use crate::engine::command::{CommandId, CommandSpec, NodeCommand, SessionCommand, stat_slot};
-use crate::engine::error::CommandError;
-use crate::engine::reply::Reply;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Outcome};
 use crate::node::memory::with_bounded_reply;

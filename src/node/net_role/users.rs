@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use crate::config::raw;
-use crate::engine::acl::{Acl, Seed};
-use crate::engine::error::CommandError;
-use crate::engine::script_log::ScriptDenial;
+use crate::engine::base::error::CommandError;
+use crate::engine::state::acl::{Acl, Seed};
+use crate::engine::state::script_log::ScriptDenial;
 use crate::level::{Feature, Level};
 use crate::limits::SEED_USERS_MS;
 use crate::net::ring::{Connection, Ring};

@@ -2,7 +2,7 @@
 
 use super::json::Json;
 use super::{Info, Listed, Member, Migration, Overview, Shards, Warning};
-use crate::engine::pools::Pool;
+use crate::engine::base::pools::Pool;
 
 /// The values that follow the timestamp in each point of INFO timeline.
 pub const COLUMNS: [&str; 4] =

@@ -3,7 +3,7 @@
 //! takes the apply role's place in a round of [`crate::node::snapshots::outgoing`].
 
 use super::member::MemberState;
-use crate::engine::pools::Pool::Replication;
+use crate::engine::base::pools::Pool::Replication;
 use crate::limits::LOG_DROP_ENTRIES;
 use crate::node::runtime::mailbox::{MakingNews, MakingOrder};
 use crate::node::runtime::shared::Shared;

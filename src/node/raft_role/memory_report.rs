@@ -1,8 +1,8 @@
-//! Keeps this voter's memory report in the log up to date ([`crate::engine::ceiling`]).
+//! Keeps this voter's memory report in the log up to date ([`crate::engine::base::ceiling`]).
 
 use std::sync::atomic::Ordering;
 
-use crate::engine::ceiling::MemoryReport;
+use crate::engine::base::ceiling::MemoryReport;
 use crate::level::Feature;
 use crate::limits::{MEMORY_REPORT_MS, MEMORY_REPORT_WAIT_MS};
 use crate::node::runtime::mailbox::{Mailbox, ToNet};

@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::applied_index;
 use super::compaction::{self, LogBudget};
 use super::member::MemberState;
-use crate::engine::pools::Pool::Replication;
+use crate::engine::base::pools::Pool::Replication;
 use crate::limits::{SNAPSHOT_WINDOW_BYTES, TICK_MS};
 use crate::net::ring::Ring;
 use crate::node::memory::{Charge, Ledger, gauge};

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::member::MemberState;
 use super::{RaftRole, applied_index};
-use crate::engine::reply::Protocol;
+use crate::engine::base::reply::Protocol;
 use crate::net::peer::Links;
 use crate::net::resolve::set_learned_hosts;
 use crate::node::lifecycle::readiness::{self, Obstacle, READY_STREAM};

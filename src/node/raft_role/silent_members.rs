@@ -2,7 +2,7 @@
 //! were popped for them. Those clients may have died with their node, and would otherwise keep
 //! consuming the elements that others push.
 
-use crate::engine::batch::Batch;
+use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
 use crate::level::{Feature, Level, RETURNS};
 use crate::limits::{SILENCE_CHECK_MS, SILENT_TIMEOUTS};

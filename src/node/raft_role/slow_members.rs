@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::applied_index;
 use super::member::MemberState;
 use crate::config::Tunables;
-use crate::engine::pools::Pool;
+use crate::engine::base::pools::Pool;
 use crate::limits::PING_INTERVAL_MS;
 use crate::net::ring::Ring;
 use crate::node::host::cgroup::cpu_quota_percent;

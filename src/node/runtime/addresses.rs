@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use super::shared::Shared;
 use crate::client::{self, Client};
-use crate::engine::reply::Reply;
+use crate::engine::base::reply::Reply;
 use crate::limits::MEMBERS_MAX;
 use crate::net::resolve::{LearnedHost, learned_hosts};
 

@@ -3,7 +3,7 @@
 
 use super::mailbox::{ClientHandle, JoinError, Mailbox, ToNet};
 use super::refusal::NodeRefusal;
-use crate::engine::reply::{Protocol, Reply};
+use crate::engine::base::reply::{Protocol, Reply};
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis};
 use crate::raft::TransferError;
 use crate::raft::types::Configuration;

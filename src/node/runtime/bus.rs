@@ -8,7 +8,7 @@ use std::thread::Thread;
 
 use super::shard_backlog::Backlog;
 use crate::config::ShardOptions;
-use crate::engine::acl::Acl;
+use crate::engine::state::acl::Acl;
 use crate::numbers::ClusterId;
 use crate::shard::{Node, View};
 

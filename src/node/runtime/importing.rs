@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::mailbox::{Mailbox, ToNet};
 use super::shared::Shared;
 use crate::backup_folder::{self, Backup};
-use crate::engine::import::Import;
+use crate::engine::state::import::Import;
 
 #[derive(Default)]
 pub struct Importing {

@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 use super::panics;
 use super::settings::Live;
 use super::shared::Shared;
+use crate::engine::base::error::CommandError;
 use crate::engine::command::{CommandSpec, Flags};
-use crate::engine::error::CommandError;
 use crate::engine::script::Running;
 
 /// How long the script runs between two passes of the other roles.

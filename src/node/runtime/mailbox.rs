@@ -10,17 +10,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 pub use super::payloads::moving::Move;
 use crate::attachment::Attachment;
-use crate::engine::acl::Acl;
-use crate::engine::batch::Batch;
-use crate::engine::blocked::Served;
-use crate::engine::ceiling::MemoryReport;
+use crate::engine::base::ceiling::MemoryReport;
+use crate::engine::base::reply::{Lent, Protocol, Reply};
+use crate::engine::command::batch::Batch;
+use crate::engine::command::prefetch::Prefetched;
 use crate::engine::keyspace::Victim;
-use crate::engine::prefetch::Prefetched;
-use crate::engine::pubsub::{Change, Published, Question, Subscriber};
-use crate::engine::reply::{Lent, Protocol, Reply};
-use crate::engine::script_log::ScriptDenial;
-use crate::engine::timing::Notable;
-use crate::engine::tracking::{self, Invalidation};
+use crate::engine::state::acl::Acl;
+use crate::engine::state::blocked::Served;
+use crate::engine::state::pubsub::{Change, Published, Question, Subscriber};
+use crate::engine::state::script_log::ScriptDenial;
+use crate::engine::state::timing::Notable;
+use crate::engine::state::tracking::{self, Invalidation};
 use crate::level::Level;
 use crate::limits::REPLIES_KEPT_BYTES;
 use crate::net::frame::{Finding, UsageBatch};
@@ -132,7 +132,7 @@ pub enum ToRaft {
 pub enum DryRun {
     Survived,
     /// The copy crashed at this entry, and in this request if it was running one.
-    Crashed(Index, Option<crate::engine::quarantine::Request>),
+    Crashed(Index, Option<crate::engine::state::quarantine::Request>),
     /// The copy ran out of memory through no fault of a request. These entries remain to be tried.
     Interrupted(Vec<crate::raft::types::Entry>),
     /// Forking or waiting for the copy has failed.

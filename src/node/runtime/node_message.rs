@@ -1,7 +1,7 @@
 //! What the net roles of different nodes tell each other about their clients, and whom they can
 //! reach.
 //!
-//! A message is an rkyv archive in a RAFT.SEND command ([`crate::engine::inbox`]). Changing its
+//! A message is an rkyv archive in a RAFT.SEND command ([`crate::engine::state::inbox`]). Changing its
 //! layout needs a level. Every net role of the addressed nodes receives it.
 
 use std::sync::Mutex;
@@ -11,7 +11,7 @@ use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::survey::{Response, Survey};
-use crate::engine::pubsub::Subscriber;
+use crate::engine::state::pubsub::Subscriber;
 use crate::node::stats::lock;
 use crate::numbers::{MemberId, Stream};
 

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::contact::Credentials;
 use crate::config::{self, RewriteError, SettingError, Settings, Tunables};
-use crate::engine::acl::Acl;
-use crate::engine::settings::{self, SettingValue};
+use crate::engine::base::settings::{self, SettingValue};
+use crate::engine::state::acl::Acl;
 use crate::level::Level;
 use crate::tls::SharedKeys;
 

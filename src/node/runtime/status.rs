@@ -10,7 +10,7 @@ use std::time::Instant;
 use super::client_ids::ClientIds;
 use super::defrag_status::DefragStatus;
 use super::refused_clients::RefusedClients;
-use crate::engine::ceiling::MemoryReport;
+use crate::engine::base::ceiling::MemoryReport;
 use crate::level::Level;
 use crate::numbers::Boot;
 

@@ -6,7 +6,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::pause::Paused;
-use crate::engine::pubsub::Subscriber;
+use crate::engine::state::pubsub::Subscriber;
 use crate::numbers::{MemberId, Millis};
 
 /// The nodes whose clients a command covers.

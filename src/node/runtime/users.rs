@@ -6,8 +6,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, PoisonError};
 
 use crate::config::raw;
-use crate::engine::acl::{Denied, Seed};
-use crate::engine::reply::Reply;
+use crate::engine::base::reply::Reply;
+use crate::engine::state::acl::{Denied, Seed};
 use crate::numbers::Millis;
 
 use crate::config::acl_file::UserLines;
@@ -158,7 +158,7 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::acl::Denial;
+    use crate::engine::state::acl::Denial;
 
     fn denied(object: &str) -> Denied {
         Denied::new(&Denial::Key(object.as_bytes()), "toplevel", b"u")

@@ -24,7 +24,7 @@
 
 use super::Session;
 use crate::config::HostPort;
-use crate::engine::reply::Protocol;
+use crate::engine::base::reply::Protocol;
 use crate::node::runtime::payloads::moving::Destination;
 
 /// The `lib-name` prefixes of libraries that accept a null endpoint, and that reconnect after a

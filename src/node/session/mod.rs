@@ -15,10 +15,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 pub use super::compat::session::*;
-use crate::engine::acl::User;
-use crate::engine::batch::Sender;
+use crate::engine::base::reply::Protocol;
+use crate::engine::command::batch::Sender;
 use crate::engine::command::{CommandId, CommandSpec, NodeCommand};
-use crate::engine::reply::Protocol;
+use crate::engine::state::acl::User;
 use crate::hashing::SecretState;
 use crate::limits::WATCHED_KEYS_MAX;
 use crate::numbers::Millis;

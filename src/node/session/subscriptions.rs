@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::{ListenerKind, Session};
-use crate::engine::heap::allocated;
-use crate::engine::pubsub::Topic;
-use crate::engine::reply::{Protocol, Reply};
+use crate::engine::base::heap::allocated;
+use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::state::pubsub::Topic;
 
 /// The channels, patterns and shard channels that a client is subscribed to.
 #[derive(Clone, Debug, Default)]

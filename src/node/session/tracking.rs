@@ -1,13 +1,13 @@
 //! A client's tracking mode for client-side caching. The table of tracked keys belongs to the apply
-//! role ([`crate::engine::tracking`]).
+//! role ([`crate::engine::state::tracking`]).
 
 use std::collections::BTreeSet;
 
 use super::{Session, is_keyword};
-use crate::engine::heap::allocated;
-use crate::engine::pubsub::Subscriber;
-use crate::engine::reply::{Protocol, Reply};
-use crate::engine::tracking::Terms;
+use crate::engine::base::heap::allocated;
+use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::state::pubsub::Subscriber;
+use crate::engine::state::tracking::Terms;
 use crate::numbers::MemberId;
 
 /// The mode that CLIENT TRACKING ON has set.

@@ -10,15 +10,15 @@
 use std::sync::Arc;
 
 use crate::config::{is_of_cluster, value_for_log};
-use crate::engine::acl::User;
-use crate::engine::batch::{Batch, Called, Sender};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::parse_integer;
+use crate::engine::command::batch::{Batch, Called, Sender};
 use crate::engine::command::{CommandId, CommandSpec, Flags, Handler, NodeCommand, SessionCommand};
 use crate::engine::command::{lookup, resolve, spec};
-use crate::engine::error::CommandError;
 use crate::engine::keyspace::{DATABASES_DEFAULT, database_among};
-use crate::engine::number::parse_integer;
 use crate::engine::script::says_it_only_reads;
-use crate::engine::sharding::Route;
+use crate::engine::state::acl::User;
+use crate::engine::state::sharding::Route;
 use crate::limits::TRANSACTION_BYTES_MAX;
 
 /// A queued command that the node runs itself, after the engine's commands.
@@ -285,7 +285,7 @@ pub fn may_write(spec: &CommandSpec, argv: &[&[u8]]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::acl::Acl;
+    use crate::engine::state::acl::Acl;
 
     fn user() -> Arc<User> {
         Arc::clone(Acl::default().default_user())

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::link::{Link, LinkError, Target};
 use super::{Local, rivals, survey};
 use crate::client::Reply;
-use crate::engine::command::view_digest;
+use crate::engine::handlers::shard::view_digest;
 use crate::node::runtime::shard_backlog::Cursor;
 use crate::numbers::ClusterId;
 use crate::shard::{self, Request, Shard, View};

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use super::Local;
 use super::link::{Link, LinkError, Target};
-use crate::engine::handover::{Elements, Taken};
-use crate::engine::slot::key_slot;
+use crate::engine::base::slot::key_slot;
+use crate::engine::state::handover::{Elements, Taken};
 use crate::limits::{HANDED_OVER_MS, STRAYS_MAX};
 use crate::sys;
 
@@ -108,7 +108,7 @@ fn report_loss(taken: &Taken, reason: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::bytes::SmallBytes;
+    use crate::engine::base::bytes::SmallBytes;
 
     #[test]
     fn a_pop_is_undone_in_the_original_order() {

@@ -30,7 +30,7 @@ pub struct LogEntry {
     pub seconds: u64,
     /// Microseconds for a slow command, bytes for a large request or reply.
     pub value: u64,
-    /// The command's arguments, truncated by [`crate::engine::timing::excerpt`].
+    /// The command's arguments, truncated by [`crate::engine::state::timing::excerpt`].
     pub words: Vec<Vec<u8>>,
     pub client: String,
     pub client_name: Vec<u8>,

@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use super::lock;
+use crate::engine::base::histogram::Histogram;
 use crate::engine::command::stat_count;
-use crate::engine::histogram::Histogram;
-use crate::engine::timing::Histograms;
+use crate::engine::state::timing::Histograms;
 use crate::engine::{CommandStats, count_error};
 use crate::node::host::clock::nanoseconds;
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use crate::config::Tunables;
 use crate::engine::command::{lookup, stat_slot};
-use crate::engine::timing::Thresholds;
+use crate::engine::state::timing::Thresholds;
 use crate::node::host::clock::nanoseconds;
 
 use commandlog::{CommandLog, LogKind};

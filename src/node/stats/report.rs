@@ -1,11 +1,11 @@
 //! The data behind INFO and similar replies. The raft and apply roles each supply a report, and the
 //! client's net role formats the reply.
 
-use crate::engine::history::History;
 use crate::engine::keyspace::KeyCounts;
 use crate::engine::keyspace::KeyspaceStats;
-use crate::engine::quarantine::Quarantine;
-use crate::engine::timing::Histograms;
+use crate::engine::state::history::History;
+use crate::engine::state::quarantine::Quarantine;
+use crate::engine::state::timing::Histograms;
 use crate::engine::{CommandStats, Engine};
 use crate::net::peer::{LinkCounters, PeerReport};
 use crate::node::host::process::{self, CpuSeconds};

@@ -1,7 +1,7 @@
 //! Tests that an import continues under a leader that was restored from a snapshot.
 
 use super::*;
-use crate::engine::import::{Phase, Reached, Unit};
+use crate::engine::state::import::{Phase, Reached, Unit};
 
 #[test]
 fn a_snapshot_has_the_import_state() {

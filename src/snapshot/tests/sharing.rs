@@ -1,7 +1,7 @@
 //! Tests of large collections that share their chunks with a snapshot.
 
 use super::*;
-use crate::engine::rdb::{FieldDeadlines, FileWriter};
+use crate::engine::export::rdb::{FieldDeadlines, FileWriter};
 use crate::sys::counting::heap_bytes;
 
 const LEN: usize = 6000;

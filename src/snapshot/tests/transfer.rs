@@ -1,7 +1,7 @@
 //! Slot migrations to a target whose nodes load snapshots at any point.
 
 use super::*;
-use crate::engine::sharding::tests::transfer;
+use crate::engine::state::sharding::tests::transfer;
 
 fn reload(engine: &mut Engine) {
     let mut reader = Reader::default();

@@ -1,7 +1,7 @@
 //! Tests of snapshots taken while the engine keeps applying entries.
 
 use super::*;
-use crate::engine::value::Value;
+use crate::engine::types::value::Value;
 
 const DATABASES: u8 = 3;
 

@@ -11,7 +11,7 @@
 //! patch: vote-twice-in-a-term
 //! breaks: Raft 5.2: a member votes for at most one candidate per term;
 //!   a line that begins with a space continues the one before it.
-//! file: src/raft/election.rs
+//! file: src/raft/election/mod.rs
 //! - Some(id) => «id == from»,
 //! + true
 //! ```

@@ -2,10 +2,10 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::engine::Engine;
-use crate::engine::batch::{Batch, Caller};
+use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::lookup;
 use crate::engine::keyspace::Deadline;
-use crate::engine::reply::{Protocol, Reply};
 use crate::engine::testing::{START_MS, advance, check, engine};
 use crate::numbers::MemberId;
 

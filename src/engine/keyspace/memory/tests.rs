@@ -1,12 +1,12 @@
 use proptest::prelude::*;
 
 use crate::engine::Engine;
+use crate::engine::base::reply::Protocol;
 use crate::engine::keyspace::{Victim, Victims};
-use crate::engine::random::Random;
-use crate::engine::reply::Protocol;
 use crate::engine::testing::{advance, check, check_all, engine, run_line, run_words_in};
 use crate::level::Level;
 use crate::limits::{EVICT_AHEAD_SHARE, EVICTION_SLACK_BYTES, EVICTION_SLACK_SHARE};
+use crate::random::Random;
 
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 
@@ -139,7 +139,7 @@ fn evict(engine: &mut Engine) -> usize {
 
 #[test]
 fn each_policy_evicts_its_own_keys_until_memory_fits() {
-    for policy in crate::engine::settings::Policy::NAMES {
+    for policy in crate::engine::base::settings::Policy::NAMES {
         let mut engine = full(policy);
         let before = engine.keyspace.memory();
         let (limit, largest) = (before / 5 * 4, memory_usage(&mut engine, "key:98"));

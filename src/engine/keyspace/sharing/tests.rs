@@ -1,6 +1,6 @@
 use super::*;
 use crate::engine::Engine;
-use crate::engine::reply::Protocol;
+use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{START_MS, check, engine, run_line};
 
 fn with_policy(policy: &str) -> Engine {

@@ -3,7 +3,7 @@
 use super::Table;
 use super::segment::{Segment, Slot};
 use super::slabs::Slabs;
-use crate::engine::bytes::SmallBytes;
+use crate::engine::base::bytes::SmallBytes;
 use crate::engine::keyspace::Entry;
 
 #[derive(Debug)]

@@ -5,8 +5,8 @@
 //! The top bits of a word determine its home position. The index can therefore be resized, and
 //! close the gap after a removal, without hashing a key again.
 
-use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::heap::allocated;
 use crate::sys::prefetch;
 
 /// An empty position, which ends a probe sequence.

@@ -21,10 +21,10 @@ mod tests;
 use rapidhash::v3::{RapidSecrets, rapidhash_v3_micro_inline};
 
 use super::entry::{Entry, EntryRef, Stamp};
-use crate::engine::bytes::are_same;
-use crate::engine::defrag::Defrag;
+use crate::engine::base::bytes::are_same;
+use crate::engine::base::defrag::Defrag;
 use crate::engine::types::string::Digits;
-use crate::engine::value::{Value, ValueRef};
+use crate::engine::types::value::{Value, ValueRef};
 use crate::numbers::Millis;
 use deadlines::Schedule;
 pub(super) use detached::Detached;

@@ -4,7 +4,7 @@
 use super::segment::Segment;
 use super::slabs::Slabs;
 use super::{Position, Table};
-use crate::engine::value::Value;
+use crate::engine::types::value::Value;
 use crate::sys::prefetch_all;
 
 #[derive(Clone, Copy)]

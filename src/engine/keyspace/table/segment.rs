@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 use super::index::{Home, Index};
 use super::slabs::Shape;
-use crate::engine::defrag::Defrag;
+use crate::engine::base::defrag::Defrag;
 use crate::engine::keyspace::entry::Stamp;
 use crate::numbers::Millis;
 use crate::sys::prefetch;

@@ -11,10 +11,10 @@
 use std::mem;
 use std::num::NonZeroU32;
 
-use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::heap::allocated;
 use crate::engine::types::string::StringRef;
-use crate::engine::value::{Value, ValueRef};
+use crate::engine::types::value::{Value, ValueRef};
 use crate::sys::{copy_cold, prefetch, prefetch_start};
 
 const PAGE_BYTES: usize = 64 << 10;

@@ -1,7 +1,7 @@
 //! The number of keys in each hash slot. Only the table of a shard keeps them.
 
 use super::Table;
-use crate::engine::slot::{SLOT_COUNT, key_slot};
+use crate::engine::base::slot::{SLOT_COUNT, key_slot};
 
 /// Pages are allocated on first use, so that a flush, which makes a new table, stays cheap.
 const PAGE_SLOTS: usize = 128;

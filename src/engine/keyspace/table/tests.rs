@@ -3,9 +3,9 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::engine::random::Random;
 use crate::engine::types::string::StringValue;
-use crate::engine::value::Readable;
+use crate::engine::types::value::Readable;
+use crate::random::Random;
 
 /// The string and the deadline of each key.
 type Model = BTreeMap<Vec<u8>, (Vec<u8>, Millis)>;

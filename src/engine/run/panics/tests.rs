@@ -1,14 +1,15 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::engine::Engine;
-use crate::engine::batch::{Arguments, Command};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Protocol::Resp2;
+use crate::engine::base::reply::Reply;
+use crate::engine::command::batch::{Arguments, Command};
 use crate::engine::command::lookup;
-use crate::engine::error::CommandError;
 use crate::engine::keyspace::Part;
-use crate::engine::random::Random;
-use crate::engine::reply::{Protocol::Resp2, Reply};
 use crate::engine::testing::{START_MS, advance, check, check_all, engine, exec, run_words};
-use crate::engine::value::Value;
+use crate::engine::types::value::Value;
+use crate::random::Random;
 
 /// Panics on the engine of [`with_empty_list`], since no list is ever empty.
 const PANICS: &str = "LMOVE empty other LEFT LEFT";

@@ -1,8 +1,8 @@
 use crate::engine::Engine;
-use crate::engine::batch::{Batch, Caller};
-use crate::engine::blocked::WaitEnd;
+use crate::engine::base::reply::{Protocol, ReplyBound};
+use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::{Flags, lookup, table};
-use crate::engine::reply::{Protocol, ReplyBound};
+use crate::engine::state::blocked::WaitEnd;
 use crate::engine::testing::{advance, check, engine, exec, run_batch};
 use crate::numbers::MemberId;
 

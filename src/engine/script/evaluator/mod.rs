@@ -23,7 +23,7 @@ mod values;
 use smallvec::SmallVec;
 
 use super::direct::CALL;
-use crate::engine::heap::allocated;
+use crate::engine::base::heap::allocated;
 use crate::limits::SHORTCUT_INSTRUCTIONS_MAX;
 use crate::sys::{Service, Token};
 use code::{Code, Instruction, Operation, REGISTERS};

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use super::code::{Arithmetic, Literal};
-use crate::engine::number::parse_integer;
+use crate::engine::base::number::parse_integer;
 use crate::engine::script::convert::plain_integer;
 use crate::limits::{SHORTCUT_TEXT_BYTES_MAX, SHORTCUT_VALUES_MAX};
 use crate::sys::{Service, Token};

@@ -7,6 +7,7 @@
 //! other operations exactly.
 
 mod cell;
+pub(crate) mod commands;
 mod polygon;
 #[cfg(test)]
 mod tests;

@@ -15,9 +15,9 @@
 use std::mem;
 use std::ops::Range;
 
-use crate::engine::bytes::are_same;
-use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
+use crate::engine::base::bytes::are_same;
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::heap::allocated;
 use crate::engine::types::chunk::{Chunk, Sharing};
 use crate::numbers::Millis;
 use crate::sys::{prefetch, prefetch_start};

@@ -3,8 +3,8 @@
 //! The rows store both, so this holds only their positions, in sorted runs of bounded length.
 
 use super::rows::Rows;
-use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::heap::allocated;
 use crate::engine::types::capacity::{Lean, shared_footprint};
 use crate::engine::types::chunk::{Chunk, Sharing};
 use crate::engine::types::column::chunk_bytes;

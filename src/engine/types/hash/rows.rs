@@ -9,8 +9,8 @@ use std::ops::Range;
 use super::block::{
     BLOCK_LEN, Block, HUGE_BYTES_MIN, INLINE_BYTES_MAX, RECORD_OVERHEAD_MAX, Row, long_footprint,
 };
-use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::heap::allocated;
 use crate::engine::types::COMPACT_STRING_BYTES_MAX;
 use crate::engine::types::chunk::{Chunk, Sharing};
 use crate::engine::types::column::{Column, chunk_bytes};

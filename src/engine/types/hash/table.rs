@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::deadlines::FieldDeadlines;
 use super::rows::{Iter, Rows};
-use crate::engine::defrag::Defrag;
+use crate::engine::base::defrag::Defrag;
 use crate::engine::types::chunk::Sharing;
 use crate::engine::types::level_four::{self, Footprints};
 use crate::engine::types::lookup::{MemberIndex, hash_of};

@@ -5,6 +5,7 @@
 //! encoded (`sparse`). The estimator is from Otmar Ertl, "New cardinality estimation algorithms for
 //! HyperLogLog sketches" (2017).
 
+pub(crate) mod commands;
 mod dense;
 mod sparse;
 #[cfg(test)]

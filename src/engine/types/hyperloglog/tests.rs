@@ -2,7 +2,7 @@ use super::{
     Corrupted, DENSE, ENCODING_AT, HEADER_BYTES, REGISTERS, SPARSE, Union, add, empty, estimate,
     for_each_run, is_one, murmur, observe, sparse,
 };
-use crate::engine::random::Random;
+use crate::random::Random;
 
 fn registers(bytes: &[u8]) -> Vec<u8> {
     let mut registers = Vec::new();

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use super::List;
 use super::compact::Compact;
-use crate::engine::defrag::Defrag;
+use crate::engine::base::defrag::Defrag;
 use crate::engine::types::capacity::Lean;
 use crate::engine::types::chunk::{Chunk, Sharing};
 use crate::engine::types::packed::{self, End, Packed, entry_size};

@@ -7,8 +7,8 @@
 
 use std::ops::Range;
 
-use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::heap::allocated;
 use crate::engine::types::lookup::prefetch_compact;
 use crate::engine::types::packed::entry_size;
 

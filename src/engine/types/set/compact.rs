@@ -11,10 +11,10 @@ use std::ops::Range;
 use std::slice::ChunksExact;
 
 use super::Member;
-use crate::engine::bytes::are_same;
-use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
-use crate::engine::number::parse_integer;
+use crate::engine::base::bytes::are_same;
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::heap::allocated;
+use crate::engine::base::number::parse_integer;
 use crate::engine::types::capacity::{edit, resize_gap};
 use crate::engine::types::lookup::prefetch_compact;
 

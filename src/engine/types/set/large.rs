@@ -2,8 +2,8 @@
 //! had a member TTL. Only the latter has the accounted size and the undo steps of its hash.
 
 use super::{Form, Set};
-use crate::engine::bytes::{INLINE_MAX, SmallBytes};
-use crate::engine::heap::allocated;
+use crate::engine::base::bytes::{INLINE_MAX, SmallBytes};
+use crate::engine::base::heap::allocated;
 use crate::engine::types::chunk::Sharing;
 use crate::engine::types::hash::{self, Hash, HashEncoding};
 use crate::engine::types::level_four::{self, Footprints};

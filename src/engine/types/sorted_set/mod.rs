@@ -6,6 +6,7 @@
 //! range removal are needed. Invariants: no score is NaN or -0, and all observable state depends
 //! only on the sequence of operations.
 
+pub(crate) mod commands;
 mod order;
 mod ordered;
 mod packed;
@@ -17,12 +18,12 @@ use std::ops::{Bound, Range};
 
 use self::ordered::{Ordered, OrderedRange};
 use self::packed::{Packed, PackedRange};
-use crate::engine::defrag::Defrag;
-use crate::engine::error::CommandError;
-use crate::engine::heap::allocated;
+use super::value::{Kind, Value};
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::heap::allocated;
 use crate::engine::types::chunk::Sharing;
 use crate::engine::types::lookup::MemberIndex;
-use crate::engine::value::{Kind, Value};
 use crate::sys::prefetch_all;
 
 /// The accounted size of a member of a large set, excluding its length.

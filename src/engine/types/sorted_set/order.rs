@@ -14,7 +14,7 @@ use std::hint::select_unpredictable;
 use std::ops::Range;
 
 use super::ordered::Names;
-use crate::engine::defrag::Defrag;
+use crate::engine::base::defrag::Defrag;
 use crate::engine::types::capacity::{Lean, buffer_footprint};
 use crate::sys::prefetch_all;
 

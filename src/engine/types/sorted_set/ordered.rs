@@ -8,9 +8,9 @@
 use std::ops::Range;
 
 use super::order::{Items, Order};
-use crate::engine::bytes::{SmallBytes, are_same};
-use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
+use crate::engine::base::bytes::{SmallBytes, are_same};
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::heap::allocated;
 use crate::engine::types::chunk::Sharing;
 use crate::engine::types::indexed::{Indexed, Named};
 use crate::engine::types::lookup::{Lookahead, MemberIndex, hash_of};

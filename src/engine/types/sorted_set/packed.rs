@@ -14,7 +14,7 @@ use std::ops::Range;
 use super::super::capacity::{edit, resize_gap};
 use super::super::{COMPACT_LEN_MAX as LEN_MAX, COMPACT_STRING_BYTES_MAX as MEMBER_BYTES_MAX};
 use super::precedes;
-use crate::engine::defrag::Defrag;
+use crate::engine::base::defrag::Defrag;
 use crate::engine::types::lookup::prefetch_compact;
 
 const HEADER_BYTES: usize = 3;

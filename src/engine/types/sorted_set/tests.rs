@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::engine::random::Random;
+use crate::random::Random;
 
 type Model = BTreeMap<Vec<u8>, f64>;
 

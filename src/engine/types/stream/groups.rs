@@ -10,9 +10,9 @@ use std::ops::Deref;
 use std::{fmt, mem};
 
 use super::Group;
-use crate::engine::bytes::SmallBytes;
-use crate::engine::defrag::Defrag;
-use crate::engine::heap::allocated;
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::heap::allocated;
 use crate::engine::types::capacity::{release_nodes, tree_footprint};
 use crate::engine::types::chunk::Sharing;
 use crate::engine::types::undo_log::UndoLog;

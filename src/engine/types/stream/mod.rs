@@ -4,6 +4,7 @@
 //! about groups, and a [`Group`] refers to entries by id. An entry can be deleted while it is still
 //! pending. Invariant: the state depends only on the operations and their timestamps.
 
+pub(crate) mod commands;
 mod group;
 mod groups;
 mod log;
@@ -19,13 +20,13 @@ pub use groups::Groups;
 pub use log::{ENTRY_BYTES_MAX, Entry, StreamLog};
 pub use producers::{Counts, Limits, Producers, Sent};
 
-use crate::engine::bytes::SmallBytes;
-use crate::engine::defrag::Defrag;
-use crate::engine::error::CommandError;
-use crate::engine::heap::allocated;
+use super::value::{Kind, Value};
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::heap::allocated;
 use crate::engine::types::chunk::Sharing;
 use crate::engine::types::undo_log::UndoLog;
-use crate::engine::value::{Kind, Value};
 
 /// The nodes of a tree can be relocated only by rebuilding it, which must fit in one step. Of
 /// larger groups and producers, only the groups' pending entries are relocated.

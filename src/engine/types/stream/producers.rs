@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::{Name, StreamId};
-use crate::engine::defrag::Defrag;
+use crate::engine::base::defrag::Defrag;
 use crate::engine::types::capacity::{
     Lean, buffer_footprint, release_nodes, shared_footprint, sum_of_shares, tree_footprint,
 };

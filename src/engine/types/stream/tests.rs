@@ -2,7 +2,7 @@
 
 use super::{Group, Limits, Stream, StreamId};
 use crate::engine::keyspace::digest_of;
-use crate::engine::random::Random;
+use crate::random::Random;
 
 /// Changes the groups or the producers of `stream` at random.
 fn change(stream: &mut Stream, random: &mut Random, time: u64) {

@@ -309,7 +309,7 @@ fn a_link_of_small_packets_carries_large_messages() {
     pair.dialler.peers[0].consensus.asks_for_small_packets = true;
     pair.run(|pair| pair.is_up(1) && pair.is_up(9));
     assert!(pair.dialler.peers[0].consensus.level.has(Feature::Detours));
-    let payload = Payload::new(crate::engine::batch::Batch::default().to_archive());
+    let payload = Payload::new(crate::engine::command::batch::Batch::default().to_archive());
     let body = Body::Forward { stream: 0, seq: Seq(1), payload };
     let message = Message { body, ..message(9, 1) };
     for _ in 0..1000 {

@@ -1,9 +1,9 @@
 //! When unblocked clients get their replies.
 
 use super::*;
-use crate::engine::batch::Caller;
-use crate::engine::blocked::{Served, WaitEnd};
+use crate::engine::command::batch::Caller;
 use crate::engine::keyspace::SessionId;
+use crate::engine::state::blocked::{Served, WaitEnd};
 use crate::node::runtime::mailbox::ClientHandle;
 use crate::numbers::MemberId;
 

@@ -1,7 +1,7 @@
 use socket2::{Domain, Socket, Type};
 
 use super::*;
-use crate::engine::reply::Protocol;
+use crate::engine::base::reply::Protocol;
 use crate::net::ring::Ring;
 use crate::node::runtime::mailbox::ClientHandle;
 use crate::raft::OnTotalLoss;

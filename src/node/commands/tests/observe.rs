@@ -1,8 +1,8 @@
 //! SLOWLOG, COMMANDLOG, LATENCY, MONITOR, CLIENT PAUSE, REPLY and CAPA.
 
 use super::*;
+use crate::engine::base::histogram::Histogram;
 use crate::engine::command::stat_slot;
-use crate::engine::histogram::Histogram;
 use crate::node::stats::commandlog::{LogEntry, LogKind};
 use crate::node::stats::latency::COMMAND;
 

@@ -1,7 +1,7 @@
 //! A client's subscriptions, and the commands that it may send while subscribed.
 
 use super::*;
-use crate::engine::pubsub::Topic;
+use crate::engine::state::pubsub::Topic;
 use crate::node::runtime::survey::ClientClass;
 use crate::node::session::subscriptions::SubscriptionChange;
 

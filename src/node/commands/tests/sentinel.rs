@@ -1,7 +1,7 @@
 //! Queries on the discovery port.
 
 use super::*;
-use crate::engine::acl::Acl;
+use crate::engine::state::acl::Acl;
 
 impl Fixture {
     /// The reply to a client of the discovery port, or what it waits for.

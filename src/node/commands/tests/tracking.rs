@@ -1,8 +1,8 @@
 //! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO.
 
 use super::*;
-use crate::engine::pubsub::Subscriber;
-use crate::engine::tracking::Terms;
+use crate::engine::state::pubsub::Subscriber;
+use crate::engine::state::tracking::Terms;
 use crate::node::runtime::survey::Findings;
 
 const TARGET: Subscriber = Subscriber { stream: 1, connection: 42 };

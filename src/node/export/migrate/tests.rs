@@ -102,7 +102,7 @@ fn a_refused_hash_with_deadlines_is_sent_again_in_the_form_of_valkey() {
     let mut hash = crate::engine::types::hash::Hash::default();
     hash.set(b"f", b"v");
     hash.set_deadline(b"f", 90_000);
-    let payload = crate::engine::rdb::dump(&crate::engine::value::Value::Hash(hash));
+    let payload = crate::engine::export::rdb::dump(&crate::engine::types::value::Value::Hash(hash));
     let (to, server) = target(&["+OK", "+OK", "-ERR Bad data format", "+OK", "+OK"]);
     let sent = send(&to, false, &[Dumped { payload, ..value("h", 0) }, value("a", 0)]);
     assert_eq!((sent.taken, sent.failure), (taken(&["a", "h"]), None));

@@ -14,7 +14,7 @@ mod tests;
 
 use self::exposition::Exposition;
 use super::source::Reports;
-use crate::engine::pools::Pool;
+use crate::engine::base::pools::Pool;
 use crate::node::info::{Sections, Value};
 
 pub fn text(reports: &Reports<'_>) -> String {

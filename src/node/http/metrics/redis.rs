@@ -99,7 +99,7 @@ fn latencies(out: &mut Exposition, counted: &Counted) {
 
 #[test]
 fn the_bounds_match_latency_histogram() {
-    let mut histogram = crate::engine::histogram::Histogram::default();
+    let mut histogram = crate::engine::base::histogram::Histogram::default();
     (0..BOUNDS.len()).for_each(|power| histogram.record(1000 << power, 1));
     let bounds: Vec<u64> = histogram.cumulative().iter().map(|(micros, _)| *micros).collect();
     assert_eq!(bounds, BOUNDS);

@@ -1,8 +1,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::config::Settings;
-use crate::engine::blocked::{Served, WaitEnd};
 use crate::engine::keyspace::SessionId;
+use crate::engine::state::blocked::{Served, WaitEnd};
 use crate::level::Level;
 use crate::node::net_role::tests::Fixture;
 use crate::node::runtime::mailbox::HeldLocks::{self, End, EndUnanswered, Stay};

@@ -3,8 +3,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::ceiling::{Ceiling, MemoryReport};
-use crate::engine::pools::Pools;
+use crate::engine::base::ceiling::{Ceiling, MemoryReport};
+use crate::engine::base::pools::Pools;
 use crate::level::{Feature, Level, Obstacle};
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;

@@ -1,7 +1,7 @@
 //! Payloads of the messages that move data to or from Redis: replicas, MIGRATE and imports.
 
-use crate::engine::batch::Batch;
-use crate::engine::rdb::FieldDeadlines;
+use crate::engine::command::batch::Batch;
+use crate::engine::export::rdb::FieldDeadlines;
 use crate::shared_bytes::SharedBytes;
 
 /// The `REPLCONF capa` value with which a Mayfly cluster asks for the TTLs of set members.

@@ -1,14 +1,14 @@
 use crate::engine::Engine;
-use crate::engine::batch::Batch;
+use crate::engine::base::reply::ReplyBound;
+use crate::engine::base::settings::Policy;
+use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
 use crate::engine::keyspace::{Victim, Victims};
-use crate::engine::random::Random;
-use crate::engine::reply::ReplyBound;
-use crate::engine::settings::Policy;
 use crate::engine::testing::{advance, check, engine, exec, run_batch, words};
 use crate::level::Level;
 use crate::limits::FORCED_EVICTION_BYTES;
 use crate::numbers::MemberId;
+use crate::random::Random;
 
 const OK: &str = "+OK\r\n";
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::engine::random::Random;
+use crate::random::Random;
 
 type Fields = Vec<Vec<u8>>;
 type Model = BTreeMap<StreamId, Fields>;

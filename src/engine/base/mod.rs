@@ -1,0 +1,15 @@
+//! Building blocks that know nothing of values, keys or commands.
+
+pub mod bytes;
+pub mod ceiling;
+pub mod defrag;
+pub mod error;
+pub(crate) mod event;
+pub(crate) mod heap;
+pub mod histogram;
+pub(crate) mod long_double;
+pub mod number;
+pub(crate) mod pools;
+pub mod reply;
+pub mod settings;
+pub mod slot;

@@ -1,0 +1,283 @@
+//! The division of a memory limit into pools, and every bound that follows from the limit.
+//!
+//! A node divides its own limit. Whatever decides the result of a log entry divides the cluster's
+//! [ceiling](super::ceiling) instead, and changing such a bound needs a new level.
+
+use crate::engine::state::metadata::Kind;
+use crate::limits::{
+    EVICTION_SLACK_BYTES, INFLIGHT_BYTES_MAX, LOG_MEMORY_SHARE, MEMORY_RESERVE_BYTES_MAX,
+    MEMORY_RESERVE_SHARE, OUTPUT_MEMORY_SHARE, PUBLISHED_BYTES_MAX, QUERY_MEMORY_SHARE,
+    REPLICA_WINDOW_BYTES, SHARD_BACKLOG_BYTES_MAX, UNCOMMITTED_MEMORY_SHARE,
+};
+
+/// The resident memory that a node may need regardless of its data, not counting the log.
+const PROCESS_BYTES: u64 = 48 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pool {
+    /// Keys, and everything else in a snapshot.
+    State,
+    /// Input, queued transactions, output, subscriptions and tracking.
+    Clients,
+    /// The log, writes in flight, snapshots, migrations and Redis replicas.
+    Replication,
+    /// A request's working memory, Lua heaps and compiled scripts.
+    Scratch,
+    /// The process itself, socket buffers and recovery.
+    Reserve,
+}
+
+impl Pool {
+    pub const ALL: [Self; 5] =
+        [Self::State, Self::Clients, Self::Replication, Self::Scratch, Self::Reserve];
+
+    pub fn name(self) -> &'static str {
+        ["state", "clients", "replication", "scratch", "reserve"][self as usize]
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Pools {
+    limit: u64,
+}
+
+/// The sizes of the pools.
+impl Pools {
+    pub const fn of(limit: u64) -> Self {
+        Self { limit }
+    }
+
+    pub fn limit(self) -> u64 {
+        self.limit
+    }
+
+    /// The sizes add up to the limit.
+    pub fn size(self, pool: Pool) -> u64 {
+        // Fragmentation may add a quarter to the data.
+        let state = self.cache() + self.cache() / 4;
+        let eighth = (self.limit - state).saturating_sub(PROCESS_BYTES).max(self.margin()) / 8;
+        match pool {
+            Pool::State => state,
+            Pool::Clients | Pool::Scratch => 2 * eighth,
+            Pool::Replication => 3 * eighth,
+            Pool::Reserve => self.limit - state - 7 * eighth,
+        }
+    }
+
+    /// The free memory below which the data stops growing.
+    pub fn margin(self) -> u64 {
+        (self.limit / MEMORY_RESERVE_SHARE).min(MEMORY_RESERVE_BYTES_MAX)
+    }
+}
+
+/// Bounds on metadata and scripts, from level 5.
+impl Pools {
+    /// The largest footprint of one kind of [metadata](crate::engine::state::metadata).
+    pub fn quota(self, kind: Kind) -> usize {
+        let share = match kind {
+            Kind::Locks => 16,
+            Kind::Blocked | Kind::Users | Kind::Scripts | Kind::Directory => 32,
+            Kind::Handovers | Kind::Watches | Kind::Libraries | Kind::Register => 64,
+        };
+        (self.limit / share) as usize
+    }
+
+    /// How much this much metadata takes from the data. The usual amount fits into the allowance
+    /// for fragmentation. The result moves in steps, so that bounds seldom need recomputing.
+    pub fn deduction(self, metadata_bytes: usize) -> usize {
+        const STEP_BYTES: usize = 64 << 10;
+        metadata_bytes.saturating_sub(self.limit as usize / 128).next_multiple_of(STEP_BYTES)
+    }
+
+    /// How far commands that Redis allows above `maxmemory` may take the data beyond its limit.
+    pub fn grace(self) -> usize {
+        self.margin() as usize / 8
+    }
+
+    /// The Lua memory that a script may use however little headroom there is.
+    pub fn lua_min(self) -> usize {
+        // A quarter of this must hold an empty Lua state with room to spare.
+        const USEFUL_BYTES: usize = 6 << 20;
+        (self.size(Pool::Scratch) as usize / 4 * 3).max(USEFUL_BYTES)
+    }
+
+    /// The memory for the hash templates of an RDB file that a node is loading.
+    pub fn templates(self) -> usize {
+        self.size(Pool::Scratch) as usize
+    }
+}
+
+/// Bounds within the state pool.
+impl Pools {
+    /// The size of a cache without `maxmemory`. It leaves two margins to the other pools. Margins
+    /// are capped but snapshots grow with the data, so it is also at most two thirds of the limit.
+    pub fn cache(self) -> u64 {
+        let usable = (self.limit - 2 * self.margin()).saturating_sub(PROCESS_BYTES);
+        (usable / 5 * 4).min(self.limit / 3 * 2).max(self.limit / 8)
+    }
+
+    /// From level 5, the size at which data without an eviction policy stops growing. One entry can
+    /// take it there, so even on a small node it leaves room for the process.
+    pub fn data_max(self) -> u64 {
+        let fitting = self.shed_above().saturating_sub(PROCESS_BYTES);
+        fitting.clamp(self.limit / 2, self.limit - self.margin())
+    }
+
+    /// The size to which a cache's `maxmemory` is lowered: the data alone would take the margins.
+    pub fn cache_max(self) -> u64 {
+        let usable = self.limit - 2 * self.margin();
+        usable.saturating_sub(EVICTION_SLACK_BYTES as u64).max(self.limit / 8)
+    }
+}
+
+/// Caps on the defaults of settings.
+impl Pools {
+    pub fn log(self) -> u64 {
+        self.limit / LOG_MEMORY_SHARE
+    }
+
+    pub fn uncommitted(self) -> u64 {
+        self.limit / UNCOMMITTED_MEMORY_SHARE
+    }
+
+    pub fn client_input(self) -> u64 {
+        self.limit / QUERY_MEMORY_SHARE
+    }
+
+    pub fn subscriber_output(self) -> u64 {
+        self.limit / OUTPUT_MEMORY_SHARE
+    }
+}
+
+/// Bounds within the clients pool.
+impl Pools {
+    /// Push messages in flight to a net role: more than a subscriber may queue by default.
+    pub fn pushes(self) -> usize {
+        let bytes = self.subscriber_output() / 2 * 3;
+        bytes.min(PUBLISHED_BYTES_MAX as u64) as usize
+    }
+
+    /// All subscriptions, of which one client may have half. They borrow little, because ending
+    /// them takes memory too.
+    pub fn subscriptions(self) -> usize {
+        2 * self.size(Pool::Clients) as usize
+    }
+
+    /// The table of tracked keys.
+    pub fn tracked_keys(self, is_exhausted: bool) -> usize {
+        self.size(Pool::Clients) as usize / if is_exhausted { 32 } else { 2 }
+    }
+
+    /// The unsent output that the kernel takes per client, unless the node can afford the default.
+    pub fn socket_output(self) -> Option<u32> {
+        (self.limit <= 4 << 30).then_some((self.limit >> 12) as u32)
+    }
+
+    /// The output that is encrypted at a time per client: at least one TLS record.
+    pub fn encrypted_output(self) -> usize {
+        ((self.limit >> 28).max(1) << 14) as usize
+    }
+}
+
+/// Bounds within the replication pool.
+impl Pools {
+    /// The unacknowledged entries for one peer. Its link holds them even after compaction.
+    pub fn peer_window(self) -> usize {
+        (self.size(Pool::Replication) as usize / 4).min(INFLIGHT_BYTES_MAX)
+    }
+
+    /// What a transfer may retain of old values, or of the log, under any pressure. It lets a node
+    /// that is almost full be copied while it takes few writes.
+    pub fn transfer_floor(self) -> usize {
+        self.size(Pool::Replication) as usize / 16
+    }
+
+    /// The output in flight to a Redis replica. It is small enough that a backup is not
+    /// disconnected for the size of its buffer.
+    pub fn replica_window(self) -> usize {
+        (self.size(Pool::Clients) as usize / 32).min(REPLICA_WINDOW_BYTES)
+    }
+
+    /// The attachments that may wait for their entry under any pressure. An entry needs all of its
+    /// attachments at once, so this exceeds what a client may send by default.
+    pub fn attachments_floor(self) -> usize {
+        self.limit as usize / 4
+    }
+
+    /// The published messages that are kept for other shards.
+    pub fn shard_backlog(self) -> usize {
+        (self.size(Pool::Replication) as usize / 3).min(SHARD_BACKLOG_BYTES_MAX)
+    }
+
+    /// Loading a snapshot or a file fails if the process uses more than this. It is as high as is
+    /// safe, so that the data of a full node fits into another of the same size.
+    pub fn load_below(self) -> u64 {
+        self.wait_above() - self.step()
+    }
+
+    /// A limit under which a process that uses `bytes` still takes writes.
+    pub fn limit_for(bytes: u64) -> u64 {
+        let margin = Self::of(bytes).margin();
+        bytes + margin + margin.max(PROCESS_BYTES)
+    }
+}
+
+/// Thresholds for the memory that the whole process uses, in ascending order.
+impl Pools {
+    /// Up to here, a pool may borrow what the others leave unused.
+    pub fn lend_below(self) -> u64 {
+        self.limit - self.margin() * 3 / 2
+    }
+
+    /// Above this, pools give back what they have borrowed.
+    pub fn reclaim_above(self) -> u64 {
+        self.limit - self.margin() * 11 / 8
+    }
+
+    /// Above this, memory is *short*: a cache shrinks, and other data stops growing. `in_flight` is
+    /// the most bytes of writes that the node may already have accepted by then.
+    pub fn short_above(self, in_flight: u64) -> u64 {
+        self.limit - self.margin() - in_flight.min(self.margin() / 4)
+    }
+
+    /// Above this, memory is *exhausted*: pools shrink even if they are within their sizes, and a
+    /// cache refuses writes too.
+    pub fn shed_above(self) -> u64 {
+        self.limit - self.margin() / 2
+    }
+
+    /// Above this, a node whose memory still grows stops applying entries.
+    pub fn wait_above(self) -> u64 {
+        self.limit - self.margin() / 4
+    }
+
+    /// Partly used huge pages take about 20 MB, which must fit between two thresholds.
+    pub fn affords_huge_pages(self) -> bool {
+        self.limit >= 512 << 20
+    }
+
+    /// A change in use that is worth reacting to.
+    pub fn step(self) -> u64 {
+        (self.margin() / 8).max(1)
+    }
+}
+
+#[test]
+fn the_pools_add_up_and_the_thresholds_ascend_at_every_size() {
+    for limit in (27..=40).flat_map(|power| [1 << power, 3 << (power - 1)]) {
+        let pools = Pools::of(limit);
+        assert_eq!(Pool::ALL.map(|pool| pools.size(pool)).iter().sum::<u64>(), limit);
+        assert!(pools.size(Pool::Reserve) > PROCESS_BYTES, "{limit}");
+        let thresholds = [
+            pools.size(Pool::State) + PROCESS_BYTES,
+            pools.lend_below(),
+            pools.reclaim_above(),
+            pools.short_above(u64::MAX),
+            pools.short_above(0),
+            pools.shed_above(),
+            pools.wait_above(),
+            limit,
+        ];
+        assert!(thresholds.is_sorted_by(|lower, higher| lower < higher), "{thresholds:?}");
+    }
+}

@@ -1,0 +1,778 @@
+//! Batches: the commands that a net role collects in one pass of its event loop.
+//!
+//! The writes of a pass form one [`Batch`], which is serialized with rkyv. The archive is the
+//! payload of a log entry: it is sent to every peer and applied in place on every node. Reads are
+//! batched in the same layout but never archived. [`Commands`] iterates over either kind without
+//! decoding it.
+//!
+//! `shape` is a sequence of 32-bit words. For each command it holds `command | database << 16 |
+//! marks << 24`, then `argc`, the `argc` argument lengths, and any extra words that the marks
+//! require. `blob` holds the concatenated arguments. The command name is not an argument.
+//!
+//! Marks are per-command flags, and few commands have any. A command that creates session state
+//! carries the session number (2 words, low word first). EXEC carries the number of following
+//! commands that form its transaction (1 word); they are in the same batch and thus in the same
+//! entry. Three marks need no extra words: the command must not update LRU/LFU data; the last
+//! argument names the user whose ACL applies to a script or a blocking command; and the command
+//! name was sent in upper case, which only affects how it is displayed.
+//!
+//! An argument may be an [`Attachment`]. In that case the command is marked, the length has the
+//! `ATTACHED` bit set, and `blob` holds the attachment's id instead of its bytes.
+//!
+//! `shape` is a single column, rather than one per field, because it is read once from front to
+//! back. Several commands then share a cache line.
+
+mod preview;
+
+use std::borrow::Cow;
+
+use rkyv::rend::u32_le;
+use rkyv::util::AlignedVec;
+use rkyv::with::Skip;
+use rkyv::{Archive, Serialize};
+use smallvec::SmallVec;
+
+use super::{CommandId, command_count, spec};
+use crate::attachment::{Attachment, AttachmentId};
+use crate::engine::base::reply::Protocol;
+pub use preview::{Preview, Previews};
+
+#[derive(Archive, Serialize, Clone, Debug, Default)]
+pub struct Batch {
+    shape: Vec<u32_le>,
+    blob: Vec<u8>,
+    /// The attachments of all commands, in argument order.
+    #[rkyv(with = Skip)]
+    attached: Vec<Attachment>,
+    /// Buffers whose contents can be attached instead of copied. See [`Batch::offer`].
+    #[rkyv(with = Skip)]
+    offered: Vec<Attachment>,
+}
+
+/// The client's session number follows. The client uses RESP2 unless [`MARK_RESP3`] is also set.
+const MARK_SESSION: u32 = 1 << 24;
+const MARK_RESP3: u32 = 1 << 25;
+/// A transaction follows.
+const MARK_GROUP: u32 = 1 << 26;
+/// The command does not update the LRU/LFU data of its keys.
+const MARK_HIDES_USAGE: u32 = 1 << 27;
+/// The last argument is the name of the user.
+const MARK_USER: u32 = 1 << 28;
+/// The command name was sent in upper case.
+const MARK_CAPITALS: u32 = 1 << 29;
+/// Some arguments are attachments.
+const MARK_ATTACHED: u32 = 1 << 30;
+/// All known marks. Any other mark comes from a higher level, and the command is rejected because
+/// ignoring the mark would change its meaning.
+const MARKS_KNOWN: u32 = MARK_SESSION
+    | MARK_RESP3
+    | MARK_GROUP
+    | MARK_HIDES_USAGE
+    | MARK_USER
+    | MARK_CAPITALS
+    | MARK_ATTACHED;
+/// The marks that change how a command is run.
+const MARKS_READ: u32 = (u32::MAX << 24) & !MARK_CAPITALS;
+
+/// Set in an argument's length if the argument is an attachment.
+const ATTACHED: u32 = 1 << 31;
+
+const ID_BYTES: usize = size_of::<AttachmentId>();
+
+/// Size of an archive excluding the contents of its vectors: their headers, plus padding.
+const ARCHIVE_OVERHEAD_BYTES: usize = size_of::<ArchivedBatch>() + align_of::<ArchivedBatch>();
+
+/// Identifies the client of a command that creates session state, such as WATCH or BLPOP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Caller {
+    /// The session number, unique for the lifetime of the node's process.
+    pub session: u64,
+    pub protocol: Protocol,
+}
+
+/// Client properties that affect how a command runs. Most clients have none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sender<'a> {
+    /// CLIENT NO-TOUCH is on: the client's commands do not update LRU/LFU data.
+    pub hides_usage: bool,
+    /// The ACL user name, if the command may block, or is a script and the user is restricted.
+    pub user: Option<&'a [u8]>,
+}
+
+/// A command id together with the letter case in which the client sent the name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Called {
+    pub id: CommandId,
+    /// Whether the name was sent in upper case, judging by its first letter. A mixed-case name is
+    /// therefore displayed in a single case.
+    pub in_capitals: bool,
+}
+
+impl Called {
+    /// Precondition: `name` is the name of command `id`, ignoring case.
+    #[inline]
+    pub fn by(name: &[u8], id: CommandId) -> Self {
+        Self { id, in_capitals: name.first().is_some_and(u8::is_ascii_uppercase) }
+    }
+}
+
+impl From<CommandId> for Called {
+    fn from(id: CommandId) -> Self {
+        Self { id, in_capitals: false }
+    }
+}
+
+/// The arguments of one command, without its name. Most commands have at most 4.
+pub type Arguments<'a> = SmallVec<[&'a [u8]; 8]>;
+
+impl Batch {
+    pub fn push(&mut self, command: CommandId, database: u8, arguments: &[&[u8]]) {
+        self.push_marked(0, command, database, arguments);
+    }
+
+    /// Adds a command that does not update the LRU/LFU data of its keys.
+    pub fn push_unnoticed(&mut self, command: CommandId, database: u8, arguments: &[&[u8]]) {
+        self.push_marked(MARK_HIDES_USAGE, command, database, arguments);
+    }
+
+    /// Adds a command with the properties of the client that sent it.
+    #[inline(always)]
+    pub fn push_of(
+        &mut self,
+        sender: Sender<'_>,
+        command: impl Into<Called>,
+        database: u8,
+        arguments: &[&[u8]],
+    ) {
+        let command = command.into();
+        match sender.user {
+            None => {
+                let marks = if sender.hides_usage { MARK_HIDES_USAGE } else { 0 };
+                self.push_marked(marks | mark_of(command), command.id, database, arguments);
+            }
+            Some(user) => self.push_checked(sender, user, command, database, arguments),
+        }
+    }
+
+    #[cold]
+    fn push_checked(
+        &mut self,
+        sender: Sender<'_>,
+        user: &[u8],
+        command: Called,
+        database: u8,
+        arguments: &[&[u8]],
+    ) {
+        let hides = if sender.hides_usage { MARK_HIDES_USAGE } else { 0 };
+        let words: Arguments<'_> = arguments.iter().copied().chain([user]).collect();
+        self.push_marked(MARK_USER | hides | mark_of(command), command.id, database, &words);
+    }
+
+    /// Adds a command tagged with its client's session.
+    pub fn push_for(
+        &mut self,
+        caller: Caller,
+        command: impl Into<Called>,
+        database: u8,
+        arguments: &[&[u8]],
+    ) {
+        let command = command.into();
+        let marks = marks_of(caller) | mark_of(command);
+        self.push_marked(marks, command.id, database, arguments);
+        self.push_session(caller.session);
+    }
+
+    /// Like [`Batch::push_for`], for a blocking command that is checked against the permissions of
+    /// `user` each time it runs.
+    pub fn push_blocking(
+        &mut self,
+        (caller, user): (Caller, &[u8]),
+        command: Called,
+        database: u8,
+        arguments: &[&[u8]],
+    ) {
+        let words: Arguments<'_> = arguments.iter().copied().chain([user]).collect();
+        let marks = MARK_USER | marks_of(caller) | mark_of(command);
+        self.push_marked(marks, command.id, database, &words);
+        self.push_session(caller.session);
+    }
+
+    /// Adds a transaction: EXEC, followed by the `count` commands in `queued`. EXEC checks the keys
+    /// watched by `caller`'s session.
+    pub fn push_transaction(
+        &mut self,
+        caller: Option<Caller>,
+        exec: CommandId,
+        queued: &Batch,
+        count: u32,
+    ) {
+        self.push_marked(MARK_GROUP | caller.map_or(0, marks_of), exec, 0, &[]);
+        if let Some(caller) = caller {
+            self.push_session(caller.session);
+        }
+        self.shape.push(count.into());
+        self.append(queued);
+    }
+
+    /// Adds an import unit: commands that run atomically if the conditions in `words` hold.
+    pub fn push_unit(&mut self, head: CommandId, words: &[&[u8]], commands: &Batch, count: u32) {
+        self.push_marked(MARK_GROUP, head, 0, words);
+        self.shape.push(count.into());
+        self.append(commands);
+    }
+
+    /// Appends all commands of another batch.
+    pub fn append(&mut self, other: &Batch) {
+        self.shape.extend_from_slice(&other.shape);
+        self.blob.extend_from_slice(&other.blob);
+        self.attached.extend_from_slice(&other.attached);
+    }
+
+    /// Offers buffers that may contain long arguments of subsequent commands. Such arguments become
+    /// attachments instead of being copied. The offer lasts until the next call.
+    pub fn offer(&mut self, attachments: Vec<Attachment>) {
+        self.offered = attachments;
+    }
+
+    pub fn attached(&self) -> &[Attachment] {
+        &self.attached
+    }
+
+    /// Takes the attachments that belong to the archive.
+    pub fn take_attached(&mut self) -> Vec<Attachment> {
+        std::mem::take(&mut self.attached)
+    }
+
+    fn push_session(&mut self, session: u64) {
+        self.shape.push((session as u32).into());
+        self.shape.push(((session >> 32) as u32).into());
+    }
+
+    #[inline(always)]
+    fn push_marked(&mut self, marks: u32, command: CommandId, database: u8, arguments: &[&[u8]]) {
+        let count = u32::try_from(arguments.len()).expect("invariant: the parser bounds argc");
+        if !self.offered.is_empty() {
+            return self.push_attached(marks, command, database, arguments);
+        }
+        let head = u32::from(command.0) | u32::from(database) << 16 | marks;
+        self.shape.extend_from_slice(&[head.into(), count.into()]);
+        for argument in arguments {
+            let len = u32::try_from(argument.len()).expect("invariant: the parser bounds lengths");
+            self.shape.push(len.into());
+            self.blob.extend_from_slice(argument);
+        }
+    }
+
+    #[cold]
+    fn push_attached(&mut self, marks: u32, command: CommandId, database: u8, words: &[&[u8]]) {
+        let offered = std::mem::take(&mut self.offered);
+        let at = self.shape.len();
+        let before = self.attached.len();
+        self.push_marked(marks, command, database, &[]);
+        for word in words {
+            let is_it = |it: &&Attachment| {
+                (it.buffer.as_ptr(), it.buffer.len()) == (word.as_ptr(), word.len())
+            };
+            let mut len = u32::try_from(word.len()).expect("invariant: the parser bounds lengths");
+            if let Some(attachment) = offered.iter().find(is_it) {
+                len |= ATTACHED;
+                self.blob.extend_from_slice(&attachment.id.0.to_le_bytes());
+                self.attached.push(attachment.clone());
+            } else {
+                self.blob.extend_from_slice(word);
+            }
+            self.shape.push(len.into());
+        }
+        if self.attached.len() > before {
+            self.shape[at] = (self.shape[at].to_native() | MARK_ATTACHED).into();
+        }
+        self.shape[at + 1] = (words.len() as u32).into();
+        self.offered = offered;
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.shape.is_empty()
+    }
+
+    /// Size in bytes, as counted against queue limits.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.archived_bytes() + self.attached_bytes()
+    }
+
+    #[inline]
+    pub fn attached_bytes(&self) -> usize {
+        self.attached.iter().map(|attachment| attachment.buffer.len()).sum()
+    }
+
+    #[inline]
+    fn archived_bytes(&self) -> usize {
+        self.shape.len() * 4 + self.blob.len()
+    }
+
+    /// The memory of its own buffers, without attachments.
+    pub(crate) fn capacity_bytes(&self) -> usize {
+        self.shape.capacity() * 4 + self.blob.capacity()
+    }
+
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.shape.shrink_to_fit();
+        self.blob.shrink_to_fit();
+    }
+
+    /// About how much it allocates to take this command.
+    pub(crate) fn growth_bytes(&self, argv: &[&[u8]]) -> usize {
+        let bytes: usize = argv.iter().map(|argument| argument.len()).sum();
+        let growth = |needed, capacity| if needed > capacity { 2 * capacity } else { 0 };
+        growth(self.blob.len() + bytes, self.blob.capacity())
+            + 4 * growth(self.shape.len() + argv.len() + 2, self.shape.capacity())
+    }
+
+    pub fn clear(&mut self) {
+        self.shape.clear();
+        self.blob.clear();
+        self.attached.clear();
+    }
+
+    /// Serializes the batch into the payload of a log entry.
+    pub fn to_archive(&self) -> AlignedVec {
+        // Preallocate: each doubling would cost a copy, plus fresh pages that the kernel must zero.
+        let room = AlignedVec::with_capacity(self.archived_bytes() + ARCHIVE_OVERHEAD_BYTES);
+        rkyv::api::high::to_bytes_in::<_, rkyv::rancor::Error>(self, room)
+            .expect("invariant: plain vectors always archive")
+    }
+
+    pub fn commands(&self) -> Commands<'_> {
+        Commands { shape: &self.shape, blob: &self.blob, attached: &self.attached }
+    }
+}
+
+fn marks_of(caller: Caller) -> u32 {
+    match caller.protocol {
+        Protocol::Resp2 => MARK_SESSION,
+        Protocol::Resp3 => MARK_SESSION | MARK_RESP3,
+    }
+}
+
+#[inline]
+fn mark_of(command: Called) -> u32 {
+    if command.in_capitals { MARK_CAPITALS } else { 0 }
+}
+
+/// The number of extra `shape` words that a command's marks require.
+#[inline]
+fn marked_words(head: u32) -> usize {
+    (head & MARK_SESSION != 0) as usize * 2 + (head & MARK_GROUP != 0) as usize
+}
+
+/// Why an entry's payload is not a valid batch.
+#[derive(Debug, thiserror::Error, PartialEq, Eq)]
+pub enum BatchError {
+    #[error("the archive is damaged")]
+    Archive,
+    #[error("the lengths of a batch do not add up")]
+    Shape,
+    #[error("command id {0} is not in the command table")]
+    UnknownCommand(u16),
+    #[error("a command has marks that are not known here")]
+    UnknownMark,
+    #[error("a command has attachments, which are not here")]
+    Attached,
+}
+
+impl ArchivedBatch {
+    /// Checks everything that [`Commands`] relies on. Call it once on bytes received from a peer.
+    pub fn validate(bytes: &[u8]) -> Result<(), BatchError> {
+        if Self::read_names(bytes)?.is_empty() { Ok(()) } else { Err(BatchError::Attached) }
+    }
+
+    /// Validates the archive, and returns the ids and lengths of its attachments in order.
+    pub fn read_names(bytes: &[u8]) -> Result<Vec<(AttachmentId, usize)>, BatchError> {
+        let batch = rkyv::access::<ArchivedBatch, rkyv::rancor::Failure>(bytes)
+            .map_err(|_| BatchError::Archive)?;
+        batch.validate_shape()
+    }
+
+    fn validate_shape(&self) -> Result<Vec<(AttachmentId, usize)>, BatchError> {
+        let mut names = Vec::new();
+        let mut words = self.shape.iter().map(|word| word.to_native());
+        let mut blob_len = 0usize;
+        // Commands still expected in the current transaction.
+        let mut missing = 0;
+        while let Some(head) = words.next() {
+            let command = head as u16;
+            if usize::from(command) >= command_count() {
+                return Err(BatchError::UnknownCommand(command));
+            }
+            if head & (u32::MAX << 24) & !MARKS_KNOWN != 0 {
+                return Err(BatchError::UnknownMark);
+            }
+            let argc = words.next().ok_or(BatchError::Shape)?;
+            if head & MARK_USER != 0 && argc == 0 {
+                return Err(BatchError::Shape);
+            }
+            for _ in 0..argc {
+                let len = words.next().ok_or(BatchError::Shape)?;
+                if head & MARK_ATTACHED != 0 && len & ATTACHED != 0 {
+                    let id = self.blob.get(blob_len..).and_then(|rest| rest.first_chunk());
+                    let id = u128::from_le_bytes(*id.ok_or(BatchError::Shape)?);
+                    names.push((AttachmentId(id), (len & !ATTACHED) as usize));
+                    blob_len += ID_BYTES;
+                } else {
+                    blob_len += len as usize;
+                }
+            }
+            let mut last = 0;
+            for _ in 0..marked_words(head) {
+                last = words.next().ok_or(BatchError::Shape)?;
+            }
+            match (head & MARK_GROUP != 0, missing) {
+                (true, 0) => missing = last,
+                (true, _) => return Err(BatchError::Shape),
+                (false, _) => missing = missing.saturating_sub(1),
+            }
+        }
+        let is_whole = blob_len == self.blob.len() && missing == 0;
+        if is_whole { Ok(names) } else { Err(BatchError::Shape) }
+    }
+
+    /// Iterates over a batch that was validated on arrival or created by this node.
+    ///
+    /// Precondition: the batch has no attachments.
+    pub fn commands(bytes: &[u8]) -> Commands<'_> {
+        Self::commands_with(bytes, &[])
+    }
+
+    /// Like [`Self::commands`], for a batch with attachments. `attached` must hold all of them.
+    pub fn commands_with<'a>(bytes: &'a [u8], attached: &'a [Attachment]) -> Commands<'a> {
+        let batch = rkyv::access::<ArchivedBatch, rkyv::rancor::Failure>(bytes)
+            .expect("invariant: payloads are validated before they enter the log");
+        Commands { shape: &batch.shape, blob: &batch.blob, attached }
+    }
+}
+
+/// Iterates over the commands of a batch.
+#[derive(Clone, Default)]
+pub struct Commands<'a> {
+    shape: &'a [u32_le],
+    blob: &'a [u8],
+    attached: &'a [Attachment],
+}
+
+/// One command of a batch.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Command<'a> {
+    pub id: CommandId,
+    pub database: u8,
+    pub arguments: Arguments<'a>,
+    /// The client that sent the command, if the command creates session state.
+    pub caller: Option<Caller>,
+    /// If the command starts a transaction, the number of following commands that belong to it.
+    pub group: Option<u32>,
+    /// Client properties that affect how the command runs.
+    pub sender: Sender<'a>,
+    /// Whether the command name was sent in upper case.
+    pub in_capitals: bool,
+}
+
+impl<'a> Command<'a> {
+    /// A command without marks.
+    #[inline(always)]
+    pub fn new(id: CommandId, database: u8, arguments: Arguments<'a>) -> Self {
+        let sender = Sender::default();
+        Self { id, database, arguments, caller: None, group: None, sender, in_capitals: false }
+    }
+
+    /// An empty command for [`Commands::read_into`] to fill.
+    #[inline(always)]
+    pub fn blank() -> Self {
+        Self::new(CommandId(0), 0, Arguments::new())
+    }
+
+    /// The command name, in the letter case that the client used.
+    pub fn name(&self) -> Cow<'static, [u8]> {
+        let name = spec(self.id).name.as_bytes();
+        if self.in_capitals { name.to_ascii_uppercase().into() } else { name.into() }
+    }
+
+    pub fn called(&self) -> Called {
+        Called { id: self.id, in_capitals: self.in_capitals }
+    }
+}
+
+impl<'a> Commands<'a> {
+    /// Reads the next command into a blank one. `Command` is large: returning it by value would
+    /// cost about as much as reading it.
+    #[inline(always)]
+    pub fn read_into(&mut self, command: &mut Command<'a>) -> Option<()> {
+        let (head, rest) = self.shape.split_first()?;
+        let (argc, rest) = rest.split_first().expect("invariant: validated shape");
+        let (lens, rest) = rest.split_at(argc.to_native() as usize);
+        self.shape = rest;
+        let head = head.to_native();
+        if head & MARK_ATTACHED != 0 {
+            command.arguments = self.read_attached(lens);
+        } else {
+            if lens.len() > command.arguments.inline_size() {
+                command.arguments.grow(lens.len());
+            }
+            let mut blob = self.blob;
+            for len in lens {
+                let (argument, rest) = blob.split_at(len.to_native() as usize);
+                command.arguments.push(argument);
+                blob = rest;
+            }
+            self.blob = blob;
+        }
+        (command.id, command.database) = (CommandId(head as u16), (head >> 16) as u8);
+        command.in_capitals = head & MARK_CAPITALS != 0;
+        if head & MARKS_READ != 0 {
+            self.read_marks(head, command);
+        }
+        Some(())
+    }
+
+    #[cold]
+    fn read_attached(&mut self, lens: &[u32_le]) -> Arguments<'a> {
+        let mut arguments = Arguments::new();
+        for len in lens.iter().map(|len| len.to_native()) {
+            let is_attached = len & ATTACHED != 0;
+            let place = if is_attached { ID_BYTES } else { len as usize };
+            let (argument, blob) = self.blob.split_at(place);
+            self.blob = blob;
+            arguments.push(argument);
+            if is_attached {
+                let (first, rest) =
+                    self.attached.split_first().expect("invariant: a batch has its attachments");
+                self.attached = rest;
+                *arguments.last_mut().expect("it was just pushed") = &first.buffer;
+            }
+        }
+        arguments
+    }
+
+    #[cold]
+    fn read_marks(&mut self, head: u32, command: &mut Command<'a>) {
+        let (words, rest) = self.shape.split_at(marked_words(head));
+        self.shape = rest;
+        let mut words = words.iter().map(|word| word.to_native());
+        let mut next = || words.next().expect("invariant: validated shape");
+        if head & MARK_SESSION != 0 {
+            let session = u64::from(next()) | u64::from(next()) << 32;
+            let is_resp3 = head & MARK_RESP3 != 0;
+            let protocol = if is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
+            command.caller = Some(Caller { session, protocol });
+        }
+        if head & MARK_GROUP != 0 {
+            command.group = Some(next());
+        }
+        command.sender.hides_usage = head & MARK_HIDES_USAGE != 0;
+        if head & MARK_USER != 0 {
+            command.sender.user = command.arguments.pop();
+        }
+    }
+
+    /// Skips the next command, including its transaction if it starts one.
+    pub fn skip_next(&mut self) {
+        if let Some(Command { group: Some(count), .. }) = self.next() {
+            self.take(count as usize).for_each(drop);
+        }
+    }
+
+    /// Moves the next `count` commands, including their transactions, to the end of `to`.
+    pub fn move_next(&mut self, count: usize, to: &mut Batch) {
+        let Self { shape, blob, attached } = *self;
+        (0..count).for_each(|_| self.skip_next());
+        to.shape.extend_from_slice(&shape[..shape.len() - self.shape.len()]);
+        to.blob.extend_from_slice(&blob[..blob.len() - self.blob.len()]);
+        to.attached.extend_from_slice(&attached[..attached.len() - self.attached.len()]);
+    }
+
+    /// A cheap guess at whether several commands remain: true if `shape` is long enough for two
+    /// commands with two arguments each.
+    #[inline]
+    pub fn may_be_several(&self) -> bool {
+        self.shape.len() >= 8
+    }
+
+    /// A position in the batch, counted from its end.
+    #[inline]
+    pub fn remaining_words(&self) -> usize {
+        self.shape.len()
+    }
+
+    /// Skims the remaining commands, including those of transactions.
+    #[inline]
+    pub fn previews(&self) -> Previews<'a> {
+        Previews { shape: self.shape, blob: self.blob }
+    }
+}
+
+impl<'a> Iterator for Commands<'a> {
+    type Item = Command<'a>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Command<'a>> {
+        let mut command = Command::blank();
+        self.read_into(&mut command).map(|()| command)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample() -> Batch {
+        let mut batch = Batch::default();
+        batch.push(CommandId(0), 0, &[b"k", b"v"]);
+        batch.push(CommandId(1), 15, &[]);
+        batch.push(CommandId(0), 3, &[b"", b"\0\xff", b"x"]);
+        batch.push_for(caller(Protocol::Resp3), CommandId(2), 1, &[b"k"]);
+        let mut queued = Batch::default();
+        queued.push(CommandId(3), 2, &[b"in"]);
+        queued.push(CommandId(4), 2, &[]);
+        batch.push_transaction(None, CommandId(5), &queued, 2);
+        batch.push_transaction(Some(caller(Protocol::Resp2)), CommandId(5), &queued, 2);
+        let loud = Called { id: CommandId(6), in_capitals: true };
+        batch.push_of(UNNOTICED, loud, 7, &[b"seen"]);
+        batch.push_of(Sender { user: Some(b"u"), ..UNNOTICED }, CommandId(6), 7, &[b"seen"]);
+        batch.push_of(Sender { user: Some(b"u"), ..Sender::default() }, CommandId(6), 7, &[]);
+        batch
+    }
+
+    fn first_arguments<'a>(commands: &Commands<'a>) -> Vec<(u8, &'a [u8])> {
+        commands.previews().filter_map(|it| Some((it.database, it.arguments().next()?))).collect()
+    }
+
+    const UNNOTICED: Sender<'static> = Sender { hides_usage: true, user: None };
+
+    fn caller(protocol: Protocol) -> Caller {
+        Caller { session: 7 << 32 | 1, protocol }
+    }
+
+    #[test]
+    fn an_archive_holds_the_same_commands() {
+        let batch = sample();
+        let archive = batch.to_archive();
+        ArchivedBatch::validate(&archive).unwrap();
+        let archived: Vec<_> = ArchivedBatch::commands(&archive).collect();
+        assert_eq!(archived, batch.commands().collect::<Vec<_>>());
+        assert_eq!(archived.len(), 13);
+        let senders: Vec<_> = archived[9..].iter().map(|command| command.sender).collect();
+        let user = Some(&b"u"[..]);
+        let checked = Sender { user, ..Sender::default() };
+        assert_eq!(senders, [Sender::default(), UNNOTICED, Sender { user, ..UNNOTICED }, checked]);
+        assert_eq!((archived[11].arguments.len(), archived[12].arguments.len()), (1, 0));
+        assert_eq!(archived[2].arguments.as_slice(), [&b""[..], b"\0\xff", b"x"]);
+        let loud: Vec<_> = archived.iter().map(|command| command.in_capitals).collect();
+        assert!(loud.iter().enumerate().all(|(at, loud)| *loud == (at == 10)), "{loud:?}");
+        assert_eq!(archived[3].caller, Some(caller(Protocol::Resp3)));
+        assert_eq!((archived[4].caller, archived[4].group), (None, Some(2)));
+        assert_eq!(archived[5].arguments.as_slice(), [&b"in"[..]]);
+        assert_eq!(
+            (archived[7].caller, archived[7].group),
+            (Some(caller(Protocol::Resp2)), Some(2))
+        );
+        let firsts: Vec<_> = first_arguments(&batch.commands());
+        let expected: [(u8, &[u8]); 6] =
+            [(0, b"k"), (3, b""), (1, b"k"), (2, b"in"), (2, b"in"), (7, b"seen")];
+        assert_eq!(firsts[..6], expected);
+        assert_eq!(firsts[6], (7, &b"seen"[..]));
+    }
+
+    #[test]
+    fn commands_move_to_another_batch_with_their_transactions() {
+        let batch = sample();
+        let (mut rest, mut moved) = (batch.commands(), Batch::default());
+        rest.next();
+        // The fifth command starts a transaction of two commands.
+        rest.move_next(4, &mut moved);
+        let all: Vec<_> = batch.commands().collect();
+        assert_eq!(moved.commands().collect::<Vec<_>>(), all[1..7]);
+        assert_eq!(rest.collect::<Vec<_>>(), all[7..]);
+    }
+
+    #[test]
+    fn an_archive_is_made_without_growing() {
+        for argument_len in 0..40 {
+            let mut batch = sample();
+            batch.push(CommandId(0), 0, &[&vec![b'x'; argument_len]]);
+            let archive = batch.to_archive();
+            assert_eq!(archive.capacity(), batch.bytes() + ARCHIVE_OVERHEAD_BYTES);
+        }
+        assert!(!Batch::default().to_archive().is_empty());
+    }
+
+    #[test]
+    fn a_command_of_a_user_has_its_name() {
+        let shape = [MARK_USER, 0].map(u32_le::from_native).to_vec();
+        let nameless = Batch { shape, ..Batch::default() };
+        assert_eq!(ArchivedBatch::validate(&nameless.to_archive()), Err(BatchError::Shape));
+    }
+
+    #[test]
+    fn marks_of_a_later_level_are_refused() {
+        for mark in (24..32).map(|bit| 1 << bit).filter(|mark| mark & MARKS_KNOWN == 0) {
+            let shape = [mark, 0].map(u32_le::from_native).to_vec();
+            let marked = Batch { shape, ..Batch::default() };
+            assert_eq!(ArchivedBatch::validate(&marked.to_archive()), Err(BatchError::UnknownMark));
+        }
+    }
+
+    #[test]
+    fn a_long_argument_is_named_and_not_copied() {
+        let mut buffer = AlignedVec::new();
+        buffer.extend_from_slice(&[7; 1000]);
+        let long = Attachment { id: AttachmentId(1 << 100 | 5), buffer: buffer.into() };
+        let mut queued = Batch::default();
+        queued.offer(vec![long.clone()]);
+        queued.push(CommandId(0), 1, &[b"k", &long.buffer, b"NX"]);
+        queued.push(CommandId(1), 2, &[b"short"]);
+        queued.offer(Vec::new());
+        let mut batch = Batch::default();
+        batch.push_transaction(None, CommandId(5), &queued, 2);
+        assert!(batch.bytes() > 1000);
+        let archive = batch.to_archive();
+        assert!(archive.len() < 200, "{}", archive.len());
+        assert_eq!(ArchivedBatch::read_names(&archive), Ok(vec![(long.id, 1000)]));
+        let attached = batch.take_attached();
+        let commands: Vec<_> = ArchivedBatch::commands_with(&archive, &attached).collect();
+        assert_eq!(commands[1].arguments.as_slice(), [b"k", &long.buffer[..], b"NX"]);
+        assert_eq!(commands[1].arguments[1].as_ptr(), long.buffer.as_ptr());
+        assert_eq!(commands[2].arguments.as_slice(), [&b"short"[..]]);
+        let firsts: Vec<_> = first_arguments(&ArchivedBatch::commands(&archive));
+        assert_eq!(firsts, [(1, &b"k"[..]), (2, b"short")]);
+    }
+
+    #[test]
+    fn a_transaction_is_whole_and_holds_no_other() {
+        let (mut queued, mut nested, mut cut) = Default::default();
+        Batch::push(&mut queued, CommandId(0), 0, &[b"k"]);
+        Batch::push_transaction(&mut nested, None, CommandId(1), &queued, 1);
+        let mut outer = Batch::default();
+        outer.push_transaction(None, CommandId(1), &nested, 2);
+        assert_eq!(ArchivedBatch::validate(&outer.to_archive()), Err(BatchError::Shape));
+        Batch::push_transaction(&mut cut, None, CommandId(1), &queued, 2);
+        assert_eq!(ArchivedBatch::validate(&cut.to_archive()), Err(BatchError::Shape));
+        assert_eq!(ArchivedBatch::validate(&nested.to_archive()), Ok(()));
+    }
+
+    #[test]
+    fn damaged_archives_are_refused_and_never_panic() {
+        let archive = sample().to_archive();
+        for cut in 0..archive.len() {
+            let mut shorter = AlignedVec::<16>::new();
+            shorter.extend_from_slice(&archive[..cut]);
+            assert!(ArchivedBatch::validate(&shorter).is_err());
+        }
+        for position in 0..archive.len() {
+            for bit in 0..8 {
+                let mut flipped = archive.clone();
+                flipped[position] ^= 1 << bit;
+                if ArchivedBatch::validate(&flipped).is_ok() {
+                    ArchivedBatch::commands(&flipped).for_each(drop);
+                }
+            }
+        }
+    }
+}

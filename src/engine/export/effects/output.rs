@@ -1,0 +1,307 @@
+//! Encodes effects as a replication stream.
+
+use std::mem;
+use std::ops::Range;
+
+use crate::engine::base::reply::Reply;
+use crate::engine::base::slot::{SlotBits, key_slot};
+use crate::engine::export::rdb::FieldDeadlines;
+use crate::engine::export::records::{self, Records, Sink};
+use crate::engine::export::transfer::payload::RecordSink;
+use crate::engine::keyspace::EntryRef;
+use crate::engine::types::hash::FIELD_DEADLINE_MAX_MS;
+use crate::numbers::Millis;
+use crate::shard::SlotSet;
+
+const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
+const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
+
+/// Arguments after the key in one multi-element command. Even, so that pairs stay together.
+const ARGS_PER_COMMAND: usize = 1024;
+
+/// The limit when the key is very long: half the arguments that a request may have.
+const ARGS_PER_COMMAND_MAX: usize = 512 * ARGS_PER_COMMAND;
+
+/// The minimum RESP framing overhead per argument.
+const ARG_OVERHEAD_BYTES: usize = 6;
+
+/// Buffered effects that have not been taken yet.
+#[derive(Default)]
+pub struct Effects {
+    out: Reply,
+    optional: Vec<(Ttl, Range<usize>)>,
+    /// The database currently selected on all replicas, if known.
+    database: Option<u8>,
+    /// The start offset and command count of the open group.
+    group: Option<(usize, usize)>,
+    bytes_max: usize,
+    is_lost: bool,
+    /// For a migration: its slots, and scratch space.
+    slots: Option<Box<SlotBits>>,
+    records: Records,
+}
+
+/// A rollback point within the open group.
+pub struct EffectsMark {
+    len: usize,
+    group: Option<(usize, usize)>,
+    is_lost: bool,
+}
+
+/// Complete groups of effects.
+pub struct Recorded {
+    bytes: Vec<u8>,
+    /// The byte ranges of the commands that only some replicas support.
+    optional: Vec<(Ttl, Range<usize>)>,
+}
+
+/// What an optional command sets or clears.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ttl {
+    OfField,
+    /// A field's deadline beyond Redis's maximum, which only Valkey accepts.
+    Distant,
+    OfMember,
+}
+
+impl Recorded {
+    pub fn has_field_deadlines(&self) -> bool {
+        self.optional.iter().any(|(ttl, _)| *ttl == Ttl::OfField)
+    }
+
+    pub fn has_member_deadlines(&self) -> bool {
+        self.optional.iter().any(|(ttl, _)| *ttl == Ttl::OfMember)
+    }
+
+    /// The encoded bytes in order, with or without the commands that set field TTLs, and without
+    /// those for member TTLs.
+    pub fn parts(&self, with_field_deadlines: bool) -> impl Iterator<Item = &[u8]> {
+        self.parts_with(with_field_deadlines, false)
+    }
+
+    /// Like [`Recorded::parts`], with the choice for each kind of TTL.
+    pub fn parts_with(&self, of_fields: bool, of_members: bool) -> impl Iterator<Item = &[u8]> {
+        let form = if of_fields { FieldDeadlines::Redis } else { FieldDeadlines::LeftOut };
+        self.parts_for(form, of_members)
+    }
+
+    /// Like [`Recorded::parts_with`], for a replica with this support for field TTLs.
+    pub fn parts_for(&self, form: FieldDeadlines, of_members: bool) -> impl Iterator<Item = &[u8]> {
+        let gaps = self.optional.iter().filter(move |(ttl, _)| match ttl {
+            Ttl::OfField => form == FieldDeadlines::LeftOut,
+            Ttl::Distant => form != FieldDeadlines::Valkey,
+            Ttl::OfMember => !of_members,
+        });
+        let starts = std::iter::once(0).chain(gaps.clone().map(|(_, gap)| gap.end));
+        let ends = gaps.map(|(_, gap)| gap.start).chain([self.bytes.len()]);
+        starts.zip(ends).map(|(start, end)| &self.bytes[start..end])
+    }
+}
+
+/// For the target of a slot migration, which needs neither SELECT nor transactions.
+impl Effects {
+    pub(in crate::engine) fn for_migration(slots: &SlotSet, bytes_max: usize) -> Self {
+        Self { slots: Some(Box::new(SlotBits::of(slots))), bytes_max, ..Self::default() }
+    }
+
+    pub(super) fn is_for_migration(&self) -> bool {
+        self.slots.is_some()
+    }
+
+    /// Whether the changes to this key are wanted.
+    pub(in crate::engine) fn covers(&self, key: &[u8]) -> bool {
+        self.slots.as_ref().is_none_or(|slots| slots.contains(key_slot(key)))
+    }
+
+    pub(super) fn write_records(&mut self, entry: EntryRef<'_>) {
+        self.is_lost |= self.len() + entry.bytes() > self.bytes_max;
+        if !self.is_lost {
+            let mut sink = RecordSink { records: &mut self.records, out: &mut self.out };
+            self.is_lost = records::write(&mut sink, 0, entry, None, self.bytes_max).is_some();
+            sink.cut();
+        }
+    }
+
+    pub(in crate::engine) fn len(&self) -> usize {
+        self.out.buffer.len()
+    }
+
+    pub(in crate::engine) fn is_lost(&self) -> bool {
+        self.is_lost
+    }
+
+    pub(in crate::engine) fn take_operations(&mut self) -> Vec<u8> {
+        self.group = None;
+        self.optional.clear();
+        mem::take(&mut self.out.buffer)
+    }
+}
+
+impl Effects {
+    pub(in crate::engine) fn set_bytes_max(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max;
+    }
+
+    /// Marks the effects as incomplete, so that none of them is sent.
+    pub(in crate::engine) fn lose(&mut self) {
+        self.is_lost = true;
+    }
+
+    /// Forces a SELECT before the next effect, for a replica that starts at this point.
+    pub fn select_anew(&mut self) {
+        self.database = None;
+    }
+
+    pub(in crate::engine) fn mark(&self) -> EffectsMark {
+        EffectsMark { len: self.out.buffer.len(), group: self.group, is_lost: self.is_lost }
+    }
+
+    /// Drops the effects written after `mark`.
+    pub(in crate::engine) fn rewind(&mut self, mark: EffectsMark) {
+        self.out.buffer.truncate(mark.len);
+        self.optional.retain(|(_, command)| command.start < mark.len);
+        (self.group, self.is_lost) = (mark.group, mark.is_lost);
+        self.select_anew();
+    }
+
+    /// Wraps the effects since the last call in one transaction.
+    pub fn end_group(&mut self) {
+        let Some((start, 2..)) = self.group.take() else { return };
+        self.out.buffer.splice(start..start, MULTI.iter().copied());
+        self.out.buffer.extend_from_slice(EXEC);
+        for (_, moved) in self.optional.iter_mut().rev().take_while(|(_, it)| it.start >= start) {
+            *moved = moved.start + MULTI.len()..moved.end + MULTI.len();
+        }
+    }
+
+    /// Ends the group and takes all effects. Returns `None` if the buffer overflowed.
+    pub fn take(&mut self) -> Option<Recorded> {
+        self.end_group();
+        let bytes = mem::take(&mut self.out.buffer);
+        let optional = mem::take(&mut self.optional);
+        (!mem::take(&mut self.is_lost)).then_some(Recorded { bytes, optional })
+    }
+
+    pub(in crate::engine) fn on<'a>(
+        &'a mut self,
+        database: u8,
+        key: &'a [u8],
+    ) -> CommandWriter<'a> {
+        CommandWriter { effects: self, database, key }
+    }
+
+    pub(in crate::engine) fn write_flush(&mut self, database: u8) {
+        self.select(database);
+        self.write(&[b"FLUSHDB", b"ASYNC"], &[]);
+    }
+
+    pub(in crate::engine) fn write_swap(&mut self, first: u8, second: u8) {
+        self.write(&[b"SWAPDB"], &[first.to_string().as_bytes(), second.to_string().as_bytes()]);
+    }
+
+    /// Writes the command made of `head` followed by `tail`.
+    pub(super) fn write(&mut self, head: &[&[u8]], tail: &[&[u8]]) {
+        self.group.get_or_insert((self.out.buffer.len(), 0)).1 += 1;
+        self.encode(head, tail);
+    }
+
+    fn select(&mut self, database: u8) {
+        if !self.is_for_migration() && self.database.replace(database) != Some(database) {
+            self.encode(&[b"SELECT"], &[database.to_string().as_bytes()]);
+        }
+    }
+
+    fn encode(&mut self, head: &[&[u8]], tail: &[&[u8]]) {
+        let bytes: usize = head.iter().chain(tail).map(|word| word.len()).sum();
+        self.is_lost |= self.out.buffer.len() + bytes > self.bytes_max;
+        if !self.is_lost {
+            self.out.array(head.len() + tail.len());
+            head.iter().chain(tail).for_each(|word| self.out.bulk(word));
+        }
+    }
+}
+
+/// Writes the effects for one key.
+pub(in crate::engine) struct CommandWriter<'a> {
+    effects: &'a mut Effects,
+    database: u8,
+    pub key: &'a [u8],
+}
+
+impl CommandWriter<'_> {
+    /// Writes the command `name`, with the key followed by `words` as its arguments.
+    pub fn write(&mut self, name: &str, words: &[&[u8]]) {
+        self.effects.select(self.database);
+        self.effects.write(&[name.as_bytes(), self.key], words);
+    }
+
+    /// Writes `XGROUP subcommand key`, followed by `words`.
+    pub fn write_xgroup(&mut self, subcommand: &str, words: &[&[u8]]) {
+        self.effects.select(self.database);
+        self.effects.write(&[b"XGROUP", subcommand.as_bytes(), self.key], words);
+    }
+
+    /// Splits the arguments over as many commands as needed. Writes nothing if there are none.
+    pub fn write_many<W: AsRef<[u8]>>(&mut self, name: &str, words: impl Iterator<Item = W>) {
+        let mut words = words.peekable();
+        while words.peek().is_some() && !self.effects.is_lost {
+            // Each command repeats the key, so make its other arguments at least as large as the
+            // key.
+            let (mut some, mut bytes) = (Vec::new(), 0);
+            while some.is_empty() || bytes < self.key.len() && words.peek().is_some() {
+                for word in words.by_ref().take(ARGS_PER_COMMAND) {
+                    bytes += word.as_ref().len() + ARG_OVERHEAD_BYTES;
+                    some.push(word);
+                }
+                if some.len() >= ARGS_PER_COMMAND_MAX {
+                    break;
+                }
+            }
+            self.write(name, &some.iter().map(W::as_ref).collect::<Vec<_>>());
+        }
+    }
+
+    /// Whether about `bytes` more may be written. If not, the effects are marked as lost before the
+    /// caller allocates anything for them.
+    pub fn reserve(&mut self, bytes: usize) -> bool {
+        let effects = &mut *self.effects;
+        effects.is_lost |= effects.out.buffer.len() + bytes > effects.bytes_max;
+        !effects.is_lost
+    }
+
+    /// 0 means no deadline.
+    pub fn write_deadline(&mut self, at_ms: Millis) {
+        match at_ms {
+            0 => self.write("PERSIST", &[]),
+            _ => self.write("PEXPIREAT", &[at_ms.to_string().as_bytes()]),
+        }
+    }
+
+    pub fn write_field_deadline(&mut self, field: &[u8], at_ms: Millis) {
+        let mut write = |ttl, at_ms: Millis| {
+            let time = at_ms.to_string();
+            self.write_optional(ttl, "HPEXPIREAT", &[time.as_bytes(), b"FIELDS", b"1", field]);
+        };
+        write(Ttl::OfField, at_ms.min(FIELD_DEADLINE_MAX_MS));
+        if at_ms > FIELD_DEADLINE_MAX_MS {
+            write(Ttl::Distant, at_ms);
+        }
+    }
+
+    pub fn write_member_deadline(&mut self, member: &[u8], deadline: Option<Millis>) {
+        let Some(time) = deadline.map(|at_ms| at_ms.to_string()) else {
+            return self.write_optional(Ttl::OfMember, "SPERSIST", &[b"MEMBERS", b"1", member]);
+        };
+        let words = [time.as_bytes(), b"MEMBERS", b"1", member];
+        self.write_optional(Ttl::OfMember, "SPEXPIREAT", &words);
+    }
+
+    fn write_optional(&mut self, ttl: Ttl, name: &str, words: &[&[u8]]) {
+        self.effects.select(self.database);
+        let start = self.effects.out.buffer.len();
+        self.write(name, words);
+        if !self.effects.is_lost {
+            self.effects.optional.push((ttl, start..self.effects.out.buffer.len()));
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! The RDB encoding of streams: listpacks of entries, each keyed by its first id, followed by
+//! counters and consumer groups.
+//!
+//! A listpack starts with the number of live entries, the number of deleted entries, the
+//! count-prefixed common fields, and a 0. Each entry consists of its flags, its id as two deltas
+//! from the listpack's id, its data, and the number of preceding items. The data is either a field
+//! count with fields and values or, if the fields are the common ones, just the values.
+//!
+//! A group consists of its name, its read position, its pending entries with delivery times and
+//! counts, and its consumers with their pending ids. A consumer's active time and the idempotent
+//! producers appear only in newer formats, which Redis 7.0 rejects. If the active time is missing,
+//! the last-seen time is used.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::packed::{Items, Listpack, ListpackWriter};
+use super::read::Input;
+use super::write::Writer;
+use super::{Bytes, RdbError, Result, VERSION_ACTIVE_TIMES, VERSION_PRODUCERS, close, kind};
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::types::stream::{
+    Counts, Delivery, ENTRY_BYTES_MAX, Entry, Group, Limits, Producers, Stream, StreamId, StreamLog,
+};
+
+/// The value of a group's entries-read counter when it is unknown.
+const UNKNOWN: u64 = u64::MAX;
+
+/// The active time of a consumer that has not received any entry.
+const NEVER: u64 = u64::MAX;
+
+/// The defaults of Redis's `stream-node-max-bytes` and `stream-node-max-entries`.
+const LISTPACK_BYTES: usize = 4096;
+const LISTPACK_ENTRIES: usize = 100;
+
+const DELETED: i64 = 1;
+const COMMON_FIELDS: i64 = 2;
+
+/// The flags, the two parts of the id, and the field count.
+const OVERHEAD_ITEMS: i64 = 4;
+
+/// The entries from `first` on, grouped into listpacks.
+pub(super) fn listpacks(stream: &Stream, first: StreamId) -> impl Iterator<Item = Vec<Entry<'_>>> {
+    let mut rest = stream.log.range(first, StreamId::MAX);
+    std::iter::from_fn(move || {
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        while bytes < LISTPACK_BYTES
+            && entries.len() < LISTPACK_ENTRIES
+            && let Some(entry) = rest.next()
+        {
+            bytes += entry.fields().map(<[u8]>::len).sum::<usize>();
+            entries.push(entry);
+        }
+        (!entries.is_empty()).then_some(entries)
+    })
+}
+
+pub(super) fn write_listpack(out: &mut Writer, entries: &[Entry<'_>]) {
+    let (id, listpack) = listpack_of(entries);
+    out.string(&raw_id(id));
+    out.string(&listpack);
+}
+
+/// The payload in the oldest format that has room for the stream's active times and producers.
+/// Returns `None` if that is the format of Redis 7.0.
+pub fn dump_newer_stream(stream: &Stream) -> Option<Vec<u8>> {
+    let mut consumers = stream.groups.values().flat_map(Group::consumers);
+    let (kind, version) = if stream.producers.is_some() {
+        (kind::STREAM_LISTPACKS_4, VERSION_PRODUCERS)
+    } else if consumers.any(|(_, it)| it.active_ms != Some(it.seen_ms)) {
+        (kind::STREAM_LISTPACKS_3, VERSION_ACTIVE_TIMES)
+    } else {
+        return None;
+    };
+    let mut out = Writer::default();
+    out.raw(&[kind]);
+    out.length(listpacks(stream, StreamId::MIN).count() as u64);
+    listpacks(stream, StreamId::MIN).for_each(|entries| write_listpack(&mut out, &entries));
+    write_rest(&mut out, stream, kind);
+    if let Some(producers) = &stream.producers {
+        write_producers(&mut out, producers);
+    }
+    Some(close(out.into_bytes(), version))
+}
+
+fn write_producers(out: &mut Writer, producers: &Producers) {
+    let mut by_producer = BTreeMap::<&[u8], Vec<_>>::new();
+    for (id, sent) in producers.entries() {
+        by_producer.entry(&sent.producer).or_default().push((id, &sent.name));
+    }
+    out.length(producers.limits().seconds);
+    out.length(producers.limits().names);
+    out.length(by_producer.len() as u64);
+    for (producer, entries) in by_producer {
+        out.string(producer);
+        out.length(entries.len() as u64);
+        for (id, name) in entries {
+            out.string(name);
+            write_id(out, id);
+        }
+    }
+    out.length(producers.counts().added);
+    out.length(producers.counts().duplicates);
+}
+
+/// Writes what follows the listpacks: counters and groups.
+pub(super) fn write_rest(out: &mut Writer, stream: &Stream, kind: u8) {
+    let log = &stream.log;
+    out.length(log.len() as u64);
+    for id in [log.last_id(), log.first_id().unwrap_or_default(), log.max_deleted_id()] {
+        write_id(out, id);
+    }
+    out.length(log.entries_added());
+    out.length(stream.groups.len() as u64);
+    for (name, group) in &stream.groups {
+        out.string(name);
+        write_group(out, group, kind);
+    }
+}
+
+fn write_group(out: &mut Writer, group: &Group, kind: u8) {
+    let all = StreamId::MIN..=StreamId::MAX;
+    write_id(out, group.last_id());
+    out.length(group.entries_read().unwrap_or(UNKNOWN));
+    out.length(group.pending_len() as u64);
+    for (id, delivery) in group.pending(all.clone()) {
+        out.raw(&raw_id(id));
+        out.raw(&delivery.at_ms.to_le_bytes());
+        out.length(delivery.count);
+    }
+    out.length(group.all_consumers().len() as u64);
+    for (name, consumer) in group.all_consumers() {
+        out.string(name);
+        out.raw(&consumer.seen_ms.to_le_bytes());
+        if kind >= kind::STREAM_LISTPACKS_3 {
+            out.raw(&consumer.active_ms.unwrap_or(NEVER).to_le_bytes());
+        }
+        out.length(consumer.pending_len() as u64);
+        consumer.pending(all.clone()).for_each(|id| out.raw(&raw_id(id)));
+    }
+}
+
+fn write_id(out: &mut Writer, id: StreamId) {
+    out.length(id.ms);
+    out.length(id.seq);
+}
+
+/// Big-endian, so that byte order matches id order.
+fn raw_id(id: StreamId) -> [u8; 16] {
+    (u128::from(id.ms) << 64 | u128::from(id.seq)).to_be_bytes()
+}
+
+fn id_of_raw(raw: [u8; 16]) -> StreamId {
+    let bits = u128::from_be_bytes(raw);
+    StreamId { ms: (bits >> 64) as u64, seq: bits as u64 }
+}
+
+/// Precondition: `entries` is not empty.
+fn listpack_of(entries: &[Entry<'_>]) -> (StreamId, Vec<u8>) {
+    let first = entries[0].id;
+    let mut out = ListpackWriter::new();
+    // Live entries, deleted entries, common fields, terminator.
+    for number in [entries.len() as i64, 0, 0, 0] {
+        out.integer(number);
+    }
+    for entry in entries {
+        let items = entry.field_count() as i64;
+        out.integer(0);
+        out.integer(entry.id.ms.wrapping_sub(first.ms) as i64);
+        out.integer(entry.id.seq.wrapping_sub(first.seq) as i64);
+        out.integer(items / 2);
+        entry.fields().for_each(|field| out.string(field));
+        out.integer(items + OVERHEAD_ITEMS);
+    }
+    (first, out.finish())
+}
+
+/// Approximate memory for a group, for any other stream record, and for a field being read. Each
+/// can be created by just a few bytes of input.
+const GROUP_BYTES: usize = 512;
+const RECORD_BYTES: usize = 128;
+const FIELD_BYTES: usize = 32;
+
+pub(super) fn read(input: &mut Input<'_>, kind: u8) -> Result<Stream> {
+    let mut stream = Stream::default();
+    for _ in 0..input.length()? {
+        let key = input.string()?;
+        let first = id_of_raw((*key).try_into().map_err(|_| RdbError::Format)?);
+        let listpack = input.string()?;
+        read_listpack(&mut stream.log, first, &listpack, input)?;
+    }
+    let len = input.length()?;
+    let last_id = read_id(input)?;
+    let (entries_added, max_deleted_id) = match kind {
+        kind::STREAM_LISTPACKS => (len, StreamId::MIN),
+        _ => {
+            // Skip the first id, which can be derived from the entries.
+            read_id(input)?;
+            let max_deleted_id = read_id(input)?;
+            (input.length()?, max_deleted_id)
+        }
+    };
+    let is_sound = len == stream.log.len() as u64
+        && stream.log.set_counters(last_id, entries_added, max_deleted_id);
+    if !is_sound {
+        return Err(RdbError::Format);
+    }
+    for _ in 0..input.length()? {
+        input.allocate(GROUP_BYTES)?;
+        let name = SmallBytes::new(&input.string()?);
+        let mut group = read_group(input, kind)?;
+        if kind == kind::STREAM_LISTPACKS {
+            group.estimate_read(&stream.log);
+        }
+        if !stream.groups.insert(name, group) {
+            return Err(RdbError::Format);
+        }
+    }
+    if kind >= kind::STREAM_LISTPACKS_4 {
+        stream.producers = read_producers(input, last_id)?.map(Box::new);
+    }
+    Ok(stream)
+}
+
+/// Reads two limits, each producer with its entry names, and two counters. Returns `None` for a
+/// stream that has never had a producer or custom limits.
+fn read_producers(input: &mut Input<'_>, last_id: StreamId) -> Result<Option<Producers>> {
+    let limits = Limits { seconds: input.length()?, names: input.length()? };
+    let (mut senders, mut named) = (Vec::new(), BTreeMap::new());
+    for sender in 0..input.length()? {
+        input.allocate(RECORD_BYTES)?;
+        senders.push(input.string()?);
+        for _ in 0..input.length()? {
+            input.allocate(RECORD_BYTES)?;
+            let name = input.string()?;
+            named.insert(read_id(input)?, (sender as usize, name));
+        }
+    }
+    let counts = Counts { added: input.length()?, duplicates: input.length()? };
+    if named.is_empty() && limits == Limits::default() && counts == Counts::default() {
+        return Ok(None);
+    }
+    i64::try_from(counts.added.max(counts.duplicates)).map_err(|_| RdbError::Format)?;
+    let mut producers = Producers::new(limits, counts).ok_or(RdbError::Format)?;
+    for (id, (sender, name)) in named.range(..=last_id) {
+        // No time is stored, so use the one in the id.
+        if !producers.restore(*id, &senders[*sender], name, id.ms) {
+            return Err(RdbError::Format);
+        }
+    }
+    Ok(Some(producers))
+}
+
+fn read_group(input: &mut Input<'_>, kind: u8) -> Result<Group> {
+    let last_id = read_id(input)?;
+    let entries_read = match kind {
+        kind::STREAM_LISTPACKS => None,
+        _ => Some(input.length()?).filter(|count| *count != UNKNOWN),
+    };
+    let mut group = Group::new(last_id, entries_read);
+    let mut deliveries = BTreeMap::new();
+    for _ in 0..input.length()? {
+        let id = id_of_raw(input.array()?);
+        let delivery = (u64::from_le_bytes(input.array()?), input.length()?);
+        if deliveries.insert(id, delivery).is_some() {
+            return Err(RdbError::Format);
+        }
+    }
+    for _ in 0..input.length()? {
+        input.allocate(RECORD_BYTES)?;
+        let name = input.string()?;
+        let seen_ms = u64::from_le_bytes(input.array()?);
+        let active_ms = match kind {
+            kind::STREAM_LISTPACKS_3.. => Some(u64::from_le_bytes(input.array()?)),
+            _ => Some(seen_ms),
+        };
+        let active_ms = active_ms.filter(|at_ms| *at_ms != NEVER);
+        let name = group.add_consumer(&name, seen_ms, active_ms).ok_or(RdbError::Format)?;
+        for _ in 0..input.length()? {
+            let id = id_of_raw(input.array()?);
+            let (at_ms, count) = deliveries.remove(&id).ok_or(RdbError::Format)?;
+            group.deliver(id, Delivery { consumer: Arc::clone(&name), at_ms, count });
+        }
+    }
+    if kind >= kind::STREAM_LISTPACKS_5 {
+        for _ in 0..input.length()? {
+            let id = id_of_raw(input.array()?);
+            let (_, count) = deliveries.remove(&id).ok_or(RdbError::Format)?;
+            group.release(id, count);
+        }
+    }
+    // Every pending entry must belong to a consumer or have been released.
+    if deliveries.is_empty() { Ok(group) } else { Err(RdbError::Format) }
+}
+
+fn read_id(input: &mut Input<'_>) -> Result<StreamId> {
+    Ok(StreamId { ms: input.length()?, seq: input.length()? })
+}
+
+fn read_listpack(
+    log: &mut StreamLog,
+    first: StreamId,
+    bytes: &[u8],
+    input: &mut Input<'_>,
+) -> Result<()> {
+    let mut items = Listpack::items(bytes)?;
+    // Skip the counts of live and deleted entries, which can be derived from the items.
+    for _ in 0..2 {
+        items.item()?;
+    }
+    let (mut common, check_size) = (Vec::<Vec<u8>>::new(), input.size_check());
+    for _ in 0..items.item()?.integer()? {
+        items.item()?.with(|field| common.push(field.to_vec()));
+        check_size(common.len() * FIELD_BYTES)?;
+    }
+    items.item()?;
+    let common_bytes: usize = common.iter().map(Vec::len).sum();
+    while let Some(flags) = items.next()? {
+        let flags = flags.integer()?;
+        let id = StreamId {
+            ms: first.ms.wrapping_add(items.item()?.integer()? as u64),
+            seq: first.seq.wrapping_add(items.item()?.integer()? as u64),
+        };
+        let has_common = flags & COMMON_FIELDS != 0;
+        if has_common {
+            // Account for the common fields once per entry, since each entry is built with its own
+            // copy.
+            input.unpack(common_bytes)?;
+        }
+        let count = if has_common { common.len() as i64 } else { items.item()?.integer()? };
+        let mut fields = Vec::new();
+        for index in 0..count {
+            match common.get(index as usize) {
+                Some(field) if has_common => fields.push(field.clone()),
+                _ => items.item()?.with(|field| fields.push(field.to_vec())),
+            }
+            items.item()?.with(|value| fields.push(value.to_vec()));
+            check_size(log.bytes() + fields.len() * FIELD_BYTES)?;
+        }
+        items.item()?;
+        if flags & DELETED != 0 {
+            continue;
+        }
+        let bytes: usize = fields.iter().map(Vec::len).sum();
+        if id <= log.last_id() || fields.is_empty() || bytes > ENTRY_BYTES_MAX {
+            return Err(RdbError::Format);
+        }
+        log.append(id, &fields.iter().map(Vec::as_slice).collect::<Vec<_>>());
+    }
+    Ok(())
+}

@@ -1,0 +1,313 @@
+//! Incrementally writes a point-in-time snapshot as an RDB file, while the data keeps changing.
+//!
+//! No Redis before 8.12 can load a set with member TTLs. The file therefore has every set in the
+//! plain encoding, followed by its TTLs in auxiliary fields, which Redis and Valkey skip.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::{Position, Writer};
+use crate::engine::base::settings::Settings;
+use crate::engine::export::rdb::backup::{self, Manifest};
+use crate::engine::export::rdb::file::{MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, opcode};
+use crate::engine::export::rdb::{VERSION, VERSION_EXPIRING, VERSION_VALKEY, crc64, kind};
+use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
+use crate::engine::script::for_redis;
+use crate::engine::state::acl::Acl;
+use crate::engine::types::resume;
+use crate::engine::types::set::Set;
+use crate::engine::types::value::ValueRef;
+use crate::engine::{Engine, Replicated};
+use crate::shared_bytes::SharedBytes;
+
+/// Which encoding of hash field TTLs the reader supports.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FieldDeadlines {
+    #[default]
+    LeftOut,
+    /// The encoding of Redis 7.4 and later.
+    Redis,
+    /// The encoding of Valkey 9.0 and later.
+    Valkey,
+}
+
+/// Uses the keyspace's snapshot iterator. The caller must not start or end another iteration before
+/// the last piece, and must end this one if it aborts.
+pub struct FileWriter {
+    form: FieldDeadlines,
+    with_member_deadlines: bool,
+    has_dropped_member_deadlines: bool,
+    out: Writer,
+    /// Finished pieces that precede `out`. Long strings among them share memory with their keys.
+    ready: VecDeque<SharedBytes>,
+    database: Option<u8>,
+    /// Where to resume in a partially written value.
+    unfinished: Option<Position>,
+    /// The checksum of the pieces so far, or `None` once it has been written.
+    crc: Option<u64>,
+    progress: WalkProgress,
+    /// The users of a backup and how many are written, until all are.
+    users: Option<(Arc<Acl>, usize)>,
+}
+
+impl FileWriter {
+    /// Starts a file with the function libraries and, if requested, the keys. It uses the oldest
+    /// RDB version that can represent them. Precondition: `engine` is between two log entries.
+    pub fn begin(engine: &mut Engine, form: FieldDeadlines, with_keys: bool) -> Self {
+        let slots =
+            engine.sharding.shard().map(|it| engine.sharding.slots().owned().union(&it.yielded()));
+        let Replicated { keyspace, scripts, .. } = &mut **engine;
+        let expires = with_keys && keyspace.has_field_deadlines();
+        let magic = match form {
+            FieldDeadlines::Redis if expires => format!("REDIS{VERSION_EXPIRING:04}"),
+            FieldDeadlines::Valkey if expires => format!("VALKEY{VERSION_VALKEY:03}"),
+            _ => format!("REDIS{VERSION:04}"),
+        };
+        let mut out = Writer::default();
+        out.raw(magic.as_bytes());
+        out.byte(opcode::AUX);
+        out.string(b"ctime");
+        out.string((keyspace.clock_ms() / 1000).to_string().as_bytes());
+        if let Some(slots) = slots.filter(|slots| with_keys && !slots.is_empty()) {
+            out.byte(opcode::AUX);
+            out.string(SHARD_SLOTS);
+            out.string(slots.to_string().as_bytes());
+        }
+        for library in scripts.libraries.iter() {
+            out.byte(opcode::FUNCTION);
+            out.string(&for_redis(&library.code));
+        }
+        if with_keys {
+            keyspace.begin_walk();
+            keyspace.restrict_walk_to_visible();
+        }
+        let (ready, progress) = (VecDeque::new(), WalkProgress::Walking);
+        Self {
+            form,
+            with_member_deadlines: false,
+            has_dropped_member_deadlines: false,
+            out,
+            ready,
+            database: None,
+            unfinished: None,
+            crc: Some(0),
+            progress,
+            users: None,
+        }
+    }
+
+    /// Chooses whether the file includes member TTLs. By default it does not.
+    #[must_use]
+    pub fn with_member_deadlines(self, with_member_deadlines: bool) -> Self {
+        Self { with_member_deadlines, ..self }
+    }
+
+    /// Makes the file a [`backup`]. Precondition: `engine` is unchanged since [`Self::begin`], and
+    /// no piece has been taken.
+    pub(crate) fn include_state(&mut self, engine: &Engine) {
+        self.field(backup::MANIFEST, &Manifest::of(engine).encode());
+        let defaults = Settings::default();
+        for value in engine.settings.values().filter(|it| *it != defaults.value(it.id())) {
+            let pair = [value.id().setting().name, &value.to_string()];
+            self.field(backup::SETTING, &backup::join(pair));
+        }
+        if engine.acl.all_channels() {
+            self.field(backup::SETTING, &backup::join([backup::PUBSUB_DEFAULT, "allchannels"]));
+        }
+        self.users = engine.acl.is_seeded().then(|| (Arc::clone(&engine.acl), 0));
+    }
+
+    fn field(&mut self, name: &[u8], value: &[u8]) {
+        self.out.byte(opcode::AUX);
+        self.out.string(name);
+        self.out.string(value);
+    }
+
+    fn write_users(&mut self, acl: &Arc<Acl>, written: usize, bytes: usize) {
+        for (position, user) in acl.users().enumerate().skip(written) {
+            self.field(backup::USER, &backup::join([&user.name].into_iter().chain(&user.rules())));
+            if self.out.bytes.len() >= bytes {
+                self.users = Some((Arc::clone(acl), position + 1));
+                break;
+            }
+        }
+        self.cut();
+    }
+
+    /// Whether any set so far was written without the member TTLs that it has.
+    pub fn has_dropped_member_deadlines(&self) -> bool {
+        self.has_dropped_member_deadlines
+    }
+
+    /// The next piece, which is at most `bytes` long and may be empty. Returns `None` after the
+    /// last one.
+    pub fn next_piece(&mut self, keyspace: &mut Keyspace, bytes: usize) -> Option<SharedBytes> {
+        if self.ready.is_empty() && self.progress == WalkProgress::Walking {
+            match self.users.take() {
+                Some((acl, written)) => self.write_users(&acl, written, bytes),
+                None => self.walk(keyspace, bytes),
+            }
+        }
+        let Some(mut piece) = self.ready.pop_front() else {
+            return self.crc.take().map(|crc| crc.to_le_bytes().to_vec().into());
+        };
+        if piece.len() > bytes {
+            self.ready.push_front(piece.slice(bytes..piece.len()));
+            piece = piece.slice(0..bytes);
+        }
+        self.crc = self.crc.map(|crc| crc64::update(crc, &piece));
+        Some(piece)
+    }
+
+    fn walk(&mut self, keyspace: &mut Keyspace, bytes: usize) {
+        let goal = keyspace.walk_piece_bytes(bytes);
+        self.progress = keyspace.walk_in_parts(|database, entry| {
+            let next = self.unfinished.take().or_else(|| self.begin_entry(database, entry));
+            if let Some(mut next) = next
+                && !self.write_items(entry.value, &mut next, goal)
+            {
+                self.unfinished = Some(next);
+                return Visit::Again;
+            }
+            match self.ready.is_empty() && self.out.bytes.len() < goal {
+                true => Visit::Next,
+                false => Visit::Pause,
+            }
+        });
+        let next = self.unfinished.as_ref();
+        keyspace.release_consumed(next.map(|it| resume::Consumed { index: it.index, id: it.id }));
+        if self.progress == WalkProgress::Complete {
+            self.out.byte(opcode::END);
+        }
+        self.cut();
+    }
+
+    /// Like [`Writer::body`], followed by any member TTLs.
+    fn write_items(&mut self, value: ValueRef<'_>, next: &mut Position, goal: usize) -> bool {
+        if !next.is_at_ttls && !self.out.body(value, self.form, next, goal) {
+            return false;
+        }
+        let ValueRef::Set(set) = value else { return true };
+        if set.first_deadline() == 0 || !self.with_member_deadlines {
+            self.has_dropped_member_deadlines |= set.first_deadline() != 0;
+            return true;
+        }
+        if !std::mem::replace(&mut next.is_at_ttls, true) {
+            next.index = 0;
+        }
+        self.write_member_ttls(set, &mut next.index, goal.min(PART_BYTES));
+        next.index == set.len()
+    }
+
+    /// Reads about `bytes` of members, starting at `index`, and writes those that have a TTL as one
+    /// auxiliary field.
+    fn write_member_ttls(&mut self, set: &Set, index: &mut usize, bytes: usize) {
+        /// About the size of a member's length and deadline.
+        const MEMBER_OVERHEAD_BYTES: usize = 8;
+        let (mut members, mut read) = (Vec::new(), 0);
+        for member in resume::members(set, *index) {
+            *index += 1;
+            read += member.len() + MEMBER_OVERHEAD_BYTES;
+            members.extend(Some(member).filter(|member| set.deadline(member).is_some()));
+            if read >= bytes {
+                break;
+            }
+        }
+        if !members.is_empty() {
+            let mut value = Writer::default();
+            value.expiring_set(set, members.len(), members.into_iter());
+            self.field(MEMBER_TTLS, &value.bytes);
+        }
+    }
+
+    fn cut(&mut self) {
+        self.ready.push_back(std::mem::take(&mut self.out.bytes).into());
+    }
+
+    /// Writes everything that precedes a key's items. Returns `None` if there is nothing more to
+    /// write.
+    fn begin_entry(&mut self, database: u8, entry: EntryRef<'_>) -> Option<Position> {
+        let out = &mut self.out;
+        if self.database.replace(database) != Some(database) {
+            out.begin(opcode::SELECT_DB, database.into());
+        }
+        if entry.deadline_ms != 0 {
+            out.byte(opcode::EXPIRE_TIME_MS);
+            out.raw(&entry.deadline_ms.to_le_bytes());
+        }
+        if let ValueRef::String(string) = entry.value
+            && let Some(long) = string.shared()
+        {
+            out.byte(kind::STRING);
+            out.string(entry.key);
+            out.length(long.len() as u64);
+            self.cut();
+            self.ready.push_back(long);
+            return None;
+        }
+        // In a file, the key goes between the type byte and the rest of the value.
+        let start = out.bytes.len();
+        out.string(entry.key);
+        let type_at = out.bytes.len();
+        out.head(entry.value, self.form);
+        out.bytes[start..=type_at].rotate_right(1);
+        Some(Position::default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::base::reply::Protocol;
+    use crate::engine::testing::{advance, engine, run_line};
+
+    #[test]
+    fn a_collection_is_encoded_in_parts_with_the_same_bytes() {
+        for line in
+            ["RPUSH k #", "SADD k m#", "HSETEX k EX 9 FIELDS 1 # v", "ZADD k 1 #", "XADD k # f v"]
+        {
+            let mut engine = engine();
+            for number in 1..5000 {
+                run_line(&mut engine, Protocol::Resp2, &line.replace('#', &number.to_string()));
+            }
+            let whole = super::super::value(engine.keyspace.peek(0, b"k").unwrap().value);
+            let mut writer = FileWriter::begin(&mut engine, FieldDeadlines::Redis, true);
+            let mut file = Vec::new();
+            while let Some(piece) = writer.next_piece(&mut engine.keyspace, 500) {
+                assert!(writer.ready.iter().map(|it| it.len()).sum::<usize>() < 3000, "{line}");
+                file.extend_from_slice(&piece);
+                if file.len() > 5000 {
+                    advance(&mut engine, 1);
+                    run_line(&mut engine, Protocol::Resp2, "DEL k");
+                }
+            }
+            let expected = [&whole[..1], b"\x01k", &whole[1..], &[opcode::END]].concat();
+            assert!(file[..file.len() - 8].ends_with(&expected), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_file_has_each_key_once_as_it_was_at_the_begin() {
+        let mut engine = engine();
+        for number in 100..400 {
+            run_line(&mut engine, Protocol::Resp2, &format!("SET k{number} old"));
+        }
+        let mut writer = FileWriter::begin(&mut engine, FieldDeadlines::Redis, true);
+        let (mut file, mut number) = (Vec::new(), 100);
+        while let Some(piece) = writer.next_piece(&mut engine.keyspace, 32) {
+            assert!(piece.len() <= 32);
+            file.extend_from_slice(&piece);
+            number += 1;
+            let line = if number == 180 { "FLUSHALL".into() } else { format!("SET k{number} new") };
+            advance(&mut engine, 1);
+            run_line(&mut engine, Protocol::Resp2, &line);
+        }
+        let (body, crc) = file.split_last_chunk().unwrap();
+        assert_eq!(crc64::checksum(body), u64::from_le_bytes(*crc));
+        let text = String::from_utf8_lossy(body);
+        assert!(number > 180 && !text.contains("new"));
+        for number in 100..400 {
+            assert_eq!(text.matches(&format!("\0\x04k{number}\x03old")).count(), 1, "{number}");
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! The data of a slot migration. [`crate::shard`] decides when it starts and who owns the slots.
+//!
+//! The [`Sender`] on the source's leader iterates over a snapshot of the slots' keys, and records
+//! their [effects](super::effects). A key that changes before the iterator has reached it is
+//! preserved, and sent at once. Its effects can then follow, so they need not wait for the end of
+//! the snapshot, and the source buffers only what the target has not caught up with.
+//!
+//! The target applies this stream in units (`receiver`), each a command of its log. Everything that
+//! it has received is in its keyspace, even the first parts of a large value, so its own snapshots
+//! and leader changes need nothing special. `payload` has the format.
+//!
+//! # Clocks
+//! Deadlines are absolute. The target must not remove a key whose deadline is extended by a unit in
+//! flight, so each unit says up to which time keys may expire. Reads hide the target's own keys on
+//! time regardless. The lease of a lock is extended if the target's clock is ahead, and the highest
+//! fencing token moves too, in case it is behind.
+
+pub(in crate::engine) mod payload;
+mod sender;
+
+pub use sender::{Failure, Sender};
+
+/// Part of every reason for a failure that is due to the target's memory. Tools match on it.
+pub(in crate::engine) const LACKS_MEMORY: &str = "the target shard lacks the memory";

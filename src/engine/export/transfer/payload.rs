@@ -1,0 +1,75 @@
+//! The payload of a unit: a sequence of operations, each a RESP array of bulk strings.
+//!
+//! ```text
+//! RECORDS shape blob                     stores keys; see `engine::records`
+//! REPLAY time has-failed command ...     runs a stream command at the source's time
+//! GRANT key owner token lease            records a lock, which has this many milliseconds left
+//! TOKEN token                            the highest fencing token
+//! MARK expires-until keys keys-total     ends each piece: the limit on expiry, and the progress
+//! command ...                            an effect, as for a Redis replica
+//! ```
+
+use crate::engine::base::number::unsigned;
+use crate::engine::base::reply::Reply;
+use crate::engine::export::records::{Layout, Records, Sink};
+
+pub const RECORDS: &[u8] = b"RECORDS";
+pub const REPLAY: &[u8] = b"REPLAY";
+pub const GRANT: &[u8] = b"GRANT";
+pub const TOKEN: &[u8] = b"TOKEN";
+pub const MARK: &[u8] = b"MARK";
+
+/// Writes an operation whose last arguments are numbers.
+pub fn write(out: &mut Reply, arguments: &[&[u8]], numbers: &[u64]) {
+    out.array(arguments.len() + numbers.len());
+    arguments.iter().for_each(|argument| out.bulk(argument));
+    numbers.iter().for_each(|number| out.bulk(itoa::Buffer::new().format(*number).as_bytes()));
+}
+
+/// Reads the header of the next operation, and returns the number of its arguments.
+pub fn read_count(rest: &mut &[u8]) -> Option<usize> {
+    read_length(rest, b'*')
+}
+
+pub fn read_argument<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let len = read_length(rest, b'$')?;
+    let (argument, after) = rest.split_at_checked(len)?;
+    *rest = after.strip_prefix(b"\r\n")?;
+    Some(argument)
+}
+
+fn read_length(rest: &mut &[u8], prefix: u8) -> Option<usize> {
+    let line = rest.strip_prefix(&[prefix])?;
+    let (digits, after) = line.split_at(line.iter().position(|byte| *byte == b'\r')?);
+    *rest = after.strip_prefix(b"\r\n")?;
+    unsigned(digits)?.try_into().ok()
+}
+
+/// Writes each chunk of records as an operation.
+pub struct RecordSink<'a> {
+    pub records: &'a mut Records,
+    pub out: &'a mut Reply,
+}
+
+impl Sink for RecordSink<'_> {
+    fn layout(&self) -> Layout {
+        Layout { is_resumable: true, ..Layout::default() }
+    }
+
+    fn records(&mut self) -> &mut Records {
+        self.records
+    }
+
+    fn written(&self) -> usize {
+        self.out.buffer.len() + self.records.bytes()
+    }
+
+    fn cut(&mut self) {
+        if !self.records.shape.is_empty() {
+            let shape: Vec<_> =
+                self.records.shape.iter().map(|word| word.to_native().to_le_bytes()).collect();
+            write(self.out, &[RECORDS, shape.as_flattened(), &self.records.blob], &[]);
+            self.records.clear();
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Produces the data of a migration at its source, as pieces. Any number of consecutive pieces make
+//! up the payload of a unit.
+
+use std::mem;
+
+use super::LACKS_MEMORY;
+use super::payload::{self, GRANT, MARK, RecordSink, TOKEN};
+use crate::engine::Engine;
+use crate::engine::base::reply::{Reply, first_reply_len};
+use crate::engine::base::slot::key_slot;
+use crate::engine::export::records::{self, Bookmark, CHUNK_BYTES, Records, Sink};
+use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
+use crate::engine::state::locks::is_owned;
+use crate::numbers::Millis;
+use crate::shard::{Progress, SlotSet};
+
+/// Keys to measure per call, which takes about half a millisecond.
+const MEASURED_PER_CALL: usize = 8192;
+
+/// Without any change to send, the target's limit on expiry is raised at this interval.
+const MARK_INTERVAL_MS: Millis = 10;
+
+/// Why the source must abort.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    #[error("{LACKS_MEMORY}: the slots hold {needed} bytes, and it has room for {room}")]
+    TooLarge { needed: usize, room: usize },
+    #[error(
+        "the changes to the slots exceed the source's buffer of {0} bytes; retry with fewer \
+         slots or fewer writes"
+    )]
+    Overflow(usize),
+}
+
+enum Phase {
+    /// Adding up the sizes of the keys, to see whether they fit into the target.
+    Measuring {
+        cursor: u64,
+        bytes: usize,
+        room: usize,
+    },
+    /// The snapshot iterator is needed next.
+    Ready,
+    Copying,
+    /// Only effects remain.
+    Following,
+}
+
+/// Every call must get the same engine, between two entries. While the sender
+/// [is copying](Sender::is_copying), nothing else may use the snapshot iterator.
+pub struct Sender {
+    slots: SlotSet,
+    phase: Phase,
+    /// The limit on the effects, and on the preserved keys.
+    bytes_max: usize,
+    records: Records,
+    /// Where to resume in a partly written key.
+    unfinished: Option<Bookmark>,
+    /// The open piece.
+    out: Reply,
+    pieces: Vec<Vec<u8>>,
+    progress: Progress,
+    /// The clock when all effects were last written.
+    caught_up_ms: Millis,
+    /// The last limit on expiry that was written.
+    marked_ms: Millis,
+}
+
+impl Sender {
+    /// `room` is the free memory of the target.
+    pub fn new(engine: &Engine, slots: &SlotSet, room: usize) -> Self {
+        Self {
+            slots: slots.clone(),
+            phase: match engine.keyspace.memory() <= room {
+                true => Phase::Ready,
+                false => Phase::Measuring { cursor: 0, bytes: 0, room },
+            },
+            bytes_max: 0,
+            records: Records::default(),
+            unfinished: None,
+            out: Reply::default(),
+            pieces: Vec::new(),
+            progress: Progress::default(),
+            caught_up_ms: 0,
+            marked_ms: 0,
+        }
+    }
+
+    pub fn is_copying(&self) -> bool {
+        matches!(self.phase, Phase::Copying)
+    }
+
+    /// Whether all keys have been written.
+    pub fn is_following(&self) -> bool {
+        matches!(self.phase, Phase::Following)
+    }
+
+    /// The keys written so far. The bytes are not counted here.
+    pub fn progress(&self) -> Progress {
+        self.progress
+    }
+
+    /// The size of the effects that have not been written yet.
+    pub fn recorded_bytes(keyspace: &mut Keyspace) -> usize {
+        keyspace.migration_effects().map_or(0, |effects| effects.len())
+    }
+
+    pub fn take_pieces(&mut self) -> Vec<Vec<u8>> {
+        mem::take(&mut self.pieces)
+    }
+
+    /// Takes the next step of the snapshot. `bytes_max` limits the buffers, from the step that
+    /// begins to copy.
+    pub fn advance(&mut self, keyspace: &mut Keyspace, bytes_max: usize) -> Result<(), Failure> {
+        match self.phase {
+            Phase::Measuring { cursor, bytes, room } => {
+                self.measure(keyspace, cursor, bytes, room)?
+            }
+            Phase::Ready => {
+                keyspace.begin_migration(&self.slots, bytes_max);
+                (self.phase, self.bytes_max) = (Phase::Copying, bytes_max);
+                self.caught_up_ms = keyspace.clock_ms();
+                self.progress.keys_total = keyspace.slots_len(&self.slots) as u64;
+            }
+            Phase::Copying => {
+                let goal = keyspace.walk_piece_bytes(CHUNK_BYTES);
+                if keyspace.walk_in_parts(|_, it| self.visit(it, goal)) == WalkProgress::Complete {
+                    self.phase = Phase::Following;
+                }
+                keyspace.release_consumed(self.unfinished.as_ref().map(Bookmark::consumed));
+                self.end_piece(self.caught_up_ms);
+            }
+            Phase::Following => {}
+        }
+        Ok(())
+    }
+
+    fn measure(
+        &mut self,
+        keyspace: &Keyspace,
+        cursor: u64,
+        mut bytes: usize,
+        room: usize,
+    ) -> Result<(), Failure> {
+        let cursor = keyspace.scan(0, cursor, MEASURED_PER_CALL, |entry| {
+            if self.slots.contains(key_slot(entry.key)) {
+                bytes += keyspace.memory_of(entry);
+            }
+        });
+        self.phase = match cursor {
+            0 if bytes > room => return Err(Failure::TooLarge { needed: bytes, room }),
+            0 => Phase::Ready,
+            _ => Phase::Measuring { cursor, bytes, room },
+        };
+        Ok(())
+    }
+
+    fn visit(&mut self, entry: EntryRef<'_>, goal: usize) -> Visit {
+        let mut sink = RecordSink { records: &mut self.records, out: &mut self.out };
+        self.unfinished = records::write(&mut sink, 0, entry, self.unfinished.take(), goal);
+        self.progress.keys += u64::from(self.unfinished.is_none());
+        match self.unfinished {
+            Some(_) => Visit::Again,
+            None if sink.written() < goal => Visit::Next,
+            None => Visit::Pause,
+        }
+    }
+
+    /// Fails if the target has fallen too far behind.
+    pub fn check(&self, keyspace: &mut Keyspace) -> Result<(), Failure> {
+        let has_copied_too_much = self.is_copying()
+            && (keyspace.is_walk_aborted()
+                || keyspace.displaced_bytes_beside_largest() > self.bytes_max);
+        let is_lost = keyspace.migration_effects().is_some_and(|effects| effects.is_lost());
+        if has_copied_too_much || is_lost { Err(Failure::Overflow(self.bytes_max)) } else { Ok(()) }
+    }
+
+    /// Writes the keys that have changed before the iterator reached them, unless that takes more
+    /// than about `bytes`. Once none is left, writes all effects.
+    pub fn catch_up(&mut self, keyspace: &mut Keyspace, bytes: usize) -> Result<(), Failure> {
+        self.check(keyspace)?;
+        if self.is_copying() {
+            for _ in 0..bytes.div_ceil(CHUNK_BYTES) {
+                if !keyspace.walk_preserved(|_, entry| self.visit(entry, CHUNK_BYTES)) {
+                    break;
+                }
+                self.end_piece(self.caught_up_ms);
+            }
+            keyspace.release_consumed(self.unfinished.as_ref().map(Bookmark::consumed));
+            if !keyspace.is_walk_settled() {
+                self.end_piece(self.caught_up_ms);
+                return Ok(());
+            }
+        }
+        let Some(effects) = keyspace.migration_effects() else { return Ok(()) };
+        let effects = effects.take_operations();
+        self.write_effects(&effects);
+        let until_ms = keyspace.expired_until_ms().min(i64::MAX as u64);
+        self.caught_up_ms = keyspace.clock_ms().min(until_ms);
+        if self.has_open_piece() || until_ms >= self.marked_ms.saturating_add(MARK_INTERVAL_MS) {
+            self.mark(until_ms);
+        }
+        Ok(())
+    }
+
+    /// Leaves the last piece open.
+    fn write_effects(&mut self, mut effects: &[u8]) {
+        self.cut_records();
+        while !effects.is_empty() {
+            if self.out.buffer.len() >= CHUNK_BYTES {
+                self.mark(self.caught_up_ms);
+            }
+            let is_short = effects.len() <= CHUNK_BYTES;
+            let len = if is_short { effects.len() } else { first_reply_len(effects) };
+            self.out.buffer.extend_from_slice(&effects[..len]);
+            effects = &effects[len..];
+        }
+    }
+
+    /// Writes the last effects and the locks. Precondition: the sender is following, and the slots
+    /// are frozen.
+    pub fn finish(&mut self, engine: &mut Engine) -> Result<(), Failure> {
+        self.catch_up(&mut engine.keyspace, 0)?;
+        let (keyspace, locks) = (&engine.keyspace, engine.locks());
+        payload::write(&mut self.out, &[TOKEN], &[locks.last_token()]);
+        for (place, grant) in locks.grants() {
+            if self.slots.contains(key_slot(&place.1))
+                && is_owned(keyspace, place, &grant.owner)
+                && let Some(entry) = keyspace.peek(0, &place.1)
+            {
+                if self.out.buffer.len() >= CHUNK_BYTES {
+                    self.mark(self.caught_up_ms);
+                }
+                let lease_ms = entry.deadline_ms.saturating_sub(keyspace.clock_ms());
+                let numbers = [grant.token, lease_ms];
+                payload::write(&mut self.out, &[GRANT, &place.1, &grant.owner], &numbers);
+            }
+        }
+        self.mark(self.caught_up_ms);
+        Ok(())
+    }
+
+    /// Releases what the sender holds in the keyspace.
+    pub fn end(self, keyspace: &mut Keyspace) {
+        if self.is_copying() {
+            keyspace.end_walk();
+        }
+        keyspace.stop_recording_migration();
+    }
+
+    fn cut_records(&mut self) {
+        RecordSink { records: &mut self.records, out: &mut self.out }.cut();
+    }
+
+    fn has_open_piece(&self) -> bool {
+        !self.out.buffer.is_empty() || !self.records.shape.is_empty()
+    }
+
+    fn end_piece(&mut self, expires_until_ms: Millis) {
+        if self.has_open_piece() {
+            self.mark(expires_until_ms);
+        }
+    }
+
+    /// Ends a piece, which may be empty.
+    fn mark(&mut self, expires_until_ms: Millis) {
+        self.cut_records();
+        let Progress { keys, keys_total, .. } = self.progress;
+        self.marked_ms = expires_until_ms;
+        payload::write(&mut self.out, &[MARK], &[self.marked_ms, keys, keys_total]);
+        self.pieces.push(mem::take(&mut self.out.buffer));
+    }
+}

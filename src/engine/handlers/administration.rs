@@ -1,0 +1,121 @@
+//! Redis's commands for failover, persistence, replication and modules. The node answers all of
+//! them. Some are implemented with Raft, and the others do not apply to Mayfly.
+
+use crate::engine::command::{
+    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, access,
+};
+
+const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
+const ADMIN: Flags = Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT]);
+const FAILOVER: Flags = Flags::of(&[ADMIN, Flags::STALE]);
+const LASTSAVE: Flags = Flags::of(&[QUERY, Flags::FAST]);
+const DISK: Flags = Flags::of(&[ADMIN, Flags::NO_ASYNC_LOADING]);
+const SAVE: Flags = Flags::of(&[DISK, Flags::NO_MULTI]);
+const REPLICAOF: Flags = Flags::of(&[DISK, Flags::STALE]);
+const REPLCONF: Flags = Flags::of(&[FAILOVER, Flags::LOADING, Flags::ALLOW_BUSY]);
+const RESTORE: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM]);
+const PFDEBUG: Flags = Flags::of(&[RESTORE, Flags::ADMIN]);
+const LOAD: Flags = Flags::of(&[DISK, Flags::PROTECTED]);
+
+const SECOND: Keys = Keys { first: 2, last: 2, step: 1 };
+
+const fn docs(group: &'static str, since: &'static str, summary: &'static str) -> Docs {
+    Docs::new(group, since, "O(1)", summary)
+}
+
+const fn server(
+    name: &'static str,
+    arity: i16,
+    flags: Flags,
+    command: NodeCommand,
+    since: &'static str,
+    summary: &'static str,
+) -> CommandSpec {
+    CommandSpec::node(name, arity, flags, command, docs("server", since, summary))
+}
+
+const fn refused(
+    name: &'static str,
+    arity: i16,
+    flags: Flags,
+    group: &'static str,
+    since: &'static str,
+    summary: &'static str,
+) -> CommandSpec {
+    let docs = docs(group, since, summary);
+    CommandSpec::node(name, arity, flags, NodeCommand::Unsupported, docs)
+}
+
+const fn of_module(
+    name: &'static str,
+    arity: i16,
+    flags: Flags,
+    since: &'static str,
+    summary: &'static str,
+) -> CommandSpec {
+    CommandSpec::node(name, arity, flags, NodeCommand::Module, docs("server", since, summary))
+}
+
+#[rustfmt::skip]
+pub static COMMANDS: &[CommandSpec] = &[
+    refused("bgrewriteaof", 1, DISK, "server", "1.0.0", "Not supported: there is no persistence."),
+    refused("bgsave", -1, DISK, "server", "1.0.0", "Not supported: there is no persistence.")
+        .takes("schedule:token?^3.2.2='SCHEDULE'"),
+    server("failover", -1, FAILOVER, NodeCommand::Failover, "6.2.0",
+        "Transfers leadership to another member.")
+        .takes("target:block?='TO'(host:string port:integer force:token?='FORCE') \
+            abort:token?='ABORT' milliseconds:integer?='TIMEOUT'"),
+    server("lastsave", 1, LASTSAVE, NodeCommand::Lastsave, "1.0.0",
+        "Returns the node's start time, because nothing is ever saved.")
+        .in_categories(Categories::ADMIN).varies(),
+    CommandSpec::container("module", -2, Flags::empty(), Handler::Node(NodeCommand::Module), MODULE,
+        docs("server", "4.0.0", "Reports that no modules are loaded.")),
+    refused("pfdebug", 3, PFDEBUG, "hyperloglog", "2.8.9",
+        "Not supported: HyperLogLog internals are not exposed.")
+        .keys(SECOND)
+        .takes("subcommand:string key:key#0")
+        .uses(access::READ_AND_CACHE).of_system(),
+    refused("pfselftest", 1, Flags::ADMIN, "hyperloglog", "2.8.9",
+        "Not supported: HyperLogLog internals are not exposed.")
+        .of_system(),
+    server("psync", -3, SAVE, NodeCommand::Sync, "2.8.0",
+        "Starts replication to a replica, resuming at its offset if possible.")
+        .takes("replicationid:string offset:integer"),
+    server("replconf", -1, REPLCONF, NodeCommand::Replconf, "3.0.0",
+        "Reports a replica's capabilities or offset to this node.")
+        .of_system(),
+    server("replicaof", 3, REPLICAOF, NodeCommand::Replicaof, "5.0.0",
+        "Makes the cluster replicate from a Redis server, or stop with NO ONE.")
+        .takes("args:oneof(host-port:block(host:string port:integer) no-one:block(no:token='NO' \
+            one:token='ONE'))"),
+    refused("restore-asking", -4, RESTORE, "server", "3.0.0",
+        "Not supported: hash slots never move between nodes.")
+        .keys(Keys::FIRST)
+        .takes("key:key#0 ttl:integer serialized-value:string replace:token?^3.0.0='REPLACE' \
+            absttl:token?^5.0.0='ABSTTL' seconds:integer?^5.0.0='IDLETIME' \
+            frequency:integer?^5.0.0='FREQ'")
+        .uses(access::OVERWRITE).in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
+        .of_system(),
+    refused("save", 1, SAVE, "server", "1.0.0", "Not supported: there is no persistence."),
+    server("slaveof", 3, REPLICAOF, NodeCommand::Replicaof, "1.0.0",
+        "Makes the cluster replicate from a Redis server, or stop with NO ONE.")
+        .takes("args:oneof(host-port:block(host:string port:integer) no-one:block(no:token='NO' \
+            one:token='ONE'))")
+        .superseded("5.0.0", "`REPLICAOF`"),
+    server("sync", 1, SAVE, NodeCommand::Sync, "1.0.0",
+        "Sends a snapshot to a replica, followed by every change."),
+];
+
+#[rustfmt::skip]
+static MODULE: &[CommandSpec] = &[
+    of_module("help", 2, QUERY, "5.0.0", "Lists the subcommands."),
+    of_module("list", 2, ADMIN, "4.0.0", "Lists the loaded modules: always none.")
+        .unordered(),
+    of_module("load", -3, LOAD, "4.0.0", "Not supported: there is no module API.")
+        .takes("path:string arg:string?*"),
+    of_module("loadex", -3, LOAD, "7.0.0", "Not supported: there is no module API.")
+        .takes("path:string configs:block?*+='CONFIG'(name:string value:string) \
+            args:block?*='ARGS'(arg:string)"),
+    of_module("unload", 3, LOAD, "4.0.0", "Not supported: there is no module API.")
+        .takes("name:string"),
+];

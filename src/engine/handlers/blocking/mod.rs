@@ -1,0 +1,146 @@
+//! Support for blocking commands, and CLIENT UNBLOCK.
+
+use std::collections::BTreeSet;
+
+use super::Context;
+use super::options::is_word;
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::{integer, parse_float};
+use crate::engine::command::Awaited;
+use crate::engine::keyspace::SessionId;
+use crate::engine::state::blocked::{self, Unserved, Waiter};
+use crate::engine::state::handover::{Elements, Taken};
+use crate::engine::state::metadata::Kind;
+use crate::engine::types::value::{Readable, ValueRef};
+use crate::level::Feature;
+use crate::numbers::Millis;
+
+impl Awaited {
+    /// Whether the client might be unblocked now that the key holds `value` (`None` if it was
+    /// deleted).
+    pub fn may_be(self, value: Option<ValueRef<'_>>) -> bool {
+        matches!(
+            (self, value),
+            (Self::Group, _)
+                | (Self::Lock, None)
+                | (Self::List, Some(ValueRef::List(_)))
+                | (Self::SortedSet, Some(ValueRef::SortedSet(_)))
+                | (Self::Stream, Some(ValueRef::Stream(_)))
+        )
+    }
+}
+
+/// The deadline for a timeout in seconds that starts at `now_ms`. A timeout of 0 never expires.
+pub fn deadline_of_seconds(argument: &[u8], now_ms: Millis) -> Result<Millis, CommandError> {
+    let seconds = parse_float(argument).filter(|seconds| !seconds.is_nan());
+    let millis = seconds.map(|seconds| (seconds * 1000.0).ceil());
+    match millis {
+        None => Err(CommandError::text("ERR timeout is not a float or out of range")),
+        Some(millis) if millis >= i64::MAX as f64 => Err(OUT_OF_RANGE),
+        Some(millis) => deadline(millis as i64, now_ms),
+    }
+}
+
+/// Like [`deadline_of_seconds`], for a timeout in milliseconds.
+pub fn deadline_of_millis(argument: &[u8], now_ms: Millis) -> Result<Millis, CommandError> {
+    let millis = integer(argument);
+    let millis =
+        millis.map_err(|_| CommandError::text("ERR timeout is not an integer or out of range"))?;
+    deadline(millis, now_ms)
+}
+
+fn deadline(millis: i64, now_ms: Millis) -> Result<Millis, CommandError> {
+    match millis {
+        ..0 => Err(CommandError::text("ERR timeout is negative")),
+        0 => Ok(Millis::MAX),
+        _ => {
+            let end = i64::try_from(now_ms).ok().and_then(|now_ms| now_ms.checked_add(millis));
+            end.map(|end| end as Millis).ok_or(OUT_OF_RANGE)
+        }
+    }
+}
+
+const OUT_OF_RANGE: CommandError = CommandError::text("ERR timeout is out of range");
+
+impl Context<'_> {
+    /// If the command is being retried for a blocked client, records what it is about to pop, in
+    /// case that must be put back.
+    #[inline]
+    pub fn note_taken<K>(&mut self, key: &[u8], elements: impl FnOnce(&K) -> Elements)
+    where
+        K: for<'a> Readable<Ref<'a> = &'a K> + 'static,
+    {
+        if self.is_retry
+            && self.level.has(Feature::Returns)
+            && let Ok(Some(value)) = self.keyspace.read::<K>(self.database, key)
+        {
+            let place = (self.database, SmallBytes::new(key));
+            self.taken = Some(Taken { place, elements: elements(value) });
+        }
+    }
+
+    /// Blocks the client until one of `keys` changes, and then retries the command with
+    /// `arguments`. Returns false if blocking is not allowed, as in a transaction, in which case
+    /// the command must reply. Precondition: whatever the command has changed so far is safe to
+    /// repeat.
+    pub fn wait_for(
+        &mut self,
+        keys: &[&[u8]],
+        deadline_ms: Millis,
+        arguments: &[&[u8]],
+    ) -> Result<bool, CommandError> {
+        if self.is_retry {
+            self.waits = true;
+            return Ok(true);
+        }
+        let Some((session, caller)) = self.session.zip(self.caller) else { return Ok(false) };
+        let bytes = |words: &[&[u8]]| -> usize {
+            words.iter().map(|word| size_of::<SmallBytes>() + word.len()).sum()
+        };
+        let old = self.waiting.footprint();
+        let new = old + blocked::footprint(1, keys.len(), bytes(arguments) + 2 * bytes(keys));
+        self.check_quota(Kind::Blocked, old, new)?;
+        let mut known = BTreeSet::new();
+        let unique = keys.iter().filter(|key| known.insert(**key));
+        let waiter = Waiter {
+            session,
+            protocol: caller.protocol,
+            database: self.database,
+            command: self.command,
+            arguments: arguments.iter().map(|argument| SmallBytes::new(argument)).collect(),
+            keys: unique.map(|key| SmallBytes::new(key)).collect(),
+            deadline_ms,
+        };
+        let user = self.user.as_ref().map(|user| &user.name[..]);
+        let added = self.waiting.add(self.keyspace, waiter, user);
+        added.map_err(|error| CommandError::Text(error.to_string().into()))?;
+        self.waits = true;
+        Ok(true)
+    }
+}
+
+/// CLIENT UNBLOCK: unblocks a client of any node, or below level 4, of the sender's.
+pub(super) fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    let how = match arguments {
+        [_] => Unserved::TimedOut,
+        [_, reason] if is_word(reason, "TIMEOUT") => Unserved::TimedOut,
+        [_, reason] if is_word(reason, "ERROR") => Unserved::Unblocked,
+        [_, _] => {
+            return Err(CommandError::text("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
+        }
+        _ => return Err(CommandError::Arity("client|unblock".into())),
+    };
+    let number = u64::try_from(integer(arguments[0])?).unwrap_or(0);
+    let of = |member| SessionId { member, number };
+    let is_anywhere = context.level.has(Feature::ClusterClients);
+    let members = std::iter::once(context.origin).chain(context.waiting.members());
+    let found = members.map(of).find(|session| context.waiting.is_waiting(*session));
+    let session = found.filter(|_| is_anywhere).unwrap_or(of(context.origin));
+    let waited = context.waiting.end_session(context.keyspace, session, how);
+    context.reply.integer(waited.into());
+    Ok(())
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

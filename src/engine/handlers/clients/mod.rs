@@ -1,0 +1,103 @@
+//! Internal commands that make the clients of all nodes look like those of one server.
+
+use super::Context;
+use super::options::is_word;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::integer;
+use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
+use crate::engine::state::metadata::Kind;
+use crate::engine::state::pubsub::directory::{self, Owner, Row};
+use crate::engine::state::pubsub::{Question, Topic};
+use crate::level::Level;
+use crate::limits::{DIRECTORY_NAME_BYTES_MAX, NODE_MESSAGE_BYTES_MAX};
+use crate::numbers::MemberId;
+
+/// RAFT.SUBSCRIBERS changes the subscriber directory:
+///
+/// - `ADD|REMOVE net topic name`: a client of the sender has subscribed or unsubscribed.
+/// - `RESET net`: that net role of the sender is about to report all its subscribers again.
+/// - `DROP member`: the leader cannot reach that member.
+fn subscribers(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    let origin = context.origin;
+    let owner = |net| Ok::<_, CommandError>(Owner { member: origin, net: number(net)? });
+    match *arguments {
+        [action, net, topic, name] if name.len() <= DIRECTORY_NAME_BYTES_MAX => {
+            let topic = *Topic::ALL.get(number::<usize>(topic)?).ok_or(CommandError::Syntax)?;
+            let row = Row { topic, name, owner: owner(net)?, count: 1 };
+            if is_word(action, "ADD") {
+                let bytes_max = directory::bytes_max(context.keyspace.ceiling().bytes())
+                    .min(context.keyspace.usable_quota(Kind::Directory));
+                let fits = context.directory.add(row, bytes_max);
+                context.inbox.has_overflowed |= !fits && context.inbox.is_for(origin);
+            } else if is_word(action, "REMOVE") {
+                context.directory.remove(row);
+            } else {
+                return Err(CommandError::Syntax);
+            }
+        }
+        [action, net] if is_word(action, "RESET") => {
+            let reset = owner(net)?;
+            context.directory.retain(|owner| owner != reset);
+        }
+        [action, member] if is_word(action, "DROP") => {
+            let member = MemberId(number(member)?);
+            context.directory.retain(|owner| owner.member != member);
+            context.inbox.was_dropped |= context.inbox.is_for(member);
+        }
+        _ => return Err(CommandError::Syntax),
+    }
+    context.reply.ok();
+    Ok(())
+}
+
+/// RAFT.PUBSUB: a subcommand of PUBSUB, answered for the whole cluster.
+fn pubsub(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    let name = String::from_utf8_lossy(arguments[0]).to_lowercase();
+    let question = Question::parse(&name, &arguments[1..]).ok_or(CommandError::Syntax)?;
+    let mut matcher = context.matcher(None);
+    context.directory.answer(&question, matcher.budget(), context.reply);
+    matcher.finish(&context.work)
+}
+
+/// RAFT.SEND message member...
+fn send(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    if arguments[0].len() > NODE_MESSAGE_BYTES_MAX {
+        return Err(CommandError::Syntax);
+    }
+    let mut is_addressed = false;
+    for member in &arguments[1..] {
+        is_addressed |= context.inbox.is_for(MemberId(number(member)?));
+    }
+    if is_addressed {
+        context.inbox.messages.push((context.origin, arguments[0].to_vec()));
+    }
+    context.reply.ok();
+    Ok(())
+}
+
+fn number<T: TryFrom<i64>>(argument: &[u8]) -> Result<T, CommandError> {
+    T::try_from(integer(argument)?).map_err(|_| CommandError::NotInteger)
+}
+
+const INTERNAL: Flags = Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Flags::NO_MULTI]);
+const LOGGED: Flags = INTERNAL.union(Flags::LOGGED);
+
+const fn docs(summary: &'static str) -> Docs {
+    Docs::new("cluster", "1.0.0", "O(1)", summary)
+}
+
+#[rustfmt::skip]
+pub static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::engine("raft.pubsub", -2, INTERNAL, Keys::NONE, pubsub,
+        docs("Internal: answers PUBSUB for all nodes."))
+        .since(Level::FOURTH_RELEASE),
+    CommandSpec::engine("raft.send", -3, LOGGED, Keys::NONE, send,
+        docs("Internal: carries a message about clients to other nodes."))
+        .since(Level::FOURTH_RELEASE),
+    CommandSpec::engine("raft.subscribers", -3, LOGGED, Keys::NONE, subscribers,
+        docs("Internal: updates the subscriber counts."))
+        .since(Level::FOURTH_RELEASE),
+];
+
+#[cfg(test)]
+mod tests;

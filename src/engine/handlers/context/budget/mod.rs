@@ -1,0 +1,185 @@
+//! Per-request memory budgets. They depend only on replicated state, so all nodes reject the same
+//! requests.
+//!
+//! - A command whose result or working memory can far exceed its arguments is marked `amplifies` in
+//!   the command table, and checks its [`Room`] before allocating. Any other command adds at most a
+//!   small multiple of its argument size, plus [`COMMAND_GROWTH_BYTES`].
+//! - A script or transaction has one [`Budget`] for all its commands, including the undo log, and
+//!   is rolled back if it exceeds the budget (`rollback`).
+//! - Near the memory ceiling, commands that add data are rejected. This limits what a
+//!   pipeline can add. A cache evicts instead.
+//! - From level 5, a command without the `denyoom` flag that is about to add data calls
+//!   [`Context::check_growth`]. The `audit` test finds those that do not.
+//!
+//! Even in a cache, a request must fit beside the present data. Evicting for it first would not
+//! help, because the memory of scattered keys does not return to the system at once.
+//!
+//! Replies are not part of the budget. They exist on one node only, which limits them according to
+//! its own free memory ([`crate::engine::base::reply::ReplyBound`]).
+
+use crate::engine::base::error::CommandError;
+use crate::engine::command::spec;
+use crate::engine::handlers::Context;
+use crate::engine::keyspace::Keyspace;
+use crate::engine::types::value::ValueRef;
+use crate::level::{Feature, Level};
+use crate::limits::{
+    COMMAND_GROWTH_BYTES, REQUEST_HEADROOM_SHARE, REQUEST_OVERSHOOT_BYTES_MIN,
+    REQUEST_OVERSHOOT_SHARE,
+};
+
+/// Bytes that the running command may allocate.
+#[derive(Clone, Copy, Debug)]
+pub struct Room(usize);
+
+impl Room {
+    pub const UNLIMITED: Self = Self(usize::MAX);
+
+    pub fn bytes(self) -> usize {
+        self.0
+    }
+
+    #[inline]
+    pub fn check(self, bytes: usize) -> Result<(), CommandError> {
+        if bytes <= self.0 { Ok(()) } else { Err(CommandError::OverBudget) }
+    }
+
+    /// Checks the accounted size of a collection under construction. Its tables grow by doubling,
+    /// so it can briefly need twice that size.
+    #[inline]
+    pub fn check_growing(self, bytes: usize) -> Result<(), CommandError> {
+        self.check(bytes.saturating_mul(2))
+    }
+
+    /// Collects a data-dependent number of items, and fails if they do not fit.
+    pub fn collect<T>(self, items: impl Iterator<Item = T>) -> Result<Vec<T>, CommandError> {
+        let count_max = self.0 / 2 / size_of::<T>();
+        let items: Vec<T> = items.take(count_max + 1).collect();
+        if items.len() <= count_max { Ok(items) } else { Err(CommandError::OverBudget) }
+    }
+
+    /// Reserves bytes for the rest of the command.
+    #[inline]
+    pub fn take(&mut self, bytes: usize) -> Result<(), CommandError> {
+        self.check(bytes)?;
+        self.0 -= bytes;
+        Ok(())
+    }
+}
+
+/// The memory limits of one script or transaction, fixed when it starts.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::engine) struct Budget {
+    /// Limit on the accounted size of the data.
+    data_bytes_max: usize,
+    /// Limit on the data plus the undo log.
+    held_bytes_max: usize,
+}
+
+impl Budget {
+    #[inline]
+    pub fn new(keyspace: &Keyspace, level: Level) -> Self {
+        if !level.has(Feature::Budgets) {
+            return Self { data_bytes_max: usize::MAX, held_bytes_max: usize::MAX };
+        }
+        let (ceiling, start) = (keyspace.ceiling(), keyspace.memory());
+        let held_bytes_max = start.saturating_add(request_share(keyspace));
+        if keyspace.can_make_room() {
+            let growth = keyspace.bound().unwrap_or(usize::MAX).max(REQUEST_OVERSHOOT_BYTES_MIN);
+            return Self { data_bytes_max: start.saturating_add(growth), held_bytes_max };
+        }
+        let by_maxmemory = keyspace.maxmemory().map_or(usize::MAX, |maxmemory| {
+            let overshoot = (maxmemory / REQUEST_OVERSHOOT_SHARE).max(REQUEST_OVERSHOOT_BYTES_MIN);
+            match level.has(Feature::CountedState) {
+                // Scripts that may run above `maxmemory` share one overshoot.
+                true => maxmemory.saturating_add(overshoot).max(start),
+                false => maxmemory.max(start).saturating_add(overshoot),
+            }
+        });
+        // Always allow a request that does not grow the data: it may be the one that frees memory.
+        let by_ceiling = match ceiling.is_any_voter_short() {
+            true => start,
+            false => keyspace.full_bytes().max(start),
+        };
+        Self { data_bytes_max: by_maxmemory.min(by_ceiling), held_bytes_max }
+    }
+
+    /// Whether the request stays within its budget after adding `bytes` of data.
+    #[inline]
+    pub fn allows(self, keyspace: &Keyspace, bytes: usize) -> bool {
+        let data_bytes = keyspace.memory().saturating_add(bytes);
+        data_bytes <= self.data_bytes_max
+            && data_bytes.saturating_add(keyspace.undo_bytes()) <= self.held_bytes_max
+    }
+
+    fn room(self, keyspace: &Keyspace) -> Room {
+        Room(self.held_bytes_max.saturating_sub(keyspace.memory() + keyspace.undo_bytes()))
+    }
+}
+
+/// The share of the headroom that a script or transaction may use for its changes. A script gets
+/// the same amount again for the arguments and reply of one command.
+#[inline]
+pub(in crate::engine) fn request_share(keyspace: &Keyspace) -> usize {
+    headroom(keyspace) / REQUEST_HEADROOM_SHARE
+}
+
+#[inline]
+pub(in crate::engine) fn headroom(keyspace: &Keyspace) -> usize {
+    match keyspace.can_make_room() {
+        true => keyspace.ceiling().cache_headroom(keyspace.memory()),
+        false => keyspace.ceiling().headroom(keyspace.memory()),
+    }
+}
+
+/// An upper bound on the data added by a command that is not marked `amplifies`.
+pub(in crate::engine) fn growth_bound(arguments: &[&[u8]]) -> usize {
+    /// More than the fixed cost of any key, element or deadline.
+    const BYTES_PER_ARGUMENT: usize = 256;
+    let of_argument = |argument: &&[u8]| 3 * argument.len() + BYTES_PER_ARGUMENT;
+    COMMAND_GROWTH_BYTES + arguments.iter().map(of_argument).sum::<usize>()
+}
+
+impl Context<'_> {
+    /// Checks that a command without the `denyoom` flag may add data.
+    #[inline]
+    pub(in crate::engine) fn check_growth(&self) -> Result<(), CommandError> {
+        if !self.keyspace.rejects_growth() || self.is_imported {
+            return Ok(());
+        }
+        self.keyspace.refusal_beyond_grace().map_or(Ok(()), Err)
+    }
+
+    /// The memory that the running command may allocate.
+    pub(in crate::engine) fn room(&self) -> Room {
+        let spec = spec(self.command);
+        debug_assert!(spec.may_amplify() || !spec.is_write(), "'{}' is not marked", spec.name);
+        match self.checkpoints.budget() {
+            // The import source has already accepted the command, so rejecting it would lose data.
+            _ if self.is_imported => Room::UNLIMITED,
+            Some(budget) => Room(budget.room(self.keyspace).0.max(COMMAND_GROWTH_BYTES)),
+            None => Room(headroom(self.keyspace)),
+        }
+    }
+
+    /// Checks that there is room to modify the string at `key` in place and extend it to `end(len)`
+    /// bytes. Extending the string, or modifying it for the first time, may reallocate it.
+    pub(in crate::engine) fn check_string_change(
+        &self,
+        key: &[u8],
+        end: impl FnOnce(usize) -> usize,
+    ) -> Result<(), CommandError> {
+        let (len, is_growing) = match self.keyspace.peek(self.database, key).map(|it| it.value) {
+            Some(ValueRef::String(string)) => (string.len(), string.is_growing()),
+            Some(_) => return Ok(()),
+            None => (0, false),
+        };
+        match end(len).max(len) {
+            end if end <= COMMAND_GROWTH_BYTES || (end == len && is_growing) => Ok(()),
+            end => self.room().check(end),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

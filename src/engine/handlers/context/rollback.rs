@@ -1,0 +1,225 @@
+//! Rolls back a script or transaction that was aborted by a limit or a panic.
+//!
+//! Keys are restored from the undo log of the keyspace. A [`Checkpoint`] holds the rest of the
+//! state, saved just before a command changes it. Checkpoints nest: a script within a transaction
+//! can be rolled back alone, or later with the whole transaction.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::budget::Budget;
+use crate::engine::base::settings::Settings;
+use crate::engine::command::CommandSpec;
+use crate::engine::export::effects::EffectsMark;
+use crate::engine::handlers::Context;
+use crate::engine::handlers::delmatch::Swaps;
+use crate::engine::keyspace::Place;
+use crate::engine::script::Scripts;
+use crate::engine::state::acl::Acl;
+use crate::engine::state::handover::Handovers;
+use crate::engine::state::hotkeys::Session;
+use crate::engine::state::locks::Grant;
+use crate::engine::state::pubsub::PublishedMark;
+
+/// The open checkpoints of the running request. Empty between requests.
+#[derive(Default)]
+pub(in crate::engine) struct Checkpoints {
+    /// Outermost first. There are at most two: one for a transaction and one for a script.
+    open: Vec<Checkpoint>,
+    budget: Budget,
+    /// Why the whole request must be rolled back. Cleared with the outermost checkpoint.
+    failure: Option<Failure>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Failure {
+    OverBudget,
+    Panic,
+}
+
+struct Checkpoint {
+    published: PublishedMark,
+    effects: Option<Vec<EffectsMark>>,
+    last_token: u64,
+    /// Boxed, since most requests change only keys.
+    saved: Option<Box<Saved>>,
+}
+
+#[derive(Default)]
+struct Saved {
+    grants: BTreeMap<Place, Option<Grant>>,
+    handovers: Option<Handovers>,
+    swaps: Option<Swaps>,
+    register: Option<Vec<u8>>,
+    /// Only transactions can change the following.
+    scripts: Option<Scripts>,
+    administered: Option<Administered>,
+}
+
+struct Administered {
+    acl: Arc<Acl>,
+    settings: Settings,
+    has_active_expire: bool,
+    hotkeys: Option<Session>,
+}
+
+impl Checkpoints {
+    pub fn depth(&self) -> usize {
+        self.open.len()
+    }
+
+    /// The budget of the request, while it can be rolled back.
+    pub fn budget(&self) -> Option<Budget> {
+        (!self.open.is_empty()).then_some(self.budget)
+    }
+
+    #[inline]
+    pub fn failure(&self) -> Option<Failure> {
+        self.failure
+    }
+
+    /// Marks the whole request as failed, if it can be rolled back.
+    pub fn fail(&mut self, failure: Failure) {
+        if !self.open.is_empty() {
+            self.failure.get_or_insert(failure);
+        }
+    }
+
+    #[inline]
+    fn pop(&mut self) -> Checkpoint {
+        let checkpoint = self.open.pop().expect("invariant: a checkpoint is open");
+        if self.open.is_empty() {
+            self.failure = None;
+        }
+        checkpoint
+    }
+}
+
+impl Saved {
+    /// Merges in any state that a later checkpoint saved and this one did not.
+    fn absorb(&mut self, later: Self) {
+        for (place, grant) in later.grants {
+            self.grants.entry(place).or_insert(grant);
+        }
+        self.handovers = self.handovers.take().or(later.handovers);
+        self.swaps = self.swaps.take().or(later.swaps);
+        self.register = self.register.take().or(later.register);
+    }
+}
+
+impl Context<'_> {
+    /// Opens a checkpoint, to be closed by [`Context::commit`] or [`Context::roll_back`].
+    #[inline]
+    pub(in crate::engine) fn checkpoint(&mut self) {
+        if self.checkpoints.open.is_empty() {
+            self.checkpoints.budget = Budget::new(self.keyspace, self.level);
+        }
+        self.keyspace.begin_undo();
+        self.checkpoints.open.push(Checkpoint {
+            published: self.subscribers.mark(),
+            effects: self.keyspace.mark_effects(),
+            last_token: self.locks.last_token(),
+            saved: None,
+        });
+    }
+
+    /// Runs a command within the innermost checkpoint, and charges it to the budget.
+    #[inline]
+    pub(in crate::engine) fn run_undoable(
+        &mut self,
+        (spec, database, arguments): (&CommandSpec, u8, &[&[u8]]),
+        run: impl FnOnce(&mut Self),
+    ) {
+        self.save(spec.name, database, arguments);
+        let data_bytes = self.keyspace.memory();
+        run(self);
+        // Skip the first argument: it is a key, and keys are charged when first modified.
+        let values = if spec.is_write() { arguments.get(1..).unwrap_or_default() } else { &[] };
+        let written = values.iter().map(|value| value.len()).sum();
+        // A script has already charged its own commands.
+        let data_bytes = if spec.runs_script() { self.keyspace.memory() } else { data_bytes };
+        self.keyspace.end_undone_command(data_bytes, written);
+        if !self.is_imported && !self.checkpoints.budget.allows(self.keyspace, 0) {
+            self.checkpoints.fail(Failure::OverBudget);
+        }
+    }
+
+    /// Saves any non-key state that the named command is about to change.
+    #[inline]
+    fn save(&mut self, name: &str, database: u8, arguments: &[&[u8]]) {
+        let Some(Checkpoint { saved, .. }) = self.checkpoints.open.last_mut() else { return };
+        match (name, arguments) {
+            ("lock" | "unlock", [key, ..]) => {
+                let grant = |place: &Place| self.locks.grants().get(place).cloned();
+                let grants = &mut saved.get_or_insert_default().grants;
+                grants.entry((database, (*key).into())).or_insert_with_key(grant);
+            }
+            ("flushall" | "flushdb" | "swapdb", _) => {
+                let Saved { handovers, swaps, .. } = &mut **saved.get_or_insert_default();
+                swaps.get_or_insert_with(|| self.swaps.clone());
+                handovers.get_or_insert_with(|| self.waiting.handovers.clone());
+            }
+            ("raft.write", _) => {
+                saved.get_or_insert_default().register.get_or_insert_with(|| self.register.clone());
+            }
+            ("script" | "function", _) => {
+                saved.get_or_insert_default().scripts.get_or_insert_with(|| self.scripts.clone());
+            }
+            ("acl" | "raft.setting" | "debug" | "hotkeys", _) => {
+                saved.get_or_insert_default().administered.get_or_insert_with(|| Administered {
+                    acl: Arc::clone(self.acl),
+                    settings: self.settings.clone(),
+                    has_active_expire: self.keyspace.has_active_expire(),
+                    hotkeys: self.hotkeys.clone(),
+                });
+            }
+            _ => {}
+        }
+    }
+
+    /// Closes the innermost checkpoint and keeps the changes.
+    #[inline]
+    pub(in crate::engine) fn commit(&mut self) {
+        let saved = self.checkpoints.pop().saved;
+        self.keyspace.keep_changes();
+        if let (Some(saved), Some(outer)) = (saved, self.checkpoints.open.last_mut()) {
+            outer.saved.get_or_insert_default().absorb(*saved);
+        }
+    }
+
+    /// Closes the innermost checkpoint and restores its state.
+    #[cold]
+    pub(in crate::engine) fn roll_back(&mut self) {
+        let Checkpoint { published, effects: mark, last_token, saved } = self.checkpoints.pop();
+        let Saved { grants, handovers, swaps, register, scripts, administered } =
+            *saved.unwrap_or_default();
+        let Self { keyspace, locks, .. } = self;
+        keyspace.undo_changes();
+        keyspace.rewind_effects(mark);
+        locks.set_last_token(last_token);
+        for (place, grant) in grants {
+            locks.remove(keyspace, &place);
+            let is_sound = grant.is_none_or(|grant| locks.restore(keyspace, place, grant));
+            debug_assert!(is_sound);
+        }
+        self.subscribers.rewind(&published);
+        if let Some(handovers) = handovers {
+            self.waiting.handovers = handovers;
+        }
+        if let Some(swaps) = swaps {
+            *self.swaps = swaps;
+        }
+        if let Some(register) = register {
+            *self.register = register;
+        }
+        if let Some(scripts) = scripts {
+            *self.scripts = scripts;
+        }
+        if let Some(Administered { acl, settings, has_active_expire, hotkeys }) = administered {
+            *self.hotkeys = hotkeys;
+            *self.acl = acl;
+            self.keyspace.set_active_expire(has_active_expire);
+            self.put_settings(settings);
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! DUMP and RESTORE, using Redis's serialization format.
+
+use std::borrow::Cow;
+
+use super::Context;
+use super::options::is_word;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::event::EventClasses;
+use crate::engine::base::number::integer;
+use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Keys, access};
+use crate::engine::export::rdb::{self, Loaded, RdbError};
+use crate::engine::keyspace::Deadline;
+use crate::engine::types::string::StringValue;
+use crate::engine::types::value::{Value, ValueRef};
+use crate::level::Feature;
+use crate::numbers::Millis;
+
+type Result<T = ()> = std::result::Result<T, CommandError>;
+
+fn dump(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let Some(entry) = context.keyspace.entry(context.database, arguments[0]) else {
+        context.reply.null();
+        return Ok(());
+    };
+    match entry.value {
+        ValueRef::String(string) if let Some(bytes) = string.shared() => {
+            let (head, footer) = rdb::around_string(&bytes);
+            context.reply.bulk_around(&head, bytes, &footer);
+        }
+        value => {
+            context.room().check(entry.bytes())?;
+            let newer = match value {
+                ValueRef::Stream(stream) if context.level.has(Feature::Redis8) => {
+                    rdb::dump_newer_stream(stream)
+                }
+                _ => None,
+            };
+            context
+                .reply
+                .bulk(&newer.unwrap_or_else(|| payload(value, context.keyspace.clock_ms())));
+        }
+    }
+    Ok(())
+}
+
+/// The DUMP payload of a value. Fields and members that have expired at `clock_ms` are omitted.
+pub(super) fn payload(value: ValueRef<'_>, clock_ms: Millis) -> Vec<u8> {
+    if !(1..=clock_ms).contains(&value.field_deadline()) {
+        return rdb::dump(value);
+    }
+    let mut shown = value.to_value();
+    remove_due(&mut shown, clock_ms);
+    rdb::dump(&shown)
+}
+
+/// Removes the expired fields or members of a value. Returns whether that leaves it empty.
+fn remove_due(value: &mut Value, clock_ms: Millis) -> bool {
+    value.expiring_fields_mut().is_some_and(|fields| {
+        fields.remove_due(clock_ms, usize::MAX);
+        fields.is_empty()
+    })
+}
+
+#[derive(Default)]
+struct Options {
+    replaces: bool,
+    is_absolute: bool,
+    idle_seconds: Option<u64>,
+    use_counter: Option<u8>,
+}
+
+impl Options {
+    fn parse(mut words: &[&[u8]]) -> Result<Self> {
+        let mut options = Self::default();
+        while let [word, rest @ ..] = words {
+            words = rest;
+            if is_word(word, "REPLACE") {
+                options.replaces = true;
+            } else if is_word(word, "ABSTTL") {
+                options.is_absolute = true;
+            } else if is_word(word, "IDLETIME")
+                && let [seconds, rest @ ..] = rest
+                && options.use_counter.is_none()
+            {
+                let error = CommandError::text("ERR Invalid IDLETIME value, must be >= 0");
+                let seconds = u64::try_from(integer(seconds)?).map_err(|_| error)?;
+                options.idle_seconds = Some(seconds);
+                words = rest;
+            } else if is_word(word, "FREQ")
+                && let [count, rest @ ..] = rest
+                && options.idle_seconds.is_none()
+            {
+                let error = CommandError::text("ERR Invalid FREQ value, must be >= 0 and <= 255");
+                let count = u8::try_from(integer(count)?).map_err(|_| error)?;
+                options.use_counter = Some(count);
+                words = rest;
+            } else {
+                return Err(CommandError::Syntax);
+            }
+        }
+        Ok(options)
+    }
+}
+
+fn restore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let (key, payload) = (arguments[0], arguments[2]);
+    let options = Options::parse(&arguments[3..])?;
+    if !options.replaces && context.keyspace.peek(context.database, key).is_some() {
+        return Err(CommandError::text("BUSYKEY Target key name already exists."));
+    }
+    let Ok(ttl_ms) = u64::try_from(integer(arguments[1])?) else {
+        return Err(CommandError::text("ERR Invalid TTL value, must be >= 0"));
+    };
+    let loaded = rdb::at_level(payload, context.level)
+        .and_then(|payload| rdb::load_within(payload, context.room().bytes()));
+    let loaded = loaded.map_err(|error| match error {
+        RdbError::Footer => CommandError::text("ERR DUMP payload version or checksum are wrong"),
+        RdbError::Format => CommandError::text("ERR Bad data format"),
+        RdbError::TooLarge => CommandError::OverBudget,
+    })?;
+    let mut value = match loaded {
+        Loaded::String(Cow::Borrowed(bytes)) => Value::String(context.keyspace.string_of(bytes)),
+        Loaded::String(Cow::Owned(bytes)) => Value::String(StringValue::from_shared(bytes.into())),
+        Loaded::Other(value) => value,
+    };
+    rdb::check_field_deadlines(&value, context.level)?;
+    context.work.add_result(value.view().element_count(), 0);
+    let deadline = match ttl_ms {
+        0 => Deadline::Clear,
+        at_ms if options.is_absolute => Deadline::At(at_ms),
+        ttl_ms => {
+            let at_ms = context.now_ms + ttl_ms;
+            i64::try_from(at_ms).map_err(|_| CommandError::InvalidExpire("restore"))?;
+            Deadline::At(at_ms)
+        }
+    };
+    let clock_ms = context.keyspace.clock_ms();
+    let is_over = remove_due(&mut value, clock_ms);
+    let is_due = matches!(deadline, Deadline::At(at_ms) if at_ms <= clock_ms);
+    let old_type = context.keyspace.overwritten_type(context.database, key);
+    // Remove the old value first, so that the key counts as new.
+    let is_removed = context.keyspace.remove(context.database, key);
+    if !is_due && !is_over {
+        context.keyspace.store(context.database, key, value, deadline);
+        context.notify(EventClasses::GENERIC, "restore", key);
+        context.keyspace.notify_overwritten(context.database, key, old_type);
+    } else if is_removed {
+        context.notify(EventClasses::GENERIC, "del", key);
+    }
+    if let Some(seconds) = options.idle_seconds {
+        context.keyspace.set_idle_seconds(context.database, key, seconds);
+    }
+    if let Some(counter) = options.use_counter {
+        context.keyspace.set_use_counter(context.database, key, counter);
+    }
+    context.reply.ok();
+    Ok(())
+}
+
+const GROW: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM]);
+const COST: &str = "O(N) where N is the number of elements and bytes.";
+
+#[rustfmt::skip]
+pub static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::engine("dump", 2, Flags::READONLY, Keys::FIRST, dump,
+        Docs::new("generic", "2.6.0", COST, "Serialises a value for RESTORE."))
+        .takes("key:key#0")
+        .varies(),
+    CommandSpec::engine("restore", -4, GROW, Keys::FIRST, restore,
+        Docs::new("generic", "2.6.0", COST, "Creates a key from a DUMP payload."))
+        .takes("key:key#0 ttl:integer serialized-value:string replace:token?^3.0.0='REPLACE' \
+            absttl:token?^5.0.0='ABSTTL' seconds:integer?^5.0.0='IDLETIME' \
+            frequency:integer?^5.0.0='FREQ'")
+        .uses(access::OVERWRITE).in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
+        .notifies(&["restore", "del"])
+        .amplifies(),
+];
+
+#[cfg(test)]
+mod tests;

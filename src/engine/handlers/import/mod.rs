@@ -1,0 +1,122 @@
+//! The replicated part of REPLICAOF. The leader reads from the source and proposes its changes; see
+//! [`crate::engine::state::import`].
+
+use super::Context;
+use super::options::is_word;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::unsigned;
+use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
+use crate::engine::export::rdb;
+use crate::engine::keyspace::Deadline;
+use crate::engine::state::import::source;
+use crate::engine::types::set::Set;
+use crate::engine::types::value::Value;
+use crate::level::Feature;
+
+type Result = std::result::Result<(), CommandError>;
+
+/// RAFT.IMPORT, except for units, which [`crate::engine::Engine`] runs together with their
+/// commands.
+fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let (word, rest) = arguments.split_first().ok_or(CommandError::Syntax)?;
+    let now_ms = context.now_ms;
+    match rest {
+        _ if is_word(word, "FOLLOW") => {
+            if context.sharding.shard().is_some() {
+                return Err(CommandError::text("ERR REPLICAOF not allowed in cluster mode."));
+            }
+            let source = source(rest).ok_or(CommandError::Syntax)?;
+            if !context.import.follow(source, now_ms) {
+                context.reply.simple("OK Already connected to specified master");
+                return Ok(());
+            }
+            // Drop all blocked clients, since they must not pop what the source sends.
+            context.waiting.keep_members(context.keyspace, |_| false);
+        }
+        [user, password] if is_word(word, "CREDENTIALS") => {
+            context.import.set_credentials(user, password);
+        }
+        [] if is_word(word, "STOP") => context.import.stop(),
+        [session] if is_word(word, "ATTACH") => {
+            let session = unsigned(session).ok_or(CommandError::Syntax)?;
+            context.import.attach(session, now_ms);
+        }
+        [session] if is_word(word, "DETACH") => {
+            let session = unsigned(session).ok_or(CommandError::Syntax)?;
+            context.import.detach(session, now_ms);
+        }
+        [session, why] if is_word(word, "FAIL") => {
+            let session = unsigned(session).ok_or(CommandError::Syntax)?;
+            context.import.fail(session, why, now_ms);
+        }
+        _ => return Err(CommandError::Syntax),
+    }
+    context.follow_import();
+    context.reply.ok();
+    Ok(())
+}
+
+/// RAFT.EXTEND key deadline part: appends to a collection that is too large to import in one piece.
+/// A deadline of 0 means no TTL. The key is recreated if it is missing, which happens when all
+/// fields of the earlier parts have expired.
+fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let (key, deadline_ms) = (arguments[0], unsigned(arguments[1]).ok_or(CommandError::Syntax)?);
+    context.check_growth()?;
+    let part = rdb::at_level(arguments[2], context.level).and_then(rdb::load);
+    let mut part = part.map_err(|_| CommandError::text("ERR Bad data format"))?;
+    rdb::check_field_deadlines(&part, context.level)?;
+    let (database, clock_ms) = (context.database, context.keyspace.clock_ms());
+    if let Value::Hash(hash) = &mut part {
+        hash.remove_due(clock_ms, usize::MAX);
+    }
+    let is_nothing = matches!(&part, Value::Hash(hash) if hash.is_empty());
+    let is_due = deadline_ms != 0 && deadline_ms <= clock_ms;
+    if is_nothing || is_due {
+        // There is nothing to add, or the key has expired.
+    } else if context.keyspace.peek(database, key).is_none() {
+        let deadline = if deadline_ms == 0 { Deadline::Clear } else { Deadline::At(deadline_ms) };
+        context.keyspace.store(database, key, part, deadline);
+    } else if let Value::Hash(part) = part {
+        context.keyspace.change_hash(database, key, |hash| hash.append(&part))?;
+    } else if let Value::Set(part) = part {
+        // Expired members are appended too, since an earlier part has added them without a TTL.
+        context.keyspace.change_expiring(database, key, |set: &mut Set| set.append(&part))?;
+    } else if let Some(value) = context.keyspace.get_mut(database, key)
+        && !value.append(part)
+    {
+        return Err(CommandError::WrongType);
+    }
+    context.reply.ok();
+    Ok(())
+}
+
+impl Context<'_> {
+    /// Must be called after each change to the import state. Updates whether the keyspace accepts
+    /// client writes and keeps expired keys, and flags the change for the apply role.
+    pub(in crate::engine) fn follow_import(&mut self) {
+        if self.level.has(Feature::NewerSources) {
+            self.import.fail_if_diverged(self.now_ms);
+        }
+        *self.import_changed = true;
+        let is_read_only = self.import.is_active() && self.settings.replica_read_only();
+        self.keyspace.set_read_only(is_read_only);
+        self.keyspace.set_importing(self.import.is_active());
+    }
+}
+
+const LOGGED: Flags =
+    Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Flags::NO_MULTI, Flags::LOGGED]);
+const EXTEND: Flags = Flags::of(&[Flags::ADMIN, Flags::WRITE, Flags::NOSCRIPT]);
+
+#[rustfmt::skip]
+pub static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::engine("raft.extend", 4, EXTEND, Keys::FIRST, extend,
+        Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
+            "Internal: appends to a collection that is imported in parts.")),
+    CommandSpec::engine("raft.import", -2, LOGGED, Keys::NONE, import,
+        Docs::new("cluster", "1.0.0", "O(1)",
+            "Internal: replicates the state of REPLICAOF.")),
+];
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,136 @@
+//! OBJECT: a value's encoding and its LRU/LFU data.
+
+use super::Context;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::settings::{SettingId, Settings};
+use crate::engine::command::{CommandSpec, Docs, Flags, Handler, Keys, access, container};
+use crate::engine::types::hash::HashEncoding;
+use crate::engine::types::set::SetEncoding;
+use crate::engine::types::value::ValueRef;
+
+type Result = std::result::Result<(), CommandError>;
+
+fn encoding(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    match context.keyspace.peek(context.database, arguments[0]) {
+        None => context.reply.null(),
+        Some(entry) => {
+            let encoding = encoding_of(entry.value, context.settings);
+            context.reply.bulk(encoding.as_bytes());
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn encoding_of(value: ValueRef<'_>, settings: &Settings) -> &'static str {
+    match value {
+        ValueRef::String(string) => string.encoding(),
+        ValueRef::List(list) => list.encoding(settings.get(SettingId::ListMaxListpackSize)),
+        ValueRef::Set(set) => match set.encoding() {
+            SetEncoding::Listpack if set.as_fields().is_some() => "listpackex",
+            encoding => encoding.name(),
+        },
+        ValueRef::Hash(hash) => match hash.encoding() {
+            HashEncoding::Listpack if hash.first_deadline() != 0 => "listpackex",
+            encoding => encoding.name(),
+        },
+        ValueRef::SortedSet(sorted_set) => sorted_set.encoding().name(),
+        ValueRef::Stream(_) => "stream",
+    }
+}
+
+fn refcount(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    match context.keyspace.peek(context.database, arguments[0]) {
+        None => context.reply.null(),
+        Some(_) => context.reply.integer(1),
+    }
+    Ok(())
+}
+
+/// Replies with this node's counter, which learns of reads on other nodes a little later.
+fn freq(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let Some(entry) = context.keyspace.peek(context.database, arguments[0]) else {
+        context.reply.null();
+        return Ok(());
+    };
+    let counter = context.keyspace.use_counter(entry).ok_or(CommandError::text(
+        "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note \
+         that when switching between policies at runtime LRU and LFU data will take some time to \
+         adjust.",
+    ))?;
+    context.reply.count(counter as usize);
+    Ok(())
+}
+
+/// Reads on other nodes count only while an eviction policy is set.
+fn idletime(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let Some(entry) = context.keyspace.peek(context.database, arguments[0]) else {
+        context.reply.null();
+        return Ok(());
+    };
+    let seconds = context.keyspace.idle_seconds(entry).ok_or(CommandError::text(
+        "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when \
+         switching between policies at runtime LRU and LFU data will take some time to adjust.",
+    ))?;
+    context.reply.count(seconds as usize);
+    Ok(())
+}
+
+fn help(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
+    const LINES: &[&str] = &[
+        "ENCODING <key>",
+        "    Tell in what form the value of <key> is held.",
+        "FREQ <key>",
+        "    Tell how often <key> is used, on a logarithmic scale, while the policy counts that.",
+        "IDLETIME <key>",
+        "    Tell how many seconds <key> was not used, as far as this node knows.",
+        "REFCOUNT <key>",
+        "    Tell how many references the value of <key> has: one.",
+        "HELP",
+        "    Print this help.",
+    ];
+    container::help(context.reply, "OBJECT", LINES);
+    Ok(())
+}
+
+/// Never called: the command table rejects OBJECT without a subcommand.
+fn object(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
+    Err(CommandError::Arity("object".into()))
+}
+
+const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
+const SECOND: Keys = Keys { first: 2, last: 2, step: 1 };
+
+const fn docs(since: &'static str, complexity: &'static str, summary: &'static str) -> Docs {
+    Docs::new("generic", since, complexity, summary)
+}
+
+#[rustfmt::skip]
+pub static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::container("object", -2, Flags::empty(), Handler::Engine(object), SUBCOMMANDS,
+        docs("2.2.3", "Depends on the subcommand.", "Inspects how values are stored.")),
+];
+
+#[rustfmt::skip]
+static SUBCOMMANDS: &[CommandSpec] = &[
+    CommandSpec::engine("encoding", 3, Flags::READONLY, SECOND, encoding,
+        docs("2.2.3", "O(1)", "Returns a value's encoding."))
+        .takes("key:key#0")
+        .uses(access::LOOK).varies(),
+    CommandSpec::engine("freq", 3, Flags::READONLY, SECOND, freq,
+        docs("4.0.0", "O(1)", "Returns a key's logarithmic access counter."))
+        .takes("key:key#0")
+        .uses(access::LOOK).varies(),
+    CommandSpec::engine("help", 2, QUERY, Keys::NONE, help,
+        docs("6.2.0", "O(1)", "Lists the subcommands.")),
+    CommandSpec::engine("idletime", 3, Flags::READONLY, SECOND, idletime,
+        docs("2.2.3", "O(1)", "Returns the seconds since a key was last accessed."))
+        .takes("key:key#0")
+        .uses(access::LOOK).varies(),
+    CommandSpec::engine("refcount", 3, Flags::READONLY, SECOND, refcount,
+        docs("2.2.3", "O(1)", "Returns a value's reference count."))
+        .takes("key:key#0")
+        .uses(access::LOOK).varies(),
+];
+
+#[cfg(test)]
+mod tests;

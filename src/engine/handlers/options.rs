@@ -1,0 +1,89 @@
+//! Options that several commands share.
+
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::integer;
+use crate::engine::keyspace::database_among;
+use crate::numbers::Millis;
+
+/// Parses a number that can be negated. `i64::MIN` cannot, and gets its own error.
+pub fn negatable(argument: &[u8]) -> Result<i64, CommandError> {
+    match integer(argument)? {
+        i64::MIN => Err(CommandError::text(
+            "ERR value is out of range, value must between -9223372036854775807 and \
+             9223372036854775807",
+        )),
+        number => Ok(number),
+    }
+}
+
+/// Whether an argument equals this keyword, ignoring case. Precondition: `word` is in upper case.
+#[inline]
+pub fn is_word(argument: &[u8], word: &str) -> bool {
+    argument.eq_ignore_ascii_case(word.as_bytes())
+}
+
+const OUT_OF_RANGE: CommandError =
+    CommandError::text("ERR value is out of range, value must between -2147483648 and 2147483647");
+
+/// Parses a database number.
+pub fn database(argument: &[u8], count: usize) -> Result<u8, CommandError> {
+    check_database(i32::try_from(integer(argument)?).map_err(|_| OUT_OF_RANGE)?, count)
+}
+
+/// Checks that `number` is a valid index for `count` databases.
+pub fn check_database(number: i32, count: usize) -> Result<u8, CommandError> {
+    database_among(number, count).ok_or(CommandError::DatabaseOutOfRange)
+}
+
+/// The unit of a time argument, and whether it is relative or absolute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeForm {
+    SecondsFromNow,
+    MillisFromNow,
+    UnixSeconds,
+    UnixMillis,
+}
+
+impl TimeForm {
+    /// Maps an expiry option of SET or GETEX to its form.
+    pub fn of_option(option: &[u8]) -> Option<Self> {
+        match option {
+            [b'E' | b'e', b'X' | b'x'] => Some(Self::SecondsFromNow),
+            [b'P' | b'p', b'X' | b'x'] => Some(Self::MillisFromNow),
+            _ if is_word(option, "EXAT") => Some(Self::UnixSeconds),
+            _ if is_word(option, "PXAT") => Some(Self::UnixMillis),
+            _ => None,
+        }
+    }
+
+    /// Converts to Unix time in milliseconds. The result may be in the past, or even negative.
+    pub fn absolute(
+        self,
+        argument: &[u8],
+        now_ms: Millis,
+        command: &'static str,
+    ) -> Result<i64, CommandError> {
+        let time = integer(argument)?;
+        let invalid = CommandError::InvalidExpire(command);
+        let (scale, base) = match self {
+            Self::SecondsFromNow => (1000, now_ms as i64),
+            Self::MillisFromNow => (1, now_ms as i64),
+            Self::UnixSeconds => (1000, 0),
+            Self::UnixMillis => (1, 0),
+        };
+        time.checked_mul(scale).and_then(|time| time.checked_add(base)).ok_or(invalid)
+    }
+
+    /// Like [`TimeForm::absolute`], but rejects a time that is not positive.
+    pub fn deadline(
+        self,
+        argument: &[u8],
+        now_ms: Millis,
+        command: &'static str,
+    ) -> Result<Millis, CommandError> {
+        if integer(argument)? <= 0 {
+            return Err(CommandError::InvalidExpire(command));
+        }
+        Ok(self.absolute(argument, now_ms, command)? as Millis)
+    }
+}

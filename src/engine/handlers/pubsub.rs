@@ -1,0 +1,118 @@
+//! Pub/Sub commands. PUBLISH and SPUBLISH go through the log but modify no key. The client's node
+//! answers the others.
+
+use super::Context;
+use super::context::work::Scope;
+use crate::engine::base::error::CommandError;
+use crate::engine::command::{Channels, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand};
+use crate::engine::state::pubsub::Topic;
+
+fn publish(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    if context.sharding.shard().is_some_and(|shard| shard.view().knows_others()) {
+        context.subscribers.forwarding.push(arguments[0], arguments[1]);
+    }
+    publish_to(context, Topic::Channel, arguments)
+}
+
+fn spublish(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    publish_to(context, Topic::Shard, arguments)
+}
+
+/// Replies with the number of receivers. A script can store it, so there it comes only from the
+/// subscriber directory. Elsewhere only the client's node counts, and the work is not charged.
+fn publish_to(
+    context: &mut Context<'_>,
+    topic: Topic,
+    arguments: &[&[u8]],
+) -> Result<(), CommandError> {
+    let (channel, message) = (arguments[0], arguments[1]);
+    let local = context.subscribers.publish(topic == Topic::Shard, channel, message);
+    let is_script = context.work.scope == Scope::Script;
+    let counts_cluster = context.subscribers.counts_cluster && context.sharding.shard().is_none();
+    if !is_script && (!counts_cluster || context.reply.is_discarded()) {
+        context.reply.count(local);
+        return Ok(());
+    }
+    let mut matcher = context.matcher(None);
+    let all = context.directory.receivers(topic, channel, matcher.budget());
+    // The directory is empty below level 4, and may lack some of this node's subscribers.
+    context.reply.count(if is_script { all } else { all.max(local) });
+    if is_script { matcher.finish(&context.work) } else { Ok(()) }
+}
+
+const QUERY: Flags = Flags::of(&[Flags::PUBSUB, Flags::LOADING, Flags::STALE]);
+const HELP: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
+const SUBSCRIBE: Flags = Flags::of(&[QUERY, Flags::NOSCRIPT]);
+const PUBLISH: Flags = Flags::of(&[QUERY, Flags::FAST, Flags::MAY_REPLICATE, Flags::LOGGED]);
+
+const RECEIVERS: &str = "O(N+M) where N is the number of receivers, and M that of patterns.";
+const NAMES: &str = "O(N) where N is the number of names.";
+
+const fn docs(since: &'static str, complexity: &'static str, summary: &'static str) -> Docs {
+    Docs::new("pubsub", since, complexity, summary)
+}
+
+const fn sharded(name: &'static str, arity: i16, command: NodeCommand, docs: Docs) -> CommandSpec {
+    CommandSpec::node(name, arity, SUBSCRIBE, command, docs).keys(Keys::ALL)
+}
+
+const fn tells(
+    name: &'static str,
+    arity: i16,
+    since: &'static str,
+    docs: &'static str,
+) -> CommandSpec {
+    CommandSpec::node(name, arity, QUERY, NodeCommand::Pubsub, self::docs(since, NAMES, docs))
+}
+
+#[rustfmt::skip]
+pub static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::node("psubscribe", -2, SUBSCRIBE, NodeCommand::Psubscribe,
+        docs("2.0.0", NAMES, "Subscribes to the channels that match patterns."))
+        .takes("pattern:block*(pattern:pattern)")
+        .channels(Channels::Patterns),
+    CommandSpec::engine("publish", 3, PUBLISH, Keys::NONE, publish,
+        docs("2.0.0", RECEIVERS, "Sends a message to a channel."))
+        .takes("channel:string message:string")
+        .channels(Channels::One),
+    CommandSpec::container("pubsub", -2, Flags::empty(), Handler::Node(NodeCommand::Pubsub),
+        SUBCOMMANDS,
+        docs("2.8.0", "Depends on the subcommand.", "Inspects channels and subscribers.")),
+    CommandSpec::node("punsubscribe", -1, SUBSCRIBE, NodeCommand::Punsubscribe,
+        docs("2.0.0", NAMES, "Unsubscribes from patterns."))
+        .takes("pattern:pattern?*"),
+    CommandSpec::engine("spublish", 3, PUBLISH, Keys::FIRST, spublish,
+        docs("7.0.0", "O(N) where N is the number of receivers.",
+            "Sends a message to a shard channel."))
+        .takes("shardchannel:string message:string")
+        .channels(Channels::One),
+    sharded("ssubscribe", -2, NodeCommand::Ssubscribe,
+        docs("7.0.0", NAMES, "Subscribes to shard channels."))
+        .takes("shardchannel:string*")
+        .channels(Channels::All),
+    CommandSpec::node("subscribe", -2, SUBSCRIBE, NodeCommand::Subscribe,
+        docs("2.0.0", NAMES, "Subscribes to channels."))
+        .takes("channel:string*")
+        .channels(Channels::All),
+    sharded("sunsubscribe", -1, NodeCommand::Sunsubscribe,
+        docs("7.0.0", NAMES, "Unsubscribes from shard channels."))
+        .takes("shardchannel:string?*"),
+    CommandSpec::node("unsubscribe", -1, SUBSCRIBE, NodeCommand::Unsubscribe,
+        docs("2.0.0", NAMES, "Unsubscribes from channels."))
+        .takes("channel:string?*"),
+];
+
+#[rustfmt::skip]
+static SUBCOMMANDS: &[CommandSpec] = &[
+    tells("channels", -2, "2.8.0", "Lists the channels that have subscribers.")
+        .takes("pattern:pattern?"),
+    CommandSpec::node("help", 2, HELP, NodeCommand::Pubsub,
+        docs("6.2.0", "O(1)", "Lists the subcommands.")),
+    tells("numpat", 2, "2.8.0", "Counts the patterns that have subscribers."),
+    tells("numsub", -2, "2.8.0", "Counts the subscribers of channels.")
+        .takes("channel:string?*"),
+    tells("shardchannels", -2, "7.0.0", "Lists the shard channels that have subscribers.")
+        .takes("pattern:pattern?"),
+    tells("shardnumsub", -2, "7.0.0", "Counts the subscribers of shard channels.")
+        .takes("shardchannel:string?*"),
+];

@@ -1,0 +1,234 @@
+//! RAFT.* commands: cluster administration, which the node answers, and internal commands that
+//! nodes propose themselves. The register used by RAFT.WRITE and RAFT.READ is replicated like any
+//! key.
+
+use smallvec::SmallVec;
+
+use super::Context;
+use super::options::{check_database, is_word};
+use crate::engine::base::ceiling::{Ceiling, MemoryReport};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::integer;
+use crate::engine::base::settings::{SettingId, Settings};
+use crate::engine::command::{CommandSpec, Docs, Flags, Keys, NodeCommand};
+use crate::engine::keyspace::WARM_RUN;
+use crate::engine::state::history;
+use crate::engine::state::metadata::Kind;
+use crate::level::{Feature, Level};
+use crate::numbers::MemberId;
+
+fn write(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    context.check_quota(Kind::Register, context.register.len(), arguments[0].len())?;
+    *context.register = arguments[0].to_vec();
+    context.reply.ok();
+    Ok(())
+}
+
+/// RAFT.UNBLOCK: skips the blocked clients of an unreachable member.
+fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    let member = u64::try_from(integer(arguments[0])?).map_err(|_| CommandError::NotInteger)?;
+    let count = context.waiting.pass_over(context.keyspace, MemberId(member));
+    context.reply.count(count);
+    Ok(())
+}
+
+/// RAFT.SETTING: changes settings on all nodes. CONFIG SET on any node proposes the SET form. The
+/// FOUND form carries the first leader's settings. Once settings have been initialized, FOUND
+/// affects only those introduced after level 1 that still have their defaults, and replaces the
+/// substitute for a value of a later level; a leader sends it after raising the cluster's level.
+fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    let founds = match arguments[0] {
+        word if is_word(word, "SET") => false,
+        word if is_word(word, "FOUND") => true,
+        word if is_word(word, "MEMORY") && context.level.has(Feature::Budgets) => {
+            return report_memory(context, &arguments[1..]);
+        }
+        word if is_word(word, "BACKUP") && context.level.has(Feature::Backups) => {
+            return history::record(context, &arguments[1..]);
+        }
+        word if is_word(word, "SILENT") && context.level.has(Feature::Backstop) => {
+            return withdraw_pressure(context, &arguments[1..]);
+        }
+        _ => return Err(CommandError::Syntax),
+    };
+    let (pairs, []) = arguments[1..].as_chunks::<2>() else { return Err(CommandError::Syntax) };
+    let is_late = founds && context.settings.is_founded();
+    if !is_late || context.level > Level::FIRST {
+        let text = |word| std::str::from_utf8(word).map_err(|_| CommandError::Syntax);
+        let changes = pairs.iter().map(|[name, value]| Ok((text(name)?, text(value)?)));
+        let mut changes = changes.collect::<Result<Vec<_>, CommandError>>()?;
+        if let Some(refusal) = changes.iter().find_map(|change| too_new(context.level, *change)) {
+            return Err(CommandError::Text(refusal.into()));
+        }
+        let mut settings = context.settings.clone();
+        if is_late {
+            changes.retain(|change| was_postponed(&settings, *change));
+        }
+        settings.set_all(changes.into_iter()).map_err(|error| {
+            let text = format!("ERR {error}");
+            CommandError::Text(text.into())
+        })?;
+        if !founds && settings.databases() != context.settings.databases() {
+            return Err(CommandError::text(
+                "ERR CONFIG SET failed (possibly related to argument 'databases') - can't set \
+                 immutable config",
+            ));
+        }
+        // An upgraded cluster may have keys in databases that the leader's setting would remove.
+        if context
+            .keyspace
+            .numbers()
+            .skip(settings.databases())
+            .any(|it| !context.keyspace.is_empty(it))
+        {
+            settings.put(context.settings.value(SettingId::Databases));
+        }
+        settings.found();
+        context.put_settings(settings);
+    }
+    context.reply.ok();
+    Ok(())
+}
+
+/// The error for a setting or value that a cluster at `level` does not have.
+fn too_new(level: Level, (name, text): (&str, &str)) -> Option<String> {
+    let id = SettingId::find(name)?;
+    level.refuse(id.level(), &format!("'{name}'")).or_else(|| {
+        let value = id.parse(text).ok()?;
+        level.refuse(value.level(), &format!("'{name} {value}'"))
+    })
+}
+
+/// Whether a leader could not have proposed this change at level 1, and no client has chosen
+/// another value since.
+fn was_postponed(settings: &Settings, (name, text): (&str, &str)) -> bool {
+    SettingId::find(name).is_some_and(|id| match id.level() {
+        Level::FIRST => id.parse(text).is_ok_and(|value| {
+            value.level() > Level::FIRST && settings.value(id) == value.at_level(Level::FIRST)
+        }),
+        _ => settings.get(id) == Settings::default().get(id),
+    })
+}
+
+/// RAFT.SETTING MEMORY: the memory report of the voter that proposed the entry. The arguments are
+/// its limit, whether it is short, and its data cap if it has one.
+fn report_memory(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    let bytes = |word| u64::try_from(integer(word)?).map_err(|_| CommandError::MustBePositive);
+    let (limit, is_short, data_cap) = match arguments {
+        [limit, is_short] => (limit, is_short, None),
+        [limit, is_short, cap] => (limit, is_short, Some(bytes(cap)?).filter(|cap| *cap > 0)),
+        _ => return Err(CommandError::Syntax),
+    };
+    let (limit_bytes, is_short) = (bytes(limit)?, integer(is_short)? != 0);
+    let report = MemoryReport { limit_bytes, is_short, data_cap };
+    let mut reports = context.keyspace.ceiling().reports().clone();
+    reports.insert(context.origin, report);
+    context.keyspace.set_ceiling(Ceiling::from_reports(reports));
+    context.reply.ok();
+    Ok(())
+}
+
+/// RAFT.SETTING SILENT member: disregards the memory pressure of an unreachable voter, which would
+/// otherwise stop writes until it is replaced. If it comes back, it reports again.
+fn withdraw_pressure(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    let [member] = arguments else { return Err(CommandError::Syntax) };
+    let member = u64::try_from(integer(member)?).map_err(|_| CommandError::NotInteger)?;
+    let mut reports = context.keyspace.ceiling().reports().clone();
+    if let Some(report) = reports.get_mut(&MemberId(member)) {
+        (report.is_short, report.data_cap) = (false, None);
+    }
+    context.keyspace.set_ceiling(Ceiling::from_reports(reports));
+    context.reply.ok();
+    Ok(())
+}
+
+/// RAFT.EVICT: evicts the keys that the leader chose, as far as memory is needed. The arguments
+/// are the leader's applied index when it chose them, followed by pairs of database and key.
+fn evict<'a>(context: &mut Context<'_>, arguments: &[&'a [u8]]) -> Result<(), CommandError> {
+    let index = u64::try_from(integer(arguments[0])?).map_err(|_| CommandError::NotInteger)?;
+    let (pairs, []) = arguments[1..].as_chunks::<2>() else { return Err(CommandError::Syntax) };
+    let keyspace = &mut *context.keyspace;
+    let databases = keyspace.numbers().count();
+    let place = |[database, key]: &[&'a [u8]; 2]| {
+        let number = i32::try_from(integer(database)?).unwrap_or(-1);
+        Ok::<_, CommandError>((check_database(number, databases)?, *key))
+    };
+    let mut count = 0;
+    for pairs in pairs.chunks(WARM_RUN) {
+        let places: SmallVec<[_; WARM_RUN]> = pairs.iter().map_while(|it| place(it).ok()).collect();
+        if keyspace.needs_victims() {
+            keyspace.warm(places.iter().copied());
+        }
+        for (database, key) in &places {
+            count += usize::from(keyspace.evict(*database, key, index));
+        }
+        // The keys before an invalid database number are still evicted.
+        pairs.get(places.len()).map(place).transpose()?;
+    }
+    context.reply.count(count);
+    Ok(())
+}
+
+fn read(context: &mut Context<'_>, _: &[&[u8]]) -> Result<(), CommandError> {
+    context.reply.simple_bytes(context.register);
+    Ok(())
+}
+
+const ADMIN: Flags = Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Flags::NO_MULTI]);
+const LOGGED: Flags =
+    Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Flags::LOADING, Flags::LOGGED]);
+const QUERY: Flags = Flags::of(&[Flags::NOSCRIPT, Flags::LOADING, Flags::STALE]);
+
+const fn docs(summary: &'static str) -> Docs {
+    Docs::new("cluster", "1.0.0", "O(1)", summary)
+}
+
+#[rustfmt::skip]
+pub static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::engine("raft.read", 1, Flags::READONLY, Keys::NONE, read,
+        docs("Reads the linearizable register.")),
+    CommandSpec::engine("raft.write", 2, Flags::of(&[Flags::WRITE, Flags::DENYOOM]), Keys::NONE,
+        write, docs("Sets the linearizable register."))
+        .takes("value:string"),
+    CommandSpec::node("raft.cluster", -2, ADMIN, NodeCommand::RaftCluster,
+        docs("Bootstraps, joins or recovers a cluster."))
+        .takes("action:oneof(init:block='INIT'(id:string?) address:string*='JOIN' \
+            force-recover:block='FORCE-RECOVER'(id:string last-log-id:string \
+            accept-data-loss:token='ACCEPT-DATA-LOSS'))"),
+    CommandSpec::node("raft.config", -2, ADMIN, NodeCommand::RaftConfig,
+        docs("Reads or changes Raft settings."))
+        .takes("action:oneof(pattern:pattern='GET' setting:block='SET'(parameter:string \
+            value:string))"),
+    CommandSpec::node("raft.debug", -2, ADMIN, NodeCommand::RaftDebug,
+        docs("Compacts the log, computes a digest of the data, or runs a read locally."))
+        .takes("action:oneof(compact:token='COMPACT' digest:token='DIGEST' \
+            exec:block='EXEC'(command:string arg:string?*))"),
+    CommandSpec::engine("raft.evict", -2, LOGGED, Keys::NONE, evict,
+        docs("Internal: evicts the keys that the leader chose.")),
+    CommandSpec::node("raft.info", 1, QUERY, NodeCommand::RaftInfo,
+        docs("Shows this node's Raft state."))
+        .varies(),
+    CommandSpec::node("raft.node", -3, ADMIN, NodeCommand::RaftNode,
+        docs("Adds or removes a cluster member."))
+        .takes("id:integer='REMOVE'"),
+    CommandSpec::node("raft.nodeshutdown", 2, ADMIN, NodeCommand::RaftNodeshutdown,
+        docs("Shuts this node down if it has the given id."))
+        .takes("id:integer"),
+    CommandSpec::engine("raft.setting", -2, LOGGED, Keys::NONE, setting,
+        docs("Internal: replicates a cluster-wide setting.")),
+    CommandSpec::node("raft.shardgroup", -2, ADMIN, NodeCommand::RaftShardgroup,
+        docs("Shows this shard's slots and nodes, or links it to another shard."))
+        .takes("action:oneof(get:token='GET' address:string='LINK')")
+        .since(Level::FOURTH_RELEASE),
+    CommandSpec::node("raft.timeout_now", 1, ADMIN, NodeCommand::RaftTimeoutNow,
+        docs("Makes this node start an election immediately.")),
+    CommandSpec::node("raft.transfer_leader", -1, ADMIN, NodeCommand::RaftTransferLeader,
+        docs("Transfers leadership to another member."))
+        .takes("id:integer?"),
+    CommandSpec::engine("raft.unblock", 2, ADMIN.union(Flags::LOGGED), Keys::NONE, unblock,
+        docs("Skips a member's blocked clients; a live member blocks them again."))
+        .takes("id:integer"),
+    CommandSpec::node("raft.wait_ready", -2, ADMIN, NodeCommand::RaftWaitReady,
+        docs("Waits until the node serves, or until the next one can be restarted."))
+        .takes("timeout:integer"),
+];

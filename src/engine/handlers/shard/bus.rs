@@ -1,0 +1,132 @@
+//! The subcommands of RAFT.SHARD with which shards compare their views, forward published messages,
+//! and copy users, functions and settings.
+
+use std::sync::Arc;
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::{Context, Result};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::settings::SettingId;
+use crate::engine::export::rdb;
+use crate::engine::keyspace::digest_of;
+use crate::engine::script::{self, RestorePolicy};
+use crate::engine::state::metadata::Kind;
+use crate::engine::state::pubsub::forwarding;
+use crate::limits::{SHARD_MESSAGE_BYTES_MAX, USERS_BYTES_MAX};
+use crate::shard::{self, Refusal, Shard, View};
+
+/// What a new shard copies from an existing one.
+#[derive(Archive, Serialize, Deserialize)]
+struct Content {
+    /// `None` if the shard has never had users of its own, so that the new one keeps its password.
+    users: Option<Users>,
+    /// In the format of FUNCTION DUMP.
+    functions: Vec<u8>,
+    settings: Vec<(String, String)>,
+}
+
+#[derive(Archive, Serialize, Deserialize)]
+struct Users {
+    requirepass: Vec<u8>,
+    all_channels: bool,
+    rules: Vec<(Vec<u8>, Vec<Vec<u8>>)>,
+}
+
+/// Equal for views from which neither shard can learn anything.
+pub fn view_digest(view: &View) -> i64 {
+    let ranks: Vec<_> = view.shards.iter().map(|record| (&record.name, record.rank())).collect();
+    digest_of(&(ranks, &view.map)) as i64
+}
+
+fn parse_cluster(argument: &[u8]) -> std::result::Result<u128, Refusal> {
+    let text = std::str::from_utf8(argument).map_err(|_| Refusal::Malformed)?;
+    u128::from_str_radix(text, 16).map_err(|_| Refusal::Malformed)
+}
+
+/// The shard's state, if it is the Raft cluster that the sender means to reach.
+fn addressed(context: &Context<'_>, cluster: &[u8]) -> std::result::Result<Arc<Shard>, Refusal> {
+    let shard = context.sharding.shard().ok_or(Refusal::NotSharded)?;
+    let is_meant = shard.view().own().incarnation.cluster == parse_cluster(cluster)?;
+    is_meant.then(|| Arc::clone(shard)).ok_or(Refusal::WrongCluster)
+}
+
+/// RAFT.SHARD DIGEST cluster
+pub(super) fn digest(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let shard = addressed(context, arguments[0])?;
+    context.reply.integer(view_digest(shard.view()));
+    Ok(())
+}
+
+/// RAFT.SHARD PUBLISH cluster source-cluster [index messages]...: delivers the messages that
+/// entries of another shard have published. They are not forwarded again.
+pub(super) fn publish(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let (shard, cluster) = (addressed(context, arguments[0])?, parse_cluster(arguments[1])?);
+    let source = shard.view().shards.iter().find(|it| it.incarnation.cluster == cluster);
+    let source = source.ok_or(CommandError::text("TRYAGAIN the sending shard is unknown"))?;
+    let (entries, []) = arguments[2..].as_chunks() else { return Err(CommandError::Syntax) };
+    for [index, messages] in entries {
+        let index = std::str::from_utf8(index).ok().and_then(|index| index.parse().ok());
+        let index = index.ok_or(Refusal::Malformed)?;
+        if context.subscribers.forwarding.admit(&source.name, cluster, index) {
+            for (channel, payload) in forwarding::messages(messages) {
+                context.subscribers.publish(false, channel, payload);
+            }
+        }
+    }
+    context.reply.ok();
+    Ok(())
+}
+
+/// RAFT.SHARD EXPORT: replies with the argument for ADOPT.
+pub(super) fn export(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
+    let too_large = || {
+        let mebibytes = SHARD_MESSAGE_BYTES_MAX >> 20;
+        CommandError::Text(format!("ERR the users and functions exceed {mebibytes} MiB").into())
+    };
+    let codes = || context.scripts.libraries.iter().map(|library| &library.code[..]);
+    if context.acl.bytes() + codes().map(<[u8]>::len).sum::<usize>() > SHARD_MESSAGE_BYTES_MAX {
+        return Err(too_large());
+    }
+    let users = context.acl.is_seeded().then(|| context.acl.to_seed()).map(|seed| Users {
+        requirepass: seed.requirepass,
+        all_channels: seed.all_channels,
+        rules: seed.users,
+    });
+    let values = context.settings.values().filter(|value| value.id().is_common_to_shards());
+    let settings = values.map(|it| (it.id().setting().name.to_owned(), it.to_string())).collect();
+    let functions = rdb::dump_libraries(codes());
+    let content = shard::encode(&Content { users, functions, settings });
+    if content.len() > SHARD_MESSAGE_BYTES_MAX {
+        return Err(too_large());
+    }
+    context.reply.bulk(&content);
+    Ok(())
+}
+
+/// RAFT.SHARD ADOPT content: replaces the users, functions and settings, or changes nothing.
+pub(super) fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let Content { users, functions, settings: values } = shard::decode(arguments[0])?;
+    let mut settings = context.settings.clone();
+    for (name, text) in &values {
+        let id = SettingId::find(name).filter(|id| id.is_common_to_shards());
+        settings.put(id.and_then(|id| id.parse(text).ok()).ok_or(Refusal::Malformed)?);
+    }
+    let mut acl = Arc::clone(context.acl);
+    if let Some(Users { requirepass, all_channels, rules }) = users {
+        let acl = Arc::make_mut(&mut acl);
+        acl.set_requirepass(&requirepass);
+        // The rules describe each user from scratch.
+        acl.set_all_channels(false);
+        acl.replace_users(&rules).map_err(|_| Refusal::Malformed)?;
+        acl.set_all_channels(all_channels);
+        context.check_quota(Kind::Users, context.acl.footprint(), acl.footprint())?;
+        if acl.bytes() > USERS_BYTES_MAX {
+            return Err(Refusal::Malformed.into());
+        }
+    }
+    script::restore(context, &functions, RestorePolicy::Flush)?;
+    *context.acl = acl;
+    context.put_settings(settings);
+    Ok(())
+}

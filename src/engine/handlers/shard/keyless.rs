@@ -1,0 +1,104 @@
+//! The rules for commands that change keys without naming them, which routing does not cover.
+
+use crate::engine::base::error::CommandError;
+use crate::engine::base::slot::key_slot;
+use crate::engine::handlers::Context;
+use crate::engine::handlers::context::work::Scope;
+use crate::engine::state::handover::{Elements, Taken};
+use crate::level::Feature;
+use crate::numbers::Millis;
+use crate::shard::{self, Outcome, Request, Stage};
+
+/// The error of a command for all keys that would miss those that are moving.
+pub(in crate::engine) const SLOTS_MOVED: CommandError =
+    CommandError::text("TRYAGAIN slots are moving to or from this shard; repeat the command");
+
+/// For how long a source refuses DELMATCH after a handover. The same command may have passed the
+/// target just before the keys arrived there.
+const HANDOVER_MARGIN_MS: Millis = 250;
+
+impl Context<'_> {
+    /// Whether a DELMATCH that is sent to all shards at once could miss keys that are moving.
+    pub(in crate::engine) fn may_miss_moving_keys(&self) -> bool {
+        let Some(shard) = self.sharding.shard() else { return false };
+        if !self.level.has(Feature::MovingDeletes) {
+            return !self.sharding.slots.held.is_empty();
+        }
+        let handed_over = shard.outgoing().iter().filter(|job| job.stage == Stage::HandedOver);
+        let mut history = shard.history().iter();
+        let last =
+            history.rfind(|it| it.source == shard.name() && it.outcome == Outcome::Succeeded);
+        let gone = handed_over.map(|job| job.id).chain(last.map(|job| job.id));
+        let mut statuses = gone.filter_map(|id| shard.status(id));
+        shard.sending().is_some_and(|job| job.stage == Stage::Frozen)
+            || statuses.any(|it| self.now_ms.saturating_sub(it.updated_ms) < HANDOVER_MARGIN_MS)
+    }
+
+    /// Whether DELMATCH must skip this key. A sealed copy counts as this shard's: its source has
+    /// either handed it over, or will abort and keep its own keys.
+    pub(in crate::engine) fn is_foreign_key(&self, key: &[u8]) -> bool {
+        self.keyspace.is_hidden(key)
+            && !(self.level.has(Feature::MovingDeletes)
+                && self.keyspace.is_incoming(key)
+                && self.sharding.slots.held.contains(key_slot(key)))
+    }
+
+    /// Refuses a command that needs a second database.
+    pub(in crate::engine) fn refuse_in_shard(&self, name: &str) -> Result<(), CommandError> {
+        match self.sharding.shard() {
+            None => Ok(()),
+            Some(_) => {
+                Err(CommandError::Text(format!("ERR {name} is not allowed in cluster mode").into()))
+            }
+        }
+    }
+
+    /// Flushes database 0 of a shard, and aborts the migrations that can be aborted. A sealed copy
+    /// cannot, since its source may have handed the slots over. Below level 5 it keeps its keys.
+    pub(in crate::engine) fn flush_shard(&mut self) -> Result<(), CommandError> {
+        let Some(shard) = self.sharding.shard().cloned() else { return Ok(()) };
+        let sealed = shard.incoming().filter(|_| shard.view().sealed.is_some());
+        let kept = sealed.filter(|_| !self.level.has(Feature::MovingDeletes));
+        // That flush visits every key, and is too large for an undo log.
+        if kept.is_some() && self.work.scope != Scope::Command {
+            return Err(SLOTS_MOVED);
+        }
+        let reason = || "the shard was flushed".to_owned();
+        let outgoing = shard.outgoing().iter().filter(|job| job.stage != Stage::HandedOver);
+        let aborts = outgoing.map(|job| Request::Abort { id: job.id, reason: reason() });
+        let incoming = shard.incoming().filter(|_| sealed.is_none());
+        let discard = incoming.map(|job| Request::Discard { id: job.id, reason: reason() });
+        aborts.chain(discard).for_each(|request| self.end_migration(&request));
+        match kept {
+            Some(job) => self.keyspace.flush_except(&job.slots),
+            None => self.keyspace.flush(0),
+        }
+        Ok(())
+    }
+
+    /// Returns whether elements that a blocked client never received can be put back here. If their
+    /// slot has a new owner, they are left for the node to send there. A lock is released by its
+    /// lease instead.
+    pub(in crate::engine) fn prepare_to_put_back(&mut self, taken: &Taken) -> bool {
+        let Some(shard) = self.sharding.shard().cloned() else { return true };
+        let (slot, is_lock) = (key_slot(&taken.place.1), taken.elements == Elements::Lock);
+        let is_ours = shard.view().map.claim_on(slot).is_some_and(|it| it.owner == shard.name());
+        if !is_ours || self.sharding.slots.hidden.contains(slot) {
+            self.sharding.news.strays.extend((!is_lock).then(|| taken.clone()));
+            return false;
+        }
+        let frozen = shard.sending().filter(|it| it.stage == Stage::Frozen);
+        if let Some(job) = frozen.filter(|job| job.slots.contains(slot) && !is_lock) {
+            // The target may already have the last unit.
+            let reason = "an element was put back for a disconnected client".to_owned();
+            self.end_migration(&Request::Abort { id: job.id, reason });
+        }
+        true
+    }
+
+    /// Precondition: the request's job is at a stage at which it can be ended.
+    fn end_migration(&mut self, request: &Request) {
+        let result = self.change_shard(|state| shard::apply(state, request));
+        debug_assert_eq!(result, Ok(()));
+    }
+}

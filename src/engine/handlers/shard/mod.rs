@@ -1,0 +1,134 @@
+//! RAFT.SHARD: the internal command through which shards talk to each other and to their tools.
+//! Arguments and replies are in the format of [`shard::encode`].
+
+mod bus;
+pub(crate) mod change;
+pub(crate) mod keyless;
+pub(super) mod migration;
+pub(crate) mod receiver;
+mod unit;
+
+pub use self::bus::view_digest;
+use super::Context;
+use crate::engine::base::error::CommandError;
+use crate::engine::command::{CommandSpec, Docs, EngineHandler, Flags, Handler, Keys};
+use crate::level::{Feature, Level};
+use crate::shard::{self, Refusal, Request};
+
+type Result = std::result::Result<(), CommandError>;
+
+impl From<Refusal> for CommandError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Text(refusal.to_string().into())
+    }
+}
+
+/// RAFT.SHARD APPLY request: replies with the shard's view afterwards.
+fn apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let request: Request = shard::decode(arguments[0])?;
+    if matches!(request, Request::Enroll(_)) && context.sharding.shard().is_none() {
+        check_first_enrollment(context)?;
+    }
+    if let Request::Learn { view, to: Some(to) } = &request {
+        context.sharding.note_call(view, *to);
+    }
+    let has_ids = context.level.has(Feature::ShardIdentity);
+    let apply = if has_ids { shard::apply } else { shard::apply_at_level_4 };
+    context.change_shard(|state| apply(state, &request))?;
+    let shard = context.sharding.shard().ok_or(Refusal::NotSharded)?;
+    if !context.reply.is_discarded() {
+        context.reply.bulk(&shard::encode(shard.view()));
+    }
+    Ok(())
+}
+
+fn check_first_enrollment(context: &Context<'_>) -> Result {
+    if context.import.is_active() {
+        return Err(CommandError::text(
+            "ERR a cluster cannot become a shard while it imports data; run REPLICAOF NO ONE first",
+        ));
+    }
+    match context.keyspace.numbers().skip(1).find(|it| !context.keyspace.is_empty(*it)) {
+        None => Ok(()),
+        Some(database) => Err(CommandError::Text(
+            format!("ERR a shard has only database 0, but database {database} has keys").into(),
+        )),
+    }
+}
+
+/// RAFT.SHARD RECOVER cluster-id: the first command after a forced recovery, which may have lost a
+/// handover. The shard serves nothing until it has joined the others again.
+fn recover(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let digits = str::from_utf8(arguments[0]).ok();
+    let cluster = digits.and_then(|digits| u128::from_str_radix(digits, 16).ok());
+    let cluster = cluster.ok_or(CommandError::Syntax)?;
+    let shard = context.sharding.shard().ok_or(Refusal::NotSharded)?;
+    let how = shard.recovery(cluster, context.level.has(Feature::RecoveryAsksSeeds));
+    context.change_shard(|state| shard::apply(state, &Request::Enroll(how)))?;
+    context.reply.ok();
+    Ok(())
+}
+
+/// RAFT.SHARD STATE: replies with an `Option<Shard>`.
+fn state(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
+    let shard = context.sharding.shard().map(|shard| (**shard).clone());
+    context.reply.bulk(&shard::encode(&shard));
+    Ok(())
+}
+
+/// The container never runs, since its arity requires a subcommand.
+fn container(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
+    Err(CommandError::Syntax)
+}
+
+const READ: Flags =
+    Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Flags::NO_MULTI, Flags::SKIP_SLOWLOG]);
+/// Neither WRITE nor DENYOOM, so that slots can be moved off a shard that is full.
+const LOGGED: Flags = READ.union(Flags::LOGGED);
+/// CLIENT PAUSE holds back incoming keys, but not the slot map.
+const DATA: Flags = LOGGED.union(Flags::MAY_REPLICATE);
+
+const fn docs(summary: &'static str) -> Docs {
+    Docs::new("cluster", "1.0.0", "O(N) where N is the size of the arguments.", summary)
+}
+
+const fn sub(
+    name: &'static str,
+    arity: i16,
+    flags: Flags,
+    run: EngineHandler,
+    summary: &'static str,
+) -> CommandSpec {
+    CommandSpec::engine(name, arity, flags, Keys::NONE, run, docs(summary))
+        .since(Level::FOURTH_RELEASE)
+}
+
+#[rustfmt::skip]
+pub static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::container("raft.shard", -2, READ, Handler::Engine(container), SUBCOMMANDS,
+        docs("Internal: reads and changes the state of a shard."))
+        .since(Level::FOURTH_RELEASE),
+];
+
+#[rustfmt::skip]
+static SUBCOMMANDS: &[CommandSpec] = &[
+    sub("adopt", 3, LOGGED, bus::adopt,
+        "Internal: takes over the users, functions and settings of another shard.")
+        .takes("content:string"),
+    sub("apply", 3, LOGGED, apply, "Internal: applies a request to the state of the shard.")
+        .takes("request:string"),
+    sub("digest", 3, READ, bus::digest, "Internal: returns a digest of the shard's view.")
+        .takes("cluster-id:string"),
+    sub("export", 2, READ, bus::export,
+        "Internal: returns the users, functions and settings for a new shard."),
+    sub("progress", 4, LOGGED, unit::progress, "Internal: records the progress of a migration.")
+        .takes("id:string progress:string"),
+    sub("publish", -6, LOGGED, bus::publish, "Internal: delivers the messages of another shard.")
+        .takes("cluster-id:string source-id:string entry:block*(index:integer messages:string)"),
+    sub("recover", 3, LOGGED, recover, "Internal: makes a recovered shard join the others again.")
+        .takes("cluster-id:string"),
+    sub("state", 2, READ, state, "Internal: returns the state of the shard."),
+    sub("unit", 5, DATA, unit::unit, "Internal: stores data of slots that are being migrated.")
+        .takes("id:string number:integer payload:string")
+        .amplifies(),
+];

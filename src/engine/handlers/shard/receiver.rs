@@ -1,0 +1,263 @@
+//! Applies the units of a migration at its target. Their payloads are untrusted.
+
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
+use rkyv::rend::u32_le;
+
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::unsigned;
+use crate::engine::base::reply::{Reply, ReplyBound};
+use crate::engine::command::batch::Command;
+use crate::engine::command::{keys_of, lookup, spec};
+use crate::engine::export::effects;
+use crate::engine::export::records::{CONTINUES, FIRST, Head, Kind, Malformed, Partial, Words};
+use crate::engine::export::transfer::LACKS_MEMORY;
+use crate::engine::export::transfer::payload::{self, GRANT, MARK, RECORDS, REPLAY, TOKEN};
+use crate::engine::handlers::Context;
+use crate::engine::handlers::context::work::Work;
+use crate::engine::keyspace::{Deadline, Keyspace};
+use crate::engine::state::locks::is_owned;
+use crate::engine::types::value::Value;
+use crate::numbers::Millis;
+use crate::shard::{self, JobId, Progress, Refusal, Request};
+
+/// The progress is published to the node at this interval.
+const PROGRESS_INTERVAL_MS: Millis = 200;
+
+/// The data that a word of a record's shape typically adds, and at most.
+const BYTES_PER_WORD: usize = 16;
+const BYTES_PER_WORD_MAX: usize = 64;
+
+/// Above any time or token of a real source. It leaves room to add to them.
+const NUMBER_MAX: u64 = 1 << 62;
+
+/// Why the copy must be discarded.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error("the target shard received a malformed unit")]
+    Malformed,
+    #[error("{LACKS_MEMORY} for the rest of the keys")]
+    Memory,
+    #[error("a change has another result at the target shard: {0}")]
+    Diverged(String),
+}
+
+impl From<Malformed> for Failure {
+    fn from(_: Malformed) -> Self {
+        Self::Malformed
+    }
+}
+
+type Result<T = ()> = std::result::Result<T, Failure>;
+
+/// The state of one unit.
+struct Unit {
+    /// The target's time.
+    now_ms: Millis,
+    expires_until_ms: Millis,
+    progress: Progress,
+    /// The last key is incomplete.
+    is_open: bool,
+}
+
+impl Context<'_> {
+    /// Applies a unit if it is the next of the incoming job. If it fails, the copy is discarded.
+    pub(in crate::engine) fn receive_unit(
+        &mut self,
+        (id, number): (JobId, u64),
+        payload: &[u8],
+    ) -> std::result::Result<(), CommandError> {
+        let shard = self.sharding.shard_mut().ok_or(Refusal::NotSharded)?;
+        let status = *shard.status(id).ok_or(Refusal::NoSuchMigration)?;
+        shard.admit_unit(id, number)?;
+        let (now_ms, expires_until_ms) = (self.now_ms, status.expires_until_ms);
+        let mut unit = Unit { now_ms, expires_until_ms, progress: status.progress, is_open: false };
+        unit.progress.bytes += payload.len() as u64;
+
+        let for_clients = self.keyspace.begin_unit();
+        let result = catch_unwind(AssertUnwindSafe(|| self.run_operations(&mut unit, payload)));
+        self.keyspace.end_unit(for_clients);
+        self.now_ms = now_ms;
+
+        match result {
+            Ok(Ok(())) => {
+                self.note_unit(id, &unit);
+                Ok(())
+            }
+            Ok(Err(failure)) => {
+                self.discard(id, failure.to_string());
+                Err(CommandError::Text(format!("ERR {failure}").into()))
+            }
+            Err(panic) => {
+                self.discard(id, CommandError::Panic.to_string());
+                resume_unwind(panic)
+            }
+        }
+    }
+
+    fn discard(&mut self, id: JobId, reason: String) {
+        let discarded = self.change_shard(|it| shard::apply(it, &Request::Discard { id, reason }));
+        debug_assert!(discarded.is_ok(), "the unit was admitted");
+    }
+
+    fn note_unit(&mut self, id: JobId, unit: &Unit) {
+        let Some(status) = self.sharding.shard_mut().and_then(|it| it.status_mut(id)) else {
+            return;
+        };
+        // If its first fields expired, an incomplete key would be gone when its next part arrives.
+        status.expires_until_ms = if unit.is_open { 0 } else { unit.expires_until_ms };
+        status.progress = unit.progress;
+        self.keyspace.note_unit(status.expires_until_ms);
+        if unit.now_ms >= status.updated_ms.saturating_add(PROGRESS_INTERVAL_MS) {
+            status.updated_ms = unit.now_ms;
+            *self.shard_changed = true;
+        }
+    }
+
+    fn run_operations(&mut self, unit: &mut Unit, mut rest: &[u8]) -> Result {
+        let mut argv = Vec::new();
+        while !rest.is_empty() {
+            let count = payload::read_count(&mut rest).ok_or(Failure::Malformed)?;
+            // The arguments are collected here, for the command, and to find its keys.
+            if count > self.keyspace.ceiling().headroom(self.keyspace.memory()) / BYTES_PER_WORD_MAX
+            {
+                return Err(Failure::Memory);
+            }
+            argv.clear();
+            for _ in 0..count {
+                argv.push(payload::read_argument(&mut rest).ok_or(Failure::Malformed)?);
+            }
+            let before = self.keyspace.memory();
+            self.run_operation(unit, &argv)?;
+            if self.keyspace.memory() > before && self.keyspace.room_for_incoming() == 0 {
+                return Err(Failure::Memory);
+            }
+        }
+        Ok(())
+    }
+
+    fn run_operation(&mut self, unit: &mut Unit, argv: &[&[u8]]) -> Result {
+        match *argv {
+            [RECORDS, shape, blob] => {
+                let stored = store_records(self.keyspace, shape, blob);
+                self.keyspace.settle();
+                unit.is_open = stored?;
+            }
+            [MARK, expires_until, keys, keys_total] => {
+                unit.expires_until_ms = unsigned(expires_until).ok_or(Failure::Malformed)?;
+                (unit.progress.keys, unit.progress.keys_total) =
+                    (number(keys)?, number(keys_total)?);
+            }
+            [TOKEN, token] => {
+                self.locks.set_last_token(self.locks.last_token().max(number(token)?))
+            }
+            [GRANT, key, owner, token, lease] => {
+                let lease_ms = unsigned(lease).ok_or(Failure::Malformed)?;
+                let end_ms = unit.now_ms.saturating_add(lease_ms).min(i64::MAX as u64);
+                self.adopt_lock(key, owner, number(token)?, end_ms)?;
+            }
+            [REPLAY, time, has_failed, ref argv @ ..] => {
+                self.run_effect(argv, number(time)?, number(has_failed)? != 0)?;
+            }
+            // Effects do not depend on the time, except that a past deadline would delete a key.
+            _ => self.run_effect(argv, 0, false)?,
+        }
+        Ok(())
+    }
+
+    /// The session that held the lock stays behind, so the lock lasts until its lease ends.
+    fn adopt_lock(&mut self, key: &[u8], owner: &[u8], token: u64, end_ms: Millis) -> Result {
+        let place = (0, SmallBytes::new(key));
+        if !self.keyspace.is_incoming(key) || !is_owned(self.keyspace, &place, owner) {
+            return Err(Failure::Malformed);
+        }
+        if self.keyspace.peek(0, key).is_some_and(|it| (1..end_ms).contains(&it.deadline_ms)) {
+            self.keyspace.set_deadline(0, key, Deadline::At(end_ms));
+            self.keyspace.settle();
+        }
+        self.admit_lock(&place, owner).map_err(|error| Failure::Diverged(error.to_string()))?;
+        let adopted = self.locks.adopt(self.keyspace, place, owner, token);
+        adopted.map_err(|error| Failure::Diverged(error.to_string()))
+    }
+
+    fn run_effect(&mut self, argv: &[&[u8]], now_ms: Millis, must_fail: bool) -> Result {
+        let id = argv.first().and_then(|name| lookup(name)).ok_or(Failure::Malformed)?;
+        let keys = effects::may_write(spec(id).name).then(|| keys_of(spec(id), argv));
+        let is_incoming = |at: &usize| self.keyspace.is_incoming(argv[*at]);
+        if !keys.is_some_and(|keys| !keys.is_empty() && keys.iter().all(is_incoming)) {
+            return Err(Failure::Malformed);
+        }
+        let mut reply = Reply::default();
+        // Errors are written regardless.
+        reply.set_bound(ReplyBound::Discard);
+        (self.now_ms, self.work) = (now_ms, Work::default());
+        self.call(&Command::new(id, 0, argv[1..].iter().copied().collect()), &mut reply);
+        let error = reply.buffer.strip_prefix(b"-").map(String::from_utf8_lossy);
+        match error {
+            _ if error.is_some() == must_fail => Ok(()),
+            Some(error) if error.starts_with("OOM") => Err(Failure::Memory),
+            error => {
+                let result = error.as_deref().map_or("OK", str::trim_end);
+                Err(Failure::Diverged(format!("{}: {result}", spec(id).name)))
+            }
+        }
+    }
+}
+
+fn number(digits: &[u8]) -> Result<u64> {
+    unsigned(digits).filter(|number| *number <= NUMBER_MAX).ok_or(Failure::Malformed)
+}
+
+/// Returns whether the last key continues in a later record.
+fn store_records(keyspace: &mut Keyspace, shape: &[u8], blob: &[u8]) -> Result<bool> {
+    let (shape, []) = shape.as_chunks() else { return Err(Failure::Malformed) };
+    let headroom = keyspace.ceiling().headroom(keyspace.memory());
+    // Checking in advance keeps a cache from evicting keys for a copy that is then discarded.
+    if blob.len() + shape.len() * BYTES_PER_WORD > keyspace.room_for_incoming()
+        || 2 * blob.len() + shape.len() * BYTES_PER_WORD_MAX > headroom
+    {
+        return Err(Failure::Memory);
+    }
+    let shape: Vec<u32_le> = shape.iter().map(|word| u32::from_le_bytes(*word).into()).collect();
+    let (mut words, mut is_open) = (Words { shape: &shape, blob }, false);
+    while !words.shape.is_empty() {
+        let head = words.head()?;
+        is_open = head.flags & CONTINUES != 0;
+        store_record(keyspace, head, &mut words, headroom)?;
+    }
+    if words.blob.is_empty() { Ok(is_open) } else { Err(Failure::Malformed) }
+}
+
+#[inline]
+fn store_record(
+    keyspace: &mut Keyspace,
+    Head { kind, database, flags }: Head,
+    words: &mut Words<'_>,
+    headroom: usize,
+) -> Result {
+    let (key, deadline_ms, _version) = (words.bytes()?, words.number()?, words.number()?);
+    if database != 0 || !keyspace.is_incoming(key) || deadline_ms > i64::MAX as u64 {
+        return Err(Failure::Malformed);
+    }
+    let deadline = if deadline_ms == 0 { Deadline::Clear } else { Deadline::At(deadline_ms) };
+    let (mut partial, items) = (Partial::begin(kind, words)?, words.word()?);
+    if (kind, flags, items) == (Kind::String, FIRST, 1) {
+        keyspace.store_string(0, key, words.bytes()?, deadline);
+        return Ok(());
+    }
+    if flags & FIRST == 0 {
+        let value = keyspace.take_incomplete(key).ok_or(Failure::Malformed)?;
+        // A string is copied when its buffer grows, and when it is complete.
+        if matches!(&value, Value::String(string) if string.len() > headroom) {
+            return Err(Failure::Memory);
+        }
+        partial.resume(value)?;
+    }
+    for _ in 0..items {
+        partial.read_item(words)?;
+    }
+    let value = if flags & CONTINUES == 0 { partial.end(kind)? } else { partial.suspend(kind)? };
+    keyspace.store(0, key, value, deadline);
+    Ok(())
+}

@@ -1,0 +1,428 @@
+//! SORT: sorts the elements of a list, set or sorted set, by themselves or by the values of other
+//! keys.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::ops::Range;
+
+use memchr::memmem;
+
+use super::Context;
+use super::context::budget::Room;
+use super::context::work::{Scope, TOO_MUCH_WORK, steps_of_bytes};
+use super::cost::measure;
+use super::options::is_word;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::event::EventClasses;
+use crate::engine::base::number::{integer, parse_float};
+use crate::engine::base::slot::{key_slot, pattern_slot};
+use crate::engine::command::{
+    Categories, CommandSpec, Docs, Flags, KeyAccess, KeySpec, Keys, access,
+};
+use crate::engine::keyspace::{Deadline, Keyspace};
+use crate::engine::types::list::{End, List};
+use crate::engine::types::string::Digits;
+use crate::engine::types::value::{Value, ValueRef};
+use crate::level::Feature;
+use crate::numbers::Millis;
+
+type Result<T = ()> = std::result::Result<T, CommandError>;
+
+type Bytes<'a> = Cow<'a, [u8]>;
+
+/// Working memory per element and per output item, excluding their bytes.
+const ELEMENT_BYTES: usize = 128;
+const OUTPUT_BYTES: usize = 40;
+
+const UNDEFINED_ORDER: CommandError = CommandError::text(
+    "ERR the source's order is unknown, because BY ... ALPHA gives several elements the same \
+     weight",
+);
+
+/// Whether the command accepts STORE.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Store {
+    Allowed,
+    Unknown,
+}
+
+#[derive(Default)]
+struct Options<'a> {
+    by: Option<&'a [u8]>,
+    /// The BY pattern has no `*`, so sorting is skipped.
+    keeps_order: bool,
+    limit: Option<(i64, i64)>,
+    gets: Vec<&'a [u8]>,
+    descends: bool,
+    as_text: bool,
+    store: Option<&'a [u8]>,
+}
+
+impl<'a> Options<'a> {
+    fn parse(mut words: &[&'a [u8]], stores: Store) -> Result<Self> {
+        let mut options = Self::default();
+        loop {
+            words = match words {
+                [] => return Ok(options),
+                [word, rest @ ..] if is_word(word, "ASC") => {
+                    options.descends = false;
+                    rest
+                }
+                [word, rest @ ..] if is_word(word, "DESC") => {
+                    options.descends = true;
+                    rest
+                }
+                [word, rest @ ..] if is_word(word, "ALPHA") => {
+                    options.as_text = true;
+                    rest
+                }
+                [word, start, count, rest @ ..] if is_word(word, "LIMIT") => {
+                    options.limit = Some((integer(start)?, integer(count)?));
+                    rest
+                }
+                [word, key, rest @ ..] if stores == Store::Allowed && is_word(word, "STORE") => {
+                    options.store = Some(key);
+                    rest
+                }
+                [word, pattern, rest @ ..] if is_word(word, "BY") => {
+                    options.by = Some(pattern);
+                    options.keeps_order |= !pattern.contains(&b'*');
+                    rest
+                }
+                [word, pattern, rest @ ..] if is_word(word, "GET") => {
+                    options.gets.push(pattern);
+                    rest
+                }
+                _ => return Err(CommandError::Syntax),
+            };
+        }
+    }
+
+    /// On a shard, the patterns may name only keys in the slot of the sorted key.
+    fn check_slots(&self, key: &[u8]) -> Result {
+        let slot = Some(key_slot(key));
+        let option = match self.by.filter(|by| by.contains(&b'*')) {
+            Some(by) if pattern_slot(by) != slot => "BY",
+            _ if self.gets.iter().any(|get| *get != b"#" && pattern_slot(get) != slot) => "GET",
+            _ => return Ok(()),
+        };
+        let text = format!(
+            "ERR {option} option of SORT denied in Cluster mode when keys formed by the pattern \
+             may be in different slots."
+        );
+        Err(CommandError::Text(text.into()))
+    }
+
+    fn directed(&self, ordering: Ordering) -> Ordering {
+        if self.descends { ordering.reverse() } else { ordering }
+    }
+}
+
+/// Resolves a BY or GET pattern for an element. `#` is the element itself. Otherwise the element
+/// replaces the first `*` to form a key name, and the result is that key's string or, with
+/// `->field`, that hash field.
+fn follow(
+    keyspace: &Keyspace,
+    database: u8,
+    pattern: &[u8],
+    element: &[u8],
+    room: &mut Room,
+) -> Result<Option<Vec<u8>>> {
+    if pattern == b"#" {
+        return copy(element, room).map(Some);
+    }
+    let Some(star) = pattern.iter().position(|byte| *byte == b'*') else { return Ok(None) };
+    let (head, tail) = (&pattern[..star], &pattern[star + 1..]);
+    let arrow = memmem::find(tail, b"->").filter(|at| at + 2 < tail.len());
+    let (tail, field) = match arrow {
+        Some(at) => (&tail[..at], Some(&tail[at + 2..])),
+        None => (tail, None),
+    };
+    let key = [head, element, tail].concat();
+    if keyspace.event_classes().contains(EventClasses::MISS) {
+        // A key-miss event holds on to the name until the command ends.
+        room.take(ELEMENT_BYTES + key.len())?;
+    }
+    let mut digits = Digits::default();
+    let found = match (keyspace.get(database, &key), field) {
+        (Some(ValueRef::Hash(hash)), Some(field)) => hash.at_time(keyspace.clock_ms()).get(field),
+        (Some(ValueRef::String(string)), None) => Some(string.as_bytes(&mut digits)),
+        _ => None,
+    };
+    found.map(|bytes| copy(bytes, room)).transpose()
+}
+
+fn copy(bytes: &[u8], room: &mut Room) -> Result<Vec<u8>> {
+    room.take(bytes.len()).map(|()| bytes.to_vec())
+}
+
+/// The elements in their natural order, reversed if `descends`. Sets are unordered.
+fn elements<'a>(
+    value: ValueRef<'a>,
+    clock_ms: Millis,
+    descends: bool,
+    room: &mut Room,
+) -> Result<Vec<Bytes<'a>>> {
+    room.take(value.element_count() * ELEMENT_BYTES)?;
+    let mut elements: Vec<_> = match value {
+        ValueRef::List(list) => list.iter().map(Cow::Borrowed).collect(),
+        ValueRef::Set(set) => {
+            return set
+                .at_time(clock_ms)
+                .iter()
+                .map(|member| copy(&member, room).map(Cow::Owned))
+                .collect();
+        }
+        ValueRef::SortedSet(sorted_set) => {
+            sorted_set.iter().map(|(member, _)| Cow::Borrowed(member)).collect()
+        }
+        _ => return Err(CommandError::WrongType),
+    };
+    if descends {
+        elements.reverse();
+    }
+    Ok(elements)
+}
+
+fn score(text: &[u8], context: &Context<'_>) -> Result<f64> {
+    // The source of an import has accepted the score, and may be older than Redis 8.
+    let is_strict = context.level.has(Feature::Redis8) && !context.is_imported;
+    let text = if is_strict { text } else { as_by_strtod(text) };
+    parse_float(text)
+        .ok_or(CommandError::text("ERR One or more scores can't be converted into double"))
+}
+
+/// The number that C's `strtod` finds, which Redis 7 uses here: an empty string is 0, leading
+/// whitespace is allowed, and a NUL ends the string.
+fn as_by_strtod(text: &[u8]) -> &[u8] {
+    let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
+    if text.is_empty() {
+        return b"0";
+    }
+    let is_space = |byte: &u8| matches!(byte, b' ' | b'\t'..=b'\r');
+    &text[text.iter().position(|byte| !is_space(byte)).unwrap_or(text.len())..]
+}
+
+/// Sorts elements in place. The sort is stable for equal string weights.
+fn sort_elements(
+    context: &Context<'_>,
+    elements: &mut Vec<Bytes<'_>>,
+    options: &Options<'_>,
+    mut room: Room,
+) -> Result {
+    let pattern = options.by.unwrap_or(b"#");
+    // Any number of elements can refer to the same long weight, which the estimate cannot foresee.
+    let spent_max = context.work.spent().saturating_add(context.work_left());
+    let mut weight = |element: &Bytes<'_>| {
+        let found = follow(context.keyspace, context.database, pattern, element, &mut room)?;
+        context.work.add(2 * steps_of_bytes(found.as_ref().map_or(0, Vec::len)));
+        if context.work.spent() > spent_max { Err(TOO_MUCH_WORK) } else { Ok(found) }
+    };
+    let unsorted = std::mem::take(elements).into_iter();
+    if options.as_text {
+        let weighed = unsorted.map(|element| Ok((weight(&element)?, element)));
+        let mut weighed = weighed.collect::<Result<Vec<_>>>()?;
+        weighed.sort_by(|a, b| options.directed(a.0.cmp(&b.0)));
+        if context.is_imported && context.level.has(Feature::Redis8) && has_tie(&weighed, options) {
+            return Err(UNDEFINED_ORDER);
+        }
+        elements.extend(weighed.into_iter().map(|(_, element)| element));
+        return Ok(());
+    }
+    let mut weighed = Vec::with_capacity(unsorted.len());
+    for element in unsorted {
+        let weight = weight(&element)?.map_or(Ok(0.0), |text| score(&text, context))?;
+        weighed.push((weight, element));
+    }
+    // Scores are never NaN, and -0 equals 0.
+    let order = |a: &(f64, Bytes<'_>), b: &(f64, Bytes<'_>)| {
+        a.0.partial_cmp(&b.0).unwrap_or(Ordering::Equal).then_with(|| a.1.cmp(&b.1))
+    };
+    weighed.sort_by(|a, b| options.directed(order(a, b)));
+    elements.extend(weighed.into_iter().map(|(_, element)| element));
+    Ok(())
+}
+
+/// Whether the result depends on the order of elements with equal weights, which Redis leaves
+/// undefined.
+fn has_tie(sorted: &[(Option<Vec<u8>>, Bytes<'_>)], options: &Options<'_>) -> bool {
+    let Range { start, end } = limited(options.limit, sorted.len());
+    let gets_weights =
+        !options.gets.is_empty() && options.gets.iter().all(|get| Some(*get) == options.by);
+    let mut run = 0..0;
+    sorted.chunk_by(|a, b| a.0 == b.0).any(|equal| {
+        run = run.end..run.end + equal.len();
+        let is_selected = run.start.max(start) < run.end.min(end);
+        is_selected && !gets_weights && equal.iter().any(|(_, element)| *element != equal[0].1)
+    })
+}
+
+/// The positions of the elements that LIMIT selects from `len`.
+fn limited(limit: Option<(i64, i64)>, len: usize) -> Range<usize> {
+    let Some((start, count)) = limit else { return 0..len };
+    let start = usize::try_from(start).unwrap_or(0).min(len);
+    let count = usize::try_from(count).unwrap_or(len).min(len - start);
+    start..start + count
+}
+
+/// The sorted elements or, with GET, the values that the patterns resolve to for each.
+fn sorted(context: &Context<'_>, key: &[u8], options: &Options<'_>) -> Result<Output> {
+    if context.sharding.shard().is_some() {
+        options.check_slots(key)?;
+    }
+    let (keyspace, database, room) = (&*context.keyspace, context.database, &mut context.room());
+    let value = keyspace.get(database, key);
+    let reverses = options.keeps_order && options.descends;
+    let mut elements = value.map_or_else(
+        || Ok(Vec::new()),
+        |value| elements(value, keyspace.clock_ms(), reverses, room),
+    )?;
+    // With STORE, a set is always sorted, as text if sorting was disabled: it has no natural order,
+    // and the stored list needs one.
+    let is_stored_set = matches!(value, Some(ValueRef::Set(_))) && options.store.is_some();
+    if !options.keeps_order {
+        sort_elements(context, &mut elements, options, *room)?;
+    } else if is_stored_set || is_set_in_script(context, key) {
+        elements.sort_by(|a, b| options.directed(a.cmp(b)));
+    }
+    let range = limited(options.limit, elements.len());
+    let gets = if options.gets.is_empty() { &[&b"#"[..]] } else { &options.gets[..] };
+    room.take((range.len() * gets.len()).saturating_mul(OUTPUT_BYTES))?;
+    let mut output = Vec::with_capacity(range.len() * gets.len());
+    for element in &elements[range] {
+        for pattern in gets {
+            let found = follow(keyspace, database, pattern, element, room)?;
+            context.work.add(steps_of_bytes(found.as_ref().map_or(0, Vec::len)));
+            output.push(found);
+        }
+    }
+    if options.store.is_some() {
+        room.take(output.iter().flatten().map(Vec::len).sum())?;
+    }
+    Ok(output)
+}
+
+/// As in Redis, a script gets a set in text order even if it disables sorting.
+fn is_set_in_script(context: &Context<'_>, key: &[u8]) -> bool {
+    let value = || context.keyspace.peek(context.database, key).map(|entry| entry.value);
+    context.work.scope == Scope::Script
+        && context.level.has(Feature::ScriptResults)
+        && matches!(value(), Some(ValueRef::Set(_)))
+}
+
+type Output = Vec<Option<Vec<u8>>>;
+
+/// Estimates the work: the sort, plus one lookup per element and pattern.
+pub(super) fn steps(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+    let Ok(options) = Options::parse(&arguments[1..], Store::Allowed) else { return 0 };
+    let (len, bytes) = measure(context, arguments[0]);
+    let of_pattern = |pattern: &&[u8]| 2 + steps_of_bytes(pattern.len());
+    let is_unsorted =
+        options.keeps_order && options.store.is_none() && !is_set_in_script(context, arguments[0]);
+    let of_order = match is_unsorted {
+        true => len / 2,
+        false => {
+            len * (1
+                + u64::from(len.max(1).ilog2()) / 8
+                + options.by.as_ref().map_or(0, of_pattern))
+        }
+    };
+    let selected = limited(options.limit, len as usize).len() as u64;
+    let of_gets = selected.saturating_mul(options.gets.iter().map(of_pattern).sum());
+    // Each pattern copies the elements into key names.
+    let of_bytes = steps_of_bytes(bytes).saturating_mul(2 + options.gets.len() as u64);
+    of_order.saturating_add(of_gets).saturating_add(of_bytes)
+}
+
+fn sort(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let options = Options::parse(&arguments[1..], Store::Allowed)?;
+    let output = sorted(context, arguments[0], &options)?;
+    let Some(target) = options.store else {
+        reply_output(context, &output);
+        return Ok(());
+    };
+    if output.is_empty() {
+        if context.keyspace.remove(context.database, target) {
+            context.notify(EventClasses::GENERIC, "del", target);
+        }
+    } else {
+        let mut list = List::default();
+        let elements = output.iter().map(|element| element.as_deref().unwrap_or_default());
+        elements.for_each(|element| list.push(End::Right, element));
+        context.work.add_result(0, list.bytes());
+        let value = Value::List(list);
+        context.keyspace.store(context.database, target, value, Deadline::Clear);
+        context.notify(EventClasses::LIST, "sortstore", target);
+    }
+    context.reply.count(output.len());
+    Ok(())
+}
+
+fn sort_ro(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let options = Options::parse(&arguments[1..], Store::Unknown)?;
+    let output = sorted(context, arguments[0], &options)?;
+    reply_output(context, &output);
+    Ok(())
+}
+
+fn reply_output(context: &mut Context<'_>, output: &Output) {
+    context.reply.array(output.len());
+    for element in output {
+        match element {
+            Some(element) => context.reply.bulk(element),
+            None => context.reply.null(),
+        }
+    }
+}
+
+/// The key that is sorted, and the key of the last STORE. Arguments of other options are skipped.
+fn keys_of_sort(argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
+    let (mut at, mut store) = (2, None);
+    while let Some(word) = argv.get(at) {
+        let is = |option: &str| word.eq_ignore_ascii_case(option.as_bytes());
+        if is("STORE") && at + 1 < argv.len() {
+            store = Some((at + 1, access::OVERWRITE));
+        }
+        at += match () {
+            () if is("LIMIT") => 3,
+            () if is("GET") || is("BY") || is("STORE") => 2,
+            () => 1,
+        };
+    }
+    std::iter::once((1, access::READ)).chain(store).collect()
+}
+
+const COST: &str = "O(N+M*log(M)) for N elements of which M are sorted.";
+const GROW: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM, Flags::MOVABLE_KEYS]);
+const READ: Flags = Flags::of(&[Flags::READONLY, Flags::MOVABLE_KEYS]);
+
+const SORTS: Categories = Categories::SET
+    .union(Categories::SORTEDSET)
+    .union(Categories::LIST)
+    .union(Categories::DANGEROUS);
+
+#[rustfmt::skip]
+pub static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::engine("sort", -2, GROW, Keys::FIRST, sort,
+        Docs::new("generic", "1.0.0", COST,
+            "Sorts a list, set or sorted set, and can store the result."))
+        .returns_data()
+        .takes("key:key#0 pattern:pattern#1?='BY' offset_count:block?='LIMIT'(offset:integer \
+            count:integer) pattern:pattern#1?*+='GET' order:oneof?(asc:token='ASC' \
+            desc:token='DESC') sorting:token?='ALPHA' destination:key#2?='STORE'")
+        .misses().in_categories(SORTS)
+        .keys_at(&[KeySpec::at(1, access::READ), KeySpec::unknown(access::READ),
+            KeySpec::unknown(access::OVERWRITE)])
+        .keys_by(keys_of_sort).notifies(&["sortstore", "del"]).changes_with(&["STORE"])
+        .amplifies(),
+    CommandSpec::engine("sort_ro", -2, READ, Keys::FIRST, sort_ro,
+        Docs::new("generic", "7.0.0", COST, "Sorts a list, set or sorted set."))
+        .takes("key:key#0 pattern:pattern#1?='BY' offset_count:block?='LIMIT'(offset:integer \
+            count:integer) pattern:pattern#1?*+='GET' order:oneof?(asc:token='ASC' \
+            desc:token='DESC') sorting:token?='ALPHA'")
+        .in_categories(SORTS)
+        .keys_at(&[KeySpec::at(1, access::READ), KeySpec::unknown(access::READ)]),
+];
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,293 @@
+//! What happens when the data reaches its limit: keys are evicted, or growth is rejected.
+//!
+//! From level 4, a keyspace with an eviction policy is a *cache*. Its *bound* is `maxmemory`, or
+//! less if the voters cannot hold that much ([`Ceiling::cache_bytes`]). The leader chooses victims
+//! and replicates its choice, so eviction lags behind the writes by a round trip. A cache absorbs
+//! that lag in three stages, none of which rejects a write:
+//!
+//! 1. Above the bound, the leader evicts by the policy.
+//! 2. As the data approaches the middle of the slack, the net roles let fewer writes be in flight
+//!    ([`Keyspace::write_room`]).
+//! 3. Above the *hard bound*, which is the bound plus the slack, a log entry may not add to the
+//!    data: every node evicts as much as the entry adds ([`Keyspace::force_evictions`]). This stops
+//!    what backpressure cannot, such as short requests that create large values.
+//!
+//! A cache rejects writes only if it has no key left that it may evict, or if eviction has
+//! failed to keep a voter within its memory limit.
+
+use crate::engine::base::ceiling::Ceiling;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::settings::Policy;
+use crate::engine::keyspace::Keyspace;
+use crate::level::{Feature, Level};
+use crate::limits::{
+    EVICT_AHEAD_BYTES, EVICT_AHEAD_BYTES_MAX, EVICT_AHEAD_SHARE, EVICTION_SLACK_BYTES,
+    EVICTION_SLACK_SHARE,
+};
+
+/// A size that is not limited.
+const UNLIMITED: usize = usize::MAX;
+
+pub(super) struct Limit {
+    maxmemory: usize,
+    policy: Policy,
+    ceiling: Ceiling,
+    pub(super) level: Level,
+    /// The following fields are derived from those above. Eviction starts above this size.
+    bound: usize,
+    /// Eviction stops at this size.
+    low_watermark: usize,
+    hard_bound: usize,
+    full_bytes: usize,
+    /// Below this size, growth is never rejected.
+    checked_bytes: usize,
+}
+
+impl Default for Limit {
+    fn default() -> Self {
+        Self {
+            maxmemory: UNLIMITED,
+            policy: Policy::Noeviction,
+            ceiling: Ceiling::default(),
+            level: Level::FIRST,
+            bound: UNLIMITED,
+            low_watermark: UNLIMITED,
+            hard_bound: UNLIMITED,
+            full_bytes: UNLIMITED,
+            checked_bytes: UNLIMITED,
+        }
+    }
+}
+
+impl Limit {
+    /// A `maxmemory` of 0 means unset.
+    pub fn configure(&mut self, maxmemory: usize, policy: Policy) {
+        self.maxmemory = if maxmemory == 0 { UNLIMITED } else { maxmemory };
+        self.policy = policy;
+        self.derive();
+    }
+
+    pub fn set_level(&mut self, level: Level) {
+        self.level = level;
+        self.derive();
+    }
+
+    pub fn protects_locks(&self) -> bool {
+        self.level.has(Feature::Caches)
+    }
+
+    #[inline]
+    pub fn low_watermark(&self) -> usize {
+        self.low_watermark
+    }
+
+    fn maxmemory(&self) -> Option<usize> {
+        (self.maxmemory != UNLIMITED).then_some(self.maxmemory)
+    }
+
+    #[inline]
+    fn is_cache(&self) -> bool {
+        self.level.has(Feature::Caches) && self.policy != Policy::Noeviction
+    }
+
+    fn derive(&mut self) {
+        let Self { maxmemory, ref ceiling, .. } = *self;
+        (self.bound, self.low_watermark, self.hard_bound) = if self.is_cache() {
+            let bound = ceiling.cache_bytes(self.maxmemory()).min(ceiling.data_cap());
+            let ahead = (bound / EVICT_AHEAD_SHARE).min(EVICT_AHEAD_BYTES_MAX);
+            // Metadata does not lower the hard bound, because reads with a lease must be able to
+            // tell whether pending entries will force evictions.
+            let whole = ceiling.cache_bytes_less(0, self.maxmemory()).min(ceiling.data_cap());
+            (bound, bound - ahead, whole.saturating_add(ceiling.cache_slack(whole)))
+        } else {
+            (maxmemory, maxmemory, UNLIMITED)
+        };
+        self.full_bytes = match (self.level.has(Feature::CountedState), self.is_cache()) {
+            (false, _) => ceiling.data_bytes_max(),
+            (true, false) => ceiling.store_bytes(),
+            (true, true) => ceiling.cache_bytes(self.maxmemory()),
+        };
+        self.checked_bytes = match self.is_any_voter_short() {
+            true => 0,
+            false => maxmemory.min(self.full_bytes),
+        };
+    }
+
+    fn is_any_voter_short(&self) -> bool {
+        self.level.has(Feature::Backstop) && self.ceiling.is_any_voter_short()
+    }
+}
+
+impl Keyspace {
+    #[inline]
+    pub fn ceiling(&self) -> &Ceiling {
+        &self.account.limit.ceiling
+    }
+
+    pub fn set_ceiling(&mut self, mut ceiling: Ceiling) {
+        ceiling.deduction = self.ceiling().deduction;
+        self.account.limit.ceiling = ceiling;
+        self.account.limit.derive();
+    }
+
+    /// Sets the memory that metadata takes from the data.
+    #[inline]
+    pub(in crate::engine) fn set_deduction(&mut self, bytes: usize) {
+        if std::mem::replace(&mut self.account.limit.ceiling.deduction, bytes) != bytes {
+            self.account.limit.derive();
+        }
+    }
+
+    /// Like [`Self::growth_refusal`], for growth by a command that Redis allows above `maxmemory`.
+    #[cold]
+    pub(in crate::engine) fn refusal_beyond_grace(&self) -> Option<CommandError> {
+        let (grace, ceiling) = (self.pools()?.grace(), self.ceiling());
+        let bytes_max = self.account.limit.maxmemory.min(self.full_bytes()) + grace;
+        self.growth_refusal().filter(|_| self.memory() > bytes_max || ceiling.is_any_voter_short())
+    }
+
+    /// Whether the voters can hold the little that workers add while they empty a stream.
+    pub(in crate::engine) fn has_room_to_drain(&self) -> bool {
+        let excess = self.memory().saturating_sub(self.ceiling().data_bytes_max());
+        self.pools().is_none_or(|pools| excess <= 2 * pools.grace())
+    }
+
+    #[inline]
+    pub(in crate::engine) fn maxmemory(&self) -> Option<usize> {
+        self.account.limit.maxmemory()
+    }
+
+    /// The size above which keys are evicted, or without an eviction policy, `maxmemory`.
+    #[inline]
+    pub fn bound(&self) -> Option<usize> {
+        Some(self.account.limit.bound).filter(|bound| *bound != UNLIMITED)
+    }
+
+    /// The size above which the ceiling rejects growth, unless a key can be evicted.
+    #[inline]
+    pub(in crate::engine) fn full_bytes(&self) -> usize {
+        self.account.limit.full_bytes
+    }
+
+    /// The bound of a cache while no voter is under memory pressure.
+    pub fn planned_bound(&self) -> Option<usize> {
+        let limit = &self.account.limit;
+        let bound = limit.is_cache().then(|| limit.ceiling.cache_bytes(limit.maxmemory()));
+        bound.filter(|bound| *bound != UNLIMITED)
+    }
+
+    /// The size above which a log entry may not add to a cache. Unlimited for any other keyspace.
+    #[inline]
+    pub(in crate::engine) fn hard_bound(&self) -> usize {
+        self.account.limit.hard_bound
+    }
+
+    /// Whether the [bound](Self::bound) is exceeded.
+    #[inline]
+    pub fn is_over_limit(&self) -> bool {
+        self.memory() > self.account.limit.bound
+    }
+
+    /// The number of bytes by which the [bound](Self::bound) is exceeded.
+    pub fn excess(&self) -> usize {
+        self.memory().saturating_sub(self.account.limit.bound)
+    }
+
+    /// How many bytes of victims the leader should choose.
+    pub fn eviction_goal(&self) -> usize {
+        match self.account.limit.is_cache() {
+            true => self.memory().saturating_sub(self.account.limit.low_watermark),
+            // Eviction stops at the limit, so the surplus is used only if more writes come first.
+            false => 2 * self.excess() + EVICT_AHEAD_BYTES,
+        }
+    }
+
+    /// The policy for evicting keys above the bound, or `None` if keys are not evicted.
+    pub(in crate::engine::keyspace) fn eviction_policy(&self) -> Option<Policy> {
+        let Limit { policy, bound, .. } = self.account.limit;
+        (policy != Policy::Noeviction && bound != UNLIMITED).then_some(policy)
+    }
+
+    /// The number of keys in a database that the policy covers, including locks.
+    pub(in crate::engine::keyspace) fn candidates(&self, database: u8) -> usize {
+        match self.account.limit.policy {
+            Policy::Noeviction => 0,
+            policy if policy.is_volatile() => self.volatile_len(database),
+            _ => self.len(database),
+        }
+    }
+
+    fn has_more_candidates_than(&self, count: usize) -> bool {
+        let mut total = 0;
+        self.numbers().any(|database| {
+            total += self.candidates(database);
+            total > count
+        })
+    }
+
+    /// Whether the policy covers a key that is neither a lock nor being migrated here.
+    pub fn has_evictable_key(&self) -> bool {
+        let (incoming, policy) = (self.incoming_counts(), self.account.limit.policy);
+        let incoming = if policy.is_volatile() { incoming.volatile } else { incoming.keys };
+        self.has_more_candidates_than(self.lock_count() + incoming)
+    }
+
+    /// Whether this is a cache that has room for a write or can evict to make room.
+    #[inline]
+    pub fn can_make_room(&self) -> bool {
+        self.account.limit.is_cache()
+            && !self.imports
+            && (!self.is_over_limit() || self.has_evictable_key())
+    }
+
+    /// How many more bytes may be written before writers must wait for eviction. `None` if they
+    /// never have to.
+    pub fn write_room(&self) -> Option<usize> {
+        let soft_bound = self.bound()?.midpoint(self.hard_bound());
+        self.can_make_room().then(|| soft_bound.saturating_sub(self.memory()))
+    }
+
+    /// Whether commands that may allocate are rejected because `maxmemory` is exceeded.
+    #[inline]
+    pub fn denies_growth(&self) -> bool {
+        self.memory() > self.account.limit.maxmemory && self.denies_growth_now()
+    }
+
+    fn denies_growth_now(&self) -> bool {
+        let limit = &self.account.limit;
+        if limit.is_cache() && !self.imports {
+            return !self.has_evictable_key();
+        }
+        // Nothing but rejection stops writes that outrun eviction here.
+        let slack = EVICTION_SLACK_BYTES.saturating_add(limit.maxmemory / EVICTION_SLACK_SHARE);
+        !self.has_more_candidates_than(0) || self.memory() - limit.maxmemory > slack
+    }
+
+    /// Whether commands that may allocate are rejected, because of `maxmemory` or the ceiling.
+    #[inline]
+    pub fn rejects_growth(&self) -> bool {
+        self.memory() >= self.account.limit.checked_bytes && self.growth_refusal().is_some()
+    }
+
+    /// Whether any commands are currently being rejected.
+    #[inline]
+    pub fn refuses_some(&self) -> bool {
+        self.account.read_only || self.rejects_growth()
+    }
+
+    /// The error for commands that may allocate, if they are being rejected.
+    pub(in crate::engine) fn growth_refusal(&self) -> Option<CommandError> {
+        if self.denies_growth() {
+            return Some(CommandError::OutOfMemory);
+        }
+        let is_short = self.account.limit.is_any_voter_short();
+        let is_at_ceiling = match self.can_make_room() {
+            true => is_short && self.ceiling().is_any_voter_full(),
+            false => is_short || self.memory() > self.full_bytes(),
+        };
+        is_at_ceiling.then_some(CommandError::AtCeiling)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,283 @@
+//! Memory accounting for `maxmemory`, and the TTL limits.
+//!
+//! There are three accounts. They depend only on replicated state, so all nodes agree on them. All
+//! are kept at every level, so raising the level needs no pass over the keys.
+//!
+//! - The **footprint** is what the entries really take, including the table, the rounding of the
+//!   slabs and the allocator, and average spare capacity. From level 5, it is what `maxmemory` and
+//!   the memory ceiling limit.
+//! - Level 4 adds the **overcount**, because the tables of collections take more in version 0.4.
+//! - The **logical size** has that role at lower levels, so it must never change. It is 64 bytes
+//!   per entry, 24 for a TTL, the length of a key or string above 22 bytes, and the `bytes()` of a
+//!   collection. Work costs are based on it at all levels.
+//!
+//! Each write adjusts the totals by the change in one entry's size. A caller can modify an entry
+//! through a reference until its next keyspace call, so that entry is "open" and left out of the
+//! total until then ([`Account::open`]). This costs one addition and one subtraction per write.
+
+mod evict;
+mod limit;
+
+use self::limit::Limit;
+use super::table::Position;
+use super::{Change, Deadline, EntryRef, Keyspace, Size};
+use crate::engine::base::settings::{Policy, SettingId, Settings};
+use crate::engine::types::value::{Value, ValueRef};
+use crate::level::{Feature, Level};
+use crate::numbers::Millis;
+
+#[derive(Default)]
+pub(super) struct Account {
+    /// The total size of all entries except the open one.
+    size: Size,
+    /// The entry that may be under modification. Its position is valid until [`Keyspace::settle`].
+    open: Option<(u8, Position)>,
+    scope: Scope,
+    limit: Limit,
+    ttl: TtlBounds,
+    /// Whether client writes are rejected.
+    read_only: bool,
+}
+
+/// What may change in the open entry. The rest of it stays in the total.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Scope {
+    #[default]
+    Entry,
+    /// Only the elements of a collection, whose size is much cheaper to find.
+    Elements,
+}
+
+impl Scope {
+    /// For a change that keeps the value's type. A string shares its record with its key.
+    #[inline(always)]
+    pub fn of(value: ValueRef<'_>) -> Self {
+        if matches!(value, ValueRef::String(_)) { Self::Entry } else { Self::Elements }
+    }
+}
+
+impl Account {
+    pub fn open_position(&self) -> Option<(u8, Position)> {
+        self.open
+    }
+
+    /// The footprint of all entries except the open one.
+    #[inline]
+    pub fn counted(&self) -> usize {
+        self.size.footprint
+    }
+
+    pub fn add(&mut self, size: Size) {
+        self.size += size;
+    }
+
+    /// Subtracts the size of removed entries. Precondition: the account was settled before their
+    /// removal.
+    #[inline]
+    pub fn forget(&mut self, size: Size) {
+        self.size -= size;
+    }
+
+    /// The part of `size` that limits apply to.
+    #[inline]
+    pub fn bytes_of(&self, size: Size) -> usize {
+        match self.limit.level {
+            level if level.has(Feature::ChunkedCollections) => size.footprint,
+            level if level.has(Feature::RealMemory) => size.footprint + size.overcount,
+            _ => size.logical,
+        }
+    }
+}
+
+/// `default-ttl` and `max-ttl`. 0 means unset.
+#[derive(Clone, Copy, Default)]
+pub(super) struct TtlBounds {
+    default_ms: Millis,
+    max_ms: Millis,
+}
+
+impl Keyspace {
+    /// Applies new settings.
+    pub fn follow_settings(&mut self, settings: &Settings) {
+        self.set_event_classes(settings.event_classes());
+        self.configure_encodings(settings);
+        self.provide_databases(settings.databases());
+        let policy = settings.policy();
+        self.account.limit.configure(settings.unsigned(SettingId::Maxmemory) as usize, policy);
+        self.account.ttl = TtlBounds {
+            default_ms: settings.unsigned(SettingId::DefaultTtl),
+            max_ms: settings.unsigned(SettingId::MaxTtl),
+        };
+        self.sharing.is_enabled = policy != Policy::Noeviction && !policy.is_lrm();
+        self.usage.follow_settings(settings, self.clock_ms);
+    }
+
+    /// Follows the cluster's level.
+    pub(in crate::engine) fn set_level(&mut self, level: Level) {
+        self.account.limit.set_level(level);
+    }
+
+    pub(in crate::engine) fn level(&self) -> Level {
+        self.account.limit.level
+    }
+
+    #[inline]
+    fn size(&self) -> Size {
+        let mut size = self.account.size;
+        if let Some((database, position)) = self.account.open {
+            size += self.size_at(database, position);
+        }
+        size
+    }
+
+    /// The size of what is open of an entry.
+    fn size_at(&self, database: u8, position: Position) -> Size {
+        let table = &self.databases[usize::from(database)].table;
+        match self.account.scope {
+            Scope::Entry => table.at(position).size(),
+            Scope::Elements => Size::of_elements(table.value(position)),
+        }
+    }
+
+    /// The accounted size of all keys and values, which limits apply to.
+    #[inline]
+    pub fn memory(&self) -> usize {
+        self.account.bytes_of(self.size())
+    }
+
+    /// One entry's share of [`Keyspace::memory`].
+    #[inline]
+    pub fn memory_of(&self, entry: EntryRef<'_>) -> usize {
+        self.account.bytes_of(entry.size())
+    }
+
+    /// The real memory of all keys and values, at any level.
+    pub fn footprint(&self) -> usize {
+        self.size().footprint
+    }
+
+    /// How much more than the footprint level 4 counts.
+    pub(crate) fn overcount(&self) -> usize {
+        self.size().overcount
+    }
+
+    /// Recomputes [`Keyspace::memory`] from scratch, to verify it.
+    #[cfg(test)]
+    pub fn recount_memory(&self) -> usize {
+        let tables = self.databases.iter().map(|database| &database.table);
+        tables.flat_map(|table| table.iter()).map(|entry| self.memory_of(entry)).sum()
+    }
+
+    /// Sets the TTL limits and returns the previous ones.
+    pub(super) fn set_ttl_bounds(&mut self, bounds: TtlBounds) -> TtlBounds {
+        std::mem::replace(&mut self.account.ttl, bounds)
+    }
+
+    /// Sets whether client writes are rejected.
+    pub fn set_read_only(&mut self, read_only: bool) {
+        self.account.read_only = read_only;
+    }
+
+    /// Whether client writes are rejected.
+    #[inline]
+    pub fn is_read_only(&self) -> bool {
+        self.account.read_only
+    }
+
+    /// Adds the open entry back to the total. Must be called before any table is modified.
+    #[inline(always)]
+    pub(in crate::engine) fn settle(&mut self) {
+        if self.account.open.is_some() {
+            self.settle_open();
+        }
+    }
+
+    fn settle_open(&mut self) {
+        if let Some((database, position)) = self.account.open.take() {
+            let size = self.size_at(database, position);
+            self.databases[usize::from(database)].size += size;
+            self.account.add(size);
+        }
+    }
+
+    /// Opens an entry for modification: subtracts it from the total, and journals it for replicas.
+    #[inline]
+    pub(super) fn open(&mut self, database: u8, position: Position, change: Change, scope: Scope) {
+        self.note(database, position, change);
+        if self.undo.is_on {
+            self.save(database, position, change);
+        }
+        self.settle();
+        self.account.scope = scope;
+        let size = self.size_at(database, position);
+        self.databases[usize::from(database)].size -= size;
+        self.account.forget(size);
+        self.account.open = Some((database, position));
+    }
+
+    /// The value that may be under modification, unless it is a string inside its record.
+    pub(super) fn open_value(&mut self) -> Option<&mut Value> {
+        let (database, position) = self.account.open?;
+        self.databases[usize::from(database)].table.object_mut(position)
+    }
+
+    /// Opens a newly created entry, which may be about to be modified.
+    #[inline]
+    pub(super) fn open_new(&mut self, database: u8, position: Position) {
+        self.note(database, position, Change::Made);
+        if self.undo.is_on {
+            self.save(database, position, Change::Made);
+        }
+        self.account.scope = Scope::Entry;
+        self.account.open = Some((database, position));
+    }
+
+    /// Applies the TTL limits to the deadline of a key that is being written.
+    #[inline]
+    pub(super) fn deadline_of_written(&self, old_ms: Millis, deadline: Deadline) -> Deadline {
+        let TtlBounds { default_ms, max_ms } = self.account.ttl;
+        if default_ms | max_ms == 0 {
+            return deadline;
+        }
+        match deadline {
+            Deadline::Clear => self.default_deadline(default_ms),
+            // A key that predates the limits is treated as if it were written without a TTL.
+            Deadline::Keep if old_ms == 0 => self.default_deadline(default_ms),
+            Deadline::Keep => Deadline::At(self.at_most(old_ms)),
+            Deadline::At(at_ms) => Deadline::At(self.at_most(at_ms)),
+        }
+    }
+
+    /// Applies the TTL limits to a deadline set explicitly by EXPIRE, PERSIST or a similar command.
+    pub(super) fn deadline_of_explicit(&self, deadline: Deadline) -> Deadline {
+        match deadline {
+            Deadline::Clear => self.default_deadline(0),
+            Deadline::Keep => Deadline::Keep,
+            Deadline::At(at_ms) => Deadline::At(self.at_most(at_ms)),
+        }
+    }
+
+    /// Whether new keys get a TTL automatically.
+    #[inline]
+    pub(super) fn bounds_deadlines(&self) -> bool {
+        self.account.ttl.default_ms | self.account.ttl.max_ms != 0
+    }
+
+    fn default_deadline(&self, default_ms: Millis) -> Deadline {
+        match (default_ms, self.account.ttl.max_ms) {
+            (0, 0) => Deadline::Clear,
+            (0, ttl_ms) => Deadline::At(self.clock_ms + ttl_ms),
+            (ttl_ms, _) => Deadline::At(self.at_most(self.clock_ms + ttl_ms)),
+        }
+    }
+
+    fn at_most(&self, at_ms: Millis) -> Millis {
+        match self.account.ttl.max_ms {
+            0 => at_ms,
+            max_ms => at_ms.min(self.clock_ms + max_ms),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

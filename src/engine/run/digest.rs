@@ -1,0 +1,73 @@
+//! Partial digests of the replicated state, for consistency checks.
+
+use crate::engine::Engine;
+use crate::engine::keyspace::{Part, digest_of};
+use crate::engine::state::acl::User;
+use crate::level::Feature;
+
+impl Engine {
+    /// The digest of one part of the state, equal on nodes that have applied the same entries.
+    /// Besides the keyspace it covers settings, counters and one ACL user per round, so that all
+    /// parts take about the same time.
+    pub fn digest_of_part(&self, part: Part) -> u64 {
+        let of_rest = self.digest_of_rest(part).wrapping_add(self.digest_of_safety() as u64);
+        let of_rest =
+            of_rest.wrapping_add(self.last_script_time).wrapping_add(self.history.digest() as u64);
+        let of_shard = self.sharding.digest() as u64;
+        self.keyspace.digest_of_part(part).wrapping_add(of_rest).wrapping_add(of_shard)
+    }
+
+    fn digest_of_rest(&self, part: Part) -> u64 {
+        let acl = self.acl();
+        let position = part.number() as usize % acl.users().count().max(1);
+        let is_exact = self.level().has(Feature::BoundedUsers);
+        let rules = if is_exact { User::rules } else { User::digested_rules };
+        let user = acl.users().nth(position).map(|user| (&user.name, rules(user)));
+        let (keyspace, waiting, libraries) =
+            (&self.keyspace, self.waiting(), &self.scripts.libraries);
+        digest_of(&(
+            (keyspace.clock_ms(), keyspace.hash_seed(), keyspace.has_active_expire()),
+            (keyspace.watching().len(), waiting.waiters().len(), waiting.next_number()),
+            (self.settings(), self.import(), self.register().len()),
+            (user, acl.next_number(), acl.is_seeded()),
+            (self.scripts.len(), libraries.len(), libraries.function_count()),
+        )) as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::testing::{check, engine};
+    use crate::level::Level;
+
+    /// A snapshot from an older node turns the first user into the second.
+    #[test]
+    fn a_rule_that_was_split_shows_from_level_4_on() {
+        let digest = |level, rules| {
+            let mut engine = engine();
+            engine.set_level(level);
+            check(&mut engine, &format!("ACL SETUSER a {rules}"), "+OK\r\n");
+            engine.digest_of_part(Part::after(0, 0))
+        };
+        for (level, is_same) in [(Level::THIRD_RELEASE, true), (Level::HIGHEST, false)] {
+            let digests = ["\"+select|0 +get\"", "+select|0 +get"].map(|it| digest(level, it));
+            assert_eq!(digests[0] == digests[1], is_same);
+        }
+    }
+
+    #[test]
+    fn a_difference_of_any_kind_shows() {
+        let part = Part::after(0, 0);
+        let mut digests = vec![engine().digest_of_part(part)];
+        assert_eq!(digests[0], engine().digest_of_part(part));
+        for line in ["SET k v", "SET k w", "SET l v", "ACL SETUSER a on", "RAFT.WRITE x"] {
+            let mut engine = engine();
+            check(&mut engine, line, "+OK\r\n");
+            digests.push(engine.digest_of_part(part));
+        }
+        digests.sort_unstable();
+        digests.dedup();
+        assert_eq!(digests.len(), 6);
+    }
+}

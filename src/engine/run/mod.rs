@@ -1,0 +1,773 @@
+//! [`Engine`] and its command loop: dispatch, error replies and statistics.
+
+#[cfg(test)]
+pub(crate) mod audit;
+mod batches;
+pub(crate) mod digest;
+pub(super) mod families;
+mod growth;
+mod overshoot;
+mod panics;
+pub mod pending_writes;
+mod permissions;
+mod rejection;
+pub(crate) mod shard_cleanup;
+mod shared_replies;
+mod transaction;
+mod unblocking;
+mod unit;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+pub use self::batches::{Progress, Quota};
+use self::growth::{Growth, GrowthHook};
+pub use self::panics::Panics;
+pub(crate) use self::shared_replies::SharedReplies;
+use self::unit::is_unit;
+use super::command::{
+    CommandId, Handler, Traits, keys_of, resolve, spec, stat_count, stat_slot, traits,
+};
+use super::keyspace::{Keyspace, SessionId};
+use super::script::Runtime;
+use crate::engine::base::ceiling::Ceiling;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::{Reply, ReplyBound};
+use crate::engine::base::settings::Settings;
+use crate::engine::command::batch::{Command, Commands};
+use crate::engine::command::cost;
+use crate::engine::export::effects::{self, Cause};
+use crate::engine::handlers::Context;
+use crate::engine::handlers::context::rollback::{Checkpoints, Failure};
+use crate::engine::handlers::context::work::{Scope, Work};
+use crate::engine::handlers::debug::Crash;
+use crate::engine::state::acl::Acl;
+use crate::engine::state::blocked::{BlockedClients, Served};
+use crate::engine::state::hotkeys::{self, Tracker};
+use crate::engine::state::import::Import;
+use crate::engine::state::inbox::Inbox;
+use crate::engine::state::locks::Locks;
+use crate::engine::state::notifications::publish_events;
+use crate::engine::state::pubsub::{Subscriber, Subscribers};
+use crate::engine::state::replicated::Replicated;
+use crate::engine::state::script_log::ScriptLog;
+use crate::engine::state::stats::{CommandStats, EngineStats};
+use crate::engine::state::time::ScriptClock;
+use crate::engine::state::timing::{Notable, Thresholds};
+use crate::engine::state::tracking::{self, Tracking};
+use crate::level::Level;
+use crate::numbers::{MemberId, Millis};
+use crate::random::Random;
+
+/// The state machine of one node: the [`Replicated`] state, to which it dereferences, and the
+/// node-local state around it.
+///
+/// Invariant: only `replicated`, `current` and the entry's timestamp in `script_clock` influence
+/// how an entry changes `replicated`. All other fields are node-local: they differ between nodes,
+/// are in no digest or snapshot, and survive [`Engine::replace_state`].
+pub struct Engine {
+    replicated: Replicated,
+    current: CurrentEntry,
+    /// Lua states and compiled scripts.
+    pub runtime: Runtime,
+    pub(crate) script_clock: ScriptClock,
+    /// This node's pub/sub clients.
+    pub subscribers: Subscribers,
+    pub inbox: Inbox,
+    /// If set, takes the large replies to unblocked clients, whose [`Served`] reply is then empty.
+    pub(crate) shared_replies: Option<SharedReplies>,
+    /// This node's clients that use CLIENT TRACKING.
+    pub tracking: Tracking,
+    /// The commands that scripts of this node's clients ran or were denied, for MONITOR and ACL
+    /// LOG.
+    pub witness: ScriptLog,
+    pub panics: Panics,
+    /// Kills the process for DEBUG CRASH-IN-APPLY. The node supplies it, since the engine is pure.
+    pub crash: fn(Crash),
+    local: Local,
+}
+
+/// Working state of the entry that is running. It derives from the entry, so all nodes agree on it.
+#[derive(Default)]
+struct CurrentEntry {
+    /// The member whose clients sent the batch.
+    origin: MemberId,
+    /// The size of the data when the batch started.
+    start_bytes: usize,
+    checkpoints: Checkpoints,
+    incident: Option<Incident>,
+}
+
+/// The node-local state that only the engine accesses.
+struct Local {
+    stats: EngineStats,
+    /// This node's id, known once one of its clients has sent a batch.
+    member: MemberId,
+    /// Limits the replies that the engine buffers itself.
+    reply_bound: ReplyBound,
+    growth: Growth,
+    /// Cleared by [`Engine::take_settings_change`].
+    settings_changed: bool,
+    /// Cleared by [`Engine::take_import_change`].
+    import_changed: bool,
+    /// Cleared by [`Engine::take_shard_change`].
+    shard_changed: bool,
+}
+
+impl Deref for Engine {
+    type Target = Replicated;
+
+    #[inline]
+    fn deref(&self) -> &Replicated {
+        &self.replicated
+    }
+}
+
+impl DerefMut for Engine {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut Replicated {
+        &mut self.replicated
+    }
+}
+
+/// A failure in a command that also aborts the calling script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Incident {
+    ReplyTooLarge,
+    Panic,
+}
+
+/// The result of running a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ran {
+    Replied,
+    /// The client is blocked. Its reply comes later, from [`Engine::take_served`].
+    Waits(SessionId),
+}
+
+impl Engine {
+    /// `hash_seed` must be the same on all nodes of a cluster: it decides the order of SCAN.
+    pub fn new(hash_seed: u64) -> Self {
+        let mut engine = Self {
+            replicated: Replicated::new(hash_seed),
+            current: CurrentEntry::default(),
+            runtime: Runtime::default(),
+            script_clock: ScriptClock::default(),
+            subscribers: Subscribers::default(),
+            inbox: Inbox::default(),
+            shared_replies: None,
+            tracking: Tracking::default(),
+            witness: ScriptLog::default(),
+            panics: Panics::default(),
+            crash: |_| {},
+            local: Local {
+                stats: EngineStats::default(),
+                member: MemberId::NONE,
+                reply_bound: ReplyBound::None,
+                growth: Growth::default(),
+                settings_changed: false,
+                import_changed: false,
+                shard_changed: false,
+            },
+        };
+        engine.reset_stats();
+        engine
+    }
+
+    /// The cluster's feature level at the current entry. Code whose effect on the state differs
+    /// between levels must check this.
+    #[inline]
+    pub fn level(&self) -> Level {
+        self.replicated.level
+    }
+
+    /// Call at the entry that raises the level, and after [`Engine::replace_state`], since a loaded
+    /// snapshot does not include its level.
+    pub fn set_level(&mut self, level: Level) {
+        self.replicated.level = level;
+        self.replicated.keyspace.set_level(level);
+        self.replicated.count_metadata();
+        self.local.growth.reset(&self.replicated.keyspace);
+    }
+
+    /// Limits the size of replies to blocked clients. With a limit, replies are built only for this
+    /// node's clients.
+    pub fn set_reply_bound(&mut self, bound: ReplyBound) {
+        self.local.reply_bound = bound;
+    }
+
+    pub(crate) fn set_growth_hook(&mut self, hook: GrowthHook) {
+        self.local.growth.hook = hook;
+    }
+
+    /// The users of the cluster.
+    #[inline]
+    pub fn acl(&self) -> &Arc<Acl> {
+        &self.replicated.acl
+    }
+
+    pub fn set_acl(&mut self, acl: Acl) {
+        self.replicated.acl = Arc::new(acl);
+    }
+
+    pub fn register(&self) -> &[u8] {
+        &self.replicated.register
+    }
+
+    pub fn set_register(&mut self, bytes: &[u8]) {
+        self.replicated.register = bytes.to_vec();
+    }
+
+    pub fn settings(&self) -> &Settings {
+        &self.replicated.settings
+    }
+
+    /// Replaces the cluster-wide settings, as when a snapshot is loaded.
+    pub fn set_settings(&mut self, settings: Settings) {
+        self.replicated.keyspace.follow_settings(&settings);
+        self.replicated.settings = settings;
+        self.local.settings_changed = true;
+        self.set_import(self.replicated.import.clone());
+    }
+
+    /// The Redis server that the cluster replicates from, if any, and the position reached.
+    pub fn import(&self) -> &Import {
+        &self.replicated.import
+    }
+
+    /// Replaces the import state, as when a snapshot is loaded.
+    pub fn set_import(&mut self, import: Import) {
+        self.replicated.import = import;
+        self.local.import_changed = true;
+        let is_read_only =
+            self.replicated.import.is_active() && self.replicated.settings.replica_read_only();
+        self.replicated.keyspace.set_read_only(is_read_only);
+        self.replicated.keyspace.set_importing(self.replicated.import.is_active());
+    }
+
+    /// The import state, if it has changed since the last call.
+    pub fn take_import_change(&mut self) -> Option<&Import> {
+        std::mem::take(&mut self.local.import_changed).then_some(&self.replicated.import)
+    }
+
+    /// Whether the state of the shard has changed since the last call.
+    pub fn take_shard_change(&mut self) -> bool {
+        std::mem::take(&mut self.local.shard_changed)
+    }
+
+    /// Whether the settings, the import state or the state of the shard have changed.
+    #[inline]
+    pub fn has_news_for_node(&self) -> bool {
+        self.local.settings_changed | self.local.import_changed | self.local.shard_changed
+    }
+
+    /// Whether [`Engine::take_settings_change`] will return settings.
+    #[inline]
+    pub fn has_settings_change(&self) -> bool {
+        self.local.settings_changed
+    }
+
+    /// The settings if they have changed since the last call.
+    pub fn take_settings_change(&mut self) -> Option<&Settings> {
+        std::mem::take(&mut self.local.settings_changed).then_some(&self.replicated.settings)
+    }
+
+    /// Replaces the replicated state with that of `loaded`. Node-local state is kept.
+    pub fn replace_state(&mut self, loaded: Self) {
+        let old = std::mem::replace(&mut self.replicated, loaded.replicated);
+        self.replicated.keyspace.succeed(old.keyspace);
+        self.local.shard_changed = true;
+        // Any key may differ between the two states.
+        self.tracking.drop_all();
+        self.replicated.keyspace.gather_changes(self.tracking.is_active());
+        self.set_settings(self.replicated.settings.clone());
+        self.local.growth.reset(&self.replicated.keyspace);
+    }
+
+    /// A 128-bit hash of the whole replicated state, equal on nodes that have applied the same
+    /// entries. Reads every key and value.
+    pub fn digest(&self) -> u128 {
+        self.replicated.keyspace.digest().wrapping_add(self.digest_beside_keys())
+    }
+
+    /// The part of [`Engine::digest`] that covers everything except keys and values.
+    pub fn digest_beside_keys(&self) -> u128 {
+        self.replicated.digest_without_keys()
+    }
+
+    pub fn stats(&self) -> &EngineStats {
+        &self.local.stats
+    }
+
+    pub fn reset_stats(&mut self) {
+        let commands = vec![CommandStats::default(); stat_count()];
+        let histograms = vec![None; stat_count()];
+        let timing = std::mem::take(&mut self.local.stats.timing);
+        self.local.stats = EngineStats { commands, histograms, timing, ..EngineStats::default() };
+        self.replicated.keyspace.reset_stats();
+    }
+
+    /// Sets the nanosecond clock that times commands. It does not affect the replicated state.
+    pub fn set_stopwatch(&mut self, clock: fn() -> u64) {
+        self.local.stats.timing.set_clock(clock);
+    }
+
+    /// Sets the function that is called between slow commands, every few milliseconds.
+    pub(crate) fn set_busy_hook(&mut self, hook: fn()) {
+        self.local.stats.timing.busy_hook = hook;
+    }
+
+    /// The stopwatch's last reading. It lags by at most one run of brief commands.
+    #[inline]
+    pub(crate) fn timed_nanos(&self) -> u64 {
+        self.local.stats.timing.mark
+    }
+
+    /// Starts timing consecutive commands, until [`Engine::end_timing`]. If `is_own`, they come
+    /// from this node's clients, and those above the thresholds are recorded for the slow log.
+    pub fn begin_timing(&mut self, is_own: bool, thresholds: Thresholds) {
+        self.local.stats.begin_timing(is_own, thresholds);
+        let Replicated { hotkeys, keyspace, .. } = &self.replicated;
+        self.local.stats.timing.follow_hotkeys(hotkeys.as_ref(), keyspace.clock_ms());
+    }
+
+    /// The session of HOTKEYS, if any, and this node's counts.
+    #[inline]
+    pub fn hotkeys(&mut self) -> (Option<&hotkeys::Session>, &mut Tracker) {
+        (self.replicated.hotkeys.as_ref(), &mut self.local.stats.timing.hotkeys)
+    }
+
+    pub fn end_timing(&mut self) {
+        self.local.stats.end_timing();
+    }
+
+    /// Counts the error reply to a command that did not run.
+    pub fn count_error(&mut self, text: &str) {
+        self.local.stats.count_error(text);
+    }
+
+    #[inline]
+    pub fn has_notable(&self) -> bool {
+        self.local.stats.timing.has_notable()
+    }
+
+    /// The commands that have exceeded the thresholds since the last call.
+    #[inline]
+    pub fn take_notable(&mut self) -> Vec<Notable> {
+        self.local.stats.timing.take_notable()
+    }
+
+    /// The command that has just blocked a local client, to be logged when it completes.
+    pub(crate) fn take_blocked_command(&mut self) -> Option<Notable> {
+        self.local.stats.timing.blocked.take()
+    }
+
+    /// How long it took to serve each local client that [`Engine::take_served`] will return.
+    pub(crate) fn take_retry_nanos(&mut self) -> BTreeMap<SessionId, u64> {
+        std::mem::take(&mut self.local.stats.timing.retry_nanos)
+    }
+
+    /// Starts log entry `index`, which the leader appended at `at_ms`. Subsequent commands belong
+    /// to it.
+    pub fn begin_entry(&mut self, index: u64, at_ms: Millis) {
+        self.replicated.count_metadata();
+        self.replicated.keyspace.begin(index, at_ms);
+    }
+
+    /// Starts a batch sent by clients of `origin`.
+    pub fn begin_batch(&mut self, origin: MemberId) {
+        self.begin_batch_at(origin, 0);
+    }
+
+    /// Like [`Engine::begin_batch`], for a batch appended `micros` after its entry's millisecond.
+    pub(crate) fn begin_batch_at(&mut self, origin: MemberId, micros: u16) {
+        self.script_clock.entry_micros = Some(micros);
+        self.current.origin = origin;
+        self.current.start_bytes = self.replicated.keyspace.memory();
+    }
+
+    /// Forgets the watches, blocked clients, subscribers, lock holders and memory reports of
+    /// members that have left the cluster.
+    pub fn keep_members(&mut self, is_member: impl Fn(MemberId) -> bool) {
+        self.replicated.keyspace.keep_watches_of(&is_member);
+        self.replicated.waiting.keep_members(&mut self.replicated.keyspace, &is_member);
+        let mut reports = self.replicated.keyspace.ceiling().reports().clone();
+        reports.retain(|member, _| is_member(*member));
+        self.replicated.keyspace.set_ceiling(Ceiling::from_reports(reports));
+        self.local.stats.timing.hotkeys.keep_members(&is_member);
+        self.replicated.directory.retain(|owner| is_member(owner.member));
+        self.replicated.locks.keep_members(is_member);
+        // The cleanup may have caused keyspace events.
+        propagate(&mut self.replicated.keyspace, &mut self.subscribers, &mut self.tracking);
+    }
+
+    /// Turns CLIENT TRACKING on or off for a client of this node.
+    pub fn track(&mut self, change: tracking::Change) {
+        self.tracking.apply(change);
+        self.replicated.keyspace.gather_changes(self.tracking.is_active());
+    }
+
+    /// Marks the current batch as sent by this node's clients.
+    pub fn begin_own_batch(&mut self) {
+        self.local.member = self.current.origin;
+        self.tracking.set_member(self.current.origin);
+    }
+
+    /// Attributes all commands until [`Engine::end_client`] to this local client. If `remembers`,
+    /// the keys that they read are tracked for it. Only needed while any client has tracking on.
+    pub fn begin_client(&mut self, client: Subscriber, remembers: bool) {
+        self.tracking.begin(client, remembers);
+        self.replicated.keyspace.set_always_news(self.tracking.remembers());
+    }
+
+    /// The counterpart of [`Engine::begin_client`].
+    pub fn end_client(&mut self) {
+        self.tracking.end();
+        self.replicated.keyspace.set_always_news(false);
+    }
+
+    /// When the next key expires or the next blocked client times out.
+    pub fn next_deadline(&self) -> Option<Millis> {
+        let deadlines =
+            [self.replicated.keyspace.next_deadline(), self.replicated.waiting.next_deadline()];
+        deadlines.into_iter().flatten().min()
+    }
+
+    pub fn waiting(&self) -> &BlockedClients {
+        &self.replicated.waiting
+    }
+
+    /// The blocked clients, together with the keyspace, which flags the keys that they block on.
+    pub fn waiting_mut(&mut self) -> (&mut BlockedClients, &mut Keyspace) {
+        (&mut self.replicated.waiting, &mut self.replicated.keyspace)
+    }
+
+    pub fn locks(&self) -> &Locks {
+        &self.replicated.locks
+    }
+
+    /// The locks, together with the keyspace, which flags their keys.
+    pub fn locks_mut(&mut self) -> (&mut Locks, &mut Keyspace) {
+        (&mut self.replicated.locks, &mut self.replicated.keyspace)
+    }
+
+    /// The clients that were unblocked since the last call, with their replies.
+    #[inline]
+    pub fn take_served(&mut self) -> Vec<Served> {
+        self.local.stats.timing.retry_nanos.clear();
+        self.replicated
+            .waiting
+            .take_unserved(|command, how| self.local.stats.count_unserved(command, how));
+        self.replicated.waiting.take_served()
+    }
+
+    /// Runs one command and appends its reply. Precondition: the id is in the command table.
+    #[inline]
+    pub fn run(
+        &mut self,
+        command: &Command<'_>,
+        reply: &mut Reply,
+        now_ms: Millis,
+        random: &mut Random,
+    ) {
+        self.replicated.keyspace.settle();
+        let mut context = self.context(reply, now_ms, random);
+        if !context.rejects(command, &mut Commands::default()) {
+            context.run(command);
+        }
+    }
+
+    #[inline]
+    pub(in crate::engine) fn context<'a>(
+        &'a mut self,
+        reply: &'a mut Reply,
+        now_ms: Millis,
+        random: &'a mut Random,
+    ) -> Context<'a> {
+        Context {
+            keyspace: &mut self.replicated.keyspace,
+            database: 0,
+            reply,
+            random,
+            register: &mut self.replicated.register,
+            now_ms,
+            level: self.replicated.level,
+            session: None,
+            caller: None,
+            command: CommandId(0),
+            user: None,
+            is_imported: false,
+            is_retry: false,
+            work: Work::default(),
+            waits: false,
+            next_try_ms: None,
+            taken: None,
+            waiting: &mut self.replicated.waiting,
+            waiter: None,
+            locks: &mut self.replicated.locks,
+            swaps: &mut self.replicated.swaps,
+            hotkeys: &mut self.replicated.hotkeys,
+            acl: &mut self.replicated.acl,
+            subscribers: &mut self.subscribers,
+            directory: &mut self.replicated.directory,
+            inbox: &mut self.inbox,
+            tracking: &mut self.tracking,
+            witness: &mut self.witness,
+            stats: &mut self.local.stats,
+            scripts: &mut self.replicated.scripts,
+            runtime: &mut self.runtime,
+            script_clock: &mut self.script_clock,
+            last_script_time: &mut self.replicated.last_script_time,
+            history: &mut self.replicated.history,
+            origin: self.current.origin,
+            settings: &mut self.replicated.settings,
+            settings_changed: &mut self.local.settings_changed,
+            import: &mut self.replicated.import,
+            import_changed: &mut self.local.import_changed,
+            sharding: &mut self.replicated.sharding,
+            shard_changed: &mut self.local.shard_changed,
+            quarantine: &mut self.replicated.quarantine,
+            crash: &self.crash,
+            checkpoints: &mut self.current.checkpoints,
+            incident: &mut self.current.incident,
+            panics: &mut self.panics,
+            write_panics: &mut self.replicated.write_panics,
+        }
+    }
+
+    /// The limit for replies that no local client receives. They are built only while effects are
+    /// recorded, since some of those are derived from replies.
+    fn discarded_reply_bound(&self) -> ReplyBound {
+        if self.replicated.keyspace.is_recording() {
+            self.local.reply_bound
+        } else {
+            ReplyBound::Discard
+        }
+    }
+}
+
+/// Propagates the last command's changes: effects for Redis replicas, keyspace notifications, and
+/// invalidations for tracking clients.
+#[cold]
+fn propagate(keyspace: &mut Keyspace, subscribers: &mut Subscribers, tracking: &mut Tracking) {
+    effects::record(keyspace, Cause::default());
+    publish_events(keyspace, subscribers);
+    tracking.invalidate(keyspace.take_changes());
+}
+
+impl Context<'_> {
+    /// Runs a nested command with the current command's clock and randomness, and writes its reply
+    /// to `reply`. It counts in the statistics, but cannot block or change session state.
+    pub fn call(&mut self, command: &Command<'_>, reply: &mut Reply) {
+        std::mem::swap(self.reply, reply);
+        let began = self.stats.begin_nested();
+        let outer = (self.database, self.session, self.caller, self.command);
+        self.run(command);
+        (self.database, self.session, self.caller, self.command) = outer;
+        self.stats.end_nested(began, command);
+        std::mem::swap(self.reply, reply);
+    }
+
+    #[inline(always)]
+    fn run_timed(&mut self, command: &Command<'_>) {
+        let start = self.reply.written();
+        let traits = traits(command.id);
+        let alone = self.stats.is_timed_alone(command, traits);
+        self.run_with(command, traits);
+        if self.waits {
+            self.stats.record_blocked(command, alone);
+        } else {
+            let reply_bytes = self.reply.written() - start;
+            self.stats.record_command(command, traits, alone, reply_bytes);
+            if alone && self.stats.timing.counts_keys {
+                self.count_keys(command, reply_bytes);
+            }
+        }
+    }
+
+    #[cold]
+    fn count_keys(&mut self, command: &Command<'_>, reply_bytes: usize) {
+        let Some(session) = self.hotkeys.as_ref() else { return };
+        let timing = &mut self.stats.timing;
+        timing.hotkeys.record(session, command, (timing.last_nanos, reply_bytes), self.now_ms);
+        timing.skip_elapsed();
+    }
+
+    #[inline(never)]
+    fn run(&mut self, command: &Command<'_>) {
+        self.run_with(command, traits(command.id));
+    }
+
+    #[inline(always)]
+    fn run_with(&mut self, command: &Command<'_>, traits: &Traits) {
+        if command.sender.hides_usage || command.sender.user.is_some() {
+            return self.run_as_sender(command);
+        }
+        self.run_counted(command, traits);
+    }
+
+    #[cold]
+    fn run_as_sender(&mut self, command: &Command<'_>) {
+        if command.caller.is_some() && self.denies_blocking(command) {
+            return;
+        }
+        let hidden = self.keyspace.hide_usage(command.sender.hides_usage);
+        let user = command.sender.user.map(|name| self.acl.user_of_script(name));
+        let outer = std::mem::replace(&mut self.user, user);
+        self.run_counted(command, traits(command.id));
+        self.user = outer;
+        self.keyspace.hide_usage(hidden);
+    }
+
+    #[inline(always)]
+    fn run_counted(&mut self, command: &Command<'_>, traits: &Traits) {
+        let start = self.reply.buffer.len();
+        self.count(command, traits);
+        // A panic removes the open key, so close the one that an earlier command opened.
+        self.keyspace.settle();
+        let depth = self.checkpoints.depth();
+        let run = AssertUnwindSafe(|| self.run_and_reply(command, traits, start));
+        if let Err(panic) = catch_unwind(run) {
+            let error = self.recover_from_panic(command, depth, panic);
+            self.reply.truncate(start);
+            self.fail(command, &error);
+        }
+        if self.keyspace.has_news() {
+            self.propagate(command, start);
+        }
+    }
+
+    #[inline(always)]
+    fn run_and_reply(&mut self, command: &Command<'_>, traits: &Traits, start: usize) {
+        match self.dispatch(command, traits) {
+            Ok(()) if self.waits => {
+                self.reply.truncate(start);
+                // A blocked command is counted when it completes.
+                self.stats.commands[slot_of(command)].calls -= 1;
+                self.stats.total_commands -= 1;
+            }
+            Ok(()) if self.reply.has_overflowed() => self.replace_reply(command, start),
+            Ok(()) => {}
+            Err(error) => {
+                self.reply.truncate(start);
+                self.fail(command, &error);
+            }
+        }
+    }
+
+    /// Replaces a reply that exceeded its size limit with an error. The command has run.
+    #[cold]
+    fn replace_reply(&mut self, command: &Command<'_>, start: usize) {
+        self.reply.truncate(start);
+        self.fail(command, &CommandError::ReplyTooLarge);
+        *self.incident = Some(Incident::ReplyTooLarge);
+        // Some effects are derived from the reply. Without it, Redis replicas must resynchronize.
+        if spec(command.id).is_write() {
+            self.keyspace.all_effects().for_each(|effects| effects.lose());
+        }
+    }
+
+    /// Propagates a command's changes, after those of its nested commands, and tracks the keys that
+    /// its client has read.
+    #[cold]
+    fn propagate(&mut self, command: &Command<'_>, reply_start: usize) {
+        let spec = spec(command.id);
+        let arguments = &command.arguments;
+        // Looking up a key in order to write it is not a key miss.
+        if spec.writes(arguments.first()) && !spec.tells_misses {
+            self.keyspace.drop_misses();
+        }
+        self.keyspace.keep_forms();
+        if self.keyspace.is_recording() {
+            let reply = &self.reply.buffer[reply_start..];
+            let cause = Cause { name: spec.name, arguments, reply, now_ms: self.now_ms };
+            if let Some(effects) = self.keyspace.effects() {
+                effects::record_beside_keys(effects, cause, &self.scripts.libraries);
+            }
+            effects::record(self.keyspace, cause);
+        }
+        propagate(self.keyspace, self.subscribers, self.tracking);
+        if !self.tracking.remembers() {
+            return;
+        }
+        // A script's commands track the keys that they read, whichever keys it has declared.
+        if !spec.runs_script() && spec.only_reads(arguments.first()) {
+            let words: Vec<&[u8]> =
+                std::iter::once(spec.name.as_bytes()).chain(arguments.iter().copied()).collect();
+            for position in keys_of(spec, &words) {
+                self.tracking.remember(words[position]);
+            }
+        }
+    }
+
+    fn session_of(&self, command: &Command<'_>) -> Option<SessionId> {
+        let caller = command.caller?;
+        Some(SessionId { member: self.origin, number: caller.session })
+    }
+
+    #[inline(always)]
+    fn count(&mut self, command: &Command<'_>, traits: &Traits) {
+        self.stats.commands[usize::from(traits.stat_slot(command.arguments.first()))].calls += 1;
+        self.stats.total_commands += 1;
+    }
+
+    #[inline(always)]
+    fn dispatch(&mut self, command: &Command<'_>, traits: &Traits) -> Result<(), CommandError> {
+        let (spec, arguments) = resolve(traits.spec, &command.arguments)?;
+        if !self.keyspace.has_database(command.database) {
+            return Err(CommandError::DatabaseOutOfRange);
+        }
+        self.database = command.database;
+        self.session = self.session_of(command);
+        self.caller = command.caller;
+        self.command = command.id;
+        self.keyspace.set_write_lookups(spec.is_write() && !spec.tells_misses);
+        if traits.is_heavy || self.work.scope == Scope::Transaction {
+            self.admit(command)?;
+        }
+        match spec.handler {
+            Handler::Engine(run) => run(self, arguments),
+            Handler::Session(command) => self.run_session(command, arguments),
+            Handler::Node(_) => {
+                let text = format!("ERR '{}' cannot run here", spec.name);
+                Err(CommandError::Text(Cow::Owned(text)))
+            }
+        }
+    }
+
+    /// Checks a command against the work limit. Frees flushed data first if it may allocate a lot.
+    #[inline(never)]
+    fn admit(&mut self, command: &Command<'_>) -> Result<(), CommandError> {
+        if self.keyspace.has_condemned() && spec(command.id).may_amplify() {
+            self.keyspace.free_flushed_if_large();
+        }
+        self.admit_work(cost(command.id), &command.arguments)
+    }
+
+    #[cold]
+    fn fail(&mut self, command: &Command<'_>, error: &CommandError) {
+        if *error == CommandError::OverBudget && spec(command.id).is_write() {
+            self.checkpoints.fail(Failure::OverBudget);
+        }
+        self.stats.commands[slot_of(command)].failed += 1;
+        self.reply_error(error);
+    }
+
+    #[cold]
+    fn reply_error(&mut self, error: &CommandError) {
+        let text = error.to_string();
+        self.stats.count_error(&text);
+        self.reply.unbounded(|reply| reply.error_text(&text));
+    }
+}
+
+#[inline]
+fn slot_of(command: &Command<'_>) -> usize {
+    usize::from(stat_slot(command.id, command.arguments.first()))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,57 @@
+//! Deletes the keys of the slots that the shard no longer owns, in steps of a fixed size.
+//!
+//! Each step is an entry of its own. The leader appends the next one only after it has applied the
+//! previous one and paused, so slow nodes delete more slowly instead of falling behind.
+
+use crate::engine::Engine;
+use crate::engine::base::reply::Reply;
+use crate::limits::SLOT_DELETION_WORK;
+use crate::random::Random;
+use crate::shard::SlotSet;
+
+/// The progress of a deletion. It is replicated, and all zero while there is no garbage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Deletion {
+    /// The hash of the next key to visit. It wraps around, since slots can be added at any time.
+    pub cursor: u64,
+    pub deleted_keys: u64,
+}
+
+/// A finished deletion, for the log.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Deleted {
+    pub slots: SlotSet,
+    pub keys: u64,
+}
+
+impl Engine {
+    /// Call once per entry. Any entry ends a deletion if no key is left, but only a step deletes.
+    #[inline]
+    pub fn delete_garbage(&mut self, is_step: bool) {
+        if self.sharding.has_garbage() {
+            self.delete_some(is_step);
+        }
+    }
+
+    #[cold]
+    fn delete_some(&mut self, is_step: bool) {
+        let (garbage, now_ms) = (self.sharding.slots.garbage.clone(), self.keyspace.clock_ms());
+        let has_keys = |engine: &Self| garbage.iter().any(|it| engine.keyspace.slot_len(it) > 0);
+        if is_step && has_keys(self) {
+            let (len, Deletion { cursor, deleted_keys }) =
+                (self.keyspace.len(0), self.sharding.deletion);
+            let cursor = self.keyspace.delete_slots(&garbage, cursor, SLOT_DELETION_WORK);
+            let deleted_keys = deleted_keys.saturating_add((len - self.keyspace.len(0)) as u64);
+            self.sharding.deletion = Deletion { cursor, deleted_keys };
+            // This drops the records of deleted locks.
+            self.follow_own_changes();
+        }
+        if has_keys(self) {
+            return;
+        }
+        let keys = std::mem::take(&mut self.sharding.deletion).deleted_keys;
+        self.context(&mut Reply::default(), now_ms, &mut Random::new(0))
+            .change_shard(|state| state.iter_mut().for_each(|shard| shard.note_deleted(&garbage)));
+        self.sharding.news.deleted = (keys > 0).then_some(Deleted { slots: garbage, keys });
+    }
+}

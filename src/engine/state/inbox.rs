@@ -1,0 +1,30 @@
+//! Messages that other nodes have sent to this one through the log, with RAFT.SEND.
+//!
+//! They change no state. The log merely gives them an order, and carries them over any path on
+//! which the cluster works.
+
+use crate::numbers::MemberId;
+
+/// What the applied entries have for this node. The apply role empties it after each entry.
+#[derive(Debug, Default)]
+pub struct Inbox {
+    /// This node's id. Until it is set, nothing is addressed to this node.
+    pub member: MemberId,
+    /// Each message with its sender.
+    pub messages: Vec<(MemberId, Vec<u8>)>,
+    /// This node's rows were dropped from the subscriber directory.
+    pub was_dropped: bool,
+    /// A subscription of this node did not fit into the subscriber directory.
+    pub has_overflowed: bool,
+}
+
+impl Inbox {
+    #[inline]
+    pub fn has_news(&self) -> bool {
+        !self.messages.is_empty() | self.was_dropped | self.has_overflowed
+    }
+
+    pub(in crate::engine) fn is_for(&self, member: MemberId) -> bool {
+        member == self.member && !member.is_none()
+    }
+}

@@ -1,0 +1,138 @@
+//! What it means for the engine to be a shard. [`crate::shard`] decides which slots are served and
+//! which are hidden, and this module enforces it.
+//!
+//! - `routing` rejects the commands whose keys are not served here.
+//! - `change` is the only way to modify the state. When slots are lost, it redirects their blocked
+//!   clients, fails their watches, and invalidates client-side caches.
+//! - `keyless` has the rules for commands that routing does not cover.
+//! - `garbage` deletes the keys of lost slots.
+//!
+//! The keyspace hides keys, and scripts check the keys of their own commands.
+
+pub(crate) mod routing;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::sync::Arc;
+
+use super::handover::Taken;
+use crate::engine::base::slot::SlotBits;
+use crate::engine::keyspace::digest_of;
+use crate::shard::{Shard, SlotSet, View};
+
+pub use crate::engine::run::shard_cleanup::{Deleted, Deletion};
+pub(in crate::engine) use routing::KeyLayout;
+pub use routing::{CROSS_SLOT, Route, redirection, route};
+
+/// The state of a shard, with what is derived from it.
+#[derive(Default)]
+pub struct Sharding {
+    /// Shared with other threads. Every change makes a new `Arc`.
+    pub(in crate::engine) shard: Option<Arc<Shard>>,
+    pub(in crate::engine) deletion: Deletion,
+    pub(in crate::engine) slots: Slots,
+    pub(in crate::engine) served: Box<SlotBits>,
+    pub(in crate::engine) news: News,
+    /// The view of a shard that is looking for the Raft cluster with this id. Not replicated.
+    call: Option<(View, u128)>,
+}
+
+/// What an entry has left for the node to do. It is not replicated.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct News {
+    pub deleted: Option<Deleted>,
+    /// Elements that blocked clients never received, and whose slots now belong to another shard.
+    /// The last one was popped first.
+    pub strays: Vec<Taken>,
+}
+
+/// The sets of the same names in [`Shard`]. An unsharded cluster serves all slots.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Slots {
+    pub served: SlotSet,
+    pub held: SlotSet,
+    pub hidden: SlotSet,
+    pub garbage: SlotSet,
+}
+
+impl Default for Slots {
+    fn default() -> Self {
+        let none = SlotSet::default;
+        Self { served: SlotSet::all(), held: none(), hidden: none(), garbage: none() }
+    }
+}
+
+impl Slots {
+    fn of(shard: &Shard) -> Self {
+        let (served, held, hidden) = (shard.served(), shard.held(), shard.hidden());
+        Self { served, held, hidden, garbage: shard.garbage().clone() }
+    }
+
+    /// The slots that are served or frozen.
+    pub fn owned(&self) -> SlotSet {
+        self.served.union(&self.held).without(&self.hidden)
+    }
+}
+
+impl Sharding {
+    /// `None` if the cluster is not sharded.
+    #[inline]
+    pub fn shard(&self) -> Option<&Arc<Shard>> {
+        self.shard.as_ref()
+    }
+
+    /// For counters and progress only, which have no consequences.
+    pub(in crate::engine) fn shard_mut(&mut self) -> Option<&mut Shard> {
+        self.shard.as_mut().map(Arc::make_mut)
+    }
+
+    pub fn slots(&self) -> &Slots {
+        &self.slots
+    }
+
+    /// Whether keys are being deleted, which takes further entries.
+    #[inline]
+    pub fn has_garbage(&self) -> bool {
+        !self.slots.garbage.is_empty()
+    }
+
+    pub fn deletion(&self) -> Deletion {
+        self.deletion
+    }
+
+    #[inline]
+    pub fn has_news(&self) -> bool {
+        self.news.deleted.is_some() || !self.news.strays.is_empty() || self.call.is_some()
+    }
+
+    /// Keeps a view that was sent to the cluster `to`, while this one may be its successor.
+    pub(in crate::engine) fn note_call(&mut self, view: &View, to: u128) {
+        let may_succeed = |shard: &Arc<Shard>| {
+            shard.is_discovering() && shard.view().own().incarnation.cluster != to
+        };
+        if self.shard().is_none_or(may_succeed) && view.is_valid() {
+            self.call = Some((view.clone(), to));
+        }
+    }
+
+    pub(crate) fn take_call(&mut self) -> Option<(View, u128)> {
+        self.call.take()
+    }
+
+    pub fn take_news(&mut self) -> News {
+        std::mem::take(&mut self.news)
+    }
+
+    /// 0 if the cluster is not sharded.
+    pub(in crate::engine) fn digest(&self) -> u128 {
+        self.shard.as_ref().map_or(0, |shard| digest_of(&(shard, self.deletion)))
+    }
+
+    /// Replaces the state, and returns the previous slots.
+    pub(in crate::engine) fn replace(&mut self, shard: Shard) -> Slots {
+        let old = std::mem::replace(&mut self.slots, Slots::of(&shard));
+        *self.served = SlotBits::of(&self.slots.served);
+        self.shard = Some(Arc::new(shard));
+        old
+    }
+}

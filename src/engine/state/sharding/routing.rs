@@ -1,0 +1,166 @@
+//! Finds the hash slot of a request, and redirects it if the slot is not served here.
+
+use std::iter::Take;
+
+use super::Sharding;
+use crate::engine::base::error::CommandError;
+use crate::engine::base::slot::key_slot;
+use crate::engine::command::batch::{Arguments, Command, Commands};
+use crate::engine::command::{Begin, CommandId, CommandSpec, Keys, keys_of, traits};
+use crate::shard::{Health, Shard, Stage};
+
+pub const CROSS_SLOT: CommandError =
+    CommandError::text("CROSSSLOT Keys in request don't hash to the same slot");
+const DOWN: CommandError = CommandError::text("CLUSTERDOWN The cluster is down");
+const NOT_SERVED: CommandError = CommandError::text("CLUSTERDOWN Hash slot not served");
+
+/// The slots of the keys, or shard channels, of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    NoKeys,
+    Slot(u16),
+    CrossSlot,
+}
+
+impl Route {
+    /// The route of a request that has the keys of both.
+    #[inline]
+    pub fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::NoKeys, route) | (route, Self::NoKeys) => route,
+            _ if self == other => self,
+            _ => Self::CrossSlot,
+        }
+    }
+
+    pub fn of_keys<'a>(keys: impl IntoIterator<Item = &'a [u8]>) -> Self {
+        keys.into_iter().fold(Self::NoKeys, |route, key| route.and(Self::Slot(key_slot(key))))
+    }
+}
+
+/// Where a command has its keys, precomputed for the common cases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum KeyLayout {
+    None,
+    First,
+    Other,
+}
+
+impl KeyLayout {
+    pub fn of(spec: &CommandSpec) -> Self {
+        let has_keys = |spec: &CommandSpec| !spec.key_specs().is_empty();
+        match spec.keys == Keys::FIRST && spec.key_specs().len() == 1 {
+            true => Self::First,
+            false if has_keys(spec) || spec.subcommands.iter().any(has_keys) => Self::Other,
+            false => Self::None,
+        }
+    }
+}
+
+/// The route of a command. `arguments` excludes its name.
+#[inline]
+pub fn route(id: CommandId, arguments: &[&[u8]]) -> Route {
+    let traits = traits(id);
+    match (traits.key_layout, arguments) {
+        (KeyLayout::First, [key, ..]) => Route::Slot(key_slot(key)),
+        (KeyLayout::Other, _) => route_by_specs(traits.spec, arguments),
+        _ => Route::NoKeys,
+    }
+}
+
+fn route_by_specs(outer: &CommandSpec, arguments: &[&[u8]]) -> Route {
+    let spec = arguments.first().and_then(|name| outer.subcommand(name)).unwrap_or(outer);
+    let mut route = Route::NoKeys;
+    let is_found = spec.for_each_key_spec(|it| {
+        let Begin::Index(_) = it.begin else { return false };
+        let keys = it.positions(arguments).into_iter().flatten().map(|at| arguments[at - 1]);
+        route = route.and(Route::of_keys(keys));
+        true
+    });
+    if is_found {
+        return route;
+    }
+    let argv: Arguments<'_> = [outer.name.as_bytes()].iter().chain(arguments).copied().collect();
+    Route::of_keys(keys_of(outer, &argv).into_iter().map(|at| argv[at]))
+}
+
+impl Sharding {
+    /// Whether this is a shard that runs commands for this slot.
+    #[inline]
+    pub(in crate::engine) fn serves(&self, slot: u16) -> bool {
+        self.served.contains(slot)
+    }
+
+    /// Whether the command has one key, which this shard serves. It is the usual case, and cheaper
+    /// to check than [`Sharding::refusal_of`].
+    #[inline(always)]
+    pub(in crate::engine) fn serves_single_key(&self, command: &Command<'_>) -> bool {
+        let is_simple = command.group.is_none() && command.database == 0;
+        is_simple
+            && traits(command.id).key_layout == KeyLayout::First
+            && command.arguments.first().is_some_and(|key| self.serves(key_slot(key)))
+    }
+
+    /// Whether commands run for this key.
+    pub(in crate::engine) fn serves_key(&self, database: u8, key: &[u8]) -> bool {
+        self.shard.is_none() || database == 0 && self.serves(key_slot(key))
+    }
+
+    /// The error for a command, or the transaction that it starts, if it cannot run here. `rest`
+    /// has the commands that follow it.
+    #[inline(always)]
+    pub(in crate::engine) fn refusal_of(
+        &self,
+        command: &Command<'_>,
+        rest: &Commands<'_>,
+    ) -> Option<CommandError> {
+        match command.group {
+            None => self.refusal(route(command.id, &command.arguments), command.database),
+            Some(count) => self.refusal_of_transaction(rest.clone().take(count as usize)),
+        }
+    }
+
+    #[inline(never)]
+    fn refusal_of_transaction(&self, queued: Take<Commands<'_>>) -> Option<CommandError> {
+        let (mut all, mut database) = (Route::NoKeys, 0);
+        for command in queued {
+            let route = route(command.id, &command.arguments);
+            if route != Route::NoKeys {
+                (all, database) = (all.and(route), database.max(command.database));
+            }
+        }
+        self.refusal(all, database)
+    }
+
+    /// The error for a request that cannot run here. A client may have selected another database
+    /// before the cluster became a shard.
+    #[inline(always)]
+    pub(in crate::engine) fn refusal(&self, route: Route, database: u8) -> Option<CommandError> {
+        let shard = self.shard.as_ref()?;
+        match route {
+            Route::NoKeys => None,
+            _ if database != 0 => Some(CommandError::DatabaseOutOfRange),
+            Route::Slot(slot) if self.serves(slot) => None,
+            Route::Slot(slot) => Some(redirection(shard, slot)),
+            Route::CrossSlot => Some(CROSS_SLOT),
+        }
+    }
+}
+
+/// The error for a slot that the shard does not serve: MOVED, or CLUSTERDOWN if there is no node to
+/// redirect to.
+#[cold]
+pub fn redirection(shard: &Shard, slot: u16) -> CommandError {
+    let view = shard.view();
+    if !view.has_joined {
+        return DOWN;
+    }
+    let frozen = shard.sending().filter(|it| it.stage == Stage::Frozen && it.slots.contains(slot));
+    let owner = frozen.map(|job| &job.target).or(view.map.claim_on(slot).map(|it| &it.owner));
+    let Some(owner) = owner.filter(|owner| **owner != view.name) else { return NOT_SERVED };
+    let record = view.shard(owner).filter(|_| shard.is_reachable(owner));
+    let mut nodes = record.into_iter().flat_map(|record| &record.details.nodes);
+    let Some(node) = nodes.find(|node| node.health == Health::Online) else { return DOWN };
+    // Redis writes IPv6 addresses without brackets.
+    CommandError::Text(format!("MOVED {slot} {}", node.address.replace(['[', ']'], "")).into())
+}

@@ -1,0 +1,247 @@
+//! Parses the arguments of the commands for field and member expiry.
+//!
+//! Options may come before or after the list of fields. Below [`Feature::Redis8`] the list must be
+//! last, and some errors have the wording of Redis 8.0.
+
+use super::{Condition, Family, Result, SetCondition, TtlEffect};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::{integer, parse_integer};
+use crate::engine::export::rdb::TOO_DISTANT;
+use crate::engine::handlers::Context;
+use crate::engine::handlers::options::{TimeForm, is_word};
+use crate::engine::types::hash::{FIELD_DEADLINE_LIMIT_MS, FIELD_DEADLINE_MAX_MS, Hash};
+use crate::level::Feature;
+use crate::numbers::Millis;
+
+type Words<'a, 'b> = &'a [&'b [u8]];
+
+pub const TOO_FEW: CommandError = CommandError::text("ERR wrong number of arguments");
+pub const SEVERAL_CONDITIONS: CommandError =
+    CommandError::text("ERR Multiple condition flags specified");
+const INVALID_COUNT: CommandError = CommandError::text("ERR invalid number of fields");
+
+/// Parses `FIELDS <count> field ...`, or the same for members, with nothing before or after it.
+pub(super) fn names<'a, 'b, K: Family>(
+    words: Words<'a, 'b>,
+    command: &'static str,
+    bad_count: CommandError,
+) -> Result<Words<'a, 'b>> {
+    let [word, rest @ ..] = words else { return Err(CommandError::Arity(command.into())) };
+    if !is_word(word, K::KEYWORD) {
+        return Err(K::NO_KEYWORD);
+    }
+    let [count, fields @ ..] = rest else { return Err(CommandError::Arity(command.into())) };
+    let count = parse_integer(count).filter(|count| *count > 0).ok_or(bad_count)?;
+    if usize::try_from(count) != Ok(fields.len()) {
+        return Err(K::COUNT_MISMATCH);
+    }
+    Ok(fields)
+}
+
+/// The form of a command's `FIELDS <count> field ...`, and its errors.
+pub struct List {
+    /// The number of arguments per counted item.
+    pub width: usize,
+    pub bad_count: CommandError,
+    /// The error if fewer than this many arguments follow the keyword.
+    pub truncated: (usize, CommandError),
+}
+
+impl List {
+    /// Finds the list among options. `option` parses the option at the start of its arguments, and
+    /// returns the rest, or `None` if it does not know the option.
+    pub(in crate::engine) fn among<'a, 'b, K: Family>(
+        self,
+        mut words: Words<'a, 'b>,
+        mut option: impl FnMut(Words<'a, 'b>) -> Result<Option<Words<'a, 'b>>>,
+    ) -> Result<Words<'a, 'b>> {
+        let error = |text: String| CommandError::Text(text.into());
+        let mut list = None;
+        while let [word, rest @ ..] = words {
+            if !is_word(word, K::KEYWORD) {
+                words = option(words)?.ok_or_else(|| unknown_argument(word))?;
+                continue;
+            }
+            if list.is_some() {
+                return Err(error(format!("ERR {} keyword specified multiple times", K::KEYWORD)));
+            }
+            let split = rest.split_first().filter(|_| rest.len() >= self.truncated.0);
+            let Some((count, rest)) = split else { return Err(self.truncated.1) };
+            let Some(count) = positive_count(count) else { return Err(self.bad_count) };
+            let (listed, rest) = rest.split_at_checked(count * self.width).ok_or(TOO_FEW)?;
+            (list, words) = (Some(listed), rest);
+        }
+        list.ok_or_else(|| error(format!("ERR missing {} argument", K::KEYWORD)))
+    }
+}
+
+fn positive_count(word: &[u8]) -> Option<usize> {
+    let count = parse_integer(word).filter(|count| (1..=i32::MAX.into()).contains(count))?;
+    usize::try_from(count).ok()
+}
+
+fn unknown_argument(word: &[u8]) -> CommandError {
+    CommandError::Text(format!("ERR unknown argument: {}", String::from_utf8_lossy(word)).into())
+}
+
+/// Parses a field's deadline, which must be between 0 and [`FIELD_DEADLINE_MAX_MS`].
+pub fn deadline(
+    form: TimeForm,
+    argument: &[u8],
+    context: &Context<'_>,
+    command: &'static str,
+) -> Result<Millis> {
+    if integer(argument)? < 0 {
+        return Err(CommandError::text("ERR invalid expire time, must be >= 0"));
+    }
+    let at_ms = form.absolute(argument, context.now_ms, command)?;
+    match Millis::try_from(at_ms) {
+        Ok(at_ms @ ..=FIELD_DEADLINE_MAX_MS) => Ok(at_ms),
+        // Valkey has no such limit.
+        Ok(at_ms) if context.is_imported && context.level.has(Feature::Redis8) => {
+            if at_ms < FIELD_DEADLINE_LIMIT_MS { Ok(at_ms) } else { Err(TOO_DISTANT) }
+        }
+        _ => Err(CommandError::InvalidExpire(command)),
+    }
+}
+
+impl TtlEffect {
+    /// Parses the TTL option at the start of `words`, if there is one, into `effect`. Returns the
+    /// remaining arguments. `bare` is the command's option without a time: KEEPTTL or PERSIST.
+    pub fn parse<'a, 'b>(
+        effect: &mut Option<Self>,
+        words: Words<'a, 'b>,
+        bare: (&str, Self),
+        context: &Context<'_>,
+        command: &'static str,
+    ) -> Result<Option<Words<'a, 'b>>> {
+        let [word, rest @ ..] = words else { return Ok(None) };
+        let (form, name) = (TimeForm::of_option(word), bare.0);
+        if form.is_none() && !is_word(word, name) {
+            return Ok(None);
+        }
+        if effect.replace(bare.1).is_some() {
+            let text =
+                format!("ERR Only one of EX, PX, EXAT, PXAT or {name} arguments can be specified");
+            return Err(CommandError::Text(text.into()));
+        }
+        let Some(form) = form else { return Ok(Some(rest)) };
+        let [time, rest @ ..] = rest else {
+            return Err(CommandError::text("ERR missing expire time"));
+        };
+        *effect = Some(Self::At(deadline(form, time, context, command)?));
+        Ok(Some(rest))
+    }
+}
+
+pub(in crate::engine) const KEEPTTL: (&str, TtlEffect) = ("KEEPTTL", TtlEffect::Keep);
+const PERSIST: (&str, TtlEffect) = ("PERSIST", TtlEffect::Clear);
+
+/// Parses what follows the time in HEXPIRE and its variants.
+pub(super) fn expire<'a, 'b>(
+    words: Words<'a, 'b>,
+    context: &Context<'_>,
+    command: &'static str,
+) -> Result<(Condition, Words<'a, 'b>)> {
+    let bad_count = CommandError::text("ERR Parameter `numFields` should be greater than 0");
+    let (mut condition, mut has_several) = (None, false);
+    let mut option = |words: Words<'a, 'b>| {
+        let new = Condition::parse(words[0])?;
+        has_several |= condition.replace(new).is_some_and(|old| old != new);
+        Some(&words[1..])
+    };
+    let fields = if context.level.has(Feature::Redis8) {
+        let text = "ERR FIELDS requires at least numfields and one field argument";
+        let list = List { width: 1, bad_count, truncated: (2, CommandError::text(text)) };
+        list.among::<Hash>(words, |words| Ok(option(words)))?
+    } else {
+        names::<Hash>(option(words).unwrap_or(words), command, bad_count)?
+    };
+    if has_several {
+        return Err(SEVERAL_CONDITIONS);
+    }
+    Ok((condition.unwrap_or(Condition::Always), fields))
+}
+
+/// Parses what follows the key in HGETEX.
+pub(super) fn hgetex<'a, 'b>(
+    words: Words<'a, 'b>,
+    context: &Context<'_>,
+) -> Result<(TtlEffect, Words<'a, 'b>)> {
+    let mut effect = None;
+    let mut option = |words| TtlEffect::parse(&mut effect, words, PERSIST, context, "hgetex");
+    let fields = if context.level.has(Feature::Redis8) {
+        let truncated = (1, CommandError::Arity("hgetex".into()));
+        List { width: 1, bad_count: INVALID_COUNT, truncated }.among::<Hash>(words, option)?
+    } else {
+        names::<Hash>(option(words)?.unwrap_or(words), "hgetex", Hash::COUNT_NOT_POSITIVE)?
+    };
+    Ok((effect.unwrap_or(TtlEffect::Keep), fields))
+}
+
+/// The options of HSETEX.
+pub(super) struct SetOptions {
+    pub effect: Option<TtlEffect>,
+    /// Valkey's NX and XX.
+    pub of_key: SetCondition,
+    pub of_fields: SetCondition,
+}
+
+impl SetOptions {
+    /// Parses the option at the start of `words`, which is not empty.
+    fn take<'a, 'b>(
+        &mut self,
+        words: Words<'a, 'b>,
+        context: &Context<'_>,
+    ) -> Result<Option<Words<'a, 'b>>> {
+        let condition = |none: &str, all: &str| match words[0] {
+            word if is_word(word, none) => Some(SetCondition::IfNone),
+            word if is_word(word, all) => Some(SetCondition::IfAll),
+            _ => None,
+        };
+        if let Some(new) = condition("FNX", "FXX") {
+            if self.of_fields != SetCondition::Always {
+                let text = "ERR Only one of FXX or FNX arguments can be specified";
+                return Err(CommandError::text(text));
+            }
+            self.of_fields = new;
+        } else if let Some(new) = condition("NX", "XX")
+            && context.level.has(Feature::Redis8)
+        {
+            if ![SetCondition::Always, new].contains(&self.of_key) {
+                return Err(CommandError::Syntax);
+            }
+            self.of_key = new;
+        } else {
+            return TtlEffect::parse(&mut self.effect, words, KEEPTTL, context, "hsetex");
+        }
+        Ok(Some(&words[1..]))
+    }
+}
+
+/// Parses what follows the key in HSETEX. Also returns the alternating fields and values.
+pub(super) fn hsetex<'a, 'b>(
+    mut words: Words<'a, 'b>,
+    context: &Context<'_>,
+) -> Result<(SetOptions, Words<'a, 'b>)> {
+    let arity = CommandError::Arity("hsetex".into());
+    let always = SetCondition::Always;
+    let mut options = SetOptions { effect: None, of_key: always, of_fields: always };
+    if context.level.has(Feature::Redis8) {
+        let list = List { width: 2, bad_count: INVALID_COUNT, truncated: (1, arity) };
+        let pairs = list.among::<Hash>(words, |words| options.take(words, context))?;
+        return Ok((options, pairs));
+    }
+    while let Some(word) = words.first().filter(|word| !is_word(word, Hash::KEYWORD)) {
+        words = options.take(words, context)?.ok_or_else(|| unknown_argument(word))?;
+    }
+    match words {
+        [_, count, pairs @ ..]
+            if !pairs.is_empty()
+                && positive_count(count).ok_or(INVALID_COUNT)? * 2 == pairs.len() =>
+        {
+            Ok((options, pairs))
+        }
+        _ => Err(arity),
+    }
+}

@@ -1,0 +1,137 @@
+//! PFADD, PFCOUNT and PFMERGE, on strings in Redis's HyperLogLog format.
+//!
+//! Unlike in Redis, PFCOUNT never writes, because reads are not replicated. It uses the cached
+//! estimate in the header if that is valid, but does not update it.
+
+use crate::engine::base::error::CommandError;
+use crate::engine::base::event::EventClasses;
+use crate::engine::command::{CommandSpec, Docs, Flags, KeySpec, Keys, access};
+use crate::engine::handlers::Context;
+use crate::engine::keyspace::Keyspace;
+use crate::engine::types::hyperloglog::{self, Corrupted, Union};
+use crate::engine::types::string::{Digits, StringValue};
+use crate::engine::types::value::{Readable, Value};
+
+const NOT_ONE: CommandError =
+    CommandError::text("WRONGTYPE Key is not a valid HyperLogLog string value.");
+
+impl From<Corrupted> for CommandError {
+    fn from(_: Corrupted) -> Self {
+        Self::text("INVALIDOBJ Corrupted HLL object detected")
+    }
+}
+
+type Result<T = ()> = std::result::Result<T, CommandError>;
+
+/// Runs `with` on the bytes of the HyperLogLog at a key; `Ok(None)` when there is no such key.
+fn read<T>(
+    keyspace: &Keyspace,
+    database: u8,
+    key: &[u8],
+    with: impl FnOnce(&[u8]) -> std::result::Result<T, Corrupted>,
+) -> Result<Option<T>> {
+    let Some(value) = keyspace.read::<StringValue>(database, key)? else { return Ok(None) };
+    let mut digits = Digits::default();
+    Ok(Some(with(checked(value.as_bytes(&mut digits))?)?))
+}
+
+fn checked(bytes: &[u8]) -> Result<&[u8]> {
+    if hyperloglog::is_one(bytes) { Ok(bytes) } else { Err(NOT_ONE) }
+}
+
+/// Returns the HyperLogLog at a key for writing, and whether it is new. The caller must notify the
+/// key's watchers.
+fn change_or_create<'a>(
+    keyspace: &'a mut Keyspace,
+    database: u8,
+    key: &[u8],
+) -> Result<(&'a mut Vec<u8>, bool)> {
+    let entry = keyspace.peek(database, key);
+    let is_new = entry.is_none();
+    if let Some(entry) = entry {
+        checked(StringValue::read(entry.value)?.as_bytes(&mut Digits::default()))?;
+    } else {
+        let value = Value::String(StringValue::from_vec(hyperloglog::empty()));
+        keyspace.insert(database, key, value);
+    }
+    let value = keyspace.change_or_create_quietly::<StringValue>(database, key)?;
+    Ok((value.bytes_mut(), is_new))
+}
+
+fn pfadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let (key, elements) = (arguments[0], &arguments[1..]);
+    let (bytes, is_new) = change_or_create(context.keyspace, context.database, key)?;
+    let mut changed = is_new;
+    for element in elements {
+        context.work.add(hyperloglog::sparse_len(bytes) as u64 / 32);
+        changed |= hyperloglog::add(bytes, element)?;
+    }
+    if changed {
+        hyperloglog::invalidate(bytes);
+        context.keyspace.tell(context.database, key);
+        context.notify(EventClasses::STRING, "pfadd", key);
+    }
+    context.reply.integer(changed.into());
+    Ok(())
+}
+
+fn pfcount(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let (keyspace, database) = (&*context.keyspace, context.database);
+    let estimate = match arguments {
+        [key] => read(keyspace, database, key, hyperloglog::estimate)?.unwrap_or(0),
+        keys => union(keyspace, database, keys)?.estimate(),
+    };
+    context.reply.integer(estimate as i64);
+    Ok(())
+}
+
+fn pfmerge(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    // The destination is also a source.
+    let union = union(context.keyspace, context.database, arguments)?;
+    let (target, _) = change_or_create(context.keyspace, context.database, arguments[0])?;
+    union.store(target)?;
+    context.keyspace.tell(context.database, arguments[0]);
+    context.notify(EventClasses::STRING, "pfadd", arguments[0]);
+    context.reply.ok();
+    Ok(())
+}
+
+fn union(keyspace: &Keyspace, database: u8, keys: &[&[u8]]) -> Result<Union> {
+    let mut union = Union::default();
+    for key in keys {
+        read(keyspace, database, key, |bytes| union.add(bytes))?;
+    }
+    Ok(union)
+}
+
+/// Redis's PFCOUNT may write, so clients expect these flags.
+const READ_REPLICATED: Flags = Flags::of(&[Flags::READONLY, Flags::MAY_REPLICATE]);
+const GROW: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM]);
+const GROW_FAST: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST]);
+
+const fn docs(since: &'static str, complexity: &'static str, summary: &'static str) -> Docs {
+    Docs::new("hyperloglog", since, complexity, summary)
+}
+
+#[rustfmt::skip]
+pub static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::engine("pfadd", -2, GROW_FAST, Keys::FIRST, pfadd,
+        docs("2.8.9", "O(1) for each element.",
+            "Adds elements to a HyperLogLog, creating it if needed."))
+        .takes("key:key#0 element:string?*")
+        .uses(access::INSERT).notifies(&["pfadd"]),
+    CommandSpec::engine("pfcount", -2, READ_REPLICATED, Keys::ALL, pfcount,
+        docs("2.8.9", "O(N) where N is the number of keys.",
+            "Estimates the number of distinct elements in HyperLogLogs."))
+        .takes("key:key#0*")
+        .uses(access::READ_AND_CACHE),
+    CommandSpec::engine("pfmerge", -2, GROW, Keys::ALL, pfmerge,
+        docs("2.8.9", "O(N) where N is the number of keys.",
+            "Stores the union of HyperLogLogs."))
+        .takes("destkey:key#0 sourcekey:key#1?*")
+        .keys_at(&[KeySpec::at(1, access::READ_INSERT), KeySpec::rest(2, access::READ)]).misses()
+        .notifies(&["pfadd"]),
+];
+
+#[cfg(test)]
+mod tests;

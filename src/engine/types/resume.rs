@@ -1,0 +1,44 @@
+//! Resumable iterators over collections, for snapshots that write a large value in parts.
+//!
+//! Each yields the items of the normal iterator from position `start`. Tables seek to that position
+//! directly, so writing a value in parts takes linear time.
+
+use super::hash::{Hash, HashEncoding};
+use super::set::{Member, Set, SetEncoding};
+use super::sorted_set::{SortedSet, SortedSetEncoding};
+use super::stream::StreamId;
+
+/// The items of a value that its writer will not read again.
+#[derive(Clone, Copy)]
+pub(crate) struct Consumed {
+    /// Those before this position, except in a stream.
+    pub index: usize,
+    /// The stream entries before this id.
+    pub id: StreamId,
+}
+
+pub fn members(set: &Set, start: usize) -> impl Iterator<Item = Member<'_>> {
+    let at = (set.encoding() == SetEncoding::Hashtable).then_some(|position| set.at(position));
+    resume(start, set.iter(), at)
+}
+
+pub fn fields(hash: &Hash, start: usize) -> impl Iterator<Item = (&[u8], &[u8])> {
+    let at = (hash.encoding() == HashEncoding::Hashtable).then_some(|position| hash.at(position));
+    resume(start, hash.iter(), at)
+}
+
+pub fn scores(set: &SortedSet, start: usize) -> impl Iterator<Item = (&[u8], f64)> {
+    let at = |position| (position < set.len()).then(|| set.at(position));
+    resume(start, set.entries(), (set.encoding() == SortedSetEncoding::Skiplist).then_some(at))
+}
+
+/// `at` is `None` for a compact encoding, which can only be read from the start.
+fn resume<T>(
+    start: usize,
+    all: impl Iterator<Item = T>,
+    at: Option<impl Fn(usize) -> Option<T>>,
+) -> impl Iterator<Item = T> {
+    let indexed = at.filter(|_| start > 0).map(|at| (start..).map_while(at));
+    let scanned = indexed.is_none().then(|| all.skip(start));
+    indexed.into_iter().flatten().chain(scanned.into_iter().flatten())
+}

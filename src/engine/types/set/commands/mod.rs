@@ -1,0 +1,490 @@
+//! Set commands. Reads see only live members, and a write first removes the expired ones.
+
+pub(crate) mod member_expiry;
+
+use std::collections::BTreeSet;
+
+use crate::engine::base::error::CommandError;
+use crate::engine::base::event::EventClasses;
+use crate::engine::base::number::integer;
+use crate::engine::base::reply::Reply;
+use crate::engine::command::{CommandSpec, Docs, Flags, KeySpec, Keys, Members, access};
+use crate::engine::handlers::Context;
+use crate::engine::handlers::collection::{
+    Picks, ScanOptions, notify_taken, parse_cursor, write_scan,
+};
+use crate::engine::handlers::context::budget::Room;
+use crate::engine::handlers::context::work::{Work, steps_of_bytes};
+use crate::engine::handlers::cost::is_merged;
+use crate::engine::handlers::options::is_word;
+use crate::engine::keyspace::Keyspace;
+use crate::engine::types::hash::commands::field_expiry::Family;
+use crate::engine::types::set::{Member, Set, View};
+use crate::engine::types::value::Value;
+use crate::numbers::Millis;
+use crate::random::Random;
+
+type Result<T = ()> = std::result::Result<T, CommandError>;
+
+fn read<'a>(context: &'a Context<'_>, key: &[u8]) -> Result<Option<View<'a>>> {
+    context.keyspace.read_set(context.database, key)
+}
+
+fn sadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let (key, members) = (arguments[0], &arguments[1..]);
+    let set = read(context, key)?;
+    // If no member is added, WATCH must not see a change.
+    if set.is_some_and(|set| members.iter().all(|member| set.contains(member))) {
+        context.reply.integer(0);
+        return Ok(());
+    }
+    let add = |set: &mut Set| members.iter().filter(|member| set.add(member)).count();
+    let added = context.keyspace.change_or_create_expiring(context.database, key, add)?;
+    context.reply.count(added);
+    context.notify(EventClasses::SET, "sadd", key);
+    Ok(())
+}
+
+fn srem(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let (key, members) = (arguments[0], &arguments[1..]);
+    let set = read(context, key)?;
+    if !set.is_some_and(|set| members.iter().any(|member| set.contains(member))) {
+        context.reply.integer(0);
+        return Ok(());
+    }
+    let remove = |set: &mut Set| members.iter().filter(|member| set.remove(member)).count();
+    let removed = context.keyspace.change_expiring(context.database, key, remove)?;
+    notify_taken(context, EventClasses::SET, "srem", key);
+    context.reply.count(removed.unwrap_or(0));
+    Ok(())
+}
+
+fn scard(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let len = read(context, arguments[0])?.map_or(0, View::len);
+    context.reply.count(len);
+    Ok(())
+}
+
+fn sismember(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let is_there = read(context, arguments[0])?.is_some_and(|set| set.contains(arguments[1]));
+    context.reply.integer(i64::from(is_there));
+    Ok(())
+}
+
+fn smismember(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let set = context.keyspace.read_set(context.database, arguments[0])?;
+    context.reply.array(arguments.len() - 1);
+    for member in &arguments[1..] {
+        context.reply.integer(i64::from(set.is_some_and(|set| set.contains(member))));
+    }
+    Ok(())
+}
+
+fn smembers(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let set = context.keyspace.read_set(context.database, arguments[0])?;
+    context.reply.set(set.map_or(0, View::len));
+    set.into_iter().flat_map(View::iter).for_each(|member| context.reply.bulk(&member));
+    Ok(())
+}
+
+fn smove(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let [source, target, member] = *arguments else {
+        return Err(CommandError::Arity("smove".into()));
+    };
+    let Some(set) = read(context, source)? else {
+        context.reply.integer(0);
+        return Ok(());
+    };
+    let (is_there, deadline) = (set.contains(member), set.stored().deadline(member));
+    let old_target = read(context, target)?;
+    if is_there && source != target {
+        context.check_growth()?;
+        if let Some(set) = old_target.filter(|_| deadline.is_some()) {
+            set.stored().admit_deadlines(context)?;
+        }
+        let remove = |set: &mut Set| set.remove(member);
+        context.keyspace.change_expiring(context.database, source, remove)?;
+        notify_taken(context, EventClasses::SET, "srem", source);
+        receive(context, target, member, deadline)?;
+    }
+    context.reply.integer(i64::from(is_there));
+    Ok(())
+}
+
+/// Adds the member that SMOVE has taken. Its TTL, or lack of one, replaces any that it has here.
+fn receive(
+    context: &mut Context<'_>,
+    key: &[u8],
+    member: &[u8],
+    deadline: Option<Millis>,
+) -> Result {
+    let set = read(context, key)?.filter(|set| set.contains(member));
+    let (is_new, old) = (set.is_none(), set.and_then(|set| set.stored().deadline(member)));
+    if !is_new && old == deadline {
+        return Ok(());
+    }
+    context.keyspace.change_or_create_expiring(context.database, key, |set: &mut Set| {
+        set.add(member);
+        match deadline {
+            Some(at_ms) => set.set_deadline(member, at_ms),
+            None => set.clear_deadline(member),
+        }
+    })?;
+    if is_new {
+        context.notify(EventClasses::SET, "sadd", key);
+    }
+    if old != deadline {
+        let event = if deadline.is_some() { Set::EXPIRE_EVENT } else { Set::PERSIST_EVENT };
+        context.notify(EventClasses::SET, event, key);
+    }
+    Ok(())
+}
+
+fn spop(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let key = arguments[0];
+    match arguments[1..] {
+        [] => spop_one(context, key),
+        [count] => {
+            let count = integer(count).ok().and_then(|count| usize::try_from(count).ok());
+            spop_count(context, key, count.ok_or(CommandError::MustBePositive)?)
+        }
+        _ => Err(CommandError::Syntax),
+    }
+}
+
+/// Removes a random member and replies with it. Precondition: the set is not empty.
+fn pop(set: &mut Set, random: &mut Random, reply: &mut Reply) {
+    let index = random.below(set.len());
+    reply.bulk(&set.at(index).expect("invariant: the index is below the length"));
+    set.remove_at(index);
+}
+
+fn spop_one(context: &mut Context<'_>, key: &[u8]) -> Result {
+    let Context { keyspace, database, reply, random, .. } = &mut *context;
+    match keyspace.change_expiring(*database, key, |set| pop(set, random, reply))? {
+        Some(()) => notify_taken(context, EventClasses::SET, "spop", key),
+        None => context.reply.null(),
+    }
+    Ok(())
+}
+
+fn spop_count(context: &mut Context<'_>, key: &[u8], count: usize) -> Result {
+    let count = count.min(read(context, key)?.filter(|_| count > 0).map_or(0, View::len));
+    context.reply.set(count);
+    if count == 0 {
+        return Ok(());
+    }
+    let Context { keyspace, database, reply, random, .. } = &mut *context;
+    let takes_all = keyspace.change_expiring(*database, key, |set: &mut Set| {
+        let takes_all = count == set.len();
+        if takes_all {
+            set.iter().for_each(|member| reply.bulk(&member));
+        } else {
+            (0..count).for_each(|_| pop(set, random, reply));
+        }
+        takes_all
+    })?;
+    if takes_all == Some(true) {
+        keyspace.remove(*database, key);
+    }
+    notify_taken(context, EventClasses::SET, "spop", key);
+    Ok(())
+}
+
+fn srandmember(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let picks = match arguments[1..] {
+        [] => None,
+        [count] => Some(Picks::parse(count)?),
+        _ => return Err(CommandError::Syntax),
+    };
+    let Some(set) = context.keyspace.read_set(context.database, arguments[0])? else {
+        match picks {
+            None => context.reply.null(),
+            Some(_) => context.reply.array(0),
+        }
+        return Ok(());
+    };
+    let shown = if set.hides_some() { context.room().collect(set.iter())? } else { Vec::new() };
+    let len = if set.hides_some() { shown.len() } else { set.len() };
+    let at = |index: usize| shown.get(index).cloned().or_else(|| set.stored().at(index));
+    match picks {
+        None => {
+            let member = at(context.random.below(len));
+            context.reply.bulk(&member.expect("invariant: the index is below the length"));
+        }
+        Some(picks) => {
+            let indices = picks.draw(context.random, len);
+            context.reply.array(indices.len());
+            indices.filter_map(at).for_each(|member| context.reply.bulk(&member));
+        }
+    }
+    Ok(())
+}
+
+fn sscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let cursor = parse_cursor(arguments[1])?;
+    let Some(set) = context.keyspace.read_set(context.database, arguments[0])? else {
+        write_scan::<&[u8]>(context.reply, 0, &[]);
+        return Ok(());
+    };
+    let options = ScanOptions::parse(&arguments[2..], None, context.level)?;
+    let (next, members) = set.scan(cursor, options.count);
+    let mut matcher = context.matcher(options.pattern);
+    let found: Vec<Member<'_>> = members.filter(|member| matcher.matches(member)).collect();
+    matcher.finish(&context.work)?;
+    write_scan(context.reply, next, &found);
+    Ok(())
+}
+
+/// The sets at the keys, with `None` for missing keys. Every key is checked, so a wrong type is
+/// always an error.
+fn read_sets<'a>(
+    keyspace: &'a Keyspace,
+    database: u8,
+    keys: &[&[u8]],
+) -> Result<Vec<Option<View<'a>>>> {
+    keys.iter().map(|key| keyspace.read_set(database, key)).collect()
+}
+
+/// The members common to all sets, in the order of the set that stores the fewest.
+fn intersection<'a>(
+    sets: &[Option<View<'a>>],
+    work: &'a Work,
+) -> impl Iterator<Item = Member<'a>> + use<'a> {
+    let mut sets = sets.iter().copied().collect::<Option<Vec<View<'_>>>>().unwrap_or_default();
+    sets.sort_by_key(|set| set.stored().len());
+    let smallest = sets.first().copied().into_iter().flat_map(View::iter);
+    if let Some(set) = sets.first().filter(|set| set.hides_some()) {
+        work.add(2 * set.stored().len() as u64);
+    }
+    smallest.filter(move |member| {
+        let missing = sets[1..].iter().position(|other| !other.contains(member));
+        work.add(
+            missing.map_or(sets.len(), |at| at + 1) as u64 * (1 + steps_of_bytes(member.len())),
+        );
+        missing.is_none()
+    })
+}
+
+/// The members of the first set that no other one has.
+fn difference<'a>(
+    sets: &[Option<View<'a>>],
+    room: Room,
+) -> Result<impl Iterator<Item = Member<'a>>> {
+    let (first, mut seen) = (sets.first().copied().flatten(), BTreeSet::new());
+    let others = sets.iter().skip(1).flatten().copied();
+    let others = others.filter(|set| seen.insert(std::ptr::from_ref(set.stored())));
+    let first_len = first.map_or(0, |set| set.stored().len());
+    let (small, large): (Vec<View<'_>>, Vec<View<'_>>) =
+        others.partition(|other| is_merged(other.stored().len(), first_len));
+    let mut merged = collect(small.into_iter().flat_map(View::iter), room)?;
+    merged.make_table();
+    Ok(first.into_iter().flat_map(View::iter).filter(move |member| {
+        !merged.contains(member) && !large.iter().any(|other| other.contains(member))
+    }))
+}
+
+/// The members of all sets, possibly with duplicates.
+fn union<'a>(sets: &[Option<View<'a>>]) -> impl Iterator<Item = Member<'a>> {
+    sets.iter().flatten().flat_map(|set| set.iter())
+}
+
+fn collect<'a>(members: impl Iterator<Item = Member<'a>>, room: Room) -> Result<Set> {
+    let mut set = Set::default();
+    for member in members {
+        room.check_growing(set.bytes() + member.len())?;
+        set.add(&member);
+    }
+    Ok(set)
+}
+
+fn write_members(reply: &mut Reply, members: &[Member<'_>]) {
+    reply.set(members.len());
+    members.iter().for_each(|member| reply.bulk(member));
+}
+
+/// Stores `set` at the key and replies with its size. An empty set deletes the key instead.
+fn store(context: &mut Context<'_>, key: &[u8], set: Set, event: &'static str) {
+    context.work.add_result(set.len(), set.bytes());
+    context.reply.count(set.len());
+    if !set.is_empty() {
+        context.keyspace.insert(context.database, key, Value::Set(set));
+        context.notify(EventClasses::SET, event, key);
+    } else if context.keyspace.remove(context.database, key) {
+        context.notify(EventClasses::GENERIC, "del", key);
+    }
+}
+
+fn sinter(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let sets = read_sets(context.keyspace, context.database, arguments)?;
+    let members = context.room().collect(intersection(&sets, &context.work))?;
+    write_members(context.reply, &members);
+    Ok(())
+}
+
+fn sinterstore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let sets = read_sets(context.keyspace, context.database, &arguments[1..])?;
+    let set = collect(intersection(&sets, &context.work), context.room())?;
+    store(context, arguments[0], set, "sinterstore");
+    Ok(())
+}
+
+fn sdiff(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let sets = read_sets(context.keyspace, context.database, arguments)?;
+    let members = context.room().collect(difference(&sets, context.room())?)?;
+    write_members(context.reply, &members);
+    Ok(())
+}
+
+fn sdiffstore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let sets = read_sets(context.keyspace, context.database, &arguments[1..])?;
+    let set = collect(difference(&sets, context.room())?, context.room())?;
+    store(context, arguments[0], set, "sdiffstore");
+    Ok(())
+}
+
+fn sunion(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let sets = read_sets(context.keyspace, context.database, arguments)?;
+    let set = collect(union(&sets), context.room())?;
+    context.reply.set(set.len());
+    set.iter().for_each(|member| context.reply.bulk(&member));
+    Ok(())
+}
+
+fn sunionstore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let sets = read_sets(context.keyspace, context.database, &arguments[1..])?;
+    let set = collect(union(&sets), context.room())?;
+    store(context, arguments[0], set, "sunionstore");
+    Ok(())
+}
+
+fn sintercard(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let key_count = match integer(arguments[0]) {
+        Ok(count @ 1..) => count as usize,
+        _ => return Err(CommandError::text("ERR numkeys should be greater than 0")),
+    };
+    if key_count > arguments.len() - 1 {
+        let text = "ERR Number of keys can't be greater than number of args";
+        return Err(CommandError::text(text));
+    }
+    let (keys, options) = arguments[1..].split_at(key_count);
+    let mut limit = 0;
+    for pair in options.chunks(2) {
+        limit = match *pair {
+            [name, argument] if is_word(name, "LIMIT") => integer(argument)
+                .ok()
+                .and_then(|limit| usize::try_from(limit).ok())
+                .ok_or(CommandError::text("ERR LIMIT can't be negative"))?,
+            _ => return Err(CommandError::Syntax),
+        };
+    }
+    let limit = if limit == 0 { usize::MAX } else { limit };
+    let count = intersection(&read_sets(context.keyspace, context.database, keys)?, &context.work)
+        .take(limit)
+        .count();
+    context.reply.count(count);
+    Ok(())
+}
+
+const READ_FAST: Flags = Flags::READONLY.union(Flags::FAST);
+const WRITE_FAST: Flags = Flags::WRITE.union(Flags::FAST);
+const GROW: Flags = Flags::WRITE.union(Flags::DENYOOM);
+const GROW_FAST: Flags = GROW.union(Flags::FAST);
+const READ_MOVABLE: Flags = Flags::READONLY.union(Flags::MOVABLE_KEYS);
+const TWO_KEYS: Keys = Keys { first: 1, last: 2, step: 1 };
+
+const fn docs(since: &'static str, complexity: &'static str, summary: &'static str) -> Docs {
+    Docs::new("set", since, complexity, summary)
+}
+
+const PER_MEMBER: &str = "O(N) where N is the number of members given.";
+const PER_SIZE: &str = "O(N) where N is the number of members in the set.";
+const PER_TOTAL: &str = "O(N) where N is the number of members of all sets together.";
+const PER_RETURNED: &str = "O(N) where N is the number of members returned.";
+const PER_SMALLEST: &str =
+    "O(N*M) where N is the number of members of the smallest set and M the number of sets.";
+const PER_CALL: &str = "O(1) for every call. O(N) for all calls of one iteration.";
+
+#[rustfmt::skip]
+pub static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::engine("sadd", -3, GROW_FAST, Keys::FIRST, sadd,
+        docs("1.0.0", PER_MEMBER, "Adds members, creating the set if needed."))
+        .takes("key:key#0 member:string*")
+        .uses(access::INSERT).notifies(&["sadd"]).members(Members::Each),
+    CommandSpec::engine("scard", 2, READ_FAST, Keys::FIRST, scard,
+        docs("1.0.0", "O(1)", "Counts the members."))
+        .takes("key:key#0")
+        .uses(access::LOOK),
+    CommandSpec::engine("sdiff", -2, Flags::READONLY, Keys::ALL, sdiff,
+        docs("1.0.0", PER_TOTAL, "Reads the members of a set that other sets lack."))
+        .takes("key:key#0*")
+        .unordered(),
+    CommandSpec::engine("sdiffstore", -3, GROW, Keys::ALL, sdiffstore,
+        docs("1.0.0", PER_TOTAL, "Stores the members of a set that other sets lack."))
+        .takes("destination:key#0 key:key#1*")
+        .keys_at(&[KeySpec::at(1, access::OVERWRITE), KeySpec::rest(2, access::READ)]).misses()
+        .notifies(&["sdiffstore", "del"])
+        .amplifies(),
+    CommandSpec::engine("sinter", -2, Flags::READONLY, Keys::ALL, sinter,
+        docs("1.0.0", PER_SMALLEST, "Reads the members that all sets have."))
+        .takes("key:key#0*")
+        .unordered(),
+    CommandSpec::engine("sintercard", -3, READ_MOVABLE, Keys::NONE, sintercard,
+        docs("7.0.0", PER_SMALLEST, "Counts the members that all sets have."))
+        .takes("numkeys:integer key:key#0* limit:integer?='LIMIT'")
+        .keys_at(&[KeySpec::counted(1, access::READ)]),
+    CommandSpec::engine("sinterstore", -3, GROW, Keys::ALL, sinterstore,
+        docs("1.0.0", PER_SMALLEST, "Stores the members that all sets have."))
+        .takes("destination:key#0 key:key#1*")
+        .keys_at(&[KeySpec::at(1, access::UPDATE), KeySpec::rest(2, access::READ)]).misses()
+        .notifies(&["sinterstore", "del"])
+        .amplifies(),
+    CommandSpec::engine("sismember", 3, READ_FAST, Keys::FIRST, sismember,
+        docs("1.0.0", "O(1)", "Checks whether a member is in the set."))
+        .takes("key:key#0 member:string")
+        .uses(access::LOOK).members(Members::Each),
+    CommandSpec::engine("smembers", 2, Flags::READONLY, Keys::FIRST, smembers,
+        docs("1.0.0", PER_SIZE, "Reads all members."))
+        .takes("key:key#0")
+        .unordered(),
+    CommandSpec::engine("smismember", -3, READ_FAST, Keys::FIRST, smismember,
+        docs("6.2.0", PER_MEMBER, "Checks which of several members are in the set."))
+        .takes("key:key#0 member:string*")
+        .members(Members::Each),
+    CommandSpec::engine("smove", 4, WRITE_FAST, TWO_KEYS, smove,
+        docs("1.0.0", "O(1)", "Moves a member from one set to another."))
+        .takes("source:key#0 destination:key#1 member:string")
+        .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::INSERT)])
+        .notifies(&["srem", "sadd", "sexpire", "spersist", "del"])
+        .amplifies(),
+    CommandSpec::engine("spop", -2, WRITE_FAST, Keys::FIRST, spop,
+        docs("1.0.0", PER_RETURNED, "Removes and returns random members."))
+        .returns_data()
+        .takes("key:key#0 count:integer?^3.2.0")
+        .uses(access::TAKE).varies().notifies(&["spop", "del"]),
+    CommandSpec::engine("srandmember", -2, Flags::READONLY, Keys::FIRST, srandmember,
+        docs("1.0.0", PER_RETURNED, "Picks members at random."))
+        .takes("key:key#0 count:integer?^2.6.0")
+        .varies(),
+    CommandSpec::engine("srem", -3, WRITE_FAST, Keys::FIRST, srem,
+        docs("1.0.0", PER_MEMBER, "Removes members, and the set once it is empty."))
+        .takes("key:key#0 member:string*")
+        .uses(access::DELETE).notifies(&["srem", "del"]).members(Members::Each),
+    CommandSpec::engine("sscan", -3, Flags::READONLY, Keys::FIRST, sscan,
+        docs("2.8.0", PER_CALL, "Scans a set with a cursor."))
+        .takes("key:key#0 cursor:integer pattern:pattern?='MATCH' count:integer?='COUNT'")
+        .varies(),
+    CommandSpec::engine("sunion", -2, Flags::READONLY, Keys::ALL, sunion,
+        docs("1.0.0", PER_TOTAL, "Reads the members that are in any of the sets."))
+        .takes("key:key#0*")
+        .unordered(),
+    CommandSpec::engine("sunionstore", -3, GROW, Keys::ALL, sunionstore,
+        docs("1.0.0", PER_TOTAL, "Stores the members that are in any of the sets."))
+        .takes("destination:key#0 key:key#1*")
+        .keys_at(&[KeySpec::at(1, access::OVERWRITE), KeySpec::rest(2, access::READ)]).misses()
+        .notifies(&["sunionstore", "del"])
+        .amplifies(),
+];
+
+#[cfg(test)]
+mod tests;
