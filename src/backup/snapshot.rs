@@ -20,7 +20,7 @@ use crate::snapshot::{ReadProgress, Reader};
 /// Writes an RDB file to `out`, and returns its size.
 pub fn download(mut client: Client, out: &mut impl Write, signals: &Signals) -> Result<u64> {
     let mut engine = load(&mut client, signals)?;
-    let writer = FileWriter::begin(&mut engine, FieldDeadlines::Redis, true);
+    let writer = FileWriter::new(&mut engine, FieldDeadlines::Redis, true);
     let mut writer = writer.with_member_deadlines(true);
     writer.include_state(&engine);
     let mut written = 0;

@@ -36,3 +36,13 @@ impl crate::engine::state::acl::Selector {
         self.rules().join(&b' ')
     }
 }
+
+impl root::rdb::FileWriter {
+    pub fn begin(
+        engine: &mut super::Engine,
+        form: root::rdb::FieldDeadlines,
+        with_keys: bool,
+    ) -> Self {
+        Self::new(engine, form, with_keys)
+    }
+}

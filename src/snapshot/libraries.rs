@@ -4,7 +4,8 @@ use std::mem;
 
 use rkyv::{Archive, Serialize};
 
-use crate::engine::script::{Libraries, Library, LibraryFunction, ScriptFlags};
+use crate::engine::script::{Library, LibraryFunction, ScriptFlags};
+use crate::engine::state::scripts::library::Libraries;
 
 use super::format::{CHUNK_BYTES, SnapshotError};
 

@@ -4,7 +4,8 @@ use std::mem;
 
 use rkyv::{Archive, Serialize};
 
-use crate::engine::script::{Script, ScriptFlags, ScriptOrigin, Scripts, Sha, flags_of};
+use crate::engine::script::{Script, ScriptFlags, ScriptOrigin, Sha, flags_of};
+use crate::engine::state::scripts::cache::Scripts;
 
 use super::format::{CHUNK_BYTES, SnapshotError};
 

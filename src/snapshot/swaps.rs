@@ -4,7 +4,7 @@ use rkyv::{Archive, Serialize};
 
 use super::format::SnapshotError;
 use crate::engine::Engine;
-use crate::engine::handlers::delmatch::Swaps;
+use crate::engine::state::replicated::Swaps;
 
 #[derive(Archive, Serialize)]
 pub(super) struct SwapsSection {

@@ -162,6 +162,12 @@ impl fmt::Debug for SmallBytes {
     }
 }
 
+/// Whether an argument equals this keyword, ignoring case. Precondition: `word` is in upper case.
+#[inline]
+pub fn is_word(argument: &[u8], word: &str) -> bool {
+    argument.eq_ignore_ascii_case(word.as_bytes())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,3 +13,4 @@ pub(crate) mod pools;
 pub mod reply;
 pub mod settings;
 pub mod slot;
+pub(crate) mod work;

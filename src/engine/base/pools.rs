@@ -3,7 +3,7 @@
 //! A node divides its own limit. Whatever decides the result of a log entry divides the cluster's
 //! [ceiling](super::ceiling) instead, and changing such a bound needs a new level.
 
-use crate::engine::state::metadata::Kind;
+use super::error::CommandError;
 use crate::limits::{
     EVICTION_SLACK_BYTES, INFLIGHT_BYTES_MAX, LOG_MEMORY_SHARE, MEMORY_RESERVE_BYTES_MAX,
     MEMORY_RESERVE_SHARE, OUTPUT_MEMORY_SHARE, PUBLISHED_BYTES_MAX, QUERY_MEMORY_SHARE,
@@ -279,5 +279,52 @@ fn the_pools_add_up_and_the_thresholds_ascend_at_every_size() {
             limit,
         ];
         assert!(thresholds.is_sorted_by(|lower, higher| lower < higher), "{thresholds:?}");
+    }
+}
+
+/// A part of the replicated state other than keys and values. Each has its own quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Locks,
+    Blocked,
+    Handovers,
+    Watches,
+    Users,
+    Scripts,
+    Libraries,
+    Directory,
+    Register,
+}
+
+impl Kind {
+    pub const ALL: [Self; 9] = [
+        Self::Locks,
+        Self::Blocked,
+        Self::Handovers,
+        Self::Watches,
+        Self::Users,
+        Self::Scripts,
+        Self::Libraries,
+        Self::Directory,
+        Self::Register,
+    ];
+
+    /// The error for growth beyond the quota.
+    pub fn refusal(self) -> CommandError {
+        let name = match self {
+            Self::Locks => "locks",
+            Self::Blocked | Self::Handovers => "blocked clients",
+            Self::Watches => "watched keys",
+            Self::Users => "ACL users",
+            Self::Scripts => "scripts",
+            Self::Libraries => "function libraries",
+            Self::Directory => "subscriptions",
+            Self::Register => "the register",
+        };
+        let text = format!(
+            "OOM the memory quota for {name} is used up. Free memory, or raise the memory limit of \
+             the voters."
+        );
+        CommandError::Text(text.into())
     }
 }

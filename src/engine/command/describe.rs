@@ -5,9 +5,9 @@
 
 use super::table::{self, resolve_at};
 use super::{Begin, CommandSpec, Find, Flags, Keys, categories, key_accesses, lookup, spec};
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
-use crate::engine::handlers::options::is_word;
 use crate::glob::glob_match_nocase;
 use crate::level::{Feature, Level};
 

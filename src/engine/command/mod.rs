@@ -43,7 +43,7 @@ pub use table::{
 
 /// The number that nodes exchange instead of a command's name. It never changes once released; see
 /// [`table`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CommandId(pub u16);
 
 bitflags! {

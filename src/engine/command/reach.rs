@@ -3,7 +3,7 @@
 use super::batch::{Arguments, Command};
 use super::keys::{Begin, keys_of};
 use super::{CommandSpec, Flags, Handler, Keys, SessionCommand, spec};
-use crate::engine::handlers::options::is_word;
+use crate::engine::base::bytes::is_word;
 
 /// Whether a list of keys covers everything that a command does to the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

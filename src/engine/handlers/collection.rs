@@ -3,7 +3,8 @@
 use indexmap::IndexSet;
 
 use super::Context;
-use super::options::{is_word, negatable};
+use super::options::negatable;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use super::context::work::steps_of_bytes;
-use super::options::is_word;
 use super::{Context, sort};
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::number::parse_integer;
+use crate::engine::base::work::steps_of_bytes;
 use crate::engine::types::hyperloglog;
 use crate::engine::types::stream::commands as stream;
 use crate::engine::types::string::Digits;
@@ -336,7 +336,7 @@ fn function(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     let pattern = words.windows(2).find(|pair| is_word(pair[0], "LIBRARYNAME"));
     let pattern = pattern.map_or(&b""[..], |pair| pair[1]);
     let passes = glob::passes(pattern);
-    let names = context.scripts.libraries.iter().map(|library| library.name.len());
+    let names = context.replicated.scripts.libraries.iter().map(|library| library.name.len());
     sum(names.map(|len| len.saturating_mul(passes).saturating_add(pattern.len()) as u64 / 32))
 }
 

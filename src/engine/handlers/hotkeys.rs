@@ -2,7 +2,7 @@
 //! counts. The node answers GET and HELP. See [`crate::engine::state::hotkeys`] for the design.
 
 use super::Context;
-use super::options::is_word;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::{CommandSpec, Docs, Flags, Handler, Keys, NodeCommand};
 use crate::engine::state::hotkeys::{Report, Session};
@@ -11,7 +11,7 @@ use crate::level::Level;
 type Result = std::result::Result<(), CommandError>;
 
 fn is_active(context: &Context<'_>) -> bool {
-    context.hotkeys.as_ref().is_some_and(|session| session.is_active(context.now_ms))
+    context.replicated.hotkeys.as_ref().is_some_and(|session| session.is_active(context.now_ms))
 }
 
 fn start(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -19,18 +19,18 @@ fn start(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         return Err(CommandError::text("ERR hotkey tracking session already in progress"));
     }
     let index = context.keyspace.entry_index();
-    *context.hotkeys = Some(Session::parse(arguments, index, context.now_ms)?);
-    let timing = &mut context.stats.timing;
+    *context.replicated.hotkeys = Some(Session::parse(arguments, index, context.now_ms)?);
+    let timing = &mut context.local.stats.timing;
     timing.hotkeys.clear();
     // A GET may be waiting for reports on the previous session, which are now ignored.
     timing.hotkeys.request_report(None);
-    timing.follow_hotkeys(context.hotkeys.as_ref(), context.now_ms);
+    timing.follow_hotkeys(context.replicated.hotkeys.as_ref(), context.now_ms);
     context.reply.ok();
     Ok(())
 }
 
 fn stop(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
-    match context.hotkeys.as_mut().filter(|session| session.is_active(context.now_ms)) {
+    match context.replicated.hotkeys.as_mut().filter(|session| session.is_active(context.now_ms)) {
         Some(session) => {
             session.end_ms = context.now_ms;
             context.reply.ok();
@@ -45,15 +45,15 @@ fn reset(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
         let text = "ERR hotkey tracking session in progress, stop tracking first";
         return Err(CommandError::text(text));
     }
-    *context.hotkeys = None;
-    context.stats.timing.hotkeys.clear();
+    *context.replicated.hotkeys = None;
+    context.local.stats.timing.hotkeys.clear();
     context.reply.ok();
     Ok(())
 }
 
 /// RAFT.HOTKEYS COLLECT | REPORT counts... Both change only node-local state.
 fn exchange(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let timing = &mut context.stats.timing;
+    let timing = &mut context.local.stats.timing;
     match arguments {
         [name] if is_word(name, "COLLECT") => {
             let own_index = timing.is_own().then(|| context.keyspace.entry_index());
@@ -61,8 +61,8 @@ fn exchange(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         }
         [name, counts @ ..] if is_word(name, "REPORT") => {
             let report = Report::from_arguments(counts).ok_or(CommandError::Syntax)?;
-            if let Some(session) = context.hotkeys.as_ref() {
-                timing.hotkeys.receive(session, context.origin, report);
+            if let Some(session) = context.replicated.hotkeys.as_ref() {
+                timing.hotkeys.receive(session, context.entry.origin, report);
             }
         }
         _ => return Err(CommandError::Syntax),

@@ -1,7 +1,7 @@
 //! LOLWUT: draws a swarm of mayflies over water, with the version below.
 
 use super::Context;
-use super::options::is_word;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Keys};

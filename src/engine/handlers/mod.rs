@@ -3,6 +3,7 @@
 
 pub(crate) mod acl;
 pub(crate) mod administration;
+mod backup;
 pub(crate) mod blocking;
 pub(crate) mod clients;
 pub(crate) mod cluster;

@@ -1,5 +1,6 @@
 //! Options that several commands share.
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::keyspace::database_among;
@@ -14,12 +15,6 @@ pub fn negatable(argument: &[u8]) -> Result<i64, CommandError> {
         )),
         number => Ok(number),
     }
-}
-
-/// Whether an argument equals this keyword, ignoring case. Precondition: `word` is in upper case.
-#[inline]
-pub fn is_word(argument: &[u8], word: &str) -> bool {
-    argument.eq_ignore_ascii_case(word.as_bytes())
 }
 
 const OUT_OF_RANGE: CommandError =

@@ -2,14 +2,14 @@
 //! answers the others.
 
 use super::Context;
-use super::context::work::Scope;
 use crate::engine::base::error::CommandError;
+use crate::engine::base::work::Scope;
 use crate::engine::command::{Channels, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand};
 use crate::engine::state::pubsub::Topic;
 
 fn publish(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
-    if context.sharding.shard().is_some_and(|shard| shard.view().knows_others()) {
-        context.subscribers.forwarding.push(arguments[0], arguments[1]);
+    if context.replicated.sharding.shard().is_some_and(|shard| shard.view().knows_others()) {
+        context.local.subscribers.forwarding.push(arguments[0], arguments[1]);
     }
     publish_to(context, Topic::Channel, arguments)
 }
@@ -26,18 +26,19 @@ fn publish_to(
     arguments: &[&[u8]],
 ) -> Result<(), CommandError> {
     let (channel, message) = (arguments[0], arguments[1]);
-    let local = context.subscribers.publish(topic == Topic::Shard, channel, message);
-    let is_script = context.work.scope == Scope::Script;
-    let counts_cluster = context.subscribers.counts_cluster && context.sharding.shard().is_none();
+    let local = context.local.subscribers.publish(topic == Topic::Shard, channel, message);
+    let is_script = context.request.work.scope == Scope::Script;
+    let counts_cluster =
+        context.local.subscribers.counts_cluster && context.replicated.sharding.shard().is_none();
     if !is_script && (!counts_cluster || context.reply.is_discarded()) {
         context.reply.count(local);
         return Ok(());
     }
     let mut matcher = context.matcher(None);
-    let all = context.directory.receivers(topic, channel, matcher.budget());
+    let all = context.replicated.directory.receivers(topic, channel, matcher.budget());
     // The directory is empty below level 4, and may lack some of this node's subscribers.
     context.reply.count(if is_script { all } else { all.max(local) });
-    if is_script { matcher.finish(&context.work) } else { Ok(()) }
+    if is_script { matcher.finish(&context.request.work) } else { Ok(()) }
 }
 
 const QUERY: Flags = Flags::of(&[Flags::PUBSUB, Flags::LOADING, Flags::STALE]);

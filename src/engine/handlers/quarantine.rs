@@ -1,7 +1,7 @@
 //! RAFT.QUARANTINE: lists and clears the requests that have crashed nodes.
 
 use super::Context;
-use super::options::is_word;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
 use crate::engine::state::quarantine::Request;
@@ -15,7 +15,7 @@ fn id(argument: &[u8]) -> Result<u64, CommandError> {
 /// `LIST`, `CLEAR [id]` and `RESUME` are for operators. A surviving node appends `ADD id summary`
 /// during recovery.
 fn quarantine(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
-    let Context { quarantine, reply, origin, .. } = context;
+    let (quarantine, reply) = (&mut context.replicated.quarantine, &mut context.reply);
     match arguments {
         [action] if is_word(action, "LIST") => {
             reply.array(quarantine.requests.len());
@@ -36,7 +36,7 @@ fn quarantine(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Comm
             quarantine.pauses_writes = false;
             reply.ok();
         }
-        [action, added, summary] if is_word(action, "ADD") && origin.is_none() => {
+        [action, added, summary] if is_word(action, "ADD") && context.entry.origin.is_none() => {
             let summary = String::from_utf8_lossy(summary).into_owned();
             quarantine.add(Request { id: id(added)?, summary });
             reply.ok();

@@ -5,15 +5,15 @@
 use smallvec::SmallVec;
 
 use super::Context;
-use super::options::{check_database, is_word};
+use super::options::check_database;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::ceiling::{Ceiling, MemoryReport};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
+use crate::engine::base::pools::Kind;
 use crate::engine::base::settings::{SettingId, Settings};
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys, NodeCommand};
 use crate::engine::keyspace::WARM_RUN;
-use crate::engine::state::history;
-use crate::engine::state::metadata::Kind;
 use crate::level::{Feature, Level};
 use crate::numbers::MemberId;
 
@@ -27,7 +27,7 @@ fn write(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandEr
 /// RAFT.UNBLOCK: skips the blocked clients of an unreachable member.
 fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let member = u64::try_from(integer(arguments[0])?).map_err(|_| CommandError::NotInteger)?;
-    let count = context.waiting.pass_over(context.keyspace, MemberId(member));
+    let count = context.replicated.waiting.pass_over(context.keyspace, MemberId(member));
     context.reply.count(count);
     Ok(())
 }
@@ -44,7 +44,7 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
             return report_memory(context, &arguments[1..]);
         }
         word if is_word(word, "BACKUP") && context.level.has(Feature::Backups) => {
-            return history::record(context, &arguments[1..]);
+            return super::backup::record(context, &arguments[1..]);
         }
         word if is_word(word, "SILENT") && context.level.has(Feature::Backstop) => {
             return withdraw_pressure(context, &arguments[1..]);
@@ -122,7 +122,7 @@ fn report_memory(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), C
     let (limit_bytes, is_short) = (bytes(limit)?, integer(is_short)? != 0);
     let report = MemoryReport { limit_bytes, is_short, data_cap };
     let mut reports = context.keyspace.ceiling().reports().clone();
-    reports.insert(context.origin, report);
+    reports.insert(context.entry.origin, report);
     context.keyspace.set_ceiling(Ceiling::from_reports(reports));
     context.reply.ok();
     Ok(())

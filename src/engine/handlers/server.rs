@@ -2,7 +2,8 @@
 //! such as INFO, CONFIG and SHUTDOWN.
 
 use super::Context;
-use super::options::{check_database, is_word};
+use super::options::check_database;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand};
@@ -17,22 +18,22 @@ fn dbsize(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
 
 fn flushdb(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     check_flush_option(arguments)?;
-    match context.sharding.shard() {
+    match context.replicated.sharding.shard() {
         Some(_) if context.database == 0 => context.flush_shard()?,
         _ => context.keyspace.flush(context.database),
     }
-    context.waiting.handovers.forget_database(context.database);
+    context.replicated.waiting.handovers.forget_database(context.database);
     context.reply.ok();
     Ok(())
 }
 
 fn flushall(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     check_flush_option(arguments)?;
-    match context.sharding.shard() {
+    match context.replicated.sharding.shard() {
         Some(_) => context.flush_shard()?,
         None => context.keyspace.flush_all(),
     }
-    context.waiting.handovers.forget_all();
+    context.replicated.waiting.handovers.forget_all();
     context.reply.ok();
     Ok(())
 }
@@ -51,10 +52,10 @@ fn swapdb(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let ([first, second], count) = (indices, context.settings.databases());
     let (first, second) = (check_database(first, count)?, check_database(second, count)?);
     context.keyspace.swap(first, second);
-    context.waiting.handovers.swap_databases(first, second);
+    context.replicated.waiting.handovers.swap_databases(first, second);
     if first != second && context.level.has(Feature::PatternDeletes) {
         let index = context.keyspace.entry_index();
-        context.swaps.extend([(first, index), (second, index)]);
+        context.replicated.swaps.extend([(first, index), (second, index)]);
     }
     context.reply.ok();
     Ok(())

@@ -5,14 +5,12 @@
 //! on keys in those databases.
 
 use super::{Database, Keyspace};
+pub use crate::engine::base::settings::DATABASES_MAX;
 
 pub const DATABASES_DEFAULT: usize = 16;
 
 /// A released alias of [`DATABASES_DEFAULT`].
 pub const DATABASE_COUNT: u8 = DATABASES_DEFAULT as u8;
-
-/// Log entries store the database number in one byte.
-pub const DATABASES_MAX: usize = 256;
 
 /// Converts `number` to a database index, if it is below `count`.
 pub fn database_among(number: impl TryInto<u8>, count: usize) -> Option<u8> {

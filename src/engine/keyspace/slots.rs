@@ -6,7 +6,7 @@
 use super::table::Position;
 use super::{EntryRef, KeyCounts, Keyspace};
 use crate::engine::base::slot::{SlotBits, key_slot};
-use crate::engine::handlers::context::work::steps_of_bytes;
+use crate::engine::base::work::steps_of_bytes;
 use crate::shard::SlotSet;
 
 /// The work of deleting a key, apart from its size. Visiting a key is 1.

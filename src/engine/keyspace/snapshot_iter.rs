@@ -27,8 +27,9 @@ use std::sync::Arc;
 
 use super::removed_value::RemovedValue;
 use super::table::{Detached, Position};
-use super::{DATABASES_MAX, Entry, EntryRef, Keyspace, Stamp, Table};
+use super::{Entry, EntryRef, Keyspace, Stamp, Table};
 use crate::engine::base::defrag::Defrag;
+use crate::engine::base::settings::DATABASES_MAX;
 use crate::engine::base::slot::{SlotBits, key_slot};
 use crate::engine::types::chunk::{Retained, Sharing};
 use crate::engine::types::resume::Consumed;

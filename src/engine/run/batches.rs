@@ -2,11 +2,11 @@
 
 use super::{Engine, Ran};
 use crate::engine::base::reply::Reply;
+use crate::engine::base::work::Work;
 use crate::engine::command::CommandId;
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::prefetch::Prefetched;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::context::work::Work;
 use crate::numbers::Millis;
 use crate::random::Random;
 
@@ -75,7 +75,7 @@ impl Engine {
             rest.look_ahead(context.keyspace);
             context.run_request(&mut rest.commands)?;
             requests += 1;
-            if context.waits
+            if context.request.waits
                 || context.keyspace.has_ready()
                 || data_bytes > context.keyspace.hard_bound()
                 || requests >= quota.requests
@@ -86,7 +86,7 @@ impl Engine {
             }
             context.end_request();
         };
-        let waiting = context.session.filter(|_| context.waits);
+        let waiting = context.session.filter(|_| context.request.waits);
         if self.replicated.keyspace.has_ready() {
             self.unblock_ready(now_ms, random);
         }
@@ -126,8 +126,9 @@ impl Context<'_> {
     /// restored by whatever changes them, or change only when a blocked command is retried.
     #[inline(always)]
     fn end_request(&mut self) {
-        (self.database, self.command, self.work) = (0, CommandId(0), Work::default());
-        (self.session, self.caller) = (None, None);
+        (self.database, self.request.command, self.request.work) =
+            (0, CommandId(0), Work::default());
+        (self.session, self.request.caller) = (None, None);
     }
 
     /// Runs the next request, if there is one. Precondition: the keyspace is settled.

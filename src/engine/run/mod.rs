@@ -7,7 +7,6 @@ pub(crate) mod digest;
 pub(super) mod families;
 mod growth;
 mod overshoot;
-mod panics;
 pub mod pending_writes;
 mod permissions;
 mod rejection;
@@ -25,24 +24,26 @@ use std::sync::Arc;
 
 pub use self::batches::{Progress, Quota};
 use self::growth::{Growth, GrowthHook};
-pub use self::panics::Panics;
 pub(crate) use self::shared_replies::SharedReplies;
 use self::unit::is_unit;
-use super::command::{
-    CommandId, Handler, Traits, keys_of, resolve, spec, stat_count, stat_slot, traits,
-};
+use super::command::{Handler, Traits, keys_of, resolve, spec, stat_count, stat_slot, traits};
 use super::keyspace::{Keyspace, SessionId};
 use super::script::Runtime;
 use crate::engine::base::ceiling::Ceiling;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::base::settings::Settings;
+use crate::engine::base::work::Scope;
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::cost;
 use crate::engine::export::effects::{self, Cause};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::context::rollback::{Checkpoints, Failure};
-use crate::engine::handlers::context::work::{Scope, Work};
+pub use crate::engine::handlers::context::panics::Panics;
+use crate::engine::handlers::context::rollback::Failure;
+use crate::engine::handlers::context::time::ScriptClock;
+use crate::engine::handlers::context::{
+    Changed, CurrentEntry, Incident, NodeLocal, ReplicatedParts, Request,
+};
 use crate::engine::handlers::debug::Crash;
 use crate::engine::state::acl::Acl;
 use crate::engine::state::blocked::{BlockedClients, Served};
@@ -55,7 +56,6 @@ use crate::engine::state::pubsub::{Subscriber, Subscribers};
 use crate::engine::state::replicated::Replicated;
 use crate::engine::state::script_log::ScriptLog;
 use crate::engine::state::stats::{CommandStats, EngineStats};
-use crate::engine::state::time::ScriptClock;
 use crate::engine::state::timing::{Notable, Thresholds};
 use crate::engine::state::tracking::{self, Tracking};
 use crate::level::Level;
@@ -90,17 +90,6 @@ pub struct Engine {
     local: Local,
 }
 
-/// Working state of the entry that is running. It derives from the entry, so all nodes agree on it.
-#[derive(Default)]
-struct CurrentEntry {
-    /// The member whose clients sent the batch.
-    origin: MemberId,
-    /// The size of the data when the batch started.
-    start_bytes: usize,
-    checkpoints: Checkpoints,
-    incident: Option<Incident>,
-}
-
 /// The node-local state that only the engine accesses.
 struct Local {
     stats: EngineStats,
@@ -109,12 +98,7 @@ struct Local {
     /// Limits the replies that the engine buffers itself.
     reply_bound: ReplyBound,
     growth: Growth,
-    /// Cleared by [`Engine::take_settings_change`].
-    settings_changed: bool,
-    /// Cleared by [`Engine::take_import_change`].
-    import_changed: bool,
-    /// Cleared by [`Engine::take_shard_change`].
-    shard_changed: bool,
+    changed: Changed,
 }
 
 impl Deref for Engine {
@@ -131,13 +115,6 @@ impl DerefMut for Engine {
     fn deref_mut(&mut self) -> &mut Replicated {
         &mut self.replicated
     }
-}
-
-/// A failure in a command that also aborts the calling script.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Incident {
-    ReplyTooLarge,
-    Panic,
 }
 
 /// The result of running a command.
@@ -168,9 +145,7 @@ impl Engine {
                 member: MemberId::NONE,
                 reply_bound: ReplyBound::None,
                 growth: Growth::default(),
-                settings_changed: false,
-                import_changed: false,
-                shard_changed: false,
+                changed: Changed::default(),
             },
         };
         engine.reset_stats();
@@ -229,7 +204,7 @@ impl Engine {
     pub fn set_settings(&mut self, settings: Settings) {
         self.replicated.keyspace.follow_settings(&settings);
         self.replicated.settings = settings;
-        self.local.settings_changed = true;
+        self.local.changed.settings = true;
         self.set_import(self.replicated.import.clone());
     }
 
@@ -241,7 +216,7 @@ impl Engine {
     /// Replaces the import state, as when a snapshot is loaded.
     pub fn set_import(&mut self, import: Import) {
         self.replicated.import = import;
-        self.local.import_changed = true;
+        self.local.changed.import = true;
         let is_read_only =
             self.replicated.import.is_active() && self.replicated.settings.replica_read_only();
         self.replicated.keyspace.set_read_only(is_read_only);
@@ -250,36 +225,36 @@ impl Engine {
 
     /// The import state, if it has changed since the last call.
     pub fn take_import_change(&mut self) -> Option<&Import> {
-        std::mem::take(&mut self.local.import_changed).then_some(&self.replicated.import)
+        std::mem::take(&mut self.local.changed.import).then_some(&self.replicated.import)
     }
 
     /// Whether the state of the shard has changed since the last call.
     pub fn take_shard_change(&mut self) -> bool {
-        std::mem::take(&mut self.local.shard_changed)
+        std::mem::take(&mut self.local.changed.shard)
     }
 
     /// Whether the settings, the import state or the state of the shard have changed.
     #[inline]
     pub fn has_news_for_node(&self) -> bool {
-        self.local.settings_changed | self.local.import_changed | self.local.shard_changed
+        self.local.changed.settings | self.local.changed.import | self.local.changed.shard
     }
 
     /// Whether [`Engine::take_settings_change`] will return settings.
     #[inline]
     pub fn has_settings_change(&self) -> bool {
-        self.local.settings_changed
+        self.local.changed.settings
     }
 
     /// The settings if they have changed since the last call.
     pub fn take_settings_change(&mut self) -> Option<&Settings> {
-        std::mem::take(&mut self.local.settings_changed).then_some(&self.replicated.settings)
+        std::mem::take(&mut self.local.changed.settings).then_some(&self.replicated.settings)
     }
 
     /// Replaces the replicated state with that of `loaded`. Node-local state is kept.
     pub fn replace_state(&mut self, loaded: Self) {
         let old = std::mem::replace(&mut self.replicated, loaded.replicated);
         self.replicated.keyspace.succeed(old.keyspace);
-        self.local.shard_changed = true;
+        self.local.changed.shard = true;
         // Any key may differ between the two states.
         self.tracking.drop_all();
         self.replicated.keyspace.gather_changes(self.tracking.is_active());
@@ -296,6 +271,21 @@ impl Engine {
     /// The part of [`Engine::digest`] that covers everything except keys and values.
     pub fn digest_beside_keys(&self) -> u128 {
         self.replicated.digest_without_keys()
+    }
+
+    /// The memory of all replicated state at any level, and of what is waiting to be freed.
+    pub(crate) fn state_bytes(&self) -> usize {
+        self.keyspace.footprint() + self.keyspace.lazy_free_bytes() + self.metadata_bytes()
+    }
+
+    /// The memory that node-local caches keep between requests.
+    pub(crate) fn scratch_bytes(&self) -> usize {
+        self.runtime.footprint()
+    }
+
+    /// Frees [`Engine::scratch_bytes`]. This changes no result.
+    pub(crate) fn shed_scratch(&mut self) {
+        self.runtime.clear();
     }
 
     pub fn stats(&self) -> &EngineStats {
@@ -487,54 +477,46 @@ impl Engine {
         now_ms: Millis,
         random: &'a mut Random,
     ) -> Context<'a> {
+        let state = &mut self.replicated;
         Context {
-            keyspace: &mut self.replicated.keyspace,
-            database: 0,
-            reply,
-            random,
-            register: &mut self.replicated.register,
+            keyspace: &mut state.keyspace,
+            register: &mut state.register,
+            settings: &mut state.settings,
+            level: state.level,
+            replicated: ReplicatedParts {
+                waiting: &mut state.waiting,
+                locks: &mut state.locks,
+                swaps: &mut state.swaps,
+                hotkeys: &mut state.hotkeys,
+                acl: &mut state.acl,
+                directory: &mut state.directory,
+                scripts: &mut state.scripts,
+                last_script_time: &mut state.last_script_time,
+                history: &mut state.history,
+                import: &mut state.import,
+                sharding: &mut state.sharding,
+                quarantine: &mut state.quarantine,
+                write_panics: &mut state.write_panics,
+            },
             now_ms,
-            level: self.replicated.level,
+            random,
+            entry: &mut self.current,
+            database: 0,
             session: None,
-            caller: None,
-            command: CommandId(0),
-            user: None,
-            is_imported: false,
-            is_retry: false,
-            work: Work::default(),
-            waits: false,
-            next_try_ms: None,
-            taken: None,
-            waiting: &mut self.replicated.waiting,
-            waiter: None,
-            locks: &mut self.replicated.locks,
-            swaps: &mut self.replicated.swaps,
-            hotkeys: &mut self.replicated.hotkeys,
-            acl: &mut self.replicated.acl,
-            subscribers: &mut self.subscribers,
-            directory: &mut self.replicated.directory,
-            inbox: &mut self.inbox,
-            tracking: &mut self.tracking,
-            witness: &mut self.witness,
-            stats: &mut self.local.stats,
-            scripts: &mut self.replicated.scripts,
-            runtime: &mut self.runtime,
-            script_clock: &mut self.script_clock,
-            last_script_time: &mut self.replicated.last_script_time,
-            history: &mut self.replicated.history,
-            origin: self.current.origin,
-            settings: &mut self.replicated.settings,
-            settings_changed: &mut self.local.settings_changed,
-            import: &mut self.replicated.import,
-            import_changed: &mut self.local.import_changed,
-            sharding: &mut self.replicated.sharding,
-            shard_changed: &mut self.local.shard_changed,
-            quarantine: &mut self.replicated.quarantine,
-            crash: &self.crash,
-            checkpoints: &mut self.current.checkpoints,
-            incident: &mut self.current.incident,
-            panics: &mut self.panics,
-            write_panics: &mut self.replicated.write_panics,
+            reply,
+            request: Request::default(),
+            local: NodeLocal {
+                subscribers: &mut self.subscribers,
+                inbox: &mut self.inbox,
+                tracking: &mut self.tracking,
+                script_log: &mut self.witness,
+                stats: &mut self.local.stats,
+                runtime: &mut self.runtime,
+                script_clock: &mut self.script_clock,
+                changed: &mut self.local.changed,
+                crash: &self.crash,
+                panics: &mut self.panics,
+            },
         }
     }
 
@@ -563,11 +545,11 @@ impl Context<'_> {
     /// to `reply`. It counts in the statistics, but cannot block or change session state.
     pub fn call(&mut self, command: &Command<'_>, reply: &mut Reply) {
         std::mem::swap(self.reply, reply);
-        let began = self.stats.begin_nested();
-        let outer = (self.database, self.session, self.caller, self.command);
+        let began = self.local.stats.begin_nested();
+        let outer = (self.database, self.session, self.request.caller, self.request.command);
         self.run(command);
-        (self.database, self.session, self.caller, self.command) = outer;
-        self.stats.end_nested(began, command);
+        (self.database, self.session, self.request.caller, self.request.command) = outer;
+        self.local.stats.end_nested(began, command);
         std::mem::swap(self.reply, reply);
     }
 
@@ -575,14 +557,14 @@ impl Context<'_> {
     fn run_timed(&mut self, command: &Command<'_>) {
         let start = self.reply.written();
         let traits = traits(command.id);
-        let alone = self.stats.is_timed_alone(command, traits);
+        let alone = self.local.stats.is_timed_alone(command, traits);
         self.run_with(command, traits);
-        if self.waits {
-            self.stats.record_blocked(command, alone);
+        if self.request.waits {
+            self.local.stats.record_blocked(command, alone);
         } else {
             let reply_bytes = self.reply.written() - start;
-            self.stats.record_command(command, traits, alone, reply_bytes);
-            if alone && self.stats.timing.counts_keys {
+            self.local.stats.record_command(command, traits, alone, reply_bytes);
+            if alone && self.local.stats.timing.counts_keys {
                 self.count_keys(command, reply_bytes);
             }
         }
@@ -590,8 +572,8 @@ impl Context<'_> {
 
     #[cold]
     fn count_keys(&mut self, command: &Command<'_>, reply_bytes: usize) {
-        let Some(session) = self.hotkeys.as_ref() else { return };
-        let timing = &mut self.stats.timing;
+        let Some(session) = self.replicated.hotkeys.as_ref() else { return };
+        let timing = &mut self.local.stats.timing;
         timing.hotkeys.record(session, command, (timing.last_nanos, reply_bytes), self.now_ms);
         timing.skip_elapsed();
     }
@@ -615,10 +597,10 @@ impl Context<'_> {
             return;
         }
         let hidden = self.keyspace.hide_usage(command.sender.hides_usage);
-        let user = command.sender.user.map(|name| self.acl.user_of_script(name));
-        let outer = std::mem::replace(&mut self.user, user);
+        let user = command.sender.user.map(|name| self.replicated.acl.user_of_script(name));
+        let outer = std::mem::replace(&mut self.request.user, user);
         self.run_counted(command, traits(command.id));
-        self.user = outer;
+        self.request.user = outer;
         self.keyspace.hide_usage(hidden);
     }
 
@@ -628,7 +610,7 @@ impl Context<'_> {
         self.count(command, traits);
         // A panic removes the open key, so close the one that an earlier command opened.
         self.keyspace.settle();
-        let depth = self.checkpoints.depth();
+        let depth = self.entry.checkpoints.depth();
         let run = AssertUnwindSafe(|| self.run_and_reply(command, traits, start));
         if let Err(panic) = catch_unwind(run) {
             let error = self.recover_from_panic(command, depth, panic);
@@ -643,11 +625,11 @@ impl Context<'_> {
     #[inline(always)]
     fn run_and_reply(&mut self, command: &Command<'_>, traits: &Traits, start: usize) {
         match self.dispatch(command, traits) {
-            Ok(()) if self.waits => {
+            Ok(()) if self.request.waits => {
                 self.reply.truncate(start);
                 // A blocked command is counted when it completes.
-                self.stats.commands[slot_of(command)].calls -= 1;
-                self.stats.total_commands -= 1;
+                self.local.stats.commands[slot_of(command)].calls -= 1;
+                self.local.stats.total_commands -= 1;
             }
             Ok(()) if self.reply.has_overflowed() => self.replace_reply(command, start),
             Ok(()) => {}
@@ -663,7 +645,7 @@ impl Context<'_> {
     fn replace_reply(&mut self, command: &Command<'_>, start: usize) {
         self.reply.truncate(start);
         self.fail(command, &CommandError::ReplyTooLarge);
-        *self.incident = Some(Incident::ReplyTooLarge);
+        self.entry.incident = Some(Incident::ReplyTooLarge);
         // Some effects are derived from the reply. Without it, Redis replicas must resynchronize.
         if spec(command.id).is_write() {
             self.keyspace.all_effects().for_each(|effects| effects.lose());
@@ -685,12 +667,12 @@ impl Context<'_> {
             let reply = &self.reply.buffer[reply_start..];
             let cause = Cause { name: spec.name, arguments, reply, now_ms: self.now_ms };
             if let Some(effects) = self.keyspace.effects() {
-                effects::record_beside_keys(effects, cause, &self.scripts.libraries);
+                effects::record_beside_keys(effects, cause, &self.replicated.scripts.libraries);
             }
             effects::record(self.keyspace, cause);
         }
-        propagate(self.keyspace, self.subscribers, self.tracking);
-        if !self.tracking.remembers() {
+        propagate(self.keyspace, self.local.subscribers, self.local.tracking);
+        if !self.local.tracking.remembers() {
             return;
         }
         // A script's commands track the keys that they read, whichever keys it has declared.
@@ -698,20 +680,21 @@ impl Context<'_> {
             let words: Vec<&[u8]> =
                 std::iter::once(spec.name.as_bytes()).chain(arguments.iter().copied()).collect();
             for position in keys_of(spec, &words) {
-                self.tracking.remember(words[position]);
+                self.local.tracking.remember(words[position]);
             }
         }
     }
 
     fn session_of(&self, command: &Command<'_>) -> Option<SessionId> {
         let caller = command.caller?;
-        Some(SessionId { member: self.origin, number: caller.session })
+        Some(SessionId { member: self.entry.origin, number: caller.session })
     }
 
     #[inline(always)]
     fn count(&mut self, command: &Command<'_>, traits: &Traits) {
-        self.stats.commands[usize::from(traits.stat_slot(command.arguments.first()))].calls += 1;
-        self.stats.total_commands += 1;
+        self.local.stats.commands[usize::from(traits.stat_slot(command.arguments.first()))]
+            .calls += 1;
+        self.local.stats.total_commands += 1;
     }
 
     #[inline(always)]
@@ -722,10 +705,10 @@ impl Context<'_> {
         }
         self.database = command.database;
         self.session = self.session_of(command);
-        self.caller = command.caller;
-        self.command = command.id;
+        self.request.caller = command.caller;
+        self.request.command = command.id;
         self.keyspace.set_write_lookups(spec.is_write() && !spec.tells_misses);
-        if traits.is_heavy || self.work.scope == Scope::Transaction {
+        if traits.is_heavy || self.request.work.scope == Scope::Transaction {
             self.admit(command)?;
         }
         match spec.handler {
@@ -750,16 +733,16 @@ impl Context<'_> {
     #[cold]
     fn fail(&mut self, command: &Command<'_>, error: &CommandError) {
         if *error == CommandError::OverBudget && spec(command.id).is_write() {
-            self.checkpoints.fail(Failure::OverBudget);
+            self.entry.checkpoints.fail(Failure::OverBudget);
         }
-        self.stats.commands[slot_of(command)].failed += 1;
+        self.local.stats.commands[slot_of(command)].failed += 1;
         self.reply_error(error);
     }
 
     #[cold]
     fn reply_error(&mut self, error: &CommandError) {
         let text = error.to_string();
-        self.stats.count_error(&text);
+        self.local.stats.count_error(&text);
         self.reply.unbounded(|reply| reply.error_text(&text));
     }
 }

@@ -12,26 +12,26 @@ impl Context<'_> {
     /// must be rejected. Import units are rejected only if they are quarantined.
     #[inline(always)]
     pub(super) fn rejects(&mut self, command: &Command<'_>, rest: &mut Commands<'_>) -> bool {
-        if self.sharding.shard().is_some()
-            && !self.sharding.serves_single_key(command)
+        if self.replicated.sharding.shard().is_some()
+            && !self.replicated.sharding.serves_single_key(command)
             && self.rejects_for_slots(command, rest)
         {
             return true;
         }
-        (self.keyspace.refuses_some() | self.quarantine.is_active())
+        (self.keyspace.refuses_some() | self.replicated.quarantine.is_active())
             && self.rejects_for_safety(command, rest)
     }
 
     #[inline(never)]
     fn rejects_for_slots(&mut self, command: &Command<'_>, rest: &mut Commands<'_>) -> bool {
-        let Some(error) = self.sharding.refusal_of(command, rest) else { return false };
+        let Some(error) = self.replicated.sharding.refusal_of(command, rest) else { return false };
         self.reject(command, rest, &error);
         true
     }
 
     #[cold]
     fn rejects_for_safety(&mut self, command: &Command<'_>, rest: &mut Commands<'_>) -> bool {
-        if let Some(error) = self.quarantine.refusal(command, rest) {
+        if let Some(error) = self.replicated.quarantine.refusal(command, rest) {
             self.reject(command, rest, &error);
             return true;
         }
@@ -68,7 +68,7 @@ impl Context<'_> {
             rest.take(count as usize).for_each(drop);
             self.session_of(command).map(|session| self.keyspace.unwatch(session));
         }
-        self.stats.commands[slot_of(command)].rejected += 1;
+        self.local.stats.commands[slot_of(command)].rejected += 1;
         self.reply_error(error);
     }
 }

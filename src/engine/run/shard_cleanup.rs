@@ -5,24 +5,9 @@
 
 use crate::engine::Engine;
 use crate::engine::base::reply::Reply;
+use crate::engine::state::sharding::{Deleted, Deletion};
 use crate::limits::SLOT_DELETION_WORK;
 use crate::random::Random;
-use crate::shard::SlotSet;
-
-/// The progress of a deletion. It is replicated, and all zero while there is no garbage.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Deletion {
-    /// The hash of the next key to visit. It wraps around, since slots can be added at any time.
-    pub cursor: u64,
-    pub deleted_keys: u64,
-}
-
-/// A finished deletion, for the log.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Deleted {
-    pub slots: SlotSet,
-    pub keys: u64,
-}
 
 impl Engine {
     /// Call once per entry. Any entry ends a deletion if no key is left, but only a step deletes.

@@ -2,12 +2,12 @@
 
 use super::{is_unit, propagate};
 use crate::engine::base::error::CommandError;
+use crate::engine::base::work::Scope;
 use crate::engine::command::batch::Command;
 use crate::engine::command::{spec, traits};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::{Budget, growth_bound};
 use crate::engine::handlers::context::rollback::Failure;
-use crate::engine::handlers::context::work::Scope;
 use crate::level::Feature;
 
 impl Context<'_> {
@@ -25,12 +25,12 @@ impl Context<'_> {
             return self.run_unit(exec, commands);
         }
         self.count(exec, traits(exec.id));
-        let began = self.stats.begin_group();
+        let began = self.local.stats.begin_group();
         let session = self.session_of(exec);
         let has_changed = session.is_some_and(|session| !self.keyspace.unwatch(session));
         // Checking the watched keys may have expired some of them.
         if self.keyspace.has_news() {
-            propagate(self.keyspace, self.subscribers, self.tracking);
+            propagate(self.keyspace, self.local.subscribers, self.local.tracking);
         }
         if has_changed {
             self.reply.unbounded(|reply| reply.null_array());
@@ -38,14 +38,14 @@ impl Context<'_> {
         }
         let start = self.reply.buffer.len();
         self.reply.unbounded(|reply| reply.array(count as usize));
-        self.work.scope = Scope::Transaction;
+        self.request.work.scope = Scope::Transaction;
         if self.certainly_fits(ahead) {
             commands.for_each(|command| self.run_queued(&command));
         } else if let Err(error) = self.run_with_checkpoint(commands) {
             self.reply.truncate(start);
             self.fail(exec, &error.aborting_exec());
         }
-        self.stats.end_group(began, exec);
+        self.local.stats.end_group(began, exec);
     }
 
     /// Whether the commands cannot exceed the budget, and so need no undo log. That is the usual
@@ -73,7 +73,7 @@ impl Context<'_> {
         mut commands: impl Iterator<Item = Command<'b>>,
     ) -> Result<(), CommandError> {
         self.checkpoint();
-        while self.checkpoints.failure().is_none() {
+        while self.entry.checkpoints.failure().is_none() {
             let Some(command) = commands.next() else {
                 self.commit();
                 return Ok(());
@@ -82,7 +82,7 @@ impl Context<'_> {
             self.run_undoable(parts, |context| context.run_queued(&command));
         }
         commands.for_each(drop);
-        let error = match self.checkpoints.failure() {
+        let error = match self.entry.checkpoints.failure() {
             Some(Failure::Panic) => CommandError::Panic,
             _ => CommandError::OverBudget,
         };
@@ -92,8 +92,8 @@ impl Context<'_> {
 
     /// Runs a command of a transaction and appends its reply.
     pub(super) fn run_queued(&mut self, command: &Command<'_>) {
-        let outer = (self.database, self.session, self.caller, self.command);
+        let outer = (self.database, self.session, self.request.caller, self.request.command);
         self.run_timed(command);
-        (self.database, self.session, self.caller, self.command) = outer;
+        (self.database, self.session, self.request.caller, self.request.command) = outer;
     }
 }

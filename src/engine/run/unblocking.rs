@@ -125,16 +125,16 @@ impl Engine {
         }
         let counted = self.replicated.keyspace.count_lookups(is_wanted);
         let mut context = self.context(&mut reply, now_ms, random);
-        context.is_retry = true;
-        context.waiter = Some(waiter.session);
+        context.request.is_retry = true;
+        context.request.waiter = Some(waiter.session);
         let arguments = waiter.arguments.iter().map(|argument| &**argument).collect();
         let command = Command::new(waiter.command, waiter.database, arguments);
-        let began = context.stats.begin_retry();
+        let began = context.local.stats.begin_retry();
         context.run(&command);
-        let (waits, next_try_ms) = (context.waits, context.next_try_ms);
-        let taken = context.taken.take();
+        let (waits, next_try_ms) = (context.request.waits, context.request.next_try_ms);
+        let taken = context.request.taken.take();
         if !waits {
-            context.stats.end_retry(began, &command, is_wanted.then_some(waiter.session));
+            context.local.stats.end_retry(began, &command, is_wanted.then_some(waiter.session));
         }
         self.replicated.keyspace.count_lookups(counted);
         if !is_wanted {

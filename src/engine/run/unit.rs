@@ -22,13 +22,14 @@ impl Context<'_> {
         commands: impl Iterator<Item = Command<'b>>,
     ) {
         self.count(command, traits(command.id));
-        let unit = Unit::parse(&command.arguments).filter(|unit| self.import.admits(unit));
+        let unit =
+            Unit::parse(&command.arguments).filter(|unit| self.replicated.import.admits(unit));
         let Some(unit) = unit else {
             commands.for_each(drop);
             return self.reply.unbounded(Reply::null);
         };
         let for_clients = self.keyspace.begin_unit();
-        self.is_imported = true;
+        self.request.is_imported = true;
         // Errors go into the replicated state, so every node needs the replies.
         let bound = self.reply.set_bound(ReplyBound::None);
         let start = self.reply.buffer.len();
@@ -41,10 +42,10 @@ impl Context<'_> {
             }
             self.reply.truncate(start);
         }
-        self.is_imported = false;
+        self.request.is_imported = false;
         self.reply.set_bound(bound);
         self.keyspace.end_unit(for_clients);
-        self.import.advance(unit, count, self.now_ms);
+        self.replicated.import.advance(unit, count, self.now_ms);
         self.follow_import();
         self.reply.ok();
     }
@@ -55,6 +56,6 @@ impl Context<'_> {
         let text = String::from_utf8_lossy(&self.reply.buffer[start + 1..]);
         let name = spec(command.id).name;
         let text = format!("{name} '{key}' in database {}: {}", command.database, text.trim_end());
-        self.import.note_error(text.as_bytes());
+        self.replicated.import.note_error(text.as_bytes());
     }
 }

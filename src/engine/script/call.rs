@@ -8,19 +8,19 @@ use super::slots::SlotRule;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::{Reply, ReplyBound};
+use crate::engine::base::work::{Scope, Work, steps_of_bytes};
 use crate::engine::command::batch::{Arguments, Command};
 use crate::engine::command::cost;
 use crate::engine::command::{
     CommandId, CommandSpec, Flags, Handler, NodeCommand, lookup, resolve_at, spec,
 };
 use crate::engine::handlers::Context;
+use crate::engine::handlers::context::Incident;
 use crate::engine::handlers::context::budget::request_share;
 use crate::engine::handlers::context::rollback::Failure;
-use crate::engine::handlers::context::work::{Scope, Work, steps_of_bytes};
+use crate::engine::handlers::context::time::write_time;
 use crate::engine::keyspace::database_among;
-use crate::engine::run::Incident;
 use crate::engine::state::acl::Denied;
-use crate::engine::state::time::write_time;
 use crate::level::Feature;
 use crate::limits::SCRIPT_MEMORY_MAX;
 
@@ -104,14 +104,14 @@ impl<'a, 'b> Caller<'a, 'b> {
         if has_checkpoint {
             context.checkpoint();
         }
-        *context.incident = None;
+        context.entry.incident = None;
         let (mut reply, mut share_bytes) = (Reply::reusing(buffers.reply), usize::MAX);
-        if context.level.has(Feature::Budgets) && !context.is_imported {
+        if context.level.has(Feature::Budgets) && !context.request.is_imported {
             share_bytes = request_share(context.keyspace);
             reply.set_bound(ReplyBound::Bytes(share_bytes.min(SCRIPT_MEMORY_MAX)));
         }
-        let outer_work = std::mem::take(&mut context.work);
-        context.work.scope = Scope::Script;
+        let outer_work = std::mem::take(&mut context.request.work);
+        context.request.work.scope = Scope::Script;
         Self {
             outer_work,
             pays_for_work: context.level.has(Feature::WorkLimits),
@@ -169,10 +169,10 @@ impl<'a, 'b> Caller<'a, 'b> {
         // instructions unless they hit the limit, and scripts that a single node may kill.
         if self.has_checkpoint {
             let context = &self.context;
-            let steps = if is_stopped { context.work_left() } else { context.work.spent() };
+            let steps = if is_stopped { context.work_left() } else { context.request.work.spent() };
             self.outer_work.add(steps);
         }
-        self.context.work = self.outer_work;
+        self.context.request.work = self.outer_work;
         match (self.has_checkpoint, is_stopped) {
             (true, true) => self.context.roll_back(),
             (true, false) => self.context.commit(),
@@ -215,7 +215,7 @@ impl<'a, 'b> Caller<'a, 'b> {
 
     /// Whether the client that runs the script may run this command itself.
     pub fn is_permitted(&self, id: CommandId, words: &[&[u8]]) -> bool {
-        let user = &self.context.user;
+        let user = &self.context.request.user;
         let site = self.context.call_site(self.database);
         user.as_ref().is_none_or(|user| user.check_at(site, id, words).is_ok())
     }
@@ -268,8 +268,8 @@ impl<'a, 'b> Caller<'a, 'b> {
         // If the kept state cannot afford this, the command is not run until the retry in a fresh
         // state.
         host.charge(estimated)?;
-        self.context.work.add(estimated);
-        let spent = self.context.work.spent();
+        self.context.request.work.add(estimated);
+        let spent = self.context.request.work.spent();
         self.reply.buffer.clear();
         self.reply.protocol = host.protocol();
         if let Err(error) = admitted.and_then(|command| self.execute(command, words)) {
@@ -280,7 +280,8 @@ impl<'a, 'b> Caller<'a, 'b> {
             self.abort = Some(stop);
             return Err(host.stop(stop));
         }
-        let metered = if self.pays_for_work { self.context.work.spent() - spent } else { 0 };
+        let metered =
+            if self.pays_for_work { self.context.request.work.spent() - spent } else { 0 };
         let reply_cost = cost_of(&self.reply.buffer);
         if !self.runs_once {
             host.charge(reply_cost)?;
@@ -303,8 +304,8 @@ impl<'a, 'b> Caller<'a, 'b> {
     /// Why the last command aborts the script, if it does.
     #[inline]
     fn find_abort(&mut self) -> Option<Stop> {
-        let failure = self.context.checkpoints.failure().filter(|_| self.has_checkpoint);
-        match (self.context.incident.take(), failure) {
+        let failure = self.context.entry.checkpoints.failure().filter(|_| self.has_checkpoint);
+        match (self.context.entry.incident.take(), failure) {
             (None, None) => self.reply.has_overflowed().then_some(Stop::Budget),
             (Some(Incident::Panic), None) if self.has_checkpoint => {
                 // The panic occurred in a read, but it rolls back the script's writes.
@@ -387,7 +388,7 @@ impl<'a, 'b> Caller<'a, 'b> {
             Handler::Session(_) => return Err(NOT_ALLOWED),
         }
         if !resolved.flags.intersects(Flags::SKIP_MONITOR.union(Flags::ADMIN)) {
-            self.context.witness.note_call(self.database, words);
+            self.context.local.script_log.note_call(self.database, words);
         }
         Ok(())
     }
@@ -399,7 +400,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         arguments: &[&[u8]],
     ) -> Result<(), CommandError> {
         if let Some(rule) = &mut self.slot_rule {
-            rule.check(self.context.sharding, (id, self.database), arguments)?;
+            rule.check(self.context.replicated.sharding, (id, self.database), arguments)?;
         }
         if self.refuses_growth { self.check_growth(resolved) } else { Ok(()) }
     }
@@ -474,13 +475,13 @@ pub fn check_call(
     if !spec.is_scriptable(context.level) {
         return Err(NOT_ALLOWED);
     }
-    let user = context.user.as_deref();
+    let user = context.request.user.as_deref();
     if let Some(user) = user
         && let Err(denial) = user.check_at(context.call_site(database), id, words)
     {
         let denied = Denied::new(&denial, "lua", &user.name);
         let text = format!("ERR ACL failure in script: {}", denial.text(&user.name));
-        context.witness.note_denial(denied, context.command);
+        context.local.script_log.note_denial(denied, context.request.command);
         return Err(CommandError::Text(text.into()));
     }
     if read_only && spec.flags.intersects(CHANGES) {

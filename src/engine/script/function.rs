@@ -1,13 +1,13 @@
 //! FUNCTION and FCALL: loads libraries, and calls their functions.
 
-use super::library::{Libraries, Library, is_name, libraries_max};
-use super::portable;
-use super::shebang::{self, ScriptFlags};
 use super::{Arguments, Job, Sha, keys_and_arguments, permit, run};
 use crate::engine::base::error::CommandError;
+use crate::engine::base::pools::Kind;
 use crate::engine::export::rdb::{self, RdbError};
 use crate::engine::handlers::Context;
-use crate::engine::state::metadata::Kind;
+use crate::engine::state::scripts::library::{Libraries, Library, is_name, libraries_max};
+use crate::engine::state::scripts::portable;
+use crate::engine::state::scripts::shebang::{self, ScriptFlags};
 use crate::level::{Feature, Level};
 
 const NO_NAME: CommandError = CommandError::text(
@@ -18,7 +18,7 @@ const NO_NAME: CommandError = CommandError::text(
 /// FCALL and FCALL_RO. The library is re-run for each call, so its local variables do not persist
 /// between calls: a snapshot could not include them, nor a rollback restore them.
 pub fn fcall(context: &mut Context<'_>, words: Arguments<'_, '_>, is_ro: bool) -> Outcome {
-    let found = context.scripts.libraries.function(words[0]);
+    let found = context.replicated.scripts.libraries.function(words[0]);
     let (library, function) = found.ok_or(CommandError::text("ERR Function not found"))?;
     let (sha, source, flags) = (library.sha, library.code.clone(), function.flags);
     let name = function.name.clone();
@@ -38,14 +38,15 @@ type Outcome = Result<(), CommandError>;
 /// FUNCTION LOAD.
 pub fn load_library(context: &mut Context<'_>, code: &[u8], replaces: bool) -> Outcome {
     let name = name_of(code, context.level)?;
-    if !replaces && context.scripts.libraries.get(name.as_bytes()).is_some() {
+    if !replaces && context.replicated.scripts.libraries.get(name.as_bytes()).is_some() {
         return Err(CommandError::Text(format!("ERR Library '{name}' already exists").into()));
     }
     let library = read_library(context, code)?;
-    let old = context.scripts.libraries.footprint();
-    let replaced = context.scripts.libraries.get(name.as_bytes()).map_or(0, Library::footprint);
+    let old = context.replicated.scripts.libraries.footprint();
+    let replaced =
+        context.replicated.scripts.libraries.get(name.as_bytes()).map_or(0, Library::footprint);
     context.check_quota(Kind::Libraries, old, old - replaced + library.footprint())?;
-    context.scripts.libraries.insert_at(context.level, library, replaces)?;
+    context.replicated.scripts.libraries.insert_at(context.level, library, replaces)?;
     context.reply.bulk(name.as_bytes());
     Ok(())
 }
@@ -99,7 +100,11 @@ fn read_payload(context: &mut Context<'_>, payload: &[u8]) -> Result<Libraries, 
 }
 
 fn check_replacement(context: &Context<'_>, new: &Libraries) -> Outcome {
-    context.check_quota(Kind::Libraries, context.scripts.libraries.footprint(), new.footprint())
+    context.check_quota(
+        Kind::Libraries,
+        context.replicated.scripts.libraries.footprint(),
+        new.footprint(),
+    )
 }
 
 /// What FUNCTION RESTORE does with the existing libraries.
@@ -115,7 +120,9 @@ pub fn restore(context: &mut Context<'_>, payload: &[u8], policy: RestorePolicy)
     let restored = read_payload(context, payload)?;
     let mut all = match policy {
         RestorePolicy::Flush => Libraries::default(),
-        RestorePolicy::Append | RestorePolicy::Replace => context.scripts.libraries.clone(),
+        RestorePolicy::Append | RestorePolicy::Replace => {
+            context.replicated.scripts.libraries.clone()
+        }
     };
     if policy == RestorePolicy::Replace {
         for library in restored.iter() {
@@ -126,7 +133,7 @@ pub fn restore(context: &mut Context<'_>, payload: &[u8], policy: RestorePolicy)
         all.insert_at(context.level, library.clone(), false)?;
     }
     check_replacement(context, &all)?;
-    context.scripts.libraries = all;
+    context.replicated.scripts.libraries = all;
     context.reply.ok();
     Ok(())
 }

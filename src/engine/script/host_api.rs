@@ -4,10 +4,11 @@ use mlua::{Lua, Table, Value};
 
 use super::errors::{failure, is_final, message_of};
 use super::host::{Host, Stop};
-use super::portable::VALKEY_CONSTANTS;
 use super::vm::{Lines, compile};
-use super::{Sha, lib, shebang};
+use super::{Sha, lib};
 use crate::engine::base::reply::Protocol;
+use crate::engine::state::scripts::portable::VALKEY_CONSTANTS;
+use crate::engine::state::scripts::shebang;
 use crate::level::Level;
 use crate::sys;
 

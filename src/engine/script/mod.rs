@@ -52,7 +52,6 @@
 //! The client's node records the commands that a script was denied, for ACL LOG, and while MONITOR
 //! is active, the commands that it ran ([`crate::engine::state::script_log`]).
 
-mod cache;
 mod call;
 pub(crate) mod commands;
 mod convert;
@@ -63,10 +62,7 @@ mod function;
 mod host;
 mod host_api;
 mod lib;
-mod library;
-mod portable;
 mod server_info;
-mod shebang;
 mod slots;
 mod vm;
 
@@ -74,19 +70,23 @@ use std::ops::RangeInclusive;
 
 use mlua::Lua;
 
-pub use cache::{Script, ScriptOrigin, Scripts, Sha};
+pub use crate::engine::state::scripts::cache::{Script, ScriptOrigin, Scripts, Sha};
+pub use crate::engine::state::scripts::library::{
+    Libraries, Library, LibraryError, LibraryFunction,
+};
+pub use crate::engine::state::scripts::shebang::{
+    NAMES as FLAG_NAMES, ScriptFlags, says_it_only_reads,
+};
 pub use function::{RestorePolicy, fcall, load_library, payload_of, restore};
 pub use host::{Look, Running};
-pub use library::{Libraries, Library, LibraryError, LibraryFunction};
-pub(in crate::engine) use portable::for_redis;
-pub use shebang::{NAMES as FLAG_NAMES, ScriptFlags, says_it_only_reads};
 
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
+use crate::engine::base::pools;
 use crate::engine::base::settings::SettingId;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::request_share;
-use crate::engine::state::metadata;
+use crate::engine::state::scripts::shebang;
 use crate::level::{Feature, Level};
 use crate::limits::{
     LIBRARY_INSTRUCTIONS_MAX, LIBRARY_MEMORY_ALLOTTED, SCRIPT_INSTRUCTIONS_ALLOTTED,
@@ -157,7 +157,7 @@ impl Limits {
     /// The limits for a script that starts now.
     #[inline]
     fn of_request(self, context: &Context<'_>) -> Self {
-        if !context.level.has(Feature::Budgets) || context.is_imported {
+        if !context.level.has(Feature::Budgets) || context.request.is_imported {
             return self;
         }
         let share = request_share(context.keyspace);
@@ -360,12 +360,12 @@ pub fn eval(
     let source = arguments[0];
     let (keys, rest) = keys_and_arguments(&arguments[1..])?;
     let sha = Sha::of(source);
-    let flags = match context.scripts.touch(&sha, !read_only) {
+    let flags = match context.replicated.scripts.touch(&sha, !read_only) {
         Some(script) => script.flags,
         None => {
             let flags = check(context, sha, source)?;
             if !read_only && make_room(context, source) {
-                context.scripts.insert(sha, source, flags, ScriptOrigin::Eval);
+                context.replicated.scripts.insert(sha, source, flags, ScriptOrigin::Eval);
             }
             flags
         }
@@ -385,7 +385,7 @@ pub fn evalsha(
     }
     let (keys, rest) = keys_and_arguments(&arguments[1..])?;
     let sha = Sha::parse(sha).ok_or(NO_SCRIPT)?;
-    let script = context.scripts.touch(&sha, !read_only).ok_or(NO_SCRIPT)?;
+    let script = context.replicated.scripts.touch(&sha, !read_only).ok_or(NO_SCRIPT)?;
     let (source, flags) = (script.source.clone(), script.flags);
     run_script(context, sha, &source, flags, (keys, rest), read_only)
 }
@@ -393,12 +393,12 @@ pub fn evalsha(
 /// SCRIPT LOAD.
 pub fn load(context: &mut Context<'_>, source: &[u8]) -> Result<(), CommandError> {
     let sha = Sha::of(source);
-    if !context.scripts.keep(&sha) {
+    if !context.replicated.scripts.keep(&sha) {
         let flags = check(context, sha, source)?;
         if !make_room(context, source) {
-            return Err(metadata::Kind::Scripts.refusal());
+            return Err(pools::Kind::Scripts.refusal());
         }
-        if !context.scripts.insert(sha, source, flags, ScriptOrigin::Load) {
+        if !context.replicated.scripts.insert(sha, source, flags, ScriptOrigin::Load) {
             return Err(CommandError::text("ERR The script cache is full"));
         }
     }
@@ -407,7 +407,10 @@ pub fn load(context: &mut Context<'_>, source: &[u8]) -> Result<(), CommandError
 }
 
 fn make_room(context: &mut Context<'_>, source: &[u8]) -> bool {
-    context.scripts.make_room(source, context.keyspace.usable_quota(metadata::Kind::Scripts))
+    context
+        .replicated
+        .scripts
+        .make_room(source, context.keyspace.usable_quota(pools::Kind::Scripts))
 }
 
 type Arguments<'a, 'b> = &'a [&'b [u8]];
@@ -452,7 +455,7 @@ fn permit(context: &Context<'_>, flags: ScriptFlags, is_ro: bool) -> Result<(), 
     if flags.contains(ScriptFlags::NO_SHEBANG) {
         return Ok(());
     }
-    if flags.contains(ScriptFlags::NO_CLUSTER) && context.sharding.shard().is_some() {
+    if flags.contains(ScriptFlags::NO_CLUSTER) && context.replicated.sharding.shard().is_some() {
         return Err(NO_CLUSTER);
     }
     if is_ro && !flags.contains(ScriptFlags::NO_WRITES) {
@@ -476,9 +479,9 @@ fn run(
     flags: ScriptFlags,
     is_ro: bool,
 ) -> Result<Vec<LibraryFunction>, CommandError> {
-    let mut runtime = std::mem::take(context.runtime);
+    let mut runtime = std::mem::take(context.local.runtime);
     // A panic drops the Lua state, but must not lose the limits.
-    context.runtime.limits = runtime.limits;
+    context.local.runtime.limits = runtime.limits;
     let level = context.level;
     let seed = context.random.next();
     let start = context.reply.buffer.len();
@@ -492,7 +495,7 @@ fn run(
     // node that kills it.
     let outer_random = is_whole.then(|| std::mem::replace(context.random, Random::new(seed)));
     let mut caller = Caller::new(context, read_only, may_grow, (buffers, recorded_max));
-    if caller.context().sharding.shard().is_some() {
+    if caller.context().replicated.sharding.shard().is_some() {
         caller.limit_slots(SlotRule::new(flags, job.keys()));
     }
     let mut attempt = runtime.warm(level, limits).attempt(job, &mut caller, seed);
@@ -524,7 +527,7 @@ fn run(
     if let Some(random) = outer_random {
         *context.random = random;
     }
-    *context.runtime = runtime;
+    *context.local.runtime = runtime;
     match attempt {
         Attempt::Done(Outcome::Replied) => Ok(Vec::new()),
         Attempt::Done(Outcome::Loaded(functions)) => Ok(functions),

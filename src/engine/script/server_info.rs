@@ -91,7 +91,7 @@ pub fn answer(
 
 /// The commands of Redis Cluster. Those that describe nodes are not available.
 fn cluster(context: &Context<'_>, name: &str, words: &[&[u8]], reply: &mut Reply) -> Result {
-    if context.sharding.shard().is_none() {
+    if context.replicated.sharding.shard().is_none() {
         return Err(CommandError::text("ERR This instance has cluster support disabled"));
     }
     match (name, words) {
@@ -109,8 +109,8 @@ fn pubsub(context: &Context<'_>, name: &str, arguments: &[&[u8]], reply: &mut Re
         if name.ends_with("channels") { &arguments[..arguments.len().min(1)] } else { arguments };
     let question = Question::parse(name, arguments).ok_or(NOT_ALLOWED)?;
     let mut matcher = context.matcher(None);
-    context.directory.answer(&question, matcher.budget(), reply);
-    matcher.finish(&context.work)
+    context.replicated.directory.answer(&question, matcher.budget(), reply);
+    matcher.finish(&context.request.work)
 }
 
 /// COMMAND GETKEYS, with the error texts of level 2.
@@ -170,7 +170,8 @@ type Section = fn(&Context<'_>, &mut String);
 const SECTIONS: [(&str, Section); 5] = [
     ("Server", |context, text| {
         let (seconds, version) = (context.now_ms / 1000, context.level.redis_version());
-        let mode = if context.sharding.shard().is_some() { "cluster" } else { "standalone" };
+        let mode =
+            if context.replicated.sharding.shard().is_some() { "cluster" } else { "standalone" };
         let _ = write!(
             text,
             "redis_version:{version}\r\nserver_name:mayfly\r\nredis_mode:{mode}\r\n\
@@ -189,8 +190,11 @@ const SECTIONS: [(&str, Section); 5] = [
     }),
     ("Replication", |_, text| text.push_str("role:master\r\nconnected_slaves:0\r\n")),
     ("Cluster", |context, text| {
-        let _ =
-            write!(text, "cluster_enabled:{}\r\n", u8::from(context.sharding.shard().is_some()));
+        let _ = write!(
+            text,
+            "cluster_enabled:{}\r\n",
+            u8::from(context.replicated.sharding.shard().is_some())
+        );
     }),
     ("Keyspace", |context, text| {
         let keyspace = &context.keyspace;

@@ -18,8 +18,9 @@ use super::errors::{cause_of, is_about_depth, is_memory};
 use super::evaluator::{Program, Scratch};
 use super::host::{Host, Running, Stop};
 use super::host_api::host_api;
-use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib, shebang};
+use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib};
 use crate::engine::base::settings::SettingId;
+use crate::engine::state::scripts::shebang;
 use crate::level::{Feature, Level};
 use crate::limits::{
     LIBRARY_WORK_PER_STEP, SCRIPT_COMPILE_WORK_MAX, SCRIPT_MEMORY_MAX, SCRIPT_WORK_PER_STEP,

@@ -18,9 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::acl::Denied;
 use super::handover::{Handover, Handovers, Taken};
-use super::metadata::Kind;
 use super::script_log::ScriptDenial;
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::pools::Kind;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::{Awaited, CommandId, spec};

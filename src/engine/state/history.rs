@@ -3,14 +3,8 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::engine::base::error::CommandError;
-use crate::engine::base::number::unsigned;
-use crate::engine::handlers::Context;
 use crate::engine::keyspace::digest_of;
 use crate::numbers::Millis;
-
-/// Leaves room for more fencing tokens below the largest integer reply.
-const ARGUMENT_MAX: u64 = 1 << 62;
 
 /// Times are Unix times, or 0 for never. Everything is 0 below level 5. Snapshots hold this type,
 /// so changing its layout needs a level.
@@ -41,30 +35,4 @@ impl History {
     pub fn backup_time(&self, clock_ms: Millis) -> Millis {
         clock_ms + (self.restored_ms + 1).saturating_sub(self.created_ms)
     }
-}
-
-/// RAFT.SETTING BACKUP, with `STARTED`, `EVERY milliseconds`, `SAVED` or `RESTORED time token`.
-pub(in crate::engine) fn record(
-    context: &mut Context<'_>,
-    arguments: &[&[u8]],
-) -> Result<(), CommandError> {
-    let number =
-        |text| unsigned(text).filter(|it| *it < ARGUMENT_MAX).ok_or(CommandError::NotInteger);
-    match *arguments {
-        [b"EVERY", interval] => context.history.interval_ms = number(interval)?,
-        // The entry advances the clock of an idle cluster, which dates the backup.
-        [b"STARTED"] => {}
-        [b"SAVED"] => {
-            context.history.saved_ms = context.now_ms;
-            context.history.saves += 1;
-        }
-        [b"RESTORED", time, token] => {
-            let (time_ms, token) = (number(time)?, number(token)?);
-            context.history.restored_ms = if time_ms == 0 { context.now_ms } else { time_ms };
-            context.locks.set_last_token(context.locks.last_token().max(token));
-        }
-        _ => return Err(CommandError::Syntax),
-    }
-    context.reply.ok();
-    Ok(())
 }

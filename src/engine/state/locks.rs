@@ -14,10 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::metadata::Kind;
 use crate::engine::base::bytes::SmallBytes;
-use crate::engine::base::error::CommandError;
-use crate::engine::handlers::Context;
 use crate::engine::keyspace::{Keyspace, Place, SessionId};
 use crate::engine::types::string::{Digits, StringValue};
 use crate::engine::types::value::Readable;
@@ -64,21 +61,12 @@ fn bytes_of(place: &Place, grant: &Grant) -> usize {
     RECORD_BYTES + 3 * place.1.heap_bytes() + grant.owner.heap_bytes()
 }
 
-impl Context<'_> {
-    /// Checks that the quota has room for a lock. A renewal needs none.
-    pub(in crate::engine) fn admit_lock(
-        &self,
-        place: &Place,
-        owner: &[u8],
-    ) -> Result<(), CommandError> {
-        let old = self.locks.footprint();
-        let new = old + RECORD_BYTES + 3 * place.1.len() + owner.len();
-        let is_renewal = || self.locks.grants.get(place).is_some_and(|it| *it.owner == *owner);
-        self.check_quota(Kind::Locks, old, new).or_else(|it| is_renewal().then_some(()).ok_or(it))
-    }
-}
-
 impl Locks {
+    /// How much the footprint grows if `owner` acquires the lock.
+    pub(in crate::engine) fn growth(place: &Place, owner: &[u8]) -> usize {
+        RECORD_BYTES + 3 * place.1.len() + owner.len()
+    }
+
     pub(crate) fn footprint(&self) -> usize {
         // A session's set of locks takes a whole B-tree node.
         self.bytes

@@ -3,6 +3,7 @@
 //! The digest and the snapshot writer destructure [`Replicated`] without `..`, so a new field does
 //! not compile until both handle it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::acl::Acl;
@@ -13,12 +14,16 @@ use super::import::Import;
 use super::locks::Locks;
 use super::pubsub::directory::Directory;
 use super::quarantine::Quarantine;
-use super::sharding::Sharding;
+use super::scripts::cache::Scripts;
+use super::sharding::{Deletion, Sharding};
 use crate::engine::base::settings::Settings;
-use crate::engine::handlers::delmatch::Swaps;
 use crate::engine::keyspace::{Keyspace, digest_of};
-use crate::engine::script::Scripts;
 use crate::level::Level;
+use crate::shard::Shard;
+
+/// For each database that SWAPDB has affected since level 4, or whose shard has gained or lost
+/// slots, the index of the last such entry.
+pub type Swaps = BTreeMap<u8, u64>;
 
 /// The replicated state. The changes that an entry makes depend only on this and on the entry.
 pub struct Replicated {
@@ -77,6 +82,14 @@ impl Replicated {
             write_panics: 0,
             level: Level::FIRST,
         }
+    }
+
+    /// Sets the state from a snapshot. Precondition: it is valid.
+    pub(crate) fn restore_shard(&mut self, shard: Shard, deletion: Deletion) {
+        self.sharding.replace(shard);
+        self.sharding.deletion = deletion;
+        self.keyspace.protect_incoming(self.sharding.shard.as_deref());
+        self.keyspace.hide_slots(&self.sharding.slots.hidden);
     }
 
     /// The digest of everything except keys and values. State that an older release lacks adds 0

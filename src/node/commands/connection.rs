@@ -11,9 +11,9 @@ use super::{
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::handlers::context::time::write_time;
 use crate::engine::keyspace::database_among;
 use crate::engine::state::acl::DEFAULT_USER;
-use crate::engine::state::time::write_time;
 use crate::node::host::clock::distinct_unix_micros;
 use crate::node::info::mode;
 use crate::node::runtime::shared::Shared;

@@ -177,7 +177,7 @@ impl Replica {
         if takes_mark {
             link.say(&format!("$EOF:{}\r\n", self.mark));
         }
-        let mut writer = FileWriter::begin(engine, field_deadlines, !only_functions);
+        let mut writer = FileWriter::new(engine, field_deadlines, !only_functions);
         if self.request.is_backup {
             writer.include_state(engine);
         }

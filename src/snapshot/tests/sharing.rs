@@ -124,7 +124,7 @@ fn an_rdb_file_is_the_same_whether_or_not_its_value_changes() {
     for (add, change) in QUEUES.iter().chain(OTHERS) {
         let mut engine = filled(add);
         let [quiet, busy] = ["EXISTS k", change].map(|line| {
-            let mut writer = FileWriter::begin(&mut engine, FieldDeadlines::Redis, true);
+            let mut writer = FileWriter::new(&mut engine, FieldDeadlines::Redis, true);
             let mut pieces = Vec::new();
             while let Some(piece) = writer.next_piece(&mut engine.keyspace, 20_000) {
                 pieces.push(piece.to_vec());

@@ -16,11 +16,13 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use super::event::EventClasses;
-use crate::engine::keyspace::DATABASES_MAX;
 use crate::level::Level;
 
 pub use policy::Policy;
 pub use value::{Kind, ValueError, parse_bytes};
+
+/// Log entries store the database number in one byte.
+pub const DATABASES_MAX: usize = 256;
 
 #[derive(Debug)]
 pub struct Setting {

@@ -8,8 +8,8 @@ use std::ops::Range;
 use bitflags::bitflags;
 
 use super::{CommandSpec, Flags, Keys};
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::number::parse_integer;
-use crate::engine::handlers::options::is_word;
 
 bitflags! {
     /// How a command accesses a key: one of the first four flags, plus what it does with the value.

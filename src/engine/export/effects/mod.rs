@@ -23,7 +23,8 @@ pub(in crate::engine) use migration::may_write;
 pub use output::{Effects, EffectsMark, Recorded};
 
 use crate::engine::keyspace::{Change, Journal, Keyspace, Note, Removed};
-use crate::engine::script::{Libraries, for_redis};
+use crate::engine::state::scripts::library::Libraries;
+use crate::engine::state::scripts::portable::for_redis;
 use crate::engine::types::value::ValueRef;
 use crate::numbers::Millis;
 

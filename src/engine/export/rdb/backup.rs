@@ -4,7 +4,7 @@
 //! Each value is a list of strings, each of which follows its length in 4 big-endian bytes. A later
 //! release may append to the manifest.
 
-use crate::engine::Engine;
+use crate::engine::state::replicated::Replicated;
 use crate::numbers::Millis;
 
 pub const MANIFEST: &[u8] = b"mayfly-backup";
@@ -31,14 +31,14 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    pub fn of(engine: &Engine) -> Self {
-        let keyspace = &engine.keyspace;
+    pub fn of(state: &Replicated) -> Self {
+        let keyspace = &state.keyspace;
         Self {
-            time_ms: engine.history.backup_time(keyspace.clock_ms()),
+            time_ms: state.history.backup_time(keyspace.clock_ms()),
             keys: keyspace.numbers().map(|number| keyspace.visible(number).keys as u64).sum(),
-            last_token: engine.locks.last_token(),
-            was_restored: engine.history.restored_ms > 0,
-            shard: engine.sharding.shard().map_or(String::new(), |it| it.name().to_owned()),
+            last_token: state.locks.last_token(),
+            was_restored: state.history.restored_ms > 0,
+            shard: state.sharding.shard().map_or(String::new(), |it| it.name().to_owned()),
         }
     }
 

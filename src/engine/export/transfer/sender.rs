@@ -5,12 +5,12 @@ use std::mem;
 
 use super::LACKS_MEMORY;
 use super::payload::{self, GRANT, MARK, RecordSink, TOKEN};
-use crate::engine::Engine;
 use crate::engine::base::reply::{Reply, first_reply_len};
 use crate::engine::base::slot::key_slot;
 use crate::engine::export::records::{self, Bookmark, CHUNK_BYTES, Records, Sink};
 use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
 use crate::engine::state::locks::is_owned;
+use crate::engine::state::replicated::Replicated;
 use crate::numbers::Millis;
 use crate::shard::{Progress, SlotSet};
 
@@ -46,7 +46,7 @@ enum Phase {
     Following,
 }
 
-/// Every call must get the same engine, between two entries. While the sender
+/// Every call must get the same state, between two entries. While the sender
 /// [is copying](Sender::is_copying), nothing else may use the snapshot iterator.
 pub struct Sender {
     slots: SlotSet,
@@ -68,10 +68,10 @@ pub struct Sender {
 
 impl Sender {
     /// `room` is the free memory of the target.
-    pub fn new(engine: &Engine, slots: &SlotSet, room: usize) -> Self {
+    pub fn new(state: &Replicated, slots: &SlotSet, room: usize) -> Self {
         Self {
             slots: slots.clone(),
-            phase: match engine.keyspace.memory() <= room {
+            phase: match state.keyspace.memory() <= room {
                 true => Phase::Ready,
                 false => Phase::Measuring { cursor: 0, bytes: 0, room },
             },
@@ -219,9 +219,9 @@ impl Sender {
 
     /// Writes the last effects and the locks. Precondition: the sender is following, and the slots
     /// are frozen.
-    pub fn finish(&mut self, engine: &mut Engine) -> Result<(), Failure> {
-        self.catch_up(&mut engine.keyspace, 0)?;
-        let (keyspace, locks) = (&engine.keyspace, engine.locks());
+    pub fn finish(&mut self, state: &mut Replicated) -> Result<(), Failure> {
+        self.catch_up(&mut state.keyspace, 0)?;
+        let (keyspace, locks) = (&state.keyspace, &state.locks);
         payload::write(&mut self.out, &[TOKEN], &[locks.last_token()]);
         for (place, grant) in locks.grants() {
             if self.slots.contains(key_slot(&place.1))

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Context;
 use super::context::budget::headroom;
 use crate::engine::base::error::CommandError;
+use crate::engine::base::pools::Kind;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, container, lookup, resolve,
@@ -16,7 +17,6 @@ use crate::engine::state::acl::{
     command_rules, full_name, has_database_rule, is_foreign_category, is_foreign_rule,
     is_revocation, names_of_category, parse_line, working_bytes,
 };
-use crate::engine::state::metadata::Kind;
 use crate::level::{Feature, Level};
 use crate::limits::USERS_BYTES_MAX;
 
@@ -79,13 +79,14 @@ fn bounded(
     {
         return Err(Kind::Users.refusal());
     }
-    let before = Arc::clone(context.acl);
+    let before = Arc::clone(context.replicated.acl);
     change(context, arguments)?;
-    check_size(context, &before, purpose).inspect_err(|_| *context.acl = before)
+    check_size(context, &before, purpose).inspect_err(|_| *context.replicated.acl = before)
 }
 
 fn check_size(context: &Context<'_>, before: &Acl, purpose: Purpose) -> Result {
-    let (old, new, bytes) = (before.footprint(), context.acl.footprint(), context.acl.bytes());
+    let (old, new, bytes) =
+        (before.footprint(), context.replicated.acl.footprint(), context.replicated.acl.bytes());
     if purpose == Purpose::Revocation
         && new <= context.keyspace.quota(Kind::Users).saturating_mul(2).max(old)
         && bytes <= USERS_BYTES_MAX + USERS_BYTES_MAX / 8
@@ -101,7 +102,7 @@ fn check_size(context: &Context<'_>, before: &Acl, purpose: Purpose) -> Result {
 
 fn setuser(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let revokes = context.level.has(Feature::CountedState)
-        && context.acl.get(arguments[0]).is_some()
+        && context.replicated.acl.get(arguments[0]).is_some()
         && arguments[1..].iter().all(|rule| is_revocation(rule));
     let purpose = if revokes { Purpose::Revocation } else { Purpose::Ordinary };
     bounded(context, arguments, purpose, change_user)
@@ -110,20 +111,20 @@ fn setuser(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 fn change_user(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (name, rules) = arguments.split_first().expect("invariant: the arity is checked");
     check_level(context, rules)?;
-    Arc::make_mut(context.acl).set_user(name, rules).map_err(|error| refused(&error))?;
+    Arc::make_mut(context.replicated.acl).set_user(name, rules).map_err(|error| refused(&error))?;
     context.reply.ok();
     Ok(())
 }
 
 fn deluser(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let acl = Arc::make_mut(context.acl);
+    let acl = Arc::make_mut(context.replicated.acl);
     let count = acl.remove_users(arguments).map_err(|error| refused(&error))?;
     context.reply.count(count);
     Ok(())
 }
 
 fn getuser(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let Context { acl, reply, .. } = context;
+    let (acl, reply) = (&context.replicated.acl, &mut context.reply);
     let Some(user) = acl.get(arguments[0]) else {
         reply.null();
         return Ok(());
@@ -163,14 +164,14 @@ fn reply_selector(reply: &mut Reply, selector: &Selector, has_databases: bool) {
 }
 
 fn list(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
-    let Context { acl, reply, .. } = context;
+    let (acl, reply) = (&context.replicated.acl, &mut context.reply);
     reply.array(acl.users().count());
     acl.users().for_each(|user| reply.bulk(&user.line()));
     Ok(())
 }
 
 fn users(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
-    let Context { acl, reply, .. } = context;
+    let (acl, reply) = (&context.replicated.acl, &mut context.reply);
     reply.array(acl.users().count());
     acl.users().for_each(|user| reply.bulk(&user.name));
     Ok(())
@@ -199,6 +200,7 @@ fn dryrun(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (name, argv) = (arguments[0], &arguments[1..]);
     let shown = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
     let user = context
+        .replicated
         .acl
         .get(name)
         .ok_or_else(|| failure(format!("ERR User '{}' not found", shown(name))))?;
@@ -235,7 +237,7 @@ fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     match rest {
         // CONFIG SET
         settings if is("set") && settings.len() % 2 == 0 => {
-            let acl = Arc::make_mut(context.acl);
+            let acl = Arc::make_mut(context.replicated.acl);
             for setting in settings.chunks_exact(2) {
                 match setting[0].eq_ignore_ascii_case(b"requirepass") {
                     true => acl.set_requirepass(setting[1]),
@@ -246,7 +248,7 @@ fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         // ACL LOAD
         lines if is("load") => {
             let users = user_lines(context, lines)?;
-            let acl = Arc::make_mut(context.acl);
+            let acl = Arc::make_mut(context.replicated.acl);
             acl.replace_users(&users).map_err(|error| refused(&error))?;
         }
         // The first node with users in its configuration seeds the cluster's users.
@@ -256,12 +258,14 @@ fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
                 all_channels: is_allchannels(rule),
                 users,
             });
-            if !context.acl.is_seeded() {
-                *context.acl = Arc::new(Acl::seed(&seed?).map_err(|error| refused(&error))?);
+            if !context.replicated.acl.is_seeded() {
+                *context.replicated.acl =
+                    Arc::new(Acl::seed(&seed?).map_err(|error| refused(&error))?);
             } else if context.level.has(Feature::ForeignAclRules)
-                && let Some(acl) = seed.ok().and_then(|seed| context.acl.completed_by(&seed))
+                && let Some(acl) =
+                    seed.ok().and_then(|seed| context.replicated.acl.completed_by(&seed))
             {
-                *context.acl = Arc::new(acl);
+                *context.replicated.acl = Arc::new(acl);
             }
         }
         _ => return Err(CommandError::Syntax),

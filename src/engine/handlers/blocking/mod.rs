@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use super::Context;
-use super::options::is_word;
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::{integer, parse_float};
+use crate::engine::base::pools::Kind;
 use crate::engine::command::Awaited;
 use crate::engine::keyspace::SessionId;
 use crate::engine::state::blocked::{self, Unserved, Waiter};
 use crate::engine::state::handover::{Elements, Taken};
-use crate::engine::state::metadata::Kind;
 use crate::engine::types::value::{Readable, ValueRef};
 use crate::level::Feature;
 use crate::numbers::Millis;
@@ -71,12 +71,12 @@ impl Context<'_> {
     where
         K: for<'a> Readable<Ref<'a> = &'a K> + 'static,
     {
-        if self.is_retry
+        if self.request.is_retry
             && self.level.has(Feature::Returns)
             && let Ok(Some(value)) = self.keyspace.read::<K>(self.database, key)
         {
             let place = (self.database, SmallBytes::new(key));
-            self.taken = Some(Taken { place, elements: elements(value) });
+            self.request.taken = Some(Taken { place, elements: elements(value) });
         }
     }
 
@@ -90,15 +90,17 @@ impl Context<'_> {
         deadline_ms: Millis,
         arguments: &[&[u8]],
     ) -> Result<bool, CommandError> {
-        if self.is_retry {
-            self.waits = true;
+        if self.request.is_retry {
+            self.request.waits = true;
             return Ok(true);
         }
-        let Some((session, caller)) = self.session.zip(self.caller) else { return Ok(false) };
+        let Some((session, caller)) = self.session.zip(self.request.caller) else {
+            return Ok(false);
+        };
         let bytes = |words: &[&[u8]]| -> usize {
             words.iter().map(|word| size_of::<SmallBytes>() + word.len()).sum()
         };
-        let old = self.waiting.footprint();
+        let old = self.replicated.waiting.footprint();
         let new = old + blocked::footprint(1, keys.len(), bytes(arguments) + 2 * bytes(keys));
         self.check_quota(Kind::Blocked, old, new)?;
         let mut known = BTreeSet::new();
@@ -107,15 +109,15 @@ impl Context<'_> {
             session,
             protocol: caller.protocol,
             database: self.database,
-            command: self.command,
+            command: self.request.command,
             arguments: arguments.iter().map(|argument| SmallBytes::new(argument)).collect(),
             keys: unique.map(|key| SmallBytes::new(key)).collect(),
             deadline_ms,
         };
-        let user = self.user.as_ref().map(|user| &user.name[..]);
-        let added = self.waiting.add(self.keyspace, waiter, user);
+        let user = self.request.user.as_ref().map(|user| &user.name[..]);
+        let added = self.replicated.waiting.add(self.keyspace, waiter, user);
         added.map_err(|error| CommandError::Text(error.to_string().into()))?;
-        self.waits = true;
+        self.request.waits = true;
         Ok(true)
     }
 }
@@ -134,10 +136,10 @@ pub(super) fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<
     let number = u64::try_from(integer(arguments[0])?).unwrap_or(0);
     let of = |member| SessionId { member, number };
     let is_anywhere = context.level.has(Feature::ClusterClients);
-    let members = std::iter::once(context.origin).chain(context.waiting.members());
-    let found = members.map(of).find(|session| context.waiting.is_waiting(*session));
-    let session = found.filter(|_| is_anywhere).unwrap_or(of(context.origin));
-    let waited = context.waiting.end_session(context.keyspace, session, how);
+    let members = std::iter::once(context.entry.origin).chain(context.replicated.waiting.members());
+    let found = members.map(of).find(|session| context.replicated.waiting.is_waiting(*session));
+    let session = found.filter(|_| is_anywhere).unwrap_or(of(context.entry.origin));
+    let waited = context.replicated.waiting.end_session(context.keyspace, session, how);
     context.reply.integer(waited.into());
     Ok(())
 }

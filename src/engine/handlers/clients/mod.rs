@@ -1,11 +1,11 @@
 //! Internal commands that make the clients of all nodes look like those of one server.
 
 use super::Context;
-use super::options::is_word;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
+use crate::engine::base::pools::Kind;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
-use crate::engine::state::metadata::Kind;
 use crate::engine::state::pubsub::directory::{self, Owner, Row};
 use crate::engine::state::pubsub::{Question, Topic};
 use crate::level::Level;
@@ -18,7 +18,7 @@ use crate::numbers::MemberId;
 /// - `RESET net`: that net role of the sender is about to report all its subscribers again.
 /// - `DROP member`: the leader cannot reach that member.
 fn subscribers(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
-    let origin = context.origin;
+    let origin = context.entry.origin;
     let owner = |net| Ok::<_, CommandError>(Owner { member: origin, net: number(net)? });
     match *arguments {
         [action, net, topic, name] if name.len() <= DIRECTORY_NAME_BYTES_MAX => {
@@ -27,22 +27,22 @@ fn subscribers(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Com
             if is_word(action, "ADD") {
                 let bytes_max = directory::bytes_max(context.keyspace.ceiling().bytes())
                     .min(context.keyspace.usable_quota(Kind::Directory));
-                let fits = context.directory.add(row, bytes_max);
-                context.inbox.has_overflowed |= !fits && context.inbox.is_for(origin);
+                let fits = context.replicated.directory.add(row, bytes_max);
+                context.local.inbox.has_overflowed |= !fits && context.local.inbox.is_for(origin);
             } else if is_word(action, "REMOVE") {
-                context.directory.remove(row);
+                context.replicated.directory.remove(row);
             } else {
                 return Err(CommandError::Syntax);
             }
         }
         [action, net] if is_word(action, "RESET") => {
             let reset = owner(net)?;
-            context.directory.retain(|owner| owner != reset);
+            context.replicated.directory.retain(|owner| owner != reset);
         }
         [action, member] if is_word(action, "DROP") => {
             let member = MemberId(number(member)?);
-            context.directory.retain(|owner| owner.member != member);
-            context.inbox.was_dropped |= context.inbox.is_for(member);
+            context.replicated.directory.retain(|owner| owner.member != member);
+            context.local.inbox.was_dropped |= context.local.inbox.is_for(member);
         }
         _ => return Err(CommandError::Syntax),
     }
@@ -55,8 +55,8 @@ fn pubsub(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandE
     let name = String::from_utf8_lossy(arguments[0]).to_lowercase();
     let question = Question::parse(&name, &arguments[1..]).ok_or(CommandError::Syntax)?;
     let mut matcher = context.matcher(None);
-    context.directory.answer(&question, matcher.budget(), context.reply);
-    matcher.finish(&context.work)
+    context.replicated.directory.answer(&question, matcher.budget(), context.reply);
+    matcher.finish(&context.request.work)
 }
 
 /// RAFT.SEND message member...
@@ -66,10 +66,10 @@ fn send(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandErr
     }
     let mut is_addressed = false;
     for member in &arguments[1..] {
-        is_addressed |= context.inbox.is_for(MemberId(number(member)?));
+        is_addressed |= context.local.inbox.is_for(MemberId(number(member)?));
     }
     if is_addressed {
-        context.inbox.messages.push((context.origin, arguments[0].to_vec()));
+        context.local.inbox.messages.push((context.entry.origin, arguments[0].to_vec()));
     }
     context.reply.ok();
     Ok(())

@@ -6,8 +6,8 @@
 //! shard keeps the number of keys in each slot.
 
 use super::Context;
-use super::options::is_word;
 use super::shard::migration::{cancel_migrations, list_migrations, migrate_slots};
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::slot::{SLOT_COUNT, key_slot};
@@ -24,8 +24,12 @@ fn slot_of(number: i64, refusal: &'static str) -> Result<u16> {
 
 /// On a shard, the number of visible keys in a slot. Like DBSIZE, it may include expired ones.
 fn known_count(context: &Context<'_>, slot: u16) -> Option<usize> {
-    let is_hidden = context.sharding.slots().hidden.contains(slot);
-    context.sharding.shard().map(|_| if is_hidden { 0 } else { context.keyspace.slot_len(slot) })
+    let is_hidden = context.replicated.sharding.slots().hidden.contains(slot);
+    context
+        .replicated
+        .sharding
+        .shard()
+        .map(|_| if is_hidden { 0 } else { context.keyspace.slot_len(slot) })
 }
 
 fn count_keys_in_slot(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -71,8 +75,8 @@ const KEYS_PER_STEP: usize = 1000;
 fn slot_stats(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let SlotQuery { mut slots, order } = SlotQuery::parse(arguments)?;
     let mut counts = vec![0; usize::from(SLOT_COUNT)];
-    if context.sharding.shard().is_some() {
-        let owned = context.sharding.slots().owned();
+    if context.replicated.sharding.shard().is_some() {
+        let owned = context.replicated.sharding.slots().owned();
         slots.retain(|slot| owned.contains(*slot));
         slots
             .iter()

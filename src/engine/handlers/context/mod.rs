@@ -1,118 +1,163 @@
 //! [`Context`]: the state and services that a handler can use.
 
 pub(crate) mod budget;
+pub(crate) mod panics;
 pub(crate) mod rollback;
+pub(crate) mod time;
 pub(crate) mod work;
 
 use std::sync::Arc;
 
 use super::debug::Crash;
-use super::delmatch;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::reply::Reply;
 use crate::engine::base::settings::Settings;
+use crate::engine::base::work::Work;
 use crate::engine::command::batch::Caller;
 use crate::engine::command::{CommandId, spec};
 use crate::engine::keyspace::{Keyspace, SessionId};
-use crate::engine::run::{Incident, Panics};
-use crate::engine::script::{Runtime, Scripts};
+use crate::engine::script::Runtime;
 use crate::engine::state::acl::{Acl, CallSite, User};
 use crate::engine::state::blocked::BlockedClients;
 use crate::engine::state::handover::Taken;
+use crate::engine::state::history::History;
+use crate::engine::state::hotkeys;
 use crate::engine::state::import::Import;
 use crate::engine::state::inbox::Inbox;
 use crate::engine::state::locks::Locks;
 use crate::engine::state::pubsub::Subscribers;
 use crate::engine::state::pubsub::directory::Directory;
 use crate::engine::state::quarantine::Quarantine;
+use crate::engine::state::replicated::Swaps;
 use crate::engine::state::script_log::ScriptLog;
+use crate::engine::state::scripts::cache::Scripts;
 use crate::engine::state::sharding::Sharding;
 use crate::engine::state::stats::EngineStats;
 use crate::engine::state::tracking::Tracking;
 use crate::level::Level;
 use crate::numbers::{MemberId, Millis};
 use crate::random::Random;
+use panics::Panics;
 use rollback::Checkpoints;
-use work::Work;
+use time::ScriptClock;
 
 /// Everything that a handler may use.
+///
+/// Invariant: nothing in `local` influences how a command changes the replicated state. All other
+/// fields are the same on all nodes that apply an entry.
 pub struct Context<'a> {
     /// All databases. The keyspace clock, which determines expiry, is the time of the entry being
     /// applied or, for a read, of the last applied entry.
     pub keyspace: &'a mut Keyspace,
-    /// The database that the client has selected.
-    pub database: u8,
-    pub reply: &'a mut Reply,
-    /// Seeded from the log entry, so every node draws the same numbers.
-    pub random: &'a mut Random,
     /// The single string used by RAFT.WRITE and RAFT.READ, which is not in any database.
     pub register: &'a mut Vec<u8>,
-    /// The leader's Unix time for this command. Never earlier than the keyspace clock.
-    pub now_ms: Millis,
-    /// The level of the cluster. Options of later levels are syntax errors.
-    pub level: Level,
-    /// The client's session, if the command may create session state.
-    pub session: Option<SessionId>,
-    /// The client of that session.
-    pub(in crate::engine) caller: Option<Caller>,
-    pub(in crate::engine) command: CommandId,
-    /// The user of a script or a blocking command, or `None` if it is not checked at apply time.
-    pub(in crate::engine) user: Option<Arc<User>>,
-    /// The command comes from an import source, which has already run it.
-    pub(in crate::engine) is_imported: bool,
-    /// The command was blocked and is being retried. It may block again.
-    pub(in crate::engine) is_retry: bool,
-    /// The steps that the request has taken.
-    pub(in crate::engine) work: Work,
-    /// The command has blocked its client instead of replying.
-    pub(in crate::engine) waits: bool,
-    /// A new retry time for a blocked command, or `None` to keep the current one.
-    pub(in crate::engine) next_try_ms: Option<Millis>,
-    /// What a retried command pops for its blocked client.
-    pub(in crate::engine) taken: Option<Taken>,
-    pub(in crate::engine) waiting: &'a mut BlockedClients,
-    /// The session of a retried command. Locks that the command acquires may be tied to it.
-    pub(in crate::engine) waiter: Option<SessionId>,
-    pub(in crate::engine) locks: &'a mut Locks,
-    pub(in crate::engine) swaps: &'a mut delmatch::Swaps,
-    pub(in crate::engine) hotkeys: &'a mut Option<crate::engine::state::hotkeys::Session>,
-    /// The users of the cluster.
-    pub(in crate::engine) acl: &'a mut Arc<Acl>,
-    /// This node's Pub/Sub subscribers. Not replicated.
-    pub(in crate::engine) subscribers: &'a mut Subscribers,
-    pub(in crate::engine) directory: &'a mut Directory,
-    /// What entries have for this node. Not replicated.
-    pub(in crate::engine) inbox: &'a mut Inbox,
-    /// This node's client-side caching state. Not replicated.
-    pub(in crate::engine) tracking: &'a mut Tracking,
-    /// The commands that scripts run or are denied. Not replicated.
-    pub(in crate::engine) witness: &'a mut ScriptLog,
-    pub(in crate::engine) stats: &'a mut EngineStats,
-    /// The script cache and the function libraries.
-    pub(in crate::engine) scripts: &'a mut Scripts,
-    /// This node's Lua states. Not replicated.
-    pub(in crate::engine) runtime: &'a mut Runtime,
-    pub(in crate::engine) script_clock: &'a mut crate::engine::state::time::ScriptClock,
-    pub(in crate::engine) last_script_time: &'a mut u64,
-    pub(in crate::engine) history: &'a mut crate::engine::state::history::History,
-    /// The member whose clients sent the batch.
-    pub(in crate::engine) origin: MemberId,
     /// The cluster-wide settings. Change them with `put_settings`.
     pub settings: &'a mut Settings,
-    pub(in crate::engine) settings_changed: &'a mut bool,
-    /// The import state. Call `follow_import` after changing it.
-    pub(in crate::engine) import: &'a mut Import,
-    pub(in crate::engine) import_changed: &'a mut bool,
-    /// The state of the shard. Change it with `change_shard`.
-    pub(in crate::engine) sharding: &'a mut Sharding,
-    pub(in crate::engine) shard_changed: &'a mut bool,
-    pub(in crate::engine) quarantine: &'a mut Quarantine,
-    pub(in crate::engine) crash: &'a fn(Crash),
-    pub(in crate::engine) checkpoints: &'a mut Checkpoints,
+    /// The level of the cluster. Options of later levels are syntax errors.
+    pub level: Level,
+    pub(in crate::engine) replicated: ReplicatedParts<'a>,
+
+    /// The leader's Unix time for this command. Never earlier than the keyspace clock.
+    pub now_ms: Millis,
+    /// Seeded from the log entry, so every node draws the same numbers.
+    pub random: &'a mut Random,
+    pub(in crate::engine) entry: &'a mut CurrentEntry,
+
+    /// The database that the client has selected.
+    pub database: u8,
+    /// The client's session, if the command may create session state.
+    pub session: Option<SessionId>,
+    /// Nodes other than the client's may discard it.
+    pub reply: &'a mut Reply,
+    pub(in crate::engine) request: Request,
+
+    pub(in crate::engine) local: NodeLocal<'a>,
+}
+
+/// The fields of [`Replicated`](crate::engine::Replicated) that are not public in [`Context`].
+pub(in crate::engine) struct ReplicatedParts<'a> {
+    pub waiting: &'a mut BlockedClients,
+    pub locks: &'a mut Locks,
+    pub swaps: &'a mut Swaps,
+    pub hotkeys: &'a mut Option<hotkeys::Session>,
+    pub acl: &'a mut Arc<Acl>,
+    pub directory: &'a mut Directory,
+    pub scripts: &'a mut Scripts,
+    pub last_script_time: &'a mut u64,
+    pub history: &'a mut History,
+    /// Call `follow_import` after changing it.
+    pub import: &'a mut Import,
+    /// Change it with `change_shard`.
+    pub sharding: &'a mut Sharding,
+    pub quarantine: &'a mut Quarantine,
+    pub write_panics: &'a mut u64,
+}
+
+/// Working state of the entry that is running. It derives from the entry, so all nodes agree on it.
+#[derive(Default)]
+pub(in crate::engine) struct CurrentEntry {
+    /// The member whose clients sent the batch.
+    pub origin: MemberId,
+    /// The size of the data when the batch started.
+    pub start_bytes: usize,
+    pub checkpoints: Checkpoints,
     /// A failure that a command reports to the script that called it, if any.
-    pub(in crate::engine) incident: &'a mut Option<Incident>,
-    pub(in crate::engine) panics: &'a mut Panics,
-    pub(in crate::engine) write_panics: &'a mut u64,
+    pub incident: Option<Incident>,
+}
+
+/// A failure in a command that also aborts the calling script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Incident {
+    ReplyTooLarge,
+    Panic,
+}
+
+/// The state of the running request: a command, a transaction or a script.
+#[derive(Default)]
+pub(in crate::engine) struct Request {
+    /// The innermost running command.
+    pub command: CommandId,
+    /// The client of [`Context::session`].
+    pub caller: Option<Caller>,
+    /// The user of a script or a blocking command, or `None` if it is not checked at apply time.
+    pub user: Option<Arc<User>>,
+    /// The steps that the request has taken.
+    pub work: Work,
+    /// The command comes from an import source, which has already run it.
+    pub is_imported: bool,
+    /// The command has blocked its client instead of replying.
+    pub waits: bool,
+    /// The command was blocked and is being retried. It may block again.
+    pub is_retry: bool,
+    /// The session of a retried command. Locks that the command acquires may be tied to it.
+    pub waiter: Option<SessionId>,
+    /// A new retry time for a blocked command, or `None` to keep the current one.
+    pub next_try_ms: Option<Millis>,
+    /// What a retried command pops for its blocked client.
+    pub taken: Option<Taken>,
+}
+
+/// The state that differs between nodes. See the fields of [`Engine`](crate::engine::Engine).
+pub(in crate::engine) struct NodeLocal<'a> {
+    pub subscribers: &'a mut Subscribers,
+    pub inbox: &'a mut Inbox,
+    pub tracking: &'a mut Tracking,
+    pub script_log: &'a mut ScriptLog,
+    pub stats: &'a mut EngineStats,
+    pub runtime: &'a mut Runtime,
+    /// Its entry timestamp is the same on all nodes.
+    pub script_clock: &'a mut ScriptClock,
+    pub changed: &'a mut Changed,
+    pub crash: &'a fn(Crash),
+    pub panics: &'a mut Panics,
+}
+
+/// The parts of the replicated state that have changed since the node last read them.
+#[derive(Default)]
+pub(in crate::engine) struct Changed {
+    pub settings: bool,
+    pub import: bool,
+    pub shard: bool,
 }
 
 impl Context<'_> {
@@ -120,7 +165,7 @@ impl Context<'_> {
     pub(in crate::engine) fn put_settings(&mut self, settings: Settings) {
         self.keyspace.follow_settings(&settings);
         *self.settings = settings;
-        *self.settings_changed = true;
+        self.local.changed.settings = true;
         self.follow_import();
     }
 
@@ -159,9 +204,9 @@ impl Context<'_> {
     #[inline(always)]
     fn check_event(&self, event: &str) {
         debug_assert!(
-            spec(self.command).has_event(event),
+            spec(self.request.command).has_event(event),
             "the row of '{}' lacks the event {event}",
-            spec(self.command).name
+            spec(self.request.command).name
         );
     }
 }

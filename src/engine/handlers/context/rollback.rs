@@ -12,14 +12,14 @@ use crate::engine::base::settings::Settings;
 use crate::engine::command::CommandSpec;
 use crate::engine::export::effects::EffectsMark;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::delmatch::Swaps;
 use crate::engine::keyspace::Place;
-use crate::engine::script::Scripts;
 use crate::engine::state::acl::Acl;
 use crate::engine::state::handover::Handovers;
 use crate::engine::state::hotkeys::Session;
 use crate::engine::state::locks::Grant;
 use crate::engine::state::pubsub::PublishedMark;
+use crate::engine::state::replicated::Swaps;
+use crate::engine::state::scripts::cache::Scripts;
 
 /// The open checkpoints of the running request. Empty between requests.
 #[derive(Default)]
@@ -111,14 +111,14 @@ impl Context<'_> {
     /// Opens a checkpoint, to be closed by [`Context::commit`] or [`Context::roll_back`].
     #[inline]
     pub(in crate::engine) fn checkpoint(&mut self) {
-        if self.checkpoints.open.is_empty() {
-            self.checkpoints.budget = Budget::new(self.keyspace, self.level);
+        if self.entry.checkpoints.open.is_empty() {
+            self.entry.checkpoints.budget = Budget::new(self.keyspace, self.level);
         }
         self.keyspace.begin_undo();
-        self.checkpoints.open.push(Checkpoint {
-            published: self.subscribers.mark(),
+        self.entry.checkpoints.open.push(Checkpoint {
+            published: self.local.subscribers.mark(),
             effects: self.keyspace.mark_effects(),
-            last_token: self.locks.last_token(),
+            last_token: self.replicated.locks.last_token(),
             saved: None,
         });
     }
@@ -139,38 +139,41 @@ impl Context<'_> {
         // A script has already charged its own commands.
         let data_bytes = if spec.runs_script() { self.keyspace.memory() } else { data_bytes };
         self.keyspace.end_undone_command(data_bytes, written);
-        if !self.is_imported && !self.checkpoints.budget.allows(self.keyspace, 0) {
-            self.checkpoints.fail(Failure::OverBudget);
+        if !self.request.is_imported && !self.entry.checkpoints.budget.allows(self.keyspace, 0) {
+            self.entry.checkpoints.fail(Failure::OverBudget);
         }
     }
 
     /// Saves any non-key state that the named command is about to change.
     #[inline]
     fn save(&mut self, name: &str, database: u8, arguments: &[&[u8]]) {
-        let Some(Checkpoint { saved, .. }) = self.checkpoints.open.last_mut() else { return };
+        let Some(Checkpoint { saved, .. }) = self.entry.checkpoints.open.last_mut() else { return };
         match (name, arguments) {
             ("lock" | "unlock", [key, ..]) => {
-                let grant = |place: &Place| self.locks.grants().get(place).cloned();
+                let grant = |place: &Place| self.replicated.locks.grants().get(place).cloned();
                 let grants = &mut saved.get_or_insert_default().grants;
                 grants.entry((database, (*key).into())).or_insert_with_key(grant);
             }
             ("flushall" | "flushdb" | "swapdb", _) => {
                 let Saved { handovers, swaps, .. } = &mut **saved.get_or_insert_default();
-                swaps.get_or_insert_with(|| self.swaps.clone());
-                handovers.get_or_insert_with(|| self.waiting.handovers.clone());
+                swaps.get_or_insert_with(|| self.replicated.swaps.clone());
+                handovers.get_or_insert_with(|| self.replicated.waiting.handovers.clone());
             }
             ("raft.write", _) => {
                 saved.get_or_insert_default().register.get_or_insert_with(|| self.register.clone());
             }
             ("script" | "function", _) => {
-                saved.get_or_insert_default().scripts.get_or_insert_with(|| self.scripts.clone());
+                saved
+                    .get_or_insert_default()
+                    .scripts
+                    .get_or_insert_with(|| self.replicated.scripts.clone());
             }
             ("acl" | "raft.setting" | "debug" | "hotkeys", _) => {
                 saved.get_or_insert_default().administered.get_or_insert_with(|| Administered {
-                    acl: Arc::clone(self.acl),
+                    acl: Arc::clone(self.replicated.acl),
                     settings: self.settings.clone(),
                     has_active_expire: self.keyspace.has_active_expire(),
-                    hotkeys: self.hotkeys.clone(),
+                    hotkeys: self.replicated.hotkeys.clone(),
                 });
             }
             _ => {}
@@ -180,9 +183,9 @@ impl Context<'_> {
     /// Closes the innermost checkpoint and keeps the changes.
     #[inline]
     pub(in crate::engine) fn commit(&mut self) {
-        let saved = self.checkpoints.pop().saved;
+        let saved = self.entry.checkpoints.pop().saved;
         self.keyspace.keep_changes();
-        if let (Some(saved), Some(outer)) = (saved, self.checkpoints.open.last_mut()) {
+        if let (Some(saved), Some(outer)) = (saved, self.entry.checkpoints.open.last_mut()) {
             outer.saved.get_or_insert_default().absorb(*saved);
         }
     }
@@ -190,10 +193,11 @@ impl Context<'_> {
     /// Closes the innermost checkpoint and restores its state.
     #[cold]
     pub(in crate::engine) fn roll_back(&mut self) {
-        let Checkpoint { published, effects: mark, last_token, saved } = self.checkpoints.pop();
+        let Checkpoint { published, effects: mark, last_token, saved } =
+            self.entry.checkpoints.pop();
         let Saved { grants, handovers, swaps, register, scripts, administered } =
             *saved.unwrap_or_default();
-        let Self { keyspace, locks, .. } = self;
+        let (keyspace, locks) = (&mut *self.keyspace, &mut *self.replicated.locks);
         keyspace.undo_changes();
         keyspace.rewind_effects(mark);
         locks.set_last_token(last_token);
@@ -202,22 +206,22 @@ impl Context<'_> {
             let is_sound = grant.is_none_or(|grant| locks.restore(keyspace, place, grant));
             debug_assert!(is_sound);
         }
-        self.subscribers.rewind(&published);
+        self.local.subscribers.rewind(&published);
         if let Some(handovers) = handovers {
-            self.waiting.handovers = handovers;
+            self.replicated.waiting.handovers = handovers;
         }
         if let Some(swaps) = swaps {
-            *self.swaps = swaps;
+            *self.replicated.swaps = swaps;
         }
         if let Some(register) = register {
             *self.register = register;
         }
         if let Some(scripts) = scripts {
-            *self.scripts = scripts;
+            *self.replicated.scripts = scripts;
         }
         if let Some(Administered { acl, settings, has_active_expire, hotkeys }) = administered {
-            *self.hotkeys = hotkeys;
-            *self.acl = acl;
+            *self.replicated.hotkeys = hotkeys;
+            *self.replicated.acl = acl;
             self.keyspace.set_active_expire(has_active_expire);
             self.put_settings(settings);
         }

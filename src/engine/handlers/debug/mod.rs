@@ -6,7 +6,7 @@
 
 use super::Context;
 use super::object::encoding_of;
-use super::options::is_word;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::command::{CommandSpec, Docs, EngineHandler, Flags, Handler, Keys, NodeCommand};
@@ -112,7 +112,7 @@ fn populate(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.room().check(bytes + count * 2 * size_of::<Entry>())?;
     for number in 0..count {
         let key = [prefix, b":", number.to_string().as_bytes()].concat();
-        let is_served = context.sharding.serves_key(context.database, &key);
+        let is_served = context.replicated.sharding.serves_key(context.database, &key);
         if is_served && context.keyspace.peek(context.database, &key).is_none() {
             let mut value = format!("value:{number}").into_bytes();
             value.resize(size.unwrap_or(value.len()), 0);
@@ -151,7 +151,7 @@ fn crash_in_apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         word if is_word(word, "KILL") => Crash::Kill,
         _ => return Err(CommandError::Syntax),
     };
-    (context.crash)(crash);
+    (context.local.crash)(crash);
     Err(CommandError::text("ERR this engine has no process to crash"))
 }
 

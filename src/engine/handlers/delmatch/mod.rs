@@ -17,25 +17,20 @@
 //!
 //! Held locks are skipped: invalidating cached data must not give a lock a second owner.
 
-use std::collections::BTreeMap;
-
 use super::Context;
-use super::context::work::{COMPARISONS_PER_STEP, steps_of_bytes};
-use super::options::is_word;
 use super::shard::keyless::SLOTS_MOVED;
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
+use crate::engine::base::work::{COMPARISONS_PER_STEP, steps_of_bytes};
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Keys, NodeCommand};
+pub use crate::engine::state::replicated::Swaps;
 use crate::glob;
 use crate::level::Level;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
-
-/// For each database that SWAPDB has affected since level 4, or whose shard has gained or lost
-/// slots, the index of the last such entry.
-pub type Swaps = BTreeMap<u8, u64>;
 
 /// The work after which a step ends, in the unit of [`super::context::work`]: under a millisecond.
 /// The last key may exceed it, since neither matching a key nor freeing its value can be split.
@@ -103,8 +98,12 @@ fn step(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         start => start,
     };
     let cursor = unsigned(arguments[2])?;
-    if context.swaps.get(&context.database).is_some_and(|index| *index >= start) {
-        return Err(if context.sharding.shard().is_some() { SLOTS_MOVED } else { SWAPPED });
+    if context.replicated.swaps.get(&context.database).is_some_and(|index| *index >= start) {
+        return Err(if context.replicated.sharding.shard().is_some() {
+            SLOTS_MOVED
+        } else {
+            SWAPPED
+        });
     }
     if context.may_miss_moving_keys() {
         return Err(SLOTS_MOVED);

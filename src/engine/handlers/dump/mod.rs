@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::Context;
-use super::options::is_word;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
@@ -124,7 +124,7 @@ fn restore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         Loaded::Other(value) => value,
     };
     rdb::check_field_deadlines(&value, context.level)?;
-    context.work.add_result(value.view().element_count(), 0);
+    context.request.work.add_result(value.view().element_count(), 0);
     let deadline = match ttl_ms {
         0 => Deadline::Clear,
         at_ms if options.is_absolute => Deadline::At(at_ms),

@@ -2,7 +2,7 @@
 //! [`crate::engine::state::import`].
 
 use super::Context;
-use super::options::is_word;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
@@ -22,32 +22,32 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let now_ms = context.now_ms;
     match rest {
         _ if is_word(word, "FOLLOW") => {
-            if context.sharding.shard().is_some() {
+            if context.replicated.sharding.shard().is_some() {
                 return Err(CommandError::text("ERR REPLICAOF not allowed in cluster mode."));
             }
             let source = source(rest).ok_or(CommandError::Syntax)?;
-            if !context.import.follow(source, now_ms) {
+            if !context.replicated.import.follow(source, now_ms) {
                 context.reply.simple("OK Already connected to specified master");
                 return Ok(());
             }
             // Drop all blocked clients, since they must not pop what the source sends.
-            context.waiting.keep_members(context.keyspace, |_| false);
+            context.replicated.waiting.keep_members(context.keyspace, |_| false);
         }
         [user, password] if is_word(word, "CREDENTIALS") => {
-            context.import.set_credentials(user, password);
+            context.replicated.import.set_credentials(user, password);
         }
-        [] if is_word(word, "STOP") => context.import.stop(),
+        [] if is_word(word, "STOP") => context.replicated.import.stop(),
         [session] if is_word(word, "ATTACH") => {
             let session = unsigned(session).ok_or(CommandError::Syntax)?;
-            context.import.attach(session, now_ms);
+            context.replicated.import.attach(session, now_ms);
         }
         [session] if is_word(word, "DETACH") => {
             let session = unsigned(session).ok_or(CommandError::Syntax)?;
-            context.import.detach(session, now_ms);
+            context.replicated.import.detach(session, now_ms);
         }
         [session, why] if is_word(word, "FAIL") => {
             let session = unsigned(session).ok_or(CommandError::Syntax)?;
-            context.import.fail(session, why, now_ms);
+            context.replicated.import.fail(session, why, now_ms);
         }
         _ => return Err(CommandError::Syntax),
     }
@@ -95,12 +95,12 @@ impl Context<'_> {
     /// client writes and keeps expired keys, and flags the change for the apply role.
     pub(in crate::engine) fn follow_import(&mut self) {
         if self.level.has(Feature::NewerSources) {
-            self.import.fail_if_diverged(self.now_ms);
+            self.replicated.import.fail_if_diverged(self.now_ms);
         }
-        *self.import_changed = true;
-        let is_read_only = self.import.is_active() && self.settings.replica_read_only();
+        self.local.changed.import = true;
+        let is_read_only = self.replicated.import.is_active() && self.settings.replica_read_only();
         self.keyspace.set_read_only(is_read_only);
-        self.keyspace.set_importing(self.import.is_active());
+        self.keyspace.set_importing(self.replicated.import.is_active());
     }
 }
 

@@ -2,11 +2,12 @@
 
 use super::Context;
 use super::collection::{parse_cursor, unknown_scan_option};
-use super::context::work::{Scope, Work};
-use super::options::{TimeForm, database, is_word};
+use super::options::{TimeForm, database};
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
+use crate::engine::base::work::{Scope, Work};
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, KeySpec, Keys, access};
 use crate::engine::keyspace::{Deadline, EntryRef};
 
@@ -250,7 +251,7 @@ fn copy(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         } else if is_word(option, "DB")
             && let [argument, rest @ ..] = options
         {
-            let is_sharded = context.sharding.shard().is_some();
+            let is_sharded = context.replicated.sharding.shard().is_some();
             target = database(argument, if is_sharded { 1 } else { context.settings.databases() })?;
             options = rest;
         } else {
@@ -325,7 +326,7 @@ fn keys(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         keys.for_each(write);
     }
     context.reply.fill_array(header, count);
-    matcher.finish(&context.work)
+    matcher.finish(&context.request.work)
 }
 
 fn scan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -360,7 +361,11 @@ fn scan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     // Outside a script, the keys visited differ between nodes, so a transaction must not be charged
     // for them.
     let uncounted = Work::default();
-    matcher.finish(if context.work.scope == Scope::Script { &context.work } else { &uncounted })?;
+    matcher.finish(if context.request.work.scope == Scope::Script {
+        &context.request.work
+    } else {
+        &uncounted
+    })?;
     context.reply.array(2);
     context.reply.bulk(next.to_string().as_bytes());
     context.reply.array(found.len());

@@ -3,8 +3,9 @@
 
 use super::Context;
 use super::blocking::deadline_of_millis;
-use super::options::{TimeForm, is_word};
+use super::options::TimeForm;
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::{Awaited, CommandSpec, Docs, Flags, Keys, access};
@@ -55,9 +56,9 @@ fn lock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let wait_end_ms =
         options.wait.map(|time| deadline_of_millis(time, context.now_ms)).transpose()?;
     let on_close = options.ends_with_connection;
-    let session = context.waiter.or(context.session);
+    let session = context.request.waiter.or(context.session);
     match session {
-        Some(session) => context.locks.note_answered(session),
+        Some(session) => context.replicated.locks.note_answered(session),
         None if on_close => return Err(NO_CONNECTION),
         None => {}
     }
@@ -79,13 +80,13 @@ fn lock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         // This is a renewal, so the owner relies on the lock even if this reply is lost.
         holder = holder.filter(|holder| holder.on_close);
         if let Some(session) = session {
-            context.waiting.handovers.forget_lock(session, &place);
+            context.replicated.waiting.handovers.forget_lock(session, &place);
         }
     }
-    let token = context.locks.grant(context.keyspace, place.clone(), owner, holder);
+    let token = context.replicated.locks.grant(context.keyspace, place.clone(), owner, holder);
     let token = token.map_err(|error| CommandError::Text(error.to_string().into()))?;
-    if context.is_retry && context.level.has(Feature::Returns) {
-        context.taken = Some(Taken { place, elements: Elements::Lock });
+    if context.request.is_retry && context.level.has(Feature::Returns) {
+        context.request.taken = Some(Taken { place, elements: Elements::Lock });
     }
     let lease = Deadline::At(lease_end_ms);
     if is_new {
@@ -105,7 +106,7 @@ fn unlock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let place = (context.database, SmallBytes::new(key));
     let is_owner = is_owned(context.keyspace, &place, owner);
     if is_owner {
-        context.locks.remove(context.keyspace, &place);
+        context.replicated.locks.remove(context.keyspace, &place);
         context.keyspace.remove(context.database, key);
         context.notify(EventClasses::GENERIC, "del", key);
     }
@@ -122,7 +123,7 @@ fn unlock_closed(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         _ => return Err(CommandError::Syntax),
     };
     let places = match context.session {
-        Some(session) => context.locks.end_session(context.keyspace, session, has_reply),
+        Some(session) => context.replicated.locks.end_session(context.keyspace, session, has_reply),
         None => Vec::new(),
     };
     for (database, key) in &places {

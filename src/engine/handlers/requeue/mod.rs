@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use super::Context;
-use super::options::is_word;
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::parse_integer;
@@ -38,13 +38,13 @@ fn requeue(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     match pairs {
         [[id, index]] if is_word(what, "MEMBER") => {
             let (member, index) = (MemberId(number(id)?), number(index)?);
-            context.waiting.pass_over(context.keyspace, member);
-            numbers.extend(context.waiting.handovers.of_member_behind(member, index));
+            context.replicated.waiting.pass_over(context.keyspace, member);
+            numbers.extend(context.replicated.waiting.handovers.of_member_behind(member, index));
         }
         _ if is_word(what, "CLIENTS") => {
             for [session, index] in pairs {
-                let session = SessionId { member: context.origin, number: number(session)? };
-                numbers.extend(context.waiting.handovers.find(session, number(index)?));
+                let session = SessionId { member: context.entry.origin, number: number(session)? };
+                numbers.extend(context.replicated.waiting.handovers.find(session, number(index)?));
             }
         }
         _ => return Err(CommandError::Syntax),
@@ -54,8 +54,8 @@ fn requeue(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.reply.count(numbers.len());
     let mut places = Places::new();
     for number in numbers.into_iter().rev() {
-        if let Some((waiter, taken)) = context.waiting.handovers.take_back(number) {
-            context.waiting.let_wait_again(&waiter);
+        if let Some((waiter, taken)) = context.replicated.waiting.handovers.take_back(number) {
+            context.replicated.waiting.let_wait_again(&waiter);
             if context.prepare_to_put_back(&taken) {
                 put_back(context, (number, waiter.session), &taken, &mut places);
             }
@@ -93,7 +93,7 @@ fn put_back(
             context.notify_of(EventClasses::SORTED_SET, "zadd", *database, key);
         }
         Elements::Lock => {
-            if context.locks.take_back(context.keyspace, &taken.place, session) {
+            if context.replicated.locks.take_back(context.keyspace, &taken.place, session) {
                 context.keyspace.remove(*database, key);
                 context.notify_of(EventClasses::GENERIC, "del", *database, key);
             }
@@ -113,7 +113,7 @@ fn put_into_list(
 ) {
     let (database, key) = &taken.place;
     let Ok(list) = context.keyspace.change_or_create::<List>(*database, key) else { return };
-    let before = context.waiting.handovers.count_before(number, &taken.place, end, list);
+    let before = context.replicated.waiting.handovers.count_before(number, &taken.place, end, list);
     // `count_before` matches elements by value, so duplicates can make it count too many.
     let last = places.entry((taken.place.clone(), end == End::Left)).or_insert(before);
     *last = before.min(*last);

@@ -7,11 +7,11 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::{Context, Result};
 use crate::engine::base::error::CommandError;
+use crate::engine::base::pools::Kind;
 use crate::engine::base::settings::SettingId;
 use crate::engine::export::rdb;
 use crate::engine::keyspace::digest_of;
 use crate::engine::script::{self, RestorePolicy};
-use crate::engine::state::metadata::Kind;
 use crate::engine::state::pubsub::forwarding;
 use crate::limits::{SHARD_MESSAGE_BYTES_MAX, USERS_BYTES_MAX};
 use crate::shard::{self, Refusal, Shard, View};
@@ -46,7 +46,7 @@ fn parse_cluster(argument: &[u8]) -> std::result::Result<u128, Refusal> {
 
 /// The shard's state, if it is the Raft cluster that the sender means to reach.
 fn addressed(context: &Context<'_>, cluster: &[u8]) -> std::result::Result<Arc<Shard>, Refusal> {
-    let shard = context.sharding.shard().ok_or(Refusal::NotSharded)?;
+    let shard = context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
     let is_meant = shard.view().own().incarnation.cluster == parse_cluster(cluster)?;
     is_meant.then(|| Arc::clone(shard)).ok_or(Refusal::WrongCluster)
 }
@@ -68,9 +68,9 @@ pub(super) fn publish(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result 
     for [index, messages] in entries {
         let index = std::str::from_utf8(index).ok().and_then(|index| index.parse().ok());
         let index = index.ok_or(Refusal::Malformed)?;
-        if context.subscribers.forwarding.admit(&source.name, cluster, index) {
+        if context.local.subscribers.forwarding.admit(&source.name, cluster, index) {
             for (channel, payload) in forwarding::messages(messages) {
-                context.subscribers.publish(false, channel, payload);
+                context.local.subscribers.publish(false, channel, payload);
             }
         }
     }
@@ -84,15 +84,20 @@ pub(super) fn export(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
         let mebibytes = SHARD_MESSAGE_BYTES_MAX >> 20;
         CommandError::Text(format!("ERR the users and functions exceed {mebibytes} MiB").into())
     };
-    let codes = || context.scripts.libraries.iter().map(|library| &library.code[..]);
-    if context.acl.bytes() + codes().map(<[u8]>::len).sum::<usize>() > SHARD_MESSAGE_BYTES_MAX {
+    let codes = || context.replicated.scripts.libraries.iter().map(|library| &library.code[..]);
+    if context.replicated.acl.bytes() + codes().map(<[u8]>::len).sum::<usize>()
+        > SHARD_MESSAGE_BYTES_MAX
+    {
         return Err(too_large());
     }
-    let users = context.acl.is_seeded().then(|| context.acl.to_seed()).map(|seed| Users {
-        requirepass: seed.requirepass,
-        all_channels: seed.all_channels,
-        rules: seed.users,
-    });
+    let users =
+        context.replicated.acl.is_seeded().then(|| context.replicated.acl.to_seed()).map(|seed| {
+            Users {
+                requirepass: seed.requirepass,
+                all_channels: seed.all_channels,
+                rules: seed.users,
+            }
+        });
     let values = context.settings.values().filter(|value| value.id().is_common_to_shards());
     let settings = values.map(|it| (it.id().setting().name.to_owned(), it.to_string())).collect();
     let functions = rdb::dump_libraries(codes());
@@ -112,7 +117,7 @@ pub(super) fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         let id = SettingId::find(name).filter(|id| id.is_common_to_shards());
         settings.put(id.and_then(|id| id.parse(text).ok()).ok_or(Refusal::Malformed)?);
     }
-    let mut acl = Arc::clone(context.acl);
+    let mut acl = Arc::clone(context.replicated.acl);
     if let Some(Users { requirepass, all_channels, rules }) = users {
         let acl = Arc::make_mut(&mut acl);
         acl.set_requirepass(&requirepass);
@@ -120,13 +125,13 @@ pub(super) fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         acl.set_all_channels(false);
         acl.replace_users(&rules).map_err(|_| Refusal::Malformed)?;
         acl.set_all_channels(all_channels);
-        context.check_quota(Kind::Users, context.acl.footprint(), acl.footprint())?;
+        context.check_quota(Kind::Users, context.replicated.acl.footprint(), acl.footprint())?;
         if acl.bytes() > USERS_BYTES_MAX {
             return Err(Refusal::Malformed.into());
         }
     }
     script::restore(context, &functions, RestorePolicy::Flush)?;
-    *context.acl = acl;
+    *context.replicated.acl = acl;
     context.put_settings(settings);
     Ok(())
 }

@@ -1,6 +1,5 @@
 //! Changes the state of a shard, and brings the rest of the engine in line with it.
 
-use crate::engine::Replicated;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::slot::key_slot;
 use crate::engine::command::batch::Arguments;
@@ -8,8 +7,8 @@ use crate::engine::command::stat_slot;
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::{SessionId, Watching};
 use crate::engine::state::blocked::Waiter;
+use crate::engine::state::sharding::Slots;
 use crate::engine::state::sharding::routing::{Route, route};
-use crate::engine::state::sharding::{Deletion, Slots};
 use crate::level::Feature;
 use crate::shard::{Shard, SlotSet};
 
@@ -19,47 +18,47 @@ impl Context<'_> {
         &mut self,
         change: impl FnOnce(&mut Option<Shard>) -> T,
     ) -> T {
-        let old = self.sharding.shard.clone();
+        let old = self.replicated.sharding.shard.clone();
         let mut new = old.as_deref().cloned();
         let result = change(&mut new);
         if let Some(mut new) = new.filter(|new| old.as_deref() != Some(new)) {
             new.note_time(old.as_deref(), self.now_ms);
-            let old_slots = self.sharding.replace(new);
+            let old_slots = self.replicated.sharding.replace(new);
             self.follow_shard(old.as_deref(), &old_slots);
         }
         result
     }
 
-    /// Runs after every change of the state. The new one is in `self.sharding`.
+    /// Runs after every change of the state. The new one is in `self.replicated.sharding`.
     fn follow_shard(&mut self, old: Option<&Shard>, old_slots: &Slots) {
-        if old.is_none() || *old_slots != self.sharding.slots {
+        if old.is_none() || *old_slots != self.replicated.sharding.slots {
             self.follow_slots(old_slots, old.is_none());
         }
-        self.keyspace.protect_incoming(self.sharding.shard.as_deref());
-        *self.shard_changed = true;
+        self.keyspace.protect_incoming(self.replicated.sharding.shard.as_deref());
+        self.local.changed.shard = true;
     }
 
     /// Clients of a frozen slot are left alone until the handover, since the job may be aborted.
     fn follow_slots(&mut self, old_slots: &Slots, is_enrollment: bool) {
-        self.keyspace.hide_slots(&self.sharding.slots.hidden);
-        let (old, new) = (old_slots.owned(), self.sharding.slots.owned());
+        self.keyspace.hide_slots(&self.replicated.sharding.slots.hidden);
+        let (old, new) = (old_slots.owned(), self.replicated.sharding.slots.owned());
         let has_sealed =
-            !self.sharding.slots.held.without(&old_slots.held).without(&new).is_empty();
+            !self.replicated.sharding.slots.held.without(&old_slots.held).without(&new).is_empty();
         if old != new || has_sealed && self.level.has(Feature::MovingDeletes) {
             // A running DELMATCH may miss the keys that have moved.
-            self.swaps.insert(0, self.keyspace.entry_index());
+            self.replicated.swaps.insert(0, self.keyspace.entry_index());
         }
         let lost = old.without(&new);
         if !lost.is_empty() {
             self.fail_watches(&lost);
             // Nobody will report the changes to these keys to this node's clients.
-            self.tracking.drop_all();
+            self.local.tracking.drop_all();
         }
         if is_enrollment {
             self.keyspace
                 .numbers()
                 .skip(1)
-                .for_each(|it| self.waiting.handovers.forget_database(it));
+                .for_each(|it| self.replicated.waiting.handovers.forget_database(it));
         }
         if is_enrollment || !lost.is_empty() {
             self.redirect_blocked_clients(&new);
@@ -82,28 +81,19 @@ impl Context<'_> {
                 waiter.end_and_arguments().1.iter().map(|it| &**it).collect();
             match route(waiter.command, &arguments) {
                 Route::Slot(slot) if owned.contains(slot) && waiter.database == 0 => None,
-                route => Some((*number, self.sharding.refusal(route, waiter.database)?)),
+                route => Some((*number, self.replicated.sharding.refusal(route, waiter.database)?)),
             }
         };
-        let refused: Vec<_> = self.waiting.waiters().iter().filter_map(refusal).collect();
+        let refused: Vec<_> =
+            self.replicated.waiting.waiters().iter().filter_map(refusal).collect();
         refused.into_iter().for_each(|(number, error)| self.fail_blocked_client(number, &error));
     }
 
     pub(in crate::engine) fn fail_blocked_client(&mut self, number: u64, error: &CommandError) {
         let text = error.to_string();
-        if let Some(command) = self.waiting.fail(self.keyspace, number, &text) {
-            self.stats.commands[usize::from(stat_slot(command, None))].rejected += 1;
-            self.stats.count_error(&text);
+        if let Some(command) = self.replicated.waiting.fail(self.keyspace, number, &text) {
+            self.local.stats.commands[usize::from(stat_slot(command, None))].rejected += 1;
+            self.local.stats.count_error(&text);
         }
-    }
-}
-
-impl Replicated {
-    /// Sets the state from a snapshot. Precondition: it is valid.
-    pub(crate) fn restore_shard(&mut self, shard: Shard, deletion: Deletion) {
-        self.sharding.replace(shard);
-        self.sharding.deletion = deletion;
-        self.keyspace.protect_incoming(self.sharding.shard.as_deref());
-        self.keyspace.hide_slots(&self.sharding.slots.hidden);
     }
 }

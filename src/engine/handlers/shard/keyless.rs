@@ -2,8 +2,8 @@
 
 use crate::engine::base::error::CommandError;
 use crate::engine::base::slot::key_slot;
+use crate::engine::base::work::Scope;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::context::work::Scope;
 use crate::engine::state::handover::{Elements, Taken};
 use crate::level::Feature;
 use crate::numbers::Millis;
@@ -20,9 +20,9 @@ const HANDOVER_MARGIN_MS: Millis = 250;
 impl Context<'_> {
     /// Whether a DELMATCH that is sent to all shards at once could miss keys that are moving.
     pub(in crate::engine) fn may_miss_moving_keys(&self) -> bool {
-        let Some(shard) = self.sharding.shard() else { return false };
+        let Some(shard) = self.replicated.sharding.shard() else { return false };
         if !self.level.has(Feature::MovingDeletes) {
-            return !self.sharding.slots.held.is_empty();
+            return !self.replicated.sharding.slots.held.is_empty();
         }
         let handed_over = shard.outgoing().iter().filter(|job| job.stage == Stage::HandedOver);
         let mut history = shard.history().iter();
@@ -40,12 +40,12 @@ impl Context<'_> {
         self.keyspace.is_hidden(key)
             && !(self.level.has(Feature::MovingDeletes)
                 && self.keyspace.is_incoming(key)
-                && self.sharding.slots.held.contains(key_slot(key)))
+                && self.replicated.sharding.slots.held.contains(key_slot(key)))
     }
 
     /// Refuses a command that needs a second database.
     pub(in crate::engine) fn refuse_in_shard(&self, name: &str) -> Result<(), CommandError> {
-        match self.sharding.shard() {
+        match self.replicated.sharding.shard() {
             None => Ok(()),
             Some(_) => {
                 Err(CommandError::Text(format!("ERR {name} is not allowed in cluster mode").into()))
@@ -56,11 +56,11 @@ impl Context<'_> {
     /// Flushes database 0 of a shard, and aborts the migrations that can be aborted. A sealed copy
     /// cannot, since its source may have handed the slots over. Below level 5 it keeps its keys.
     pub(in crate::engine) fn flush_shard(&mut self) -> Result<(), CommandError> {
-        let Some(shard) = self.sharding.shard().cloned() else { return Ok(()) };
+        let Some(shard) = self.replicated.sharding.shard().cloned() else { return Ok(()) };
         let sealed = shard.incoming().filter(|_| shard.view().sealed.is_some());
         let kept = sealed.filter(|_| !self.level.has(Feature::MovingDeletes));
         // That flush visits every key, and is too large for an undo log.
-        if kept.is_some() && self.work.scope != Scope::Command {
+        if kept.is_some() && self.request.work.scope != Scope::Command {
             return Err(SLOTS_MOVED);
         }
         let reason = || "the shard was flushed".to_owned();
@@ -80,11 +80,11 @@ impl Context<'_> {
     /// slot has a new owner, they are left for the node to send there. A lock is released by its
     /// lease instead.
     pub(in crate::engine) fn prepare_to_put_back(&mut self, taken: &Taken) -> bool {
-        let Some(shard) = self.sharding.shard().cloned() else { return true };
+        let Some(shard) = self.replicated.sharding.shard().cloned() else { return true };
         let (slot, is_lock) = (key_slot(&taken.place.1), taken.elements == Elements::Lock);
         let is_ours = shard.view().map.claim_on(slot).is_some_and(|it| it.owner == shard.name());
-        if !is_ours || self.sharding.slots.hidden.contains(slot) {
-            self.sharding.news.strays.extend((!is_lock).then(|| taken.clone()));
+        if !is_ours || self.replicated.sharding.slots.hidden.contains(slot) {
+            self.replicated.sharding.news.strays.extend((!is_lock).then(|| taken.clone()));
             return false;
         }
         let frozen = shard.sending().filter(|it| it.stage == Stage::Frozen);

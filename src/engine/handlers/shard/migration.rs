@@ -4,10 +4,10 @@
 use std::cmp::Reverse;
 
 use super::Context;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
-use crate::engine::handlers::options::is_word;
 use crate::limits::SHARD_QUEUE_MAX;
 use crate::shard::{self, JobId, Outcome, Refusal, Request, SLOT_COUNT, Shard, SlotSet, Stage};
 
@@ -24,7 +24,7 @@ pub(in crate::engine) fn migrate_slots(
     context: &mut Context<'_>,
     mut arguments: &[&[u8]],
 ) -> Result {
-    let shard = context.sharding.shard().ok_or(Refusal::NotSharded)?;
+    let shard = context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
     let (mut requests, mut taken) = (Vec::new(), SlotSet::default());
     while let [keyword, rest @ ..] = arguments {
         if !is_word(keyword, "SLOTSRANGE") {
@@ -143,7 +143,7 @@ struct Job<'a> {
 
 /// Lists the newest job first.
 pub(in crate::engine) fn list_migrations(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
-    let Some(shard) = context.sharding.shard() else {
+    let Some(shard) = context.replicated.sharding.shard() else {
         context.reply.array(0);
         return Ok(());
     };

@@ -26,16 +26,16 @@ impl From<Refusal> for CommandError {
 /// RAFT.SHARD APPLY request: replies with the shard's view afterwards.
 fn apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let request: Request = shard::decode(arguments[0])?;
-    if matches!(request, Request::Enroll(_)) && context.sharding.shard().is_none() {
+    if matches!(request, Request::Enroll(_)) && context.replicated.sharding.shard().is_none() {
         check_first_enrollment(context)?;
     }
     if let Request::Learn { view, to: Some(to) } = &request {
-        context.sharding.note_call(view, *to);
+        context.replicated.sharding.note_call(view, *to);
     }
     let has_ids = context.level.has(Feature::ShardIdentity);
     let apply = if has_ids { shard::apply } else { shard::apply_at_level_4 };
     context.change_shard(|state| apply(state, &request))?;
-    let shard = context.sharding.shard().ok_or(Refusal::NotSharded)?;
+    let shard = context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
     if !context.reply.is_discarded() {
         context.reply.bulk(&shard::encode(shard.view()));
     }
@@ -43,7 +43,7 @@ fn apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn check_first_enrollment(context: &Context<'_>) -> Result {
-    if context.import.is_active() {
+    if context.replicated.import.is_active() {
         return Err(CommandError::text(
             "ERR a cluster cannot become a shard while it imports data; run REPLICAOF NO ONE first",
         ));
@@ -62,7 +62,7 @@ fn recover(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let digits = str::from_utf8(arguments[0]).ok();
     let cluster = digits.and_then(|digits| u128::from_str_radix(digits, 16).ok());
     let cluster = cluster.ok_or(CommandError::Syntax)?;
-    let shard = context.sharding.shard().ok_or(Refusal::NotSharded)?;
+    let shard = context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
     let how = shard.recovery(cluster, context.level.has(Feature::RecoveryAsksSeeds));
     context.change_shard(|state| shard::apply(state, &Request::Enroll(how)))?;
     context.reply.ok();
@@ -71,7 +71,7 @@ fn recover(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 /// RAFT.SHARD STATE: replies with an `Option<Shard>`.
 fn state(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
-    let shard = context.sharding.shard().map(|shard| (**shard).clone());
+    let shard = context.replicated.sharding.shard().map(|shard| (**shard).clone());
     context.reply.bulk(&shard::encode(&shard));
     Ok(())
 }

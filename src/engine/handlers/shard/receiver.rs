@@ -8,6 +8,7 @@ use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
 use crate::engine::base::reply::{Reply, ReplyBound};
+use crate::engine::base::work::Work;
 use crate::engine::command::batch::Command;
 use crate::engine::command::{keys_of, lookup, spec};
 use crate::engine::export::effects;
@@ -15,7 +16,6 @@ use crate::engine::export::records::{CONTINUES, FIRST, Head, Kind, Malformed, Pa
 use crate::engine::export::transfer::LACKS_MEMORY;
 use crate::engine::export::transfer::payload::{self, GRANT, MARK, RECORDS, REPLAY, TOKEN};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::context::work::Work;
 use crate::engine::keyspace::{Deadline, Keyspace};
 use crate::engine::state::locks::is_owned;
 use crate::engine::types::value::Value;
@@ -68,7 +68,7 @@ impl Context<'_> {
         (id, number): (JobId, u64),
         payload: &[u8],
     ) -> std::result::Result<(), CommandError> {
-        let shard = self.sharding.shard_mut().ok_or(Refusal::NotSharded)?;
+        let shard = self.replicated.sharding.shard_mut().ok_or(Refusal::NotSharded)?;
         let status = *shard.status(id).ok_or(Refusal::NoSuchMigration)?;
         shard.admit_unit(id, number)?;
         let (now_ms, expires_until_ms) = (self.now_ms, status.expires_until_ms);
@@ -102,7 +102,8 @@ impl Context<'_> {
     }
 
     fn note_unit(&mut self, id: JobId, unit: &Unit) {
-        let Some(status) = self.sharding.shard_mut().and_then(|it| it.status_mut(id)) else {
+        let Some(status) = self.replicated.sharding.shard_mut().and_then(|it| it.status_mut(id))
+        else {
             return;
         };
         // If its first fields expired, an incomplete key would be gone when its next part arrives.
@@ -111,7 +112,7 @@ impl Context<'_> {
         self.keyspace.note_unit(status.expires_until_ms);
         if unit.now_ms >= status.updated_ms.saturating_add(PROGRESS_INTERVAL_MS) {
             status.updated_ms = unit.now_ms;
-            *self.shard_changed = true;
+            self.local.changed.shard = true;
         }
     }
 
@@ -149,9 +150,10 @@ impl Context<'_> {
                 (unit.progress.keys, unit.progress.keys_total) =
                     (number(keys)?, number(keys_total)?);
             }
-            [TOKEN, token] => {
-                self.locks.set_last_token(self.locks.last_token().max(number(token)?))
-            }
+            [TOKEN, token] => self
+                .replicated
+                .locks
+                .set_last_token(self.replicated.locks.last_token().max(number(token)?)),
             [GRANT, key, owner, token, lease] => {
                 let lease_ms = unsigned(lease).ok_or(Failure::Malformed)?;
                 let end_ms = unit.now_ms.saturating_add(lease_ms).min(i64::MAX as u64);
@@ -177,7 +179,7 @@ impl Context<'_> {
             self.keyspace.settle();
         }
         self.admit_lock(&place, owner).map_err(|error| Failure::Diverged(error.to_string()))?;
-        let adopted = self.locks.adopt(self.keyspace, place, owner, token);
+        let adopted = self.replicated.locks.adopt(self.keyspace, place, owner, token);
         adopted.map_err(|error| Failure::Diverged(error.to_string()))
     }
 
@@ -191,7 +193,7 @@ impl Context<'_> {
         let mut reply = Reply::default();
         // Errors are written regardless.
         reply.set_bound(ReplyBound::Discard);
-        (self.now_ms, self.work) = (now_ms, Work::default());
+        (self.now_ms, self.request.work) = (now_ms, Work::default());
         self.call(&Command::new(id, 0, argv[1..].iter().copied().collect()), &mut reply);
         let error = reply.buffer.strip_prefix(b"-").map(String::from_utf8_lossy);
         match error {

@@ -18,11 +18,11 @@ pub(super) fn unit(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 pub(super) fn progress(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (id, progress): (JobId, Progress) =
         (shard::decode(arguments[0])?, shard::decode(arguments[1])?);
-    let shard = context.sharding.shard_mut();
+    let shard = context.replicated.sharding.shard_mut();
     let shard = shard.filter(|shard| shard.sending().is_some_and(|job| job.id == id));
     let status = shard.and_then(|shard| shard.status_mut(id)).ok_or(Refusal::NoSuchMigration)?;
     (status.progress, status.updated_ms) = (progress, context.now_ms);
-    *context.shard_changed = true;
+    context.local.changed.shard = true;
     context.reply.ok();
     Ok(())
 }

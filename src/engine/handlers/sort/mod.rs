@@ -9,13 +9,13 @@ use memchr::memmem;
 
 use super::Context;
 use super::context::budget::Room;
-use super::context::work::{Scope, TOO_MUCH_WORK, steps_of_bytes};
 use super::cost::measure;
-use super::options::is_word;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::{integer, parse_float};
 use crate::engine::base::slot::{key_slot, pattern_slot};
+use crate::engine::base::work::{Scope, TOO_MUCH_WORK, steps_of_bytes};
 use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, KeyAccess, KeySpec, Keys, access,
 };
@@ -186,7 +186,7 @@ fn elements<'a>(
 
 fn score(text: &[u8], context: &Context<'_>) -> Result<f64> {
     // The source of an import has accepted the score, and may be older than Redis 8.
-    let is_strict = context.level.has(Feature::Redis8) && !context.is_imported;
+    let is_strict = context.level.has(Feature::Redis8) && !context.request.is_imported;
     let text = if is_strict { text } else { as_by_strtod(text) };
     parse_float(text)
         .ok_or(CommandError::text("ERR One or more scores can't be converted into double"))
@@ -212,18 +212,21 @@ fn sort_elements(
 ) -> Result {
     let pattern = options.by.unwrap_or(b"#");
     // Any number of elements can refer to the same long weight, which the estimate cannot foresee.
-    let spent_max = context.work.spent().saturating_add(context.work_left());
+    let spent_max = context.request.work.spent().saturating_add(context.work_left());
     let mut weight = |element: &Bytes<'_>| {
         let found = follow(context.keyspace, context.database, pattern, element, &mut room)?;
-        context.work.add(2 * steps_of_bytes(found.as_ref().map_or(0, Vec::len)));
-        if context.work.spent() > spent_max { Err(TOO_MUCH_WORK) } else { Ok(found) }
+        context.request.work.add(2 * steps_of_bytes(found.as_ref().map_or(0, Vec::len)));
+        if context.request.work.spent() > spent_max { Err(TOO_MUCH_WORK) } else { Ok(found) }
     };
     let unsorted = std::mem::take(elements).into_iter();
     if options.as_text {
         let weighed = unsorted.map(|element| Ok((weight(&element)?, element)));
         let mut weighed = weighed.collect::<Result<Vec<_>>>()?;
         weighed.sort_by(|a, b| options.directed(a.0.cmp(&b.0)));
-        if context.is_imported && context.level.has(Feature::Redis8) && has_tie(&weighed, options) {
+        if context.request.is_imported
+            && context.level.has(Feature::Redis8)
+            && has_tie(&weighed, options)
+        {
             return Err(UNDEFINED_ORDER);
         }
         elements.extend(weighed.into_iter().map(|(_, element)| element));
@@ -267,7 +270,7 @@ fn limited(limit: Option<(i64, i64)>, len: usize) -> Range<usize> {
 
 /// The sorted elements or, with GET, the values that the patterns resolve to for each.
 fn sorted(context: &Context<'_>, key: &[u8], options: &Options<'_>) -> Result<Output> {
-    if context.sharding.shard().is_some() {
+    if context.replicated.sharding.shard().is_some() {
         options.check_slots(key)?;
     }
     let (keyspace, database, room) = (&*context.keyspace, context.database, &mut context.room());
@@ -292,7 +295,7 @@ fn sorted(context: &Context<'_>, key: &[u8], options: &Options<'_>) -> Result<Ou
     for element in &elements[range] {
         for pattern in gets {
             let found = follow(keyspace, database, pattern, element, room)?;
-            context.work.add(steps_of_bytes(found.as_ref().map_or(0, Vec::len)));
+            context.request.work.add(steps_of_bytes(found.as_ref().map_or(0, Vec::len)));
             output.push(found);
         }
     }
@@ -305,7 +308,7 @@ fn sorted(context: &Context<'_>, key: &[u8], options: &Options<'_>) -> Result<Ou
 /// As in Redis, a script gets a set in text order even if it disables sorting.
 fn is_set_in_script(context: &Context<'_>, key: &[u8]) -> bool {
     let value = || context.keyspace.peek(context.database, key).map(|entry| entry.value);
-    context.work.scope == Scope::Script
+    context.request.work.scope == Scope::Script
         && context.level.has(Feature::ScriptResults)
         && matches!(value(), Some(ValueRef::Set(_)))
 }
@@ -349,7 +352,7 @@ fn sort(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         let mut list = List::default();
         let elements = output.iter().map(|element| element.as_deref().unwrap_or_default());
         elements.for_each(|element| list.push(End::Right, element));
-        context.work.add_result(0, list.bytes());
+        context.request.work.add_result(0, list.bytes());
         let value = Value::List(list);
         context.keyspace.store(context.database, target, value, Deadline::Clear);
         context.notify(EventClasses::LIST, "sortstore", target);

@@ -4,9 +4,9 @@
 
 use super::Context;
 use crate::engine::base::error::CommandError;
+use crate::engine::base::pools::Kind;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys, SessionCommand, access};
 use crate::engine::state::blocked::Unserved;
-use crate::engine::state::metadata::Kind;
 
 impl Context<'_> {
     /// Runs the replicated part of a session command.
@@ -34,7 +34,11 @@ impl Context<'_> {
             SessionCommand::Reset => {
                 self.unwatch();
                 if let Some(session) = self.session {
-                    self.waiting.end_session(self.keyspace, session, Unserved::Unblocked);
+                    self.replicated.waiting.end_session(
+                        self.keyspace,
+                        session,
+                        Unserved::Unblocked,
+                    );
                 }
                 self.reply.simple("RESET");
             }

@@ -32,16 +32,17 @@ impl Context<'_> {
     pub(super) fn denies_blocking(&mut self, command: &Command<'_>) -> bool {
         let Some(user) = command.sender.user else { return false };
         let (site, arguments) = (self.call_site(command.database), command.arguments.iter());
-        let Some((denied, error)) = denial(self.acl, user, site, command.id, arguments.copied())
+        let Some((denied, error)) =
+            denial(self.replicated.acl, user, site, command.id, arguments.copied())
         else {
             return false;
         };
         // Otherwise, losing this reply would release the client's previous lock.
         if let Some(session) = self.session_of(command) {
-            self.locks.note_answered(session);
+            self.replicated.locks.note_answered(session);
         }
-        self.witness.note_denial(denied, command.id);
-        self.stats.commands[slot_of(command)].rejected += 1;
+        self.local.script_log.note_denial(denied, command.id);
+        self.local.stats.commands[slot_of(command)].rejected += 1;
         self.reply_error(&CommandError::Text(error.into()));
         true
     }

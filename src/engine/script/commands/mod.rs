@@ -2,10 +2,10 @@
 
 pub(crate) mod function;
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::{CommandSpec, Docs, Flags, Handler, KeySpec, Keys, access, container};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::is_word;
 use crate::engine::script::{self, Sha};
 
 type Result = std::result::Result<(), CommandError>;
@@ -33,14 +33,14 @@ fn load(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 fn exists(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.reply.array(arguments.len());
     for argument in arguments {
-        let script = Sha::parse(argument).and_then(|sha| context.scripts.get(&sha));
+        let script = Sha::parse(argument).and_then(|sha| context.replicated.scripts.get(&sha));
         context.reply.integer(script.is_some().into());
     }
     Ok(())
 }
 
 fn show(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let script = Sha::parse(arguments[0]).and_then(|sha| context.scripts.get(&sha));
+    let script = Sha::parse(arguments[0]).and_then(|sha| context.replicated.scripts.get(&sha));
     let script = script.ok_or(CommandError::text("NOSCRIPT No matching script."))?;
     context.reply.bulk(&script.source);
     Ok(())
@@ -55,8 +55,8 @@ fn flush(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             return Err(CommandError::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
         }
     }
-    context.scripts.flush();
-    context.runtime.clear();
+    context.replicated.scripts.flush();
+    context.local.runtime.clear();
     context.reply.ok();
     Ok(())
 }

@@ -1,4 +1,5 @@
 use super::*;
+use crate::engine::Engine;
 use crate::engine::run::audit::send;
 use crate::engine::testing::{engine, words};
 use crate::level::Level;

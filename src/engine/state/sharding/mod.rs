@@ -2,10 +2,10 @@
 //! which are hidden, and this module enforces it.
 //!
 //! - `routing` rejects the commands whose keys are not served here.
-//! - `change` is the only way to modify the state. When slots are lost, it redirects their blocked
-//!   clients, fails their watches, and invalidates client-side caches.
-//! - `keyless` has the rules for commands that routing does not cover.
-//! - `garbage` deletes the keys of lost slots.
+//! - `handlers::shard::change` is the only way to modify the state. When slots are lost, it
+//!   redirects their blocked clients, fails their watches, and invalidates client-side caches.
+//! - `handlers::shard::keyless` has the rules for commands that routing does not cover.
+//! - `run::shard_cleanup` deletes the keys of lost slots.
 //!
 //! The keyspace hides keys, and scripts check the keys of their own commands.
 
@@ -20,7 +20,6 @@ use crate::engine::base::slot::SlotBits;
 use crate::engine::keyspace::digest_of;
 use crate::shard::{Shard, SlotSet, View};
 
-pub use crate::engine::run::shard_cleanup::{Deleted, Deletion};
 pub(in crate::engine) use routing::KeyLayout;
 pub use routing::{CROSS_SLOT, Route, redirection, route};
 
@@ -135,4 +134,19 @@ impl Sharding {
         self.shard = Some(Arc::new(shard));
         old
     }
+}
+
+/// The progress of a deletion. It is replicated, and all zero while there is no garbage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Deletion {
+    /// The hash of the next key to visit. It wraps around, since slots can be added at any time.
+    pub cursor: u64,
+    pub deleted_keys: u64,
+}
+
+/// A finished deletion, for the log.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Deleted {
+    pub slots: SlotSet,
+    pub keys: u64,
 }

@@ -12,12 +12,12 @@ use crate::engine::export::rdb::backup::{self, Manifest};
 use crate::engine::export::rdb::file::{MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, opcode};
 use crate::engine::export::rdb::{VERSION, VERSION_EXPIRING, VERSION_VALKEY, crc64, kind};
 use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
-use crate::engine::script::for_redis;
 use crate::engine::state::acl::Acl;
+use crate::engine::state::replicated::Replicated;
+use crate::engine::state::scripts::portable::for_redis;
 use crate::engine::types::resume;
 use crate::engine::types::set::Set;
 use crate::engine::types::value::ValueRef;
-use crate::engine::{Engine, Replicated};
 use crate::shared_bytes::SharedBytes;
 
 /// Which encoding of hash field TTLs the reader supports.
@@ -52,11 +52,11 @@ pub struct FileWriter {
 
 impl FileWriter {
     /// Starts a file with the function libraries and, if requested, the keys. It uses the oldest
-    /// RDB version that can represent them. Precondition: `engine` is between two log entries.
-    pub fn begin(engine: &mut Engine, form: FieldDeadlines, with_keys: bool) -> Self {
+    /// RDB version that can represent them. Precondition: `state` is between two log entries.
+    pub(crate) fn new(state: &mut Replicated, form: FieldDeadlines, with_keys: bool) -> Self {
         let slots =
-            engine.sharding.shard().map(|it| engine.sharding.slots().owned().union(&it.yielded()));
-        let Replicated { keyspace, scripts, .. } = &mut **engine;
+            state.sharding.shard().map(|it| state.sharding.slots().owned().union(&it.yielded()));
+        let Replicated { keyspace, scripts, .. } = state;
         let expires = with_keys && keyspace.has_field_deadlines();
         let magic = match form {
             FieldDeadlines::Redis if expires => format!("REDIS{VERSION_EXPIRING:04}"),
@@ -102,19 +102,19 @@ impl FileWriter {
         Self { with_member_deadlines, ..self }
     }
 
-    /// Makes the file a [`backup`]. Precondition: `engine` is unchanged since [`Self::begin`], and
+    /// Makes the file a [`backup`]. Precondition: `state` is unchanged since [`Self::new`], and
     /// no piece has been taken.
-    pub(crate) fn include_state(&mut self, engine: &Engine) {
-        self.field(backup::MANIFEST, &Manifest::of(engine).encode());
+    pub(crate) fn include_state(&mut self, state: &Replicated) {
+        self.field(backup::MANIFEST, &Manifest::of(state).encode());
         let defaults = Settings::default();
-        for value in engine.settings.values().filter(|it| *it != defaults.value(it.id())) {
+        for value in state.settings.values().filter(|it| *it != defaults.value(it.id())) {
             let pair = [value.id().setting().name, &value.to_string()];
             self.field(backup::SETTING, &backup::join(pair));
         }
-        if engine.acl.all_channels() {
+        if state.acl.all_channels() {
             self.field(backup::SETTING, &backup::join([backup::PUBSUB_DEFAULT, "allchannels"]));
         }
-        self.users = engine.acl.is_seeded().then(|| (Arc::clone(&engine.acl), 0));
+        self.users = state.acl.is_seeded().then(|| (Arc::clone(&state.acl), 0));
     }
 
     fn field(&mut self, name: &[u8], value: &[u8]) {
@@ -271,7 +271,7 @@ mod tests {
                 run_line(&mut engine, Protocol::Resp2, &line.replace('#', &number.to_string()));
             }
             let whole = super::super::value(engine.keyspace.peek(0, b"k").unwrap().value);
-            let mut writer = FileWriter::begin(&mut engine, FieldDeadlines::Redis, true);
+            let mut writer = FileWriter::new(&mut engine, FieldDeadlines::Redis, true);
             let mut file = Vec::new();
             while let Some(piece) = writer.next_piece(&mut engine.keyspace, 500) {
                 assert!(writer.ready.iter().map(|it| it.len()).sum::<usize>() < 3000, "{line}");
@@ -292,7 +292,7 @@ mod tests {
         for number in 100..400 {
             run_line(&mut engine, Protocol::Resp2, &format!("SET k{number} old"));
         }
-        let mut writer = FileWriter::begin(&mut engine, FieldDeadlines::Redis, true);
+        let mut writer = FileWriter::new(&mut engine, FieldDeadlines::Redis, true);
         let (mut file, mut number) = (Vec::new(), 100);
         while let Some(piece) = writer.next_piece(&mut engine.keyspace, 32) {
             assert!(piece.len() <= 32);

@@ -18,9 +18,12 @@
 //! its own free memory ([`crate::engine::base::reply::ReplyBound`]).
 
 use crate::engine::base::error::CommandError;
+use crate::engine::base::pools::Kind;
 use crate::engine::command::spec;
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Keyspace;
+use crate::engine::keyspace::Place;
+use crate::engine::state::locks::Locks;
 use crate::engine::types::value::ValueRef;
 use crate::level::{Feature, Level};
 use crate::limits::{
@@ -141,10 +144,35 @@ pub(in crate::engine) fn growth_bound(arguments: &[&[u8]]) -> usize {
 }
 
 impl Context<'_> {
+    /// Checks that the quota has room for a lock. A renewal needs none.
+    pub(in crate::engine) fn admit_lock(
+        &self,
+        place: &Place,
+        owner: &[u8],
+    ) -> Result<(), CommandError> {
+        let locks = &self.replicated.locks;
+        let (old, growth) = (locks.footprint(), Locks::growth(place, owner));
+        let is_renewal = || locks.grants().get(place).is_some_and(|it| *it.owner == *owner);
+        self.check_quota(Kind::Locks, old, old + growth)
+            .or_else(|it| is_renewal().then_some(()).ok_or(it))
+    }
+
+    /// Checks that the footprint of a kind may change from `old` to `new`.
+    pub(in crate::engine) fn check_quota(
+        &self,
+        kind: Kind,
+        old: usize,
+        new: usize,
+    ) -> Result<(), CommandError> {
+        let fits =
+            new <= old || new <= self.keyspace.usable_quota(kind) || self.request.is_imported;
+        if fits { Ok(()) } else { Err(kind.refusal()) }
+    }
+
     /// Checks that a command without the `denyoom` flag may add data.
     #[inline]
     pub(in crate::engine) fn check_growth(&self) -> Result<(), CommandError> {
-        if !self.keyspace.rejects_growth() || self.is_imported {
+        if !self.keyspace.rejects_growth() || self.request.is_imported {
             return Ok(());
         }
         self.keyspace.refusal_beyond_grace().map_or(Ok(()), Err)
@@ -152,11 +180,11 @@ impl Context<'_> {
 
     /// The memory that the running command may allocate.
     pub(in crate::engine) fn room(&self) -> Room {
-        let spec = spec(self.command);
+        let spec = spec(self.request.command);
         debug_assert!(spec.may_amplify() || !spec.is_write(), "'{}' is not marked", spec.name);
-        match self.checkpoints.budget() {
+        match self.entry.checkpoints.budget() {
             // The import source has already accepted the command, so rejecting it would lose data.
-            _ if self.is_imported => Room::UNLIMITED,
+            _ if self.request.is_imported => Room::UNLIMITED,
             Some(budget) => Room(budget.room(self.keyspace).0.max(COMMAND_GROWTH_BYTES)),
             None => Room(headroom(self.keyspace)),
         }

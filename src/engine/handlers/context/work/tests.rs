@@ -68,10 +68,10 @@ fn steps_of(engine: &mut Engine, line: &str) -> u64 {
     let command = Command::new(lookup(&words[0]).unwrap(), 0, arguments);
     let (mut outer, mut reply, mut random) = (Reply::default(), Reply::default(), Random::new(1));
     let mut context = engine.context(&mut outer, START_MS, &mut random);
-    context.work.scope = super::Scope::Transaction;
+    context.request.work.scope = crate::engine::base::work::Scope::Transaction;
     context.call(&command, &mut reply);
     assert!(!reply.buffer.starts_with(b"-"), "{line}: {}", reply.buffer.escape_ascii());
-    context.work.spent()
+    context.request.work.spent()
 }
 
 /// Commands with short arguments and replies that still take long.
@@ -207,8 +207,8 @@ fn a_polygon_search_stops_at_the_limit() {
     let arguments = line.iter().map(Vec::as_slice).collect();
     let (mut outer, mut reply) = (Reply::default(), Reply::default());
     let mut context = engine.context(&mut outer, START_MS, &mut random);
-    context.work.scope = super::Scope::Transaction;
-    context.work.add(context.work_left() - 10_000);
+    context.request.work.scope = crate::engine::base::work::Scope::Transaction;
+    context.request.work.add(context.work_left() - 10_000);
     context.call(&Command::new(lookup(b"geosearchstore").unwrap(), 0, arguments), &mut reply);
     assert!(reply.buffer.starts_with(REFUSED.as_bytes()));
     check(&mut engine, "EXISTS copy", ":0\r\n");

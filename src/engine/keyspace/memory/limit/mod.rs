@@ -17,6 +17,7 @@
 
 use crate::engine::base::ceiling::Ceiling;
 use crate::engine::base::error::CommandError;
+use crate::engine::base::pools::{Kind, Pools};
 use crate::engine::base::settings::Policy;
 use crate::engine::keyspace::Keyspace;
 use crate::level::{Feature, Level};
@@ -118,7 +119,26 @@ impl Limit {
     }
 }
 
+/// The usable part of a quota while growth is refused, as a divisor. It is not zero, because
+/// clients block, watch keys and load scripts in order to free memory.
+const FULL_SHARE: usize = 4;
+
 impl Keyspace {
+    /// The division of the ceiling, if the cluster has one and its level counts all state.
+    #[inline]
+    pub(in crate::engine) fn pools(&self) -> Option<Pools> {
+        self.ceiling().bytes().filter(|_| self.level().has(Feature::CountedState)).map(Pools::of)
+    }
+
+    pub(in crate::engine) fn quota(&self, kind: Kind) -> usize {
+        self.pools().map_or(usize::MAX, |pools| pools.quota(kind))
+    }
+
+    /// The footprint up to which a kind may grow now.
+    pub(in crate::engine) fn usable_quota(&self, kind: Kind) -> usize {
+        self.quota(kind) / if self.rejects_growth() { FULL_SHARE } else { 1 }
+    }
+
     #[inline]
     pub fn ceiling(&self) -> &Ceiling {
         &self.account.limit.ceiling

@@ -1,12 +1,12 @@
 //! FCALL, FCALL_RO and FUNCTION.
 
 use super::{RUN_LOGGED, RUN_RO};
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, Handler, KeySpec, Keys, access, container,
 };
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::is_word;
 use crate::engine::script::{self, FLAG_NAMES, Library, RestorePolicy};
 use crate::glob::glob_match_nocase;
 
@@ -34,7 +34,7 @@ fn load(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn delete(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    if !context.scripts.libraries.remove(arguments[0]) {
+    if !context.replicated.scripts.libraries.remove(arguments[0]) {
         return Err(CommandError::text("ERR Library not found"));
     }
     context.reply.ok();
@@ -51,7 +51,7 @@ fn flush(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         }
         _ => return Err(container::unknown_options("FUNCTION", "FLUSH")),
     }
-    context.scripts.libraries = script::Libraries::default();
+    context.replicated.scripts.libraries = script::Libraries::default();
     context.reply.ok();
     Ok(())
 }
@@ -72,7 +72,7 @@ fn list(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let fits = |library: &&Library| {
         pattern.is_none_or(|pattern| glob_match_nocase(pattern, library.name.as_bytes()))
     };
-    let libraries = &context.scripts.libraries;
+    let libraries = &context.replicated.scripts.libraries;
     context.reply.array(libraries.iter().filter(fits).count());
     for library in libraries.iter().filter(fits) {
         let reply = &mut *context.reply;
@@ -107,7 +107,7 @@ fn list(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 /// Never reports a running function, since this command cannot run at the same time as one.
 fn stats(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
-    let libraries = &context.scripts.libraries;
+    let libraries = &context.replicated.scripts.libraries;
     let reply = &mut *context.reply;
     reply.map(2);
     reply.bulk(b"running_script");
@@ -124,7 +124,7 @@ fn stats(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
 }
 
 fn dump(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
-    context.reply.bulk(&script::payload_of(&context.scripts.libraries));
+    context.reply.bulk(&script::payload_of(&context.replicated.scripts.libraries));
     Ok(())
 }
 

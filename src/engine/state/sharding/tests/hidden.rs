@@ -16,7 +16,7 @@ fn with_incoming_copy() -> Shards {
 }
 
 fn backup(engine: &mut Engine) -> String {
-    let mut writer = FileWriter::begin(engine, FieldDeadlines::Redis, true);
+    let mut writer = FileWriter::new(engine, FieldDeadlines::Redis, true);
     let pieces = std::iter::from_fn(|| writer.next_piece(&mut engine.keyspace, 1000));
     pieces.map(|piece| text(&piece)).collect()
 }

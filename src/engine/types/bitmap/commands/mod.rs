@@ -1,13 +1,13 @@
 //! Bitmap commands: SETBIT, and the commands that count, search, combine or pack the bits of a
 //! string.
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::{integer, parse_integer};
+use crate::engine::base::work::steps_of_bytes;
 use crate::engine::command::{CommandSpec, Docs, Flags, KeyAccess, KeySpec, Keys, access};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::context::work::steps_of_bytes;
-use crate::engine::handlers::options::is_word;
 use crate::engine::keyspace::Deadline;
 use crate::engine::types::bitmap::{self, Field, Operation, Overflow};
 use crate::engine::types::string::commands::VALUE_LEN_MAX;
@@ -127,7 +127,7 @@ fn bitcount(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         Some((start, end, _)) if start < 0 && end < 0 && start > end => 0..0,
         Some((start, end, unit)) => unit.bits(start, end, bytes.len()),
     };
-    context.work.add(steps_of_bytes(bytes_with(bits.start, bits.end).len()) / 2);
+    context.request.work.add(steps_of_bytes(bytes_with(bits.start, bits.end).len()) / 2);
     context.reply.integer(bitmap::count(bytes, bits) as i64);
     Ok(())
 }
@@ -156,7 +156,10 @@ fn bitpos(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let bytes = value.as_bytes(&mut digits);
     let bits = unit.bits(start, end.unwrap_or(-1), bytes.len());
     let found = bitmap::find(bytes, bits.clone(), on);
-    context.work.add(steps_of_bytes(bytes_with(bits.start, found.unwrap_or(bits.end)).len()) / 4);
+    context
+        .request
+        .work
+        .add(steps_of_bytes(bytes_with(bits.start, found.unwrap_or(bits.end)).len()) / 4);
     let position = match found {
         Some(position) => position as i64,
         // The string is treated as padded with zeros, unless the client gave an end.

@@ -7,11 +7,11 @@ mod tests;
 
 use smallvec::SmallVec;
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::float;
 use crate::engine::base::reply::Reply;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::is_word;
 use crate::engine::types::geo::Point;
 use crate::engine::types::sorted_set::SortedSet;
 use crate::engine::types::sorted_set::commands::{AddOptions, add_scored};

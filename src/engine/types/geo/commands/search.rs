@@ -8,9 +8,9 @@ use super::{Result, point, unit, write_distance, write_point};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::{integer, parse_float, parse_integer};
 use crate::engine::base::reply::Reply;
+use crate::engine::base::work::{TOO_MUCH_WORK, Work};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::Room;
-use crate::engine::handlers::context::work::{TOO_MUCH_WORK, Work};
 use crate::engine::types::geo::{Area, Point, Polygon, ScoreRange, Shape};
 use crate::engine::types::sorted_set::SortedSet;
 use crate::engine::types::sorted_set::commands::{collect, store};
@@ -83,7 +83,7 @@ struct Allowance<'a> {
 impl<'a> Allowance<'a> {
     /// `work` is borrowed separately, so that the context's reply can be written meanwhile.
     fn new(context: &Context<'_>, work: &'a Work) -> Self {
-        let must_match_source = context.is_imported && context.level.has(Feature::Redis8);
+        let must_match_source = context.request.is_imported && context.level.has(Feature::Redis8);
         Self { room: context.room(), steps: context.work_left(), work, must_match_source }
     }
 }
@@ -420,7 +420,7 @@ fn by_radius(context: &mut Context<'_>, arguments: &[&[u8]], form: Form) -> Resu
     let shape = circle(arguments[3], arguments[4])?;
     let request = Request::new(Some(center), Some(shape), None, context.level);
     let request = request.parse(form, set, &arguments[5..])?;
-    let allowance = Allowance::new(context, &context.work);
+    let allowance = Allowance::new(context, &context.request.work);
     let stored = request.run(form, set, allowance, context.reply)?;
     keep(context, stored, "georadiusstore")
 }
@@ -432,7 +432,7 @@ fn by_member(context: &mut Context<'_>, arguments: &[&[u8]], form: Form) -> Resu
     let shape = set.map(|_| circle(arguments[2], arguments[3])).transpose()?;
     let request = Request::new(Some(center), shape, None, context.level);
     let request = request.parse(form, set, &arguments[4..])?;
-    let allowance = Allowance::new(context, &context.work);
+    let allowance = Allowance::new(context, &context.request.work);
     let stored = request.run(form, set, allowance, context.reply)?;
     keep(context, stored, "georadiusstore")
 }
@@ -446,7 +446,7 @@ fn by_options(
     let form = if target.is_some() { Form::SearchStore } else { Form::Search };
     let set = context.keyspace.read::<SortedSet>(context.database, source)?;
     let request = Request::new(None, None, target, context.level).parse(form, set, words)?;
-    let allowance = Allowance::new(context, &context.work);
+    let allowance = Allowance::new(context, &context.request.work);
     let stored = request.run(form, set, allowance, context.reply)?;
     keep(context, stored, "geosearchstore")
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod field_expiry;
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::long_double::LongDouble;
@@ -13,7 +14,6 @@ use crate::engine::handlers::Context;
 use crate::engine::handlers::collection::{
     Picks, ScanOptions, notify_if_gone, parse_cursor, write_scan,
 };
-use crate::engine::handlers::options::is_word;
 use crate::engine::types::hash::View;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
@@ -256,7 +256,7 @@ fn hscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         .filter(|(field, _)| matcher.matches(field))
         .flat_map(|(field, value)| [field, value].into_iter().take(width))
         .collect();
-    matcher.finish(&context.work)?;
+    matcher.finish(&context.request.work)?;
     write_scan(context.reply, next, &found);
     Ok(())
 }

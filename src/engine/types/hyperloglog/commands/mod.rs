@@ -63,7 +63,7 @@ fn pfadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (bytes, is_new) = change_or_create(context.keyspace, context.database, key)?;
     let mut changed = is_new;
     for element in elements {
-        context.work.add(hyperloglog::sparse_len(bytes) as u64 / 32);
+        context.request.work.add(hyperloglog::sparse_len(bytes) as u64 / 32);
         changed |= hyperloglog::add(bytes, element)?;
     }
     if changed {

@@ -2,15 +2,16 @@
 
 use smallvec::SmallVec;
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
+use crate::engine::base::work::Work;
 use crate::engine::command::{Awaited, CommandSpec, Docs, Flags, KeySpec, Keys, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::blocking::deadline_of_seconds;
 use crate::engine::handlers::context::budget::Room;
-use crate::engine::handlers::context::work::Work;
-use crate::engine::handlers::options::{is_word, negatable};
+use crate::engine::handlers::options::negatable;
 use crate::engine::state::handover::Elements;
 use crate::engine::types::list::{End, List};
 
@@ -236,7 +237,7 @@ fn linsert(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         return Ok(());
     };
     let found = list.iter().position(|other| other == pivot);
-    context.work.add_search(found.unwrap_or(list.len()), pivot.len());
+    context.request.work.add_search(found.unwrap_or(list.len()), pivot.len());
     let Some(position) = found else {
         context.reply.integer(-1);
         return Ok(());
@@ -261,15 +262,15 @@ fn lrem(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     };
     let list = context.keyspace.read::<List>(context.database, key)?;
     let search = Search { rank: 1, from, count: None, compared_max: 0 };
-    let first = list.map(|list| search.run(list, element, Room::UNLIMITED, &context.work));
+    let first = list.map(|list| search.run(list, element, Room::UNLIMITED, &context.request.work));
     if first.transpose()?.is_none_or(|found| found.is_empty()) {
         context.reply.integer(0);
         return Ok(());
     }
     if let Some(list) = context.keyspace.change::<List>(context.database, key)? {
-        context.work.add_search(if limit > 1 { list.len() } else { 0 }, element.len());
+        context.request.work.add_search(if limit > 1 { list.len() } else { 0 }, element.len());
         // The removal rewrites a chunk, and then visits all chunks.
-        context.work.add((list.len().min(2048) + list.bytes() / 2048) as u64 / 8);
+        context.request.work.add((list.len().min(2048) + list.bytes() / 2048) as u64 / 8);
         context.reply.count(list.remove_equal(element, limit, from));
     }
     notify_taken(context, "lrem", key);
@@ -365,7 +366,7 @@ fn lpos(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let search = Search::parse(&arguments[2..])?;
     let list = context.keyspace.read::<List>(context.database, arguments[0])?;
     let found = list.map_or(Ok(Vec::new()), |list| {
-        search.run(list, arguments[1], context.room(), &context.work)
+        search.run(list, arguments[1], context.room(), &context.request.work)
     })?;
     match (search.count, found.first()) {
         (Some(_), _) => {

@@ -4,19 +4,19 @@ pub(crate) mod member_expiry;
 
 use std::collections::BTreeSet;
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::Reply;
+use crate::engine::base::work::{Work, steps_of_bytes};
 use crate::engine::command::{CommandSpec, Docs, Flags, KeySpec, Keys, Members, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::collection::{
     Picks, ScanOptions, notify_taken, parse_cursor, write_scan,
 };
 use crate::engine::handlers::context::budget::Room;
-use crate::engine::handlers::context::work::{Work, steps_of_bytes};
 use crate::engine::handlers::cost::is_merged;
-use crate::engine::handlers::options::is_word;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::hash::commands::field_expiry::Family;
 use crate::engine::types::set::{Member, Set, View};
@@ -231,7 +231,7 @@ fn sscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (next, members) = set.scan(cursor, options.count);
     let mut matcher = context.matcher(options.pattern);
     let found: Vec<Member<'_>> = members.filter(|member| matcher.matches(member)).collect();
-    matcher.finish(&context.work)?;
+    matcher.finish(&context.request.work)?;
     write_scan(context.reply, next, &found);
     Ok(())
 }
@@ -305,7 +305,7 @@ fn write_members(reply: &mut Reply, members: &[Member<'_>]) {
 
 /// Stores `set` at the key and replies with its size. An empty set deletes the key instead.
 fn store(context: &mut Context<'_>, key: &[u8], set: Set, event: &'static str) {
-    context.work.add_result(set.len(), set.bytes());
+    context.request.work.add_result(set.len(), set.bytes());
     context.reply.count(set.len());
     if !set.is_empty() {
         context.keyspace.insert(context.database, key, Value::Set(set));
@@ -317,14 +317,14 @@ fn store(context: &mut Context<'_>, key: &[u8], set: Set, event: &'static str) {
 
 fn sinter(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let sets = read_sets(context.keyspace, context.database, arguments)?;
-    let members = context.room().collect(intersection(&sets, &context.work))?;
+    let members = context.room().collect(intersection(&sets, &context.request.work))?;
     write_members(context.reply, &members);
     Ok(())
 }
 
 fn sinterstore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let sets = read_sets(context.keyspace, context.database, &arguments[1..])?;
-    let set = collect(intersection(&sets, &context.work), context.room())?;
+    let set = collect(intersection(&sets, &context.request.work), context.room())?;
     store(context, arguments[0], set, "sinterstore");
     Ok(())
 }
@@ -379,9 +379,10 @@ fn sintercard(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         };
     }
     let limit = if limit == 0 { usize::MAX } else { limit };
-    let count = intersection(&read_sets(context.keyspace, context.database, keys)?, &context.work)
-        .take(limit)
-        .count();
+    let count =
+        intersection(&read_sets(context.keyspace, context.database, keys)?, &context.request.work)
+            .take(limit)
+            .count();
     context.reply.count(count);
     Ok(())
 }

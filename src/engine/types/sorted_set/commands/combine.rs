@@ -13,9 +13,9 @@ use smallvec::SmallVec;
 use super::range::{Scores, collect, store, write_members};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::{integer, parse_float, parse_integer};
+use crate::engine::base::work::{Work, steps_of_bytes};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::Room;
-use crate::engine::handlers::context::work::{Work, steps_of_bytes};
 use crate::engine::handlers::cost::is_merged;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::set::{Member, View};
@@ -323,7 +323,7 @@ fn answer(
     let (mut inputs, words) = inputs(context.keyspace, context.database, arguments, command, room)?;
     let options = Options { operation, takes_with_scores: true, level: context.level };
     let (aggregate, scores) = options.parse(&mut inputs, words)?;
-    let combined = combine(&mut inputs, operation, aggregate, room, &context.work)?;
+    let combined = combine(&mut inputs, operation, aggregate, room, &context.request.work)?;
     write_members(context.reply, combined.into_iter(), scores);
     Ok(())
 }
@@ -339,7 +339,7 @@ fn answer_store(
     let (mut inputs, words) = inputs(context.keyspace, context.database, words, command, room)?;
     let options = Options { operation, takes_with_scores: false, level: context.level };
     let (aggregate, _) = options.parse(&mut inputs, words)?;
-    let combined = combine(&mut inputs, operation, aggregate, room, &context.work)?;
+    let combined = combine(&mut inputs, operation, aggregate, room, &context.request.work)?;
     let stored = collect(combined.into_iter(), *room)?;
     drop(inputs);
     store(context, target, stored, command);
@@ -402,6 +402,8 @@ pub(super) fn zintercard(
         return Err(CommandError::Syntax);
     }
     inputs.sort_by_key(Input::len);
-    context.reply.count(intersection(&inputs, Aggregate::Sum, &context.work).take(limit).count());
+    context
+        .reply
+        .count(intersection(&inputs, Aggregate::Sum, &context.request.work).take(limit).count());
     Ok(())
 }

@@ -12,11 +12,11 @@ mod tests;
 
 use smallvec::SmallVec;
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::float;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::is_word;
 use crate::engine::types::sorted_set::SortedSet;
 
 pub use range::{collect, store};

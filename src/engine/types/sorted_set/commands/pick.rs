@@ -5,13 +5,13 @@ use std::borrow::Cow;
 use super::range::{Scores, write_members};
 use super::taken;
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::{format_double, parse_integer};
 use crate::engine::base::reply::Protocol;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::blocking::deadline_of_seconds;
 use crate::engine::handlers::collection::{Picks, ScanOptions, parse_cursor, write_scan};
-use crate::engine::handlers::options::is_word;
 use crate::engine::state::handover::Elements;
 use crate::engine::types::sorted_set::SortedSet;
 
@@ -277,7 +277,7 @@ pub(super) fn zscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<()
             found.push(Cow::Owned(text));
         }
     });
-    matcher.finish(&context.work)?;
+    matcher.finish(&context.request.work)?;
     write_scan(context.reply, next, &found);
     Ok(())
 }

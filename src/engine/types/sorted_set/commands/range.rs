@@ -291,7 +291,7 @@ pub fn collect<'a>(
 /// Stores a result at `target` and replies with its length. An empty result deletes the key
 /// instead.
 pub fn store(context: &mut Context<'_>, target: &[u8], set: SortedSet, event: &'static str) {
-    context.work.add_result(2 * set.len(), set.bytes());
+    context.request.work.add_result(2 * set.len(), set.bytes());
     context.reply.count(set.len());
     if !set.is_empty() {
         context.keyspace.insert(context.database, target, Value::SortedSet(set));

@@ -1,12 +1,12 @@
 //! XCLAIM and XAUTOCLAIM, which transfer pending entries from one consumer to another.
 
 use super::{Result, drain, millis_since, no_group, parse_id, parse_start, write_entry, write_id};
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::Reply;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::is_word;
 use crate::engine::types::stream::{DELIVERIES_MAX, Delivery, Entry, Name, Stream, StreamId};
 use crate::level::Level;
 use crate::numbers::Millis;
@@ -238,7 +238,7 @@ pub(super) fn xautoclaim(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
             next = Some(id);
             break;
         }
-        context.work.add(2);
+        context.request.work.add(2);
         match log.get(id) {
             None => deleted.push(id),
             Some(entry) if is_idle(delivery, search.min_idle_ms, now_ms) => {

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use super::delete::References;
 use super::{Addition, Trim};
+use crate::engine::base::bytes::is_word;
+use crate::engine::base::work::steps_of_bytes;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::context::work::steps_of_bytes;
 use crate::engine::handlers::cost::value;
-use crate::engine::handlers::options::is_word;
 use crate::engine::types::stream::Stream;
 use crate::engine::types::value::Readable;
 
@@ -32,7 +32,7 @@ pub fn trim(context: &Context<'_>, words: &[&[u8]]) -> u64 {
     if !follows_references(options) {
         return 0;
     }
-    let trim = match Addition::parse(options, context.level, context.is_imported) {
+    let trim = match Addition::parse(options, context.level, context.request.is_imported) {
         Ok(addition) => addition.trim,
         Err(_) => Trim::parse(options, context.level).ok(),
     };

@@ -1,10 +1,10 @@
 //! XDELEX and XACKDEL, and the XADD and XTRIM options that control references to deleted entries.
 
 use super::{Result, Threshold, Trim, parse_id, split_ids};
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::is_word;
 use crate::engine::keyspace::Removed;
 use crate::engine::types::stream::{Stream, StreamId};
 use crate::level::Feature;

@@ -4,13 +4,13 @@ use super::{
     Result, millis_since, no_group, no_such_group, notify_group, parse_end, parse_id, parse_start,
     write_id,
 };
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::Reply;
+use crate::engine::base::work::Work;
 use crate::engine::command::container::{self, unknown_options};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::context::work::Work;
-use crate::engine::handlers::options::is_word;
 use crate::engine::types::stream::{Group, Stream, StreamId};
 use crate::level::{Feature, Level};
 use crate::numbers::Millis;
@@ -238,10 +238,12 @@ pub(super) fn xpending(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result
     let group = group.ok_or_else(|| no_group(key, name, ""))?;
     match filter {
         None => {
-            context.work.add(group.all_consumers().len() as u64 / 8);
+            context.request.work.add(group.all_consumers().len() as u64 / 8);
             write_summary(context.reply, group);
         }
-        Some(filter) => write_pending(context.reply, group, &filter, context.now_ms, &context.work),
+        Some(filter) => {
+            write_pending(context.reply, group, &filter, context.now_ms, &context.request.work)
+        }
     }
     Ok(())
 }

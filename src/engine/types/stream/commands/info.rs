@@ -1,13 +1,13 @@
 //! XINFO: information about streams, groups and consumers.
 
 use super::{Result, millis_since, no_such_group, write_entries, write_entry, write_id};
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::Reply;
+use crate::engine::base::work::Work;
 use crate::engine::command::container::{self, unknown_options};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::context::work::Work;
-use crate::engine::handlers::options::is_word;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::stream::{Consumer, Group, Producers, Stream, StreamId};
 use crate::level::Feature;
@@ -66,7 +66,7 @@ pub(super) fn stream(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         write_producers(reply, producers, context.now_ms);
     }
     match full {
-        Some(count) => write_full(reply, stream, count, is_redis8, &context.work),
+        Some(count) => write_full(reply, stream, count, is_redis8, &context.request.work),
         None => write_ends(reply, stream),
     }
     Ok(())

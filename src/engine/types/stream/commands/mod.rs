@@ -19,12 +19,12 @@ mod tests;
 
 use self::delete::References;
 use self::producer::Label;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::base::reply::Reply;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::is_word;
 use crate::engine::types::stream::{ENTRY_BYTES_MAX, Entry, Stream, StreamId, StreamLog};
 use crate::level::{Feature, Level};
 use crate::numbers::Millis;
@@ -356,7 +356,7 @@ impl<'a, 'b> Addition<'a, 'b> {
 
 fn xadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, now_ms) = (arguments[0], context.now_ms);
-    let is_imported = context.is_imported;
+    let is_imported = context.request.is_imported;
     let Addition { id, fields, trim, existing_only, label } =
         Addition::parse(&arguments[1..], context.level, is_imported)?;
     let stream = if existing_only {

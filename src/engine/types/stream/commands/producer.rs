@@ -4,10 +4,10 @@
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::Result;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::is_word;
 use crate::engine::types::stream::{Limits, Producers, Stream, StreamId};
 use crate::level::{Feature, Level};
 use crate::numbers::Millis;

@@ -4,14 +4,14 @@ use super::{
     Result, claim, drain, millis_since, no_group, notify_group, parse_id, write_entries,
     write_entry, write_id, write_parts,
 };
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::{Deferred, Protocol, Reply};
+use crate::engine::base::work::Work;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::blocking::deadline_of_millis;
-use crate::engine::handlers::context::work::Work;
-use crate::engine::handlers::options::is_word;
 use crate::engine::state::blocked::{UNTIL, end_of_wait};
 use crate::engine::types::stream::PENDING_BYTES;
 use crate::engine::types::stream::{Delivery, Entry, Group, Name, Stream, StreamId, StreamLog};
@@ -240,8 +240,8 @@ impl<'a, 'b> Request<'a, 'b> {
             None => deadline_of_millis(millis, context.now_ms)?,
         };
         let next_try_ms = self.next_claim(context, streams)?.unwrap_or(end_ms).min(end_ms);
-        if context.is_retry {
-            context.next_try_ms = self.claim_ms.map(|_| next_try_ms);
+        if context.request.is_retry {
+            context.request.next_try_ms = self.claim_ms.map(|_| next_try_ms);
         }
         let ids = streams.iter().map(|(_, start)| match start {
             Start::After(id) => format!("{}-{}", id.ms, id.seq).into_bytes(),
@@ -332,7 +332,9 @@ pub(super) fn xread(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 pub(super) fn xreadgroup(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (until_ms, arguments) = match arguments {
-        [word, end, rest @ ..] if context.is_retry && *word == UNTIL => (end_of_wait(end), rest),
+        [word, end, rest @ ..] if context.request.is_retry && *word == UNTIL => {
+            (end_of_wait(end), rest)
+        }
         _ => (None, arguments),
     };
     let mut request = Request::parse(arguments, true, context.level)?;
@@ -355,7 +357,7 @@ pub(super) fn xreadgroup(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
         let is_served = request.serves(stream, start);
         let Stream { log, groups, .. } = stream;
         let Some(group) = groups.get_mut(group_name) else { continue };
-        let claimed = request.claimable(log, group, start, context.now_ms, &context.work);
+        let claimed = request.claimable(log, group, start, context.now_ms, &context.request.work);
         let (consumer, is_new) = group.see_consumer(consumer, context.now_ms);
         if !is_served && claimed.is_empty() {
             if is_new {

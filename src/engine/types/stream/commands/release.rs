@@ -1,10 +1,10 @@
 //! XNACK: a consumer releases pending entries for others to claim.
 
 use super::{Result, drain, no_group, parse_id, split_ids};
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::is_word;
 use crate::engine::types::stream::{DELIVERIES_MAX, Stream, StreamId};
 use crate::level::Feature;
 

@@ -4,6 +4,7 @@ pub(crate) mod compare;
 pub(crate) mod increx;
 pub(crate) mod lcs;
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::long_double::LongDouble;
@@ -11,7 +12,7 @@ use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::base::reply::Reply;
 use crate::engine::command::{CommandSpec, Docs, Flags, KeyAccess, KeySpec, Keys, access};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::{TimeForm, is_word};
+use crate::engine::handlers::options::TimeForm;
 use crate::engine::keyspace::Deadline;
 use crate::engine::types::string::{Digits, StringRef, StringValue};
 use crate::engine::types::value::{Readable, Value};

@@ -238,7 +238,7 @@ fn member_ttls_follow_a_plain_set_as_auxiliary_fields() {
         run_line(&mut source, Resp2, &format!("SADDEX s {option} MEMBERS 1 m{number}"));
     }
     for with_ttls in [false, true] {
-        let writer = FileWriter::begin(&mut source, FieldDeadlines::Redis, true);
+        let writer = FileWriter::new(&mut source, FieldDeadlines::Redis, true);
         let (mut writer, mut file) = (writer.with_member_deadlines(with_ttls), Vec::new());
         while let Some(piece) = writer.next_piece(&mut source.keyspace, 500) {
             file.extend_from_slice(&piece);

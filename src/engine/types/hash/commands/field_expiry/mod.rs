@@ -7,13 +7,14 @@ pub(crate) mod syntax;
 
 use syntax::{SetOptions, deadline, names};
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::batch::Arguments;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys, Members, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::collection::notify_if_gone;
-use crate::engine::handlers::options::{TimeForm, is_word};
+use crate::engine::handlers::options::TimeForm;
 use crate::engine::types::expiring::Expiring;
 use crate::engine::types::hash::{Hash, View};
 use crate::numbers::Millis;

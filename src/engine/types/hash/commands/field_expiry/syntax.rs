@@ -4,11 +4,12 @@
 //! last, and some errors have the wording of Redis 8.0.
 
 use super::{Condition, Family, Result, SetCondition, TtlEffect};
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::export::rdb::TOO_DISTANT;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::{TimeForm, is_word};
+use crate::engine::handlers::options::TimeForm;
 use crate::engine::types::hash::{FIELD_DEADLINE_LIMIT_MS, FIELD_DEADLINE_MAX_MS, Hash};
 use crate::level::Feature;
 use crate::numbers::Millis;
@@ -98,7 +99,7 @@ pub fn deadline(
     match Millis::try_from(at_ms) {
         Ok(at_ms @ ..=FIELD_DEADLINE_MAX_MS) => Ok(at_ms),
         // Valkey has no such limit.
-        Ok(at_ms) if context.is_imported && context.level.has(Feature::Redis8) => {
+        Ok(at_ms) if context.request.is_imported && context.level.has(Feature::Redis8) => {
             if at_ms < FIELD_DEADLINE_LIMIT_MS { Ok(at_ms) } else { Err(TOO_DISTANT) }
         }
         _ => Err(CommandError::InvalidExpire(command)),

@@ -1,11 +1,12 @@
 //! Commands for set member expiry, with the syntax of Redis 8.12. They mirror those for hash
 //! fields, and share their code in [`crate::engine::types::hash::commands::field_expiry`].
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::{CommandSpec, Docs, EngineHandler, Flags, Keys, Members, access};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::{TimeForm, is_word};
+use crate::engine::handlers::options::TimeForm;
 use crate::engine::types::hash::commands::field_expiry::syntax::{
     KEEPTTL, List, SEVERAL_CONDITIONS, TOO_FEW, deadline,
 };
@@ -36,7 +37,7 @@ impl Family for Set {
     fn admit_deadlines(&self, context: &Context<'_>) -> Result {
         if self.as_fields().is_none() {
             context.room().check_growing(self.bytes())?;
-            context.work.add_result(self.len(), self.bytes());
+            context.request.work.add_result(self.len(), self.bytes());
         }
         Ok(())
     }

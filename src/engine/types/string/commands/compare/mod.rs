@@ -3,11 +3,11 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys, access};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::is_word;
 use crate::engine::types::string::{Digits, StringValue};
 use crate::engine::types::value::{Readable, ValueRef};
 use crate::level::Level;

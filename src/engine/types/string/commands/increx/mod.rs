@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::long_double::LongDouble;
@@ -10,7 +11,7 @@ use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::options::{TimeForm, is_word};
+use crate::engine::handlers::options::TimeForm;
 use crate::engine::keyspace::Deadline;
 use crate::engine::types::string::{Digits, StringRef, StringValue};
 use crate::engine::types::value::Value;

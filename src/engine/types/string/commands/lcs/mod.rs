@@ -1,13 +1,13 @@
 //! LCS: the longest common subsequence of two strings.
 
 use super::VALUE_LEN_MAX;
+use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::Room;
-use crate::engine::handlers::options::is_word;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::string::Digits;
 use crate::engine::types::value::ValueRef;

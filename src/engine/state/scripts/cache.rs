@@ -173,7 +173,7 @@ impl Scripts {
     }
 
     /// Evicts EVAL scripts until `source` fits into `quota`. Returns false if it never would.
-    pub(super) fn make_room(&mut self, source: &[u8], quota: usize) -> bool {
+    pub(in crate::engine) fn make_room(&mut self, source: &[u8], quota: usize) -> bool {
         let fits = self.loaded_bytes + bytes_of(source) <= quota;
         while fits && self.bytes + bytes_of(source) > quota && self.evict() {}
         fits

@@ -47,7 +47,7 @@ impl Context<'_> {
     /// Cleans up after a panic in `command`, which began with `depth` open checkpoints. Returns the
     /// error for its client.
     #[cold]
-    pub(super) fn recover_from_panic(
+    pub(in crate::engine) fn recover_from_panic(
         &mut self,
         command: &Command<'_>,
         depth: usize,
@@ -57,29 +57,29 @@ impl Context<'_> {
         let words: Vec<&[u8]> =
             [spec.name.as_bytes()].into_iter().chain(command.arguments.iter().copied()).collect();
         self.keyspace.relist_open_key();
-        let outcome = match self.checkpoints.depth() {
+        let outcome = match self.entry.checkpoints.depth() {
             0 => match self.keyspace.remove_open_key() {
                 Some(key) => format!("removed key '{}'", shown(&key)),
                 None => "no key was being changed".to_owned(),
             },
             _ => "its changes are rolled back".to_owned(),
         };
-        while self.checkpoints.depth() > depth {
+        while self.entry.checkpoints.depth() > depth {
             self.roll_back();
         }
         if spec.changes(&words) {
-            self.checkpoints.fail(Failure::Panic);
+            self.entry.checkpoints.fail(Failure::Panic);
             self.count_panic_in_write();
         }
         if spec.runs_script() {
-            self.runtime.end_script();
+            self.local.runtime.end_script();
         }
-        *self.incident = Some(Incident::Panic);
-        self.panics.on_this_node += 1;
-        if self.panics.unlogged.len() < UNLOGGED_MAX {
+        self.entry.incident = Some(Incident::Panic);
+        self.local.panics.on_this_node += 1;
+        if self.local.panics.unlogged.len() < UNLOGGED_MAX {
             let message = panic.downcast_ref::<String>().map(String::as_str);
             let message = message.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
-            self.panics.unlogged.push(format!(
+            self.local.panics.unlogged.push(format!(
                 "caught a panic in {} '{}' at index {}: {}; {outcome}",
                 spec.name.to_uppercase(),
                 // Other arguments may be secrets.
@@ -93,7 +93,7 @@ impl Context<'_> {
 
     pub(in crate::engine) fn count_panic_in_write(&mut self) {
         if self.level.has(Feature::Budgets) {
-            *self.write_panics += 1;
+            *self.replicated.write_panics += 1;
         }
     }
 }

@@ -40,7 +40,7 @@ impl Library {
         is_one.then(|| Self { name: name.to_owned(), code: code.into(), sha, functions })
     }
 
-    pub(super) fn footprint(&self) -> usize {
+    pub(in crate::engine) fn footprint(&self) -> usize {
         self.bytes() + 3 * self.name.len() + 64 * self.functions.len() + 320
     }
 
@@ -131,7 +131,7 @@ impl Libraries {
     }
 
     /// Like [`Libraries::insert`], within the limits of this level.
-    pub(super) fn insert_at(
+    pub(in crate::engine) fn insert_at(
         &mut self,
         level: Level,
         library: Library,

@@ -28,14 +28,16 @@ impl Context<'_> {
         if !self.level.has(Feature::ScriptResults) {
             return start;
         }
-        let clock = &*self.script_clock;
+        let clock = &*self.local.script_clock;
         let micros = match (clock.entry_micros, clock.wall_clock) {
             (Some(micros), _) => micros.into(),
             (None, Some(wall_clock)) => wall_clock().saturating_sub(start).min(999),
             (None, None) => 0,
         };
         let last_read = if self.runs_on_all_nodes() { 0 } else { clock.last_read };
-        start.saturating_add(micros).max(last_read.max(*self.last_script_time).saturating_add(1))
+        start
+            .saturating_add(micros)
+            .max(last_read.max(*self.replicated.last_script_time).saturating_add(1))
     }
 
     /// Makes later scripts see a later time than the one that this script has `seen`.
@@ -48,14 +50,14 @@ impl Context<'_> {
             return;
         }
         if self.runs_on_all_nodes() {
-            *self.last_script_time = self.script_time();
+            *self.replicated.last_script_time = self.script_time();
         } else if let Some(seen) = seen {
-            self.script_clock.last_read = seen;
+            self.local.script_clock.last_read = seen;
         }
     }
 
     fn runs_on_all_nodes(&self) -> bool {
-        self.script_clock.entry_micros.is_some() && !self.keyspace.are_reads_local()
+        self.local.script_clock.entry_micros.is_some() && !self.keyspace.are_reads_local()
     }
 }
 
