@@ -5,13 +5,14 @@ use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use crate::resp::{self, Header};
 use crate::tls::{Dialler, Mismatch, Stream, is_alert};
 
 /// The longest line and the longest bulk string that are accepted.
-const REPLY_BYTES_MAX: u64 = 16 << 20;
+const REPLY_BYTES_MAX: usize = 16 << 20;
 
 /// The longest array that is accepted.
-const ARRAY_LEN_MAX: i64 = 4096;
+const ARRAY_LEN_MAX: usize = 4096;
 
 /// The first bytes of a connection that a node should serve even if it is at `maxclients`. They are
 /// an empty request, which Redis and every release of Mayfly skip without a reply.
@@ -132,55 +133,59 @@ impl Client {
 
     /// Returns the reply to the oldest unanswered request.
     pub fn receive(&mut self) -> Result<Reply, ClientError> {
-        self.reply()
+        Reply::read(&mut self.stream)
+    }
+}
+
+impl Reply {
+    /// The first reply in `input` and its length, or `None` if it is incomplete.
+    pub(crate) fn parse(input: &[u8]) -> Result<Option<(Self, usize)>, ClientError> {
+        // The limit bounds the caller's buffer.
+        let may_grow = input.len() <= 2 * REPLY_BYTES_MAX;
+        if may_grow && resp::reply_len(input) == Err(resp::Error::Incomplete) {
+            return Ok(None);
+        }
+        let mut rest = input;
+        Ok(Some((Self::read(&mut rest)?, input.len() - rest.len())))
     }
 
-    fn reply(&mut self) -> Result<Reply, ClientError> {
-        let line = self.line()?;
-        let unknown = || ClientError::Protocol(line.clone());
-        let number = |text: &str| text.parse::<i64>().map_err(|_| unknown());
-        match line.split_at_checked(1) {
-            Some(("+", text)) => Ok(Reply::Simple(text.to_owned())),
-            Some(("-", text)) => Ok(Reply::Error(text.to_owned())),
-            Some((":", text)) => Ok(Reply::Integer(number(text)?)),
-            Some(("$", text)) => match number(text)? {
-                -1 => Ok(Reply::Nil),
-                length => {
-                    let length = u64::try_from(length).map_err(|_| unknown())?;
-                    if length > REPLY_BYTES_MAX {
-                        return Err(unknown());
-                    }
-                    self.bulk(length as usize).map(Reply::Bulk)
-                }
-            },
-            Some(("*", text)) => match number(text)? {
-                count @ 0..=ARRAY_LEN_MAX => (0..count).map(|_| self.reply()).collect(),
-                _ => Err(unknown()),
+    fn read(input: &mut impl BufRead) -> Result<Self, ClientError> {
+        let mut line = Vec::new();
+        input.by_ref().take(REPLY_BYTES_MAX as u64).read_until(b'\n', &mut line)?;
+        let invalid = || match line.strip_suffix(b"\r\n") {
+            None if line.is_empty() || is_alert(&line) => truncated(&line),
+            text => ClientError::Protocol(printable(text.unwrap_or(&line))),
+        };
+        Ok(match Header::parse(&line).ok_or_else(invalid)? {
+            Header::Simple(text) => Self::Simple(printable(text)),
+            Header::Error(text) => Self::Error(printable(text)),
+            Header::Integer(text) => Self::Integer(printable(text).parse().map_err(|_| invalid())?),
+            Header::Nil if line[0] == b'$' => Self::Nil,
+            Header::Bulk(len @ ..=REPLY_BYTES_MAX) => {
+                let mut bytes = vec![0; len + 2];
+                input.read_exact(&mut bytes)?;
+                bytes.truncate(len);
+                Self::Bulk(bytes)
             }
-            .map(Reply::Array),
-            _ => Err(unknown()),
-        }
+            Header::Array(count @ ..=ARRAY_LEN_MAX) => {
+                Self::Array((0..count).map(|_| Self::read(input)).collect::<Result<_, _>>()?)
+            }
+            _ => return Err(invalid()),
+        })
     }
+}
 
-    fn line(&mut self) -> Result<String, ClientError> {
-        let mut line = String::new();
-        (&mut self.stream).take(REPLY_BYTES_MAX).read_line(&mut line)?;
-        // The line may be printed, so strip terminal control characters.
-        let shown = |text: &str| text.replace(char::is_control, " ");
-        match line.strip_suffix("\r\n") {
-            Some(text) => Ok(shown(text)),
-            None if is_alert(line.as_bytes()) => Err(io::Error::other(Mismatch::NeedsTls).into()),
-            None if line.is_empty() => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-            None => Err(ClientError::Protocol(shown(&line))),
-        }
-    }
+/// The error for a connection that was closed after the incomplete reply `input`.
+pub(crate) fn truncated(input: &[u8]) -> ClientError {
+    ClientError::Io(match is_alert(input) {
+        true => io::Error::other(Mismatch::NeedsTls),
+        false => io::ErrorKind::UnexpectedEof.into(),
+    })
+}
 
-    fn bulk(&mut self, length: usize) -> Result<Vec<u8>, ClientError> {
-        let mut bytes = vec![0; length + 2];
-        self.stream.read_exact(&mut bytes)?;
-        bytes.truncate(length);
-        Ok(bytes)
-    }
+/// Replaces terminal control characters, since the text may be printed.
+fn printable(text: &[u8]) -> String {
+    String::from_utf8_lossy(text).replace(char::is_control, " ")
 }
 
 #[cfg(test)]
@@ -220,10 +225,13 @@ mod tests {
             (b"-ERR no\r\n", Reply::Error("ERR no".into())),
             (b"-ERR \x1b[2J\r\n", Reply::Error("ERR  [2J".into())),
             (b":-7\r\n", Reply::Integer(-7)),
+            (b"*2\r\n:1\r\n$-1\r\n", Reply::Array(vec![Reply::Integer(1), Reply::Nil])),
             (b"$0\r\n\r\n", Reply::Bulk(Vec::new())),
             (b"$4\r\na\r\nb\r\n", Reply::Bulk(b"a\r\nb".to_vec())),
         ] {
             assert_eq!(call(&["PING"], bytes).1.unwrap(), expected);
+            assert!((0..bytes.len()).all(|len| Reply::parse(&bytes[..len]).unwrap().is_none()));
+            assert_eq!(Reply::parse(&bytes.repeat(2)).unwrap(), Some((expected, bytes.len())));
         }
     }
 

@@ -68,6 +68,8 @@ pub mod random;
 #[doc(hidden)]
 pub mod reshard;
 #[doc(hidden)]
+pub mod resp;
+#[doc(hidden)]
 pub mod shard;
 #[doc(hidden)]
 pub mod shared_bytes;

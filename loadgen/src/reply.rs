@@ -3,6 +3,7 @@
 //! Most loads only count replies, so the scanner builds no values. It tracks only how many elements
 //! remain in an aggregate and how many bytes in a bulk string. Supports RESP2 and RESP3.
 
+use mayfly::resp::Header;
 use memchr::memchr;
 
 /// How much of a reply's start the caller sees: enough for an error text, a number, or a marker at
@@ -50,16 +51,6 @@ pub struct Scanner {
     is_push: bool,
 }
 
-/// The meaning of a header line.
-enum Header {
-    Scalar(Kind),
-    Bulk(Kind, u64),
-    Aggregate(u64),
-    /// RESP3 attributes, which precede the reply that they describe.
-    Attribute(u64),
-    Push(u64),
-}
-
 impl Scanner {
     /// Calls `on_reply` for each reply that ends in `bytes`.
     pub fn scan(
@@ -103,56 +94,46 @@ impl Scanner {
         bytes: &'a [u8],
         on_reply: &mut impl FnMut(Reply<'_>),
     ) -> Result<&'a [u8], ProtocolError> {
-        let text = line.strip_suffix(b"\r\n").ok_or(ProtocolError)?;
         let alone = self.elements_left == 0;
         if alone {
             self.elements_left = 1;
         }
-        match header(text)? {
-            Header::Scalar(kind) => {
-                let head = &text[1..text.len().min(HEAD_BYTES_MAX + 1)];
-                let is_text = alone && kind != Kind::Nil;
-                self.end_element(kind, if is_text { head } else { b"" }, on_reply);
+        let header = Header::parse(line).ok_or(ProtocolError)?;
+        let is_error = matches!(header, Header::Error(_) | Header::BulkError(_));
+        let kind = if is_error { Kind::Error } else { Kind::Value };
+        match header {
+            Header::Nil | Header::Null => self.end_element(Kind::Nil, b"", on_reply),
+            Header::Simple(text)
+            | Header::Error(text)
+            | Header::Integer(text)
+            | Header::Double(text)
+            | Header::BigNumber(text)
+            | Header::Boolean(text) => {
+                let head = &text[..text.len().min(HEAD_BYTES_MAX)];
+                self.end_element(kind, if alone { head } else { b"" }, on_reply);
             }
-            Header::Bulk(kind, len) => {
-                let whole = usize::try_from(len + 2).map_err(|_| ProtocolError)?;
+            Header::Bulk(len) | Header::Verbatim(len) | Header::BulkError(len) => {
+                let whole = len + 2;
                 if let Some(body) = bytes.get(..whole) {
-                    let head = &body[..(whole - 2).min(HEAD_BYTES_MAX)];
+                    let head = &body[..len.min(HEAD_BYTES_MAX)];
                     self.end_element(kind, if alone { head } else { b"" }, on_reply);
                     return Ok(&bytes[whole..]);
                 }
-                self.body_left = len + 2;
+                self.body_left = whole as u64;
                 self.head.clear();
-                self.head_left = if alone { (whole - 2).min(HEAD_BYTES_MAX) } else { 0 };
+                self.head_left = if alone { len.min(HEAD_BYTES_MAX) } else { 0 };
                 if alone {
                     self.kind = Some(kind);
                 }
             }
-            Header::Aggregate(count) => self.begin_aggregate(count, on_reply)?,
-            Header::Push(count) => {
-                self.is_push |= alone;
-                self.begin_aggregate(count, on_reply)?;
-            }
-            Header::Attribute(count) => {
-                self.elements_left = self.elements_left.checked_add(count).ok_or(ProtocolError)?;
-                if alone {
-                    // The reply follows its attributes. Together they count as one aggregate.
-                    self.kind = Some(Kind::Value);
-                }
+            aggregate => {
+                self.is_push |= alone && matches!(aggregate, Header::Push(_));
+                let left = self.elements_left.checked_add(aggregate.children() as u64);
+                self.elements_left = left.ok_or(ProtocolError)?;
+                self.end_element(kind, b"", on_reply);
             }
         }
         Ok(bytes)
-    }
-
-    fn begin_aggregate(
-        &mut self,
-        count: u64,
-        on_reply: &mut impl FnMut(Reply<'_>),
-    ) -> Result<(), ProtocolError> {
-        self.kind.get_or_insert(Kind::Value);
-        self.elements_left = self.elements_left.checked_add(count).ok_or(ProtocolError)?;
-        self.end_element(Kind::Value, b"", on_reply);
-        Ok(())
     }
 
     #[inline]
@@ -182,40 +163,6 @@ impl Scanner {
         }
         rest
     }
-}
-
-#[inline]
-fn header(text: &[u8]) -> Result<Header, ProtocolError> {
-    let (first, rest) = text.split_first().ok_or(ProtocolError)?;
-    let len = |times: u64| -> Result<Option<u64>, ProtocolError> {
-        if rest == b"-1" {
-            return Ok(None);
-        }
-        let number = parse_len(rest).ok_or(ProtocolError)?;
-        Ok(Some(number * times))
-    };
-    Ok(match first {
-        b'+' | b':' | b',' | b'#' | b'(' => Header::Scalar(Kind::Value),
-        b'-' => Header::Scalar(Kind::Error),
-        b'_' => Header::Scalar(Kind::Nil),
-        b'$' | b'=' => len(1)?.map_or(Header::Scalar(Kind::Nil), |n| Header::Bulk(Kind::Value, n)),
-        b'!' => Header::Bulk(Kind::Error, len(1)?.ok_or(ProtocolError)?),
-        b'*' | b'~' => len(1)?.map_or(Header::Scalar(Kind::Nil), Header::Aggregate),
-        b'%' => Header::Aggregate(len(2)?.ok_or(ProtocolError)?),
-        b'|' => Header::Attribute(len(2)?.ok_or(ProtocolError)?),
-        b'>' => Header::Push(len(1)?.ok_or(ProtocolError)?),
-        _ => return Err(ProtocolError),
-    })
-}
-
-/// Up to 10 digits: Redis strings are at most 512 MiB, and aggregate counts fit too.
-fn parse_len(digits: &[u8]) -> Option<u64> {
-    if digits.is_empty() || digits.len() > 10 {
-        return None;
-    }
-    digits.iter().try_fold(0, |number, digit| {
-        digit.is_ascii_digit().then(|| number * 10 + u64::from(digit - b'0'))
-    })
 }
 
 #[cfg(test)]

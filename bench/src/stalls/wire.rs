@@ -4,6 +4,8 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
+use mayfly::resp::Header;
+
 /// The timeout for a reply.
 const ANSWER_TIME: Duration = Duration::from_secs(120);
 
@@ -105,16 +107,11 @@ impl Connection {
         if self.stream.read_line(&mut line)? == 0 {
             return Err(io::Error::other("the server closed the connection"));
         }
-        let rest = line.get(1..).unwrap_or_default().trim_end();
-        match line.as_bytes()[0] {
-            b'+' | b':' => Ok(()),
-            b'$' | b'*' if rest == "-1" => Ok(()),
-            kind @ (b'$' | b'*') => {
-                let count: u64 = rest.parse().map_err(io::Error::other)?;
-                if kind == b'*' {
-                    return (0..count).try_for_each(|_| self.receive(out));
-                }
-                io::copy(&mut self.stream.by_ref().take(count), out)?;
+        match Header::parse(line.as_bytes()) {
+            Some(Header::Simple(_) | Header::Integer(_) | Header::Nil) => Ok(()),
+            Some(Header::Array(count)) => (0..count).try_for_each(|_| self.receive(out)),
+            Some(Header::Bulk(len)) => {
+                io::copy(&mut self.stream.by_ref().take(len as u64), out)?;
                 self.stream.read_exact(&mut [0; 2])
             }
             _ => Err(io::Error::other(line.trim_end())),

@@ -4,24 +4,14 @@ use mayfly::engine::command::keys_of;
 use mayfly::engine::command::table::{lookup, spec};
 use mayfly::engine::sharding::{Route, route};
 use mayfly::engine::slot::key_slot;
-use memchr::memchr;
+use mayfly::resp::{self, Header};
 
 /// The name and the arguments of a RESP array. Empty for an inline command.
 pub fn decode(request: &[u8]) -> Vec<&[u8]> {
-    let Some((count, mut rest)) = header(request, b'*') else { return Vec::new() };
-    let next = |_| {
-        let (length, body) = header(rest, b'$')?;
-        rest = body.get(length + 2..)?;
-        Some(&body[..length])
-    };
+    let mut rest = request;
+    let Ok((Header::Array(count), _)) = resp::next(&mut rest) else { return Vec::new() };
+    let next = |_| resp::next(&mut rest).ok().map(|(_, argument)| argument);
     (0..count).map_while(next).collect()
-}
-
-/// The number in a header line, and the bytes after that line.
-fn header(bytes: &[u8], kind: u8) -> Option<(usize, &[u8])> {
-    let line = bytes.strip_prefix(&[kind])?;
-    let end = memchr(b'\r', line)?;
-    Some((str::from_utf8(&line[..end]).ok()?.parse().ok()?, line.get(end + 2..)?))
 }
 
 /// The positions of the keys in `words`, if the command is known.

@@ -3,7 +3,7 @@
 //! (<https://redis.io/docs/latest/develop/reference/protocol-spec/>).
 
 use super::error::CommandError;
-use super::number::{format_double, parse_integer};
+use super::number::format_double;
 use crate::engine::types::string::{Digits, StringRef};
 use crate::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
 use crate::shared_bytes::SharedBytes;
@@ -475,21 +475,7 @@ impl Reply {
 
 /// The length of the first reply in `bytes`. Precondition: a [`Reply`] wrote them.
 pub fn first_reply_len(bytes: &[u8]) -> usize {
-    let (mut at, mut missing) = (0, 1u64);
-    while missing > 0 {
-        missing -= 1;
-        let line = bytes[at..].split(|byte| *byte == b'\n').next().expect("invariant: a line");
-        let (kind, digits) = (line[0], &line[1..line.len() - 1]);
-        at += line.len() + 1;
-        let len = || parse_integer(digits).and_then(|len| u64::try_from(len).ok());
-        match kind {
-            b'$' | b'=' => at += len().map_or(0, |len| len as usize + 2),
-            b'*' | b'~' | b'>' => missing += len().unwrap_or(0),
-            b'%' => missing += 2 * len().unwrap_or(0),
-            _ => {}
-        }
-    }
-    at
+    crate::resp::reply_len(bytes).expect("invariant: a whole reply")
 }
 
 /// A position in a reply. See [`Reply::defer`].

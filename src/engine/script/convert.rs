@@ -6,6 +6,7 @@ use mlua::{Function, Lua, Table, Value};
 use super::host::Host;
 use crate::engine::base::number::{format_double, parse_integer};
 use crate::engine::base::reply::{Protocol, Reply};
+use crate::resp::{self, Header};
 use crate::sys;
 
 /// The maximum nesting depth of a table returned as a reply.
@@ -14,40 +15,35 @@ const DEPTH_MAX: usize = 1000;
 /// Converts the first reply in `bytes` and advances past it. Precondition: a [`Reply`] wrote the
 /// bytes.
 pub fn value_of(lua: &Lua, bytes: &mut &[u8]) -> mlua::Result<Value> {
-    let kind = bytes[0];
-    let line = line(bytes);
-    let number = || parse_integer(line).unwrap_or_default();
-    Ok(match kind {
-        b':' => Value::Integer(number()),
-        b'$' | b'*' if line == b"-1" => Value::Boolean(false),
-        b'$' => Value::String(lua.create_string(text(bytes, number() as usize))?),
-        b'+' => tagged(lua, "ok", lua.create_string(line)?)?,
-        b'-' => tagged(lua, "err", lua.create_string(line)?)?,
-        b'*' => {
-            let count = number() as usize;
+    let (header, text) = resp::next(bytes).expect("invariant: a whole reply");
+    Ok(match header {
+        Header::Integer(line) => Value::Integer(parse_integer(line).unwrap_or_default()),
+        Header::Nil => Value::Boolean(false),
+        Header::Bulk(_) | Header::BulkError(_) => Value::String(lua.create_string(text)?),
+        Header::Simple(line) => tagged(lua, "ok", lua.create_string(line)?)?,
+        Header::Error(line) => tagged(lua, "err", lua.create_string(line)?)?,
+        Header::Array(count) => {
             let table = lua.create_table_with_capacity(count, 0)?;
             for at in 1..=count {
                 table.raw_set(at, value_of(lua, bytes)?)?;
             }
             Value::Table(table)
         }
-        b'_' => Value::Nil,
-        b'#' => Value::Boolean(line == b"t"),
-        b',' => {
+        Header::Null => Value::Nil,
+        Header::Boolean(line) => Value::Boolean(line == b"t"),
+        Header::Double(line) => {
             let number = std::str::from_utf8(line).ok().and_then(|text| text.parse::<f64>().ok());
             tagged(lua, "double", number.unwrap_or_default())?
         }
-        b'(' => tagged(lua, "big_number", lua.create_string(line)?)?,
-        b'=' => {
-            let text = text(bytes, number() as usize);
+        Header::BigNumber(line) => tagged(lua, "big_number", lua.create_string(line)?)?,
+        Header::Verbatim(_) => {
             let (format, string) = text.split_at(text.len().min(4));
             let table = lua.create_table_with_capacity(0, 2)?;
             table.raw_set("format", lua.create_string(&format[..format.len().min(3)])?)?;
             table.raw_set("string", lua.create_string(string)?)?;
             tagged(lua, "verbatim_string", table)?
         }
-        b'%' => {
-            let count = number() as usize;
+        Header::Map(count) => {
             let map = lua.create_table_with_capacity(0, count)?;
             for _ in 0..count {
                 let key = value_of(lua, bytes)?;
@@ -55,8 +51,7 @@ pub fn value_of(lua: &Lua, bytes: &mut &[u8]) -> mlua::Result<Value> {
             }
             tagged(lua, "map", map)?
         }
-        _ => {
-            let count = number() as usize;
+        Header::Set(count) | Header::Push(count) | Header::Attribute(count) => {
             let set = lua.create_table_with_capacity(0, count)?;
             for _ in 0..count {
                 set.raw_set(value_of(lua, bytes)?, true)?;
@@ -70,20 +65,6 @@ fn tagged(lua: &Lua, tag: &str, value: impl mlua::IntoLua) -> mlua::Result<Value
     let table = lua.create_table_with_capacity(0, 1)?;
     table.raw_set(tag, value)?;
     Ok(Value::Table(table))
-}
-
-/// The rest of the first line.
-fn line<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
-    let end = memchr::memchr(b'\n', bytes).expect("invariant: a whole reply");
-    let line = &bytes[1..end - 1];
-    *bytes = &bytes[end + 1..];
-    line
-}
-
-fn text<'a>(bytes: &mut &'a [u8], len: usize) -> &'a [u8] {
-    let text = &bytes[..len];
-    *bytes = &bytes[len + 2..];
-    text
 }
 
 /// Lua prints numbers with 14 digits, so integers below this have no exponent.

@@ -9,6 +9,7 @@ use super::convert::{format_argument, truncate};
 use super::host::{Host, Stop};
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::{Protocol, Reply};
+use crate::resp::{self, Header};
 use crate::sys::{Bridge, End, Service, Token};
 
 /// The functions of the `redis` table that use the bridge, indexed by their bridge number.
@@ -273,37 +274,30 @@ impl Service for Exchange<'_, '_, '_> {
 }
 
 /// The three-byte format of a verbatim string.
-fn format_of(reply: &[u8]) -> &[u8] {
-    let start = memchr::memchr(b'\n', reply).map_or(reply.len(), |end| end + 1);
-    let text = &reply[start..];
+fn format_of(mut reply: &[u8]) -> &[u8] {
+    let (_, text) = resp::next(&mut reply).expect("invariant: a whole reply");
     &text[..text.len().min(3)]
 }
 
 /// The first token of a reply (an untagged value or the start of a table) and its length.
 fn first_token(reply: &[u8]) -> (Token<'_>, usize) {
-    let end = memchr::memchr(b'\n', reply).expect("invariant: a whole reply");
-    let line = &reply[1..end - 1];
-    let end = end + 1;
-    let number = || parse_integer(line).unwrap_or_default();
-    let text = |skipped: usize| {
-        let len = number() as usize;
-        (Token::Text(&reply[end + skipped.min(len)..end + len]), end + len + 2)
-    };
-    let token = match reply[0] {
-        b':' => Token::Number(number() as f64),
-        b'$' | b'*' if line == b"-1" => Token::Boolean(false),
-        b'$' => return text(0),
-        b'=' => return text(4),
-        b'+' | b'-' | b'(' => Token::Text(line),
-        b'_' => Token::Nil,
-        b'#' => Token::Boolean(line == b"t"),
-        b',' => {
+    let mut rest = reply;
+    let (header, text) = resp::next(&mut rest).expect("invariant: a whole reply");
+    let token = match header {
+        Header::Integer(line) => Token::Number(parse_integer(line).unwrap_or_default() as f64),
+        Header::Nil => Token::Boolean(false),
+        Header::Bulk(_) | Header::BulkError(_) => Token::Text(text),
+        Header::Verbatim(len) => Token::Text(&text[len.min(4)..]),
+        Header::Simple(line) | Header::Error(line) | Header::BigNumber(line) => Token::Text(line),
+        Header::Null => Token::Nil,
+        Header::Boolean(line) => Token::Boolean(line == b"t"),
+        Header::Double(line) => {
             let number = std::str::from_utf8(line).ok().and_then(|text| text.parse::<f64>().ok());
             Token::Number(number.unwrap_or_default())
         }
-        b'%' => Token::Pairs(number() as usize),
-        b'~' => Token::Set(number() as usize),
-        _ => Token::List(number() as usize),
+        Header::Map(pairs) => Token::Pairs(pairs),
+        Header::Set(count) => Token::Set(count),
+        Header::Array(count) | Header::Push(count) | Header::Attribute(count) => Token::List(count),
     };
-    (token, end)
+    (token, reply.len() - rest.len())
 }

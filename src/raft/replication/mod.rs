@@ -306,10 +306,7 @@ impl Raft {
     /// commit index advanced.
     pub(super) fn advance_commit(&mut self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
-        let last_index = self.log.last_index();
-        let reached = Index(reached_by_quorum(self.configuration(), |id| {
-            if id == self.id { last_index.0 } else { leader.match_index(id).0 }
-        }));
+        let reached = self.quorum_index(leader);
         let reached = reached.min(leader.lease_limit(self.id));
         // Raft 5.4.2: only entries of the current term commit by counting replicas. Earlier entries
         // commit along with them.
@@ -319,6 +316,15 @@ impl Raft {
         self.commit_index = reached;
         self.rear_guard.note_commit(reached);
         true
+    }
+
+    /// The last index that a quorum has in its logs.
+    #[inline]
+    pub(super) fn quorum_index(&self, leader: &Leader) -> Index {
+        let last_index = self.log.last_index();
+        Index(reached_by_quorum(self.configuration(), |id| {
+            if id == self.id { last_index.0 } else { leader.match_index(id).0 }
+        }))
     }
 
     /// Sends each peer one AppendRequest with the entries appended in this pass, within its window.

@@ -7,7 +7,6 @@ use super::{BEHIND_UNITS, Member};
 use crate::numbers::{Index, Millis};
 use crate::raft::Raft;
 use crate::raft::progress::{Progress, ProgressState};
-use crate::raft::quorum::reached_by_quorum;
 use crate::raft::role::Role;
 
 /// On average, a lease holder may acknowledge this fraction of a unit later than a quorum does, in
@@ -49,8 +48,7 @@ pub(super) fn measure(members: &mut [Member], raft: &Raft, time: Time) {
     let Role::Leader(leader) = &raft.role else {
         return members.iter_mut().for_each(|it| it.drag = Drag::default());
     };
-    let reached = |id| if id == raft.id { raft.log.last_index() } else { leader.match_index(id) };
-    let quorum = Index(reached_by_quorum(raft.configuration(), |id| reached(id).0));
+    let quorum = raft.quorum_index(leader);
     let age_ms = |after: Index| {
         raft.log.get(after.next()).map_or(0, |it| raft.log_time_ms().saturating_sub(it.at_ms))
     };
