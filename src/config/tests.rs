@@ -71,7 +71,7 @@ fn housekeeping_settings_are_accepted_and_shown() {
 /// A value other than the default, for the kinds that have one.
 fn another(directive: &Directive) -> Option<&'static str> {
     match directive.name {
-        // Any other value needs files, which `tests/access_control` has.
+        // Any other value needs files, which `tests/cluster/access_control` has.
         "tls-port" | "tls-cluster" | "tls-replication" | "cluster-secret-file" => return None,
         "tls-protocols" => return Some("TLSv1.3"),
         "tls-ciphersuites" => return Some("TLS_AES_128_GCM_SHA256"),

@@ -63,8 +63,8 @@
 //!    the command is refused below it ([`Level::refuse`]).
 //! 2. Check [`Level::has`] wherever the feature matters, and keep the old behaviour for lower
 //!    levels. In the engine, use `Engine::level`.
-//! 3. Add a row to the table above, and a section for the level to `tests/formats`. The sections of
-//!    earlier levels must not change.
+//! 3. Add a row to the table above, and a section for the level to `tests/upgrade/formats`. The
+//!    sections of earlier levels must not change.
 //!
 //! # Raising the cluster level
 //!

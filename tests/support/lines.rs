@@ -1,4 +1,4 @@
-//! Parses the command lines in the tables of `tests/formats`.
+//! Parses the command lines in the tables of `tests/upgrade/formats`.
 
 /// Splits a line into arguments. One in double quotes may contain spaces and the escapes `\n`,
 /// `\"`, `\\` and `\xHH`.

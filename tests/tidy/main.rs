@@ -154,7 +154,7 @@ fn the_consensus_core_forbids_unsafe_code() {
 #[test]
 fn every_test_that_the_table_of_failure_classes_names_exists() {
     let root = root();
-    let table = std::fs::read_to_string(root.join("tests/jepsen.md")).unwrap();
+    let table = std::fs::read_to_string(root.join("tests/consensus/jepsen.md")).unwrap();
     let quoted = table.split('`').skip(1).step_by(2);
     let is_name = |text: &&str| {
         text.contains('_')

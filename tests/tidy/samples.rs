@@ -6,11 +6,11 @@ use crate::rules::{File, check};
 /// One file from each path that must be pure.
 const PURE_FILES: [&str; 9] = [
     "src/raft/log.rs",
-    "src/engine/value.rs",
-    "src/engine/types/set.rs",
+    "src/engine/types/value.rs",
+    "src/engine/types/set/mod.rs",
     "src/snapshot/writer.rs",
-    "src/net/resp/parse.rs",
-    "src/net/frame.rs",
+    "src/net/resp/parse/mod.rs",
+    "src/net/frame/mod.rs",
     "src/wire.rs",
     "src/numbers.rs",
     "src/limits.rs",
@@ -108,11 +108,19 @@ fn the_runtime_is_named_in_net_and_node_only() {
 #[test]
 fn dependencies_point_one_way() {
     breaks("src/raft/read.rs", "use crate::engine::batch::Batch;", "must not know");
-    breaks("src/engine/value.rs", "use crate::node::Node;", "must not know");
-    breaks("src/engine/value.rs", "use crate::raft::types::Millis;", "must not know crate::raft");
-    breaks("src/engine/value.rs", "use crate::{limits, raft::types};", "must not know crate::raft");
-    keeps("src/engine/value.rs", "use crate::numbers::Millis; // not of crate::raft");
-    breaks("src/net/peer.rs", "use crate::node::mailbox::Mailbox;", "must not know");
+    breaks("src/engine/types/value.rs", "use crate::node::Node;", "must not know");
+    breaks(
+        "src/engine/types/value.rs",
+        "use crate::raft::types::Millis;",
+        "must not know crate::raft",
+    );
+    breaks(
+        "src/engine/types/value.rs",
+        "use crate::{limits, raft::types};",
+        "must not know crate::raft",
+    );
+    keeps("src/engine/types/value.rs", "use crate::numbers::Millis; // not of crate::raft");
+    breaks("src/net/peer/mod.rs", "use crate::node::mailbox::Mailbox;", "must not know");
     keeps("src/node/mod.rs", "use crate::net::peer::Peer;");
 }
 
@@ -124,10 +132,10 @@ fn unsafe_code_has_its_places_and_its_reasons() {
     keeps("src/net/ring/mod.rs", "/// # Safety\n/// `x` is open.\npub unsafe fn f() {}");
     breaks("src/net/ring/mod.rs", "let x = unsafe { f() };", "without a SAFETY");
     let stale = "// SAFETY: for y only.\nlet y = unsafe { g() };\nlet x = unsafe { f() };";
-    let found = broken("src/sys.rs", &format!("//! A sample.\n{stale}\n"));
+    let found = broken("src/sys/mod.rs", &format!("//! A sample.\n{stale}\n"));
     assert_eq!(found, ["4: unsafe without a SAFETY comment"]);
     let misplaced = format!("//! A sample.\n{justified}\n");
-    let found = broken("src/engine/value.rs", &misplaced);
+    let found = broken("src/engine/types/value.rs", &misplaced);
     assert_eq!(found, ["3: unsafe outside of the ring and sys"]);
     keeps("src/raft/mod.rs", "#![forbid(unsafe_code)]");
 }

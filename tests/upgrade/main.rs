@@ -12,7 +12,7 @@ mod data;
 mod fleet;
 mod guests;
 #[allow(dead_code, reason = "the test of released promises uses the rest of it")]
-mod released;
+mod releases;
 mod sharding;
 
 use rustix::process::Signal;
@@ -68,7 +68,7 @@ fn check_that_the_former_is_refused(fleet: &mut Fleet, program: &str) {
 /// `tests/run` runs this on its own first, so that the builds overlap with other suites.
 #[test]
 fn each_released_binary_builds_and_runs() {
-    for program in released::programs() {
+    for program in releases::programs() {
         let (success, version) = process::run_tool(program, "--version");
         assert!(success && version.starts_with("mayfly "), "{program}: {version}");
     }
@@ -77,7 +77,7 @@ fn each_released_binary_builds_and_runs() {
 /// The leader is replaced first, so a new node leads released ones.
 #[test]
 fn three_nodes_are_upgraded_leader_first() {
-    for program in released::programs() {
+    for program in releases::programs() {
         let mut fleet = Fleet::start(program, 3);
         data::write(&mut fleet.cluster.client(1));
         let before = data::read(&mut fleet.cluster.client(2));
@@ -99,7 +99,7 @@ fn three_nodes_are_upgraded_leader_first() {
 /// A released node leads until all others are new.
 #[test]
 fn three_nodes_are_upgraded_leader_last() {
-    for program in released::programs() {
+    for program in releases::programs() {
         let mut fleet = Fleet::start(program, 3);
         data::write(&mut fleet.cluster.client(1));
         let before = data::read(&mut fleet.cluster.client(2));
@@ -121,7 +121,7 @@ fn three_nodes_are_upgraded_leader_last() {
 /// leader.
 #[test]
 fn an_upgrade_is_taken_back_half_way() {
-    for program in released::programs() {
+    for program in releases::programs() {
         let mut fleet = Fleet::start(program, 3);
         data::write(&mut fleet.cluster.client(0));
         let nodes = Nodes::of(&fleet.cluster, CLIENTS);
@@ -163,7 +163,7 @@ fn run_by_chance(fleet: &Fleet) {
 /// `raft.upgrade hold` keeps rollback possible after all nodes are upgraded.
 #[test]
 fn an_upgrade_is_taken_back_as_a_whole_while_the_level_is_held() {
-    for program in released::programs() {
+    for program in releases::programs() {
         let mut fleet = Fleet::start(program, 3);
         data::write(&mut fleet.cluster.client(0));
         let before = data::read(&mut fleet.cluster.client(2));
@@ -188,7 +188,7 @@ fn an_upgrade_is_taken_back_as_a_whole_while_the_level_is_held() {
 /// The allocator rounds these values up, which only level 4 counts.
 #[test]
 fn the_level_is_held_until_the_data_fits() {
-    let Some(program) = released::third() else { return };
+    let Some(program) = releases::third() else { return };
     let mut fleet = Fleet::start(program, 3);
     let mut client = fleet.cluster.client(0);
     client.call("CONFIG SET maxmemory 9mb maxmemory-policy allkeys-lru");
@@ -216,7 +216,7 @@ fn the_level_is_held_until_the_data_fits() {
 
 #[test]
 fn five_nodes_are_upgraded() {
-    for program in released::programs() {
+    for program in releases::programs() {
         let mut fleet = Fleet::start(program, 5);
         data::write(&mut fleet.cluster.client(1));
         let before = data::read(&mut fleet.cluster.client(2));

@@ -7,11 +7,11 @@ use crate::cluster::{Cluster, Layout, Node};
 use crate::fleet::Fleet;
 use crate::process::{Process, binary, free_ports, run_tool};
 use crate::wait::{self, LONG};
-use crate::{data, released};
+use crate::{data, releases};
 
 #[test]
 fn an_upgraded_cluster_becomes_the_first_shard() {
-    let Some(program) = released::third() else { return };
+    let Some(program) = releases::third() else { return };
     let mut fleet = Fleet::start(program, 3);
     data::write(&mut fleet.cluster.client(0));
     let mut client = fleet.cluster.client(0);
@@ -41,7 +41,7 @@ fn an_upgraded_cluster_becomes_the_first_shard() {
 
 #[test]
 fn an_upgraded_shard_shares_its_cluster_id_through_a_released_one() {
-    let Some(program) = released::fourth() else { return };
+    let Some(program) = releases::fourth() else { return };
     let mut fleet = Fleet::start(program, 3);
     let (first, port) = (fleet.ports()[0], free_ports(1));
     let tool = |line: &str| {

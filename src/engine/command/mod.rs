@@ -5,8 +5,9 @@
 //! command, so that they do not have to match on command names.
 //!
 //! To add a command, put its handler and row in its family's file, with tests alongside. Add a line
-//! to the grammar of the differential test and, if it writes, to `tests/formats/entries.txt`. A
-//! command added after the first release must declare its level (`CommandSpec::since`).
+//! to the grammar of the differential test and, if it writes, to
+//! `tests/upgrade/formats/entries.txt`. A command added after the first release must declare its
+//! level (`CommandSpec::since`).
 
 mod arguments;
 pub mod batch;

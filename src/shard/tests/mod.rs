@@ -1,4 +1,4 @@
-//! One test for each rule of the specification. `tests/shard_model` combines them.
+//! One test for each rule of the specification. `tests/consensus/shard_model` combines them.
 
 mod bounds;
 mod discovery;

@@ -6,7 +6,7 @@ use super::load::{Account, Load};
 use super::{OPTIONS, check, prefill, swarm};
 use crate::client::Client;
 use crate::cluster::{Layout, on_both_layouts};
-use crate::local;
+use crate::lifecycle::local;
 use crate::permit;
 use crate::wait::{self, LONG};
 

@@ -211,7 +211,7 @@ fn the_page_on_operations_can_be_typed() {
     shells.run_until(0, &ask("127.0.0.1:5001", page.command("RAFT.QUARANTINE RESUME")), "OK");
     stop(local);
     page.check_complete(&[
-        ("DEBUG CRASH-IN-APPLY segv", "tests/cluster/crashes.rs sends it"),
+        ("DEBUG CRASH-IN-APPLY segv", "tests/cluster/faults/crashes.rs sends it"),
         ("CLIENT MAINT_NOTIFICATIONS ON", "client libraries send it"),
     ]);
 }

@@ -1,4 +1,5 @@
-//! Reads the mutants from the patches in `tests/mutants`, and generates the table in its README.
+//! Reads the mutants from the patches in `tests/consensus/mutants`, and generates the table in its
+//! README.
 
 use std::fmt::Write;
 use std::fs;
@@ -7,7 +8,7 @@ use std::path::Path;
 use super::patch::{self, Patch};
 
 /// The directory of the patches and their README, relative to the repository root.
-pub const FOLDER: &str = "tests/mutants";
+pub const FOLDER: &str = "tests/consensus/mutants";
 
 /// The lines before and after the table.
 const BEGIN: &str = "<!-- The table is generated: see above. -->\n";

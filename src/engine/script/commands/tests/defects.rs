@@ -23,7 +23,7 @@
 //!
 //! Lua states are per node and never freed or replaced while a script runs, so the races with
 //! FUNCTION FLUSH ASYNC and with a replica's full sync have no counterpart. Deeply nested replies
-//! need the stack of a real node, and are tested in `tests/cluster/scripts.rs`.
+//! need the stack of a real node, and are tested in `tests/cluster/commands/scripts.rs`.
 
 use super::eval;
 use crate::engine::testing;

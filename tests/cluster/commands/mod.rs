@@ -1,0 +1,20 @@
+//! Commands behave as on a single server, through any node and across failovers.
+
+mod acl;
+mod blocking;
+mod clients;
+mod delmatch;
+mod diagnostics;
+pub mod elements;
+mod guides;
+mod hotkeys;
+mod locks;
+mod notifications;
+mod pubsub;
+mod scripts;
+mod sentinel;
+mod settings;
+mod time;
+mod tools;
+mod tracking;
+mod transactions;

@@ -1,0 +1,11 @@
+//! How data gets to other nodes, to files, and to and from Redis.
+
+mod backup;
+mod import;
+mod leases;
+mod migrate;
+mod periodic_snapshots;
+mod redis_migration;
+mod replication;
+mod restore;
+pub mod snapshot;

@@ -1,0 +1,23 @@
+//! Starting, configuring, stopping and replacing nodes.
+
+mod addresses;
+mod administration;
+mod advice;
+mod bootstrap;
+mod dry_run;
+mod large_dataset;
+mod leaving;
+mod levels;
+pub mod local;
+mod logging;
+mod membership;
+mod moving;
+mod observer;
+pub mod placement;
+mod probes;
+mod redis_conf;
+mod rejoin;
+mod restricted;
+mod rolling;
+mod start;
+mod stop;

@@ -1,0 +1,12 @@
+//! Memory accounting, limits and eviction.
+
+mod backstop;
+pub mod budgets;
+pub mod client_memory;
+mod defrag;
+mod eviction;
+mod node_audit;
+mod node_limit;
+mod reclaim;
+mod replication_pool;
+mod shared_usage;

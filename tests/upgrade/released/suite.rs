@@ -1,0 +1,82 @@
+//! Builds a release's tests from git history, and runs them against the current binary.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::released;
+
+/// Modules of `tests/cluster` that need the library, because they inspect node internals.
+const INTERNAL: [&str; 2] = ["chaos", "history"];
+
+/// The outcome of each test: `None` if it has passed, else the message of its failure.
+pub type Outcomes = BTreeMap<String, Option<String>>;
+
+pub struct Suite {
+    /// The package built from the released tests.
+    package: PathBuf,
+}
+
+impl Suite {
+    pub fn of(commit: &str) -> Self {
+        let package = released::folder(commit).join("tests");
+        let source = package.join("source");
+        released::unpack(commit, &source);
+        write(&package.join("Cargo.toml"), include_str!("package.toml"));
+        for program in ["mayfly.rs", "mayfly-loadgen.rs"] {
+            write(&package.join(program), include_str!("program.rs"));
+        }
+        // All dependencies are on this machine already, in these versions.
+        write(&package.join("Cargo.lock"), include_str!("../../../Cargo.lock"));
+        let main = source.join("tests/cluster/main.rs");
+        let mut text = fs::read_to_string(&main).unwrap();
+        for module in INTERNAL {
+            text = text.replace(&format!("mod {module};\n"), "");
+        }
+        write(&main, &text);
+        Self { package }
+    }
+
+    /// The text of a released file.
+    pub fn read(&self, path: &str) -> String {
+        fs::read_to_string(self.package.join("source").join(path)).unwrap()
+    }
+
+    /// The modules of the cluster tests.
+    pub fn modules(&self) -> Vec<String> {
+        let main = self.read("tests/cluster/main.rs");
+        let names = main.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
+        names.map(str::to_owned).collect()
+    }
+
+    /// Runs some tests of one test program.
+    pub fn run(&self, target: &str, tests: &[String], program: &str) -> Outcomes {
+        let mut command = released::cargo();
+        command.args(["test", "--offline", "--test", target, "--", "--exact"]);
+        command.args(tests).current_dir(&self.package);
+        let output = command.env("MAYFLY_BIN", program).output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        let outcomes: Outcomes =
+            tests.iter().filter_map(|test| Some((test.clone(), outcome(test, &text)?))).collect();
+        let complaint = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(outcomes.len(), tests.len(), "not all of {tests:?} ran: {text}{complaint}");
+        outcomes
+    }
+}
+
+/// Writes a file only if its text has changed, to avoid needless rebuilds.
+fn write(path: &Path, text: &str) {
+    if fs::read_to_string(path).ok().as_deref() != Some(text) {
+        fs::write(path, text).unwrap();
+    }
+}
+
+/// Parses a test's outcome from the test binary's output. `None` if it did not run.
+fn outcome(test: &str, printed: &str) -> Option<Option<String>> {
+    if printed.contains(&format!("test {test} ... ok\n")) {
+        return Some(None);
+    }
+    let (_, behind) = printed.split_once(&format!("---- {test} stdout ----\n"))?;
+    let end = behind.find("\n---- ").or_else(|| behind.find("\nfailures:\n"));
+    Some(Some(behind[..end.unwrap_or(behind.len())].trim().to_owned()))
+}
