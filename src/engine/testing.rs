@@ -6,8 +6,10 @@ use super::Engine;
 use super::command::lookup;
 use super::keyspace::{EntryRef, Keyspace, WalkProgress};
 use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
-use crate::engine::command::batch::{Batch, Command};
+use crate::engine::command::batch::{Batch, Caller, Command};
+use crate::engine::export::transfer::payload::{read_argument, read_count};
 use crate::level::Level;
+use crate::numbers::MemberId;
 use crate::random::Random;
 
 /// The initial clock of a test engine. The value is arbitrary.
@@ -100,6 +102,25 @@ pub fn run_batch(engine: &mut Engine, batch: &Batch, bound: ReplyBound) -> Strin
     String::from_utf8_lossy(&reply.buffer).into_owned()
 }
 
+/// Applies a batch as a node does, and returns its replies.
+pub fn apply(engine: &mut Engine, batch: &Batch) -> String {
+    advance(engine, 0);
+    engine.begin_batch(MemberId(1));
+    let reply = run_batch(engine, batch, ReplyBound::None);
+    engine.end_batch();
+    engine.take_served();
+    reply
+}
+
+/// Applies one command of a session.
+pub fn send(engine: &mut Engine, session: usize, words: &[Vec<u8>]) -> String {
+    let arguments: Vec<&[u8]> = words[1..].iter().map(Vec::as_slice).collect();
+    let caller = Caller { session: session as u64, protocol: Protocol::Resp2 };
+    let mut batch = Batch::default();
+    batch.push_for(caller, lookup(&words[0]).unwrap(), 0, &arguments);
+    apply(engine, &batch)
+}
+
 /// Runs command lines as one transaction, and returns its reply.
 pub fn exec(engine: &mut Engine, lines: &[&str]) -> String {
     let commands: Vec<_> = lines.iter().map(|line| words(line)).collect();
@@ -117,6 +138,34 @@ pub fn walked(engine: &mut Engine) -> Vec<(u8, Vec<u8>, u128)> {
     while engine.keyspace.walk_some(&mut visit) == WalkProgress::Walking {}
     walked.sort_unstable();
     walked
+}
+
+/// The commands recorded for Redis replicas, with or without those for field and member TTLs.
+pub fn take_effects(engine: &mut Engine, with_ttls: bool) -> Vec<Vec<Vec<u8>>> {
+    let recorded = engine.keyspace.effects().unwrap().take().unwrap();
+    let bytes = recorded.parts_with(with_ttls, with_ttls).collect::<Vec<_>>().concat();
+    let (mut rest, mut commands) = (&bytes[..], Vec::new());
+    while let Some(count) = read_count(&mut rest) {
+        commands.push((0..count).map(|_| read_argument(&mut rest).unwrap().to_vec()).collect());
+    }
+    assert!(rest.is_empty());
+    commands
+}
+
+/// Runs the recorded effects on a replica, and returns the size of their arguments.
+pub fn replicate(source: &mut Engine, replica: &mut Engine) -> usize {
+    let (commands, mut database) = (take_effects(source, true), 0);
+    for command in &commands {
+        match &command.iter().map(Vec::as_slice).collect::<Vec<_>>()[..] {
+            [b"MULTI" | b"EXEC"] => {}
+            [b"SELECT", number] => database = str::from_utf8(number).unwrap().parse().unwrap(),
+            argv => {
+                let reply = run_words_in(replica, database, Protocol::Resp2, argv);
+                assert!(reply[0] != b'-', "{}: {}", argv[0].escape_ascii(), reply.escape_ascii());
+            }
+        }
+    }
+    commands.iter().flatten().map(Vec::len).sum()
 }
 
 /// Advances the engine's clock with a new log entry.

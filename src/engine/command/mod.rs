@@ -4,17 +4,27 @@
 //! [`table`] joins these tables. A row holds everything that other modules need to know about its
 //! command, so that they do not have to match on command names.
 //!
-//! To add a command, put its handler and row in its family's file, with tests alongside. Add a line
-//! to the grammar of the differential test and, if it writes, to
-//! `tests/upgrade/formats/entries.txt`. A command added after the first release must declare its
-//! level (`CommandSpec::since`).
+//! To add a command:
+//!
+//! 1. Write its handler and its row in its family's file, with tests of its replies alongside.
+//! 2. Give the row its level (`since`), arguments (`takes`), events (`notifies`), cost (`costs`),
+//!    sample calls (`samples`) and, if it writes, its effects (`sends`). The build fails without
+//!    the last three. Add `touches` if it changes state other than keys.
+//! 3. Run `cargo test --lib conformance`.
+//! 4. Add a line to the grammar of the differential test and, if it writes, to `entries.txt` of the
+//!    format test.
+//!
+//! A new type also declares a `Family` in its `commands` module, listed in `run/families.rs`.
 
 mod arguments;
 pub mod batch;
 mod categories;
 mod compat;
 pub(crate) mod container;
+mod cost;
 pub mod describe;
+mod effect;
+mod family;
 mod keys;
 pub mod prefetch;
 mod reach;
@@ -26,16 +36,18 @@ use bitflags::bitflags;
 use crate::engine::base::error::CommandError;
 pub use crate::engine::handlers::Context;
 
-pub(in crate::engine) use crate::engine::handlers::cost::Cost;
 pub use arguments::{Argument, arguments_of};
 pub use categories::{Categories, categories};
 #[doc(hidden)]
 pub use compat::*;
 pub use container::{help, unknown_options};
-pub(in crate::engine) use keys::access;
+pub(in crate::engine) use cost::Cost;
+pub(in crate::engine) use effect::{Edit, Effect};
+pub(in crate::engine) use family::Family;
 pub use keys::{Begin, Find, KeyAccess, KeySpec, key_accesses, keys_of, used_keys};
+pub(in crate::engine) use keys::{KeyLayout, access};
 pub use reach::{Reach, reach};
-pub(in crate::engine) use row::{Awaited, Channels, Members};
+pub(in crate::engine) use row::{Awaited, Channels, Members, State};
 pub use row::{CommandSpec, Docs, Superseded};
 pub(in crate::engine) use table::{Traits, cost, resolve_at, traits};
 pub use table::{

@@ -2,8 +2,7 @@
 
 use super::batch::{Arguments, Command};
 use super::keys::{Begin, keys_of};
-use super::{CommandSpec, Flags, Handler, Keys, SessionCommand, spec};
-use crate::engine::base::bytes::is_word;
+use super::{CommandSpec, Flags, Handler, Keys, SessionCommand, State, spec};
 
 /// Whether a list of keys covers everything that a command does to the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,8 +24,8 @@ pub fn reach<'a>(command: &Command<'a>, mut list: impl FnMut(&'a [u8])) -> Reach
     }
     // The commands of a transaction follow its EXEC in the batch.
     let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
-    let is_about_clients = matches!(spec.name, "raft.send" | "raft.subscribers")
-        || spec.name == "raft.shard" && arguments.first().is_some_and(|it| is_word(it, "PUBLISH"));
+    let subcommand = arguments.first().and_then(|name| spec.subcommand(name));
+    let is_about_clients = subcommand.unwrap_or(spec).touches == Some(State::Clients);
     if is_exec || is_about_clients || spec.flags.contains(Flags::PUBSUB) {
         return Reach::Listed;
     }
@@ -37,7 +36,6 @@ pub fn reach<'a>(command: &Command<'a>, mut list: impl FnMut(&'a [u8])) -> Reach
     }
     let argv: Arguments<'a> = [spec.name.as_bytes()].iter().chain(arguments).copied().collect();
     let positions = keys_of(spec, &argv);
-    let subcommand = arguments.first().and_then(|name| spec.subcommand(name));
     if positions.is_empty() || exceeds_its_keys(subcommand.unwrap_or(spec)) {
         return Reach::Unknown;
     }

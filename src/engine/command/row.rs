@@ -7,12 +7,13 @@
 //! CommandSpec::engine("getset", 3, GROW_FAST, Keys::FIRST, getset,
 //!     docs("1.0.0", "O(1)", "Reads a string and replaces it."))
 //!     .takes("key:key#0 value:string")
-//!     .notifies(&["set"]).misses().superseded("6.2.0", "`SET` with the `!GET` argument"),
+//!     .notifies(&["set"]).misses().superseded("6.2.0", "`SET` with the `!GET` argument")
+//!     .costs(Plain).sends(Journaled).samples(&["k 1"]),
 //! ```
 
 use super::categories::Categories;
 use super::keys::{KeyAccess, KeyFinder, KeySpec};
-use super::{EngineHandler, Flags, Handler, Keys, NodeCommand, SessionCommand};
+use super::{Cost, Effect, EngineHandler, Flags, Handler, Keys, NodeCommand, SessionCommand};
 use crate::level::{Feature, Level};
 
 /// A command's handler and metadata.
@@ -66,6 +67,12 @@ pub struct CommandSpec {
     /// Hints for proxies and cluster clients.
     pub tips: &'static [&'static str],
     pub superseded: Option<Superseded>,
+    pub(super) cost: Option<Cost>,
+    pub(in crate::engine) effect: Option<Effect>,
+    pub(in crate::engine) is_replayed: bool,
+    is_in_effects: bool,
+    pub(in crate::engine) touches: Option<State>,
+    pub(in crate::engine) samples: &'static [&'static str],
 }
 
 const _: () = assert!(std::mem::offset_of!(CommandSpec, docs) <= 64);
@@ -76,6 +83,21 @@ pub struct Docs {
     pub since: &'static str,
     pub summary: &'static str,
     pub complexity: &'static str,
+}
+
+/// State other than keys that a command changes. A rollback restores it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    /// The lock that the first argument names.
+    Lock,
+    /// Whatever refers to databases by number.
+    Databases,
+    Register,
+    Scripts,
+    /// Users, settings and diagnostics.
+    Administration,
+    /// Only messages and subscriptions, which no command on keys can observe. Not saved.
+    Clients,
 }
 
 /// What a command can block on.
@@ -181,6 +203,12 @@ impl CommandSpec {
             events: &[],
             tips: &[],
             superseded: None,
+            cost: None,
+            effect: None,
+            is_replayed: false,
+            is_in_effects: false,
+            touches: None,
+            samples: &[],
         }
     }
 
@@ -230,6 +258,53 @@ impl CommandSpec {
         let mut spec = Self::new(name, arity, flags, handler, docs);
         spec.subcommands = subcommands;
         spec
+    }
+
+    /// Required if the engine runs the command. A container's cost covers its subcommands.
+    pub(in crate::engine) const fn costs(mut self, cost: Cost) -> Self {
+        self.cost = Some(cost);
+        self
+    }
+
+    /// Sets what Redis replicas and the target of a slot migration receive. Required for an engine
+    /// command that goes through the log.
+    pub(in crate::engine) const fn sends(mut self, effect: Effect) -> Self {
+        self.effect = Some(effect);
+        self
+    }
+
+    /// Sets the calls that the conformance test makes. Required unless the node runs the command.
+    ///
+    /// A sample has the arguments, and then any setup commands, each after `|`. The key `k` holds a
+    /// fixture of the command's family. `{}` is the number of the repetition, and `!` after the
+    /// arguments marks a call that must fail. `<dump>`, `<script>`, `<sha>`, `<library>` and
+    /// `<libraries>` stand for valid payloads.
+    pub(crate) const fn samples(mut self, samples: &'static [&'static str]) -> Self {
+        self.samples = samples;
+        self
+    }
+
+    /// Makes the target of a slot migration run the command itself, at the source's time, because
+    /// its effects omit state. Its result must depend only on its keys, its arguments and the time.
+    pub(crate) const fn replayed(mut self) -> Self {
+        self.is_replayed = true;
+        self
+    }
+
+    /// Marks a command that an effect function writes, so that a migration's target accepts it.
+    pub(crate) const fn in_effects(mut self) -> Self {
+        self.is_in_effects = true;
+        self
+    }
+
+    /// Whether a unit of a slot migration may contain this command.
+    pub(in crate::engine) fn is_allowed_in_migration(&self) -> bool {
+        self.is_in_effects || self.is_replayed || matches!(self.effect, Some(Effect::Verbatim))
+    }
+
+    pub(crate) const fn touches(mut self, state: State) -> Self {
+        self.touches = Some(state);
+        self
     }
 
     /// Sets the range of the keys.

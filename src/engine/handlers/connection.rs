@@ -2,6 +2,8 @@
 //! replicated state.
 
 use super::blocking::unblock;
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::Nothing;
 use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, SessionCommand,
 };
@@ -67,7 +69,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         .takes("username:string?^6.0.0 password:string"),
     CommandSpec::container("client", -2, Flags::empty(), Handler::Node(NodeCommand::Client),
         SUBCOMMANDS,
-        docs("2.4.0", "Depends on the subcommand.", "Inspects and manages client connections.")),
+        docs("2.4.0", "Depends on the subcommand.", "Inspects and manages client connections."))
+        .costs(Plain),
     CommandSpec::node("echo", 2, FAST, NodeCommand::Echo,
         docs("1.0.0", "O(1)", "Returns its argument."))
         .takes("message:string"),
@@ -83,7 +86,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         docs("1.0.0", "O(1)", "Closes the connection."))
         .superseded("7.2.0", "just closing the connection"),
     CommandSpec::session("reset", 1, GREETING, SessionCommand::Reset,
-        docs("6.2.0", "O(1)", "Restores the connection's initial state.")),
+        docs("6.2.0", "O(1)", "Restores the connection's initial state."))
+        .samples(&[""]),
     CommandSpec::node("select", 2, FAST, NodeCommand::Select,
         docs("1.0.0", "O(1)", "Switches to another database."))
         .takes("index:integer"),
@@ -155,5 +159,6 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         docs("5.0.0", "O(log N) where N is the number of waiting clients.",
             "Interrupts a client's blocking command."))
         .takes("client-id:integer timeout_error:oneof?(timeout:token='TIMEOUT' \
-            error:token='ERROR')"),
+            error:token='ERROR')")
+        .sends(Nothing).samples(&["1"]),
 ];

@@ -4,7 +4,9 @@
 use super::Context;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
-use crate::engine::command::{CommandSpec, Docs, Flags, Handler, Keys, NodeCommand};
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::Nothing;
+use crate::engine::command::{CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, State};
 use crate::engine::state::hotkeys::{Report, Session};
 use crate::level::Level;
 
@@ -84,10 +86,10 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("hotkeys", -2, Flags::empty(), Handler::Node(NodeCommand::Hotkeys),
         SUBCOMMANDS,
         docs("Depends on the subcommand.", "Finds the keys that cause the most load."))
-        .since(Level::FOURTH_RELEASE),
+        .since(Level::FOURTH_RELEASE).touches(State::Administration).costs(Plain),
     CommandSpec::engine("raft.hotkeys", -2, LOGGED, Keys::NONE, exchange,
         Docs::new("cluster", "1.0.0", "O(1)", "Internal: gathers the counts for HOTKEYS GET."))
-        .since(Level::FOURTH_RELEASE),
+        .since(Level::FOURTH_RELEASE).costs(Plain).sends(Nothing).samples(&["COLLECT"]),
 ];
 
 #[rustfmt::skip]
@@ -99,14 +101,14 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         Docs::new("server", "8.6.1", "O(1)", "Lists the subcommands.")),
     CommandSpec::engine("reset", 2, LOGGED, Keys::NONE, reset,
         docs("O(1)", "Discards the results of a session that has ended."))
-        .tips(SPECIAL),
+        .tips(SPECIAL).sends(Nothing).samples(&[""]),
     CommandSpec::engine("start", -2, LOGGED, Keys::NONE, start,
         docs("O(1)", "Starts counting the load per key on all nodes."))
         .takes("metrics:block='METRICS'(count:integer cpu:token?='CPU' net:token?='NET') \
             k:integer?='COUNT' seconds:integer?='DURATION' ratio:integer?='SAMPLE' \
             slots:block?='SLOTS'(count:integer slot:integer*)")
-        .tips(SPECIAL),
+        .tips(SPECIAL).sends(Nothing).samples(&["METRICS 1 CPU"]),
     CommandSpec::engine("stop", 2, LOGGED, Keys::NONE, stop,
         docs("O(1)", "Stops counting, and keeps the results."))
-        .tips(SPECIAL),
+        .tips(SPECIAL).sends(Nothing).samples(&[""]),
 ];

@@ -5,6 +5,7 @@ use super::Context;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
+use crate::engine::command::Cost::Linear;
 use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, access,
 };
@@ -41,7 +42,8 @@ const fn node(name: &'static str, flags: Flags, summary: &'static str) -> Comman
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("memory", -2, Flags::empty(), Handler::Node(NodeCommand::Memory),
         SUBCOMMANDS,
-        docs("Depends on the subcommand.", "Inspects memory usage.")),
+        docs("Depends on the subcommand.", "Inspects memory usage."))
+        .costs(Linear(|it, _| it.settings.databases() as u64 / 16)),
 ];
 
 #[rustfmt::skip]
@@ -58,7 +60,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("usage", -3, Flags::READONLY, SECOND, usage,
         docs("O(1)", "Estimates the size of a key and its value in bytes."))
         .takes("key:key#0 count:integer?='SAMPLES'")
-        .uses(access::LOOK).in_categories(Categories::empty()),
+        .uses(access::LOOK).in_categories(Categories::empty()).samples(&["k"]),
 ];
 
 #[cfg(test)]

@@ -4,6 +4,8 @@
 use super::Context;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::work::Scope;
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::Keyless;
 use crate::engine::command::{Channels, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand};
 use crate::engine::state::pubsub::Topic;
 
@@ -49,6 +51,14 @@ const PUBLISH: Flags = Flags::of(&[QUERY, Flags::FAST, Flags::MAY_REPLICATE, Fla
 const RECEIVERS: &str = "O(N+M) where N is the number of receivers, and M that of patterns.";
 const NAMES: &str = "O(N) where N is the number of names.";
 
+fn send_message(context: &mut Context<'_>, arguments: &[&[u8]]) {
+    context.keyspace.send_to_replicas(&[b"PUBLISH"], arguments);
+}
+
+fn send_shard_message(context: &mut Context<'_>, arguments: &[&[u8]]) {
+    context.keyspace.send_to_replicas(&[b"SPUBLISH"], arguments);
+}
+
 const fn docs(since: &'static str, complexity: &'static str, summary: &'static str) -> Docs {
     Docs::new("pubsub", since, complexity, summary)
 }
@@ -75,7 +85,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("publish", 3, PUBLISH, Keys::NONE, publish,
         docs("2.0.0", RECEIVERS, "Sends a message to a channel."))
         .takes("channel:string message:string")
-        .channels(Channels::One),
+        .channels(Channels::One).costs(Plain).sends(Keyless(send_message)).samples(&["channel 1"]),
     CommandSpec::container("pubsub", -2, Flags::empty(), Handler::Node(NodeCommand::Pubsub),
         SUBCOMMANDS,
         docs("2.8.0", "Depends on the subcommand.", "Inspects channels and subscribers.")),
@@ -86,7 +96,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         docs("7.0.0", "O(N) where N is the number of receivers.",
             "Sends a message to a shard channel."))
         .takes("shardchannel:string message:string")
-        .channels(Channels::One),
+        .channels(Channels::One)
+        .costs(Plain).sends(Keyless(send_shard_message)).samples(&["channel 1"]),
     sharded("ssubscribe", -2, NodeCommand::Ssubscribe,
         docs("7.0.0", NAMES, "Subscribes to shard channels."))
         .takes("shardchannel:string*")

@@ -3,6 +3,8 @@
 use super::Context;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::Nothing;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
 use crate::engine::state::quarantine::Request;
 use crate::level::Level;
@@ -55,5 +57,5 @@ pub static COMMANDS: &[CommandSpec] = &[
             "Lists or clears the requests that are refused because they have crashed nodes."))
         .takes("action:oneof(list:token='LIST' clear:block='CLEAR'(id:string?) \
             resume:token='RESUME')")
-        .since(Level::FOURTH_RELEASE),
+        .since(Level::FOURTH_RELEASE).costs(Plain).sends(Nothing).samples(&["CLEAR 1"]),
 ];

@@ -12,7 +12,9 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::pools::Kind;
 use crate::engine::base::settings::{SettingId, Settings};
-use crate::engine::command::{CommandSpec, Docs, Flags, Keys, NodeCommand};
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::{Journaled, Nothing};
+use crate::engine::command::{CommandSpec, Docs, Flags, Keys, NodeCommand, State};
 use crate::engine::keyspace::WARM_RUN;
 use crate::level::{Feature, Level};
 use crate::numbers::MemberId;
@@ -186,10 +188,11 @@ const fn docs(summary: &'static str) -> Docs {
 #[rustfmt::skip]
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.read", 1, Flags::READONLY, Keys::NONE, read,
-        docs("Reads the linearizable register.")),
+        docs("Reads the linearizable register."))
+        .costs(Plain).samples(&[""]),
     CommandSpec::engine("raft.write", 2, Flags::of(&[Flags::WRITE, Flags::DENYOOM]), Keys::NONE,
         write, docs("Sets the linearizable register."))
-        .takes("value:string"),
+        .takes("value:string").touches(State::Register).costs(Plain).sends(Nothing).samples(&["1"]),
     CommandSpec::node("raft.cluster", -2, ADMIN, NodeCommand::RaftCluster,
         docs("Bootstraps, joins or recovers a cluster."))
         .takes("action:oneof(init:block='INIT'(id:string?) address:string*='JOIN' \
@@ -204,7 +207,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         .takes("action:oneof(compact:token='COMPACT' digest:token='DIGEST' \
             exec:block='EXEC'(command:string arg:string?*))"),
     CommandSpec::engine("raft.evict", -2, LOGGED, Keys::NONE, evict,
-        docs("Internal: evicts the keys that the leader chose.")),
+        docs("Internal: evicts the keys that the leader chose."))
+        .costs(Plain).sends(Journaled).samples(&["9999 0 k"]),
     CommandSpec::node("raft.info", 1, QUERY, NodeCommand::RaftInfo,
         docs("Shows this node's Raft state."))
         .varies(),
@@ -215,7 +219,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         docs("Shuts this node down if it has the given id."))
         .takes("id:integer"),
     CommandSpec::engine("raft.setting", -2, LOGGED, Keys::NONE, setting,
-        docs("Internal: replicates a cluster-wide setting.")),
+        docs("Internal: replicates a cluster-wide setting."))
+        .touches(State::Administration).costs(Plain).sends(Nothing).samples(&["SET max-ttl 0"]),
     CommandSpec::node("raft.shardgroup", -2, ADMIN, NodeCommand::RaftShardgroup,
         docs("Shows this shard's slots and nodes, or links it to another shard."))
         .takes("action:oneof(get:token='GET' address:string='LINK')")
@@ -227,7 +232,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .takes("id:integer?"),
     CommandSpec::engine("raft.unblock", 2, ADMIN.union(Flags::LOGGED), Keys::NONE, unblock,
         docs("Skips a member's blocked clients; a live member blocks them again."))
-        .takes("id:integer"),
+        .takes("id:integer").costs(Plain).sends(Nothing).samples(&["1"]),
     CommandSpec::node("raft.wait_ready", -2, ADMIN, NodeCommand::RaftWaitReady,
         docs("Waits until the node serves, or until the next one can be restarted."))
         .takes("timeout:integer"),

@@ -2,11 +2,16 @@
 //! such as INFO, CONFIG and SHUTDOWN.
 
 use super::Context;
+use super::cost;
 use super::options::check_database;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
-use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand};
+use crate::engine::command::Cost::{Linear, Plain};
+use crate::engine::command::Effect::Journaled;
+use crate::engine::command::{
+    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, State,
+};
 use crate::level::Feature;
 
 type Result = std::result::Result<(), CommandError>;
@@ -90,27 +95,32 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("command", -1, QUERY, Handler::Node(NodeCommand::Command), COMMAND,
         docs("2.8.13", ALL_COMMANDS, "Describes the available commands."))
-        .in_categories(Categories::CONNECTION).unordered(),
+        .in_categories(Categories::CONNECTION).unordered()
+        .costs(Linear(|_, args| 200 + 4 * cost::bytes_of(args) as u64)),
     CommandSpec::container("config", -2, Flags::empty(), Handler::Node(NodeCommand::Config), CONFIG,
         docs("2.0.0", DEPENDS, "Reads or changes settings.")),
     CommandSpec::engine("dbsize", 1, READ_FAST, Keys::NONE, dbsize,
         docs("1.0.0", "O(1)", "Counts the keys of the database."))
-        .tips(&["request_policy:all_shards", "response_policy:agg_sum"]),
+        .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
+        .costs(Plain).samples(&[""]),
     CommandSpec::engine("flushall", -1, Flags::WRITE, Keys::NONE, flushall,
         docs("1.0.0", ALL_KEYS, "Deletes all keys in all databases."))
         .takes("async:oneof?(async:token^4.0.0='ASYNC' sync:token^6.2.0='SYNC')")
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
-        .tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
+        .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+        .touches(State::Databases).costs(Linear(cost::flush)).sends(Journaled).samples(&["ASYNC"]),
     CommandSpec::engine("flushdb", -1, Flags::WRITE, Keys::NONE, flushdb,
         docs("1.0.0", ALL_KEYS, "Deletes all keys in the database."))
         .takes("async:oneof?(async:token^4.0.0='ASYNC' sync:token^6.2.0='SYNC')")
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
-        .tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
+        .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+        .touches(State::Databases).costs(Linear(cost::flush)).sends(Journaled).samples(&[""]),
     CommandSpec::node("info", -1, QUERY, NodeCommand::Info,
         docs("1.0.0", "O(1)", "Shows the node's state and statistics."))
         .takes("section:string?*")
         .in_categories(Categories::DANGEROUS)
-        .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"]),
+        .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
+        .costs(Linear(|_, _| 20)),
     CommandSpec::node("role", 1, ROLE, NodeCommand::Role,
         docs("2.8.12", "O(1)", "Shows the node's replication role."))
         .in_categories(Categories::ADMIN).varies(),
@@ -122,7 +132,8 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("swapdb", 3, WRITE_FAST, Keys::NONE, swapdb,
         docs("4.0.0", "O(1)", "Swaps the contents of two databases."))
         .takes("index1:integer index2:integer")
-        .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS)),
+        .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS)).touches(State::Databases)
+        .costs(Linear(cost::flush)).sends(Journaled).samples(&["0 1", "15 0"]),
     CommandSpec::node("time", 1, TIME, NodeCommand::Time,
         docs("2.6.0", "O(1)", "Returns the current time."))
         .varies(),

@@ -1,13 +1,13 @@
-//! The journal of keys that a command modifies, from which its [effects](crate::engine::export::effects)
+//! The journal of keys that a command modifies, from which its [effects](super::effects)
 //! are generated. It is node-local, and is kept only while Redis replicas are attached to this
 //! node, or while it sends a slot migration.
 
 use std::ops::Range;
 
+use super::effects::{CommandWriter, Effects, EffectsMark};
 use super::table::Position;
 use super::{EntryRef, Keyspace};
 use crate::engine::base::bytes::SmallBytes;
-use crate::engine::export::effects::{Effects, EffectsMark};
 use crate::engine::types::stream::StreamId;
 use crate::engine::types::value::ValueRef;
 use crate::numbers::Millis;
@@ -107,6 +107,28 @@ impl Keyspace {
     #[inline]
     pub fn effects(&mut self) -> Option<&mut Effects> {
         self.journal.as_mut()?.for_replicas.as_mut()
+    }
+
+    /// Writes the keyless command made of `head` and `tail` for Redis replicas, if there are any.
+    pub(in crate::engine) fn send_to_replicas(&mut self, head: &[&[u8]], tail: &[&[u8]]) {
+        self.effects().into_iter().for_each(|effects| effects.write(head, tail));
+    }
+
+    /// Calls `write` once for each recipient of this key's effects. Precondition: the key existed
+    /// before the running command, since a new one is sent in full afterwards.
+    pub(in crate::engine) fn send_change(
+        &mut self,
+        database: u8,
+        key: &[u8],
+        write: impl Fn(&mut CommandWriter<'_>, EntryRef<'_>),
+    ) {
+        self.with_journal(|journal, keyspace| {
+            let entry = keyspace.held(database, key).filter(|_| !keyspace.is_hidden(key));
+            let Some(entry) = entry else { return };
+            for effects in journal.outputs().filter(|effects| effects.covers(key)) {
+                write(&mut effects.on(database, key), entry);
+            }
+        });
     }
 
     /// Calls `work` with the journal and the keyspace, if there is a journal.

@@ -8,6 +8,7 @@
 mod adaptive;
 mod databases;
 mod defrag;
+pub(crate) mod effects;
 mod encoding;
 mod entry;
 mod events;

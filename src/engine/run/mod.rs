@@ -1,8 +1,8 @@
 //! [`Engine`] and its command loop: dispatch, error replies and statistics.
 
-#[cfg(test)]
-pub(crate) mod audit;
 mod batches;
+#[cfg(test)]
+mod conformance;
 pub(crate) mod digest;
 pub(super) mod families;
 mod growth;
@@ -26,7 +26,9 @@ pub use self::batches::{Progress, Quota};
 use self::growth::{Growth, GrowthHook};
 pub(crate) use self::shared_replies::SharedReplies;
 use self::unit::is_unit;
-use super::command::{Handler, Traits, keys_of, resolve, spec, stat_count, stat_slot, traits};
+use super::command::{
+    Effect, Handler, Traits, keys_of, resolve, spec, stat_count, stat_slot, traits,
+};
 use super::keyspace::{Keyspace, SessionId};
 use super::script::Runtime;
 use crate::engine::base::ceiling::Ceiling;
@@ -665,11 +667,13 @@ impl Context<'_> {
         self.keyspace.keep_forms();
         if self.keyspace.is_recording() {
             let reply = &self.reply.buffer[reply_start..];
-            let cause = Cause { name: spec.name, arguments, reply, now_ms: self.now_ms };
-            if let Some(effects) = self.keyspace.effects() {
-                effects::record_beside_keys(effects, cause, &self.replicated.scripts.libraries);
-            }
+            let cause = Cause { spec: Some(spec), arguments, reply, now_ms: self.now_ms };
             effects::record(self.keyspace, cause);
+            if let Some(Effect::Keyless(send)) = cause.effect()
+                && !cause.has_failed()
+            {
+                send(self, arguments);
+            }
         }
         propagate(self.keyspace, self.local.subscribers, self.local.tracking);
         if !self.local.tracking.remembers() {

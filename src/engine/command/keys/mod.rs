@@ -326,5 +326,24 @@ impl CommandSpec {
     }
 }
 
+/// Where a command has its keys, precomputed for the common cases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum KeyLayout {
+    None,
+    First,
+    Other,
+}
+
+impl KeyLayout {
+    pub fn of(spec: &CommandSpec) -> Self {
+        let has_keys = |spec: &CommandSpec| !spec.key_specs().is_empty();
+        match spec.keys == Keys::FIRST && spec.key_specs().len() == 1 {
+            true => Self::First,
+            false if has_keys(spec) || spec.subcommands.iter().any(has_keys) => Self::Other,
+            false => Self::None,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests;

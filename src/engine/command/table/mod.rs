@@ -8,10 +8,9 @@ use std::sync::LazyLock;
 
 use rapidhash::v3::rapidhash_v3;
 
-use super::{CommandId, CommandSpec, Cost};
+use super::{CommandId, CommandSpec, Cost, Family, KeyLayout};
 use crate::engine::base::error::CommandError;
 use crate::engine::run::families::FAMILIES;
-use crate::engine::state::sharding::KeyLayout;
 use crate::level::Level;
 
 /// The maximum length of a command name. Longer names are not looked up.
@@ -60,7 +59,7 @@ impl Traits {
 }
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| {
-    let mut specs: Vec<_> = FAMILIES.iter().flat_map(|family| family.iter()).collect();
+    let mut specs: Vec<_> = FAMILIES.iter().flat_map(Family::rows).collect();
     specs.sort_unstable_by_key(|spec| (spec.level, spec.name));
     let mut slots = [SLOT_EMPTY; SLOTS];
     let mut names = Vec::new();
@@ -89,7 +88,7 @@ fn traits_of(
     let mut traits = Vec::with_capacity(specs.len());
     for (spec, id) in specs.iter().zip(0..) {
         let first = if spec.shown_subcommands().is_empty() { 0 } else { stats.len() as u16 };
-        let cost = Cost::of(spec.name);
+        let cost = spec.cost.unwrap_or(Cost::Plain);
         traits.push(Traits {
             spec,
             id: CommandId(id),

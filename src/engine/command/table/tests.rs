@@ -8,7 +8,7 @@ fn words(line: &str) -> Vec<&[u8]> {
 
 #[test]
 fn every_command_is_found_by_its_name_in_any_case() {
-    assert_eq!(command_count(), FAMILIES.iter().map(|family| family.len()).sum::<usize>());
+    assert_eq!(command_count(), FAMILIES.iter().map(|family| family.rows().count()).sum::<usize>());
     for id in 0..command_count() as u16 {
         let name = spec(CommandId(id)).name;
         assert_eq!(lookup(name.as_bytes()), Some(CommandId(id)), "{name}");

@@ -5,67 +5,43 @@
 //! changed TTL becomes PEXPIREAT or PERSIST. Effects therefore never depend on time, randomness,
 //! scripts, conditions or other keys, and never use commands that only newer servers know.
 //!
-//! A value modified in place may be large, so `parts` and `stream` write only the modified part.
-//! For commands that they do not handle, the whole value is written, which is slow but correct.
+//! A value modified in place may be large, so the command's row says how to write only the modified
+//! part (`Effect`).
 //!
 //! The target of a slot migration gets the same commands, except where they would lose something
 //! that Redis does not store or cannot be told (`migration`).
 
 mod migration;
-mod output;
-mod parts;
-mod stream;
+mod recorded;
 #[cfg(test)]
 mod tests;
-mod whole;
+pub(in crate::engine) mod whole;
 
-pub(in crate::engine) use migration::may_write;
-pub use output::{Effects, EffectsMark, Recorded};
+pub use crate::engine::keyspace::effects::{Effects, EffectsMark, Recorded};
 
+use crate::engine::command::{CommandSpec, Edit, Effect};
 use crate::engine::keyspace::{Change, Journal, Keyspace, Note, Removed};
-use crate::engine::state::scripts::library::Libraries;
-use crate::engine::state::scripts::portable::for_redis;
-use crate::engine::types::value::ValueRef;
 use crate::numbers::Millis;
 
 /// The command that has just run.
 #[derive(Clone, Copy, Default)]
 pub(in crate::engine) struct Cause<'a> {
-    /// In lower case. Empty for the engine's own work, such as expiry.
-    pub name: &'a str,
+    /// `None` for the engine's own work, such as expiry.
+    pub spec: Option<&'static CommandSpec>,
     pub arguments: &'a [&'a [u8]],
     pub reply: &'a [u8],
     pub now_ms: Millis,
 }
 
 impl Cause<'_> {
-    fn has_failed(&self) -> bool {
+    pub fn effect(&self) -> Option<Effect> {
+        let spec = self.spec?;
+        self.arguments.first().and_then(|name| spec.subcommand(name)).unwrap_or(spec).effect
+    }
+
+    pub fn has_failed(&self) -> bool {
         self.reply.first() == Some(&b'-')
     }
-
-    fn says(&self, position: usize, word: &str) -> bool {
-        self.arguments.get(position).is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
-    }
-
-    /// The bulk strings in the reply, at any nesting depth.
-    fn replied(&self) -> impl Iterator<Item = &[u8]> {
-        let mut rest = self.reply;
-        std::iter::from_fn(move || {
-            loop {
-                let (line, after) = rest.split_at(memchr::memchr(b'\n', rest)? + 1);
-                rest = after;
-                let len = line.trim_ascii_end().strip_prefix(b"$").and_then(number);
-                if let Some(len) = len {
-                    rest = after.get(len + 2..)?;
-                    return Some(&after[..len]);
-                }
-            }
-        })
-    }
-}
-
-fn number(word: &[u8]) -> Option<usize> {
-    crate::engine::base::number::parse_integer(word).and_then(|number| usize::try_from(number).ok())
 }
 
 /// Writes the effects for the keys journaled since the last call.
@@ -101,49 +77,30 @@ fn record_key(
     let Some(entry) = keyspace.held(before.database, &before.key) else {
         return writer.write("DEL", &[]);
     };
+    let Cause { arguments, reply, .. } = cause;
     let change = notes.iter().fold(before.change, |most, note| most.max(note.change));
-    let is_written = match (change, entry.value) {
+    let is_written = match (change, cause.spec.zip(cause.effect())) {
         (Change::Deadline, _) => true,
-        (_, ValueRef::Stream(_)) if is_exact => false,
-        // A command can fail halfway only on a corrupt HyperLogLog.
-        (Change::InPlace, _) if cause.has_failed() => !cause.name.starts_with("pf"),
-        (Change::InPlace, value) => parts::write(&mut writer, cause, before, value, removed),
-        // XADD is more useful to a change-stream consumer than an opaque RESTORE payload.
-        (Change::Made, ValueRef::Stream(stream)) if cause.name == "xadd" && !cause.has_failed() => {
-            stream::write(&mut writer, cause, before, stream, removed)
+        (_, Some((spec, _))) if is_exact && spec.is_replayed => false,
+        // A command can fail halfway only on a corrupt value.
+        _ if cause.has_failed() => change == Change::InPlace && !reply.starts_with(b"-INVALIDOBJ"),
+        (Change::InPlace, Some((spec, Effect::Verbatim))) => {
+            writer.write(&spec.name.to_ascii_uppercase(), &arguments[1..]);
+            true
         }
-        (Change::Made | Change::Whole, _) => false,
+        (Change::InPlace, Some((_, Effect::Parts(write))))
+        | (Change::InPlace | Change::Made, Some((_, Effect::Builds(write)))) => {
+            let edit = Edit { arguments, reply, before, after: entry.value, removed };
+            write(&mut writer, &edit).is_some()
+        }
+        (Change::InPlace, Some((_, Effect::ByHandler))) => true,
+        _ => false,
     };
     if !is_written && is_exact {
-        effects.write_records(entry);
+        migration::write_whole(effects, entry);
     } else if !is_written {
         whole::write(&mut writer, entry, before.change != Change::Made);
     } else if entry.deadline_ms != before.deadline_ms {
         writer.write_deadline(entry.deadline_ms);
-    }
-}
-
-/// Writes the effects of keyless commands: published messages and changes to function libraries.
-pub(in crate::engine) fn record_beside_keys(
-    effects: &mut Effects,
-    cause: Cause<'_>,
-    libraries: &Libraries,
-) {
-    match (cause.name, cause.arguments) {
-        _ if cause.has_failed() => {}
-        ("publish", words) => effects.write(&[b"PUBLISH"], words),
-        ("spublish", words) => effects.write(&[b"SPUBLISH"], words),
-        ("function", [.., code]) if cause.says(0, "LOAD") => {
-            effects.write(&[b"FUNCTION", b"LOAD", b"REPLACE"], &[&for_redis(code)]);
-        }
-        ("function", words) if cause.says(0, "DELETE") => effects.write(&[b"FUNCTION"], words),
-        // The replica might reject the payload's version.
-        ("function", _) if cause.says(0, "FLUSH") || cause.says(0, "RESTORE") => {
-            effects.write(&[b"FUNCTION", b"FLUSH"], &[]);
-            for library in libraries.iter() {
-                effects.write(&[b"FUNCTION", b"LOAD"], &[&for_redis(&library.code)]);
-            }
-        }
-        _ => {}
     }
 }

@@ -1,7 +1,6 @@
-use super::Cause;
 use crate::engine::Engine;
-use crate::engine::base::reply::{Protocol, first_reply_len};
-use crate::engine::testing::{advance, engine, run_line};
+use crate::engine::base::reply::Protocol;
+use crate::engine::testing::{advance, engine, run_line, take_effects};
 
 fn recording() -> Engine {
     let mut engine = engine();
@@ -11,15 +10,9 @@ fn recording() -> Engine {
 }
 
 fn taken(engine: &mut Engine, with_ttls: bool) -> String {
-    let recorded = engine.keyspace.effects().unwrap().take().unwrap();
-    let bytes = recorded.parts_with(with_ttls, with_ttls).collect::<Vec<_>>().concat();
-    let (mut rest, mut lines) = (&bytes[..], Vec::new());
-    while !rest.is_empty() {
-        let (reply, after) = rest.split_at(first_reply_len(rest));
-        let cause = Cause { reply, ..Cause::default() };
-        lines.push(cause.replied().map(String::from_utf8_lossy).collect::<Vec<_>>().join(" "));
-        rest = after;
-    }
+    let commands = take_effects(engine, with_ttls).into_iter();
+    let lines: Vec<_> =
+        commands.map(|it| String::from_utf8_lossy(&it.join(&b' ')).into_owned()).collect();
     lines.join("; ")
 }
 
@@ -127,4 +120,21 @@ fn a_long_key_is_repeated_only_for_as_many_bytes_of_items() {
     let line = format!("RPUSH {}{}", "k".repeat(100_000), " element".repeat(20_000));
     let effects = effects_of(&mut engine, &line);
     assert_eq!((effects.matches("RPUSH").count(), effects.matches("element").count()), (3, 20_000));
+}
+
+#[test]
+fn releasing_a_deleted_entry_resends_only_a_small_stream() {
+    for (bytes, is_resent) in [(10, true), (100_000, false)] {
+        let mut engine = recording();
+        engine.keyspace.record_effects(1 << 20);
+        let add = format!("XADD x 2 f {}", "v".repeat(bytes));
+        for line in ["XADD x 1 f v", &add, "XGROUP CREATE x g 0", "XCLAIM x g c 0 1 FORCE"] {
+            effects_of(&mut engine, line);
+        }
+        effects_of(&mut engine, "XDEL x 1");
+        assert_eq!(
+            effects_of(&mut engine, "XNACK x g FAIL IDS 1 1").contains("RESTORE"),
+            is_resent
+        );
+    }
 }

@@ -2,16 +2,20 @@
 
 use std::borrow::Cow;
 
-use super::output::CommandWriter;
 use crate::engine::base::number::format_double;
 use crate::engine::export::rdb;
 use crate::engine::keyspace::EntryRef;
+use crate::engine::keyspace::effects::CommandWriter;
 use crate::engine::types::hash::Hash;
 use crate::engine::types::string::Digits;
 use crate::engine::types::value::ValueRef;
 
 /// Writes the value and its TTL. `replaces` means that the key already exists on the replica.
-pub(super) fn write(writer: &mut CommandWriter<'_>, entry: EntryRef<'_>, replaces: bool) {
+pub(in crate::engine) fn write(
+    writer: &mut CommandWriter<'_>,
+    entry: EntryRef<'_>,
+    replaces: bool,
+) {
     if replaces && !matches!(entry.value, ValueRef::String(_)) {
         writer.write("DEL", &[]);
     }
@@ -47,7 +51,7 @@ pub(super) fn write(writer: &mut CommandWriter<'_>, entry: EntryRef<'_>, replace
     }
 }
 
-pub(super) fn write_scores<'a>(
+pub(in crate::engine) fn write_scores<'a>(
     writer: &mut CommandWriter<'_>,
     members: impl Iterator<Item = (&'a [u8], f64)>,
 ) {

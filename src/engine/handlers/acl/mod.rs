@@ -8,9 +8,11 @@ use super::context::budget::headroom;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
 use crate::engine::base::reply::Reply;
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::Nothing;
 use crate::engine::command::{
-    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, container, lookup, resolve,
-    spec,
+    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, State, container, lookup,
+    resolve, spec,
 };
 use crate::engine::state::acl::{
     Acl, AclError, CATEGORIES, CallSite, Denial, RuleError, Seed, Selector, category,
@@ -301,10 +303,12 @@ const ALL_RULES: &str = "O(N) where N is the number of rules.";
 #[rustfmt::skip]
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("acl", -2, Flags::empty(), Handler::Node(NodeCommand::Acl), ACL,
-        docs("6.0.0", DEPENDS, "Manages users and their permissions.")),
+        docs("6.0.0", DEPENDS, "Manages users and their permissions."))
+        .touches(State::Administration).costs(Plain),
     CommandSpec::engine("raft.acl", -3, CHANGE, Keys::NONE, raft_acl,
         Docs::new("cluster", "1.0.0", ALL_USERS,
-            "Internal: replicates a node's users or password.")),
+            "Internal: replicates a node's users or password."))
+        .costs(Plain).sends(Nothing).samples(&["SET requirepass password"]),
 ];
 
 #[rustfmt::skip]
@@ -312,27 +316,27 @@ static ACL: &[CommandSpec] = &[
     CommandSpec::engine("cat", -2, QUERY, Keys::NONE, cat,
         docs("6.0.0", "O(1)", "Lists the ACL categories, or the commands in one."))
         .takes("categoryname:string?")
-        .in_categories(Categories::empty()),
+        .in_categories(Categories::empty()).samples(&[""]),
     CommandSpec::engine("deluser", -3, CHANGE, Keys::NONE, deluser,
         docs("6.0.0", "O(1) for every user.", "Deletes users and disconnects their clients."))
         .takes("username:string*")
-        .in_categories(Categories::empty()),
+        .in_categories(Categories::empty()).sends(Nothing).samples(&["user | ACL SETUSER user"]),
     CommandSpec::engine("dryrun", -4, ADMIN, Keys::NONE, dryrun,
         docs("7.0.0", "O(1)", "Checks whether a user may run a command."))
         .takes("username:string command:string arg:string?*")
-        .in_categories(Categories::empty()),
+        .in_categories(Categories::empty()).samples(&["default GET k"]),
     CommandSpec::node("genpass", -2, QUERY, NodeCommand::Acl,
         docs("6.0.0", "O(1)", "Generates a random password."))
         .takes("bits:integer?"),
     CommandSpec::engine("getuser", 3, ADMIN, Keys::NONE, getuser,
         docs("6.0.0", ALL_RULES, "Shows a user's rules."))
         .takes("username:string")
-        .in_categories(Categories::empty()),
+        .in_categories(Categories::empty()).samples(&["1"]),
     CommandSpec::node("help", 2, Flags::of(&[Flags::LOADING, Flags::STALE]), NodeCommand::Acl,
         docs("6.0.0", "O(1)", "Lists the subcommands.")),
     CommandSpec::engine("list", 2, ADMIN, Keys::NONE, list,
         docs("6.0.0", ALL_USERS, "Lists all users in ACL file format."))
-        .in_categories(Categories::empty()),
+        .in_categories(Categories::empty()).samples(&[""]),
     CommandSpec::node("load", 2, ADMIN, NodeCommand::Acl,
         docs("6.0.0", ALL_USERS, "Replaces the users with those in the ACL file.")),
     CommandSpec::node("log", -2, ADMIN, NodeCommand::Acl,
@@ -344,10 +348,11 @@ static ACL: &[CommandSpec] = &[
     CommandSpec::engine("setuser", -3, CHANGE, Keys::NONE, setuser,
         docs("6.0.0", ALL_RULES, "Creates a user or changes its rules."))
         .takes("username:string rule:string?*")
-        .in_categories(Categories::empty()),
+        .in_categories(Categories::empty()).sends(Nothing)
+        .samples(&["user", r#"u{} on >password ~key &channel +select|1 "(+get ~key)""#]),
     CommandSpec::engine("users", 2, ADMIN, Keys::NONE, users,
         docs("6.0.0", ALL_USERS, "Lists all user names."))
-        .in_categories(Categories::empty()),
+        .in_categories(Categories::empty()).samples(&[""]),
     CommandSpec::node("whoami", 2, QUERY, NodeCommand::Acl,
         docs("6.0.0", "O(1)", "Returns the current user's name.")),
 ];

@@ -6,11 +6,14 @@
 //! shard keeps the number of keys in each slot.
 
 use super::Context;
+use super::cost;
 use super::shard::migration::{cancel_migrations, list_migrations, migrate_slots};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::slot::{SLOT_COUNT, key_slot};
+use crate::engine::command::Cost::Linear;
+use crate::engine::command::Effect::Nothing;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand};
 use crate::engine::keyspace::EntryRef;
 use crate::level::Level;
@@ -237,7 +240,8 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("cluster", -2, Flags::empty(), Handler::Node(NodeCommand::Cluster),
         SUBCOMMANDS,
         docs("3.0.0", "Depends on the subcommand.",
-            "Inspects the cluster through the Redis Cluster interface.")),
+            "Inspects the cluster through the Redis Cluster interface."))
+        .costs(Linear(cost::cluster)),
     CommandSpec::node("readonly", 1, FAST, NodeCommand::Readonly,
         docs("3.0.0", "O(1)", "Allows the connection to read from a follower."))
         .in_categories(Categories::CONNECTION),
@@ -255,12 +259,13 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     refused("bumpepoch", 2, CHANGE, "3.0.0")
         .varies(),
     migration("cancelslotmigrations", 2, MIGRATE, cancel_migrations,
-        "Cancels the migrations from this shard that have not been handed over."),
+        "Cancels the migrations from this shard that have not been handed over.")
+        .sends(Nothing).samples(&["!"]),
     refused("count-failure-reports", 3, STALE_ADMIN, "3.0.0")
         .takes("node-id:string")
         .varies(),
     scan("countkeysinslot", 3, "3.0.0", count_keys_in_slot, "Counts the keys in a hash slot.")
-        .takes("slot:integer"),
+        .takes("slot:integer").samples(&["1"]),
     refused("delslots", -3, CHANGE, "3.0.0")
         .takes("slot:integer*"),
     refused("delslotsrange", -4, CHANGE, "7.0.0")
@@ -272,9 +277,10 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .takes("node-id:string"),
     scan("getkeysinslot", 4, "3.0.0", get_keys_in_slot, "Lists keys in a hash slot.")
         .takes("slot:integer count:integer")
-        .varies(),
+        .varies().samples(&["1 1"]),
     migration("getslotmigrations", 2, CHANGE, list_migrations,
-        "Lists the running and recent migrations from and to this shard."),
+        "Lists the running and recent migrations from and to this shard.")
+        .samples(&[""]),
     sub("help", 2, QUERY, "5.0.0", "Lists the subcommands."),
     sub("info", 2, QUERY, "3.0.0", "Shows the state of the cluster.")
         .varies(),
@@ -286,7 +292,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .takes("ip:string port:integer cluster_bus_port:integer?^4.0.0"),
     migration("migrateslots", -4, MIGRATE, migrate_slots, "Moves hash slots to other shards.")
         .takes("migration:block*(range:block*='SLOTSRANGE'(start-slot:integer end-slot:integer) \
-            node-id:string='NODE')"),
+            node-id:string='NODE')")
+        .sends(Nothing).samples(&["SLOTSRANGE 1 1 NODE 1 !"]),
     sub("myid", 2, QUERY, "3.0.0", "Returns this node's id."),
     sub("myshardid", 2, QUERY, "7.2.0", "Returns the id of this node's shard."),
     sub("nodes", 2, QUERY, "3.0.0", "Lists all nodes, one per line.")
@@ -313,7 +320,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .takes("filter:oneof(slots:block='SLOTSRANGE'(start-slot:integer end-slot:integer) \
             order:block='ORDERBY'(metric:string limit:integer?='LIMIT' \
             direction:oneof?(asc:token='ASC' desc:token='DESC')))")
-        .varies(),
+        .varies().samples(&["SLOTSRANGE 1 1"]),
     sub("slots", 2, QUERY, "3.0.0", "Shows which nodes serve which hash slots.")
         .varies().superseded("7.0.0", "`CLUSTER SHARDS`"),
 ];

@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use super::budget::Budget;
 use crate::engine::base::settings::Settings;
-use crate::engine::command::CommandSpec;
-use crate::engine::export::effects::EffectsMark;
+use crate::engine::command::{CommandSpec, State};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Place;
+use crate::engine::keyspace::effects::EffectsMark;
 use crate::engine::state::acl::Acl;
 use crate::engine::state::handover::Handovers;
 use crate::engine::state::hotkeys::Session;
@@ -130,7 +130,9 @@ impl Context<'_> {
         (spec, database, arguments): (&CommandSpec, u8, &[&[u8]]),
         run: impl FnOnce(&mut Self),
     ) {
-        self.save(spec.name, database, arguments);
+        if let Some(state) = spec.touches {
+            self.save(state, database, arguments);
+        }
         let data_bytes = self.keyspace.memory();
         run(self);
         // Skip the first argument: it is a key, and keys are charged when first modified.
@@ -144,31 +146,30 @@ impl Context<'_> {
         }
     }
 
-    /// Saves any non-key state that the named command is about to change.
-    #[inline]
-    fn save(&mut self, name: &str, database: u8, arguments: &[&[u8]]) {
+    /// Saves the state that a command is about to change.
+    fn save(&mut self, state: State, database: u8, arguments: &[&[u8]]) {
         let Some(Checkpoint { saved, .. }) = self.entry.checkpoints.open.last_mut() else { return };
-        match (name, arguments) {
-            ("lock" | "unlock", [key, ..]) => {
+        match (state, arguments) {
+            (State::Lock, [key, ..]) => {
                 let grant = |place: &Place| self.replicated.locks.grants().get(place).cloned();
                 let grants = &mut saved.get_or_insert_default().grants;
                 grants.entry((database, (*key).into())).or_insert_with_key(grant);
             }
-            ("flushall" | "flushdb" | "swapdb", _) => {
+            (State::Databases, _) => {
                 let Saved { handovers, swaps, .. } = &mut **saved.get_or_insert_default();
                 swaps.get_or_insert_with(|| self.replicated.swaps.clone());
                 handovers.get_or_insert_with(|| self.replicated.waiting.handovers.clone());
             }
-            ("raft.write", _) => {
+            (State::Register, _) => {
                 saved.get_or_insert_default().register.get_or_insert_with(|| self.register.clone());
             }
-            ("script" | "function", _) => {
+            (State::Scripts, _) => {
                 saved
                     .get_or_insert_default()
                     .scripts
                     .get_or_insert_with(|| self.replicated.scripts.clone());
             }
-            ("acl" | "raft.setting" | "debug" | "hotkeys", _) => {
+            (State::Administration, _) => {
                 saved.get_or_insert_default().administered.get_or_insert_with(|| Administered {
                     acl: Arc::clone(self.replicated.acl),
                     settings: self.settings.clone(),
@@ -176,7 +177,7 @@ impl Context<'_> {
                     hotkeys: self.replicated.hotkeys.clone(),
                 });
             }
-            _ => {}
+            (State::Lock, []) | (State::Clients, _) => {}
         }
     }
 

@@ -5,11 +5,16 @@
 //! DEBUG is disabled unless `enable-debug-command` allows it. The client's node checks this.
 
 use super::Context;
+use super::cost;
 use super::object::encoding_of;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::{integer, parse_integer};
-use crate::engine::command::{CommandSpec, Docs, EngineHandler, Flags, Handler, Keys, NodeCommand};
+use crate::engine::command::Cost::Product;
+use crate::engine::command::Effect::{Journaled, Nothing};
+use crate::engine::command::{
+    CommandSpec, Docs, EngineHandler, Flags, Handler, Keys, NodeCommand, State,
+};
 use crate::engine::export::rdb;
 use crate::engine::keyspace::{Entry, Keyspace, database_among};
 use crate::engine::types::hash::HashEncoding;
@@ -207,38 +212,39 @@ const fn node(name: &'static str, arity: i16, summary: &'static str) -> CommandS
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("debug", -2, FLAGS, Handler::Node(NodeCommand::Debug), SUBCOMMANDS,
         docs("Provides testing aids, if enable-debug-command allows it."))
-        .of_system(),
+        .of_system().touches(State::Administration).costs(Product(cost::union)),
 ];
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
     engine("crash-in-apply", 3, FLAGS.union(Flags::LOGGED), Keys::NONE, crash_in_apply,
         "Crashes every node that applies the command.")
-        .takes("how:string"),
-    engine("digest", 2, READ, Keys::NONE, digest, "Returns a digest of all keys and values."),
+        .takes("how:string").sends(Nothing).samples(&["KILL !"]),
+    engine("digest", 2, READ, Keys::NONE, digest, "Returns a digest of all keys and values.")
+        .samples(&[""]),
     engine("digest-value", -2, READ, FROM_SECOND, digest_value,
         "Returns digests of the given keys' values.")
-        .takes("key:key*"),
+        .takes("key:key*").samples(&["k"]),
     node("error", 3, "Replies with an error.")
         .takes("text:string"),
     node("help", 2, "Lists the subcommands."),
     engine("htstats", 3, READ, Keys::NONE, table_stats, "Shows a database's hash table statistics.")
-        .takes("database:integer"),
+        .takes("database:integer").samples(&["1"]),
     engine("htstats-key", 3, READ, SECOND, table_stats_of_key, "Shows how a value is stored.")
-        .takes("key:key"),
+        .takes("key:key").samples(&["s | SADD s {}a"]),
     engine("leak", -3, FLAGS.union(Flags::LOGGED), Keys::NONE, leak, "Leaks memory on every node.")
-        .takes("bytes:integer force:string?"),
+        .takes("bytes:integer force:string?").sends(Nothing).samples(&["0"]),
     node("loadaof", 2, "Has no effect: there is no file to load."),
     node("log", 3, "Writes a line to the node's log.")
         .takes("text:string"),
     engine("object", 3, READ, SECOND, object, "Summarises how a value is stored.")
-        .takes("key:key"),
+        .takes("key:key").samples(&["k"]),
     node("pause-cron", 3, "Has no effect: there is no such timer.")
         .takes("paused:integer"),
     engine("populate", -3, FLAGS.union(Flags::WRITE), Keys::NONE, populate,
         "Creates many test keys.")
         .takes("count:integer prefix:string? size:integer?")
-        .amplifies(),
+        .amplifies().sends(Journaled).samples(&["1 prefix"]),
     node("protocol", 3, "Replies with a value of the given RESP type.")
         .takes("type:string"),
     node("quicklist-packed-threshold", 3, "Has no effect: lists use another encoding.")
@@ -247,7 +253,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .takes("option:string?*"),
     engine("set-active-expire", 3, FLAGS.union(Flags::LOGGED), Keys::NONE, set_active_expire,
         "Turns active expiry on or off.")
-        .takes("active:integer"),
+        .takes("active:integer").sends(Nothing).samples(&["0"]),
     node("sleep", 3, "Blocks the client's thread for some seconds.")
         .takes("seconds:double"),
 ];

@@ -25,6 +25,8 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
 use crate::engine::base::work::{COMPARISONS_PER_STEP, steps_of_bytes};
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Keys, NodeCommand};
 pub use crate::engine::state::replicated::Swaps;
 use crate::glob;
@@ -167,7 +169,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.delmatch", -4, FLAGS.union(Flags::ADMIN), Keys::NONE, step,
         Docs::new("cluster", "1.0.0", "O(1)", "Internal: runs one step of DELMATCH."))
         .writes_by_pattern().notifies(&["del"])
-        .since(Level::FOURTH_RELEASE),
+        .since(Level::FOURTH_RELEASE).costs(Plain).sends(Journaled).samples(&["k* 0 0"]),
 ];
 
 #[cfg(test)]

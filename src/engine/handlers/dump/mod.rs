@@ -3,10 +3,13 @@
 use std::borrow::Cow;
 
 use super::Context;
+use super::cost;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
+use crate::engine::command::Cost::Linear;
+use crate::engine::command::Effect::Whole;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Keys, access};
 use crate::engine::export::rdb::{self, Loaded, RdbError};
 use crate::engine::keyspace::Deadline;
@@ -165,7 +168,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("dump", 2, Flags::READONLY, Keys::FIRST, dump,
         Docs::new("generic", "2.6.0", COST, "Serialises a value for RESTORE."))
         .takes("key:key#0")
-        .varies(),
+        .varies().costs(Linear(|it, args| cost::pass(it, args[0]))).samples(&["k"]),
     CommandSpec::engine("restore", -4, GROW, Keys::FIRST, restore,
         Docs::new("generic", "2.6.0", COST, "Creates a key from a DUMP payload."))
         .takes("key:key#0 ttl:integer serialized-value:string replace:token?^3.0.0='REPLACE' \
@@ -173,7 +176,8 @@ pub static COMMANDS: &[CommandSpec] = &[
             frequency:integer?^5.0.0='FREQ'")
         .uses(access::OVERWRITE).in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .notifies(&["restore", "del"])
-        .amplifies(),
+        .amplifies()
+        .costs(Linear(|_, args| cost::restore(args[2]))).sends(Whole).samples(&["new 0 <dump>"]),
 ];
 
 #[cfg(test)]

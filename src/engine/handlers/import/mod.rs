@@ -5,9 +5,12 @@ use super::Context;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::{ByHandler, Nothing};
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
+use crate::engine::export::effects::whole;
 use crate::engine::export::rdb;
-use crate::engine::keyspace::Deadline;
+use crate::engine::keyspace::{Deadline, EntryRef};
 use crate::engine::state::import::source;
 use crate::engine::types::set::Set;
 use crate::engine::types::value::Value;
@@ -76,7 +79,24 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     } else if context.keyspace.peek(database, key).is_none() {
         let deadline = if deadline_ms == 0 { Deadline::Clear } else { Deadline::At(deadline_ms) };
         context.keyspace.store(database, key, part, deadline);
-    } else if let Value::Hash(part) = part {
+    } else {
+        let copy = context.keyspace.is_recording().then(|| part.clone());
+        append(context, key, part)?;
+        if let Some(value) = copy.as_ref().map(Value::view) {
+            context.keyspace.send_change(database, key, |writer, entry| {
+                let mut part: EntryRef<'_> = entry;
+                (part.value, part.deadline_ms) = (value, 0);
+                whole::write(writer, part, false);
+            });
+        }
+    }
+    context.reply.ok();
+    Ok(())
+}
+
+fn append(context: &mut Context<'_>, key: &[u8], part: Value) -> Result {
+    let database = context.database;
+    if let Value::Hash(part) = part {
         context.keyspace.change_hash(database, key, |hash| hash.append(&part))?;
     } else if let Value::Set(part) = part {
         // Expired members are appended too, since an earlier part has added them without a TTL.
@@ -86,7 +106,6 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     {
         return Err(CommandError::WrongType);
     }
-    context.reply.ok();
     Ok(())
 }
 
@@ -112,10 +131,12 @@ const EXTEND: Flags = Flags::of(&[Flags::ADMIN, Flags::WRITE, Flags::NOSCRIPT]);
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.extend", 4, EXTEND, Keys::FIRST, extend,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
-            "Internal: appends to a collection that is imported in parts.")),
+            "Internal: appends to a collection that is imported in parts."))
+        .costs(Plain).sends(ByHandler).samples(&["new 0 <dump>"]),
     CommandSpec::engine("raft.import", -2, LOGGED, Keys::NONE, import,
         Docs::new("cluster", "1.0.0", "O(1)",
-            "Internal: replicates the state of REPLICAOF.")),
+            "Internal: replicates the state of REPLICAOF."))
+        .costs(Plain).sends(Nothing).samples(&["CREDENTIALS user password"]),
 ];
 
 #[cfg(test)]

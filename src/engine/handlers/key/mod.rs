@@ -2,12 +2,15 @@
 
 use super::Context;
 use super::collection::{parse_cursor, unknown_scan_option};
+use super::cost;
 use super::options::{TimeForm, database};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
 use crate::engine::base::work::{Scope, Work};
+use crate::engine::command::Cost::{Linear, Plain};
+use crate::engine::command::Effect::{Journaled, Whole};
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, KeySpec, Keys, access};
 use crate::engine::keyspace::{Deadline, EntryRef};
 
@@ -395,93 +398,108 @@ pub static COMMANDS: &[CommandSpec] = &[
             replace:token?='REPLACE'")
         .keys_at(&[KeySpec::at(1, access::READ), KeySpec::at(2, access::OVERWRITE)]).misses()
         .notifies(&["copy_to"])
-        .amplifies(),
+        .amplifies().costs(Linear(|it, args| cost::pass(it, args[0]))).sends(Whole)
+        .samples(&["k new", "k k DB 1", "k s REPLACE | SET s 1"]),
     CommandSpec::engine("del", -2, Flags::WRITE, Keys::ALL, del,
         docs("1.0.0", PER_KEY, "Deletes keys."))
         .takes("key:key#0*")
         .uses(access::REMOVE).brief()
-        .tips(&["request_policy:multi_shard", "response_policy:agg_sum"]).notifies(&["del"]),
+        .tips(&["request_policy:multi_shard", "response_policy:agg_sum"]).notifies(&["del"])
+        .in_effects().costs(Plain).sends(Journaled).samples(&["k"]),
     CommandSpec::engine("exists", -2, READ_FAST, Keys::ALL, exists,
         docs("1.0.0", PER_KEY, "Counts how many of the keys exist."))
         .takes("key:key#0*")
-        .uses(access::LOOK).tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
+        .uses(access::LOOK).tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
+        .costs(Plain).samples(&["k"]),
     CommandSpec::engine("expire", -3, WRITE_FAST, Keys::FIRST, expire,
         docs("1.0.0", "O(1)", "Sets a key's TTL in seconds."))
         .takes("key:key#0 seconds:integer condition:oneof?^7.0.0(nx:token='NX' xx:token='XX' \
             gt:token='GT' lt:token='LT')")
-        .uses(access::UPDATE).notifies(&["expire", "del"]),
+        .uses(access::UPDATE).notifies(&["expire", "del"])
+        .costs(Plain).sends(Journaled).samples(&["k 100"]),
     CommandSpec::engine("expireat", -3, WRITE_FAST, Keys::FIRST, expireat,
         docs("1.2.0", "O(1)", "Expires a key at a Unix time in seconds."))
         .takes("key:key#0 unix-time-seconds:time condition:oneof?^7.0.0(nx:token='NX' \
             xx:token='XX' gt:token='GT' lt:token='LT')")
-        .uses(access::UPDATE).notifies(&["expire", "del"]),
+        .uses(access::UPDATE).notifies(&["expire", "del"])
+        .costs(Plain).sends(Journaled).samples(&["k 4000000000"]),
     CommandSpec::engine("expiretime", 2, READ_FAST, Keys::FIRST, expiretime,
         docs("7.0.0", "O(1)", "Returns when a key expires, in Unix seconds."))
-        .takes("key:key#0"),
+        .takes("key:key#0").costs(Plain).samples(&["k"]),
     CommandSpec::engine("keys", 2, Flags::READONLY, Keys::NONE, keys,
         docs("1.0.0", ALL_KEYS, "Lists all keys that match a pattern."))
         .takes("pattern:pattern")
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
-        .tips(&["request_policy:all_shards", "nondeterministic_output_order"]),
+        .tips(&["request_policy:all_shards", "nondeterministic_output_order"])
+        .costs(Linear(|it, _| cost::key_count(it) / 4)).samples(&["1"]),
     CommandSpec::engine("move", 3, WRITE_FAST, Keys::FIRST, move_key,
         docs("1.0.0", "O(1)", "Moves a key to another database, unless it exists there."))
-        .takes("key:key#0 db:integer").notifies(&["move_from", "move_to"]),
+        .takes("key:key#0 db:integer").notifies(&["move_from", "move_to"])
+        .costs(Plain).sends(Journaled).samples(&["k 1"]),
     CommandSpec::engine("persist", 2, WRITE_FAST, Keys::FIRST, persist,
         docs("2.2.0", "O(1)", "Removes a key's TTL."))
         .takes("key:key#0")
-        .uses(access::UPDATE).notifies(&["persist"]),
+        .uses(access::UPDATE).notifies(&["persist"])
+        .in_effects().costs(Plain).sends(Journaled).samples(&["k | EXPIRE k 100"]),
     CommandSpec::engine("pexpire", -3, WRITE_FAST, Keys::FIRST, pexpire,
         docs("2.6.0", "O(1)", "Sets a key's TTL in milliseconds."))
         .takes("key:key#0 milliseconds:integer condition:oneof?^7.0.0(nx:token='NX' xx:token='XX' \
             gt:token='GT' lt:token='LT')")
-        .uses(access::UPDATE).notifies(&["expire", "del"]),
+        .uses(access::UPDATE).notifies(&["expire", "del"])
+        .costs(Plain).sends(Journaled).samples(&["k -1"]),
     CommandSpec::engine("pexpireat", -3, WRITE_FAST, Keys::FIRST, pexpireat,
         docs("2.6.0", "O(1)", "Expires a key at a Unix time in milliseconds."))
         .takes("key:key#0 unix-time-milliseconds:time condition:oneof?^7.0.0(nx:token='NX' \
             xx:token='XX' gt:token='GT' lt:token='LT')")
-        .uses(access::UPDATE).notifies(&["expire", "del"]),
+        .uses(access::UPDATE).notifies(&["expire", "del"])
+        .in_effects().costs(Plain).sends(Journaled).samples(&["k 1"]),
     CommandSpec::engine("pexpiretime", 2, READ_FAST, Keys::FIRST, pexpiretime,
         docs("7.0.0", "O(1)", "Returns when a key expires, in Unix milliseconds."))
-        .takes("key:key#0"),
+        .takes("key:key#0").costs(Plain).samples(&["k"]),
     CommandSpec::engine("pttl", 2, READ_FAST, Keys::FIRST, pttl,
         docs("2.6.0", "O(1)", "Returns a key's TTL in milliseconds."))
         .takes("key:key#0")
-        .varies(),
+        .varies().costs(Plain).samples(&["k"]),
     CommandSpec::engine("randomkey", 1, READ_ANY, Keys::NONE, randomkey,
         docs("1.0.0", "O(1)", "Picks a key at random."))
-        .tips(&["request_policy:all_shards", "nondeterministic_output"]),
+        .tips(&["request_policy:all_shards", "nondeterministic_output"])
+        .costs(Linear(cost::random_key)).samples(&[""]),
     CommandSpec::engine("rename", 3, Flags::WRITE, BOTH, rename,
         docs("1.0.0", "O(1)", "Renames a key, replacing any key with the new name."))
         .takes("key:key#0 newkey:key#1")
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::OVERWRITE)])
-        .notifies(&["rename_from", "rename_to"]),
+        .notifies(&["rename_from", "rename_to"]).in_effects().costs(Plain).sends(Journaled)
+        .samples(&["k l | RPUSH l 1", "k{} k | SET k{} 1", "k{} r{} | SET k{} 1"]),
     CommandSpec::engine("renamenx", 3, WRITE_FAST, BOTH, renamenx,
         docs("1.0.0", "O(1)", "Renames a key unless the new name exists."))
         .takes("key:key#0 newkey:key#1")
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::MAKE)])
-        .notifies(&["rename_from", "rename_to"]),
+        .notifies(&["rename_from", "rename_to"])
+        .costs(Plain).sends(Journaled).samples(&["k new", "k{} r{} | SET k{} 1"]),
     CommandSpec::engine("scan", -2, READ_ANY, Keys::NONE, scan,
         docs("2.8.0", "O(1) per call, O(N) for all N keys.", "Scans the keys with a cursor."))
         .takes("cursor:integer pattern:pattern?='MATCH' count:integer?='COUNT' \
             type:string?^6.0.0='TYPE'")
-        .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"]),
+        .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
+        .costs(Linear(cost::scan)).samples(&["1"]),
     CommandSpec::engine("touch", -2, READ_FAST, Keys::ALL, touch,
         docs("3.2.1", PER_KEY, "Counts how many of the keys exist."))
         .takes("key:key#0*")
-        .uses(access::LOOK).tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
+        .uses(access::LOOK).tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
+        .costs(Plain).samples(&["k"]),
     CommandSpec::engine("ttl", 2, READ_FAST, Keys::FIRST, ttl,
         docs("1.0.0", "O(1)", "Returns a key's TTL in seconds."))
         .takes("key:key#0")
-        .varies(),
+        .varies().costs(Plain).samples(&["k"]),
     CommandSpec::engine("type", 2, READ_FAST, Keys::FIRST, type_of,
         docs("1.0.0", "O(1)", "Returns the type of a key's value."))
         .takes("key:key#0")
-        .uses(access::LOOK),
+        .uses(access::LOOK).costs(Plain).samples(&["k"]),
     CommandSpec::engine("unlink", -2, WRITE_FAST, Keys::ALL, del,
         docs("4.0.0", PER_KEY, "Deletes keys."))
         .takes("key:key#0*")
         .uses(access::REMOVE).tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
-        .notifies(&["del"]),
+        .notifies(&["del"]).costs(Plain).sends(Journaled).samples(&["k"]),
 ];
 
 #[cfg(test)]

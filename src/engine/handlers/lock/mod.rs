@@ -8,7 +8,9 @@ use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
-use crate::engine::command::{Awaited, CommandSpec, Docs, Flags, Keys, access};
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::Journaled;
+use crate::engine::command::{Awaited, CommandSpec, Docs, Flags, Keys, State, access};
 use crate::engine::keyspace::Deadline;
 use crate::engine::state::handover::{Elements, Taken};
 use crate::engine::state::locks::{Holder, is_owned};
@@ -145,18 +147,20 @@ pub static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 owner:string milliseconds:integer timeout:integer?='WAIT' \
             onclose:token?='ONCLOSE'")
         .awaits(Awaited::Lock).notifies(&["set", "expire"]).brief()
-        .since(Level::SECOND_RELEASE),
+        .since(Level::SECOND_RELEASE).touches(State::Lock).costs(Plain).sends(Journaled)
+        .samples(&["l owner 9999", "l{} owner 9999 ONCLOSE", "k owner 9999 WAIT 9999"]),
     CommandSpec::engine("raft.unlock", -1, Flags::of(&[Flags::ADMIN, Flags::LOGGED]), Keys::NONE,
         unlock_closed,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of these locks.",
             "Internal: releases the ONCLOSE locks of a closed connection."))
         .notifies(&["del"])
-        .since(Level::SECOND_RELEASE),
+        .since(Level::SECOND_RELEASE).costs(Plain).sends(Journaled).samples(&[""]),
     CommandSpec::engine("unlock", 3, Flags::of(&[Flags::WRITE, Flags::FAST]), Keys::FIRST, unlock,
         docs("Releases a lock if the given owner holds it."))
         .takes("key:key#0 owner:string")
         .uses(access::READ_REMOVE).notifies(&["del"])
-        .since(Level::SECOND_RELEASE),
+        .since(Level::SECOND_RELEASE).touches(State::Lock).costs(Plain).sends(Journaled)
+        .samples(&["l owner | LOCK l owner 9999"]),
 ];
 
 #[cfg(test)]

@@ -8,6 +8,8 @@ use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, KeyAccess, KeySpec, Keys, NodeCommand, access,
 };
@@ -95,11 +97,12 @@ pub static COMMANDS: &[CommandSpec] = &[
             KeySpec::last_option("KEYS", access::TAKE).incomplete()])
         .keys_by(keys_of_migrate),
     CommandSpec::engine("raft.dump", -1, ADMIN.union(Flags::READONLY), Keys::ALL, dump,
-        Docs::new("cluster", "1.0.0", COST, "Internal: serialises keys for MIGRATE.")),
+        Docs::new("cluster", "1.0.0", COST, "Internal: serialises keys for MIGRATE."))
+        .costs(Plain).samples(&["k"]),
     CommandSpec::engine("raft.release", -3, ADMIN.union(Flags::WRITE), PAIRS, release,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of keys.",
             "Internal: deletes migrated keys unless they have changed."))
-        .uses(access::DELETE).notifies(&["del"]),
+        .uses(access::DELETE).notifies(&["del"]).costs(Plain).sends(Journaled).samples(&["k 1"]),
 ];
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::Context;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::settings::{SettingId, Settings};
+use crate::engine::command::Cost::Plain;
 use crate::engine::command::{CommandSpec, Docs, Flags, Handler, Keys, access, container};
 use crate::engine::types::hash::HashEncoding;
 use crate::engine::types::set::SetEncoding;
@@ -107,7 +108,8 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 #[rustfmt::skip]
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("object", -2, Flags::empty(), Handler::Engine(object), SUBCOMMANDS,
-        docs("2.2.3", "Depends on the subcommand.", "Inspects how values are stored.")),
+        docs("2.2.3", "Depends on the subcommand.", "Inspects how values are stored."))
+        .costs(Plain),
 ];
 
 #[rustfmt::skip]
@@ -115,21 +117,23 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("encoding", 3, Flags::READONLY, SECOND, encoding,
         docs("2.2.3", "O(1)", "Returns a value's encoding."))
         .takes("key:key#0")
-        .uses(access::LOOK).varies(),
+        .uses(access::LOOK).varies().samples(&["k"]),
     CommandSpec::engine("freq", 3, Flags::READONLY, SECOND, freq,
         docs("4.0.0", "O(1)", "Returns a key's logarithmic access counter."))
         .takes("key:key#0")
-        .uses(access::LOOK).varies(),
+        .uses(access::LOOK).varies()
+        .samples(&["k | RAFT.SETTING SET maxmemory-policy volatile-lfu"]),
     CommandSpec::engine("help", 2, QUERY, Keys::NONE, help,
-        docs("6.2.0", "O(1)", "Lists the subcommands.")),
+        docs("6.2.0", "O(1)", "Lists the subcommands."))
+        .samples(&[""]),
     CommandSpec::engine("idletime", 3, Flags::READONLY, SECOND, idletime,
         docs("2.2.3", "O(1)", "Returns the seconds since a key was last accessed."))
         .takes("key:key#0")
-        .uses(access::LOOK).varies(),
+        .uses(access::LOOK).varies().samples(&["k"]),
     CommandSpec::engine("refcount", 3, Flags::READONLY, SECOND, refcount,
         docs("2.2.3", "O(1)", "Returns a value's reference count."))
         .takes("key:key#0")
-        .uses(access::LOOK).varies(),
+        .uses(access::LOOK).varies().samples(&["k"]),
 ];
 
 #[cfg(test)]

@@ -9,19 +9,64 @@ use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::parse_integer;
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::ByHandler;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
+use crate::engine::export::effects::whole::write_scores;
+use crate::engine::keyspace::effects::CommandWriter;
 use crate::engine::keyspace::{Place, SessionId};
 use crate::engine::state::handover::{Elements, Taken};
 use crate::engine::types::list::{End, List};
 use crate::engine::types::sorted_set::SortedSet;
+use crate::engine::types::value::ValueRef;
 use crate::level::Level;
 use crate::numbers::MemberId;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
-/// For each list end (`true` for left), the offset at which this command last reinserted elements.
-/// The elements it reinserts next were popped earlier.
-type Places = BTreeMap<(Place, bool), usize>;
+/// What this command has put back into a key.
+#[derive(Default)]
+struct Returned {
+    is_new: bool,
+    left: Reinserted,
+    right: Reinserted,
+    members: Vec<(SmallBytes, f64)>,
+}
+
+/// The elements reinserted at one end of a list. Those reinserted next were popped earlier.
+#[derive(Default)]
+struct Reinserted {
+    count: usize,
+    /// The distances from the end of the first, innermost insertion and of the latest.
+    first_offset: usize,
+    last_offset: usize,
+}
+
+type Places = BTreeMap<Place, Returned>;
+
+impl Returned {
+    fn of<'a>(places: &'a mut Places, place: &Place, is_new: bool) -> &'a mut Self {
+        places.entry(place.clone()).or_insert_with(|| Self { is_new, ..Self::default() })
+    }
+
+    /// Redis cannot insert at an index, so a list grows at its ends, and the elements that have
+    /// shifted are then overwritten.
+    fn write(&self, writer: &mut CommandWriter<'_>, value: ValueRef<'_>) {
+        let Self { left, right, members, .. } = self;
+        let ValueRef::List(list) = value else {
+            return write_scores(writer, members.iter().map(|(member, score)| (&**member, *score)));
+        };
+        let end = list.len() - right.count;
+        let head: Vec<_> = list.iter().take(left.count).collect();
+        writer.write_many("LPUSH", head.into_iter().rev());
+        writer.write_many("RPUSH", list.range(end, right.count));
+        for shifted in [left.count..left.count + left.first_offset, end - right.first_offset..end] {
+            for (element, index) in list.range(shifted.start, shifted.len()).zip(shifted) {
+                writer.write("LSET", &[index.to_string().as_bytes(), element]);
+            }
+        }
+    }
+}
 
 fn number(argument: &[u8]) -> Result<u64> {
     let number = parse_integer(argument).and_then(|number| u64::try_from(number).ok());
@@ -61,6 +106,9 @@ fn requeue(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             }
         }
     }
+    for ((database, key), returned) in places.iter().filter(|(_, returned)| !returned.is_new) {
+        context.keyspace.send_change(*database, key, |writer, it| returned.write(writer, it.value));
+    }
     Ok(())
 }
 
@@ -84,10 +132,12 @@ fn put_back(
             let Ok(set) = context.keyspace.change_or_create::<SortedSet>(*database, key) else {
                 return;
             };
+            let returned = Returned::of(places, &taken.place, set.is_empty());
             for (member, score) in members {
                 // If the member has been added again since, keep the newer score.
                 if set.score(member).is_none() {
                     set.insert(member, f64::from_bits(*score));
+                    returned.members.push((member.clone(), f64::from_bits(*score)));
                 }
             }
             context.notify_of(EventClasses::SORTED_SET, "zadd", *database, key);
@@ -114,10 +164,15 @@ fn put_into_list(
     let (database, key) = &taken.place;
     let Ok(list) = context.keyspace.change_or_create::<List>(*database, key) else { return };
     let before = context.replicated.waiting.handovers.count_before(number, &taken.place, end, list);
+    let returned = Returned::of(places, &taken.place, list.is_empty());
+    let at_end = if end == End::Left { &mut returned.left } else { &mut returned.right };
+    if at_end.count == 0 {
+        (at_end.first_offset, at_end.last_offset) = (before, before);
+    }
     // `count_before` matches elements by value, so duplicates can make it count too many.
-    let last = places.entry((taken.place.clone(), end == End::Left)).or_insert(before);
-    *last = before.min(*last);
-    let before = *last;
+    let before = before.min(at_end.last_offset);
+    at_end.last_offset = before;
+    at_end.count += elements.len();
     for element in elements.iter().rev() {
         match end {
             End::Left => list.insert(before, element),
@@ -135,7 +190,10 @@ pub static COMMANDS: &[CommandSpec] = &[
         Keys::NONE, requeue,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
             "Internal: puts back elements that blocked clients did not receive."))
-        .notifies(&["lpush", "rpush", "zadd", "del"]).since(Level::SECOND_RELEASE),
+        .notifies(&["lpush", "rpush", "zadd", "del"]).since(Level::SECOND_RELEASE).costs(Plain)
+        .sends(ByHandler)
+        .samples(&["MEMBER 1 0 | BLPOP q 0 | RENAME k q",
+            "MEMBER 1 0 | BZPOPMIN q 0 | RENAME k q", "MEMBER 1 0 | BLPOP q 0 | RPUSH q job"]),
 ];
 
 #[cfg(test)]

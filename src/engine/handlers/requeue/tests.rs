@@ -4,10 +4,11 @@ use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::handlers::blocking::tests::{say_in, served};
 use crate::engine::keyspace::SessionId;
-use crate::engine::testing::{advance, engine};
+use crate::engine::testing::{advance, engine, replicate};
 use crate::level::Level;
 use crate::limits::{HANDED_OVER_BYTES_MAX, HANDED_OVER_MS};
 use crate::numbers::MemberId;
+use crate::random::Random;
 
 /// Runs a command as the next log entry for a (member, session) pair. Returns its reply, which is
 /// empty if the client blocks.
@@ -268,4 +269,27 @@ fn handovers_are_eventually_forgotten() {
     engine.set_level(Level::FIRST);
     take(&mut engine, "c");
     assert!(engine.waiting().handovers.is_empty());
+}
+
+#[test]
+fn a_replica_follows_returns_in_any_order_without_receiving_the_queue() {
+    for seed in 0..200 {
+        let (mut engine, mut replica, mut random) = (new(), new(), Random::new(seed));
+        engine.keyspace.record_effects(usize::MAX);
+        for session in 0..6 {
+            let end = ["LEFT", "RIGHT"][random.below(2)];
+            say(&mut engine, (3, session), &format!("BLMPOP 0 1 l {end} COUNT 2"));
+        }
+        let len = [12, 13, 500][random.below(3)];
+        let jobs: String = (0..len).map(|_| format!(" {}", random.below(4))).collect();
+        say(&mut engine, (4, 1), &format!("RPUSH l{jobs}"));
+        let index = engine.keyspace.entry_index();
+        replicate(&mut engine, &mut replica);
+        for _ in 0..5 {
+            let (one, other) = (random.below(6), random.below(6));
+            say(&mut engine, (3, 9), &format!("RAFT.RETURN CLIENTS {one} {index} {other} {index}"));
+            assert!(replicate(&mut engine, &mut replica) < 200, "seed {seed}");
+            assert_eq!(all(&mut replica, "l"), all(&mut engine, "l"), "seed {seed}");
+        }
+    }
 }

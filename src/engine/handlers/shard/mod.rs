@@ -11,7 +11,9 @@ mod unit;
 pub use self::bus::view_digest;
 use super::Context;
 use crate::engine::base::error::CommandError;
-use crate::engine::command::{CommandSpec, Docs, EngineHandler, Flags, Handler, Keys};
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::Nothing;
+use crate::engine::command::{CommandSpec, Docs, EngineHandler, Flags, Handler, Keys, State};
 use crate::level::{Feature, Level};
 use crate::shard::{self, Refusal, Request};
 
@@ -107,28 +109,31 @@ const fn sub(
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("raft.shard", -2, READ, Handler::Engine(container), SUBCOMMANDS,
         docs("Internal: reads and changes the state of a shard."))
-        .since(Level::FOURTH_RELEASE),
+        .since(Level::FOURTH_RELEASE).costs(Plain),
 ];
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
     sub("adopt", 3, LOGGED, bus::adopt,
         "Internal: takes over the users, functions and settings of another shard.")
-        .takes("content:string"),
+        .takes("content:string").sends(Nothing).samples(&["1 !"]),
     sub("apply", 3, LOGGED, apply, "Internal: applies a request to the state of the shard.")
-        .takes("request:string"),
+        .takes("request:string").sends(Nothing).samples(&["1 !"]),
     sub("digest", 3, READ, bus::digest, "Internal: returns a digest of the shard's view.")
-        .takes("cluster-id:string"),
+        .takes("cluster-id:string").samples(&["1 !"]),
     sub("export", 2, READ, bus::export,
-        "Internal: returns the users, functions and settings for a new shard."),
+        "Internal: returns the users, functions and settings for a new shard.")
+        .samples(&[""]),
     sub("progress", 4, LOGGED, unit::progress, "Internal: records the progress of a migration.")
-        .takes("id:string progress:string"),
+        .takes("id:string progress:string").sends(Nothing).samples(&["1 1 !"]),
     sub("publish", -6, LOGGED, bus::publish, "Internal: delivers the messages of another shard.")
-        .takes("cluster-id:string source-id:string entry:block*(index:integer messages:string)"),
+        .takes("cluster-id:string source-id:string entry:block*(index:integer messages:string)")
+        .touches(State::Clients).sends(Nothing).samples(&["1 1 1 1 !"]),
     sub("recover", 3, LOGGED, recover, "Internal: makes a recovered shard join the others again.")
-        .takes("cluster-id:string"),
-    sub("state", 2, READ, state, "Internal: returns the state of the shard."),
+        .takes("cluster-id:string").sends(Nothing).samples(&["1 !"]),
+    sub("state", 2, READ, state, "Internal: returns the state of the shard.")
+        .samples(&[""]),
     sub("unit", 5, DATA, unit::unit, "Internal: stores data of slots that are being migrated.")
         .takes("id:string number:integer payload:string")
-        .amplifies(),
+        .amplifies().sends(Nothing).samples(&["1 1 1 !"]),
 ];

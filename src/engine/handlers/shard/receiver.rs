@@ -11,7 +11,6 @@ use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::base::work::Work;
 use crate::engine::command::batch::Command;
 use crate::engine::command::{keys_of, lookup, spec};
-use crate::engine::export::effects;
 use crate::engine::export::records::{CONTINUES, FIRST, Head, Kind, Malformed, Partial, Words};
 use crate::engine::export::transfer::LACKS_MEMORY;
 use crate::engine::export::transfer::payload::{self, GRANT, MARK, RECORDS, REPLAY, TOKEN};
@@ -185,7 +184,7 @@ impl Context<'_> {
 
     fn run_effect(&mut self, argv: &[&[u8]], now_ms: Millis, must_fail: bool) -> Result {
         let id = argv.first().and_then(|name| lookup(name)).ok_or(Failure::Malformed)?;
-        let keys = effects::may_write(spec(id).name).then(|| keys_of(spec(id), argv));
+        let keys = spec(id).is_allowed_in_migration().then(|| keys_of(spec(id), argv));
         let is_incoming = |at: &usize| self.keyspace.is_incoming(argv[*at]);
         if !keys.is_some_and(|keys| !keys.is_empty() && keys.iter().all(is_incoming)) {
             return Err(Failure::Malformed);

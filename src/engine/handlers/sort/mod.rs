@@ -16,6 +16,8 @@ use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::{integer, parse_float};
 use crate::engine::base::slot::{key_slot, pattern_slot};
 use crate::engine::base::work::{Scope, TOO_MUCH_WORK, steps_of_bytes};
+use crate::engine::command::Cost::Product;
+use crate::engine::command::Effect::Whole;
 use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, KeyAccess, KeySpec, Keys, access,
 };
@@ -417,14 +419,16 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys_at(&[KeySpec::at(1, access::READ), KeySpec::unknown(access::READ),
             KeySpec::unknown(access::OVERWRITE)])
         .keys_by(keys_of_sort).notifies(&["sortstore", "del"]).changes_with(&["STORE"])
-        .amplifies(),
+        .amplifies()
+        .costs(Product(steps)).sends(Whole).samples(&["l STORE k | RPUSH l 1 2", "none STORE k"]),
     CommandSpec::engine("sort_ro", -2, READ, Keys::FIRST, sort_ro,
         Docs::new("generic", "7.0.0", COST, "Sorts a list, set or sorted set."))
         .takes("key:key#0 pattern:pattern#1?='BY' offset_count:block?='LIMIT'(offset:integer \
             count:integer) pattern:pattern#1?*+='GET' order:oneof?(asc:token='ASC' \
             desc:token='DESC') sorting:token?='ALPHA'")
         .in_categories(SORTS)
-        .keys_at(&[KeySpec::at(1, access::READ), KeySpec::unknown(access::READ)]),
+        .keys_at(&[KeySpec::at(1, access::READ), KeySpec::unknown(access::READ)])
+        .costs(Product(steps)).samples(&["l | RPUSH l 1 2"]),
 ];
 
 #[cfg(test)]

@@ -73,19 +73,23 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::session("discard", 1, FLAGS, SessionCommand::Discard,
         docs("2.0.0", "O(N) where N is the number of queued commands.",
-            "Discards the queued commands of a transaction.")),
+            "Discards the queued commands of a transaction."))
+        .samples(&[""]),
     CommandSpec::session("exec", 1, EXEC, SessionCommand::Exec,
-        docs("1.2.0", "That of the queued commands.", "Runs all commands of a transaction.")),
+        docs("1.2.0", "That of the queued commands.", "Runs all commands of a transaction."))
+        .samples(&["!"]),
     CommandSpec::session("multi", 1, NO_MULTI, SessionCommand::Multi,
-        docs("1.2.0", "O(1)", "Begins a transaction.")),
+        docs("1.2.0", "O(1)", "Begins a transaction."))
+        .samples(&["!"]),
     CommandSpec::session("unwatch", 1, FLAGS, SessionCommand::Unwatch,
-        docs("2.2.0", "O(1)", "Forgets all watched keys.")),
+        docs("2.2.0", "O(1)", "Forgets all watched keys."))
+        .samples(&[""]),
     CommandSpec::session("watch", -2, NO_MULTI, SessionCommand::Watch,
         docs("2.2.0", "O(1) for every key.",
             "Makes the next transaction fail if these keys change."))
         .keys(Keys::ALL)
         .takes("key:key#0*")
-        .uses(access::LOOK),
+        .uses(access::LOOK).samples(&["k"]),
 ];
 
 #[cfg(test)]

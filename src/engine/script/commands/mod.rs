@@ -4,7 +4,11 @@ pub(crate) mod function;
 
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
-use crate::engine::command::{CommandSpec, Docs, Flags, Handler, KeySpec, Keys, access, container};
+use crate::engine::command::Cost::{Metered, Plain};
+use crate::engine::command::Effect::{Journaled, Nothing};
+use crate::engine::command::{
+    CommandSpec, Docs, Flags, Handler, KeySpec, Keys, State, access, container,
+};
 use crate::engine::handlers::Context;
 use crate::engine::script::{self, Sha};
 
@@ -124,46 +128,56 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("eval", -3, RUN_LOGGED, Keys::NONE, eval,
         docs("2.6.0", DEPENDS, "Runs a script."))
         .takes("script:string numkeys:integer key:key#0?* arg:string?*")
-        .keys_at(&[KeySpec::counted(2, access::READ_UPDATE)]),
+        .keys_at(&[KeySpec::counted(2, access::READ_UPDATE)]).costs(Metered).sends(Journaled)
+        .samples(&[r#""return {}" 0"#, r#""return redis.error_reply(ARGV[1])" 0 code !"#,
+            r#""redis.call('DEL', 'none') redis.call('SET', KEYS[1], 1)" 1 k"#,
+            r##""#!lua flags=allow-oom\nredis.call('SET', KEYS[1], 1)" 1 k"##]),
     CommandSpec::engine("eval_ro", -3, RUN_RO, Keys::NONE, eval_ro,
         docs("7.0.0", DEPENDS, "Runs a read-only script."))
         .takes("script:string numkeys:integer key:key#0?* arg:string?*")
-        .keys_at(&[KeySpec::counted(2, access::READ)]),
+        .keys_at(&[KeySpec::counted(2, access::READ)])
+        .costs(Metered).samples(&[r#""return {}" 0"#]),
     CommandSpec::engine("evalsha", -3, RUN_LOGGED, Keys::NONE, evalsha,
         docs("2.6.0", DEPENDS, "Runs a cached script."))
         .takes("sha1:string numkeys:integer key:key#0?* arg:string?*")
-        .keys_at(&[KeySpec::counted(2, access::READ_UPDATE)]),
+        .keys_at(&[KeySpec::counted(2, access::READ_UPDATE)])
+        .costs(Metered).sends(Journaled).samples(&["<sha> 1 k v | SCRIPT LOAD <script>"]),
     CommandSpec::engine("evalsha_ro", -3, RUN_RO, Keys::NONE, evalsha_ro,
         docs("7.0.0", DEPENDS, "Runs a cached read-only script."))
         .takes("sha1:string numkeys:integer key:key#0?* arg:string?*")
-        .keys_at(&[KeySpec::counted(2, access::READ)]),
+        .keys_at(&[KeySpec::counted(2, access::READ)])
+        .costs(Metered).samples(&["<sha> 1 k v | SCRIPT LOAD <script>"]),
     CommandSpec::container("script", -2, Flags::empty(), Handler::Engine(script), SUBCOMMANDS,
         docs("2.6.0", "Depends on the subcommand.",
-            "Manages the script cache.")),
+            "Manages the script cache."))
+        .touches(State::Scripts).costs(Plain),
 ];
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("debug", 3, QUERY, Keys::NONE, debug,
         docs("3.2.0", "O(1)", "Not supported: there is no script debugger."))
-        .takes("mode:oneof(yes:token='YES' sync:token='SYNC' no:token='NO')"),
+        .takes("mode:oneof(yes:token='YES' sync:token='SYNC' no:token='NO')").samples(&["NO !"]),
     CommandSpec::engine("exists", -3, QUERY, Keys::NONE, exists,
         docs("2.6.0", "O(N log M) where N is the number of digests, and M that of scripts.",
             "Checks which scripts are cached."))
-        .takes("sha1:string*"),
+        .takes("sha1:string*").samples(&["1"]),
     CommandSpec::engine("flush", -2, CHANGE, Keys::NONE, flush,
         docs("2.6.0", "O(N) where N is the number of scripts.", "Empties the script cache."))
-        .takes("async:oneof?^6.2.0(async:token='ASYNC' sync:token='SYNC')"),
+        .takes("async:oneof?^6.2.0(async:token='ASYNC' sync:token='SYNC')")
+        .sends(Nothing).samples(&["| SCRIPT LOAD <script>"]),
     CommandSpec::engine("help", 2, HELP, Keys::NONE, help,
-        docs("5.0.0", "O(1)", "Lists the subcommands.")),
+        docs("5.0.0", "O(1)", "Lists the subcommands."))
+        .samples(&[""]),
     CommandSpec::engine("kill", 2, KILL, Keys::NONE, kill,
-        docs("2.6.0", "O(1)", "Stops the running read-only script.")),
+        docs("2.6.0", "O(1)", "Stops the running read-only script."))
+        .samples(&["!"]),
     CommandSpec::engine("load", 3, LOAD, Keys::NONE, load,
         docs("2.6.0", "O(N) where N is the length of the script.", "Adds a script to the cache."))
-        .takes("script:string"),
+        .takes("script:string").sends(Nothing).samples(&[r#""return {}""#]),
     CommandSpec::engine("show", 3, QUERY, Keys::NONE, show,
         docs("8.0.0", "O(1)", "Returns the source of a cached script."))
-        .takes("sha1:string"),
+        .takes("sha1:string").samples(&["<sha> | SCRIPT LOAD <script>"]),
 ];
 
 #[cfg(test)]

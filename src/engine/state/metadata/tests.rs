@@ -1,7 +1,6 @@
 use super::*;
 use crate::engine::Engine;
-use crate::engine::run::audit::send;
-use crate::engine::testing::{engine, words};
+use crate::engine::testing::{engine, send, words};
 use crate::level::Level;
 use crate::sys::counting::{heap_bytes, take_largest};
 

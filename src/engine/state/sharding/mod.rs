@@ -20,7 +20,6 @@ use crate::engine::base::slot::SlotBits;
 use crate::engine::keyspace::digest_of;
 use crate::shard::{Shard, SlotSet, View};
 
-pub(in crate::engine) use routing::KeyLayout;
 pub use routing::{CROSS_SLOT, Route, redirection, route};
 
 /// The state of a shard, with what is derived from it.

@@ -6,7 +6,7 @@ use super::Sharding;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::slot::key_slot;
 use crate::engine::command::batch::{Arguments, Command, Commands};
-use crate::engine::command::{Begin, CommandId, CommandSpec, Keys, keys_of, traits};
+use crate::engine::command::{Begin, CommandId, CommandSpec, KeyLayout, keys_of, traits};
 use crate::shard::{Health, Shard, Stage};
 
 pub const CROSS_SLOT: CommandError =
@@ -35,25 +35,6 @@ impl Route {
 
     pub fn of_keys<'a>(keys: impl IntoIterator<Item = &'a [u8]>) -> Self {
         keys.into_iter().fold(Self::NoKeys, |route, key| route.and(Self::Slot(key_slot(key))))
-    }
-}
-
-/// Where a command has its keys, precomputed for the common cases.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::engine) enum KeyLayout {
-    None,
-    First,
-    Other,
-}
-
-impl KeyLayout {
-    pub fn of(spec: &CommandSpec) -> Self {
-        let has_keys = |spec: &CommandSpec| !spec.key_specs().is_empty();
-        match spec.keys == Keys::FIRST && spec.key_specs().len() == 1 {
-            true => Self::First,
-            false if has_keys(spec) || spec.subcommands.iter().any(has_keys) => Self::Other,
-            false => Self::None,
-        }
     }
 }
 

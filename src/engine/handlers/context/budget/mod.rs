@@ -9,7 +9,7 @@
 //! - Near the memory ceiling, commands that add data are rejected. This limits what a
 //!   pipeline can add. A cache evicts instead.
 //! - From level 5, a command without the `denyoom` flag that is about to add data calls
-//!   [`Context::check_growth`]. The `audit` test finds those that do not.
+//!   [`Context::check_growth`]. The conformance test finds those that do not.
 //!
 //! Even in a cache, a request must fit beside the present data. Evicting for it first would not
 //! help, because the memory of scattered keys does not return to the system at once.

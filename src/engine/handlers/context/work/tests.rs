@@ -3,40 +3,13 @@
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Batch, Command};
-use crate::engine::command::cost;
-use crate::engine::command::{Cost, Flags, Handler, lookup, table};
+use crate::engine::command::lookup;
 use crate::engine::testing::{START_MS, check, engine, run_line, run_words, words};
 use crate::level::Level;
 use crate::random::Random;
 
 const STOPPED: &str = "-ERR Script was stopped: it has run for too many instructions";
 const REFUSED: &str = "-ERR request exceeds the work limit";
-
-/// The commands whose work is proportional to their arguments and their reply.
-const PLAIN: &str = "append blmove blmpop blpop brpop brpoplpush bitfield_ro bzmpop bzpopmax \
-    bzpopmin dbsize decr decrby del delifeq exists expire expireat expiretime geoadd geodist \
-    geohash geopos get getbit getdel getex getrange getset hdel hexists hexpire hexpireat \
-    hexpiretime hget hgetdel hgetex hincrby hmget hmset hpersist hpexpire hpexpireat \
-    hpexpiretime hpttl hset hsetex hsetnx hstrlen httl incr incrby llen lmove lmpop lock lpop \
-    lpush lpushx ltrim mget move mset msetex msetnx object persist pexpire pexpireat pexpiretime \
-    psetex pttl publish rename renamenx rpop rpoplpush rpush rpushx sadd saddex script setex \
-    setnx sexpire sexpireat sexpiretime sismember smismember smove spersist spexpire spexpireat \
-    spexpiretime spop spttl spublish srem strlen sttl substr touch ttl type \
-    unlink unlock xack xcfgset xclaim xdel xgroup xlen xnack xrange xread xrevrange xsetid zadd \
-    zcard zcount zlexcount zmpop zmscore zpopmax zpopmin zrandmember zrange zrangebylex \
-    zrangebyscore zrank zrem zremrangebylex zremrangebyrank zremrangebyscore zrevrange \
-    zrevrangebylex zrevrangebyscore zrevrank zscore";
-
-#[test]
-fn every_command_for_data_is_classified() {
-    let of_engine = table::all().filter(|spec| matches!(spec.handler, Handler::Engine(_)));
-    let for_data = of_engine.filter(|it| !it.flags.contains(Flags::ADMIN));
-    for name in for_data.map(|spec| spec.name).filter(|name| !name.starts_with("raft.")) {
-        let is_plain = matches!(cost(lookup(name.as_bytes()).unwrap()), Cost::Plain);
-        let is_listed = PLAIN.split(' ').any(|plain| plain == name);
-        assert_eq!(is_plain, is_listed, "{name} must be in either `Cost::of` or `PLAIN`");
-    }
-}
 
 fn eval(engine: &mut Engine, script: &str) -> String {
     let reply = run_words(engine, Protocol::Resp2, &[b"EVAL", script.as_bytes(), b"0"]);

@@ -3,12 +3,16 @@
 use super::{RUN_LOGGED, RUN_RO};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
+use crate::engine::command::Cost::{Metered, Product};
+use crate::engine::command::Effect::{Journaled, Keyless};
 use crate::engine::command::{
-    Categories, CommandSpec, Docs, Flags, Handler, KeySpec, Keys, access, container,
+    Categories, CommandSpec, Docs, Flags, Handler, KeySpec, Keys, State, access, container,
 };
 use crate::engine::handlers::Context;
+use crate::engine::handlers::cost::sum;
 use crate::engine::script::{self, FLAG_NAMES, Library, RestorePolicy};
-use crate::glob::glob_match_nocase;
+use crate::engine::state::scripts::portable::for_redis;
+use crate::glob::{self, glob_match_nocase};
 
 type Result = std::result::Result<(), CommandError>;
 
@@ -184,6 +188,34 @@ const HELP: Flags = Flags::LOADING.union(Flags::STALE);
 
 const DEPENDS: &str = "Depends on the function that is executed.";
 
+fn function_steps(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+    if !is_word(arguments[0], "LIST") {
+        return 0;
+    }
+    let pattern = arguments.windows(2).find(|pair| is_word(pair[0], "LIBRARYNAME"));
+    let pattern = pattern.map_or(&b""[..], |pair| pair[1]);
+    let passes = glob::passes(pattern);
+    let names = context.replicated.scripts.libraries.iter().map(|library| library.name.len());
+    sum(names.map(|len| len.saturating_mul(passes).saturating_add(pattern.len()) as u64 / 32))
+}
+
+fn send_loaded(context: &mut Context<'_>, arguments: &[&[u8]]) {
+    let code = for_redis(arguments[arguments.len() - 1]);
+    context.keyspace.send_to_replicas(&[b"FUNCTION", b"LOAD", b"REPLACE"], &[&code]);
+}
+
+fn send_deleted(context: &mut Context<'_>, arguments: &[&[u8]]) {
+    context.keyspace.send_to_replicas(&[b"FUNCTION"], arguments);
+}
+
+/// Sends source code, since a replica might reject the version of a RESTORE payload.
+fn send_all(context: &mut Context<'_>, _: &[&[u8]]) {
+    context.keyspace.send_to_replicas(&[b"FUNCTION", b"FLUSH"], &[]);
+    for library in context.replicated.scripts.libraries.iter() {
+        context.keyspace.send_to_replicas(&[b"FUNCTION", b"LOAD"], &[&for_redis(&library.code)]);
+    }
+}
+
 const fn docs(complexity: &'static str, summary: &'static str) -> Docs {
     Docs::new("scripting", "7.0.0", complexity, summary)
 }
@@ -193,44 +225,55 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("fcall", -3, RUN_LOGGED, Keys::NONE, fcall,
         docs(DEPENDS, "Calls a function."))
         .takes("function:string numkeys:integer key:key#0?* arg:string?*")
-        .keys_at(&[KeySpec::counted(2, access::READ_UPDATE)]),
+        .keys_at(&[KeySpec::counted(2, access::READ_UPDATE)])
+        .costs(Metered).sends(Journaled).samples(&["f1 1 k v | FUNCTION LOAD <library>"]),
     CommandSpec::engine("fcall_ro", -3, RUN_RO, Keys::NONE, fcall_ro,
         docs(DEPENDS, "Calls a read-only function."))
         .takes("function:string numkeys:integer key:key#0?* arg:string?*")
-        .keys_at(&[KeySpec::counted(2, access::READ)]),
+        .keys_at(&[KeySpec::counted(2, access::READ)])
+        .costs(Metered).samples(&["r1 0 | FUNCTION LOAD <library>"]),
     CommandSpec::container("function", -2, Flags::empty(), Handler::Engine(function), SUBCOMMANDS,
-        docs("Depends on the subcommand.", "Manages function libraries.")),
+        docs("Depends on the subcommand.", "Manages function libraries."))
+        .touches(State::Scripts).costs(Product(function_steps)),
 ];
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("delete", 3, CHANGE, Keys::NONE, delete,
         docs("O(N) where N is the number of functions.", "Deletes a library."))
-        .takes("library-name:string"),
+        .takes("library-name:string")
+        .sends(Keyless(send_deleted)).samples(&["l1 | FUNCTION LOAD <library>"]),
     CommandSpec::engine("dump", 2, QUERY, Keys::NONE, dump,
         docs("O(N) where N is the number of functions.",
-            "Serialises all libraries into one payload.")),
+            "Serialises all libraries into one payload."))
+        .samples(&[""]),
     CommandSpec::engine("flush", -2, CHANGE, Keys::NONE, flush,
         docs("O(N) where N is the number of functions.", "Deletes all libraries."))
-        .takes("async:oneof?(async:token='ASYNC' sync:token='SYNC')"),
+        .takes("async:oneof?(async:token='ASYNC' sync:token='SYNC')")
+        .sends(Keyless(send_all)).samples(&["| FUNCTION LOAD <library>"]),
     CommandSpec::engine("help", 2, HELP, Keys::NONE, help,
-        docs("O(1)", "Lists the subcommands.")),
+        docs("O(1)", "Lists the subcommands."))
+        .samples(&[""]),
     CommandSpec::engine("kill", 2, QUERY_BUSY, Keys::NONE, super::kill,
-        docs("O(1)", "Stops the running read-only function.")),
+        docs("O(1)", "Stops the running read-only function."))
+        .samples(&["!"]),
     CommandSpec::engine("list", -2, QUERY, Keys::NONE, list,
         docs("O(N) where N is the number of functions.", "Lists the libraries."))
-        .takes("library-name-pattern:string?='LIBRARYNAME' withcode:token?='WITHCODE'"),
+        .takes("library-name-pattern:string?='LIBRARYNAME' withcode:token?='WITHCODE'")
+        .samples(&[""]),
     CommandSpec::engine("load", -3, ADD, Keys::NONE, load,
         docs("O(1), without the time that the library takes.", "Loads a library."))
-        .takes("replace:token?='REPLACE' function-code:string"),
+        .takes("replace:token?='REPLACE' function-code:string")
+        .sends(Keyless(send_loaded)).samples(&["<library>"]),
     CommandSpec::engine("restore", -3, ADD, Keys::NONE, restore,
         docs("O(N) where N is the number of functions.", "Loads the libraries in a payload."))
         .takes("serialized-value:string policy:oneof?(flush:token='FLUSH' append:token='APPEND' \
             replace:token='REPLACE')")
         .in_categories(Categories::SCRIPTING.union(Categories::DANGEROUS))
-        .amplifies(),
+        .amplifies().sends(Keyless(send_all)).samples(&["<libraries>"]),
     CommandSpec::engine("stats", 2, QUERY_BUSY, Keys::NONE, stats,
-        docs("O(1)", "Counts the libraries and functions.")),
+        docs("O(1)", "Counts the libraries and functions."))
+        .samples(&[""]),
 ];
 
 #[cfg(test)]

@@ -124,10 +124,14 @@ impl Shards {
     }
 
     /// `a` is an unsharded engine, which may have keys.
-    pub fn with(mut a: Engine) -> Self {
+    pub fn with(a: Engine) -> Self {
+        Self::owning(a, "0-8191", "8192-16383")
+    }
+
+    fn owning(mut a: Engine, slots_of_a: &str, slots_of_b: &str) -> Self {
         let mut b = engine();
-        apply(&mut a, &enrollment("a", "0-8191", true));
-        apply(&mut b, &enrollment("b", "8192-16383", true));
+        apply(&mut a, &enrollment("a", slots_of_a, true));
+        apply(&mut b, &enrollment("b", slots_of_b, true));
         apply(&mut a, &description(&[("one:7001", Health::Online)]));
         apply(&mut b, &description(&[("dead:1", Health::Failed), ("[::1]:7002", Health::Online)]));
         let mut shards = Self { a, b };

@@ -15,11 +15,13 @@ use crate::engine::export::transfer::{Failure, Sender};
 use crate::engine::keyspace::{EntryRef, Keyspace, digest_of};
 use crate::engine::types::value::ValueRef;
 
+const NEARLY_ALL: &str = "0-16382";
+
 /// Replaces an engine with one that has loaded its snapshot.
 type Reload = fn(&mut Engine);
 
-struct Transfer {
-    shards: Shards,
+pub(crate) struct Transfer {
+    pub shards: Shards,
     sender: Sender,
     /// The pieces in flight.
     pieces: VecDeque<Vec<u8>>,
@@ -31,8 +33,12 @@ impl Transfer {
     /// Starts to move the keys with the tag `{b}`. Those with `{c}` stay.
     fn new(mut shards: Shards) -> Self {
         shards.start(SLOT_OF_B);
+        Self::started(shards, SLOT_OF_B)
+    }
+
+    fn started(shards: Shards, slots: &str) -> Self {
         let room = shards.b.keyspace.room_for_incoming();
-        let sender = Sender::new(&shards.a, &SLOT_OF_B.parse().unwrap(), room);
+        let sender = Sender::new(&shards.a, &slots.parse().unwrap(), room);
         Self { shards, sender, pieces: VecDeque::new(), units: 0, bytes_max: usize::MAX }
     }
 
@@ -44,6 +50,30 @@ impl Transfer {
             assert!(!reply.starts_with('-'), "{line}: {reply}");
         }
         Self::new(shards)
+    }
+
+    /// A migration for [`Transfer::restart`].
+    pub fn of_nearly_all_slots() -> Self {
+        let mut shards = Shards::owning(engine(), NEARLY_ALL, "16383");
+        shards.start(NEARLY_ALL);
+        Self::started(shards, NEARLY_ALL)
+    }
+
+    /// Starts again from an unsharded source, which is much faster than setting up shards.
+    pub fn restart(&mut self, source: Engine, target: &Shard) {
+        self.shards = Shards { a: source, b: engine() };
+        self.shards.b.restore_shard(target.clone(), Default::default());
+        self.sender = Sender::new(&self.shards.a, &NEARLY_ALL.parse().unwrap(), usize::MAX);
+        self.units = 0;
+    }
+
+    /// Brings the target up to date, and returns the bytes that this took.
+    pub fn synchronize(&mut self) -> usize {
+        self.copy();
+        self.catch_up().unwrap();
+        let bytes = self.pieces.iter().map(Vec::len).sum();
+        self.deliver(usize::MAX);
+        bytes
     }
 
     fn advance(&mut self) -> Result<(), Failure> {

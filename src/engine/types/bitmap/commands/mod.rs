@@ -6,11 +6,14 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::base::work::steps_of_bytes;
-use crate::engine::command::{CommandSpec, Docs, Flags, KeyAccess, KeySpec, Keys, access};
+use crate::engine::command::Cost::{Linear, Metered, Plain, Product};
+use crate::engine::command::Effect::{Verbatim, Whole};
+use crate::engine::command::{CommandSpec, Docs, Family, Flags, KeyAccess, KeySpec, Keys, access};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Deadline;
 use crate::engine::types::bitmap::{self, Field, Operation, Overflow};
 use crate::engine::types::string::commands::VALUE_LEN_MAX;
+use crate::engine::types::string::commands::cost;
 use crate::engine::types::string::{Digits, StringValue};
 use crate::engine::types::value::Value;
 use crate::level::{Feature, Level};
@@ -459,12 +462,15 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 const PER_BYTE: &str = "O(N) where N is the number of bytes looked at.";
 const PER_STEP: &str = "O(1) for each field.";
 
+pub(in crate::engine) static FAMILY: Family = Family::new(&[COMMANDS], &["SETBIT k {}00 1"]);
+
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("bitcount", -2, Flags::READONLY, Keys::FIRST, bitcount,
         docs("2.6.0", PER_BYTE, "Counts the set bits in a string or a range of it."))
         .takes("key:key#0 index:block?(start:integer end_index:block?(end:integer \
-            index_unit:oneof?^7.0.0(byte:token='BYTE' bit:token='BIT')))"),
+            index_unit:oneof?^7.0.0(byte:token='BYTE' bit:token='BIT')))")
+        .costs(Metered).samples(&["k"]),
     CommandSpec::engine("bitfield", -2, GROW, Keys::FIRST, bitfield,
         docs("3.2.0", PER_STEP, "Reads and writes integers of any width inside a string."))
         .takes("key:key#0 operation:oneof?*(encoding_offset:block='GET'(encoding:string \
@@ -477,10 +483,11 @@ pub static COMMANDS: &[CommandSpec] = &[
         .misses()
         .keys_at(&[KeySpec::at(1, access::READ_UPDATE).variable()]).keys_by(keys_of_bitfield)
         .notifies(&["setbit"]).changes_with(&["SET", "INCRBY"])
-        .amplifies(),
+        .amplifies().costs(Linear(cost::bitfield)).sends(Verbatim).samples(&["k SET u8 #1 7"]),
     CommandSpec::engine("bitfield_ro", -2, READ_FAST, Keys::FIRST, bitfield_ro,
         docs("6.0.0", PER_STEP, "Reads integers of any width inside a string."))
-        .takes("key:key#0 encoding_offset:block?*+='GET'(encoding:string offset:integer)"),
+        .takes("key:key#0 encoding_offset:block?*+='GET'(encoding:string offset:integer)")
+        .costs(Plain).samples(&["k"]),
     CommandSpec::engine("bitop", -4, GROW, AFTER_OPERATION, bitop,
         docs("2.6.0", "O(N) where N is the number of bytes of all strings.",
             "Combines strings bitwise and stores the result."))
@@ -489,19 +496,20 @@ pub static COMMANDS: &[CommandSpec] = &[
             one:token^8.2.0='ONE') destkey:key#0 key:key#1*")
         .keys_at(&[KeySpec::at(2, access::OVERWRITE), KeySpec::rest(3, access::READ)]).misses()
         .notifies(&["set", "del"])
-        .amplifies(),
+        .amplifies().costs(Product(cost::bitop)).sends(Whole).samples(&["AND new k", "NOT k k"]),
     CommandSpec::engine("bitpos", -3, Flags::READONLY, Keys::FIRST, bitpos,
         docs("2.8.7", PER_BYTE, "Finds the first set or clear bit in a string."))
         .takes("key:key#0 bit:integer index:block?(start:integer end_index:block?(end:integer \
-            index_unit:oneof?^7.0.0(byte:token='BYTE' bit:token='BIT')))"),
+            index_unit:oneof?^7.0.0(byte:token='BYTE' bit:token='BIT')))")
+        .costs(Metered).samples(&["k 1"]),
     CommandSpec::engine("getbit", 3, READ_FAST, Keys::FIRST, getbit,
         docs("2.2.0", "O(1)", "Reads one bit of a string."))
-        .takes("key:key#0 offset:integer"),
+        .takes("key:key#0 offset:integer").costs(Plain).samples(&["k 1"]),
     CommandSpec::engine("setbit", 4, GROW, Keys::FIRST, setbit,
         docs("2.2.0", "O(1)", "Sets one bit of a string, padding it with zeros if needed."))
         .takes("key:key#0 offset:integer value:integer")
         .brief().notifies(&["setbit"])
-        .amplifies(),
+        .amplifies().costs(Linear(cost::setbit)).sends(Verbatim).samples(&["k 1 1"]),
 ];
 
 #[cfg(test)]

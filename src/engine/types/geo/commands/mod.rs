@@ -17,7 +17,7 @@ use crate::engine::types::sorted_set::SortedSet;
 use crate::engine::types::sorted_set::commands::{AddOptions, add_scored};
 use crate::level::{Feature, Level};
 
-pub use table::COMMANDS;
+pub(in crate::engine) use table::FAMILY;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 

@@ -1,5 +1,6 @@
 //! Hash commands.
 
+mod effects;
 pub(crate) mod field_expiry;
 
 use crate::engine::base::bytes::is_word;
@@ -8,13 +9,17 @@ use crate::engine::base::event::EventClasses;
 use crate::engine::base::long_double::LongDouble;
 use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::command::Cost::{Linear, Metered, Plain};
+use crate::engine::command::Effect::{Parts, Verbatim};
 use crate::engine::command::batch::Arguments;
-use crate::engine::command::{CommandSpec, Docs, Flags, Keys, Members, access};
+use crate::engine::command::{CommandSpec, Docs, Family, Flags, Keys, Members, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::collection::{
     Picks, ScanOptions, notify_if_gone, parse_cursor, write_scan,
 };
+use crate::engine::handlers::cost;
 use crate::engine::types::hash::View;
+use crate::engine::types::string::commands::cost::floats;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -283,66 +288,77 @@ const PER_SIZE: &str = "O(N) where N is the number of fields in the hash.";
 const PER_RETURNED: &str = "O(N) where N is the number of fields returned.";
 const PER_CALL: &str = "O(1) for every call. O(N) for all calls of one iteration.";
 
+pub(in crate::engine) static FAMILY: Family = Family::new(
+    &[COMMANDS, field_expiry::COMMANDS],
+    &["HSET k {} {}", "HSET k {} {} | HEXPIRE k 900 FIELDS 2 1 2"],
+);
+
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+static COMMANDS: &[CommandSpec] = &[
     command("hdel", -3, WRITE_FAST, hdel, "2.0.0", PER_FIELD,
         "Deletes fields, and the hash once it is empty.")
         .takes("key:key#0 field:string*")
-        .uses(access::DELETE).notifies(&["hdel", "del"]).members(Members::Each),
+        .uses(access::DELETE).notifies(&["hdel", "del"]).members(Members::Each)
+        .costs(Plain).sends(Verbatim).samples(&["k 1"]),
     command("hexists", 3, READ_FAST, hexists, "2.0.0", "O(1)", "Checks whether a field exists.")
         .takes("key:key#0 field:string")
-        .uses(access::LOOK).members(Members::Each),
+        .uses(access::LOOK).members(Members::Each).costs(Plain).samples(&["k 1"]),
     command("hget", 3, READ_FAST, hget, "2.0.0", "O(1)", "Reads the value of a field.")
         .takes("key:key#0 field:string")
-        .members(Members::Each),
+        .members(Members::Each).costs(Plain).samples(&["k 1"]),
     command("hgetall", 2, Flags::READONLY, hgetall, "2.0.0", PER_SIZE,
         "Reads all fields with their values.")
         .takes("key:key#0")
-        .unordered(),
+        .unordered().costs(Linear(cost::expired_fields)).samples(&["k"]),
     command("hincrby", 4, GROW_FAST, hincrby, "2.0.0", "O(1)",
         "Adds an integer to the value of a field.")
         .takes("key:key#0 field:string increment:integer").notifies(&["hincrby"])
-        .members(Members::BeforeValues),
+        .members(Members::BeforeValues)
+        .costs(Plain).sends(Parts(effects::pairs)).samples(&["k 1 5"]),
     command("hincrbyfloat", 4, GROW_FAST, hincrbyfloat, "2.6.0", "O(1)",
         "Adds a float to the value of a field.")
         .takes("key:key#0 field:string increment:double").notifies(&["hincrbyfloat"])
-        .members(Members::BeforeValues),
+        .members(Members::BeforeValues)
+        .costs(Linear(floats)).sends(Parts(effects::pairs)).samples(&["k 1 5"]),
     command("hkeys", 2, Flags::READONLY, hkeys, "2.0.0", PER_SIZE, "Reads all fields.")
         .takes("key:key#0")
-        .unordered(),
+        .unordered().costs(Linear(cost::expired_fields)).samples(&["k"]),
     command("hlen", 2, READ_FAST, hlen, "2.0.0", "O(1)", "Counts the fields.")
         .takes("key:key#0")
-        .uses(access::LOOK),
+        .uses(access::LOOK).costs(Linear(cost::expired_fields)).samples(&["k"]),
     command("hmget", -3, READ_FAST, hmget, "2.0.0", PER_FIELD,
         "Reads the values of several fields.")
         .takes("key:key#0 field:string*")
-        .members(Members::Each),
+        .members(Members::Each).costs(Plain).samples(&["k 1"]),
     command("hmset", -4, GROW_FAST, hmset, "2.0.0", PER_FIELD, "Sets several fields.")
         .takes("key:key#0 field_value:block*(field:string value:string)")
         .uses(access::UPDATE).superseded("4.0.0", "`HSET` with multiple field-value pairs")
-        .notifies(&["hset"]).members(Members::BeforeValues),
+        .notifies(&["hset"]).members(Members::BeforeValues)
+        .costs(Plain).sends(Parts(effects::pairs)).samples(&["k 1 5"]),
     command("hrandfield", -2, Flags::READONLY, hrandfield, "6.2.0", PER_RETURNED,
         "Picks fields at random.")
         .takes("key:key#0 options:block?(count:integer withvalues:token?='WITHVALUES')")
-        .varies(),
+        .varies().costs(Linear(cost::picks)).samples(&["k"]),
     command("hscan", -3, Flags::READONLY, hscan, "2.8.0", PER_CALL, "Scans a hash with a cursor.")
         .takes("key:key#0 cursor:integer pattern:pattern?='MATCH' count:integer?='COUNT' \
             novalues:token?^7.4.0='NOVALUES'")
-        .varies(),
+        .varies().costs(Metered).samples(&["k 1"]),
     command("hset", -4, GROW_FAST, hset, "2.0.0", PER_FIELD,
         "Sets fields, creating the hash if needed.")
         .takes("key:key#0 field_value:block*(field:string value:string)")
-        .uses(access::UPDATE).notifies(&["hset"]).members(Members::BeforeValues),
+        .uses(access::UPDATE).notifies(&["hset"]).members(Members::BeforeValues)
+        .in_effects().costs(Plain).sends(Parts(effects::pairs)).samples(&["k 1 5"]),
     command("hsetnx", 4, GROW_FAST, hsetnx, "2.0.0", "O(1)", "Sets a field unless it exists.")
         .takes("key:key#0 field:string value:string")
-        .uses(access::INSERT).notifies(&["hset"]).members(Members::BeforeValues),
+        .uses(access::INSERT).notifies(&["hset"]).members(Members::BeforeValues)
+        .costs(Plain).sends(Parts(effects::pairs)).samples(&["k new 1"]),
     command("hstrlen", 3, READ_FAST, hstrlen, "3.2.0", "O(1)",
         "Returns the length of a field's value.")
         .takes("key:key#0 field:string")
-        .uses(access::LOOK).members(Members::Each),
+        .uses(access::LOOK).members(Members::Each).costs(Plain).samples(&["k 1"]),
     command("hvals", 2, Flags::READONLY, hvals, "2.0.0", PER_SIZE, "Reads all values.")
         .takes("key:key#0")
-        .unordered(),
+        .unordered().costs(Linear(cost::expired_fields)).samples(&["k"]),
 ];
 
 #[cfg(test)]

@@ -5,12 +5,15 @@
 
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
-use crate::engine::command::{CommandSpec, Docs, Flags, KeySpec, Keys, access};
+use crate::engine::command::Cost::{Bounded, Product};
+use crate::engine::command::Effect::{Verbatim, Whole};
+use crate::engine::command::{CommandSpec, Docs, Family, Flags, KeySpec, Keys, access};
 use crate::engine::handlers::Context;
+use crate::engine::handlers::cost::{measure, value};
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::hyperloglog::{self, Corrupted, Union};
 use crate::engine::types::string::{Digits, StringValue};
-use crate::engine::types::value::{Readable, Value};
+use crate::engine::types::value::{Readable, Value, ValueRef};
 
 const NOT_ONE: CommandError =
     CommandError::text("WRONGTYPE Key is not a valid HyperLogLog string value.");
@@ -104,6 +107,29 @@ fn union(keyspace: &Keyspace, database: u8, keys: &[&[u8]]) -> Result<Union> {
     Ok(union)
 }
 
+/// Each element is looked up by a linear search in a sparse HyperLogLog. PFADD converts one to
+/// the dense encoding while it is short, but SET can store any length.
+fn pfadd_steps(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+    let Some(Some(ValueRef::String(string))) =
+        (arguments.len() > 1000).then(|| value(context, arguments[0]))
+    else {
+        return 0;
+    };
+    match hyperloglog::sparse_len(string.as_bytes(&mut Digits::default())) {
+        ..4096 => 0,
+        len => (arguments.len() as u64).saturating_mul(len as u64 / 32),
+    }
+}
+
+/// The cost of reading HyperLogLog registers.
+fn registers(context: &Context<'_>, keys: &[&[u8]]) -> u64 {
+    keys.iter().map(|key| 5 + measure(context, key).1 as u64 / 32).sum()
+}
+
+fn pfcount_steps(context: &Context<'_>, keys: &[&[u8]]) -> u64 {
+    registers(context, keys) + if keys.len() > 1 { 200 } else { 0 }
+}
+
 /// Redis's PFCOUNT may write, so clients expect these flags.
 const READ_REPLICATED: Flags = Flags::of(&[Flags::READONLY, Flags::MAY_REPLICATE]);
 const GROW: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM]);
@@ -113,24 +139,28 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
     Docs::new("hyperloglog", since, complexity, summary)
 }
 
+pub(in crate::engine) static FAMILY: Family = Family::new(&[COMMANDS], &["PFADD k {} a{} b{} c{}"]);
+
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("pfadd", -2, GROW_FAST, Keys::FIRST, pfadd,
         docs("2.8.9", "O(1) for each element.",
             "Adds elements to a HyperLogLog, creating it if needed."))
         .takes("key:key#0 element:string?*")
-        .uses(access::INSERT).notifies(&["pfadd"]),
+        .uses(access::INSERT).notifies(&["pfadd"])
+        .costs(Bounded(pfadd_steps)).sends(Verbatim).samples(&["k new", "new 1"]),
     CommandSpec::engine("pfcount", -2, READ_REPLICATED, Keys::ALL, pfcount,
         docs("2.8.9", "O(N) where N is the number of keys.",
             "Estimates the number of distinct elements in HyperLogLogs."))
         .takes("key:key#0*")
-        .uses(access::READ_AND_CACHE),
+        .uses(access::READ_AND_CACHE).costs(Product(pfcount_steps)).samples(&["k"]),
     CommandSpec::engine("pfmerge", -2, GROW, Keys::ALL, pfmerge,
         docs("2.8.9", "O(N) where N is the number of keys.",
             "Stores the union of HyperLogLogs."))
         .takes("destkey:key#0 sourcekey:key#1?*")
         .keys_at(&[KeySpec::at(1, access::READ_INSERT), KeySpec::rest(2, access::READ)]).misses()
-        .notifies(&["pfadd"]),
+        .notifies(&["pfadd"]).costs(Product(|it, args| 1000 + registers(it, args))).sends(Whole)
+        .samples(&["k j | PFADD j new"]),
 ];
 
 #[cfg(test)]

@@ -1,16 +1,21 @@
 //! List commands.
 
+mod effects;
+
 use smallvec::SmallVec;
 
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
-use crate::engine::base::number::integer;
+use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::base::work::Work;
-use crate::engine::command::{Awaited, CommandSpec, Docs, Flags, KeySpec, Keys, access};
+use crate::engine::command::Cost::{Linear, Metered, Plain};
+use crate::engine::command::Effect::{Parts, Verbatim};
+use crate::engine::command::{Awaited, CommandSpec, Docs, Family, Flags, KeySpec, Keys, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::blocking::deadline_of_seconds;
 use crate::engine::handlers::context::budget::Room;
+use crate::engine::handlers::cost::measure;
 use crate::engine::handlers::options::negatable;
 use crate::engine::state::handover::Elements;
 use crate::engine::types::list::{End, List};
@@ -528,6 +533,18 @@ fn blmpop(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
+/// The cost of seeking to an index: skip whole chunks from the nearer end, then search one chunk.
+fn list_seek(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+    let index = parse_integer(arguments[1]).map_or(0, i64::unsigned_abs);
+    if index < 64 {
+        return 0;
+    }
+    let (len, bytes) = measure(context, arguments[0]);
+    let distance = index.min(len.saturating_sub(index));
+    let chunks = distance.min(bytes as u64 / 8192);
+    (distance.min(2048) + chunks) / 32
+}
+
 const WRITE_FAST: Flags = Flags::WRITE.union(Flags::FAST);
 const GROW: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const GROW_FAST: Flags = GROW.union(Flags::FAST);
@@ -546,30 +563,37 @@ const PER_POPPED: &str = "O(N) where N is the number of elements returned.";
 const PER_KEY: &str = "O(N) where N is the number of keys.";
 const PER_LENGTH: &str = "O(N) where N is the length of the list.";
 
+pub(in crate::engine) static FAMILY: Family =
+    Family::new(&[COMMANDS], &["RPUSH k {} a-longer-element"]);
+
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("blmove", 6, GROW, TWO_KEYS, blmove,
         docs("6.2.0", "O(1)", "Moves an element between lists, blocking until there is one."))
         .takes("source:key#0 destination:key#1 wherefrom:oneof(left:token='LEFT' \
             right:token='RIGHT') whereto:oneof(left:token='LEFT' right:token='RIGHT') \
             timeout:double")
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::INSERT)])
-        .awaits(Awaited::List).notifies(&["lpush", "rpush", "lpop", "rpop", "del"]),
+        .awaits(Awaited::List).notifies(&["lpush", "rpush", "lpop", "rpop", "del"])
+        .costs(Plain).sends(Parts(effects::lmove)).samples(&["k new RIGHT RIGHT 1"]),
     CommandSpec::engine("blmpop", -5, WRITE_MOVABLE, Keys::NONE, blmpop,
         docs("7.0.0", "O(N+M) where N is the number of keys and M the number of elements returned.",
             "Pops from the first non-empty list, blocking until there is one."))
         .takes("timeout:double numkeys:integer key:key#0* where:oneof(left:token='LEFT' \
             right:token='RIGHT') count:integer?='COUNT'")
         .keys_at(&[KeySpec::counted(2, access::TAKE)]).awaits(Awaited::List)
-        .notifies(&["lpop", "rpop", "del"]),
+        .notifies(&["lpop", "rpop", "del"])
+        .costs(Plain).sends(Parts(effects::pop_after_keys::<1>)).samples(&["1 1 k LEFT"]),
     CommandSpec::engine("blpop", -3, Flags::WRITE, KEYS_THEN_TIMEOUT, blpop,
         docs("2.0.0", PER_KEY, "Pops the first element of a list, blocking until there is one."))
         .takes("key:key#0* timeout:double")
-        .uses(access::TAKE).awaits(Awaited::List).notifies(&["lpop", "del"]),
+        .uses(access::TAKE).awaits(Awaited::List).notifies(&["lpop", "del"])
+        .costs(Plain).sends(Parts(effects::lpop)).samples(&["k 1"]),
     CommandSpec::engine("brpop", -3, Flags::WRITE, KEYS_THEN_TIMEOUT, brpop,
         docs("2.0.0", PER_KEY, "Pops the last element of a list, blocking until there is one."))
         .takes("key:key#0* timeout:double")
-        .uses(access::TAKE).awaits(Awaited::List).notifies(&["rpop", "del"]),
+        .uses(access::TAKE).awaits(Awaited::List).notifies(&["rpop", "del"])
+        .costs(Plain).sends(Parts(effects::rpop)).samples(&["k 1"]),
     CommandSpec::engine("brpoplpush", 4, GROW, TWO_KEYS, brpoplpush,
         docs("2.2.0", "O(1)",
             "Moves a list's tail to the head of another, blocking until there is one."))
@@ -577,93 +601,106 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::INSERT)])
         .awaits(Awaited::List)
         .superseded("6.2.0", "`BLMOVE` with the `RIGHT` and `LEFT` arguments")
-        .notifies(&["lpush", "rpop", "del"]),
+        .notifies(&["lpush", "rpop", "del"])
+        .costs(Plain).sends(Parts(effects::rpoplpush)).samples(&["k k 1"]),
     CommandSpec::engine("lindex", 3, Flags::READONLY, Keys::FIRST, lindex,
         docs("1.0.0", "O(N) where N is the distance to the nearer end.",
             "Reads the element at an index."))
-        .takes("key:key#0 index:integer"),
+        .takes("key:key#0 index:integer").costs(Linear(list_seek)).samples(&["k 1"]),
     CommandSpec::engine("linsert", 5, GROW, Keys::FIRST, linsert,
         docs("2.2.0", "O(N) where N is the distance from the front.",
             "Inserts an element before or after another."))
         .takes("key:key#0 where:oneof(before:token='BEFORE' after:token='AFTER') pivot:string \
             element:string")
-        .uses(access::INSERT).notifies(&["linsert"]),
+        .uses(access::INSERT).notifies(&["linsert"])
+        .costs(Metered).sends(Verbatim).samples(&["k BEFORE 1 1"]),
     CommandSpec::engine("llen", 2, READ_FAST, Keys::FIRST, llen,
         docs("1.0.0", "O(1)", "Counts the elements of a list."))
         .takes("key:key#0")
-        .uses(access::LOOK),
+        .uses(access::LOOK).costs(Plain).samples(&["k"]),
     CommandSpec::engine("lmove", 5, GROW, TWO_KEYS, lmove,
         docs("6.2.0", "O(1)", "Moves an element from one end of a list to one end of another."))
         .returns_data()
         .takes("source:key#0 destination:key#1 wherefrom:oneof(left:token='LEFT' \
             right:token='RIGHT') whereto:oneof(left:token='LEFT' right:token='RIGHT')")
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::INSERT)])
-        .notifies(&["lpush", "rpush", "lpop", "rpop", "del"]),
+        .notifies(&["lpush", "rpush", "lpop", "rpop", "del"])
+        .costs(Plain).sends(Parts(effects::lmove)).samples(&["k k LEFT RIGHT"]),
     CommandSpec::engine("lmpop", -4, WRITE_MOVABLE, Keys::NONE, lmpop,
         docs("7.0.0", "O(N+M) where N is the number of keys and M the number of elements returned.",
             "Pops elements from the first non-empty list."))
         .returns_data()
         .takes("numkeys:integer key:key#0* where:oneof(left:token='LEFT' right:token='RIGHT') \
             count:integer?='COUNT'")
-        .keys_at(&[KeySpec::counted(1, access::TAKE)]).notifies(&["lpop", "rpop", "del"]),
+        .keys_at(&[KeySpec::counted(1, access::TAKE)]).notifies(&["lpop", "rpop", "del"])
+        .costs(Plain).sends(Parts(effects::pop_after_keys::<0>)).samples(&["1 k RIGHT"]),
     CommandSpec::engine("lpop", -2, WRITE_FAST, Keys::FIRST, lpop,
         docs("1.0.0", PER_POPPED, "Pops elements from the head of a list."))
         .returns_data()
         .takes("key:key#0 count:integer?^6.2.0")
-        .uses(access::TAKE).notifies(&["lpop", "del"]),
+        .uses(access::TAKE).notifies(&["lpop", "del"])
+        .in_effects().costs(Plain).sends(Parts(effects::lpop)).samples(&["k 9"]),
     CommandSpec::engine("lpos", -3, Flags::READONLY, Keys::FIRST, lpos,
         docs("6.0.6", PER_LENGTH, "Finds the indices of an element."))
         .takes("key:key#0 element:string rank:integer?='RANK' num-matches:integer?='COUNT' \
-            len:integer?='MAXLEN'"),
+            len:integer?='MAXLEN'")
+        .costs(Metered).samples(&["k 1"]),
     CommandSpec::engine("lpush", -3, GROW_FAST, Keys::FIRST, lpush,
         docs("1.0.0", PER_PUSHED,
             "Pushes elements onto the head of a list, creating it if needed."))
         .takes("key:key#0 element:string*")
-        .uses(access::INSERT).notifies(&["lpush"]),
+        .uses(access::INSERT).notifies(&["lpush"]).costs(Plain).sends(Verbatim).samples(&["k 1"]),
     CommandSpec::engine("lpushx", -3, GROW_FAST, Keys::FIRST, lpushx,
         docs("2.2.0", PER_PUSHED, "Pushes elements onto the head of an existing list."))
         .takes("key:key#0 element:string*")
-        .uses(access::INSERT).notifies(&["lpush"]),
+        .uses(access::INSERT).notifies(&["lpush"]).costs(Plain).sends(Verbatim).samples(&["k 1"]),
     CommandSpec::engine("lrange", 4, Flags::READONLY, Keys::FIRST, lrange,
         docs("1.0.0",
             "O(S+N) where S is the distance to the nearer end and N the number returned.",
             "Reads the elements between two indices."))
-        .takes("key:key#0 start:integer stop:integer"),
+        .takes("key:key#0 start:integer stop:integer")
+        .costs(Linear(list_seek)).samples(&["k 0 -1"]),
     CommandSpec::engine("lrem", 4, Flags::WRITE, Keys::FIRST, lrem,
         docs("1.0.0", PER_LENGTH, "Removes occurrences of an element."))
         .takes("key:key#0 count:integer element:string")
-        .uses(access::DELETE).notifies(&["lrem", "del"]),
+        .uses(access::DELETE).notifies(&["lrem", "del"])
+        .costs(Metered).sends(Verbatim).samples(&["k 1 1"]),
     CommandSpec::engine("lset", 4, GROW, Keys::FIRST, lset,
         docs("1.0.0", "O(N) where N is the distance to the nearer end.",
             "Replaces the element at an index."))
         .takes("key:key#0 index:integer element:string")
-        .uses(access::UPDATE).notifies(&["lset"]),
+        .uses(access::UPDATE).notifies(&["lset"])
+        .costs(Linear(list_seek)).sends(Verbatim).samples(&["k 1 1"]),
     CommandSpec::engine("ltrim", 4, Flags::WRITE, Keys::FIRST, ltrim,
         docs("1.0.0", "O(N) where N is the number of elements removed.",
             "Keeps only the elements between two indices."))
         .takes("key:key#0 start:integer stop:integer")
-        .uses(access::DELETE).notifies(&["ltrim", "del"]),
+        .uses(access::DELETE).notifies(&["ltrim", "del"])
+        .costs(Plain).sends(Verbatim).samples(&["k 1 -2"]),
     CommandSpec::engine("rpop", -2, WRITE_FAST, Keys::FIRST, rpop,
         docs("1.0.0", PER_POPPED, "Pops elements from the tail of a list."))
         .returns_data()
         .takes("key:key#0 count:integer?^6.2.0")
-        .uses(access::TAKE).notifies(&["rpop", "del"]),
+        .uses(access::TAKE).notifies(&["rpop", "del"])
+        .in_effects().costs(Plain).sends(Parts(effects::rpop)).samples(&["k"]),
     CommandSpec::engine("rpoplpush", 3, GROW, TWO_KEYS, rpoplpush,
         docs("1.2.0", "O(1)", "Moves the tail of a list to the head of another."))
         .returns_data()
         .takes("source:key#0 destination:key#1")
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::INSERT)])
         .superseded("6.2.0", "`LMOVE` with the `RIGHT` and `LEFT` arguments")
-        .notifies(&["lpush", "rpop", "del"]),
+        .notifies(&["lpush", "rpop", "del"])
+        .costs(Plain).sends(Parts(effects::rpoplpush)).samples(&["k new"]),
     CommandSpec::engine("rpush", -3, GROW_FAST, Keys::FIRST, rpush,
         docs("1.0.0", PER_PUSHED,
             "Pushes elements onto the tail of a list, creating it if needed."))
         .takes("key:key#0 element:string*")
-        .uses(access::INSERT).notifies(&["rpush"]),
+        .uses(access::INSERT).notifies(&["rpush"])
+        .costs(Plain).sends(Verbatim).samples(&["k 1", "q{} job | BLPOP q{} 0"]),
     CommandSpec::engine("rpushx", -3, GROW_FAST, Keys::FIRST, rpushx,
         docs("2.2.0", PER_PUSHED, "Pushes elements onto the tail of an existing list."))
         .takes("key:key#0 element:string*")
-        .uses(access::INSERT).notifies(&["rpush"]),
+        .uses(access::INSERT).notifies(&["rpush"]).costs(Plain).sends(Verbatim).samples(&["k 1"]),
 ];
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Set commands. Reads see only live members, and a write first removes the expired ones.
 
-pub(crate) mod member_expiry;
+mod effects;
+mod member_expiry;
 
 use std::collections::BTreeSet;
 
@@ -10,15 +11,18 @@ use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::Reply;
 use crate::engine::base::work::{Work, steps_of_bytes};
-use crate::engine::command::{CommandSpec, Docs, Flags, KeySpec, Keys, Members, access};
+use crate::engine::command::Cost::{Bounded, Linear, Metered, Plain, Product};
+use crate::engine::command::Effect::{Parts, Verbatim, Whole};
+use crate::engine::command::{CommandSpec, Docs, Family, Flags, KeySpec, Keys, Members, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::collection::{
     Picks, ScanOptions, notify_taken, parse_cursor, write_scan,
 };
 use crate::engine::handlers::context::budget::Room;
+use crate::engine::handlers::cost;
 use crate::engine::handlers::cost::is_merged;
 use crate::engine::keyspace::Keyspace;
-use crate::engine::types::hash::commands::field_expiry::Family;
+use crate::engine::types::hash::commands::field_expiry::Family as _;
 use crate::engine::types::set::{Member, Set, View};
 use crate::engine::types::value::Value;
 use crate::numbers::Millis;
@@ -406,85 +410,97 @@ const PER_SMALLEST: &str =
     "O(N*M) where N is the number of members of the smallest set and M the number of sets.";
 const PER_CALL: &str = "O(1) for every call. O(N) for all calls of one iteration.";
 
+pub(in crate::engine) static FAMILY: Family = Family::new(
+    &[COMMANDS, member_expiry::COMMANDS],
+    &["SADD k {}", "SADD k {} m", "SADD k {} | SEXPIRE k 900 MEMBERS 2 1 2"],
+);
+
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("sadd", -3, GROW_FAST, Keys::FIRST, sadd,
         docs("1.0.0", PER_MEMBER, "Adds members, creating the set if needed."))
         .takes("key:key#0 member:string*")
-        .uses(access::INSERT).notifies(&["sadd"]).members(Members::Each),
+        .uses(access::INSERT).notifies(&["sadd"]).members(Members::Each)
+        .costs(Plain).sends(Verbatim).samples(&["k new"]),
     CommandSpec::engine("scard", 2, READ_FAST, Keys::FIRST, scard,
         docs("1.0.0", "O(1)", "Counts the members."))
         .takes("key:key#0")
-        .uses(access::LOOK),
+        .uses(access::LOOK).costs(Linear(cost::expired_fields)).samples(&["k"]),
     CommandSpec::engine("sdiff", -2, Flags::READONLY, Keys::ALL, sdiff,
         docs("1.0.0", PER_TOTAL, "Reads the members of a set that other sets lack."))
         .takes("key:key#0*")
-        .unordered(),
+        .unordered().costs(Product(cost::difference)).samples(&["k"]),
     CommandSpec::engine("sdiffstore", -3, GROW, Keys::ALL, sdiffstore,
         docs("1.0.0", PER_TOTAL, "Stores the members of a set that other sets lack."))
         .takes("destination:key#0 key:key#1*")
         .keys_at(&[KeySpec::at(1, access::OVERWRITE), KeySpec::rest(2, access::READ)]).misses()
         .notifies(&["sdiffstore", "del"])
-        .amplifies(),
+        .amplifies().costs(Product(|it, args| cost::difference(it, &args[1..]))).sends(Whole)
+        .samples(&["new k"]),
     CommandSpec::engine("sinter", -2, Flags::READONLY, Keys::ALL, sinter,
         docs("1.0.0", PER_SMALLEST, "Reads the members that all sets have."))
         .takes("key:key#0*")
-        .unordered(),
+        .unordered().costs(Bounded(cost::intersection)).samples(&["k"]),
     CommandSpec::engine("sintercard", -3, READ_MOVABLE, Keys::NONE, sintercard,
         docs("7.0.0", PER_SMALLEST, "Counts the members that all sets have."))
         .takes("numkeys:integer key:key#0* limit:integer?='LIMIT'")
-        .keys_at(&[KeySpec::counted(1, access::READ)]),
+        .keys_at(&[KeySpec::counted(1, access::READ)])
+        .costs(Bounded(|it, args| cost::intersection(it, cost::counted(args)))).samples(&["1 k"]),
     CommandSpec::engine("sinterstore", -3, GROW, Keys::ALL, sinterstore,
         docs("1.0.0", PER_SMALLEST, "Stores the members that all sets have."))
         .takes("destination:key#0 key:key#1*")
         .keys_at(&[KeySpec::at(1, access::UPDATE), KeySpec::rest(2, access::READ)]).misses()
         .notifies(&["sinterstore", "del"])
-        .amplifies(),
+        .amplifies().costs(Bounded(|it, args| cost::intersection(it, &args[1..]))).sends(Whole)
+        .samples(&["l k k | RPUSH l 1"]),
     CommandSpec::engine("sismember", 3, READ_FAST, Keys::FIRST, sismember,
         docs("1.0.0", "O(1)", "Checks whether a member is in the set."))
         .takes("key:key#0 member:string")
-        .uses(access::LOOK).members(Members::Each),
+        .uses(access::LOOK).members(Members::Each).costs(Plain).samples(&["k 1"]),
     CommandSpec::engine("smembers", 2, Flags::READONLY, Keys::FIRST, smembers,
         docs("1.0.0", PER_SIZE, "Reads all members."))
         .takes("key:key#0")
-        .unordered(),
+        .unordered().costs(Linear(cost::expired_fields)).samples(&["k"]),
     CommandSpec::engine("smismember", -3, READ_FAST, Keys::FIRST, smismember,
         docs("6.2.0", PER_MEMBER, "Checks which of several members are in the set."))
         .takes("key:key#0 member:string*")
-        .members(Members::Each),
+        .members(Members::Each).costs(Plain).samples(&["k 1"]),
     CommandSpec::engine("smove", 4, WRITE_FAST, TWO_KEYS, smove,
         docs("1.0.0", "O(1)", "Moves a member from one set to another."))
         .takes("source:key#0 destination:key#1 member:string")
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::INSERT)])
         .notifies(&["srem", "sadd", "sexpire", "spersist", "del"])
-        .amplifies(),
+        .amplifies().costs(Plain).sends(Parts(effects::moved)).samples(&["k new {} | SADD k {}"]),
     CommandSpec::engine("spop", -2, WRITE_FAST, Keys::FIRST, spop,
         docs("1.0.0", PER_RETURNED, "Removes and returns random members."))
         .returns_data()
         .takes("key:key#0 count:integer?^3.2.0")
-        .uses(access::TAKE).varies().notifies(&["spop", "del"]),
+        .uses(access::TAKE).varies().notifies(&["spop", "del"])
+        .costs(Plain).sends(Parts(effects::popped)).samples(&["k"]),
     CommandSpec::engine("srandmember", -2, Flags::READONLY, Keys::FIRST, srandmember,
         docs("1.0.0", PER_RETURNED, "Picks members at random."))
         .takes("key:key#0 count:integer?^2.6.0")
-        .varies(),
+        .varies().costs(Linear(cost::picks)).samples(&["k"]),
     CommandSpec::engine("srem", -3, WRITE_FAST, Keys::FIRST, srem,
         docs("1.0.0", PER_MEMBER, "Removes members, and the set once it is empty."))
         .takes("key:key#0 member:string*")
-        .uses(access::DELETE).notifies(&["srem", "del"]).members(Members::Each),
+        .uses(access::DELETE).notifies(&["srem", "del"]).members(Members::Each)
+        .costs(Plain).sends(Verbatim).samples(&["k 1 2 3"]),
     CommandSpec::engine("sscan", -3, Flags::READONLY, Keys::FIRST, sscan,
         docs("2.8.0", PER_CALL, "Scans a set with a cursor."))
         .takes("key:key#0 cursor:integer pattern:pattern?='MATCH' count:integer?='COUNT'")
-        .varies(),
+        .varies().costs(Metered).samples(&["k 1"]),
     CommandSpec::engine("sunion", -2, Flags::READONLY, Keys::ALL, sunion,
         docs("1.0.0", PER_TOTAL, "Reads the members that are in any of the sets."))
         .takes("key:key#0*")
-        .unordered(),
+        .unordered().costs(Product(cost::union)).samples(&["k"]),
     CommandSpec::engine("sunionstore", -3, GROW, Keys::ALL, sunionstore,
         docs("1.0.0", PER_TOTAL, "Stores the members that are in any of the sets."))
         .takes("destination:key#0 key:key#1*")
         .keys_at(&[KeySpec::at(1, access::OVERWRITE), KeySpec::rest(2, access::READ)]).misses()
         .notifies(&["sunionstore", "del"])
-        .amplifies(),
+        .amplifies()
+        .costs(Product(|it, args| cost::union(it, &args[1..]))).sends(Whole).samples(&["new k"]),
 ];
 
 #[cfg(test)]

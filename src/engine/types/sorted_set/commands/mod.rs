@@ -4,6 +4,7 @@
 //! error that a client sees.
 
 mod combine;
+pub(crate) mod effects;
 mod pick;
 mod range;
 mod table;
@@ -20,7 +21,7 @@ use crate::engine::handlers::Context;
 use crate::engine::types::sorted_set::SortedSet;
 
 pub use range::{collect, store};
-pub use table::COMMANDS;
+pub(in crate::engine) use table::FAMILY;
 
 const NOT_A_NUMBER: CommandError = CommandError::text("ERR resulting score is not a number (NaN)");
 

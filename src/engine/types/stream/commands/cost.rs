@@ -1,4 +1,4 @@
-//! Work estimates for stream commands ([`crate::engine::handlers::cost`]).
+//! Work estimates for stream commands.
 
 use std::collections::BTreeSet;
 

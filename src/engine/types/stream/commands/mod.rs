@@ -5,9 +5,10 @@
 //! the log entry's timestamp.
 
 mod claim;
-pub(crate) mod cost;
+mod cost;
 mod delete;
 mod drain;
+mod effects;
 mod group;
 mod info;
 mod producer;
@@ -29,7 +30,7 @@ use crate::engine::types::stream::{ENTRY_BYTES_MAX, Entry, Stream, StreamId, Str
 use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 
-pub use table::COMMANDS;
+pub(in crate::engine) use table::FAMILY;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -210,11 +211,6 @@ fn parse_id(word: &[u8], seq: u64) -> Result<StreamId> {
         None => seq,
     };
     Ok(StreamId { ms, seq })
-}
-
-/// Parses an argument as an entry id, if possible.
-pub(in crate::engine) fn stream_id(word: &[u8]) -> Option<StreamId> {
-    parse_id(word, 0).ok()
 }
 
 /// Parses one part of an id. Unlike other integers, it may have leading whitespace, a `+` or

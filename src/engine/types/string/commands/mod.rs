@@ -1,8 +1,9 @@
 //! Strings: GET, SET, and the commands that read or change a part of a value.
 
-pub(crate) mod compare;
-pub(crate) mod increx;
-pub(crate) mod lcs;
+mod compare;
+pub(crate) mod cost;
+mod increx;
+mod lcs;
 
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
@@ -10,7 +11,9 @@ use crate::engine::base::event::EventClasses;
 use crate::engine::base::long_double::LongDouble;
 use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::base::reply::Reply;
-use crate::engine::command::{CommandSpec, Docs, Flags, KeyAccess, KeySpec, Keys, access};
+use crate::engine::command::Cost::{Linear, Plain};
+use crate::engine::command::Effect::{Journaled, Verbatim};
+use crate::engine::command::{CommandSpec, Docs, Family, Flags, KeyAccess, KeySpec, Keys, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::options::TimeForm;
 use crate::engine::keyspace::Deadline;
@@ -514,31 +517,39 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 const RANGE_COST: &str = "O(N) where N is the length of the part returned.";
 const PER_KEY: &str = "O(N) where N is the number of keys.";
 
+pub(in crate::engine) static FAMILY: Family = Family::new(
+    &[COMMANDS, compare::COMMANDS, increx::COMMANDS, lcs::COMMANDS],
+    &["SET k 1", "APPEND k text{} | EXPIRE k 900"],
+);
+
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("append", 3, GROW_FAST, Keys::FIRST, append,
         docs("2.0.0", "O(1)", "Appends to a string, creating it if needed."))
         .takes("key:key#0 value:string")
         .uses(access::INSERT).notifies(&["append"])
-        .amplifies(),
+        .amplifies().costs(Plain).sends(Verbatim).samples(&["k 1"]),
     CommandSpec::engine("decr", 2, GROW_FAST, Keys::FIRST, decr,
         docs("1.0.0", "O(1)", "Subtracts one from an integer; a missing key counts as 0."))
-        .takes("key:key#0").notifies(&["incrby"]),
+        .takes("key:key#0").notifies(&["incrby"]).costs(Plain).sends(Journaled).samples(&["k"]),
     CommandSpec::engine("decrby", 3, GROW_FAST, Keys::FIRST, decrby,
         docs("1.0.0", "O(1)", "Subtracts from an integer; a missing key counts as 0."))
-        .takes("key:key#0 decrement:integer").notifies(&["incrby"]),
+        .takes("key:key#0 decrement:integer").notifies(&["incrby"])
+        .costs(Plain).sends(Journaled).samples(&["k 1"]),
     CommandSpec::engine("delifeq", 3, WRITE_FAST, Keys::FIRST, delifeq,
         docs("9.0.0", "O(1)", "Deletes a key if it holds the given string."))
         .takes("key:key#0 value:string")
-        .uses(access::READ_REMOVE).notifies(&["del"]),
+        .uses(access::READ_REMOVE).notifies(&["del"])
+        .costs(Plain).sends(Journaled).samples(&["k 1"]),
     CommandSpec::engine("get", 2, READ_FAST, Keys::FIRST, get,
         docs("1.0.0", "O(1)", "Reads a string."))
-        .takes("key:key#0"),
+        .takes("key:key#0").costs(Plain).samples(&["k | HOTKEYS START METRICS 2 CPU NET"]),
     CommandSpec::engine("getdel", 2, WRITE_FAST, Keys::FIRST, getdel,
         docs("6.2.0", "O(1)", "Reads a string and removes its key."))
         .returns_data()
         .takes("key:key#0")
-        .uses(access::TAKE).misses().notifies(&["del"]),
+        .uses(access::TAKE).misses().notifies(&["del"])
+        .costs(Plain).sends(Journaled).samples(&["k"]),
     CommandSpec::engine("getex", -2, WRITE_FAST, Keys::FIRST, getex,
         docs("6.2.0", "O(1)", "Reads a string and sets or clears when its key expires."))
         .returns_data()
@@ -546,34 +557,39 @@ pub static COMMANDS: &[CommandSpec] = &[
             unix-time-seconds:time='EXAT' unix-time-milliseconds:time='PXAT' \
             persist:token='PERSIST')")
         .misses().notifies(&["expire", "persist", "del"])
-        .changes_with(&["EX", "PX", "EXAT", "PXAT", "PERSIST"]),
+        .changes_with(&["EX", "PX", "EXAT", "PXAT", "PERSIST"])
+        .costs(Plain).sends(Journaled).samples(&["k EX 100"]),
     CommandSpec::engine("getrange", 4, Flags::READONLY, Keys::FIRST, getrange,
         docs("2.4.0", RANGE_COST, "Reads a part of a string."))
         .takes("key:key#0 start:integer end:integer")
-        .brief(),
+        .brief().costs(Plain).samples(&["k 1 1"]),
     CommandSpec::engine("getset", 3, GROW_FAST, Keys::FIRST, getset,
         docs("1.0.0", "O(1)", "Reads a string and replaces it."))
         .returns_data()
         .takes("key:key#0 value:string")
-        .misses().superseded("6.2.0", "`SET` with the `!GET` argument").notifies(&["set"]),
+        .misses().superseded("6.2.0", "`SET` with the `!GET` argument").notifies(&["set"])
+        .costs(Plain).sends(Journaled).samples(&["k 1"]),
     CommandSpec::engine("incr", 2, GROW_FAST, Keys::FIRST, incr,
         docs("1.0.0", "O(1)", "Adds one to an integer; a missing key counts as 0."))
-        .takes("key:key#0").notifies(&["incrby"]),
+        .takes("key:key#0").notifies(&["incrby"]).costs(Plain).sends(Journaled).samples(&["k"]),
     CommandSpec::engine("incrby", 3, GROW_FAST, Keys::FIRST, incrby,
         docs("1.0.0", "O(1)", "Adds to an integer; a missing key counts as 0."))
-        .takes("key:key#0 increment:integer").notifies(&["incrby"]),
+        .takes("key:key#0 increment:integer").notifies(&["incrby"])
+        .costs(Plain).sends(Journaled).samples(&["k 1"]),
     CommandSpec::engine("incrbyfloat", 3, GROW_FAST, Keys::FIRST, incrbyfloat,
         docs("2.6.0", "O(1)", "Adds a float to a number; a missing key counts as 0."))
-        .takes("key:key#0 increment:double").notifies(&["incrbyfloat"]),
+        .takes("key:key#0 increment:double").notifies(&["incrbyfloat"])
+        .costs(Linear(cost::floats)).sends(Journaled).samples(&["k 1"]),
     CommandSpec::engine("mget", -2, READ_FAST, Keys::ALL, mget,
         docs("1.0.0", PER_KEY, "Reads several strings atomically."))
         .takes("key:key#0*")
-        .tips(&["request_policy:multi_shard"]),
+        .tips(&["request_policy:multi_shard"]).costs(Plain).samples(&["k"]),
     CommandSpec::engine("mset", -3, GROW, PAIRS, mset,
         docs("1.0.1", PER_KEY, "Sets several strings atomically."))
         .takes("key_value:block*(key:key#0 value:string)")
         .uses(access::OVERWRITE).brief()
-        .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"]).notifies(&["set"]),
+        .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"]).notifies(&["set"])
+        .costs(Plain).sends(Journaled).samples(&["k 1 new 2"]),
     CommandSpec::engine("msetex", -4, GROW.union(Flags::MOVABLE_KEYS), Keys::NONE, msetex,
         docs("8.4.0", PER_KEY, "Sets several strings together with their TTL."))
         .takes("numkeys:integer key_value:block*(key:key#0 value:string) \
@@ -582,17 +598,19 @@ pub static COMMANDS: &[CommandSpec] = &[
             unix-time-seconds:time='EXAT' unix-time-milliseconds:time='PXAT' \
             keepttl:token='KEEPTTL')")
         .keys_at(&[KeySpec::counted_pairs(1, access::OVERWRITE)]).brief()
-        .since(Level::SECOND_RELEASE).notifies(&["set", "expire"]),
+        .since(Level::SECOND_RELEASE).notifies(&["set", "expire"])
+        .costs(Plain).sends(Journaled).samples(&["1 k 1 PX 5000"]),
     CommandSpec::engine("msetnx", -3, GROW, PAIRS, msetnx,
         docs("1.0.1", PER_KEY, "Sets several strings if none of the keys exists."))
         .takes("key_value:block*(key:key#0 value:string)")
         .uses(access::MAKE).brief()
-        .tips(&["request_policy:multi_shard", "response_policy:agg_min"]).notifies(&["set"]),
+        .tips(&["request_policy:multi_shard", "response_policy:agg_min"]).notifies(&["set"])
+        .costs(Plain).sends(Journaled).samples(&["new 1"]),
     CommandSpec::engine("psetex", 4, GROW, Keys::FIRST, psetex,
         docs("2.6.0", "O(1)", "Sets a string with a TTL in milliseconds."))
         .takes("key:key#0 milliseconds:integer value:string")
         .uses(access::OVERWRITE).brief().superseded("2.6.12", "`SET` with the `PX` argument")
-        .notifies(&["set", "expire"]),
+        .notifies(&["set", "expire"]).costs(Plain).sends(Journaled).samples(&["k 100 1"]),
     CommandSpec::engine("set", -3, GROW, Keys::FIRST, set,
         docs("1.0.0", "O(1)", "Sets a string, replacing a value of any type."))
         .takes("key:key#0 value:string condition:oneof?^2.6.12(nx:token='NX' xx:token='XX' \
@@ -604,30 +622,32 @@ pub static COMMANDS: &[CommandSpec] = &[
             keepttl:token^6.0.0='KEEPTTL')")
         .misses().brief()
         .keys_at(&[KeySpec::at(1, access::READ_UPDATE).variable()]).keys_by(keys_of_set)
-        .notifies(&["set", "expire", "del"]),
+        .notifies(&["set", "expire", "del"]).costs(Linear(cost::comparison)).sends(Journaled)
+        .samples(&["k 1", "k{} 1 EX 100", "k 2 IFEQ 1 EX 1"]),
     CommandSpec::engine("setex", 4, GROW, Keys::FIRST, setex,
         docs("2.0.0", "O(1)", "Sets a string with a TTL in seconds."))
         .takes("key:key#0 seconds:integer value:string")
         .uses(access::OVERWRITE).brief().superseded("2.6.12", "`SET` with the `EX` argument")
-        .notifies(&["set", "expire"]),
+        .notifies(&["set", "expire"]).costs(Plain).sends(Journaled).samples(&["k 100 1"]),
     CommandSpec::engine("setnx", 3, GROW_FAST, Keys::FIRST, setnx,
         docs("1.0.0", "O(1)", "Sets a string unless the key exists."))
         .takes("key:key#0 value:string")
-        .uses(access::MAKE).superseded("2.6.12", "`SET` with the `NX` argument").notifies(&["set"]),
+        .uses(access::MAKE).superseded("2.6.12", "`SET` with the `NX` argument").notifies(&["set"])
+        .costs(Plain).sends(Journaled).samples(&["new 1"]),
     CommandSpec::engine("setrange", 4, GROW, Keys::FIRST, setrange,
         docs("2.2.0", "O(N) where N is the length of the patch.",
             "Overwrites part of a string, padding it with zeros if needed."))
         .takes("key:key#0 offset:integer value:string")
         .uses(access::UPDATE).brief().notifies(&["setrange"])
-        .amplifies(),
+        .amplifies().costs(Linear(cost::setrange)).sends(Verbatim).samples(&["k 1 1"]),
     CommandSpec::engine("strlen", 2, READ_FAST, Keys::FIRST, strlen,
         docs("2.2.0", "O(1)", "Returns the length of a string."))
         .takes("key:key#0")
-        .uses(access::LOOK),
+        .uses(access::LOOK).costs(Plain).samples(&["k"]),
     CommandSpec::engine("substr", 4, Flags::READONLY, Keys::FIRST, getrange,
         docs("1.0.0", RANGE_COST, "Reads a part of a string."))
         .takes("key:key#0 start:integer end:integer")
-        .superseded("2.0.0", "`GETRANGE`"),
+        .superseded("2.0.0", "`GETRANGE`").costs(Plain).samples(&["k 1 1"]),
 ];
 
 const PAIRS: Keys = Keys { first: 1, last: -1, step: 2 };

@@ -7,9 +7,12 @@ pub(crate) mod syntax;
 
 use syntax::{SetOptions, deadline, names};
 
+use super::effects;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::Parts;
 use crate::engine::command::batch::Arguments;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys, Members, access};
 use crate::engine::handlers::Context;
@@ -465,20 +468,24 @@ pub static COMMANDS: &[CommandSpec] = &[
         "Sets the TTL of hash fields in seconds.")
         .takes("key:key#0 seconds:integer condition:oneof?(nx:token='NX' xx:token='XX' \
             gt:token='GT' lt:token='LT') fields:block='FIELDS'(numfields:integer field:string*)")
-        .uses(access::UPDATE).notifies(&["hexpire", "hdel", "del"]),
+        .uses(access::UPDATE).notifies(&["hexpire", "hdel", "del"])
+        .costs(Plain).sends(Parts(effects::listed)).samples(&["k 100 FIELDS 1 {} | HSET k {} v"]),
     command("hexpireat", -6, GROW_FAST, hexpireat, "7.4.0",
         "Expires hash fields at a Unix time in seconds.")
         .takes("key:key#0 unix-time-seconds:time condition:oneof?(nx:token='NX' xx:token='XX' \
             gt:token='GT' lt:token='LT') fields:block='FIELDS'(numfields:integer field:string*)")
-        .uses(access::UPDATE).notifies(&["hexpire", "hdel", "del"]),
+        .uses(access::UPDATE).notifies(&["hexpire", "hdel", "del"])
+        .costs(Plain).sends(Parts(effects::listed)).samples(&["k 4000000000 FIELDS 1 1"]),
     command("hexpiretime", -5, READ_FAST, hexpiretime, "7.4.0",
         "Returns when hash fields expire, in Unix seconds.")
-        .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)"),
+        .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)")
+        .costs(Plain).samples(&["k FIELDS 1 1"]),
     command("hgetdel", -5, WRITE_FAST, hgetdel, "8.0.0",
         "Reads hash fields and deletes them.")
         .returns_data()
         .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)")
-        .uses(access::TAKE).notifies(&["hdel", "del"]),
+        .uses(access::TAKE).notifies(&["hdel", "del"])
+        .costs(Plain).sends(Parts(effects::listed)).samples(&["k FIELDS 3 1 2 3"]),
     command("hgetex", -5, WRITE_FAST, hgetex, "8.0.0",
         "Reads hash fields and changes their TTL.")
         .returns_data()
@@ -486,28 +493,35 @@ pub static COMMANDS: &[CommandSpec] = &[
             unix-time-seconds:time='EXAT' unix-time-milliseconds:time='PXAT' \
             persist:token='PERSIST') fields:block='FIELDS'(numfields:integer field:string*)")
         .notifies(&["hexpire", "hpersist", "hdel", "del"])
-        .changes_with(&["EX", "PX", "EXAT", "PXAT", "PERSIST"]),
+        .changes_with(&["EX", "PX", "EXAT", "PXAT", "PERSIST"]).costs(Plain)
+        .sends(Parts(effects::listed))
+        .samples(&["h{} EX 100 FIELDS 1 f | HSET h{} f v", "k PERSIST FIELDS 1 1"]),
     command("hpersist", -5, WRITE_FAST, persist::<Hash>, "7.4.0",
         "Removes the TTL of hash fields.")
         .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)")
-        .uses(access::UPDATE).notifies(&["hpersist"]),
+        .uses(access::UPDATE).notifies(&["hpersist"])
+        .costs(Plain).sends(Parts(effects::listed)).samples(&["k FIELDS 1 1"]),
     command("hpexpire", -6, GROW_FAST, hpexpire, "7.4.0",
         "Sets the TTL of hash fields in milliseconds.")
         .takes("key:key#0 milliseconds:integer condition:oneof?(nx:token='NX' xx:token='XX' \
             gt:token='GT' lt:token='LT') fields:block='FIELDS'(numfields:integer field:string*)")
-        .uses(access::UPDATE).notifies(&["hexpire", "hdel", "del"]),
+        .uses(access::UPDATE).notifies(&["hexpire", "hdel", "del"])
+        .costs(Plain).sends(Parts(effects::listed)).samples(&["k 100 FIELDS 1 1"]),
     command("hpexpireat", -6, GROW_FAST, hpexpireat, "7.4.0",
         "Expires hash fields at a Unix time in milliseconds.")
         .takes("key:key#0 unix-time-milliseconds:time condition:oneof?(nx:token='NX' \
             xx:token='XX' gt:token='GT' lt:token='LT') fields:block='FIELDS'(numfields:integer \
             field:string*)")
-        .uses(access::UPDATE).notifies(&["hexpire", "hdel", "del"]),
+        .uses(access::UPDATE).notifies(&["hexpire", "hdel", "del"])
+        .in_effects().costs(Plain).sends(Parts(effects::listed)).samples(&["k 1 FIELDS 1 1"]),
     command("hpexpiretime", -5, READ_FAST, hpexpiretime, "7.4.0",
         "Returns when hash fields expire, in Unix milliseconds.")
-        .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)"),
+        .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)")
+        .costs(Plain).samples(&["k FIELDS 1 1"]),
     command("hpttl", -5, READ_FAST, hpttl, "7.4.0",
         "Returns the TTL of hash fields in milliseconds.")
-        .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)"),
+        .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)")
+        .costs(Plain).samples(&["k FIELDS 1 1"]),
     command("hsetex", -6, GROW_FAST, hsetex, "8.0.0",
         "Sets hash fields together with their TTL.")
         .takes("key:key#0 key-condition:oneof?(nx:token='NX' xx:token='XX') \
@@ -517,9 +531,11 @@ pub static COMMANDS: &[CommandSpec] = &[
             keepttl:token='KEEPTTL') fields:block='FIELDS'(numfields:integer \
             data:block*(field:string value:string))")
         .uses(access::UPDATE).notifies(&["hset", "hexpire", "hdel", "del"])
-        .members(Members::BeforeValues),
+        .members(Members::BeforeValues).costs(Plain).sends(Parts(effects::listed_pairs))
+        .samples(&["k EX 100 FIELDS 1 f v", "k KEEPTTL FIELDS 1 1 v"]),
     command("httl", -5, READ_FAST, httl, "7.4.0", "Returns the TTL of hash fields in seconds.")
-        .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)"),
+        .takes("key:key#0 fields:block='FIELDS'(numfields:integer field:string*)")
+        .costs(Plain).samples(&["k FIELDS 1 1"]),
 ];
 
 #[cfg(test)]

@@ -1,9 +1,12 @@
 //! Commands for set member expiry, with the syntax of Redis 8.12. They mirror those for hash
 //! fields, and share their code in [`crate::engine::types::hash::commands::field_expiry`].
 
+use super::effects;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
+use crate::engine::command::Cost::Plain;
+use crate::engine::command::Effect::Parts;
 use crate::engine::command::{CommandSpec, Docs, EngineHandler, Flags, Keys, Members, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::options::TimeForm;
@@ -170,6 +173,9 @@ macro_rules! expire {
             .uses(access::UPDATE)
             .notifies(&["sexpire", "srem", "del"])
             .amplifies()
+            .costs(Plain)
+            .sends(Parts(effects::listed))
+            .samples(&["k 4000000000 MEMBERS 1 1"])
     };
 }
 
@@ -178,7 +184,10 @@ macro_rules! ttl {
     ($name:literal, $form:ident, $summary:literal) => {{
         let handler: EngineHandler =
             |context, words| reply_deadlines::<Set>(context, words, TimeForm::$form, $name);
-        command($name, -5, READ_FAST, handler, $summary).takes(MEMBERS)
+        command($name, -5, READ_FAST, handler, $summary)
+            .takes(MEMBERS)
+            .costs(Plain)
+            .samples(&["k MEMBERS 1 1"])
     }};
 }
 
@@ -190,7 +199,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             unix-time-seconds:time='EXAT' unix-time-milliseconds:time='PXAT' \
             keepttl:token='KEEPTTL') members:block='MEMBERS'(nummembers:integer member:string*)")
         .uses(access::UPDATE).notifies(&["sadd", "sexpire", "spersist", "srem", "del"])
-        .amplifies(),
+        .amplifies().costs(Plain).sends(Parts(effects::added)).samples(&["k EX 100 MEMBERS 1 m"]),
     expire!("sexpire", SecondsFromNow, "seconds:integer",
         "Sets the TTL of set members in seconds."),
     expire!("sexpireat", UnixSeconds, "unix-time-seconds:time",
@@ -198,11 +207,12 @@ pub static COMMANDS: &[CommandSpec] = &[
     ttl!("sexpiretime", UnixSeconds, "Returns when set members expire, in Unix seconds."),
     command("spersist", -5, WRITE_FAST, persist::<Set>, "Removes the TTL of set members.")
         .takes(MEMBERS)
-        .uses(access::UPDATE).notifies(&["spersist"]),
+        .uses(access::UPDATE).notifies(&["spersist"])
+        .in_effects().costs(Plain).sends(Parts(effects::listed)).samples(&["k MEMBERS 1 1"]),
     expire!("spexpire", MillisFromNow, "milliseconds:integer",
         "Sets the TTL of set members in milliseconds."),
     expire!("spexpireat", UnixMillis, "unix-time-milliseconds:time",
-        "Expires set members at a Unix time in milliseconds."),
+        "Expires set members at a Unix time in milliseconds.").in_effects(),
     ttl!("spexpiretime", UnixMillis, "Returns when set members expire, in Unix milliseconds."),
     ttl!("spttl", MillisFromNow, "Returns the TTL of set members in milliseconds.").varies(),
     ttl!("sttl", SecondsFromNow, "Returns the TTL of set members in seconds.").varies(),

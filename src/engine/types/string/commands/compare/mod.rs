@@ -3,9 +3,12 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::cost;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
+use crate::engine::command::Cost::Linear;
+use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys, access};
 use crate::engine::handlers::Context;
 use crate::engine::types::string::{Digits, StringValue};
@@ -118,13 +121,15 @@ pub static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 condition:oneof?(ifeq-value:string='IFEQ' ifne-value:string='IFNE' \
             ifdeq-digest:string='IFDEQ' ifdne-digest:string='IFDNE')")
         .uses(access::READ_REMOVE).notifies(&["del"]).misses()
-        .since(Level::SECOND_RELEASE),
+        .since(Level::SECOND_RELEASE)
+        .costs(Linear(cost::comparison)).sends(Journaled).samples(&["k", "k IFEQ 1"]),
     CommandSpec::engine("digest", 2, Flags::of(&[Flags::READONLY, Flags::FAST]), Keys::FIRST,
         digest,
         Docs::new("string", "8.4.0", "O(N) where N is the length of the string.",
             "Returns the XXH3 hash of a string, for conditional updates."))
         .takes("key:key#0")
-        .since(Level::SECOND_RELEASE),
+        .since(Level::SECOND_RELEASE)
+        .costs(Linear(|it, args| cost::read(it, args[0]))).samples(&["k"]),
 ];
 
 #[cfg(test)]

@@ -3,12 +3,15 @@
 
 use std::borrow::Cow;
 
+use super::cost;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::long_double::LongDouble;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
+use crate::engine::command::Cost::Linear;
+use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::options::TimeForm;
@@ -312,7 +315,8 @@ pub static COMMANDS: &[CommandSpec] = &[
             unix-time-seconds:time='EXAT' unix-time-milliseconds:time='PXAT' \
             persist:token='PERSIST') enx:token?='ENX'")
         .notifies(&["incrby", "incrbyfloat", "expire", "persist", "del"])
-        .since(Level::SECOND_RELEASE),
+        .since(Level::SECOND_RELEASE)
+        .costs(Linear(cost::increx)).sends(Journaled).samples(&["k EX 5"]),
 ];
 
 #[cfg(test)]

@@ -1,10 +1,12 @@
 //! LCS: the longest common subsequence of two strings.
 
 use super::VALUE_LEN_MAX;
+use super::cost;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::Reply;
+use crate::engine::command::Cost::Linear;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::Room;
@@ -175,7 +177,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         Docs::new("string", "7.0.0", "O(N*M) for strings of N and M bytes.",
             "Finds the longest common subsequence of two strings."))
         .takes("key1:key#0 key2:key#0 len:token?='LEN' idx:token?='IDX' \
-            len:integer?='MINMATCHLEN' withmatchlen:token?='WITHMATCHLEN'"),
+            len:integer?='MINMATCHLEN' withmatchlen:token?='WITHMATCHLEN'")
+        .costs(Linear(cost::lcs)).samples(&["k k"]),
 ];
 
 #[cfg(test)]

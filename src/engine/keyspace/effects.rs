@@ -5,10 +5,6 @@ use std::ops::Range;
 
 use crate::engine::base::reply::Reply;
 use crate::engine::base::slot::{SlotBits, key_slot};
-use crate::engine::export::rdb::FieldDeadlines;
-use crate::engine::export::records::{self, Records, Sink};
-use crate::engine::export::transfer::payload::RecordSink;
-use crate::engine::keyspace::EntryRef;
 use crate::engine::types::hash::FIELD_DEADLINE_MAX_MS;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
@@ -36,9 +32,8 @@ pub struct Effects {
     group: Option<(usize, usize)>,
     bytes_max: usize,
     is_lost: bool,
-    /// For a migration: its slots, and scratch space.
+    /// For a migration: its slots.
     slots: Option<Box<SlotBits>>,
-    records: Records,
 }
 
 /// A rollback point within the open group.
@@ -50,52 +45,18 @@ pub struct EffectsMark {
 
 /// Complete groups of effects.
 pub struct Recorded {
-    bytes: Vec<u8>,
+    pub(in crate::engine) bytes: Vec<u8>,
     /// The byte ranges of the commands that only some replicas support.
-    optional: Vec<(Ttl, Range<usize>)>,
+    pub(in crate::engine) optional: Vec<(Ttl, Range<usize>)>,
 }
 
 /// What an optional command sets or clears.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Ttl {
+pub(in crate::engine) enum Ttl {
     OfField,
     /// A field's deadline beyond Redis's maximum, which only Valkey accepts.
     Distant,
     OfMember,
-}
-
-impl Recorded {
-    pub fn has_field_deadlines(&self) -> bool {
-        self.optional.iter().any(|(ttl, _)| *ttl == Ttl::OfField)
-    }
-
-    pub fn has_member_deadlines(&self) -> bool {
-        self.optional.iter().any(|(ttl, _)| *ttl == Ttl::OfMember)
-    }
-
-    /// The encoded bytes in order, with or without the commands that set field TTLs, and without
-    /// those for member TTLs.
-    pub fn parts(&self, with_field_deadlines: bool) -> impl Iterator<Item = &[u8]> {
-        self.parts_with(with_field_deadlines, false)
-    }
-
-    /// Like [`Recorded::parts`], with the choice for each kind of TTL.
-    pub fn parts_with(&self, of_fields: bool, of_members: bool) -> impl Iterator<Item = &[u8]> {
-        let form = if of_fields { FieldDeadlines::Redis } else { FieldDeadlines::LeftOut };
-        self.parts_for(form, of_members)
-    }
-
-    /// Like [`Recorded::parts_with`], for a replica with this support for field TTLs.
-    pub fn parts_for(&self, form: FieldDeadlines, of_members: bool) -> impl Iterator<Item = &[u8]> {
-        let gaps = self.optional.iter().filter(move |(ttl, _)| match ttl {
-            Ttl::OfField => form == FieldDeadlines::LeftOut,
-            Ttl::Distant => form != FieldDeadlines::Valkey,
-            Ttl::OfMember => !of_members,
-        });
-        let starts = std::iter::once(0).chain(gaps.clone().map(|(_, gap)| gap.end));
-        let ends = gaps.map(|(_, gap)| gap.start).chain([self.bytes.len()]);
-        starts.zip(ends).map(|(start, end)| &self.bytes[start..end])
-    }
 }
 
 /// For the target of a slot migration, which needs neither SELECT nor transactions.
@@ -104,7 +65,7 @@ impl Effects {
         Self { slots: Some(Box::new(SlotBits::of(slots))), bytes_max, ..Self::default() }
     }
 
-    pub(super) fn is_for_migration(&self) -> bool {
+    pub(in crate::engine) fn is_for_migration(&self) -> bool {
         self.slots.is_some()
     }
 
@@ -113,13 +74,16 @@ impl Effects {
         self.slots.as_ref().is_none_or(|slots| slots.contains(key_slot(key)))
     }
 
-    pub(super) fn write_records(&mut self, entry: EntryRef<'_>) {
-        self.is_lost |= self.len() + entry.bytes() > self.bytes_max;
-        if !self.is_lost {
-            let mut sink = RecordSink { records: &mut self.records, out: &mut self.out };
-            self.is_lost = records::write(&mut sink, 0, entry, None, self.bytes_max).is_some();
-            sink.cut();
-        }
+    /// Lets `write` append about `bytes` of encoded operations. It gets the buffer and its limit,
+    /// and returns whether everything fitted.
+    pub(in crate::engine) fn write_encoded(
+        &mut self,
+        bytes: usize,
+        write: impl FnOnce(&mut Reply, usize) -> bool,
+    ) {
+        self.is_lost = self.is_lost
+            || self.len() + bytes > self.bytes_max
+            || !write(&mut self.out, self.bytes_max);
     }
 
     pub(in crate::engine) fn len(&self) -> usize {
@@ -200,7 +164,7 @@ impl Effects {
     }
 
     /// Writes the command made of `head` followed by `tail`.
-    pub(super) fn write(&mut self, head: &[&[u8]], tail: &[&[u8]]) {
+    pub(in crate::engine) fn write(&mut self, head: &[&[u8]], tail: &[&[u8]]) {
         self.group.get_or_insert((self.out.buffer.len(), 0)).1 += 1;
         self.encode(head, tail);
     }
@@ -233,6 +197,13 @@ impl CommandWriter<'_> {
     pub fn write(&mut self, name: &str, words: &[&[u8]]) {
         self.effects.select(self.database);
         self.effects.write(&[name.as_bytes(), self.key], words);
+    }
+
+    /// Writes a command that pops `count` elements, if there are any.
+    pub fn write_pop(&mut self, name: &str, count: usize) {
+        if count > 0 {
+            self.write(name, &[count.to_string().as_bytes()]);
+        }
     }
 
     /// Writes `XGROUP subcommand key`, followed by `words`.

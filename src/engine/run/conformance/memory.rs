@@ -1,18 +1,12 @@
 //! Checks the memory accounts against the allocator, for every command that the engine runs.
 //!
-//! A command's sample is derived from its row in the command table, unless `samples.txt` has some.
-//! Each sample must succeed. It is then repeated with fresh names in each argument position.
+//! Each sample is repeated with fresh names in each argument position.
 
-mod samples;
-
-use self::samples::Sample;
+use super::samples::{self, COMPACT, Sample};
 use crate::engine::Engine;
-use crate::engine::base::reply::{Protocol, ReplyBound};
-use crate::engine::command::batch::{Batch, Caller};
-use crate::engine::command::{Flags, lookup};
+use crate::engine::command::Flags;
 use crate::engine::script::Runtime;
-use crate::engine::testing::{advance, engine, run_batch, transaction, words};
-use crate::numbers::MemberId;
+use crate::engine::testing::{apply, engine, send, transaction, words};
 use crate::sys::counting::{heap_bytes, take_largest};
 
 const LIMIT_BYTES: usize = 128 << 20;
@@ -46,31 +40,13 @@ struct Trial<'a> {
     round: usize,
 }
 
-/// Applies a batch as a node does, and returns its replies.
-fn apply(engine: &mut Engine, batch: &Batch) -> String {
-    advance(engine, 0);
-    engine.begin_batch(MemberId(1));
-    let reply = run_batch(engine, batch, ReplyBound::None);
-    engine.end_batch();
-    engine.take_served();
-    reply
-}
-
-/// Applies one command of a session.
-pub(in crate::engine) fn send(engine: &mut Engine, session: usize, words: &[Vec<u8>]) -> String {
-    let arguments: Vec<&[u8]> = words[1..].iter().map(Vec::as_slice).collect();
-    let caller = Caller { session: session as u64, protocol: Protocol::Resp2 };
-    let mut batch = Batch::default();
-    batch.push_for(caller, lookup(&words[0]).unwrap(), 0, &arguments);
-    apply(engine, &batch)
-}
-
 impl<'a> Trial<'a> {
     fn new(sample: &'a Sample, mode: Mode, position: Option<usize>, runtime: Runtime) -> Self {
         let mut engine = engine();
         engine.runtime = runtime;
         send(&mut engine, 0, &words(&format!("RAFT.SETTING MEMORY {LIMIT_BYTES} 0")));
-        sample.prepare(&mut engine, SETTLED + FEW);
+        samples::run_lines(&mut engine, sample.fixtures[0], COMPACT).unwrap();
+        samples::run_lines(&mut engine, sample.setup, SETTLED + FEW).unwrap();
         // Long names reveal uncounted copies, and short ones uncounted overhead.
         let name_bytes = if mode == Mode::Alone { 500 } else { 30 };
         Self { engine, sample, mode, position, name_bytes, round: 0 }
@@ -78,7 +54,7 @@ impl<'a> Trial<'a> {
 
     fn step(&mut self) -> String {
         self.round += 1;
-        let mut command = self.sample.command(self.round);
+        let mut command = samples::expand(&self.sample.line, self.round);
         if let Some(position) = self.position {
             command[position] =
                 format!("{}{}", "n".repeat(self.name_bytes), self.round).into_bytes();
@@ -154,7 +130,7 @@ fn audit(samples: &[Sample], check: fn(&mut Trial<'_>) -> Result<(), String>) {
     let (mut failures, mut runtime) = (Vec::new(), Runtime::default());
     for sample in samples {
         for mode in [Mode::Alone, Mode::Transaction, Mode::Script, Mode::Sessions] {
-            for position in sample.positions().map(Some).chain([None]) {
+            for position in (sample.name_len..words(&sample.line).len()).map(Some).chain([None]) {
                 let mut trial = Trial::new(sample, mode, position, runtime);
                 if let Err(why) = check(&mut trial) {
                     failures.push(format!("{} ({mode:?}, {position:?}): {why}", sample.line));
@@ -165,16 +141,6 @@ fn audit(samples: &[Sample], check: fn(&mut Trial<'_>) -> Result<(), String>) {
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-}
-
-#[test]
-fn every_command_has_a_sample_that_succeeds() {
-    let failure = |sample: &Sample| {
-        let reply = Trial::new(sample, Mode::Alone, None, Runtime::default()).step();
-        (reply.starts_with('-') != sample.fails).then(|| format!("{}: {reply}", sample.line))
-    };
-    let failures: String = samples::all().iter().filter_map(failure).collect();
-    assert!(failures.is_empty(), "add these commands to samples.txt:\n{failures}");
 }
 
 #[test]

@@ -1,0 +1,70 @@
+//! Combines each sample with each of its fixtures, in a compact and a large form.
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use super::samples::{self, COMPACT, LARGE, Sample};
+use crate::engine::Engine;
+use crate::engine::keyspace::Deadline;
+use crate::engine::testing::{advance, engine, send};
+
+pub struct Case<'a> {
+    pub sample: &'a Sample,
+    /// Holds the fixture. Copying it is much faster than running its commands again.
+    template: &'a Engine,
+}
+
+pub fn filled(fixture: &str, len: usize) -> Engine {
+    let mut engine = engine();
+    samples::run_lines(&mut engine, fixture, len).unwrap();
+    engine
+}
+
+impl Case<'_> {
+    /// An engine with the fixture and the sample's setup.
+    pub fn engine(&self) -> Engine {
+        let mut engine = engine();
+        let entry = self.template.keyspace.peek(0, b"k").expect("a fixture creates `k`");
+        let deadline = match entry.deadline_ms {
+            0 => Deadline::Clear,
+            at_ms => Deadline::At(at_ms),
+        };
+        engine.keyspace.store(0, b"k", entry.value.to_value(), deadline);
+        // Only the first fixture has to suit the setup. Failing calls must conform too.
+        samples::run_lines(&mut engine, self.sample.setup, 1).ok();
+        advance(&mut engine, 0);
+        engine.keyspace.settle();
+        engine
+    }
+
+    pub fn command(&self) -> Vec<Vec<u8>> {
+        samples::expand(&self.sample.line, 1)
+    }
+
+    pub fn run(&self, engine: &mut Engine) -> String {
+        let reply = send(engine, 1, &self.command());
+        assert_eq!(engine.keyspace.memory(), engine.keyspace.recount_memory(), "memory count");
+        reply
+    }
+}
+
+/// Checks every case of the wanted samples, and reports all that fail.
+pub fn check(is_wanted: fn(&Sample) -> bool, mut check: impl FnMut(&Case<'_>)) {
+    let (mut templates, mut failures) = (BTreeMap::new(), Vec::new());
+    for sample in samples::all().iter().filter(|sample| is_wanted(sample)) {
+        for &fixture in &sample.fixtures {
+            for len in [COMPACT].into_iter().chain(fixture.contains("{}").then_some(LARGE)) {
+                let template =
+                    &*templates.entry((fixture, len)).or_insert_with(|| filled(fixture, len));
+                if let Err(panic) =
+                    catch_unwind(AssertUnwindSafe(|| check(&Case { sample, template })))
+                {
+                    let why = panic.downcast_ref::<String>().and_then(|it| it.lines().next());
+                    let why = why.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
+                    failures.push(format!("`{}` on {len} x `{fixture}`: {why}", sample.line));
+                }
+            }
+        }
+    }
+    assert!(failures.is_empty() && !templates.is_empty(), "{}", failures.join("\n"));
+}

@@ -1,0 +1,46 @@
+//! Effects of commands that modify part of a sorted set.
+
+use crate::engine::command::Edit;
+use crate::engine::export::effects::whole::write_scores;
+use crate::engine::keyspace::Removed;
+use crate::engine::keyspace::effects::CommandWriter;
+use crate::engine::types::sorted_set::SortedSet;
+
+/// For a command that ends with groups of `WIDTH` arguments, the last of each being a member.
+/// Mistaking an option for a member is harmless: that member is just set to its current score.
+pub(in crate::engine) fn scores<const WIDTH: usize>(
+    writer: &mut CommandWriter<'_>,
+    edit: &Edit<'_>,
+) -> Option<()> {
+    let sorted_set = edit.value::<SortedSet>()?;
+    let members = edit.arguments[1..].iter().rev().step_by(WIDTH);
+    write_scores(writer, members.filter_map(|it| Some((*it, sorted_set.score(it)?))));
+    Some(())
+}
+
+pub(super) fn pop_min(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Option<()> {
+    writer.write_pop("ZPOPMIN", edit.popped());
+    Some(())
+}
+
+pub(super) fn pop_max(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Option<()> {
+    writer.write_pop("ZPOPMAX", edit.popped());
+    Some(())
+}
+
+/// ZMPOP and BZMPOP, which have the number of keys at position `AT`.
+pub(super) fn pop_after_keys<const AT: usize>(
+    writer: &mut CommandWriter<'_>,
+    edit: &Edit<'_>,
+) -> Option<()> {
+    let pop = if edit.has_keyword(edit.after_keys(AT)?, "MIN") { pop_min } else { pop_max };
+    pop(writer, edit)
+}
+
+pub(super) fn ranks(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Option<()> {
+    if let Removed::Ranks(ranks) = edit.removed {
+        let (first, last) = (ranks.start.to_string(), (ranks.end - 1).to_string());
+        writer.write("ZREMRANGEBYRANK", &[first.as_bytes(), last.as_bytes()]);
+    }
+    Some(())
+}
