@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use mayfly::client::{self, Reply};
 use mayfly::tls::Dialler;
+use mayfly_loadgen::server::info_field;
+
+use crate::error::{Error, Result};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -98,6 +101,11 @@ impl Client {
     }
 }
 
+/// A number in a section of a server's INFO.
+pub fn count(port: u16, section: &str, field: &'static str) -> Result<u64> {
+    Client::connect(port)?.info(section)?.count(field).ok_or(Error::NoField(port, field))
+}
+
 fn text_of(reply: Reply) -> Result<String, String> {
     match reply {
         Reply::Simple(text) => Ok(text),
@@ -123,7 +131,7 @@ impl From<&str> for Info {
 
 impl Info {
     pub fn field(&self, name: &str) -> Option<&str> {
-        self.0.lines().find_map(|line| line.trim_end().strip_prefix(name)?.strip_prefix(':'))
+        info_field(&self.0, name)
     }
 
     /// A field that is a count.

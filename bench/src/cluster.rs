@@ -2,82 +2,109 @@
 
 use std::time::Duration;
 
+use mayfly_loadgen::cluster::Cluster as Local;
 use rustix::process::Signal;
 
-use crate::client::{Client, ClientError, Info};
+use crate::client::{Client, Info};
+use crate::error::{Error, Result};
 use crate::process::{
-    Guard, PEER_PORT_OFFSET, Printed, ProcessError, free_ports, is_free, wait_for,
+    Guard, PEER_PORT_OFFSET, ProcessError, free_ports, is_free, tethered, wait_for,
 };
-use crate::server::{Endpoint, START_TIME, ServerError, leader_among, mayfly_binary, words};
+use crate::server::{Endpoint, START_TIME, mayfly_binary, words};
+use crate::tls::Certificates;
 
 /// How long a restarted node may take to be admitted, catch up and replace its predecessor as a
 /// voter.
 const REPLACEMENT_TIME: Duration = Duration::from_secs(60);
 
-#[derive(Debug, thiserror::Error)]
-pub enum ClusterError {
-    #[error(transparent)]
-    Server(#[from] ServerError),
-    #[error(transparent)]
-    Process(#[from] ProcessError),
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error("{signal:?} to the node at port {port}: {source}")]
-    Signal { signal: Signal, port: u16, source: std::io::Error },
-    #[error("the node at port {0} exited unexpectedly")]
-    Ended(u16),
-}
-
 pub struct Cluster {
     binary: String,
     nodes: Vec<Node>,
+    /// Added to a node's port to get the one at which others join it.
+    join_offset: u16,
+    /// If `mayfly local` owns the nodes, `nodes` is empty.
+    local: Option<Local>,
 }
 
 struct Node {
     port: u16,
     /// Added to its command line.
-    options: String,
+    options: Vec<String>,
     process: Option<Guard>,
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
         // Nodes that are stopped one by one would wait for replacements to copy their data.
-        self.kill_all();
+        for process in self.nodes.iter_mut().filter_map(|node| node.process.as_mut()) {
+            let _gone = process.kill();
+        }
     }
 }
 
 impl Cluster {
     /// Returns when every node is a voter and knows the leader.
-    pub fn start(nodes: u16) -> Result<Self, ClusterError> {
+    pub fn start(nodes: u16) -> Result<Self> {
         Self::start_at(free_ports(nodes)?, nodes, 0)
     }
 
     /// Like [`Cluster::start`], on consecutive ports from `first`. The next `room` ports are
     /// reserved for nodes that [`Cluster::launch`] adds.
-    pub fn start_at(first: u16, nodes: u16, room: u16) -> Result<Self, ClusterError> {
-        Self::assemble(first, nodes, vec![String::new(); usize::from(nodes + room)])
+    pub fn start_at(first: u16, nodes: u16, room: u16) -> Result<Self> {
+        Self::assemble(first, nodes, vec![Vec::new(); usize::from(nodes + room)], 0)
     }
 
     /// Like [`Cluster::start`], with further options. Also waits until the cluster has reached its
     /// highest level.
-    pub fn start_with(nodes: u16, options: &str) -> Result<Self, ClusterError> {
+    pub fn start_with(nodes: u16, options: &str) -> Result<Self> {
         Self::start_each_with(free_ports(nodes)?, vec![options.to_owned(); nodes.into()])
     }
 
     /// Like [`Cluster::start_with`], with one node for each item of `options`, on consecutive ports
     /// from `first`.
-    pub fn start_each_with(first: u16, options: Vec<String>) -> Result<Self, ClusterError> {
-        let cluster = Self::assemble(first, options.len() as u16, options)?;
-        await_highest_level(&cluster.live_ports())?;
+    pub fn start_each_with(first: u16, options: Vec<String>) -> Result<Self> {
+        let cluster = Self::assemble(
+            first,
+            options.len() as u16,
+            options.iter().map(|it| words(it)).collect(),
+            0,
+        )?;
+        await_highest_level(&cluster.ports())?;
         Ok(cluster)
     }
 
+    /// Starts single-threaded nodes, each with a TLS port in addition to the plain one.
+    pub fn start_with_tls(
+        nodes: u16,
+        options: &[String],
+        certificates: &Certificates,
+        has_tls_links: bool,
+    ) -> Result<Self> {
+        let first = free_ports(2 * nodes)?;
+        let (links, join_offset) = if has_tls_links { ("yes", nodes) } else { ("no", 0) };
+        let common = words(&format!("--layout folded --tls-cluster {links}"));
+        let line = |port| [&common, &certificates.server_options(port + nodes), options].concat();
+        Self::assemble(first, nodes, (first..first + nodes).map(line).collect(), join_offset)
+    }
+
+    /// Runs `mayfly local`, which divides the CPUs among its nodes. They cannot be controlled one
+    /// by one.
+    pub fn local(binary: &str, nodes: u16, options: &[String]) -> Result<Self> {
+        let line = words(&format!("local --nodes {nodes} --port {}", free_ports(nodes)?));
+        let local = Some(Local::spawn(tethered(binary).args(line).args(options))?);
+        Ok(Self { binary: binary.to_owned(), nodes: Vec::new(), join_offset: 0, local })
+    }
+
     /// Starts the first `nodes` nodes.
-    fn assemble(first: u16, nodes: u16, options: Vec<String>) -> Result<Self, ClusterError> {
+    fn assemble(
+        first: u16,
+        nodes: u16,
+        options: Vec<Vec<String>>,
+        join_offset: u16,
+    ) -> Result<Self> {
         let node = |(options, port)| Node { port, options, process: None };
         let all = options.into_iter().zip(first..).map(node).collect();
-        let mut cluster = Self { binary: mayfly_binary()?, nodes: all };
+        let mut cluster = Self { binary: mayfly_binary()?, nodes: all, join_offset, local: None };
         cluster.run(first, "--init-now")?;
         for port in first + 1..first + nodes {
             cluster.launch(port)?;
@@ -96,7 +123,13 @@ impl Cluster {
     pub fn endpoints(&self) -> Vec<Endpoint> {
         let endpoint =
             |node: &Node| Some(Endpoint { port: node.port, pid: node.process.as_ref()?.pid() });
-        self.nodes.iter().filter_map(endpoint).collect()
+        let local = self.local.iter().flat_map(Local::nodes);
+        let local = local.map(|node| Endpoint { port: node.address.port(), pid: node.pid });
+        self.nodes.iter().filter_map(endpoint).chain(local).collect()
+    }
+
+    pub fn ports(&self) -> Vec<u16> {
+        self.endpoints().iter().map(|node| node.port).collect()
     }
 
     /// Forgets the processes that have exited, and returns their ports.
@@ -105,33 +138,29 @@ impl Cluster {
         self.nodes.iter_mut().filter_map(reap).collect()
     }
 
-    fn live_ports(&self) -> Vec<u16> {
-        let live = self.nodes.iter().filter(|node| node.process.is_some());
-        live.map(|node| node.port).collect()
-    }
-
     /// Starts a fresh process at `port`, which asks all other nodes to admit it. Does not wait for
     /// the admission.
-    pub fn launch(&mut self, port: u16) -> Result<(), ClusterError> {
+    pub fn launch(&mut self, port: u16) -> Result<()> {
         let others = self.nodes.iter().map(|node| node.port).filter(|other| *other != port);
-        let addresses: Vec<String> = others.map(|port| format!("127.0.0.1:{port}")).collect();
+        let addresses: Vec<String> =
+            others.map(|port| format!("127.0.0.1:{}", port + self.join_offset)).collect();
         self.run(port, &format!("--join {}", addresses.join(",")))
     }
 
-    fn run(&mut self, port: u16, role: &str) -> Result<(), ClusterError> {
+    fn run(&mut self, port: u16, role: &str) -> Result<()> {
         // The kernel closes an io_uring, and the sockets that it holds, shortly after its process
         // ends.
         wait_for("free ports", START_TIME, || is_free(port).then_some(()))?;
-        let options = &self.node(port).options;
-        let arguments = words(&format!("node --port {port} --loglevel warning {role} {options}"));
-        let process = Guard::start(&self.binary, &arguments, Printed::Discarded)?;
+        let mut arguments = words(&format!("node --port {port} --loglevel warning {role}"));
+        arguments.extend_from_slice(&self.node(port).options);
+        let process = Guard::start(&self.binary, &arguments)?;
         self.node(port).process = Some(process);
         Ok(())
     }
 
     /// Waits until every running node is a voter, there are no other voters, and all know a leader.
-    pub fn wait_until_complete(&mut self, limit: Duration) -> Result<(), ClusterError> {
-        let ports = self.live_ports();
+    pub fn wait_until_complete(&mut self, limit: Duration) -> Result<()> {
+        let ports = self.ports();
         wait_for("promotion of all nodes to voters", limit, || {
             if let Err(ended) = self.check_alive() {
                 return Some(Err(ended));
@@ -141,17 +170,17 @@ impl Cluster {
     }
 
     /// Fails if a node has exited unexpectedly.
-    pub fn check_alive(&mut self) -> Result<(), ClusterError> {
+    pub fn check_alive(&mut self) -> Result<()> {
         for node in &mut self.nodes {
             if node.process.as_mut().is_some_and(|process| !process.is_running()) {
-                return Err(ClusterError::Ended(node.port));
+                return Err(Error::Ended(node.port));
             }
         }
         Ok(())
     }
 
     /// Starts a fresh process to replace one that has exited, and waits until it is a voter.
-    pub fn replace(&mut self, port: u16) -> Result<(), ClusterError> {
+    pub fn replace(&mut self, port: u16) -> Result<()> {
         self.launch(port)?;
         self.wait_until_complete(REPLACEMENT_TIME)
     }
@@ -159,38 +188,33 @@ impl Cluster {
     /// The leader, and the ports of the other running nodes.
     ///
     /// Precondition: no node is paused.
-    pub fn roles(&self) -> Result<(Endpoint, Vec<u16>), ClusterError> {
-        let ports = self.live_ports();
-        let port = leader_among(&ports)?;
-        let followers = ports.into_iter().filter(|other| *other != port).collect();
-        let node = self.nodes.iter().find(|node| node.port == port);
-        let process = node.and_then(|node| node.process.as_ref());
-        let pid = process.expect("invariant: a live port has a process").pid();
-        Ok((Endpoint { port, pid }, followers))
+    pub fn roles(&self) -> Result<(Endpoint, Vec<u16>)> {
+        for node in self.endpoints() {
+            if Client::connect(node.port)?.info("raft")?.field("raft_role") == Some("leader") {
+                return Ok((
+                    node,
+                    self.ports().into_iter().filter(|it| *it != node.port).collect(),
+                ));
+            }
+        }
+        Err(Error::NoLeader)
     }
 
     /// Kills the node with SIGKILL and forgets its process.
-    pub fn kill(&mut self, port: u16) -> Result<(), ClusterError> {
+    pub fn kill(&mut self, port: u16) -> Result<()> {
         let mut process = self.node(port).process.take().expect("invariant: it runs");
-        process.kill().map_err(|source| ClusterError::Signal { signal: Signal::KILL, port, source })
-    }
-
-    /// Kills every node with SIGKILL.
-    pub fn kill_all(&mut self) {
-        for mut process in self.nodes.iter_mut().filter_map(|node| node.process.take()) {
-            let _gone = process.kill();
-        }
+        process.kill().map_err(|source| Error::Signal { signal: Signal::KILL, port, source })
     }
 
     /// Sends `signal` without reaping the process. After SIGTERM, [`Cluster::await_end`] waits for
     /// the exit.
-    pub fn signal(&mut self, port: u16, signal: Signal) -> Result<(), ClusterError> {
+    pub fn signal(&mut self, port: u16, signal: Signal) -> Result<()> {
         let process = self.node(port).process.as_ref().expect("invariant: it runs");
-        process.signal(signal).map_err(|source| ClusterError::Signal { signal, port, source })
+        process.signal(signal).map_err(|source| Error::Signal { signal, port, source })
     }
 
     /// Waits for a node to exit after SIGTERM.
-    pub fn await_end(&mut self, port: u16) -> Result<(), ClusterError> {
+    pub fn await_end(&mut self, port: u16) -> Result<()> {
         let node = self.node(port);
         let process = node.process.as_mut().expect("invariant: it runs");
         wait_for("exit of a node", START_TIME, || (!process.is_running()).then_some(()))?;
@@ -199,7 +223,7 @@ impl Cluster {
     }
 
     /// Removes the node at `port` from the cluster, if it is a member, and stops its process.
-    pub fn remove(&mut self, port: u16) -> Result<(), ClusterError> {
+    pub fn remove(&mut self, port: u16) -> Result<()> {
         wait_for("removal of a node", START_TIME, || self.try_remove(port).ok())?;
         let mut process = self.node(port).process.take().expect("invariant: it runs");
         process.stop();
@@ -207,8 +231,8 @@ impl Cluster {
     }
 
     /// Fails while another membership change is in progress.
-    fn try_remove(&self, port: u16) -> Result<(), ClusterError> {
-        let mut leader = Client::connect(leader_among(&self.live_ports())?)?;
+    fn try_remove(&self, port: u16) -> Result<()> {
+        let mut leader = Client::connect(self.roles()?.0.port)?;
         match member_at(&leader.info("raft")?, port) {
             Some(id) => Ok(leader.call(&["RAFT.NODE", "REMOVE", &id]).map(drop)?),
             None => Ok(()),

@@ -2,9 +2,9 @@
 
 use mayfly::random::Random;
 
-use crate::client::{Client, ClientError};
+use crate::client::Client;
+use crate::error::Result;
 use crate::interrupt;
-use crate::process::ProcessError;
 
 /// Keys, fields or members in one command.
 const KEYS_PER_COMMAND: u32 = 500;
@@ -12,14 +12,6 @@ const KEYS_PER_COMMAND: u32 = 500;
 /// The pipeline depth: enough to keep the server busy, but small enough for the replies to fit into
 /// any socket buffer.
 const COMMANDS_IN_FLIGHT: u32 = 8;
-
-#[derive(Debug, thiserror::Error)]
-pub enum FillError {
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error(transparent)]
-    Process(#[from] ProcessError),
-}
 
 /// The key number `number`, 16 bytes long.
 pub fn key(number: u32) -> String {
@@ -34,7 +26,7 @@ pub fn long_key(number: impl Into<u64>) -> String {
 }
 
 /// Sets the keys with the numbers below `count`, each to `value(number)`.
-pub fn fill(port: u16, count: u32, value: impl Fn(u32) -> String) -> Result<(), FillError> {
+pub fn fill(port: u16, count: u32, value: impl Fn(u32) -> String) -> Result<()> {
     fill_pairs(port, &["MSET"], count, |number| [key(number), value(number)])
 }
 
@@ -44,13 +36,11 @@ pub fn fill_pairs(
     command: &[&str],
     count: u32,
     pair: impl Fn(u32) -> [String; 2],
-) -> Result<(), FillError> {
+) -> Result<()> {
     let mut client = Client::connect(port)?;
     let mut next = 0;
     while next < count {
-        if interrupt::is_interrupted() {
-            return Err(ProcessError::Interrupted.into());
-        }
+        interrupt::check()?;
         let mut commands = 0;
         while commands < COMMANDS_IN_FLIGHT && next < count {
             let end = count.min(next.saturating_add(KEYS_PER_COMMAND));

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use clap::Args;
 
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
 use crate::machine;
-use crate::peers::{PeerError, RedisOption};
-use crate::process::{ProcessError, children_cpu_time};
-use crate::redis_benchmark::{self, BenchmarkError, Keys, Load};
-use crate::server::{LocalCluster, ServerError, leader_among, loadgen_binary};
+use crate::peers::RedisOption;
+use crate::process::children_cpu_time;
+use crate::redis_benchmark::{self, Keys, Load};
+use crate::server::{loadgen_binary, mayfly_binary};
 use crate::stats::Summary;
 use crate::table::{Table, csv_line};
 
@@ -45,20 +47,6 @@ pub struct Options {
     redis: RedisOption,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum GeneratorError {
-    #[error(transparent)]
-    Server(#[from] ServerError),
-    #[error(transparent)]
-    Peer(#[from] PeerError),
-    #[error(transparent)]
-    Process(#[from] ProcessError),
-    #[error("{generator}: {source}")]
-    Benchmark { generator: &'static str, source: BenchmarkError },
-    #[error("the kernel does not report the CPU time of child processes")]
-    NoCpuTime,
-}
-
 /// The result of one generator in one round.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
@@ -67,13 +55,12 @@ struct Sample {
     rate: f64,
 }
 
-pub fn run(options: &Options) -> Result<(), GeneratorError> {
+pub fn run(options: &Options) -> Result<()> {
     let loadgen = loadgen_binary()?;
     let programs = [&loadgen[..], "redis-benchmark"];
     let redis = options.redis.find()?.start()?;
-    let cluster = LocalCluster::start(3, "")?;
-    let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();
-    let servers = [("redis-server", redis.endpoint.port), ("cluster", leader_among(&ports)?)];
+    let cluster = Cluster::local(&mayfly_binary()?, 3, &[])?;
+    let servers = [("redis-server", redis.endpoint.port), ("cluster", cluster.roles()?.0.port)];
     let mut table = Table::new(&[
         "test",
         "mayfly-loadgen µs",
@@ -125,17 +112,11 @@ pub fn run(options: &Options) -> Result<(), GeneratorError> {
 }
 
 /// Runs a generator once. No other child process may end meanwhile: its CPU time would count, too.
-fn sample(
-    which: usize,
-    program: &str,
-    load: &Load,
-    port: u16,
-    requests: u64,
-) -> Result<Sample, GeneratorError> {
-    let failed = |source| GeneratorError::Benchmark { generator: GENERATORS[which], source };
-    let before = children_cpu_time().ok_or(GeneratorError::NoCpuTime)?;
+fn sample(which: usize, program: &str, load: &Load, port: u16, requests: u64) -> Result<Sample> {
+    let failed = |source| Error::Load(GENERATORS[which].to_owned(), Box::new(source));
+    let before = children_cpu_time().ok_or(Error::NoCpuTime)?;
     let rows = redis_benchmark::measure_with(program, load, port, requests).map_err(failed)?;
-    let after = children_cpu_time().ok_or(GeneratorError::NoCpuTime)?;
+    let after = children_cpu_time().ok_or(Error::NoCpuTime)?;
     let all = requests * rows.len() as u64;
     let rate = rows.iter().map(|row| row.requests_per_second).sum::<f64>() / rows.len() as f64;
     Ok(Sample { cpu_us: per_request_us(after - before, all), rate })

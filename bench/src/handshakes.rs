@@ -1,24 +1,24 @@
 //! Measures how much a connection storm delays the active clients, with and without TLS, compared
 //! with redis-server.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::{Args, value_parser};
 
-use crate::client::{Client, ClientError};
+use crate::client::Client;
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
 use crate::machine;
-use crate::peers::{Peer, PeerError, RedisOption};
+use crate::peers::{Peer, RedisOption};
 use crate::probe::{self, Latencies, Sample};
-use crate::redis_benchmark::{self, BenchmarkError};
-use crate::server::{
-    Links, LocalCluster, RedisServer, ServerError, leader_among, loadgen_binary, room_for, words,
-};
+use crate::redis_benchmark::{self};
+use crate::server::{RedisServer, loadgen_binary, room_for, words};
 use crate::stats::Summary;
 use crate::table::Table;
 use crate::time::{Window, as_ms, parse_seconds};
 use crate::tls::{Certificates, tls_port};
+use crate::watch::alongside;
 
 /// Requests per second of each active client.
 const RATE: u32 = 1000;
@@ -50,22 +50,10 @@ pub struct Options {
     redis: RedisOption,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum HandshakesError {
-    #[error(transparent)]
-    Server(#[from] ServerError),
-    #[error(transparent)]
-    Peer(#[from] PeerError),
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error("the connecting clients: {0}")]
-    Crowd(#[from] BenchmarkError),
-}
-
 /// The figures of one round, all in milliseconds.
 const COLUMNS: [&str; 5] = ["all connected in", "p99 before", "p99 during", "rise", "longest"];
 
-pub fn run(options: &Options) -> Result<(), HandshakesError> {
+pub fn run(options: &Options) -> Result<()> {
     let generator = loadgen_binary()?;
     let certificates = Certificates::new()?;
     let room = room_for(options.clients + options.others);
@@ -74,8 +62,7 @@ pub fn run(options: &Options) -> Result<(), HandshakesError> {
         None => options.redis.find()?,
     };
     let redis = RedisServer::start_rival(&program, &room, Some(&certificates))?;
-    let cluster = LocalCluster::start_with_tls(3, &room, &certificates, Links::Plain)?;
-    let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();
+    let cluster = Cluster::start_with_tls(3, &room, &certificates, false)?;
     let names = [&name[..], "mayfly, leader", "mayfly, follower"];
     let mut rows = Vec::new();
     for (way, tls) in [("plain", None), ("TLS", Some(&certificates))] {
@@ -84,9 +71,8 @@ pub fn run(options: &Options) -> Result<(), HandshakesError> {
     for round in 1..=options.rounds {
         eprintln!("round {round}");
         for (_, at, tls, rounds) in &mut rows {
-            let leader = leader_among(&ports)?;
-            let follower = if ports[0] == leader { ports[1] } else { ports[0] };
-            let port = [redis.endpoint.port, leader, follower][*at];
+            let (leader, followers) = cluster.roles()?;
+            let port = [redis.endpoint.port, leader.port, followers[0]][*at];
             rounds.push(measure(port, *tls, &generator, options)?);
         }
     }
@@ -109,7 +95,7 @@ fn measure(
     tls: Option<&Certificates>,
     generator: &str,
     options: &Options,
-) -> Result<[f64; COLUMNS.len()], HandshakesError> {
+) -> Result<[f64; COLUMNS.len()]> {
     let port = if tls.is_some() { tls_port(plain_port)? } else { plain_port };
     let dialler = tls.map(Certificates::dialler).transpose()?;
     let others = (0..options.others).map(|_| Client::connect_with(port, dialler.as_ref()));
@@ -117,26 +103,23 @@ fn measure(
     let mut crowd = ["-n", &options.nice.to_string(), generator].map(str::to_owned).to_vec();
     crowd.extend(tls.map(Certificates::generator_options).unwrap_or_default());
     crowd.extend(words(&format!("-p {port} -c {0} -n {0} --csv PING", options.clients)));
-    let stop = &AtomicBool::new(false);
-    thread::scope(|scope| {
-        let work = |client| scope.spawn(move || probe::run_on(client, RATE, stop));
-        let probes: Vec<_> = others.into_iter().map(work).collect();
+    let probes = others.into_iter().map(|it| move |stop: &_| probe::run_on(it, RATE, stop));
+    let (probed, (served, quiet, crowded)) = alongside(probes, || {
         let from = Instant::now() + SETTLING;
         thread::sleep(SETTLING + options.before);
         let quiet = Window { from, to: Instant::now() };
         let served = redis_benchmark::run("nice", &crowd);
-        let crowded = Window { from: quiet.to, to: Instant::now() };
-        stop.store(true, Ordering::Relaxed);
-        served?;
-        let (mut before, mut during) = (Latencies::new(), Latencies::new());
-        for probe in probes {
-            let samples = with_omitted(&probe.join().expect("invariant: a probe does not panic")?);
-            before.add(&samples, quiet);
-            during.add(&samples, crowded);
-        }
-        let [usual, raised] = [before.p99(), during.p99()].map(as_ms);
-        Ok([as_ms(crowded.length()), usual, raised, raised - usual, as_ms(during.p100())])
-    })
+        (served, quiet, Window { from: quiet.to, to: Instant::now() })
+    });
+    served.map_err(|source| Error::Load("the connecting clients".to_owned(), Box::new(source)))?;
+    let (mut before, mut during) = (Latencies::new(), Latencies::new());
+    for samples in probed {
+        let samples = with_omitted(&samples?);
+        before.add(&samples, quiet);
+        during.add(&samples, crowded);
+    }
+    let [usual, raised] = [before.p99(), during.p99()].map(as_ms);
+    Ok([as_ms(crowded.length()), usual, raised, raised - usual, as_ms(during.p100())])
 }
 
 /// Corrects for coordinated omission by adding the requests that fell due while a probe was

@@ -9,6 +9,7 @@ mod client;
 mod cluster;
 mod compare;
 mod consensus;
+mod error;
 mod failover;
 mod fill;
 mod floor;
@@ -104,27 +105,23 @@ fn main() -> ExitCode {
     }
     process::allow_all_files();
     let outcome = match command {
-        Command::Compare(options) => compare::run(&options).map_err(|error| error.to_string()),
-        Command::Floor(options) => floor::run(&options).map_err(|error| format!("floor: {error}")),
-        Command::Guard(options) => guard::run(&options).map_err(|error| error.to_string()),
-        Command::Instructions(options) => {
-            instructions::run(&options).map_err(|error| error.to_string())
-        }
-        Command::Join(options) => join::run(&options).map_err(|error| error.to_string()),
-        Command::Failover(options) => failover::run(&options).map_err(|error| error.to_string()),
-        Command::Micro(options) => micro::run(&options).map_err(|error| error.to_string()),
-        Command::Core(options) => consensus::run(&options).map_err(|error| error.to_string()),
-        Command::Memory(options) => footprint::run(&options).map_err(|error| error.to_string()),
-        Command::Cache(options) => cache::run(&options).map_err(|error| error.to_string()),
-        Command::Soak(options) => cache::soak::run(&options).map_err(|error| error.to_string()),
-        Command::Uses(options) => uses::run(&options).map_err(|error| error.to_string()),
-        Command::Generator(options) => generator::run(&options).map_err(|error| error.to_string()),
-        Command::Handshakes(options) => {
-            handshakes::run(&options).map_err(|error| error.to_string())
-        }
-        Command::Roles(options) => roles::run(&options).map_err(|error| error.to_string()),
-        Command::Shards(options) => shards::run(&options).map_err(|error| error.to_string()),
-        Command::Stalls(options) => stalls::run(&options).map_err(|error| error.to_string()),
+        Command::Compare(options) => compare::run(&options),
+        Command::Floor(options) => floor::run(&options).map_err(error::Error::Floor),
+        Command::Guard(options) => guard::run(&options),
+        Command::Instructions(options) => instructions::run(&options),
+        Command::Join(options) => join::run(&options),
+        Command::Failover(options) => failover::run(&options),
+        Command::Micro(options) => micro::run(&options),
+        Command::Core(options) => consensus::run(&options),
+        Command::Memory(options) => footprint::run(&options),
+        Command::Cache(options) => cache::run(&options),
+        Command::Soak(options) => cache::soak::run(&options),
+        Command::Uses(options) => uses::run(&options),
+        Command::Generator(options) => generator::run(&options),
+        Command::Handshakes(options) => handshakes::run(&options),
+        Command::Roles(options) => roles::run(&options),
+        Command::Shards(options) => shards::run(&options),
+        Command::Stalls(options) => stalls::run(&options),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,15 +1,8 @@
 //! Resident memory of a process, and its peak (proc_pid_status(5)).
 
+use crate::error::{Error, Result, file_error};
 use std::fs;
 use std::path::{Path, PathBuf};
-
-#[derive(Debug, thiserror::Error)]
-pub enum MemoryError {
-    #[error("{path}: {source}")]
-    Io { path: PathBuf, source: std::io::Error },
-    #[error("{path} has no {field}")]
-    Field { path: PathBuf, field: &'static str },
-}
 
 /// In bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,23 +13,22 @@ pub struct Resident {
 }
 
 /// The resident memory of a live process.
-pub fn resident(pid: u32) -> Result<Resident, MemoryError> {
+pub fn resident(pid: u32) -> Result<Resident> {
     let path = of_process(pid, "status");
-    let text = fs::read_to_string(&path)
-        .map_err(|source| MemoryError::Io { path: path.clone(), source })?;
+    let text = fs::read_to_string(&path).map_err(file_error(&path))?;
     let bytes = |field| {
         field_in_kib(&text, field)
             .map(|kib| kib * 1024)
-            .ok_or_else(|| MemoryError::Field { path: path.clone(), field })
+            .ok_or_else(|| Error::NoStatusField { path: path.clone(), field })
     };
     Ok(Resident { now: bytes("VmRSS")?, peak: bytes("VmHWM")? })
 }
 
 /// Resets the peak to the current resident size.
-pub fn forget_peak(pid: u32) -> Result<(), MemoryError> {
+pub fn forget_peak(pid: u32) -> Result<()> {
     // 5 is the one value of clear_refs that resets the peak and touches no page flags.
     let path = of_process(pid, "clear_refs");
-    fs::write(&path, "5").map_err(|source| MemoryError::Io { path, source })
+    fs::write(&path, "5").map_err(file_error(&path))
 }
 
 fn of_process(pid: u32, file: &str) -> PathBuf {
@@ -67,7 +59,7 @@ mod tests {
         assert!(now > 0);
         assert!(peak > 0);
         // Above the largest process id that Linux gives (PID_MAX_LIMIT, 2^22).
-        assert!(matches!(resident(1 << 23), Err(MemoryError::Io { .. })));
-        assert!(matches!(forget_peak(1 << 23), Err(MemoryError::Io { .. })));
+        assert!(matches!(resident(1 << 23), Err(Error::File { .. })));
+        assert!(matches!(forget_peak(1 << 23), Err(Error::File { .. })));
     }
 }

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::client::{Client, ClientError};
+use crate::client::Client;
+use crate::error::{Error, Result};
 use crate::time::Window;
 
 /// The sampling interval: much shorter than a second, but too long to add load.
@@ -14,24 +15,16 @@ const SECOND: Duration = Duration::from_secs(1);
 
 const FIELD: &str = "total_commands_processed";
 
-#[derive(Debug, thiserror::Error)]
-pub enum MeterError {
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error("INFO stats of port {0} has no {FIELD}")]
-    NoCount(u16),
-}
-
 /// Readings in the order of time.
 #[derive(Debug)]
 pub struct Readings(Vec<(Instant, u64)>);
 
 /// Reads the count of the server at `port` until told to stop.
-pub fn run(port: u16, stop: &AtomicBool) -> Result<Readings, MeterError> {
+pub fn run(port: u16, stop: &AtomicBool) -> Result<Readings> {
     let mut client = Client::connect(port)?;
     let mut readings = Vec::new();
     while !stop.load(Ordering::Relaxed) {
-        let count = client.info("stats")?.count(FIELD).ok_or(MeterError::NoCount(port))?;
+        let count = client.info("stats")?.count(FIELD).ok_or(Error::NoField(port, FIELD))?;
         readings.push((Instant::now(), count));
         thread::sleep(INTERVAL);
     }

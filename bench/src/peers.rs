@@ -2,8 +2,9 @@
 
 use clap::Args;
 
-use crate::process::{ProcessError, free_ports, run_tool};
-use crate::server::{RedisServer, ServerError, words};
+use crate::error::{Error, Result};
+use crate::process::{free_ports, run_tool};
+use crate::server::{RedisServer, words};
 
 const INSTALL_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/peers");
 
@@ -31,17 +32,6 @@ pub struct PeerOptions {
     valkey: ValkeyOption,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum PeerError {
-    #[error("--{name} {program}: it does not report a version like {name}-server does")]
-    Unusable { name: &'static str, program: String },
-    #[error(
-        "{name}-server {series} is not on PATH, and installing it from conda-forge failed: \
-         {source}. Install micromamba, or pass --{name} PATH"
-    )]
-    Install { name: &'static str, series: &'static str, source: ProcessError },
-}
-
 pub struct Peer {
     /// With its version, such as `redis 8.8.0`.
     pub name: String,
@@ -49,26 +39,22 @@ pub struct Peer {
 }
 
 impl Peer {
-    pub fn start(&self) -> Result<RedisServer, ServerError> {
+    pub fn start(&self) -> Result<RedisServer> {
         self.start_at(free_ports(1)?, "")
     }
 
     /// Starts it with further options. Returns when it answers.
-    pub fn start_at(&self, port: u16, options: &str) -> Result<RedisServer, ServerError> {
+    pub fn start_at(&self, port: u16, options: &str) -> Result<RedisServer> {
         RedisServer::start_program(&self.program, port, &words(options))
     }
 
-    fn find(
-        name: &'static str,
-        series: &'static str,
-        given: Option<&String>,
-    ) -> Result<Self, PeerError> {
+    fn find(name: &'static str, series: &'static str, given: Option<&String>) -> Result<Self> {
         let probe = |program: &String| {
             let printed = run_tool(program, &words("--version")).ok()?;
             Some(Self { name: name_in(&printed)?, program: program.clone() })
         };
         let require = |program: &String| {
-            probe(program).ok_or_else(|| PeerError::Unusable { name, program: program.clone() })
+            probe(program).ok_or_else(|| Error::Unusable { name, program: program.clone() })
         };
         if let Some(program) = given {
             return require(program);
@@ -85,7 +71,7 @@ impl Peer {
             "create --yes --quiet --override-channels -c conda-forge {name}-server={series} -p"
         ));
         arguments.push(prefix);
-        run_tool("micromamba", &arguments).map_err(|source| PeerError::Install {
+        run_tool("micromamba", &arguments).map_err(|source| Error::Install {
             name,
             series,
             source,
@@ -95,19 +81,19 @@ impl Peer {
 }
 
 impl RedisOption {
-    pub fn find(&self) -> Result<Peer, PeerError> {
+    pub fn find(&self) -> Result<Peer> {
         Peer::find("redis", "8.8", self.redis.as_ref())
     }
 }
 
 impl ValkeyOption {
-    pub fn find(&self) -> Result<Peer, PeerError> {
+    pub fn find(&self) -> Result<Peer> {
         Peer::find("valkey", "9.1", self.valkey.as_ref())
     }
 }
 
 impl PeerOptions {
-    pub fn find(&self) -> Result<[Peer; 2], PeerError> {
+    pub fn find(&self) -> Result<[Peer; 2]> {
         Ok([self.redis.find()?, self.valkey.find()?])
     }
 }

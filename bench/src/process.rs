@@ -2,13 +2,13 @@
 //! kernel kills it if this process is killed. Also reads their CPU time.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read};
+use std::io::Read;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::Path;
-use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+pub use mayfly_loadgen::server::cpu_time;
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
 use crate::interrupt;
@@ -49,33 +49,21 @@ pub struct Guard {
     child: Child,
 }
 
-/// The destination of a process's standard output.
-pub enum Printed {
-    Discarded,
-    /// To be read with [`Guard::take_lines`].
-    Piped,
+/// When our main thread exits for any reason, the kernel sends this command's process SIGKILL, the
+/// only signal that a stopped process acts on. It must be spawned on the main thread.
+pub fn tethered(program: &str) -> Command {
+    let mut command = Command::new("setpriv");
+    command.args(["--pdeathsig", "KILL", "--", program]);
+    command
 }
 
 impl Guard {
-    /// Starts `program`. When our main thread exits for any reason, the kernel sends the child
-    /// SIGKILL, the only signal that a stopped process acts on.
-    ///
-    /// Precondition: called on the main thread.
-    pub fn start(
-        program: &str,
-        arguments: &[String],
-        printed: Printed,
-    ) -> Result<Self, ProcessError> {
-        let stdout = match printed {
-            Printed::Discarded => Stdio::null(),
-            Printed::Piped => Stdio::piped(),
-        };
-        let child = Command::new("setpriv")
-            .args(["--pdeathsig", "KILL", "--", program])
+    /// Starts a [`tethered`] process, and discards its standard output.
+    pub fn start(program: &str, arguments: &[String]) -> Result<Self, ProcessError> {
+        let child = tethered(program)
             .args(arguments)
             .stdin(Stdio::null())
-            .stdout(stdout)
-            .stderr(Stdio::inherit())
+            .stdout(Stdio::null())
             .spawn()
             .map_err(|source| ProcessError::Start { program: program.to_owned(), source })?;
         Ok(Self { child })
@@ -83,14 +71,6 @@ impl Guard {
 
     pub fn pid(&self) -> u32 {
         self.child.id()
-    }
-
-    /// The lines that the process prints.
-    ///
-    /// Precondition: started with [`Printed::Piped`], and not taken before.
-    pub fn take_lines(&mut self) -> std::io::Lines<BufReader<ChildStdout>> {
-        let stdout = self.child.stdout.take().expect("invariant: piped, and taken once");
-        BufReader::new(stdout).lines()
     }
 
     /// Sends SIGKILL and waits for the exit.
@@ -162,9 +142,7 @@ pub fn run_tool_with_errors(
         thread::sleep(POLL_INTERVAL);
     }
     let status = child.wait().map_err(wait)?;
-    if interrupt::is_interrupted() {
-        return Err(ProcessError::Interrupted);
-    }
+    interrupt::check()?;
     let [printed, errors] = readers.map(|reader| reader.join().unwrap_or_default());
     if status.success() {
         return Ok((printed, errors));
@@ -200,9 +178,7 @@ pub fn wait_for<T>(
         if let Some(found) = condition() {
             return Ok(found);
         }
-        if interrupt::is_interrupted() {
-            return Err(ProcessError::Interrupted);
-        }
+        interrupt::check()?;
         if Instant::now() > deadline {
             return Err(ProcessError::TimedOut { what: what.to_owned(), seconds: limit.as_secs() });
         }
@@ -210,24 +186,13 @@ pub fn wait_for<T>(
     }
 }
 
-/// User and system time of all threads of a process. `None` when it is gone.
-pub fn cpu_time(pid: u32) -> Option<Duration> {
-    // Fields 14 and 15 (proc_pid_stat(5)).
-    stat_times(&pid.to_string(), 14)
-}
-
 /// User and system time of all child processes that have ended and were waited for.
 pub fn children_cpu_time() -> Option<Duration> {
-    // Fields 16 and 17.
-    stat_times("self", 16)
-}
-
-/// The sum of two fields of `/proc/PID/stat`, which counts them from 1.
-fn stat_times(pid: &str, field: usize) -> Option<Duration> {
-    let stat = fs::read_to_string(Path::new("/proc").join(pid).join("stat")).ok()?;
-    // The name, in brackets, may itself hold spaces and brackets. After it comes field 3.
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    // The name, in brackets, may itself hold spaces and brackets. After it comes field 3, and the
+    // times are fields 16 and 17 (proc_pid_stat(5)).
     let after_name = stat.rsplit_once(')')?.1;
-    let mut fields = after_name.split_whitespace().skip(field - 3);
+    let mut fields = after_name.split_whitespace().skip(13);
     let ticks: u32 = fields.next()?.parse::<u32>().ok()? + fields.next()?.parse::<u32>().ok()?;
     Some(CLOCK_TICK * ticks)
 }
@@ -277,7 +242,7 @@ mod tests {
 
     #[test]
     fn a_dropped_guard_leaves_no_process() {
-        let guard = Guard::start("sleep", &["1000".into()], Printed::Discarded).unwrap();
+        let guard = Guard::start("sleep", &["1000".into()]).unwrap();
         let pid = guard.pid();
         assert!(cpu_time(pid).is_some());
         drop(guard);
@@ -286,7 +251,7 @@ mod tests {
 
     #[test]
     fn a_paused_process_is_stopped_as_well() {
-        let guard = Guard::start("sleep", &["1000".into()], Printed::Discarded).unwrap();
+        let guard = Guard::start("sleep", &["1000".into()]).unwrap();
         let pid = guard.pid();
         guard.signal(Signal::STOP).unwrap();
         drop(guard);

@@ -1,6 +1,7 @@
 //! Runs redis-benchmark or a compatible tool, and parses its CSV output.
 
-use crate::process::{Guard, Printed, ProcessError, run_tool_with_errors};
+use crate::error::{Error, Result};
+use crate::process::{Guard, ProcessError, run_tool_with_errors};
 use crate::table::csv_cells;
 
 pub const CLIENTS_DEFAULT: u32 = 50;
@@ -33,32 +34,15 @@ pub struct Row {
     pub p99_ms: f64,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum BenchmarkError {
-    #[error(transparent)]
-    Process(#[from] ProcessError),
-    #[error("cannot read the CSV of redis-benchmark: {0}")]
-    Csv(String),
-    #[error("a request has failed: {0}")]
-    Reply(String),
-    #[error("redis-benchmark exited after printing an error")]
-    Ended,
-}
-
 /// Sends `requests` requests of each test to the server at `port`.
-pub fn measure_with(
-    program: &str,
-    load: &Load,
-    port: u16,
-    requests: u64,
-) -> Result<Vec<Row>, BenchmarkError> {
+pub fn measure_with(program: &str, load: &Load, port: u16, requests: u64) -> Result<Vec<Row>> {
     let mut arguments = arguments(load, port, requests);
     arguments.push("--csv".to_owned());
     run(program, &arguments)
 }
 
 /// Runs a generator whose arguments ask for CSV. Fails if a request has failed.
-pub fn run(program: &str, arguments: &[String]) -> Result<Vec<Row>, BenchmarkError> {
+pub fn run(program: &str, arguments: &[String]) -> Result<Vec<Row>> {
     let (csv, errors) = run_tool_with_errors(program, arguments)?;
     parse(&(csv + &errors))
 }
@@ -83,16 +67,16 @@ impl Background {
         let load = Load { test: Some("set".to_owned()), pipeline: Self::PIPELINE, clients, keys };
         let mut arguments = arguments(&load, port, ENDLESS);
         arguments.extend(["-q".to_owned(), "-d".to_owned(), Self::VALUE_BYTES.to_string()]);
-        let guard = Guard::start("redis-benchmark", &arguments, Printed::Discarded)?;
+        let guard = Guard::start("redis-benchmark", &arguments)?;
         Ok(Self { guard })
     }
 
     /// Ends the load. Fails if redis-benchmark has ended by itself, as it does after an error reply
     /// and after the loss of a connection.
-    pub fn end(mut self) -> Result<(), BenchmarkError> {
+    pub fn end(mut self) -> Result<()> {
         match self.guard.is_running() {
             true => Ok(()),
-            false => Err(BenchmarkError::Ended),
+            false => Err(Error::LoadEnded),
         }
     }
 }
@@ -113,16 +97,16 @@ pub fn arguments(load: &Load, port: u16, requests: u64) -> Vec<String> {
     arguments
 }
 
-pub fn parse(csv: &str) -> Result<Vec<Row>, BenchmarkError> {
+pub fn parse(csv: &str) -> Result<Vec<Row>> {
     // Some generators print an error reply and continue. A refused CONFIG GET is harmless.
     let is_failure = |line: &&str| {
         line.to_ascii_lowercase().starts_with("error") && !line.starts_with("ERROR: ")
     };
     if let Some(line) = csv.lines().find(is_failure) {
-        return Err(BenchmarkError::Reply(line.to_owned()));
+        return Err(Error::Reply(line.to_owned()));
     }
     let mut lines = csv.lines().filter(|line| line.starts_with('"')).map(csv_cells);
-    let bad = || BenchmarkError::Csv(csv.to_owned());
+    let bad = || Error::Csv(csv.to_owned());
     let head = lines.next().ok_or_else(bad)?;
     let column = |name: &str| head.iter().position(|cell| cell == name).ok_or_else(bad);
     let (test, rate) = (column("test")?, column("rps")?);
@@ -153,7 +137,7 @@ fn the_csv_of_redis_benchmark_is_understood() {
     let row =
         Row { test: "SET".into(), requests_per_second: 666_666.69, p50_ms: 0.559, p99_ms: 3.599 };
     assert_eq!(parse(csv).unwrap(), [row]);
-    assert!(matches!(parse("WARNING: nothing"), Err(BenchmarkError::Csv(_))));
+    assert!(matches!(parse("WARNING: nothing"), Err(Error::Csv(_))));
     let failed = format!("{csv}Error from server: CLUSTERDOWN No raft leader\n");
-    assert!(matches!(parse(&failed), Err(BenchmarkError::Reply(_))));
+    assert!(matches!(parse(&failed), Err(Error::Reply(_))));
 }

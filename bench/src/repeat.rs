@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::error::Result;
 use crate::interrupt;
-use crate::process::ProcessError;
 use crate::stats::Summary;
 
 /// Calls of the work between two readings of the clock; a reading takes some 30 ns.
@@ -34,14 +34,12 @@ fn per_unit(elapsed: Duration, calls: u64, units: u64) -> f64 {
 pub fn in_turns<const N: usize>(
     rounds: u32,
     mut sample: [&mut dyn FnMut() -> f64; N],
-) -> Result<[Summary; N], ProcessError> {
+) -> Result<[Summary; N]> {
     let mut samples = [const { Vec::new() }; N];
     for round in 0..=rounds {
         for (sample, samples) in sample.iter_mut().zip(&mut samples) {
             let taken = sample();
-            if interrupt::is_interrupted() {
-                return Err(ProcessError::Interrupted);
-            }
+            interrupt::check()?;
             if round > 0 {
                 samples.push(taken);
             }

@@ -1,9 +1,10 @@
 //! A redis-server or compatible server with two replicas.
 
 use crate::client::Client;
+use crate::error::{Error, Result};
 use crate::process::{free_ports, wait_for};
 use crate::scratch::Scratch;
-use crate::server::{RedisServer, START_TIME, ServerError, words};
+use crate::server::{RedisServer, START_TIME, words};
 use crate::tls::Certificates;
 
 const REPLICAS: usize = 2;
@@ -15,19 +16,15 @@ const MASTER_OPTIONS: &str =
 
 pub struct Replicated {
     // The replicas stop first, since a master that stops waits for those that lag.
-    replicas: Vec<RedisServer>,
+    pub replicas: Vec<RedisServer>,
     pub master: RedisServer,
     _folder: Scratch,
 }
 
 impl Replicated {
     /// `options` and `tls` are for the master. Returns when the replicas follow it.
-    pub fn start(
-        program: &str,
-        options: &[String],
-        tls: Option<&Certificates>,
-    ) -> Result<Self, ServerError> {
-        let folder = Scratch::new().map_err(ServerError::Scratch)?;
+    pub fn start(program: &str, options: &[String], tls: Option<&Certificates>) -> Result<Self> {
+        let folder = Scratch::new().map_err(Error::Scratch)?;
         let master = [&words(MASTER_OPTIONS), options].concat();
         let master = RedisServer::start_rival(program, &master, tls)?;
         let port = master.endpoint.port;
@@ -48,7 +45,7 @@ impl Replicated {
 }
 
 /// Waits until both replicas have all writes of the master at `port`.
-pub fn await_replicas(port: u16) -> Result<(), ServerError> {
+pub fn await_replicas(port: u16) -> Result<()> {
     let mut client = Client::connect(port)?;
     let count = REPLICAS.to_string();
     wait_for("catching up of the replicas", START_TIME, || {

@@ -5,10 +5,11 @@ use std::fs;
 
 use clap::Args;
 
-use crate::client::{Client, ClientError};
-use crate::fill::FillError;
-use crate::redis_benchmark::{self, BenchmarkError, CLIENTS_DEFAULT, Keys, Load};
-use crate::server::{Endpoint, LocalCluster, ServerError, leader_among, loadgen_binary};
+use crate::client::Client;
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
+use crate::redis_benchmark::{self, CLIENTS_DEFAULT, Keys, Load};
+use crate::server::{Endpoint, loadgen_binary, mayfly_binary};
 use crate::table::Table;
 use crate::work::{VALUE_BYTES_DEFAULT, Work};
 
@@ -20,20 +21,6 @@ pub struct Options {
     /// Number of different keys
     #[arg(long, default_value_t = 1_000_000)]
     keyspace: u32,
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum RolesError {
-    #[error(transparent)]
-    Server(#[from] ServerError),
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error(transparent)]
-    Fill(#[from] FillError),
-    #[error(transparent)]
-    Benchmark(#[from] BenchmarkError),
-    #[error("INFO or /proc does not show the cores of the leader")]
-    NoCores,
 }
 
 /// The CPU time in nanoseconds and the number of sleeps of a core's thread.
@@ -49,18 +36,16 @@ fn spent(pid: u32, core: usize) -> Option<[u64; 2]> {
     })
 }
 
-pub fn run(options: &Options) -> Result<(), RolesError> {
+pub fn run(options: &Options) -> Result<()> {
     let generator = loadgen_binary()?;
     let mut table = Table::new(&["work", "core", "k req/s", "µs/req", "sleeps/1000 req"]);
     for layout in ["folded", "split"] {
-        let cluster = LocalCluster::start(3, &format!("--layout {layout}"))?;
-        let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();
-        let Endpoint { port, pid } = Endpoint::of_running(leader_among(&ports)?)?;
+        let cluster = Cluster::local(&mayfly_binary()?, 3, &["--layout".into(), layout.into()])?;
+        let (Endpoint { port, pid }, _) = cluster.roles()?;
         let info = Client::connect(port)?.info("everything")?;
-        let cores: Vec<&str> =
-            info.field("layout").ok_or(RolesError::NoCores)?.split(", ").collect();
+        let cores: Vec<&str> = info.field("layout").ok_or(Error::NoCores)?.split(", ").collect();
         let look = || -> Result<Vec<_>, _> {
-            (0..cores.len()).map(|core| spent(pid, core).ok_or(RolesError::NoCores)).collect()
+            (0..cores.len()).map(|core| spent(pid, core).ok_or(Error::NoCores)).collect()
         };
         for pipeline in [1, 16, 64] {
             let (test, keys) = (Some("set".to_owned()), Keys::Random(options.keyspace));

@@ -7,16 +7,17 @@ use mayfly::tls::authority::{self, Order};
 use mayfly::tls::{ClientOptions, Dialler};
 
 use crate::client::{Client, ClientError};
+use crate::error::{Error, Result};
 use crate::scratch::Scratch;
-use crate::server::{ServerError, words};
+use crate::server::words;
 
 pub struct Certificates {
     folder: Scratch,
 }
 
 impl Certificates {
-    pub fn new() -> Result<Self, ServerError> {
-        let folder = Scratch::new().map_err(ServerError::Scratch)?;
+    pub fn new() -> Result<Self> {
+        let folder = Scratch::new().map_err(Error::Scratch)?;
         let user = "default".to_owned();
         authority::write(&Order {
             folder: folder.path().into(),
@@ -45,7 +46,7 @@ impl Certificates {
         )
     }
 
-    pub fn dialler(&self) -> Result<Dialler, ServerError> {
+    pub fn dialler(&self) -> Result<Dialler> {
         let [cacert, cert, key] =
             ["ca.crt", "client.crt", "client.key"].map(|name| Some(self.folder.path().join(name)));
         Ok(Dialler::load(&ClientOptions { cacert, cert, key, ..ClientOptions::default() })?)

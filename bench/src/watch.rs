@@ -35,9 +35,7 @@ where
 pub fn pause(time: Duration) -> Result<(), ProcessError> {
     let until = Instant::now() + time;
     loop {
-        if interrupt::is_interrupted() {
-            return Err(ProcessError::Interrupted);
-        }
+        interrupt::check()?;
         let left = until.saturating_duration_since(Instant::now());
         if left.is_zero() {
             return Ok(());

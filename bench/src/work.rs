@@ -3,7 +3,8 @@
 use mayfly::engine::script::Sha;
 
 use crate::client::Client;
-use crate::fill::{FillError, fill, fill_pairs};
+use crate::error::Result;
+use crate::fill::{fill, fill_pairs};
 use crate::redis_benchmark::{self, Keys, Load};
 
 /// The length of values that redis-benchmark has by default.
@@ -146,7 +147,7 @@ impl Work {
     }
 
     /// Loads the script of the work, if it has one.
-    pub fn prepare(&self, port: u16) -> Result<(), FillError> {
+    pub fn prepare(&self, port: u16) -> Result<()> {
         if self.is_limiter() {
             Client::connect(port)?.call(&["SCRIPT", "LOAD", COUNT])?;
         }
@@ -164,7 +165,7 @@ impl Work {
 
     /// Creates every key, field or member that the work can name, so that each read finds a value
     /// and no table grows during a measurement.
-    pub fn fill(&self, port: u16) -> Result<(), FillError> {
+    pub fn fill(&self, port: u16) -> Result<()> {
         let value = "x".repeat(self.value_bytes as usize);
         let Keys::Random(count) = self.load.keys else {
             return Ok(Client::connect(port)?.call(&["SET", KEY, &value]).map(drop)?);

@@ -1,6 +1,5 @@
 //! A local cluster, started with `mayfly local` and stopped on drop.
 
-use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
@@ -91,28 +90,26 @@ impl Cluster {
             None => own_server().map_err(ClusterError::OwnPath)?,
         };
         let port = free_ports(start.nodes).ok_or(ClusterError::Ports(start.nodes))?;
-        let mut arguments: Vec<OsString> =
-            ["local".into(), "--nodes".into(), start.nodes.to_string().into()].to_vec();
-        arguments.extend(["--port".into(), port.to_string().into()]);
+        let mut launch = Command::new(binary);
+        launch.args(["local", "--nodes", &start.nodes.to_string(), "--port", &port.to_string()]);
         // Omit the default, since older servers do not know the option.
         if start.io != Io::Auto {
-            arguments.extend(["--io".into(), start.io.name().into()]);
+            launch.args(["--io", start.io.name()]);
         }
-        if start.respawn == Respawn::Always {
-            arguments.push("--respawn".into());
-        }
-        let words = arguments.iter().map(|word| word.to_string_lossy().into_owned());
-        let command = format!("{} {}", binary.display(), words.collect::<Vec<_>>().join(" "));
-        let mut supervisor = Command::new(&binary)
-            .args(&arguments)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            // Keep Ctrl-C from reaching the cluster, which must run until the load has stopped and
-            // been reported.
-            .process_group(0)
-            .spawn()
-            .map_err(|source| ClusterError::Start { path: binary.display().to_string(), source })?;
+        launch.args((start.respawn == Respawn::Always).then_some("--respawn"));
+        // Keep Ctrl-C from reaching the cluster, which must run until the load has stopped and been
+        // reported.
+        Self::spawn(launch.stderr(Stdio::null()).process_group(0))
+    }
+
+    /// Like [`Cluster::start`], for any command that runs `mayfly local`.
+    #[doc(hidden)]
+    pub fn spawn(launch: &mut Command) -> Result<Self, ClusterError> {
+        let path = launch.get_program().display().to_string();
+        let arguments: Vec<_> = launch.get_args().map(|it| it.to_string_lossy()).collect();
+        let command = format!("{path} {}", arguments.join(" "));
+        let spawned = launch.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
+        let mut supervisor = spawned.map_err(|source| ClusterError::Start { path, source })?;
         let output = supervisor.stdout.take().expect("invariant: it was asked for");
         let mut cluster = Self { supervisor, nodes: Vec::new() };
         let (sender, lines) = mpsc::channel();

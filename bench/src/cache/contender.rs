@@ -8,10 +8,11 @@ use mayfly_loadgen::cache::Lookups;
 
 use super::BATCH;
 use crate::client::{Client, ClientError};
+use crate::error::Result;
 use crate::fill::long_key;
 use crate::interrupt;
 use crate::peers::Peer;
-use crate::subject::{Subject, SubjectError};
+use crate::subject::Subject;
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Policy {
@@ -72,7 +73,7 @@ pub struct Contender {
 }
 
 impl Contender {
-    pub fn start(setup: &Setup<'_>) -> Result<Self, SubjectError> {
+    pub fn start(setup: &Setup<'_>) -> Result<Self> {
         let server = Subject::start(setup.peer, 3)?;
         configure(&mut server.connect()?, setup.policy, setup.maxmemory)?;
         let (leader, mut ports) = server.roles()?;
@@ -122,7 +123,7 @@ pub fn configure(client: &mut Client, policy: Policy, maxmemory: u64) -> Result<
 }
 
 /// Sets the keys with these numbers. Returns how many writes were refused.
-pub fn write(client: &mut Client, numbers: Range<u64>, value: &str) -> Result<u64, SubjectError> {
+pub fn write(client: &mut Client, numbers: Range<u64>, value: &str) -> Result<u64> {
     let mut refused = 0;
     for first in numbers.clone().step_by(BATCH as usize) {
         interrupt::check()?;

@@ -16,10 +16,11 @@ use mayfly::client::encode;
 use mayfly_loadgen::cache::pattern::{Pattern, Sequence};
 
 use self::contender::{Contender, Placement, Policy, Setup};
+use crate::error::Result;
 use crate::fill::long_key;
 use crate::peers::{Peer, PeerOptions};
 use crate::process::{ProcessError, cpu_time};
-use crate::subject::{Subject, SubjectError};
+use crate::subject::Subject;
 use crate::table::Table;
 use crate::{interrupt, machine};
 
@@ -90,7 +91,7 @@ impl Options {
     }
 }
 
-pub fn run(options: &Options) -> Result<(), SubjectError> {
+pub fn run(options: &Options) -> Result<()> {
     let peers = options.peers.find()?;
     let setups = setups(options, &peers)?;
     println!("cache, {}, {}", machine::describe(), machine::date());
@@ -109,7 +110,7 @@ pub fn run(options: &Options) -> Result<(), SubjectError> {
 }
 
 /// Every combination of server, policy and client placement, Redis first.
-fn setups<'a>(options: &Options, peers: &'a [Peer; 2]) -> Result<Vec<Setup<'a>>, SubjectError> {
+fn setups<'a>(options: &Options, peers: &'a [Peer; 2]) -> Result<Vec<Setup<'a>>> {
     let (mut setups, mut redis_data) = (Vec::new(), None);
     for peer in [Some(&peers[0]), Some(&peers[1]), None] {
         let (empty, data) = calibrate(options, peer)?;
@@ -129,7 +130,7 @@ fn setups<'a>(options: &Options, peers: &'a [Peer; 2]) -> Result<Vec<Setup<'a>>,
 }
 
 /// What a server counts toward `maxmemory` when it is empty, and what the entries add to that.
-fn calibrate(options: &Options, peer: Option<&Peer>) -> Result<(u64, u64), SubjectError> {
+fn calibrate(options: &Options, peer: Option<&Peer>) -> Result<(u64, u64)> {
     let server = Subject::start(peer, 1)?;
     let mut client = server.connect()?;
     // Redis allocates a latency histogram when it first runs a command.
@@ -141,11 +142,7 @@ fn calibrate(options: &Options, peer: Option<&Peer>) -> Result<(u64, u64), Subje
     Ok((empty, server.accounted()?.saturating_sub(empty)))
 }
 
-fn compare_hits(
-    options: &Options,
-    setups: &[Setup<'_>],
-    pattern: Pattern,
-) -> Result<(), SubjectError> {
+fn compare_hits(options: &Options, setups: &[Setup<'_>], pattern: Pattern) -> Result<()> {
     let mut contenders = setups.iter().map(Contender::start).collect::<Result<Vec<_>, _>>()?;
     let mut sequence = Sequence::new(pattern, options.keys, 1);
     drive(options, &mut contenders, &mut sequence, options.warmup)?;
@@ -174,7 +171,7 @@ fn drive(
     contenders: &mut [Contender],
     sequence: &mut Sequence,
     requests: u64,
-) -> Result<f64, SubjectError> {
+) -> Result<f64> {
     let (start, value) = (Instant::now(), options.value());
     for sent in (0..requests).step_by(BATCH as usize) {
         pace(start, sent, options.rate as f64)?;
@@ -195,7 +192,7 @@ fn pace(start: Instant, sent: u64, rate: f64) -> Result<(), ProcessError> {
 }
 
 /// Writes new keys to one full cache at a time, so that each SET causes an eviction.
-fn compare_cpu(options: &Options, setups: &[Setup<'_>]) -> Result<(), SubjectError> {
+fn compare_cpu(options: &Options, setups: &[Setup<'_>]) -> Result<()> {
     let mut table = Table::new(&["server", "µs", "ratio to Redis", "refused SETs"]);
     let mut redis: Vec<(Policy, f64)> = Vec::new();
     let mut setups: Vec<_> =

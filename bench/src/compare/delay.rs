@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
+use crate::error::{Error, Result};
 use crate::interrupt;
 use crate::process::{PEER_PORT_OFFSET, free_ports};
 use crate::relay::Relay;
@@ -14,9 +15,10 @@ use crate::server::RedisServer;
 use crate::stats::Summary;
 use crate::table::Table;
 use crate::time::as_ms;
+use crate::watch::alongside;
 
 use super::servers::{node_name, version};
-use super::{CompareError, Leases, Options, leases, report};
+use super::{Leases, Options, leases, report};
 
 const KEY: &str = "session:0123456789abcdef0123456789abcdef";
 
@@ -58,7 +60,7 @@ struct Sample {
 /// Bytes and messages per second.
 type Rates = [f64; 2];
 
-pub fn run(options: &Options, delay: Duration) -> Result<(), CompareError> {
+pub fn run(options: &Options, delay: Duration) -> Result<()> {
     let mut servers = Vec::new();
     let mut add = |name, place, has_leases| {
         servers.push(Server { name, place, has_leases, samples: Default::default() });
@@ -72,7 +74,7 @@ pub fn run(options: &Options, delay: Duration) -> Result<(), CompareError> {
     }
     let relay = Relay::start();
     let cluster = start_cluster(options, &relay)?;
-    let ports: Vec<u16> = cluster.endpoints().iter().map(|node| node.port).collect();
+    let ports = cluster.ports();
     versions.push(version(ports[0])?);
     let with_leases = options.leases != Leases::None && leases::are_supported(ports[0])?;
     for &has_leases in if with_leases { &[false, true][..] } else { &[false] } {
@@ -81,7 +83,7 @@ pub fn run(options: &Options, delay: Duration) -> Result<(), CompareError> {
             add(node_name("follower", has_leases), Place::Follower, has_leases);
         }
     }
-    let measured = relay.set_delay(delay).map_err(CompareError::Relay)?;
+    let measured = relay.set_delay(delay).map_err(Error::Relay)?;
     let (rounds, length) = (options.rounds(), Duration::from_secs_f64(options.seconds()));
     for round in 1..=rounds {
         eprintln!("round {round}");
@@ -107,11 +109,11 @@ pub fn run(options: &Options, delay: Duration) -> Result<(), CompareError> {
 }
 
 /// Each node announces a port of the relay as its peer port.
-fn start_cluster(options: &Options, relay: &Relay) -> Result<Cluster, CompareError> {
+fn start_cluster(options: &Options, relay: &Relay) -> Result<Cluster> {
     let first = free_ports(options.nodes)?;
     let mut lines = Vec::new();
     for port in first..first + options.nodes {
-        let relayed = relay.open(port + PEER_PORT_OFFSET).map_err(CompareError::Relay)?;
+        let relayed = relay.open(port + PEER_PORT_OFFSET).map_err(Error::Relay)?;
         let io = options.io_option();
         lines.push(format!("--announce-address 127.0.0.1:{port}@{relayed} {io}"));
     }
@@ -133,7 +135,7 @@ impl Server {
         relay: &Relay,
         idle: Rates,
         length: Duration,
-    ) -> Result<(), CompareError> {
+    ) -> Result<()> {
         let (leader, followers) = cluster.roles()?;
         let (port, writer) = match self.place {
             Place::Lone(port) => (port, port),
@@ -154,25 +156,18 @@ impl Server {
     }
 }
 
-fn during_writes(
-    port: u16,
-    value: &str,
-    take: impl FnOnce() -> Result<Sample, CompareError>,
-) -> Result<Sample, CompareError> {
-    let (mut client, is_done) = (Client::connect(port)?, AtomicBool::new(false));
-    thread::scope(|scope| {
-        let writer = scope.spawn(|| {
-            while !is_done.load(Ordering::Relaxed) {
-                client.call(&["SET", "other", value])?;
-                // Without a pause, a lone server would get far more writes than the cluster.
-                thread::sleep(Duration::from_millis(1));
-            }
-            Ok::<_, CompareError>(())
-        });
-        let taken = take();
-        is_done.store(true, Ordering::Relaxed);
-        writer.join().expect("invariant: the writer does not panic").and(taken)
-    })
+fn during_writes(port: u16, value: &str, take: impl FnOnce() -> Result<Sample>) -> Result<Sample> {
+    let mut client = Client::connect(port)?;
+    let writer = |is_done: &AtomicBool| {
+        while !is_done.load(Ordering::Relaxed) {
+            client.call(&["SET", "other", value])?;
+            // Without a pause, a lone server would get far more writes than the cluster.
+            thread::sleep(Duration::from_millis(1));
+        }
+        Ok::<_, Error>(())
+    };
+    let (mut written, taken) = alongside([writer], take);
+    written.remove(0).and(taken)
 }
 
 fn sample(
@@ -181,7 +176,7 @@ fn sample(
     relay: &Relay,
     [idle_bytes, idle_messages]: Rates,
     length: Duration,
-) -> Result<Sample, CompareError> {
+) -> Result<Sample> {
     let mut client = Client::connect(port)?;
     // Lets the last messages of the previous measurement pass.
     client.call(command)?;

@@ -2,13 +2,14 @@
 
 use crate::client::Client;
 use crate::cluster::raft_info;
+use crate::error::Result;
 use crate::process::wait_for;
-use crate::server::{START_TIME, ServerError};
+use crate::server::START_TIME;
 
 const SETTING: &str = "raft.read-leases";
 
 /// False for a previous version, which does not have the setting.
-pub fn are_supported(port: u16) -> Result<bool, ServerError> {
+pub fn are_supported(port: u16) -> Result<bool> {
     let is_known = !Client::connect(port)?.call(&["CONFIG", "GET", SETTING])?.is_empty();
     if !is_known {
         eprintln!("this server has no {SETTING}; measuring without leases only");
@@ -17,7 +18,7 @@ pub fn are_supported(port: u16) -> Result<bool, ServerError> {
 }
 
 /// Returns when all nodes hold a lease, or when none does.
-pub fn switch(ports: &[u16], is_on: bool) -> Result<(), ServerError> {
+pub fn switch(ports: &[u16], is_on: bool) -> Result<()> {
     for port in ports {
         let value = if is_on { "yes" } else { "no" };
         Client::connect(*port)?.call(&["CONFIG", "SET", SETTING, value])?;

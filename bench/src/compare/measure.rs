@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use crate::client::Client;
+use crate::error::{Error, Result};
 use crate::process::cpu_time;
 use crate::redis_benchmark::{self, Row};
 use crate::server::words;
 use crate::tls::tls_port;
 use crate::work::Work;
 
+use super::Against;
 use super::servers::{Kind, Servers, Target};
-use super::{Against, CompareError};
 
 /// The most bytes to send in the first warm-up run, when the rate is still unknown.
 const FIRST_RUN_BYTES: u64 = 8 << 20;
@@ -57,7 +58,7 @@ pub struct CpuTime {
     pub all_us: f64,
 }
 
-pub fn measure(servers: &Servers, work: &Work, run: &Run) -> Result<Vec<Sample>, CompareError> {
+pub fn measure(servers: &Servers, work: &Work, run: &Run) -> Result<Vec<Sample>> {
     let name = work.name();
     let mut requests = Vec::new();
     for target in servers.targets(work)? {
@@ -82,12 +83,7 @@ pub fn measure(servers: &Servers, work: &Work, run: &Run) -> Result<Vec<Sample>,
 }
 
 /// Runs the workload once as a warm-up, and returns how many requests a measurement should send.
-fn warm_up(
-    servers: &Servers,
-    target: &Target,
-    work: &Work,
-    run: &Run,
-) -> Result<u64, CompareError> {
+fn warm_up(servers: &Servers, target: &Target, work: &Work, run: &Run) -> Result<u64> {
     let in_flight = work.requests_in_flight();
     if let Some(requests) = run.requests {
         let requests = requests.max(in_flight);
@@ -116,7 +112,7 @@ fn send(
     run: &Run,
     requests: u64,
     rate: Option<f64>,
-) -> Result<Vec<Row>, CompareError> {
+) -> Result<Vec<Row>> {
     if work.load.test.is_none() {
         // The lists and sets of the suite would grow from run to run.
         Client::connect(target.endpoint.port)?.call(&["FLUSHALL"])?;
@@ -131,7 +127,7 @@ fn send(
     arguments.extend(rate.map(|rate| format!("--rate={rate:.0}")));
     arguments.extend(work.arguments(port, requests));
     let rows = redis_benchmark::run(&run.generator, &arguments).map_err(|source| {
-        CompareError::Benchmark { load: work.name(), target: target.name.clone(), source }
+        Error::Load(format!("{}, {}", work.name(), target.name), Box::new(source))
     })?;
     servers.settle(target)?;
     Ok(rows)
@@ -144,7 +140,7 @@ fn sample(
     run: &Run,
     requests: u64,
     round: u32,
-) -> Result<Vec<Sample>, CompareError> {
+) -> Result<Vec<Sample>> {
     let before = cpu_times(target)?;
     let rate = run.is_at_half_load.then(|| requests as f64 / run.seconds / 2.0);
     let rows = send(servers, target, work, run, requests, rate)?;
@@ -176,14 +172,14 @@ fn sample(
         .collect())
 }
 
-fn cpu_times(target: &Target) -> Result<Vec<(u32, Duration)>, CompareError> {
-    let of = |pid: &u32| cpu_time(*pid).map(|time| (*pid, time)).ok_or(CompareError::Gone(*pid));
+fn cpu_times(target: &Target) -> Result<Vec<(u32, Duration)>> {
+    let of = |pid: &u32| cpu_time(*pid).map(|time| (*pid, time)).ok_or(Error::Gone);
     target.pids.iter().map(of).collect()
 }
 
 /// Loads the dataset of `work` into all servers. A server given with `--target` keeps its other
 /// keys.
-pub fn fill_all(servers: &Servers, work: &Work) -> Result<(), CompareError> {
+pub fn fill_all(servers: &Servers, work: &Work) -> Result<()> {
     let mut filled: Vec<Vec<u32>> = Vec::new();
     for target in servers.targets(work)? {
         // All nodes of a cluster share one keyspace, so one fill is enough. The floor has none.

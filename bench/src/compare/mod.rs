@@ -19,13 +19,10 @@ use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum};
 use mayfly::net::ring::Io;
 
-use crate::client::ClientError;
-use crate::cluster::ClusterError;
-use crate::fill::FillError;
-use crate::peers::{Peer, PeerError, PeerOptions};
-use crate::process::{ProcessError, run_tool};
-use crate::redis_benchmark::BenchmarkError;
-use crate::server::{ServerError, loadgen_binary, words};
+use crate::error::{Error, Result, file_error};
+use crate::peers::{Peer, PeerOptions};
+use crate::process::run_tool;
+use crate::server::{loadgen_binary, words};
 use crate::time::{parse_duration, parse_seconds};
 use crate::tls::Certificates;
 use crate::work::Work;
@@ -149,7 +146,7 @@ impl Options {
     }
 
     /// The servers to compare with: those of `--server`, or else Redis and Valkey.
-    fn rivals(&self) -> Result<Vec<Peer>, PeerError> {
+    fn rivals(&self) -> Result<Vec<Peer>> {
         if self.server.is_empty() {
             return Ok(self.peers.find()?.into());
         }
@@ -175,39 +172,13 @@ fn running_server(text: &str) -> Result<(String, u16), String> {
     Ok((name.to_owned(), port.parse().map_err(|error| format!("{port}: {error}"))?))
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum CompareError {
-    #[error(transparent)]
-    Server(#[from] ServerError),
-    #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    #[error(transparent)]
-    Peer(#[from] PeerError),
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error(transparent)]
-    Fill(#[from] FillError),
-    #[error("{load}, {target}: {source}")]
-    Benchmark { load: String, target: String, source: BenchmarkError },
-    #[error("process {0} has exited")]
-    Gone(u32),
-    #[error(transparent)]
-    Process(#[from] ProcessError),
-    #[error("cannot relay the links between the nodes: {0}")]
-    Relay(std::io::Error),
-    #[error("no workload is left to measure")]
-    NoWork,
-    #[error("{path}: {source}")]
-    Csv { path: PathBuf, source: std::io::Error },
-}
-
-pub fn run(options: &Options) -> Result<(), CompareError> {
+pub fn run(options: &Options) -> Result<()> {
     if let Some(delay) = options.delay {
         return delay::run(options, delay);
     }
     let works = options.workloads.list(options.tls);
     if works.is_empty() {
-        return Err(CompareError::NoWork);
+        return Err(Error::NoWork);
     }
     write_csv(options, &[])?;
     let rivals = options.rivals()?;
@@ -256,8 +227,7 @@ fn redis_benchmark(peer: &Peer) -> String {
     }
 }
 
-fn write_csv(options: &Options, samples: &[Sample]) -> Result<(), CompareError> {
+fn write_csv(options: &Options, samples: &[Sample]) -> Result<()> {
     let Some(path) = &options.csv else { return Ok(()) };
-    fs::write(path, report::csv(samples))
-        .map_err(|source| CompareError::Csv { path: path.clone(), source })
+    fs::write(path, report::csv(samples)).map_err(file_error(path))
 }

@@ -3,17 +3,16 @@
 use std::cell::Cell;
 
 use crate::client::Client;
-use crate::cluster::await_highest_level;
+use crate::cluster::{Cluster, await_highest_level};
+use crate::error::Result;
 use crate::floor::Floor;
 use crate::peers::Peer;
 use crate::replicated::{Replicated, await_replicas};
-use crate::server::{
-    Endpoint, Links, LocalCluster, RedisServer, leader_among, mayfly_binary, room_for, words,
-};
+use crate::server::{Endpoint, RedisServer, mayfly_binary, room_for, words};
 use crate::tls::Certificates;
 use crate::work::Work;
 
-use super::{Against, CompareError, Leases, Options, leases};
+use super::{Against, Leases, Options, leases};
 
 /// The servers of one comparison. Dropping it stops those that it started.
 #[derive(Default)]
@@ -23,7 +22,7 @@ pub struct Servers {
     alone: Vec<RedisServer>,
     replicated: Vec<Replicated>,
     floor: Option<Floor>,
-    cluster: Option<LocalCluster>,
+    cluster: Option<Cluster>,
     /// The workloads that are also measured with leases; `None` if there are none.
     leases: Option<Leases>,
     are_leases_on: Cell<bool>,
@@ -52,7 +51,7 @@ pub enum Kind {
 
 impl Servers {
     /// `clients` is the most connections that a workload opens.
-    pub fn start(options: &Options, rivals: &[Peer], clients: u32) -> Result<Self, CompareError> {
+    pub fn start(options: &Options, rivals: &[Peer], clients: u32) -> Result<Self> {
         let certificates = options.tls.then(Certificates::new).transpose()?;
         let mut servers = Self { certificates, ..Self::default() };
         let room = room_for(clients);
@@ -64,10 +63,10 @@ impl Servers {
         }
         if options.target.is_empty() {
             let arguments = [room, words(&options.io_option())].concat();
-            let links = if options.tls_cluster { Links::Tls } else { Links::Plain };
+            let links = options.tls_cluster;
             servers.cluster = Some(match &servers.certificates {
-                Some(tls) => LocalCluster::start_with_tls(options.nodes, &arguments, tls, links)?,
-                None => LocalCluster::start_program(&mayfly_binary()?, options.nodes, &arguments)?,
+                Some(tls) => Cluster::start_with_tls(options.nodes, &arguments, tls, links)?,
+                None => Cluster::local(&mayfly_binary()?, options.nodes, &arguments)?,
             });
             let ports = servers.node_ports();
             await_highest_level(&ports)?;
@@ -83,7 +82,7 @@ impl Servers {
         rivals: &[Peer],
         arguments: &[String],
         options: &Options,
-    ) -> Result<(), CompareError> {
+    ) -> Result<()> {
         let is_wanted = |against| options.against().contains(&against);
         let mut add = |against, name: String, endpoint, pids| {
             if is_wanted(against) {
@@ -116,8 +115,8 @@ impl Servers {
         Ok(())
     }
 
-    fn nodes(&self) -> &[Endpoint] {
-        self.cluster.as_ref().map_or(&[], |cluster| &cluster.nodes)
+    fn nodes(&self) -> Vec<Endpoint> {
+        self.cluster.iter().flat_map(Cluster::endpoints).collect()
     }
 
     fn node_ports(&self) -> Vec<u16> {
@@ -126,22 +125,20 @@ impl Servers {
 
     /// The targets that can run `work`, with the other servers first. Call this every round, since
     /// the leader can change.
-    pub fn targets(&self, work: &Work) -> Result<Vec<Target>, CompareError> {
+    pub fn targets(&self, work: &Work) -> Result<Vec<Target>> {
         let mut targets = self.fixed.clone();
         if work.is_tls || work.load.test.as_deref() != Some("set") {
             targets.retain(|target| target.kind != Kind::Rival(Against::Floor));
         }
-        if self.cluster.is_none() {
-            return Ok(targets);
-        }
-        let leader = leader_among(&self.node_ports())?;
+        let Some(cluster) = &self.cluster else { return Ok(targets) };
+        let leader = cluster.roles()?.0.port;
         let with_leases = self.leases.is_some_and(|it| it == Leases::All || work.only_reads());
         for &has_leases in if with_leases { &[false, true][..] } else { &[false] } {
             for (role, is_leader) in [("leader", true), ("follower", false)] {
-                let node = self.nodes().iter().find(|node| (node.port == leader) == is_leader);
+                let node = self.nodes().into_iter().find(|node| (node.port == leader) == is_leader);
                 targets.extend(node.map(|endpoint| Target {
                     name: node_name(role, has_leases),
-                    endpoint: *endpoint,
+                    endpoint,
                     pids: self.nodes().iter().map(|node| node.pid).collect(),
                     kind: Kind::Node { has_leases },
                 }));
@@ -151,7 +148,7 @@ impl Servers {
     }
 
     /// Switches leases on if `target` is measured with them, and off otherwise.
-    pub fn select(&self, target: &Target) -> Result<(), CompareError> {
+    pub fn select(&self, target: &Target) -> Result<()> {
         let is_on = target.kind == Kind::Node { has_leases: true };
         if self.are_leases_on.replace(is_on) != is_on {
             leases::switch(&self.node_ports(), is_on)?;
@@ -161,7 +158,7 @@ impl Servers {
 
     /// Waits for replicas and followers to catch up, so that their work is charged to this target
     /// and does not slow down the next one.
-    pub fn settle(&self, target: &Target) -> Result<(), CompareError> {
+    pub fn settle(&self, target: &Target) -> Result<()> {
         match target.kind {
             Kind::Rival(Against::Replicas | Against::Wait) => await_replicas(target.endpoint.port)?,
             Kind::Node { .. } => {
@@ -176,17 +173,17 @@ impl Servers {
     }
 
     /// The line of INFO that names the layout of the nodes.
-    pub fn layout(&self) -> Result<Option<String>, CompareError> {
+    pub fn layout(&self) -> Result<Option<String>> {
         let Some(cluster) = &self.cluster else { return Ok(None) };
-        let info = Client::connect(cluster.nodes[0].port)?.info("everything")?;
+        let info = Client::connect(cluster.ports()[0])?.info("everything")?;
         Ok(info.line_naming("layout").map(str::to_owned))
     }
 
     /// The distinct versions of the servers.
-    pub fn versions(&self) -> Result<Vec<String>, CompareError> {
+    pub fn versions(&self) -> Result<Vec<String>> {
         let stores = self.fixed.iter().filter(|it| it.kind != Kind::Rival(Against::Floor));
         let mut versions = Vec::new();
-        for endpoint in stores.map(|target| &target.endpoint).chain(self.nodes()) {
+        for endpoint in stores.map(|target| target.endpoint).chain(self.nodes()) {
             let version = version(endpoint.port)?;
             if !versions.contains(&version) {
                 versions.push(version);
@@ -201,7 +198,7 @@ pub fn node_name(role: &str, has_leases: bool) -> String {
 }
 
 /// The product and version of the server at `port`, such as `valkey 9.1.0`.
-pub fn version(port: u16) -> Result<String, CompareError> {
+pub fn version(port: u16) -> Result<String> {
     let info = Client::connect(port)?.info("server")?;
     let of = |name| Some(format!("{name} {}", info.field(&format!("{name}_version"))?));
     Ok(["mayfly", "valkey", "redis"].into_iter().find_map(of).unwrap_or_default())

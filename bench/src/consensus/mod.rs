@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use clap::Args;
 
+use crate::error::Result;
 use crate::machine;
-use crate::process::ProcessError;
 use crate::repeat::{in_turns, nanoseconds_each};
 use crate::stats::Summary;
 use crate::table::Table;
@@ -40,7 +40,7 @@ const ROUNDS_PER_MILLISECOND: u64 = 200;
 /// Entries that stay in the logs when they are compacted.
 const LOG_ENTRIES: u64 = 10_000;
 
-pub fn run(options: &Options) -> Result<(), ProcessError> {
+pub fn run(options: &Options) -> Result<()> {
     println!("{}, {}", machine::describe(), machine::date());
     println!("3 replicas on one thread, ns per entry, medians of {} turns", options.rounds);
     let mut table =
@@ -53,7 +53,7 @@ pub fn run(options: &Options) -> Result<(), ProcessError> {
     Ok(())
 }
 
-fn measure(options: &Options, entries: u64, bytes: usize) -> Result<[Summary; 2], ProcessError> {
+fn measure(options: &Options, entries: u64, bytes: usize) -> Result<[Summary; 2]> {
     let length = Duration::from_millis(options.millis);
     let mut own = own::Trio::new(bytes);
     let mut reference = reference::Trio::new(bytes);

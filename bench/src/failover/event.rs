@@ -7,7 +7,8 @@ use std::time::Duration;
 use clap::ValueEnum;
 use rustix::process::Signal;
 
-use crate::cluster::{Cluster, ClusterError, raft_info};
+use crate::cluster::{Cluster, raft_info};
+use crate::error::Result;
 use crate::process::wait_for;
 use crate::stats::Summary;
 use crate::watch::pause;
@@ -78,7 +79,7 @@ impl Event {
     }
 
     /// For a slow node, this is one period of an exhausted CPU quota, which the caller repeats.
-    pub fn strike(self, cluster: &mut Cluster, victim: u16) -> Result<(), ClusterError> {
+    pub fn strike(self, cluster: &mut Cluster, victim: u16) -> Result<()> {
         match self {
             Self::KillLeader | Self::KillFollower => cluster.kill(victim),
             Self::PauseLeader | Self::PauseAndKillLeader => cluster.signal(victim, Signal::STOP),
@@ -93,7 +94,7 @@ impl Event {
     }
 
     /// Restores the cluster: every node runs and votes.
-    pub fn repair(self, cluster: &mut Cluster, victim: u16) -> Result<(), ClusterError> {
+    pub fn repair(self, cluster: &mut Cluster, victim: u16) -> Result<()> {
         match self {
             Self::KillLeader | Self::KillFollower | Self::SlowFollower | Self::SlowLeader => {}
             Self::PauseLeader => {

@@ -12,18 +12,19 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use crate::client::{Client, ClientError};
-use crate::cluster::{Cluster, ClusterError};
+use crate::client::Client;
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
 use crate::machine;
-use crate::process::ProcessError;
-use crate::redis_benchmark::{Background, BenchmarkError};
+use crate::redis_benchmark::Background;
 use crate::stats::Summary;
 use crate::table::{Table, verdict};
 use crate::time::{as_ms, parse_seconds};
 use crate::watch::{alongside, pause};
 
 use count::Count;
-use event::{Event, Goal};
+pub use event::Event;
+use event::Goal;
 
 #[derive(Args)]
 pub struct Options {
@@ -62,22 +63,6 @@ pub struct Options {
     leases: bool,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum FailoverError {
-    #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    #[error(transparent)]
-    Process(#[from] ProcessError),
-    #[error("reading a counter: {0}")]
-    Client(#[from] ClientError),
-    #[error("the load: {0}")]
-    Load(#[from] BenchmarkError),
-    #[error("{event}: a client of port {port} got no answer after it")]
-    Silence { event: Event, port: u16 },
-    #[error("{0} counters differ from the answers to their clients")]
-    Counters(usize),
-}
-
 /// Number of keys that the load uses.
 const LOAD_KEYS: u32 = 100_000;
 
@@ -95,7 +80,7 @@ struct Round {
     repair: Duration,
 }
 
-pub fn run(options: &Options) -> Result<(), FailoverError> {
+pub fn run(options: &Options) -> Result<()> {
     println!("failover, {} nodes, {}, {}", options.nodes, machine::describe(), machine::date());
     println!(
         "a client increments a counter on each surviving node\npause: the longest gap between two \
@@ -121,7 +106,7 @@ pub fn run(options: &Options) -> Result<(), FailoverError> {
         wrong += rounds.iter().map(|round| round.wrong_counters).sum::<usize>();
         let goal = if options.leases { Goal::NoErrors } else { event.goal() };
         table.push(row(*event, goal, &rounds));
-        Ok::<_, FailoverError>(())
+        Ok::<_, Error>(())
     });
     // Results from before an error are valid, so they are printed.
     if !lost.is_empty() {
@@ -133,11 +118,11 @@ pub fn run(options: &Options) -> Result<(), FailoverError> {
     }
     match wrong {
         0 => Ok(()),
-        _ => Err(FailoverError::Counters(wrong)),
+        _ => Err(Error::Counters(wrong)),
     }
 }
 
-fn start(options: &Options) -> Result<Cluster, ClusterError> {
+fn start(options: &Options) -> Result<Cluster> {
     match options.leases {
         true => Cluster::start_with(options.nodes, "--raft.read-leases yes"),
         false => Cluster::start(options.nodes),
@@ -145,11 +130,7 @@ fn start(options: &Options) -> Result<Cluster, ClusterError> {
 }
 
 /// The ports of the leader, of the node that the event hits, and of all nodes that it spares.
-fn choose(
-    event: Event,
-    turn: u32,
-    cluster: &Cluster,
-) -> Result<(u16, u16, Vec<u16>), ClusterError> {
+fn choose(event: Event, turn: u32, cluster: &Cluster) -> Result<(u16, u16, Vec<u16>)> {
     let (leader, followers) = cluster.roles()?;
     let victim = match event.hits_the_leader() {
         true => leader.port,
@@ -160,7 +141,7 @@ fn choose(
 }
 
 /// Starts one cluster and repeats the event on it.
-fn repeat(event: Event, options: &Options) -> Result<Vec<Round>, FailoverError> {
+fn repeat(event: Event, options: &Options) -> Result<Vec<Round>> {
     let mut cluster = start(options)?;
     let mut rounds = Vec::new();
     for turn in 1..=options.kills {
@@ -199,12 +180,7 @@ fn row(event: Event, goal: Goal, rounds: &[Round]) -> Vec<String> {
     ]
 }
 
-fn once(
-    event: Event,
-    turn: u32,
-    cluster: &mut Cluster,
-    options: &Options,
-) -> Result<Round, FailoverError> {
+fn once(event: Event, turn: u32, cluster: &mut Cluster, options: &Options) -> Result<Round> {
     let (leader, victim, others) = choose(event, turn, cluster)?;
     let load = event
         .is_under_load()
@@ -219,7 +195,7 @@ fn once(
         let at = Instant::now();
         event.strike(cluster, victim)?;
         pause(options.after)?;
-        Ok::<_, FailoverError>(at)
+        Ok::<_, Error>(at)
     });
     let at = struck?;
     if let Some(load) = load {
@@ -232,12 +208,7 @@ fn once(
     Ok(round)
 }
 
-fn judge(
-    event: Event,
-    counts: &[Count],
-    ports: &[u16],
-    at: Instant,
-) -> Result<Round, FailoverError> {
+fn judge(event: Event, counts: &[Count], ports: &[u16], at: Instant) -> Result<Round> {
     let mut round = Round {
         pause: Duration::ZERO,
         undisturbed: Duration::ZERO,
@@ -251,7 +222,7 @@ fn judge(
             eprintln!("{event}: {error}");
         }
         let (before, after) = count.gaps(at);
-        round.pause = round.pause.max(after.ok_or(FailoverError::Silence { event, port: *port })?);
+        round.pause = round.pause.max(after.ok_or(Error::Silence { event, port: *port })?);
         round.undisturbed = round.undisturbed.max(before);
         round.calls += count.answers.len();
         round.errors += count.errors.len();

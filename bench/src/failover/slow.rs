@@ -5,9 +5,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::event::Event;
-use super::{FailoverError, Options, Round, choose, count, judge, start};
+use super::{Options, Round, choose, count, judge, start};
 use crate::client::{Client, ClientError};
 use crate::cluster::{Cluster, await_highest_level, raft_info};
+use crate::error::{Error, Result};
 use crate::process::wait_for;
 use crate::server::START_TIME;
 use crate::stats::Summary;
@@ -79,7 +80,7 @@ impl Load {
 }
 
 /// Prints a row for each event, and returns the number of wrong counters.
-pub fn run(events: &[Event], options: &Options) -> Result<usize, FailoverError> {
+pub fn run(events: &[Event], options: &Options) -> Result<usize> {
     let mut table = Table::new(&[
         "event",
         "times",
@@ -106,12 +107,7 @@ pub fn run(events: &[Event], options: &Options) -> Result<usize, FailoverError> 
     outcome.map(|()| wrong)
 }
 
-fn once(
-    event: Event,
-    turn: u32,
-    cluster: &mut Cluster,
-    options: &Options,
-) -> Result<SlowRound, FailoverError> {
+fn once(event: Event, turn: u32, cluster: &mut Cluster, options: &Options) -> Result<SlowRound> {
     let (leader, victim, others) = choose(event, turn, cluster)?;
     await_highest_level(&others)?;
     let (load, half) = (&Load::default(), options.slow_for / 2);
@@ -132,7 +128,7 @@ fn once(
                 load.rate(half, || event.strike(cluster, victim))?;
                 load.rate(half, || event.strike(cluster, victim))
             });
-            Ok::<_, FailoverError>((at, changes[0], rate?))
+            Ok::<_, Error>((at, changes[0], rate?))
         });
         let (at, leader_change, slow_rate) = slow?;
         let mut clients = judge(event, &counts, &others, at)?;
@@ -141,7 +137,7 @@ fn once(
         wait_for("election of a leader", START_TIME, || cluster.roles().ok())?;
         pause(options.before)?;
         let dead_rate = alongside(counters("dead"), || load.rate(half, || pause(POLL))).1?;
-        Ok::<_, FailoverError>(SlowRound { clients, leader_change, slow_rate, dead_rate })
+        Ok::<_, Error>(SlowRound { clients, leader_change, slow_rate, dead_rate })
     });
     let round = round?;
     eprintln!("{event} {turn}: {:.0} SET/s slow, {:.0} dead", round.slow_rate, round.dead_rate);

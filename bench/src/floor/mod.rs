@@ -14,8 +14,9 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use clap::Args;
 
 use crate::client::Client;
-use crate::process::{Guard, Printed, free_ports, wait_for};
-use crate::server::{Endpoint, START_TIME, ServerError, words};
+use crate::error::{Error, Result};
+use crate::process::{Guard, free_ports, wait_for};
+use crate::server::{Endpoint, START_TIME, words};
 
 /// The most bytes that a process reads or forwards at once.
 const BUFFER_BYTES: usize = 512 << 10;
@@ -69,8 +70,8 @@ pub struct Floor {
 }
 
 impl Floor {
-    pub fn start() -> Result<Self, ServerError> {
-        let program = std::env::current_exe().map_err(ServerError::OwnPath)?;
+    pub fn start() -> Result<Self> {
+        let program = std::env::current_exe().map_err(Error::OwnPath)?;
         let port = free_ports(3)?;
         let (first, second) = (port + 1, port + 2);
         let mut processes = Vec::new();
@@ -79,7 +80,7 @@ impl Floor {
         {
             let arguments = words(&format!("floor --port {role}"));
             let program = program.to_string_lossy();
-            processes.push(Guard::start(&program, &arguments, Printed::Discarded)?);
+            processes.push(Guard::start(&program, &arguments)?);
         }
         wait_for("start of the floor", START_TIME, || {
             Client::connect(port).ok()?.call(&["PING"]).ok()

@@ -17,8 +17,9 @@ use clap::Args;
 use mayfly::client::encode;
 
 use self::shapes::{SHAPES, Shape};
+use crate::error::Result;
 use crate::peers::{Peer, PeerOptions};
-use crate::subject::{Subject, SubjectError};
+use crate::subject::Subject;
 use crate::table::Table;
 use crate::{fill, interrupt, machine};
 
@@ -55,7 +56,7 @@ struct Reading {
     accounted: u64,
 }
 
-pub fn run(options: &Options) -> Result<(), SubjectError> {
+pub fn run(options: &Options) -> Result<()> {
     let peers = options.peers.find()?;
     let is_selected = |shape: &&Shape| {
         options.sets.is_empty() || options.sets.iter().any(|filter| shape.matches(filter))
@@ -89,14 +90,14 @@ pub fn run(options: &Options) -> Result<(), SubjectError> {
     Ok(())
 }
 
-fn start(peers: &[Peer; 2]) -> Result<[Subject; 3], SubjectError> {
+fn start(peers: &[Peer; 2]) -> Result<[Subject; 3]> {
     let start = |peer| Subject::start(peer, 1);
     let servers = [start(None)?, start(Some(&peers[0]))?, start(Some(&peers[1]))?];
     load(&servers, IDLE_REQUESTS, |number| vec![vec!["PING".to_owned(), fill::key(number)]])?;
     Ok(servers)
 }
 
-fn read_settled(groups: &[[Subject; 3]]) -> Result<Vec<Reading>, SubjectError> {
+fn read_settled(groups: &[[Subject; 3]]) -> Result<Vec<Reading>> {
     for [own, ..] in groups {
         own.connect()?.call(&["RAFT.DEBUG", "COMPACT"])?;
     }
@@ -127,11 +128,7 @@ fn row(shape: &Shape, count: u32, empty: &Reading, full: &Reading) -> Vec<String
 }
 
 /// Sends each server the commands for the numbers below `count`, and waits for all replies.
-fn load(
-    servers: &[Subject],
-    count: u32,
-    commands_of: fn(u32) -> Vec<Vec<String>>,
-) -> Result<(), SubjectError> {
+fn load(servers: &[Subject], count: u32, commands_of: fn(u32) -> Vec<Vec<String>>) -> Result<()> {
     let mut clients = servers.iter().map(Subject::connect).collect::<Result<Vec<_>, _>>()?;
     let (mut request, mut commands) = (Vec::new(), 0);
     for number in 0..count {

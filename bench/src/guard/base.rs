@@ -3,22 +3,16 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::error::{Error, Result};
 use crate::process::{ProcessError, run_tool};
 
-use super::GuardError;
-
 /// Returns the server binary of `revision`, cached in `folder` per commit and compiler.
-pub fn build(
-    repository: &Path,
-    revision: &str,
-    profile: &str,
-    folder: &Path,
-) -> Result<PathBuf, GuardError> {
+pub fn build(repository: &Path, revision: &str, profile: &str, folder: &Path) -> Result<PathBuf> {
     let repository = repository.to_string_lossy();
     let git = |words: &[&str]| run("git", &[&["-C", &repository], words].concat());
     let wanted = format!("{revision}^{{commit}}");
     let commit = git(&["rev-parse", "--verify", "--end-of-options", &wanted])
-        .map_err(|source| GuardError::NoCommit { revision: revision.to_owned(), source })?;
+        .map_err(|source| Error::NoCommit { revision: revision.to_owned(), source })?;
     let commit = commit.trim();
     let compiler = run("rustc", &["--version"])?;
     let compiler = compiler.split(' ').nth(1).unwrap_or_default();
@@ -27,7 +21,7 @@ pub fn build(
         return Ok(binary);
     }
     eprintln!("building {commit} in {}", folder.display());
-    let failed = |source| GuardError::Folder { path: folder.to_owned(), source };
+    let failed = |source| Error::File { path: folder.to_owned(), source };
     let [source, archive, manifest, target] =
         ["source", "source.tar", "source/Cargo.toml", "build"]
             .map(|name| folder.join(name).display().to_string());
@@ -80,5 +74,5 @@ fn each_commit_gets_its_own_program() {
         let binary = build(root, revision, "dev", &folder).unwrap();
         assert_eq!(run(binary.to_str().unwrap(), &[]).unwrap(), word);
     }
-    assert!(matches!(build(root, "HEAD~2", "dev", &folder), Err(GuardError::NoCommit { .. })));
+    assert!(matches!(build(root, "HEAD~2", "dev", &folder), Err(Error::NoCommit { .. })));
 }

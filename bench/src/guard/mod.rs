@@ -11,13 +11,12 @@ use std::time::Duration;
 
 use clap::{Args, value_parser};
 
-use crate::fill::FillError;
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
 use crate::machine;
-use crate::process::{ProcessError, cpu_time, run_tool_with_errors};
-use crate::redis_benchmark::{self, BenchmarkError, CLIENTS_DEFAULT, Keys, Load};
-use crate::server::{
-    LocalCluster, ServerError, leader_among, loadgen_binary, mayfly_binary, own_build,
-};
+use crate::process::{cpu_time, run_tool_with_errors};
+use crate::redis_benchmark::{self, CLIENTS_DEFAULT, Keys, Load};
+use crate::server::{loadgen_binary, mayfly_binary, own_build};
 use crate::stats::Summary;
 use crate::table::Table;
 use crate::work::{VALUE_BYTES_DEFAULT, Work, parse_test};
@@ -62,30 +61,6 @@ pub struct Options {
     event: String,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum GuardError {
-    #[error(transparent)]
-    Server(#[from] ServerError),
-    #[error(transparent)]
-    Process(#[from] ProcessError),
-    #[error(transparent)]
-    Fill(#[from] FillError),
-    #[error(transparent)]
-    Benchmark(#[from] BenchmarkError),
-    #[error("cannot find the commit '{revision}': {source}")]
-    NoCommit { revision: String, source: ProcessError },
-    #[error("{path}: {source}")]
-    Folder { path: PathBuf, source: std::io::Error },
-    #[error("a node exited unexpectedly")]
-    Gone,
-    #[error("a measurement was too short to show CPU time: raise --requests")]
-    TooShort,
-    #[error("perf has stopped counting: {0}")]
-    NoCount(String),
-    #[error("more than {limit} % above the base: {}", rows.join("; "))]
-    Drift { limit: u32, rows: Vec<String> },
-}
-
 /// The costs per request of the base and of the working tree, round by round.
 pub struct Figure {
     pub unit: String,
@@ -125,7 +100,7 @@ struct Programs {
     counter: Option<Counter>,
 }
 
-pub fn run(options: &Options) -> Result<(), GuardError> {
+pub fn run(options: &Options) -> Result<()> {
     let programs = Programs::find(options)?;
     println!("{}, {}", machine::describe(), machine::date());
     println!("base: {}\nnow:  {}", programs.servers[0], programs.servers[1]);
@@ -150,11 +125,11 @@ pub fn run(options: &Options) -> Result<(), GuardError> {
         }
     }
     print!("\n{}", table.to_text());
-    if rows.is_empty() { Ok(()) } else { Err(GuardError::Drift { limit: options.limit, rows }) }
+    if rows.is_empty() { Ok(()) } else { Err(Error::Drift { limit: options.limit, rows }) }
 }
 
 impl Programs {
-    fn find(options: &Options) -> Result<Self, GuardError> {
+    fn find(options: &Options) -> Result<Self> {
         let base = match &options.base {
             Some(revision) => {
                 let (folder, profile) = own_build()?;
@@ -170,7 +145,7 @@ impl Programs {
         })
     }
 
-    fn compare(&self, work: &Work, options: &Options) -> Result<Vec<Figure>, GuardError> {
+    fn compare(&self, work: &Work, options: &Options) -> Result<Vec<Figure>> {
         let requests = u64::from(options.requests) * u64::from(work.load.pipeline);
         let units = ["CPU µs"].into_iter().chain(self.counter.as_ref().map(|it| &it.event[..]));
         let mut figures: Vec<Figure> =
@@ -194,11 +169,10 @@ impl Programs {
     }
 
     /// The CPU time per request in microseconds, then the count per request if there is a counter.
-    fn sample(&self, server: &str, work: &Work, requests: u64) -> Result<Vec<f64>, GuardError> {
-        let cluster = LocalCluster::start_program(server, 3, &[])?;
-        let (ports, pids): (Vec<u16>, Vec<u32>) =
-            cluster.nodes.iter().map(|node| (node.port, node.pid)).unzip();
-        let port = leader_among(&ports)?;
+    fn sample(&self, server: &str, work: &Work, requests: u64) -> Result<Vec<f64>> {
+        let cluster = Cluster::local(server, 3, &[])?;
+        let pids: Vec<u32> = cluster.endpoints().iter().map(|node| node.pid).collect();
+        let port = cluster.roles()?.0.port;
         work.fill(port)?;
         let warm_up = work.arguments(port, requests.div_ceil(WARM_UP_DIVISOR));
         redis_benchmark::run(&self.generator, &warm_up)?;
@@ -206,16 +180,16 @@ impl Programs {
         line.push(self.generator.clone());
         line.extend(work.arguments(port, requests));
         let cpu = || pids.iter().copied().map(cpu_time).sum::<Option<Duration>>();
-        let before = cpu().ok_or(GuardError::Gone)?;
+        let before = cpu().ok_or(Error::Gone)?;
         let (csv, report) = run_tool_with_errors(&line[0], &line[1..])?;
-        let spent = cpu().ok_or(GuardError::Gone)?.saturating_sub(before);
+        let spent = cpu().ok_or(Error::Gone)?.saturating_sub(before);
         let tests = redis_benchmark::parse(&format!("{csv}{report}"))?.len() as u64;
         if spent.is_zero() {
-            return Err(GuardError::TooShort);
+            return Err(Error::TooShort);
         }
         let mut costs = vec![spent.as_secs_f64() * 1e6];
         if let Some(counter) = &self.counter {
-            costs.push(counter.read(&report).ok_or(GuardError::NoCount(report))?);
+            costs.push(counter.read(&report).ok_or(Error::NoCount(report))?);
         }
         Ok(costs.into_iter().map(|cost| cost / (requests * tests) as f64).collect())
     }

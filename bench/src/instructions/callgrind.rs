@@ -6,13 +6,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::client::Client;
+use crate::error::{Error, Result, file_error};
 use crate::interrupt;
-use crate::process::{Guard, Printed, free_ports, run_tool, wait_for};
+use crate::process::{Guard, free_ports, run_tool, wait_for};
 use crate::scratch::Scratch;
 use crate::server::words;
 
+use super::Cost;
 use super::workloads::Workload;
-use super::{Cost, CountError, file_error};
 
 const START_TIME: Duration = Duration::from_secs(120);
 
@@ -32,9 +33,9 @@ pub struct Callgrind(Scratch);
 
 impl Callgrind {
     /// Compiles `lockstep.c`.
-    pub fn new() -> Result<Self, CountError> {
+    pub fn new() -> Result<Self> {
         run_tool("valgrind", &words("--version"))?;
-        let this = Self(Scratch::new().map_err(file_error(std::env::temp_dir()))?);
+        let this = Self(Scratch::new().map_err(Error::Scratch)?);
         let source = this.file("lockstep.c");
         fs::write(&source, include_str!("lockstep.c")).map_err(file_error(&source))?;
         let files = vec![this.file("lockstep.so"), source];
@@ -52,7 +53,7 @@ impl Callgrind {
         server: &str,
         workload: &Workload,
         profiles: Option<&Path>,
-    ) -> Result<Cost, CountError> {
+    ) -> Result<Cost> {
         let port = free_ports(1)?;
         let output = self.file(workload.name);
         // The server takes settings from its environment.
@@ -63,7 +64,7 @@ impl Callgrind {
             vec![format!("--callgrind-out-file={output}"), server.to_owned()],
             words(&format!("{NODE} --port {port}")),
         ];
-        let mut node = Guard::start("env", &line.concat(), Printed::Discarded)?;
+        let mut node = Guard::start("env", &line.concat())?;
         let outcome = connect(&mut node, port).and_then(|client| run(client, workload));
         // A graceful shutdown would wait for the simulated clock.
         let _already_gone = node.kill();
@@ -74,15 +75,15 @@ impl Callgrind {
             let save = |()| fs::write(folder.join(workload.name), &profile);
             fs::create_dir_all(folder).and_then(save).map_err(file_error(folder))?;
         }
-        cost(&profile, workload.requests).ok_or(CountError::EmptyProfile(workload.name))
+        cost(&profile, workload.requests).ok_or(Error::EmptyProfile(workload.name))
     }
 }
 
 /// Returns once the node has reached its highest level.
-fn connect(node: &mut Guard, port: u16) -> Result<Client, CountError> {
+fn connect(node: &mut Guard, port: u16) -> Result<Client> {
     let mut client = wait_for("start of the node", START_TIME, || match node.is_running() {
         true => Client::connect(port).ok().map(Ok),
-        false => Some(Err(CountError::Exited)),
+        false => Some(Err(Error::Ended(port))),
     })??;
     wait_for("rise to the highest level", START_TIME, || match client.info("raft") {
         Ok(info) => (info.field("raft_role") == Some("leader")
@@ -93,7 +94,7 @@ fn connect(node: &mut Guard, port: u16) -> Result<Client, CountError> {
     Ok(client)
 }
 
-fn run(mut client: Client, workload: &Workload) -> Result<(), CountError> {
+fn run(mut client: Client, workload: &Workload) -> Result<()> {
     let Workload { setup, keyspace, requests, pipeline, .. } = *workload;
     let setup_reply = if setup.is_empty() { String::new() } else { client.call(setup)? };
     for Range { start, end } in [0..keyspace, keyspace..keyspace + requests] {

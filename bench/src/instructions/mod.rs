@@ -8,14 +8,14 @@ mod callgrind;
 mod workloads;
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::fs;
+use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use crate::client::ClientError;
-use crate::process::{ProcessError, run_tool};
+use crate::error::{Error, Result, file_error};
+use crate::process::run_tool;
 use crate::server::words;
 use crate::table::Table;
 
@@ -48,31 +48,6 @@ pub struct Options {
     profiles: Option<PathBuf>,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum CountError {
-    #[error(transparent)]
-    Process(#[from] ProcessError),
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error("{path}: {source}")]
-    File { path: PathBuf, source: io::Error },
-    #[error("the node exited unexpectedly")]
-    Exited,
-    #[error("the profile of {0} has no instructions or no allocations; is the server stripped?")]
-    EmptyProfile(&'static str),
-    #[error("the baseline has no valid line for '{0}'; run with --rewrite")]
-    NoBaseline(&'static str),
-    #[error(
-        "more than {limit} % above the baseline: {}; if that is intended, run with --rewrite",
-        rows.join(", ")
-    )]
-    Regression { limit: u32, rows: Vec<&'static str> },
-}
-
-fn file_error(path: impl AsRef<Path>) -> impl FnOnce(io::Error) -> CountError {
-    move |source| CountError::File { path: path.as_ref().to_owned(), source }
-}
-
 /// Per request.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Cost {
@@ -103,12 +78,12 @@ fn field<'a>(baseline: &'a str, name: &str) -> Option<&'a str> {
     baseline.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
 }
 
-pub fn run(options: &Options) -> Result<(), CountError> {
+pub fn run(options: &Options) -> Result<()> {
     let platform = platform(&options.server)?;
     if options.rewrite { rewrite(options, &platform) } else { compare(options, &platform) }
 }
 
-fn rewrite(options: &Options, platform: &str) -> Result<(), CountError> {
+fn rewrite(options: &Options, platform: &str) -> Result<()> {
     let callgrind = Callgrind::new()?;
     let mut table = Table::new(&["per request", "instructions", "allocations"]);
     for workload in &workloads::ALL {
@@ -121,10 +96,10 @@ fn rewrite(options: &Options, platform: &str) -> Result<(), CountError> {
     fs::write(&options.baseline, text).map_err(file_error(&options.baseline))
 }
 
-fn compare(options: &Options, platform: &str) -> Result<(), CountError> {
+fn compare(options: &Options, platform: &str) -> Result<()> {
     let Options { server, baseline, limit, rows, profiles, .. } = options;
     let baseline = fs::read_to_string(baseline).map_err(file_error(baseline))?;
-    let expected = field(&baseline, "platform").ok_or(CountError::NoBaseline("platform"))?;
+    let expected = field(&baseline, "platform").ok_or(Error::NoBaseline("platform"))?;
     if expected != platform {
         println!("instructions: not compared: the baseline is for {expected}; this is {platform}");
         return Ok(());
@@ -135,7 +110,7 @@ fn compare(options: &Options, platform: &str) -> Result<(), CountError> {
     let is_selected = |name| rows.is_empty() || rows.iter().any(|row| row == name);
     for workload in workloads::ALL.iter().filter(|it| is_selected(it.name)) {
         let name = workload.name;
-        let base = Cost::in_baseline(&baseline, name).ok_or(CountError::NoBaseline(name))?;
+        let base = Cost::in_baseline(&baseline, name).ok_or(Error::NoBaseline(name))?;
         let cost = callgrind.measure(server, workload, profiles.as_deref())?;
         let is_above = cost.exceeds(base, *limit);
         above.extend(is_above.then_some(name));
@@ -148,7 +123,7 @@ fn compare(options: &Options, platform: &str) -> Result<(), CountError> {
     }
     print!("{}", table.to_text());
     if !above.is_empty() {
-        return Err(CountError::Regression { limit: *limit, rows: above });
+        return Err(Error::Regression { limit: *limit, rows: above });
     }
     println!("instructions: at most {limit} % above the baseline");
     if !below.is_empty() {
@@ -158,7 +133,7 @@ fn compare(options: &Options, platform: &str) -> Result<(), CountError> {
 }
 
 /// What the counts depend on apart from the source: instruction set, libc and compilers.
-fn platform(server: &str) -> Result<String, CountError> {
+fn platform(server: &str) -> Result<String> {
     let cpu = fs::read_to_string("/proc/cpuinfo").map_err(file_error("/proc/cpuinfo"))?;
     let extension = if cpu.contains(" avx2") { " with AVX2" } else { "" };
     let libc = run_tool("getconf", &words("GNU_LIBC_VERSION"))?;

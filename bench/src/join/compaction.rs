@@ -4,14 +4,15 @@
 use std::time::{Duration, Instant};
 
 use crate::client::{Client, ClientError};
+use crate::error::Result;
 use crate::memory::{forget_peak, resident};
 use crate::probe::{self, Latencies};
 use crate::time::Window;
 use crate::watch::{alongside, pause};
 
+use super::Options;
 use super::contender::Contender;
 use super::observe::{Work, start_load};
-use super::{JoinError, Options};
 
 /// Pause between two compactions.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -31,11 +32,7 @@ pub struct Compaction {
     pub extra_bytes: u64,
 }
 
-pub fn observe(
-    contender: &dyn Contender,
-    work: Work,
-    options: &Options,
-) -> Result<Compaction, JoinError> {
+pub fn observe(contender: &dyn Contender, work: Work, options: &Options) -> Result<Compaction> {
     let port = contender.leader()?.port;
     let load = start_load(work, port, options)?;
     let watch = |stop: &_| probe::run(port, options.rate, stop);
@@ -71,7 +68,7 @@ struct Round {
     extra_bytes: u64,
 }
 
-fn round(contender: &dyn Contender, options: &Options) -> Result<Round, JoinError> {
+fn round(contender: &dyn Contender, options: &Options) -> Result<Round> {
     let leader = contender.leader()?;
     let mut client = Client::connect(leader.port)?;
     let start = Instant::now();

@@ -3,27 +3,26 @@
 
 use std::time::Instant;
 
-use crate::client::{Client, Info};
+use crate::client::{Client, Info, count};
 use crate::cluster::{Cluster, is_complete, raft_info};
+use crate::error::{Error, Result};
 use crate::fill::{fill, key, value_of_64_bytes};
 use crate::memory::resident;
 use crate::peers::Peer;
 use crate::redis_benchmark::Background;
 use crate::server::{Endpoint, RedisServer};
 
-use super::JoinError;
-
 pub trait Contender {
     fn name(&self) -> &'static str;
 
     /// The server that has the data and gets the load.
-    fn leader(&self) -> Result<Endpoint, JoinError>;
+    fn leader(&self) -> Result<Endpoint>;
 
     /// Starts a fresh node. Returns the time from which its join is measured.
-    fn launch(&mut self) -> Result<Instant, JoinError>;
+    fn launch(&mut self) -> Result<Instant>;
 
     /// Whether the fresh node is a full member and has `key`. Fails if it never will be.
-    fn has_joined(&mut self, key: &str) -> Result<bool, JoinError>;
+    fn has_joined(&mut self, key: &str) -> Result<bool>;
 
     /// The port of the fresh node.
     fn fresh_port(&self) -> u16;
@@ -33,16 +32,16 @@ pub trait Contender {
 
     /// Memory of a child that the leader forked, in bytes. The leader's own memory does not include
     /// it.
-    fn forked_bytes(&self) -> Result<u64, JoinError>;
+    fn forked_bytes(&self) -> Result<u64>;
 
     /// Size of the leader's log in bytes; `None` for a server without one.
-    fn log_bytes(&self) -> Result<Option<u64>, JoinError>;
+    fn log_bytes(&self) -> Result<Option<u64>>;
 
     /// Removes the fresh node, if there is one.
-    fn dismiss(&mut self) -> Result<(), JoinError>;
+    fn dismiss(&mut self) -> Result<()>;
 
     /// Drops memory of the leader that holds no data, such as its log.
-    fn compact(&self) -> Result<(), JoinError>;
+    fn compact(&self) -> Result<()>;
 }
 
 /// The leader's memory use with the dataset loaded.
@@ -57,7 +56,7 @@ pub struct Held {
 const PAYLOAD_BYTES: u64 = 16 + Background::VALUE_BYTES as u64;
 
 /// Loads the data set.
-pub fn load(contender: &dyn Contender, keys: u32) -> Result<Held, JoinError> {
+pub fn load(contender: &dyn Contender, keys: u32) -> Result<Held> {
     let leader = contender.leader()?;
     let empty = resident(leader.pid)?.now;
     fill(leader.port, keys, value_of_64_bytes)?;
@@ -65,7 +64,7 @@ pub fn load(contender: &dyn Contender, keys: u32) -> Result<Held, JoinError> {
     let full = resident(leader.pid)?.now;
     let held = Client::connect(leader.port)?.call(&["DBSIZE"])?;
     if held != keys.to_string() {
-        return Err(JoinError::Loaded { name: contender.name(), keys, held });
+        return Err(Error::Loaded { name: contender.name(), keys, held });
     }
     Ok(Held {
         payload_bytes: u64::from(keys) * PAYLOAD_BYTES,
@@ -100,7 +99,7 @@ impl RedisPair {
     pub const PORTS: u16 = 2;
 
     /// Takes [`Self::PORTS`] ports from `port` on.
-    pub fn start(peer: Peer, port: u16) -> Result<Self, JoinError> {
+    pub fn start(peer: Peer, port: u16) -> Result<Self> {
         let master = peer.start_at(port, REDIS_OPTIONS)?;
         Ok(Self { peer, master, replica_port: port + 1, replica: None })
     }
@@ -111,11 +110,11 @@ impl Contender for RedisPair {
         "redis-server"
     }
 
-    fn leader(&self) -> Result<Endpoint, JoinError> {
+    fn leader(&self) -> Result<Endpoint> {
         Ok(self.master.endpoint)
     }
 
-    fn launch(&mut self) -> Result<Instant, JoinError> {
+    fn launch(&mut self) -> Result<Instant> {
         let port = self.replica_port;
         self.replica = Some(self.peer.start_at(port, REDIS_OPTIONS)?);
         let mut client = Client::connect(port)?;
@@ -124,7 +123,7 @@ impl Contender for RedisPair {
         Ok(start)
     }
 
-    fn has_joined(&mut self, key: &str) -> Result<bool, JoinError> {
+    fn has_joined(&mut self, key: &str) -> Result<bool> {
         let info = Client::connect(self.replica_port).and_then(|mut it| it.info("replication"));
         let is_up = |info: &Info| info.field("master_link_status") == Some("up");
         Ok(info.is_ok_and(|info| is_up(&info)) && has_key(self.replica_port, key))
@@ -140,23 +139,20 @@ impl Contender for RedisPair {
     }
 
     /// Bytes that the child copied while it sent the data set, as redis-server reports them.
-    fn forked_bytes(&self) -> Result<u64, JoinError> {
-        let port = self.master.endpoint.port;
-        let field = "rdb_last_cow_size";
-        let bytes = Client::connect(port)?.info("persistence")?.count(field);
-        bytes.ok_or(JoinError::Field { port, field })
+    fn forked_bytes(&self) -> Result<u64> {
+        count(self.master.endpoint.port, "persistence", "rdb_last_cow_size")
     }
 
-    fn log_bytes(&self) -> Result<Option<u64>, JoinError> {
+    fn log_bytes(&self) -> Result<Option<u64>> {
         Ok(None)
     }
 
-    fn dismiss(&mut self) -> Result<(), JoinError> {
+    fn dismiss(&mut self) -> Result<()> {
         self.replica = None;
         Ok(())
     }
 
-    fn compact(&self) -> Result<(), JoinError> {
+    fn compact(&self) -> Result<()> {
         Ok(())
     }
 }
@@ -175,7 +171,7 @@ impl GrowingCluster {
     pub const PORTS: u16 = VOTERS + 1;
 
     /// Takes [`Self::PORTS`] ports from `port` on.
-    pub fn start(port: u16) -> Result<Self, JoinError> {
+    pub fn start(port: u16) -> Result<Self> {
         let cluster = Cluster::start_at(port, VOTERS, 1)?;
         let fresh = cluster.spare_ports()[0];
         Ok(Self { cluster, fresh })
@@ -187,17 +183,17 @@ impl Contender for GrowingCluster {
         "mayfly"
     }
 
-    fn leader(&self) -> Result<Endpoint, JoinError> {
+    fn leader(&self) -> Result<Endpoint> {
         Ok(self.cluster.roles()?.0)
     }
 
-    fn launch(&mut self) -> Result<Instant, JoinError> {
+    fn launch(&mut self) -> Result<Instant> {
         let start = Instant::now();
         self.cluster.launch(self.fresh)?;
         Ok(start)
     }
 
-    fn has_joined(&mut self, key: &str) -> Result<bool, JoinError> {
+    fn has_joined(&mut self, key: &str) -> Result<bool> {
         self.cluster.check_alive()?;
         Ok(is_complete(self.fresh, usize::from(VOTERS) + 1) && has_key(self.fresh, key))
     }
@@ -210,18 +206,15 @@ impl Contender for GrowingCluster {
         raft_info(self.fresh)?.count("raft_snapshots_received")
     }
 
-    fn forked_bytes(&self) -> Result<u64, JoinError> {
+    fn forked_bytes(&self) -> Result<u64> {
         Ok(0)
     }
 
-    fn log_bytes(&self) -> Result<Option<u64>, JoinError> {
-        let port = self.leader()?.port;
-        let field = "raft_cache_memory_size";
-        let bytes = Client::connect(port)?.info("raft")?.count(field);
-        Ok(Some(bytes.ok_or(JoinError::Field { port, field })?))
+    fn log_bytes(&self) -> Result<Option<u64>> {
+        count(self.leader()?.port, "raft", "raft_cache_memory_size").map(Some)
     }
 
-    fn dismiss(&mut self) -> Result<(), JoinError> {
+    fn dismiss(&mut self) -> Result<()> {
         if !self.cluster.spare_ports().contains(&self.fresh) {
             self.cluster.remove(self.fresh)?;
         }
@@ -229,7 +222,7 @@ impl Contender for GrowingCluster {
     }
 
     /// Compacts the log, so that a fresh node can catch up only through a snapshot.
-    fn compact(&self) -> Result<(), JoinError> {
+    fn compact(&self) -> Result<()> {
         let leader = self.leader()?.port;
         Client::connect(leader)?.call(&["RAFT.DEBUG", "COMPACT"])?;
         Ok(())

@@ -14,16 +14,11 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::client::ClientError;
-use crate::cluster::ClusterError;
-use crate::fill::FillError;
+use crate::error::Result;
 use crate::machine;
-use crate::memory::MemoryError;
-use crate::meter::MeterError;
-use crate::peers::{PeerError, RedisOption};
-use crate::process::{ProcessError, free_ports};
-use crate::redis_benchmark::{Background, BenchmarkError};
-use crate::server::ServerError;
+use crate::peers::RedisOption;
+use crate::process::free_ports;
+use crate::redis_benchmark::Background;
 use crate::time::parse_seconds;
 
 use contender::{Contender, GrowingCluster, Held, REDIS_SETTINGS, RedisPair};
@@ -64,35 +59,7 @@ fn parse_window(text: &str) -> Result<Duration, String> {
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum JoinError {
-    #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    #[error(transparent)]
-    Server(#[from] ServerError),
-    #[error(transparent)]
-    Peer(#[from] PeerError),
-    #[error(transparent)]
-    Process(#[from] ProcessError),
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error(transparent)]
-    Fill(#[from] FillError),
-    #[error(transparent)]
-    Memory(#[from] MemoryError),
-    #[error(transparent)]
-    Meter(#[from] MeterError),
-    #[error("the load: {0}")]
-    Load(#[from] BenchmarkError),
-    #[error("INFO of port {port} has no {field}")]
-    Field { port: u16, field: &'static str },
-    #[error("{name}: {keys} keys were set, and it holds {held}")]
-    Loaded { name: &'static str, keys: u32, held: String },
-    #[error("{name}: the leader has {expected} keys, and the node that joined has {found}")]
-    Data { name: &'static str, expected: String, found: String },
-}
-
-pub fn run(options: &Options) -> Result<(), JoinError> {
+pub fn run(options: &Options) -> Result<()> {
     let Options { keys, rounds, rate, clients, window, .. } = options;
     let peer = options.redis.find()?;
     println!("join, {}, {}, {}", peer.name, machine::describe(), machine::date());

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
+use crate::error::{Error, Result};
 use crate::memory::{forget_peak, resident};
 use crate::meter::{self, Readings};
 use crate::probe::{self, Sample};
@@ -12,8 +13,8 @@ use crate::server::Endpoint;
 use crate::time::Window;
 use crate::watch::{alongside, pause};
 
+use super::Options;
 use super::contender::{Contender, last_key};
-use super::{JoinError, Options};
 
 /// The leader's load during the join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,11 +60,7 @@ struct Joined {
 }
 
 /// Starts the load of `work`.
-pub fn start_load(
-    work: Work,
-    port: u16,
-    options: &Options,
-) -> Result<Option<Background>, JoinError> {
+pub fn start_load(work: Work, port: u16, options: &Options) -> Result<Option<Background>> {
     if work == Work::Quiet {
         return Ok(None);
     }
@@ -77,7 +74,7 @@ pub fn observe(
     contender: &mut dyn Contender,
     work: Work,
     options: &Options,
-) -> Result<Observation, JoinError> {
+) -> Result<Observation> {
     let leader = contender.leader()?;
     let port = leader.port;
     // The load during an earlier join has grown the log.
@@ -111,11 +108,7 @@ pub fn observe(
     })
 }
 
-fn join(
-    contender: &mut dyn Contender,
-    leader: Endpoint,
-    options: &Options,
-) -> Result<Joined, JoinError> {
+fn join(contender: &mut dyn Contender, leader: Endpoint, options: &Options) -> Result<Joined> {
     let start = Instant::now();
     pause(options.window)?;
     let log_before = contender.log_bytes()?;
@@ -149,13 +142,12 @@ fn join(
 
 /// Checks that the fresh node has every key. The load has ended, so the counts change only through
 /// writes still in flight to a replica.
-fn check_data(contender: &dyn Contender) -> Result<(), JoinError> {
-    let size =
-        |port: u16| -> Result<String, JoinError> { Ok(Client::connect(port)?.call(&["DBSIZE"])?) };
+fn check_data(contender: &dyn Contender) -> Result<()> {
+    let size = |port: u16| -> Result<String> { Ok(Client::connect(port)?.call(&["DBSIZE"])?) };
     let expected = size(contender.leader()?.port)?;
     let found = size(contender.fresh_port())?;
     match found == expected {
         true => Ok(()),
-        false => Err(JoinError::Data { name: contender.name(), expected, found }),
+        false => Err(Error::Data { name: contender.name(), expected, found }),
     }
 }

@@ -11,7 +11,7 @@ use mayfly::numbers::{Index, MemberId, Seq, Term};
 use mayfly::raft::types::{Entry, EntryBody, Payload};
 use mayfly::snapshot;
 
-use crate::process::ProcessError;
+use crate::error::Result;
 
 use super::{Bench, Measurement};
 
@@ -22,7 +22,7 @@ const BATCHES: usize = 4096;
 
 const SNAPSHOT_KEYS: usize = 100_000;
 
-pub fn run(bench: &mut Bench<'_>) -> Result<(), ProcessError> {
+pub fn run(bench: &mut Bench<'_>) -> Result<()> {
     for keys in [1, 1_000_000] {
         let mut applier = Applier::new();
         for first in (0..keys).step_by(COMMANDS_PER_BATCH) {
@@ -45,7 +45,7 @@ pub fn run(bench: &mut Bench<'_>) -> Result<(), ProcessError> {
 }
 
 /// Keys of 16 bytes with values of 64, written as a snapshot and read again.
-fn snapshots(bench: &mut Bench<'_>) -> Result<(), ProcessError> {
+fn snapshots(bench: &mut Bench<'_>) -> Result<()> {
     let mut engine = Engine::new(1);
     engine.begin_entry(1, 1_700_000_000_000);
     for key in 0..SNAPSHOT_KEYS {

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
+use crate::error::Result;
 use crate::machine;
-use crate::process::ProcessError;
 use crate::repeat::{in_turns, nanoseconds_each};
 use crate::stats::Summary;
 use crate::table::Table;
@@ -55,7 +55,7 @@ struct Bench<'a> {
 }
 
 impl Bench<'_> {
-    fn measure(&mut self, measurement: Measurement<'_>) -> Result<(), ProcessError> {
+    fn measure(&mut self, measurement: Measurement<'_>) -> Result<()> {
         let Measurement { name, units, work } = measurement;
         let length = Duration::from_millis(self.options.millis);
         let mut sample = || nanoseconds_each(length, units, work);
@@ -70,7 +70,7 @@ impl Bench<'_> {
     }
 }
 
-pub fn run(options: &Options) -> Result<(), ProcessError> {
+pub fn run(options: &Options) -> Result<()> {
     println!("{}, {}", machine::describe(), machine::date());
     let table = Table::new(&["part", "ns each", "min-max", "µs per call"]);
     let mut bench = Bench { options, table };

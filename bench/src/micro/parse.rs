@@ -5,13 +5,13 @@ use std::hint::black_box;
 use mayfly::engine::command::lookup;
 use mayfly::net::resp::{Arguments, Authentication, Limits, ParseState, Parsed, parse};
 
-use crate::process::ProcessError;
+use crate::error::Result;
 
 use super::{Bench, Measurement};
 
 const PIPELINE: u64 = 64;
 
-pub fn run(bench: &mut Bench<'_>) -> Result<(), ProcessError> {
+pub fn run(bench: &mut Bench<'_>) -> Result<()> {
     let requests: [(&str, &[u8]); 4] = [
         ("SET", b"*3\r\n$3\r\nSET\r\n$16\r\nkey:__rand_int__\r\n$3\r\nxxx\r\n"),
         ("GET", b"*2\r\n$3\r\nGET\r\n$16\r\nkey:__rand_int__\r\n"),

@@ -8,8 +8,9 @@ use std::time::Duration;
 use mayfly::shard::SlotSet;
 
 use super::sharded::{NODES, Sharded, leader, total_cpu};
-use super::{Options, ShardsError, data};
+use super::{Options, data};
 use crate::cluster::Cluster;
+use crate::error::{Error, Result};
 use crate::guard::Figure;
 use crate::redis_benchmark::{self, CLIENTS_DEFAULT, Keys, Load};
 use crate::server::loadgen_binary;
@@ -23,7 +24,7 @@ const GOAL_PERCENT: u32 = 5;
 /// The turns of each cluster in one measurement. One more comes first, as a warm-up.
 const TURNS: u64 = 16;
 
-pub fn run(options: &Options) -> Result<Table, ShardsError> {
+pub fn run(options: &Options) -> Result<Table> {
     let generator = loadgen_binary()?;
     let work = |test: &str, pipeline| {
         let (test, keys) = (Some(test.to_owned()), Keys::Random(KEYS));
@@ -60,12 +61,12 @@ fn measure(
     generator: &str,
     work: &Work,
     requests: u64,
-) -> Result<[f64; 2], ShardsError> {
+) -> Result<[f64; 2]> {
     let run_turn = |clusters: &[Cluster]| {
         let arguments = work.arguments(leader(&clusters[0])?, requests);
         let before = total_cpu(clusters)?;
         redis_benchmark::run(generator, &arguments)?;
-        Ok::<_, ShardsError>(total_cpu(clusters)? - before)
+        Ok::<_, Error>(total_cpu(clusters)? - before)
     };
     pair.iter().try_for_each(|clusters| run_turn(clusters).map(drop))?;
     let mut spent = [Duration::ZERO; 2];
@@ -75,7 +76,7 @@ fn measure(
         }
     }
     if spent.contains(&Duration::ZERO) {
-        return Err(ShardsError::TooShort);
+        return Err(Error::TooShort);
     }
     Ok(spent.map(|time| time.as_secs_f64() * 1e6 / (TURNS * requests) as f64))
 }

@@ -3,8 +3,8 @@
 use mayfly::engine::slot::key_slot;
 use mayfly::shard::SlotSet;
 
-use super::ShardsError;
 use crate::client::Client;
+use crate::error::{Error, Result};
 use crate::fill::{key, value_of_64_bytes};
 use crate::interrupt;
 
@@ -16,7 +16,7 @@ fn numbers(slots: &SlotSet, keys: u32) -> Vec<u32> {
     (0..keys).filter(|number| slots.contains(key_slot(key(*number).as_bytes()))).collect()
 }
 
-pub fn fill(port: u16, slots: &SlotSet, keys: u32) -> Result<(), ShardsError> {
+pub fn fill(port: u16, slots: &SlotSet, keys: u32) -> Result<()> {
     let mut client = Client::connect(port)?;
     for batch in numbers(slots, keys).chunks(COMMANDS_IN_FLIGHT) {
         interrupt::check()?;
@@ -31,10 +31,10 @@ pub fn fill(port: u16, slots: &SlotSet, keys: u32) -> Result<(), ShardsError> {
 
 /// Checks that the nodes at `ports` have every key that [`fill`] wrote to `slots`, and `others`
 /// further keys.
-pub fn check(ports: &[u16], slots: &SlotSet, keys: u32, others: usize) -> Result<(), ShardsError> {
+pub fn check(ports: &[u16], slots: &SlotSet, keys: u32, others: usize) -> Result<()> {
     let numbers = numbers(slots, keys);
     for port in ports {
-        let wrong = |text: String| Err(ShardsError::Wrong(format!("port {port}: {text}")));
+        let wrong = |text: String| Err(Error::Wrong(format!("port {port}: {text}")));
         let mut client = Client::connect(*port)?;
         for batch in numbers.chunks(COMMANDS_IN_FLIGHT) {
             interrupt::check()?;
@@ -66,9 +66,6 @@ fn the_check_finds_a_changed_a_missing_and_an_extra_key() {
         fill(port, &slots, 2000).unwrap();
         check(&[port], &slots, 2000, 0).unwrap();
         Client::connect(port).unwrap().call(damage).unwrap();
-        assert!(
-            matches!(check(&[port], &slots, 2000, 0), Err(ShardsError::Wrong(_))),
-            "{damage:?}"
-        );
+        assert!(matches!(check(&[port], &slots, 2000, 0), Err(Error::Wrong(_))), "{damage:?}");
     }
 }

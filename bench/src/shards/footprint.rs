@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use mayfly::shard::SlotSet;
 
-use super::sharded::{NODES, Sharded, count, endpoints, leader};
-use super::{Options, ShardsError, data};
-use crate::client::Client;
+use super::sharded::{NODES, Sharded, endpoints, leader};
+use super::{Options, data};
+use crate::client::{Client, count};
 use crate::cluster::Cluster;
+use crate::error::Result;
 use crate::memory::resident;
 use crate::table::Table;
 use crate::watch::pause;
@@ -24,7 +25,7 @@ struct Reading {
     logical: f64,
 }
 
-pub fn run(options: &Options) -> Result<Table, ShardsError> {
+pub fn run(options: &Options) -> Result<Table> {
     let title = format!("MiB per node, {} keys", options.keys);
     let mut table = Table::new(&[&title, "RSS", "its growth", "ratio", "mem_logical", "ratio"]);
     let unsharded = [Cluster::start_with(NODES, "")?];
@@ -51,10 +52,7 @@ pub fn run(options: &Options) -> Result<Table, ShardsError> {
 }
 
 /// The resident bytes after `fill`, and the growth that it caused.
-fn measure(
-    clusters: &[Cluster],
-    fill: impl FnOnce() -> Result<(), ShardsError>,
-) -> Result<(f64, Reading), ShardsError> {
+fn measure(clusters: &[Cluster], fill: impl FnOnce() -> Result<()>) -> Result<(f64, Reading)> {
     let empty = read(clusters)?;
     fill()?;
     let full = read(clusters)?;
@@ -62,7 +60,7 @@ fn measure(
     Ok((full.resident, Reading { resident, logical }))
 }
 
-fn read(clusters: &[Cluster]) -> Result<Reading, ShardsError> {
+fn read(clusters: &[Cluster]) -> Result<Reading> {
     let nodes = endpoints(clusters);
     for node in &nodes {
         let mut client = Client::connect(node.port)?;

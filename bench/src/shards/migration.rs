@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 use mayfly::shard::SlotSet;
 
 use super::sharded::{SETTLE_TIME, Sharded, leader};
-use super::{Options, ShardsError, data};
+use super::{Options, data};
 use crate::client::{Client, ClientError};
+use crate::error::{Error, Result};
 use crate::peers::Peer;
 use crate::process::{free_ports, wait_for};
 use crate::scratch::Scratch;
-use crate::server::ServerError;
 use crate::stats::Summary;
 use crate::table::{Table, verdict};
 use crate::time::as_ms;
@@ -42,7 +42,7 @@ struct Pair {
     _processes: Box<dyn Any>,
 }
 
-pub fn run(options: &Options) -> Result<Table, ShardsError> {
+pub fn run(options: &Options) -> Result<Table> {
     let valkey = options.valkey.find()?;
     let names =
         ["mayfly, 3 nodes".to_owned(), format!("{}, 2 replicas", valkey.name), valkey.name.clone()];
@@ -76,15 +76,15 @@ pub fn run(options: &Options) -> Result<Table, ShardsError> {
     Ok(table)
 }
 
-fn start_mayfly() -> Result<Pair, ShardsError> {
+fn start_mayfly() -> Result<Pair> {
     let mut sharded = Sharded::start(1, 1)?;
     sharded.add(1)?;
     let (source, target) = (leader(&sharded.shards[0])?, leader(&sharded.shards[1])?);
     Ok(Pair { source, target, replicas: 2, _processes: Box::new(sharded) })
 }
 
-fn start_valkey(valkey: &Peer, replicas: u16) -> Result<Pair, ShardsError> {
-    let scratch = Scratch::new().map_err(ServerError::Scratch)?;
+fn start_valkey(valkey: &Peer, replicas: u16) -> Result<Pair> {
+    let scratch = Scratch::new().map_err(Error::Scratch)?;
     let source = free_ports(2 * (1 + replicas))?;
     let (target, ports) = (source + 1, source..source + 2 * (1 + replicas));
     let start = |port| {
@@ -119,7 +119,7 @@ fn start_valkey(valkey: &Peer, replicas: u16) -> Result<Pair, ShardsError> {
 }
 
 /// The milliseconds that the migration takes, and the longest latency of each probe.
-fn migrate(pair: &Pair, keys: u32) -> Result<[f64; 3], ShardsError> {
+fn migrate(pair: &Pair, keys: u32) -> Result<[f64; 3]> {
     await_replicas(pair)?;
     data::fill(pair.source, &SlotSet::all(), keys)?;
     await_replicas(pair)?;
@@ -133,7 +133,7 @@ fn migrate(pair: &Pair, keys: u32) -> Result<[f64; 3], ShardsError> {
         source.call(&command)?;
         let end = wait_for("the handover", SETTLE_TIME, || served.get().copied())?;
         pause(AFTERMATH)?;
-        Ok::<_, ShardsError>(end - start)
+        Ok::<_, Error>(end - start)
     });
     let longest = longest.into_iter().collect::<Result<Vec<_>, _>>()?;
     let time = time?;
@@ -141,7 +141,7 @@ fn migrate(pair: &Pair, keys: u32) -> Result<[f64; 3], ShardsError> {
     Ok([time, longest[0], longest[1]].map(as_ms))
 }
 
-fn await_replicas(pair: &Pair) -> Result<(), ShardsError> {
+fn await_replicas(pair: &Pair) -> Result<()> {
     let replicas = pair.replicas.to_string();
     for (port, key) in [(pair.source, Some(PROBE_KEYS[0])), (pair.target, None)] {
         let mut client = Client::connect(port)?;
@@ -160,7 +160,7 @@ fn probe(
     ports: [u16; 2],
     served: &OnceLock<Instant>,
     stop: &AtomicBool,
-) -> Result<Duration, ShardsError> {
+) -> Result<Duration> {
     let mut clients = [Client::connect(ports[0])?, Client::connect(ports[1])?];
     let (mut at, mut count, mut longest) = (0, 0u64, Duration::ZERO);
     let mut sent = Instant::now();
@@ -171,7 +171,7 @@ fn probe(
                 (count, longest) = (count + 1, longest.max(sent.elapsed()));
                 let found = reply?;
                 if found != count.to_string() {
-                    return Err(ShardsError::Wrong(format!("{key} is {found}, not {count}")));
+                    return Err(Error::Wrong(format!("{key} is {found}, not {count}")));
                 }
                 if at == 1 {
                     served.get_or_init(Instant::now);

@@ -12,14 +12,9 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
 
-use crate::client::ClientError;
-use crate::cluster::ClusterError;
+use crate::error::Result;
 use crate::machine;
-use crate::memory::MemoryError;
-use crate::peers::{PeerError, ValkeyOption};
-use crate::process::ProcessError;
-use crate::redis_benchmark::BenchmarkError;
-use crate::server::ServerError;
+use crate::peers::ValkeyOption;
 use crate::time::parse_seconds;
 
 #[derive(Args)]
@@ -67,33 +62,7 @@ enum Part {
     Scaling,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum ShardsError {
-    #[error(transparent)]
-    Server(#[from] ServerError),
-    #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    #[error(transparent)]
-    Process(#[from] ProcessError),
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error(transparent)]
-    Memory(#[from] MemoryError),
-    #[error(transparent)]
-    Peer(#[from] PeerError),
-    #[error(transparent)]
-    Benchmark(#[from] BenchmarkError),
-    #[error("INFO of port {0} has no {1}")]
-    NoField(u16, &'static str),
-    #[error("a process exited unexpectedly")]
-    Gone,
-    #[error("a measurement was too short to show CPU time: raise --requests")]
-    TooShort,
-    #[error("verification failed: {0}")]
-    Wrong(String),
-}
-
-pub fn run(options: &Options) -> Result<(), ShardsError> {
+pub fn run(options: &Options) -> Result<()> {
     println!("shards, {}, {}", machine::describe(), machine::date());
     for part in &options.only {
         let table = match part {

@@ -11,21 +11,22 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::sharded::{SETTLE_TIME, Sharded, endpoints, leader, state};
-use super::{Options, ShardsError, data};
+use super::{Options, data};
 use crate::client::Client;
-use crate::process::{Guard, Printed, run_tool, wait_for};
+use crate::error::{Error, Result};
+use crate::process::{Guard, run_tool, wait_for};
 use crate::scratch::Scratch;
-use crate::server::{ServerError, loadgen_binary, mayfly_binary, words};
+use crate::server::{loadgen_binary, mayfly_binary, words};
 use crate::table::Table;
 use crate::watch::{alongside, pause};
 
 /// How long the load continues after the last step, so that it reads what that step has moved.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
-pub fn run(options: &Options) -> Result<Table, ShardsError> {
+pub fn run(options: &Options) -> Result<Table> {
     let mut sharded = Sharded::start(1, 3)?;
     sharded.fill(options.keys)?;
-    let scratch = Scratch::new().map_err(ServerError::Scratch)?;
+    let scratch = Scratch::new().map_err(Error::Scratch)?;
     let results = scratch.path().join("load.json");
     let mut load = start_load(leader(&sharded.shards[0])?, options, &results)?;
     sharded.add(3)?;
@@ -35,7 +36,7 @@ pub fn run(options: &Options) -> Result<Table, ShardsError> {
         let interrupted = scale(&mut sharded, command, options.kills)?;
         let sizes: Vec<usize> = sharded.settle()?.iter().map(SlotSet::len).collect();
         if sizes.iter().filter(|it| **it == usize::from(SLOT_COUNT) / owners).count() != owners {
-            return Err(ShardsError::Wrong(format!("after '{command}', the slots are {sizes:?}")));
+            return Err(Error::Wrong(format!("after '{command}', the slots are {sizes:?}")));
         }
         let (seconds, kills) = (start.elapsed().as_secs_f64(), options.kills);
         let result =
@@ -44,12 +45,12 @@ pub fn run(options: &Options) -> Result<Table, ShardsError> {
         table.push(vec![format!("mayfly shard {command}"), result]);
     }
     pause(AFTERMATH)?;
-    load.signal(Signal::TERM).map_err(|_| ShardsError::Gone)?;
+    load.signal(Signal::TERM).map_err(|_| Error::Gone)?;
     wait_for("exit of mayfly-loadgen", SETTLE_TIME, || (!load.is_running()).then_some(()))?;
     let results = fs::read(&results).ok().and_then(|text| serde_json::from_slice(&text).ok());
     judge(&results.unwrap_or(Value::Null)["tests"][0])?.into_iter().for_each(|row| table.push(row));
     for (shard, slots) in sharded.shards.iter().zip(sharded.settle()?) {
-        let ports: Vec<u16> = shard.endpoints().iter().map(|node| node.port).collect();
+        let ports = shard.ports();
         data::check(&ports, &slots, options.keys, 0)?;
     }
     table.push(vec!["keys on every node of their shard".to_owned(), options.keys.to_string()]);
@@ -57,11 +58,11 @@ pub fn run(options: &Options) -> Result<Table, ShardsError> {
 }
 
 /// Returns when the load has begun to write.
-fn start_load(port: u16, options: &Options, results: &Path) -> Result<Guard, ShardsError> {
+fn start_load(port: u16, options: &Options, results: &Path) -> Result<Guard> {
     let rate = options.rate;
     let line = format!("-p {port} --cluster --verify -P 4 --rate {rate} --duration 1h -q --json");
     let arguments = [words(&line), vec![results.display().to_string()]].concat();
-    let load = Guard::start(&loadgen_binary()?, &arguments, Printed::Discarded)?;
+    let load = Guard::start(&loadgen_binary()?, &arguments)?;
     let (mut client, keys) = (Client::connect(port)?, options.keys.to_string());
     let has_written = || client.call(&["DBSIZE"]).ok().filter(|size| *size != keys);
     wait_for("start of mayfly-loadgen", SETTLE_TIME, has_written)?;
@@ -70,7 +71,7 @@ fn start_load(port: u16, options: &Options, results: &Path) -> Result<Guard, Sha
 
 /// Runs `mayfly shard`, and kills and replaces the leaders of its sources and targets in turn.
 /// Returns how many were killed during a migration. Small migrations may end before all kills.
-fn scale(sharded: &mut Sharded, command: &str, kills: u16) -> Result<u16, ShardsError> {
+fn scale(sharded: &mut Sharded, command: &str, kills: u16) -> Result<u16> {
     let nodes = endpoints(&sharded.shards);
     let addresses: Vec<String> = nodes.iter().map(|it| format!("127.0.0.1:{}", it.port)).collect();
     let arguments = words(&format!("shard {command} --yes --address {}", addresses.join(",")));
@@ -96,7 +97,7 @@ fn scale(sharded: &mut Sharded, command: &str, kills: u16) -> Result<u16, Shards
             shard.launch(port)?;
             shard.wait_until_complete(SETTLE_TIME)?;
         }
-        Ok::<_, ShardsError>(interrupted)
+        Ok::<_, Error>(interrupted)
     });
     let interrupted = interrupted?;
     printed.into_iter().try_for_each(|printed| printed.map(drop))?;
@@ -117,14 +118,14 @@ fn migrating(sharded: &Sharded) -> Option<[usize; 2]> {
 }
 
 /// The rows for the generator's results, unless they show a fault or prove nothing.
-fn judge(test: &Value) -> Result<Vec<Vec<String>>, ShardsError> {
+fn judge(test: &Value) -> Result<Vec<Vec<String>>> {
     let verified = &test["verified"];
     let is_clean = ["lost", "doubled", "stale_reads", "untold"].iter().all(|it| verified[it] == 0);
     let has_followed = test["redirects"]["moved"].as_u64() > Some(0);
     if !is_clean || !has_followed || test["interrupted"] != true || test["unanswered"] != 0 {
         let fields = ["verified", "redirects", "interrupted", "unanswered"];
         let fields = fields.map(|name| format!("{name}: {}", test[name]));
-        return Err(ShardsError::Wrong(format!("mayfly-loadgen reports {}", fields.join(", "))));
+        return Err(Error::Wrong(format!("mayfly-loadgen reports {}", fields.join(", "))));
     }
     let rows = [
         ("successful requests", &test["ok"]),

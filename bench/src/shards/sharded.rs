@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use mayfly::shard::{self, Shard, SlotSet};
 
-use super::{ShardsError, data};
+use super::data;
 use crate::client::Client;
 use crate::cluster::{Cluster, raft_info};
+use crate::error::{Error, Result};
 use crate::process::{cpu_time, free_ports, wait_for};
 use crate::server::Endpoint;
 
@@ -23,7 +24,7 @@ pub struct Sharded {
 
 impl Sharded {
     /// Starts `count` shards that divide the slots evenly, with ports for `room` more.
-    pub fn start(count: u16, room: u16) -> Result<Self, ShardsError> {
+    pub fn start(count: u16, room: u16) -> Result<Self> {
         let first_port = free_ports((count + room) * NODES)?;
         let mut sharded = Self { shards: Vec::new(), first_port, initial: count };
         sharded.add(count)?;
@@ -31,7 +32,7 @@ impl Sharded {
     }
 
     /// Starts further shards, and waits until they have joined.
-    pub fn add(&mut self, count: u16) -> Result<(), ShardsError> {
+    pub fn add(&mut self, count: u16) -> Result<()> {
         let initial: Vec<String> = (1..=self.initial).map(|name| name.to_string()).collect();
         let seeds = self.first_port..self.first_port + self.initial.min(2) * NODES;
         let seeds: Vec<String> = seeds.map(|port| format!("127.0.0.1:{port}")).collect();
@@ -48,7 +49,7 @@ impl Sharded {
 
     /// Waits until no migration or deletion is left, and all nodes agree on the map. Returns the
     /// slots of each shard.
-    pub fn settle(&self) -> Result<Vec<SlotSet>, ShardsError> {
+    pub fn settle(&self) -> Result<Vec<SlotSet>> {
         let nodes = endpoints(&self.shards);
         let settled = || {
             let map = state(nodes[0].port)?.view().map.clone();
@@ -66,7 +67,7 @@ impl Sharded {
         Ok(wait_for("agreement of all shards on the slot map", SETTLE_TIME, settled)?)
     }
 
-    pub fn fill(&self, keys: u32) -> Result<(), ShardsError> {
+    pub fn fill(&self, keys: u32) -> Result<()> {
         for (shard, slots) in self.shards.iter().zip(self.settle()?) {
             data::fill(leader(shard)?, &slots, keys)?;
         }
@@ -80,7 +81,7 @@ fn is_up(port: u16) -> bool {
 }
 
 /// The port of a cluster's leader. A busy machine may be in an election, so this waits for one.
-pub fn leader(cluster: &Cluster) -> Result<u16, ShardsError> {
+pub fn leader(cluster: &Cluster) -> Result<u16> {
     Ok(wait_for("election of a leader", SETTLE_TIME, || cluster.roles().ok())?.0.port)
 }
 
@@ -95,12 +96,7 @@ pub fn endpoints(clusters: &[Cluster]) -> Vec<Endpoint> {
 }
 
 /// The CPU time of all nodes.
-pub fn total_cpu(clusters: &[Cluster]) -> Result<Duration, ShardsError> {
+pub fn total_cpu(clusters: &[Cluster]) -> Result<Duration> {
     let times = endpoints(clusters).into_iter().map(|node| cpu_time(node.pid));
-    times.sum::<Option<Duration>>().ok_or(ShardsError::Gone)
-}
-
-/// A number in a section of a node's INFO.
-pub fn count(port: u16, section: &str, field: &'static str) -> Result<u64, ShardsError> {
-    Client::connect(port)?.info(section)?.count(field).ok_or(ShardsError::NoField(port, field))
+    times.sum::<Option<Duration>>().ok_or(Error::Gone)
 }

@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::sharded::{NODES, SETTLE_TIME, Sharded, count, endpoints, leader, state, total_cpu};
-use super::{Options, ShardsError};
-use crate::client::Client;
+use super::Options;
+use super::sharded::{NODES, SETTLE_TIME, Sharded, endpoints, leader, state, total_cpu};
+use crate::client::{Client, count};
 use crate::cluster::Cluster;
+use crate::error::{Error, Result};
 use crate::process::wait_for;
 use crate::table::Table;
 use crate::watch::pause;
@@ -17,7 +18,7 @@ const SPREAD_TIME: Duration = Duration::from_secs(3);
 /// and milliseconds of CPU time.
 type Costs = [f64; 4];
 
-pub fn run(options: &Options) -> Result<Table, ShardsError> {
+pub fn run(options: &Options) -> Result<Table> {
     let head = ["topology, all nodes", "requests", "bytes", "log entries", "CPU ms", "unsharded"];
     let mut table = Table::new(&head);
     for &shards in &options.shards {
@@ -43,7 +44,7 @@ pub fn run(options: &Options) -> Result<Table, ShardsError> {
 }
 
 /// The CPU milliseconds per second of idle clusters that are not shards.
-fn unsharded_cpu(clusters: u16, window: Duration) -> Result<f64, ShardsError> {
+fn unsharded_cpu(clusters: u16, window: Duration) -> Result<f64> {
     let clusters = (0..clusters).map(|_| Cluster::start_with(NODES, ""));
     let clusters = clusters.collect::<Result<Vec<_>, _>>()?;
     pause(SPREAD_TIME)?;
@@ -53,10 +54,7 @@ fn unsharded_cpu(clusters: u16, window: Duration) -> Result<f64, ShardsError> {
 }
 
 /// The costs during `work`, and the seconds over which each was measured.
-fn measure(
-    shards: &[Cluster],
-    work: impl FnOnce() -> Result<(), ShardsError>,
-) -> Result<(Costs, [f64; 4]), ShardsError> {
+fn measure(shards: &[Cluster], work: impl FnOnce() -> Result<()>) -> Result<(Costs, [f64; 4])> {
     // Reading the counters takes CPU time, so it happens outside the CPU readings.
     let first_reading = Instant::now();
     let before = counters(shards)?;
@@ -69,11 +67,11 @@ fn measure(
     Ok(([requests, bytes, entries, cpu.as_secs_f64() * 1e3], [counted, counted, counted, seconds]))
 }
 
-fn counters(shards: &[Cluster]) -> Result<[u64; 3], ShardsError> {
+fn counters(shards: &[Cluster]) -> Result<[u64; 3]> {
     let [mut requests, mut bytes, mut entries] = [0; 3];
     for node in endpoints(shards) {
         let info = Client::connect(node.port)?.info("shards")?;
-        let field = |name| info.count(name).ok_or(ShardsError::NoField(node.port, name));
+        let field = |name| info.count(name).ok_or(Error::NoField(node.port, name));
         requests += field("shard_gossip_requests")?;
         bytes += field("shard_gossip_sent_bytes")? + field("shard_gossip_received_bytes")?;
     }
@@ -83,13 +81,13 @@ fn counters(shards: &[Cluster]) -> Result<[u64; 3], ShardsError> {
     Ok([requests, bytes, entries])
 }
 
-fn change_leader(shard: &Cluster) -> Result<(), ShardsError> {
+fn change_leader(shard: &Cluster) -> Result<()> {
     Client::connect(leader(shard)?)?.call(&["RAFT.TRANSFER_LEADER"])?;
     Ok(pause(SPREAD_TIME)?)
 }
 
 /// Checks that the traffic has had its effect.
-fn await_known_leaders(sharded: &Sharded) -> Result<(), ShardsError> {
+fn await_known_leaders(sharded: &Sharded) -> Result<()> {
     let are_known = || {
         let leaders: Option<Vec<u16>> =
             sharded.shards.iter().map(|shard| Some(shard.roles().ok()?.0.port)).collect();

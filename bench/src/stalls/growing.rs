@@ -4,7 +4,8 @@ use std::io;
 use std::time::Instant;
 
 use super::wire::{Connection, Request, Word};
-use super::{REST, Stall, StallError, while_others_go_on};
+use super::{REST, Stall, while_others_go_on};
+use crate::error::{Error, Result};
 use crate::watch::pause;
 
 const ELEMENTS: usize = 10_000_000;
@@ -30,8 +31,8 @@ pub const GROWTHS: &[Growth] = &[
     Growth { name: "a stream grows to 10 million", command: |it| format!("XADD g * field {it}") },
 ];
 
-pub fn measure(growth: &Growth, port: u16) -> Result<Stall, StallError> {
-    let failed = |source| StallError::Prepare { name: growth.name, source };
+pub fn measure(growth: &Growth, port: u16) -> Result<Stall> {
+    let failed = |source| Error::Prepare { name: growth.name, source };
     let mut connection = Connection::open(port).map_err(failed)?;
     let stall = while_others_go_on(port, || {
         let start = Instant::now();

@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, is_complete};
+use crate::error::{Error, Result};
 use crate::process::{ProcessError, wait_for};
 use crate::watch::alongside;
 
 use super::wire::{Connection, Request, Word};
-use super::{Stall, StallError, while_others_go_on};
+use super::{Stall, while_others_go_on};
 
 pub const NAME: &str = "a node joins, 250 MB change";
 
@@ -19,8 +20,8 @@ const JOIN_TIME: Duration = Duration::from_secs(60);
 /// More than the log keeps, so that the node needs a snapshot.
 const WRITES: usize = 40;
 
-pub fn measure(cluster: &mut Cluster) -> Result<Stall, StallError> {
-    let failed = |source| StallError::Prepare { name: NAME, source };
+pub fn measure(cluster: &mut Cluster) -> Result<Stall> {
+    let failed = |source| Error::Prepare { name: NAME, source };
     let (leader, _) = cluster.roles()?;
     let port = leader.port;
     let mut connection = Connection::open(port).map_err(failed)?;
@@ -47,7 +48,7 @@ pub fn measure(cluster: &mut Cluster) -> Result<Stall, StallError> {
             match joined {
                 Ok(()) => Ok(Ok(start.elapsed())),
                 Err(error @ ProcessError::TimedOut { .. }) => Ok(Err(io::Error::other(error))),
-                Err(error) => Err(StallError::from(error)),
+                Err(error) => Err(Error::from(error)),
             }
         });
         changed.into_iter().collect::<io::Result<()>>().map_err(failed)?;

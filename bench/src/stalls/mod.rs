@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use crate::cluster::{Cluster, ClusterError, raft_info};
+use crate::cluster::{Cluster, raft_info};
+use crate::error::{Error, Result};
 use crate::machine;
-use crate::peers::{PeerError, RedisOption};
-use crate::process::{ProcessError, free_ports};
-use crate::server::ServerError;
+use crate::peers::RedisOption;
+use crate::process::free_ports;
 use crate::table::markdown_line;
 use crate::watch::{alongside, pause};
 
@@ -38,22 +38,6 @@ pub struct Options {
     redis: RedisOption,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum StallError {
-    #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    #[error(transparent)]
-    Server(#[from] ServerError),
-    #[error(transparent)]
-    Peer(#[from] PeerError),
-    #[error(transparent)]
-    Process(#[from] ProcessError),
-    #[error("the data for '{name}': {source}")]
-    Prepare { name: &'static str, source: io::Error },
-    #[error("no row has '{0}' in its name")]
-    NoRow(String),
-}
-
 const HEAD: [&str; 6] = [
     "request",
     "redis-server",
@@ -68,7 +52,7 @@ const HEAD: [&str; 6] = [
 const REST: Duration = Duration::from_millis(500);
 
 /// Measures one row on the server at a port.
-type Measure = Box<dyn Fn(u16) -> Result<Stall, StallError>>;
+type Measure = Box<dyn Fn(u16) -> Result<Stall>>;
 
 /// What one request did to one server.
 struct Stall {
@@ -88,7 +72,7 @@ impl Stall {
     }
 }
 
-pub fn run(options: &Options) -> Result<(), StallError> {
+pub fn run(options: &Options) -> Result<()> {
     let is_wanted = |name: &str| name.contains(&options.only);
     let requests = CASES.iter().map(|it| (it.name, Box::new(|port| measure(it, port)) as Measure));
     let growths = growing::GROWTHS
@@ -96,7 +80,7 @@ pub fn run(options: &Options) -> Result<(), StallError> {
         .map(|it| (it.name, Box::new(|port| growing::measure(it, port)) as Measure));
     let cases: Vec<_> = requests.chain(growths).filter(|(name, _)| is_wanted(name)).collect();
     if cases.is_empty() && !is_wanted(joining::NAME) {
-        return Err(StallError::NoRow(options.only.clone()));
+        return Err(Error::NoRow(options.only.clone()));
     }
     println!("stalls, {}, {}\n", machine::describe(), machine::date());
     let mut cluster = Cluster::start_at(free_ports(4)?, 3, 1)?;
@@ -137,8 +121,8 @@ fn term_at(port: u16) -> u64 {
 }
 
 /// Sends the request of `case` to an empty server while other clients keep using it.
-fn measure(case: &Case, port: u16) -> Result<Stall, StallError> {
-    let failed = |source| StallError::Prepare { name: case.name, source };
+fn measure(case: &Case, port: u16) -> Result<Stall> {
+    let failed = |source| Error::Prepare { name: case.name, source };
     let mut connection = Connection::open(port).map_err(failed)?;
     let request = (case.prepare)(&mut connection).map_err(failed)?;
     pause(REST)?;
@@ -159,8 +143,8 @@ fn measure(case: &Case, port: u16) -> Result<Stall, StallError> {
 /// Does `work`, which returns how long its request took, while other clients use the server.
 fn while_others_go_on(
     port: u16,
-    work: impl FnOnce() -> Result<io::Result<Duration>, StallError>,
-) -> Result<Stall, StallError> {
+    work: impl FnOnce() -> Result<io::Result<Duration>>,
+) -> Result<Stall> {
     let watches =
         others::COMMANDS.map(|command| move |stop: &_| others::longest_wait(port, command, stop));
     let (waits, took) = alongside(watches, work);

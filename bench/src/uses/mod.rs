@@ -7,14 +7,16 @@ mod work;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use rustix::process::{Pid, Signal, kill_process};
+use mayfly_loadgen::cluster::signal;
+use rustix::process::Signal;
 
-use crate::client::{Client, ClientError};
-use crate::cluster::{Cluster, ClusterError};
+use crate::client::Client;
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
 use crate::machine;
-use crate::peers::{Peer, PeerError, RedisOption};
-use crate::process::{ProcessError, free_ports, wait_for};
-use crate::server::{Endpoint, RedisServer, START_TIME, ServerError};
+use crate::peers::{Peer, RedisOption};
+use crate::replicated::Replicated;
+use crate::server::RedisServer;
 use crate::table::Table;
 use crate::time::{as_ms, parse_seconds};
 use crate::watch::{alongside, pause};
@@ -36,66 +38,33 @@ pub struct Options {
     redis: RedisOption,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum UsesError {
-    #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    #[error(transparent)]
-    Server(#[from] ServerError),
-    #[error(transparent)]
-    Peer(#[from] PeerError),
-    #[error(transparent)]
-    Process(#[from] ProcessError),
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error("killing redis-server: {0}")]
-    Kill(rustix::io::Errno),
-    #[error("no client has done any work")]
-    Nothing,
-}
-
 /// A server under measurement.
 enum Target {
     Mayfly(Cluster),
     Redis(RedisServer),
-    /// The master, and its replicas.
-    Replicated(RedisServer, [RedisServer; 2]),
+    Replicated(Replicated),
 }
 
 impl Target {
-    fn start(dialect: Dialect, redis: &Peer) -> Result<Self, UsesError> {
+    fn start(dialect: Dialect, redis: &Peer) -> Result<Self> {
         Ok(match dialect {
             Dialect::Mayfly => Self::Mayfly(Cluster::start(3)?),
             Dialect::Redis => Self::Redis(redis.start()?),
             Dialect::RedisAndReplica => {
-                let first = free_ports(3)?;
-                let master = redis.start_at(first, "--repl-diskless-sync-delay 0")?;
-                let replicaof =
-                    format!("--replicaof 127.0.0.1 {first} --repl-diskless-load swapdb");
-                let replicas = [
-                    redis.start_at(first + 1, &replicaof)?,
-                    redis.start_at(first + 2, &replicaof)?,
-                ];
-                wait_for("replicas", START_TIME, || {
-                    let info = Client::connect(first).ok()?.info("replication").ok()?;
-                    let online =
-                        info.lines_naming("slave").filter(|it| it.contains("state=online"));
-                    (online.count() == replicas.len()).then_some(())
-                })?;
-                Self::Replicated(master, replicas)
+                Self::Replicated(Replicated::start(&redis.program, &[], None)?)
             }
         })
     }
 
     /// The ports that clients go to.
-    fn ports(&self) -> Result<Vec<u16>, UsesError> {
+    fn ports(&self) -> Result<Vec<u16>> {
         Ok(match self {
             Self::Mayfly(cluster) => {
                 let (leader, followers) = cluster.roles()?;
                 std::iter::once(leader.port).chain(followers).collect()
             }
             Self::Redis(server) => vec![server.endpoint.port],
-            Self::Replicated(master, replicas) => {
+            Self::Replicated(Replicated { master, replicas, .. }) => {
                 vec![master.endpoint.port, replicas[0].endpoint.port]
             }
         })
@@ -103,15 +72,16 @@ impl Target {
 
     /// Kills the leader. For redis-server, the first replica is promoted immediately, which
     /// flatters it: Sentinel would first have to detect the failure.
-    fn kill(&mut self) -> Result<(), UsesError> {
+    fn kill(&mut self) -> Result<()> {
         match self {
             Self::Mayfly(cluster) => {
                 let (leader, _) = cluster.roles()?;
                 cluster.kill(leader.port)?;
             }
-            Self::Redis(server) => kill(server.endpoint)?,
-            Self::Replicated(master, [next, other]) => {
-                kill(master.endpoint)?;
+            Self::Redis(server) => signal(server.endpoint.pid, Signal::KILL),
+            Self::Replicated(Replicated { master, replicas, .. }) => {
+                let (next, other) = (&replicas[0], &replicas[1]);
+                signal(master.endpoint.pid, Signal::KILL);
                 Client::connect(next.endpoint.port)?.call(&["REPLICAOF", "NO", "ONE"])?;
                 let port = next.endpoint.port.to_string();
                 Client::connect(other.endpoint.port)?.call(&["REPLICAOF", "127.0.0.1", &port])?;
@@ -121,13 +91,7 @@ impl Target {
     }
 }
 
-fn kill(server: Endpoint) -> Result<(), UsesError> {
-    let pid = i32::try_from(server.pid).ok().and_then(Pid::from_raw);
-    let pid = pid.expect("invariant: a process has an id");
-    kill_process(pid, Signal::KILL).map_err(UsesError::Kill)
-}
-
-pub fn run(options: &Options) -> Result<(), UsesError> {
+pub fn run(options: &Options) -> Result<()> {
     let redis = options.redis.find()?;
     println!(
         "uses, {}, {} clients, {} s each, {}, {}",
@@ -159,7 +123,7 @@ pub fn run(options: &Options) -> Result<(), UsesError> {
             row.extend(measure(*work, dialect, &redis, options)?);
             table.push(row);
         }
-        Ok::<_, UsesError>(())
+        Ok::<_, Error>(())
     });
     // Results from before an error are valid, so they are printed.
     print!("{}", table.to_text());
@@ -167,12 +131,7 @@ pub fn run(options: &Options) -> Result<(), UsesError> {
 }
 
 /// The cells of a row after its name.
-fn measure(
-    work: Use,
-    dialect: Dialect,
-    redis: &Peer,
-    options: &Options,
-) -> Result<Vec<String>, UsesError> {
+fn measure(work: Use, dialect: Dialect, redis: &Peer, options: &Options) -> Result<Vec<String>> {
     let mut target = Target::start(dialect, redis)?;
     let quiet = Measured::of(work, dialect, options, &mut target, false)?;
     let mut cells = vec![format!("{:.0}", quiet.rate), format!("{:.2}", as_ms(quiet.p99))];
@@ -201,7 +160,7 @@ impl Measured {
         options: &Options,
         target: &mut Target,
         kills: bool,
-    ) -> Result<Self, UsesError> {
+    ) -> Result<Self> {
         let ports = target.ports()?;
         let ports = &ports;
         let clients = (0..usize::from(options.clients))
@@ -212,10 +171,10 @@ impl Measured {
             if kills {
                 target.kill()?;
             }
-            Ok::<_, UsesError>(pause(options.seconds / 2)?)
+            Ok::<_, Error>(pause(options.seconds / 2)?)
         });
         outcome?;
-        Self::from(turns, began.elapsed()).ok_or(UsesError::Nothing)
+        Self::from(turns, began.elapsed()).ok_or(Error::Nothing)
     }
 
     /// `None` if no iteration has completed.

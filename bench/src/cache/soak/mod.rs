@@ -6,7 +6,6 @@
 
 mod load;
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,9 +17,10 @@ use super::contender::{Policy, configure};
 use super::{between, mebibytes};
 use crate::client::Client;
 use crate::cluster::{Cluster, is_complete};
+use crate::error::{Error, Result};
 use crate::memory::resident;
-use crate::subject::SubjectError;
 use crate::table::{Table, verdict};
+use crate::watch::alongside;
 use crate::{interrupt, machine};
 
 const NODES: u16 = 3;
@@ -53,14 +53,6 @@ pub struct Options {
     policy: Policy,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum SoakError {
-    #[error(transparent)]
-    Subject(#[from] SubjectError),
-    #[error("the soak test missed a goal")]
-    Missed,
-}
-
 /// What the nodes did.
 #[derive(Default)]
 struct Observed {
@@ -82,7 +74,7 @@ impl Observed {
     }
 }
 
-pub fn run(options: &Options) -> Result<(), SoakError> {
+pub fn run(options: &Options) -> Result<()> {
     println!("soak, {}, {}", machine::describe(), machine::date());
     let (observed, outcome) = soak(options)?;
     let mut table = Table::new(&["", "measured", "goal", ""]);
@@ -102,34 +94,24 @@ pub fn run(options: &Options) -> Result<(), SoakError> {
     if let Some(error) = &outcome.first_refusal {
         println!("first refusal: {error}");
     }
-    if goals.iter().any(|goal| goal.3 == Some(false)) { Err(SoakError::Missed) } else { Ok(()) }
+    if goals.iter().any(|goal| goal.3 == Some(false)) { Err(Error::Missed) } else { Ok(()) }
 }
 
-fn soak(options: &Options) -> Result<(Observed, Outcome), SubjectError> {
+fn soak(options: &Options) -> Result<(Observed, Outcome)> {
     let limit = format!("--memory-limit {}mb", options.memory_limit);
     let mut cluster = Cluster::start_with(NODES, &limit)?;
-    let ports: Vec<u16> = cluster.endpoints().iter().map(|node| node.port).collect();
+    let ports = cluster.ports();
     configure(&mut Client::connect(ports[0])?, options.policy, options.maxmemory << 20)?;
     let capacity = if options.maxmemory > 0 { options.maxmemory } else { options.memory_limit };
     let phase = Duration::from_secs(options.phase);
     let plan = Plan { ports, start: Instant::now(), phase, capacity_bytes: capacity << 20 };
-    let stop = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let load = scope.spawn(|| load::run(&plan, &stop));
-        let observed = supervise(options, &mut cluster, &plan);
-        stop.store(true, Ordering::Relaxed);
-        let outcome = load.join().expect("invariant: the load does not panic");
-        cluster.kill_all();
-        Ok((observed?, outcome))
-    })
+    let load = |stop: &_| load::run(&plan, stop);
+    let (mut outcome, observed) = alongside([load], || supervise(options, &mut cluster, &plan));
+    Ok((observed?, outcome.remove(0)))
 }
 
 /// Samples the nodes' memory, enforces the cap, and performs the rolling restart.
-fn supervise(
-    options: &Options,
-    cluster: &mut Cluster,
-    plan: &Plan,
-) -> Result<Observed, SubjectError> {
+fn supervise(options: &Options, cluster: &mut Cluster, plan: &Plan) -> Result<Observed> {
     let duration = Duration::from_secs(options.seconds);
     let mut observed = Observed::default();
     let (mut phase, mut disturbed) = (0, plan.start);
@@ -177,7 +159,7 @@ fn sample(
     cap: u64,
     disturbed: Instant,
     observed: &mut Observed,
-) -> Result<Vec<u16>, SubjectError> {
+) -> Result<Vec<u16>> {
     let mut ended = cluster.reap();
     for node in cluster.endpoints() {
         // A node that is just exiting is reaped on the next tick.
