@@ -1,8 +1,6 @@
 //! Nodes that have one port and different addresses, as on separate machines. redis-py can move
 //! only between such nodes.
 
-use rustix::process::Signal;
-
 use crate::client::{Client, Value};
 use crate::cluster::start_node;
 use crate::process::{Process, free_ports};
@@ -35,8 +33,7 @@ pub fn python(script: &str, options: &str) {
         println!("{line}");
         if line == ROLL {
             for (node, host) in nodes.iter_mut().zip(HOSTS) {
-                node.signal(Signal::TERM);
-                assert!(node.wait("the end of the shutdown").success());
+                node.stop();
                 *node = start(host);
                 wait_ready(host);
             }

@@ -4,13 +4,10 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use rustix::process::Signal;
-
-use crate::balancer::Balancer;
+use crate::balancer;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, NODES};
 use crate::process::{Process, free_ports, run_tool};
-use crate::wait;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/apps");
 
@@ -46,7 +43,7 @@ pub const BALANCER: &str = "BALANCER";
 pub struct Stage {
     cluster: Cluster,
     options: String,
-    balancer: Balancer,
+    balancer_port: u16,
     first_sentinel: u16,
     /// The initial leader, which the scenario kills.
     victim: usize,
@@ -66,14 +63,14 @@ impl Stage {
         let cluster = Cluster::start_each(NODES, |position| {
             format!("{options} --sentinel-port {}", first_sentinel + position)
         });
-        let balancer = Balancer::start(port, cluster.nodes.iter().map(|node| node.port).collect());
+        balancer::start(port, cluster.ports());
         let victim = cluster.leader();
-        Self { cluster, options, balancer, first_sentinel, victim }
+        Self { cluster, options, balancer_port: port, first_sentinel, victim }
     }
 
     /// The ports of all nodes, the leader's first.
     pub fn ports(&self) -> Vec<u16> {
-        self.leader_first(self.cluster.nodes.iter().map(|node| node.port).collect())
+        self.leader_first(self.cluster.ports())
     }
 
     /// The Sentinel ports of all nodes, in the order of [`Stage::ports`].
@@ -88,37 +85,17 @@ impl Stage {
 
     /// Kills the leader, waits for the next one, and puts a new member in its place.
     pub fn replace_leader(&mut self) {
-        self.lead_again();
-        let (cluster, leader) = (&mut self.cluster, self.victim);
-        cluster.nodes[leader].kill();
-        let others = (0..cluster.nodes.len()).filter(|position| *position != leader);
-        let others: Vec<usize> = others.collect();
-        wait::until_true("the next leader", wait::LONG, || {
-            let role = |position: &usize| cluster.nodes[*position].info("raft_role");
-            others.iter().any(|position| role(position).as_deref() == Some("leader"))
-        });
-        self.restart(leader);
-    }
-
-    /// Transfers leadership back to the initial leader, since a busy machine may have caused an
-    /// election.
-    fn lead_again(&self) {
-        let id = self.cluster.nodes[self.victim].id();
-        wait::until_true("the first node leads", wait::LONG, || {
-            let leader = self.cluster.leader();
-            if leader != self.victim {
-                // May be refused, for example while another transfer is in progress.
-                self.cluster.client(leader).call(&format!("RAFT.TRANSFER_LEADER {id}"));
-            }
-            leader == self.victim
-        });
+        // A busy machine may have caused an election.
+        self.cluster.make_leader(self.victim);
+        self.cluster[self.victim].kill();
+        self.cluster.leader();
+        self.restart(self.victim);
     }
 
     /// Restarts each node, as an operator does for a new version or machine.
     fn roll(&mut self) {
         for position in 0..self.cluster.nodes.len() {
-            self.cluster.nodes[position].signal(Signal::TERM);
-            assert!(self.cluster.nodes[position].wait("its end in peace").success());
+            self.cluster.nodes[position].stop();
             self.restart(position);
             self.cluster.nodes[position].wait_ready();
         }
@@ -155,10 +132,9 @@ pub fn python_with(script: &str, options: &str) {
 
 /// The command line of a program in Python.
 pub fn python_line(script: &str) -> String {
-    let installed = concat!(env!("CARGO_MANIFEST_DIR"), "/target/python/bin/python3");
-    let python = std::env::var("MAYFLY_PYTHON").unwrap_or_else(|_| installed.to_owned());
+    let python = support::servers::python();
     // waiting.py starts BullMQ's workers, which need the modules of Node.
-    format!("env MAYFLY_NODE_MODULES={} {} -B {FOLDER}/{script}", modules(), existing(&python))
+    format!("env MAYFLY_NODE_MODULES={} {python} -B {FOLDER}/{script}", modules())
 }
 
 /// Runs a program in JavaScript.
@@ -225,7 +201,7 @@ fn run(program: &str, script: &str, layout: Layout) {
 
 fn run_line(line: &str, options: &str, tells_replacement: bool) {
     let mut stage = Stage::start_with(options);
-    let line = line.replacen("env ", &format!("env MAYFLY_BALANCER={} ", stage.balancer.port), 1);
+    let line = line.replacen("env ", &format!("env MAYFLY_BALANCER={} ", stage.balancer_port), 1);
     let (program, first) = line.split_once(' ').unwrap();
     let ports = [stage.ports(), stage.sentinels()].concat();
     let ports: Vec<String> = ports.iter().map(u16::to_string).collect();

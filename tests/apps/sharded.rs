@@ -18,7 +18,7 @@ use redis::cluster::{ClusterClient, ClusterConnection};
 use redis::{Commands, RedisResult};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::client::{Client, Value};
+use crate::client::{Client, Value, try_call};
 use crate::process::{Process, binary, free_ports, run_tool};
 use crate::scenario::{PASSED, next_line, node_line, python_line};
 use crate::wait::{self, LONG};
@@ -74,7 +74,7 @@ impl Stage {
 
     /// Runs a command on the first node of a shard that can, following one redirect.
     fn call(&self, shard: u16, command: &str) -> Value {
-        let call = |port| Client::try_connect(port).and_then(|mut it| it.try_call(command)).ok();
+        let call = |port| try_call(port, command);
         let routed = |port| match call(port)? {
             Value::Error(text) if text.starts_with("MOVED") => {
                 call(text.rsplit_once(':')?.1.parse().ok()?)

@@ -60,7 +60,7 @@ fn twemproxy_spreads_keys_over_nodes() {
     // The default log file is in a folder that only the installed package creates.
     let options = format!("-c {file} -o {file}.log -a 127.0.0.1 -s {}", port + 1);
     let _proxy = Process::start(existing(&format!("{UNPACKED}/sbin/nutcracker")), &options);
-    let mut client = wait::until("the proxy", LONG, || Client::try_connect(port).ok());
+    let mut client = Client::wait_for_port(port);
     let keys: Vec<String> = (0..40).map(|number| format!("key:{number}")).collect();
     let increments: Vec<String> = keys.iter().map(|key| format!("INCR {key}")).collect();
     assert_eq!(client.pipeline(&increments).unwrap(), vec![Value::Integer(1); 40]);

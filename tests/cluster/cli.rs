@@ -4,12 +4,14 @@
 #![allow(clippy::unwrap_used, reason = "a failed call is a failed test here")]
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read};
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::process::{Child, ChildStdout, Command, Output, Stdio};
-use std::sync::Mutex;
+use std::io::{BufRead, BufReader};
+use std::net::{Ipv4Addr, TcpListener};
+use std::process::{Command, Output, Stdio};
+use std::sync::mpsc::Receiver;
 
 use mayfly::level::Level;
+use rustix::process::Signal;
+use support::process::{Killed, Process, free_ports, is_alive};
 use support::wait;
 
 const MAYFLY: &str = env!("CARGO_BIN_EXE_mayfly");
@@ -51,47 +53,11 @@ fn check_refused(output: &Output, expected: &[&str]) {
     }
 }
 
-/// The first of `count` consecutive client ports that were free a moment ago, as were their peer
-/// ports.
-fn free_ports(count: u16) -> u16 {
-    let free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    // Stay below the ephemeral range, so that no outgoing connection takes a port meanwhile. The
-    // starting point depends on the process id, so that concurrent test binaries search elsewhere.
-    static NEXT: std::sync::atomic::AtomicU16 = std::sync::atomic::AtomicU16::new(0);
-    loop {
-        let step = NEXT.fetch_add(count, std::sync::atomic::Ordering::Relaxed);
-        let start = (std::process::id() % 6000) as u16;
-        let port = 12_000 + (start + step) % 8_000;
-        let is_ours = |port| free(port) && free(port + 10_000) && reserve(port);
-        if (port..port + count).all(is_ours) {
-            return port;
-        }
-    }
-}
-
-/// Reserves a port until this test binary exits. All test binaries first bind the UDP port with the
-/// same number, which no server here uses.
-fn reserve(port: u16) -> bool {
-    static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
-    let bind = |port| UdpSocket::bind((Ipv4Addr::LOCALHOST, port));
-    let (Ok(own), Ok(peer)) = (bind(port), bind(port + 10_000)) else { return false };
-    RESERVED.lock().unwrap().extend([own, peer]);
-    true
-}
-
 /// The first CPU that this process may use, which need not be the machine's first.
 fn own_cpu() -> String {
     let status = fs::read_to_string("/proc/self/status").unwrap();
     let list = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).unwrap();
     list.trim().split([',', '-']).next().unwrap().to_owned()
-}
-
-fn is_alive(pid: u32) -> bool {
-    // The third field is the state. Z is a process that has ended and is not reaped yet.
-    match fs::read_to_string(format!("/proc/{pid}/stat")) {
-        Ok(stat) => !stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('Z')),
-        Err(_) => false,
-    }
 }
 
 #[test]
@@ -180,17 +146,6 @@ fn too_few_files_for_any_client_are_refused() {
     );
 }
 
-/// A process that is killed when the test ends, even if the test fails.
-struct Killed(Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        // Fails if the process has already exited, as it should have.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[test]
 fn a_node_logs_its_configuration_and_stops_on_sigterm() {
     let port = free_ports(1);
@@ -275,56 +230,38 @@ fn the_binary_the_chart_and_the_package_have_the_version_of_the_highest_level() 
 
 /// A running `mayfly local`, killed when dropped.
 struct Local {
-    process: Child,
-    lines: std::io::Lines<BufReader<ChildStdout>>,
+    process: Process,
+    lines: Receiver<String>,
 }
 
 impl Local {
     fn start(arguments: &[&str]) -> Self {
-        let mut process = Command::new(MAYFLY)
-            .arg("local")
-            .args(arguments)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let lines = BufReader::new(process.stdout.take().unwrap()).lines();
+        let (process, lines) =
+            Process::start_with_lines(MAYFLY, &format!("local {}", arguments.join(" ")));
         Self { process, lines }
     }
 
     /// The printed process id of node `number` on `port`.
-    fn pid(&mut self, number: usize, port: u16) -> u32 {
-        let line = self.lines.next().unwrap().unwrap();
+    fn pid(&self, number: usize, port: u16) -> u32 {
+        let line = self.lines.recv_timeout(wait::LONG).unwrap();
         let words: Vec<_> = line.split(' ').collect();
         let [node, printed, "pid", pid, "port", printed_port] = words[..] else { panic!("{line}") };
         assert_eq!((node, printed), ("node", number.to_string().as_str()));
         assert_eq!(printed_port, port.to_string());
         pid.parse().unwrap()
     }
-
-    fn signal(&self, name: &str) {
-        assert!(shell(&format!("kill -s {name} {}", self.process.id())).status.success());
-    }
-}
-
-impl Drop for Local {
-    fn drop(&mut self) {
-        // Fails if the test has already ended the process.
-        let _killed = self.process.kill();
-        let _reaped = self.process.wait();
-    }
 }
 
 #[test]
 fn a_signal_stops_all_nodes_of_a_local_cluster() {
-    for signal in ["TERM", "INT"] {
+    for signal in [Signal::TERM, Signal::INT] {
         let port = free_ports(3);
         let mut local = Local::start(&["--port", &port.to_string()]);
         let pids: Vec<_> =
             (1..=3).map(|number| local.pid(number, port + number as u16 - 1)).collect();
         assert!(pids.iter().all(|pid| is_alive(*pid)));
-        local.signal(signal);
-        assert!(local.process.wait().unwrap().success());
+        local.process.signal(signal);
+        assert!(local.process.wait("its exit").success());
         assert!(!pids.iter().any(|pid| is_alive(*pid)));
     }
 }
@@ -339,7 +276,7 @@ fn no_node_outlives_a_killed_parent() {
         (port..port + 2)
             .all(|port| std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok())
     });
-    local.signal("KILL");
+    local.process.kill();
     wait::until_true("the nodes are gone", wait::LONG, || !pids.iter().any(|pid| is_alive(*pid)));
 }
 
@@ -349,10 +286,9 @@ fn a_node_that_cannot_start_ends_the_local_cluster() {
     let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port + 1)).unwrap();
     let mut local = Local::start(&["--port", &port.to_string()]);
     let pids: Vec<_> = (1..=3).map(|number| local.pid(number, port + number as u16 - 1)).collect();
-    assert!(!local.process.wait().unwrap().success());
+    assert!(!local.process.wait("its exit").success());
     assert!(!pids.iter().any(|pid| is_alive(*pid)));
-    let mut printed = String::new();
-    local.process.stderr.take().unwrap().read_to_string(&mut printed).unwrap();
+    let printed = local.process.complaints();
     assert!(printed.contains(&format!("mayfly: port {} is in use", port + 1)), "{printed}");
     assert!(printed.contains("mayfly: node 2 (port"), "{printed}");
     assert!(printed.contains("ended before the cluster was ready: exit status: 1"), "{printed}");
@@ -361,8 +297,8 @@ fn a_node_that_cannot_start_ends_the_local_cluster() {
 #[test]
 fn a_second_local_cluster_is_refused_and_leaves_the_first_untouched() {
     let port = free_ports(3);
-    let mut first = Local::start(&["--nodes", "1", "--port", &port.to_string()]);
-    assert!(first.lines.any(|line| line.unwrap() == "ready"));
+    let first = Local::start(&["--nodes", "1", "--port", &port.to_string()]);
+    assert!(first.lines.iter().any(|line| line == "ready"));
     // Two of its three ports are free.
     let second = mayfly(&["local", "--port", &port.to_string()]);
     let errors = String::from_utf8(second.stderr).unwrap();

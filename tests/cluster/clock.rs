@@ -1,17 +1,16 @@
 //! A fake wall clock for one process, controlled by the test through Debian's libfaketime.
 
 use std::fs;
-use std::path::PathBuf;
+use support::scratch::Scratch;
 
 pub struct WallClock {
-    file: PathBuf,
+    file: Scratch,
 }
 
 impl WallClock {
     /// `name` must be unique within the test binary.
-    pub fn new(name: &str, seconds_ahead: i64) -> Self {
-        let name = format!("clock-{}-{name}", std::process::id());
-        let clock = Self { file: PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name) };
+    pub fn new(seconds_ahead: i64) -> Self {
+        let clock = Self { file: Scratch::new("clock") };
         clock.set(seconds_ahead);
         clock
     }
@@ -33,7 +32,7 @@ impl WallClock {
 
     /// The `env` arguments for a process that uses this clock.
     pub fn own_environment(&self) -> String {
-        Self::environment(&self.file.display().to_string())
+        Self::environment(&self.file.0)
     }
 
     /// Takes effect immediately.
@@ -45,12 +44,5 @@ impl WallClock {
 
     pub fn seconds_ahead(&self) -> i64 {
         fs::read_to_string(&self.file).unwrap().trim().trim_end_matches('s').parse().unwrap()
-    }
-}
-
-impl Drop for WallClock {
-    fn drop(&mut self) {
-        // A leftover file is removed with the target folder.
-        let _ = fs::remove_file(&self.file);
     }
 }

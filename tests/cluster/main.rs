@@ -19,7 +19,6 @@ mod everyday;
 mod faults;
 mod history;
 mod lifecycle;
-mod manual_nodes;
 mod memory;
 mod namespaces;
 mod overload;

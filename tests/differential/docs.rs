@@ -10,12 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use support::differential::missing;
 
-use crate::client::Client;
 use crate::cluster::{Cluster, Layout};
 use crate::grammar;
-use crate::process::{Process, free_ports};
+use crate::process::free_ports;
 use crate::reference::{BOTH, Reference};
-use crate::wait::{self, LONG};
 use crate::wire::{Connection, Value};
 
 const KEY: &str = "<key>";
@@ -140,10 +138,8 @@ fn docs_at(port: u16) -> BTreeMap<String, Value> {
 }
 
 fn docs_of(reference: Reference) -> BTreeMap<String, Value> {
-    let (program, port) = (reference.program(), free_ports(1));
-    let _server = Process::start(&program, &format!("--port {port} --bind 127.0.0.1 --save ''"));
-    wait::until(&program, LONG, || Client::try_connect(port).ok());
-    docs_at(port)
+    let server = support::servers::start(&reference.program(), free_ports(1), "");
+    docs_at(server.port)
 }
 
 fn docs_of_mayfly() -> BTreeMap<String, Value> {

@@ -26,7 +26,6 @@ mod replica;
 mod shrink;
 mod special;
 
-use std::path::Path;
 use std::time::Instant;
 
 use support::differential::{
@@ -34,11 +33,10 @@ use support::differential::{
 };
 use support::{client, cluster, process, wait};
 
-use client::Client;
-use cluster::{Cluster, Layout};
+use cluster::{Cluster, Layout, Node};
 use generate::{Generator, Step};
 use pair::{Difference, Failure, Pair, Ports};
-use process::{Process, free_ports, run_tool};
+use process::{free_ports, run_tool, variable};
 use reference::Reference;
 use wait::LONG;
 use wire::Connection;
@@ -56,16 +54,9 @@ const PROGRESS: u64 = 50;
 /// The run ends after this many kinds of differences.
 const KINDS_MAX: usize = 12;
 
-fn number(name: &str, default: u64) -> u64 {
-    match std::env::var(name) {
-        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name}={text} is no number")),
-        Err(_) => default,
-    }
-}
-
 struct Sides {
     cluster: Cluster,
-    _redis: Process,
+    _redis: Node,
     ports: Ports,
 }
 
@@ -75,12 +66,8 @@ impl Sides {
         let _permit = support::permit::heavy();
         let cluster = Cluster::start(Layout::Folded);
         let port = free_ports(1);
-        let options = format!("--port {port} --bind 127.0.0.1 --daemonize no --save ''");
-        // SORT ALPHA depends on the locale.
-        let server = reference.program();
-        let redis = Process::start("env", &format!("LC_ALL=C {server} {options}"));
-        wait::until(&server, LONG, || Client::try_connect(port).ok());
-        let mayfly = cluster.nodes.iter().map(|node| node.port).collect();
+        let redis = support::servers::start(&reference.program(), port, "");
+        let mayfly = cluster.ports();
         Self { cluster, _redis: redis, ports: Ports { reference, redis: port, mayfly } }
     }
 
@@ -209,10 +196,13 @@ fn compare_with(reference: Reference, commands: u64) {
     let payloads = payloads(sides.ports.redis);
     let libraries = libraries(sides.ports.redis);
     let generator = Generator { families: &families, payloads: &payloads, libraries: &libraries };
-    let (first, commands) =
-        (number("MAYFLY_DIFF_SEED", 1), number("MAYFLY_DIFF_COMMANDS", commands));
+    let (first, commands) = (
+        variable::<u64>("MAYFLY_DIFF_SEED").unwrap_or(1),
+        variable::<u64>("MAYFLY_DIFF_COMMANDS").unwrap_or(commands),
+    );
     let terms = || sides.cluster.nodes.iter().map(|it| it.info("raft_current_term").unwrap());
-    let (seconds, first_terms) = (number("MAYFLY_DIFF_SECONDS", 0), Vec::from_iter(terms()));
+    let (seconds, first_terms) =
+        (variable::<u64>("MAYFLY_DIFF_SECONDS").unwrap_or(0), Vec::from_iter(terms()));
     let started = Instant::now();
     let (mut sent, mut explained, mut served) = (0, 0, 0);
     let mut found: Vec<String> = Vec::new();
@@ -259,9 +249,7 @@ fn compare_with(reference: Reference, commands: u64) {
 #[test]
 fn redis_py_gets_the_same_from_both() {
     let sides = Sides::start(Reference::Redis);
-    let installed = concat!(env!("CARGO_MANIFEST_DIR"), "/target/python/bin/python3");
-    let python = std::env::var("MAYFLY_PYTHON").unwrap_or_else(|_| installed.to_owned());
-    assert!(Path::new(&python).exists(), "{python} is missing: `tests/run install` installs it");
+    let python = support::servers::python();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/differential/redis_py.py");
     let ports = [sides.ports.redis].into_iter().chain(sides.ports.mayfly.iter().copied());
     let ports: Vec<String> = ports.map(|port| port.to_string()).collect();

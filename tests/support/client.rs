@@ -2,9 +2,13 @@
 //! bytes.
 
 use std::fmt;
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpStream, ToSocketAddrs};
+use std::str::FromStr;
 use std::time::Duration;
+
+use crate::resp;
+use crate::wait::{self, LONG};
 
 /// Timeout for each reply. It leaves room for a leader election.
 const REPLY_TIME: Duration = Duration::from_secs(30);
@@ -26,6 +30,33 @@ pub enum Value {
 impl Value {
     pub fn bulk(text: &str) -> Self {
         Value::Bulk(text.as_bytes().to_vec())
+    }
+
+    pub fn error(text: &str) -> Self {
+        Value::Error(text.into())
+    }
+
+    fn from_exact(value: resp::Value) -> io::Result<Self> {
+        let text = |bytes| String::from_utf8(bytes).map_err(|error| resp::bad(error.as_bytes()));
+        Ok(match value {
+            resp::Value::Null(_) | resp::Value::Line(b'_', _) => Value::Null,
+            resp::Value::Line(b':', _) => Value::Integer(value.integer().unwrap()),
+            resp::Value::Line(b'+', bytes) => Value::Simple(text(bytes)?),
+            resp::Value::Line(b'-', bytes) => Value::Error(text(bytes)?),
+            resp::Value::Line(kind, bytes) => Value::Other(kind, text(bytes)?),
+            resp::Value::Text(_, bytes) => Value::Bulk(bytes),
+            resp::Value::Many(kind, values) => {
+                let values = values.into_iter().map(Self::from_exact).collect::<Result<_, _>>()?;
+                if kind == b'%' { Value::Map(values) } else { Value::Array(values) }
+            }
+        })
+    }
+
+    /// Fails unless this is an array.
+    #[track_caller]
+    pub fn elements(&self) -> &[Value] {
+        let Value::Array(elements) = self else { panic!("not an array: {self:?}") };
+        elements
     }
 
     pub fn ok() -> Self {
@@ -50,7 +81,7 @@ impl From<i64> for Value {
 }
 
 pub struct Client {
-    stream: BufReader<TcpStream>,
+    pub(crate) stream: BufReader<TcpStream>,
 }
 
 impl fmt::Debug for Client {
@@ -86,14 +117,18 @@ impl Client {
         Self::try_connect(port).unwrap_or_else(|error| panic!("connect to {port}: {error}"))
     }
 
+    /// Connects as soon as the server listens.
+    pub fn wait_for_port(port: u16) -> Self {
+        wait::until(&format!("a server at {port}"), LONG, || Self::try_connect(port).ok())
+    }
+
     /// Sends one command, split into arguments at single spaces, and returns its reply.
     pub fn call(&mut self, command: &str) -> Value {
         self.try_call(command).unwrap_or_else(|error| panic!("{command}: {error}"))
     }
 
     pub fn try_call(&mut self, command: &str) -> io::Result<Value> {
-        let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
-        self.send(&encode(&words))?;
+        self.send(&encode_line(command))?;
         self.receive()
     }
 
@@ -105,19 +140,13 @@ impl Client {
 
     /// Sends all commands at once, then reads all replies.
     pub fn pipeline(&mut self, commands: &[String]) -> io::Result<Vec<Value>> {
-        let mut bytes = Vec::new();
-        for command in commands {
-            let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
-            bytes.extend_from_slice(&encode(&words));
-        }
-        self.send(&bytes)?;
+        self.send(&commands.iter().map(|it| encode_line(it)).collect::<Vec<_>>().concat())?;
         commands.iter().map(|_| self.receive()).collect()
     }
 
     /// Sends one command, whose reply is read later.
     pub fn send_command(&mut self, command: &str) {
-        let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
-        self.send(&encode(&words)).unwrap();
+        self.send(&encode_line(command)).unwrap();
     }
 
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -134,44 +163,7 @@ impl Client {
     }
 
     pub fn receive(&mut self) -> io::Result<Value> {
-        let line = self.line()?;
-        let (kind, rest) = (line.as_bytes()[0], &line[1..]);
-        let len = || rest.parse::<i64>().map_err(|_| bad(&line));
-        Ok(match kind {
-            b'+' => Value::Simple(rest.into()),
-            b'-' => Value::Error(rest.into()),
-            b':' => Value::Integer(len()?),
-            b'_' => Value::Null,
-            b'$' | b'*' if len()? == -1 => Value::Null,
-            b'$' | b'=' => {
-                let mut bytes = vec![0; usize::try_from(len()?).map_err(|_| bad(&line))? + 2];
-                self.stream.read_exact(&mut bytes)?;
-                if !bytes.ends_with(b"\r\n") {
-                    return Err(bad("a string without its end"));
-                }
-                bytes.truncate(bytes.len() - 2);
-                Value::Bulk(bytes)
-            }
-            b'*' | b'~' | b'>' => Value::Array(self.receive_many(len()?)?),
-            b'%' => Value::Map(self.receive_many(len()? * 2)?),
-            b'#' | b',' | b'(' => Value::Other(kind, rest.into()),
-            _ => return Err(bad(&line)),
-        })
-    }
-
-    fn receive_many(&mut self, count: i64) -> io::Result<Vec<Value>> {
-        (0..count).map(|_| self.receive()).collect()
-    }
-
-    fn line(&mut self) -> io::Result<String> {
-        let mut line = String::new();
-        if self.stream.read_line(&mut line)? == 0 {
-            return Err(ErrorKind::UnexpectedEof.into());
-        }
-        match line.strip_suffix("\r\n") {
-            Some(text) if !text.is_empty() => Ok(text.to_owned()),
-            _ => Err(bad(&line)),
-        }
+        Value::from_exact(resp::read(&mut self.stream)?)
     }
 
     /// Reads until the server closes or resets the connection.
@@ -184,6 +176,25 @@ impl Client {
         }
     }
 
+    /// Repeats a command until it has this reply.
+    #[track_caller]
+    pub fn wait_for_reply(&mut self, command: &str, reply: &Value) {
+        wait::until_true(&format!("{command}: {reply:?}"), LONG, || self.call(command) == *reply);
+    }
+
+    /// Waits until a field of INFO has this value.
+    #[track_caller]
+    pub fn wait_for(&mut self, name: &str, value: &str) {
+        let what = format!("{name}:{value} for the {self:?}");
+        wait::until_true(&what, LONG, || self.info(name).as_deref() == Some(value));
+    }
+
+    /// A numeric field of INFO.
+    #[track_caller]
+    pub fn number<T: FromStr>(&mut self, name: &str) -> T {
+        self.info(name).and_then(|text| text.parse().ok()).expect(name)
+    }
+
     /// A field of INFO from any section.
     pub fn info(&mut self, name: &str) -> Option<String> {
         let text = self.try_call("INFO everything").ok()?.text();
@@ -192,16 +203,23 @@ impl Client {
     }
 }
 
-fn bad(text: &str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, format!("not RESP: {text:?}"))
+pub fn encode(words: &[&[u8]]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    resp::encode(words, &mut bytes);
+    bytes
 }
 
-pub fn encode(words: &[&[u8]]) -> Vec<u8> {
-    let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
-    for word in words {
-        bytes.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        bytes.extend_from_slice(word);
-        bytes.extend_from_slice(b"\r\n");
-    }
-    bytes
+/// Encodes a command whose arguments are separated by single spaces.
+pub fn encode_line(command: &str) -> Vec<u8> {
+    encode(&command.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+}
+
+/// Sends a command on a new connection. `None` if the server does not answer.
+pub fn try_call(port: u16, command: &str) -> Option<Value> {
+    Client::try_connect(port).ok()?.try_call(command).ok()
+}
+
+/// A field of INFO, or `None` if it is missing or the server does not answer.
+pub fn info(port: u16, name: &str) -> Option<String> {
+    Client::try_connect(port).ok()?.info(name)
 }

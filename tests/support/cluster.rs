@@ -1,12 +1,14 @@
-//! A cluster of processes, usually three, which a test can kill one by one.
+//! The launcher of all suites: a cluster of [`Node`]s, usually three.
+//!
+//! [`Cluster::start`] gives a complete cluster. For other command lines, binaries or orders of
+//! starting, [plan](Cluster::plan) the nodes first.
 
-use std::process::ExitStatus;
-
-use rustix::process::Signal;
+use std::ops::{Deref, DerefMut};
 
 use crate::client::{Client, Value};
+pub use crate::node::Node;
 use crate::permit::{self, Permit};
-use crate::process::{Process, binary, free_ports, is_free};
+use crate::process::{Process, addresses, binary, free_ports, ports};
 use crate::wait::{self, LONG};
 
 pub const NODES: u16 = 3;
@@ -55,91 +57,71 @@ macro_rules! on_one_layout {
 }
 pub use on_one_layout;
 
+/// Dereferences to its nodes.
 pub struct Cluster {
     pub nodes: Vec<Node>,
-    /// Options of `tests/confine` for the nodes. If empty, they run unconfined.
-    confinement: String,
+
     _permit: Permit,
 }
 
-pub struct Node {
-    pub port: u16,
-    process: Process,
+impl Deref for Cluster {
+    type Target = [Node];
+
+    fn deref(&self) -> &[Node] {
+        &self.nodes
+    }
 }
 
-impl Node {
-    /// A node whose process the test has started itself.
-    pub fn new(port: u16, process: Process) -> Self {
-        Self { port, process }
-    }
-
-    pub fn client(&self) -> Client {
-        Client::connect(self.port)
-    }
-
-    pub fn pid(&self) -> u32 {
-        self.process.pid()
-    }
-
-    pub fn kill(&mut self) {
-        self.process.kill();
-    }
-
-    pub fn signal(&self, signal: Signal) {
-        self.process.signal(signal);
-    }
-
-    /// Sends SIGSTOP, and waits until the process has stopped.
-    pub fn pause(&self) {
-        self.signal(Signal::STOP);
-        let stat = format!("/proc/{}/stat", self.pid());
-        let stands = || std::fs::read_to_string(&stat).unwrap().contains(") T ");
-        wait::until_true("the process stands still", LONG, stands);
-    }
-
-    pub fn resume(&self) {
-        self.signal(Signal::CONT);
-    }
-
-    /// Waits for the process to exit.
-    pub fn wait(&mut self, what: &str) -> ExitStatus {
-        self.process.wait(what)
-    }
-
-    pub fn is_running(&mut self) -> bool {
-        self.process.is_running()
-    }
-
-    /// A field of INFO, or `None` if it is missing or the node does not answer.
-    pub fn info(&self, name: &str) -> Option<String> {
-        Client::try_connect(self.port).ok()?.info(name)
-    }
-
-    /// The node's log so far.
-    pub fn log(&self) -> String {
-        self.process.complaints()
-    }
-
-    pub fn id(&self) -> u64 {
-        self.info("raft_node_id").unwrap().parse().unwrap()
-    }
-
-    pub fn voters(&self) -> u64 {
-        self.info("raft_num_voting_nodes").unwrap().parse().unwrap()
-    }
-
-    /// Waits for readiness with RAFT.WAIT_READY, as an operator would.
-    pub fn wait_ready(&self) {
-        let mut client = wait::until("a node", LONG, || Client::try_connect(self.port).ok());
-        assert_eq!(client.call("RAFT.WAIT_READY 25000"), Value::ok(), "node at {}", self.port);
-    }
-
-    pub fn term(&self) -> u64 {
-        self.info("raft_current_term").unwrap().parse().unwrap()
+impl DerefMut for Cluster {
+    fn deref_mut(&mut self) -> &mut [Node] {
+        &mut self.nodes
     }
 }
 
 impl Cluster {
+    /// Nodes that have not been started yet. `options` gets a position and the ports of all nodes.
+    pub fn plan(count: u16, options: impl Fn(usize, &[u16]) -> String) -> Self {
+        let _permit = permit::light();
+        Self::plan_at(&ports(count), options)
+    }
+
+    pub fn plan_at(ports: &[u16], options: impl Fn(usize, &[u16]) -> String) -> Self {
+        let nodes = ports.iter().enumerate().map(|(at, it)| Node::plan(*it, &options(at, ports)));
+        Self { nodes: nodes.collect(), _permit: permit::light() }
+    }
+
+    /// Plans the manual's three nodes: the first bootstraps, and the others join through it.
+    pub fn manual(options: &str) -> Self {
+        Self::plan(NODES, |position, ports| match position {
+            0 => format!("--init {options}"),
+            _ => format!("--join 127.0.0.1:{} {options}", ports[0]),
+        })
+    }
+
+    /// Plans nodes that each get the full peer list.
+    pub fn listed(count: u16, options: &str) -> Self {
+        Self::plan(count, |_, ports| format!("--peers {} {options}", addresses(ports)))
+    }
+
+    /// Starts the planned nodes, without waiting for them.
+    #[must_use]
+    pub fn spawned(mut self) -> Self {
+        self.iter_mut().for_each(Node::spawn);
+        self
+    }
+
+    /// Starts the planned nodes one by one, and waits until they are ready.
+    #[must_use]
+    pub fn started(mut self) -> Self {
+        self.start_all();
+        self
+    }
+
+    pub fn start_all(&mut self) {
+        self.iter_mut().for_each(Node::start);
+        self.wait_until_ready();
+    }
+
     pub fn start(layout: Layout) -> Self {
         Self::start_with(layout, "")
     }
@@ -161,28 +143,18 @@ impl Cluster {
 
     /// Like [`Cluster::start_each`], under the limits of `tests/confine`.
     pub fn start_confined(confinement: &str, count: u16, options: impl Fn(u16) -> String) -> Self {
-        let permit = permit::light();
-        let first = free_ports(count);
-        let nodes = (0..count)
-            .map(|position| {
-                let port = first + position;
-                let role = match position {
-                    0 => "--init-now".to_owned(),
-                    _ => format!("--join 127.0.0.1:{first}"),
-                };
-                let options = format!("{role} {}", options(position));
-                Node { port, process: start_node_confined(confinement, port, &options) }
-            })
-            .collect();
-        let mut cluster = Self::of(nodes, permit);
-        cluster.confinement = confinement.to_owned();
+        let mut cluster = Self::plan(count, |position, ports| match position {
+            0 => format!("--init-now {}", options(0)),
+            _ => format!("--join 127.0.0.1:{} {}", ports[0], options(position as u16)),
+        });
+        for node in &mut cluster.nodes {
+            if !confinement.is_empty() {
+                node.program = format!("{CONFINE} {confinement} {}", node.program);
+            }
+            node.spawn();
+        }
         cluster.wait_until_complete();
         cluster
-    }
-
-    /// A cluster of nodes that the test has started while it held `permit`.
-    pub fn of(nodes: Vec<Node>, permit: Permit) -> Self {
-        Self { nodes, confinement: String::new(), _permit: permit }
     }
 
     /// Waits until all nodes are voters and know a leader.
@@ -190,31 +162,32 @@ impl Cluster {
         wait::until_true("all voters that know a leader", LONG, || self.is_complete());
     }
 
+    /// Waits until all nodes are voters of one cluster, and pass RAFT.WAIT_READY.
+    pub fn wait_until_ready(&self) {
+        for node in &self.nodes {
+            node.wait_for("raft_num_voting_nodes", &self.len().to_string());
+            node.wait_ready();
+        }
+        let ids: Vec<_> = self.iter().map(Node::cluster_id).collect();
+        assert!(ids.iter().all(|id| *id == ids[0]), "{ids:?}");
+    }
+
     /// Starts a new process in place of one that has exited. It joins through all other nodes.
     pub fn restart(&mut self, position: usize, options: &str) {
-        let others = (0..self.nodes.len()).filter(|other| *other != position);
-        self.restart_through(position, &others.collect::<Vec<_>>(), options);
+        self.restart_through(position, &self.others(&[position]), options);
     }
 
     /// Like [`Cluster::restart`], joining through the nodes at `through`.
     pub fn restart_through(&mut self, position: usize, through: &[usize], options: &str) {
-        let address = |other: &usize| format!("127.0.0.1:{}", self.nodes[*other].port);
-        let others: Vec<String> = through.iter().map(address).collect();
-        let port = self.nodes[position].port;
-        // The kernel closes an io_uring, and the sockets that it holds, shortly after its process
-        // exits.
-        wait::until_true("free ports", LONG, || is_free(port));
-        let options = format!("--join {} {options}", others.join(","));
-        let process = start_node_confined(&self.confinement, port, &options);
-        self.nodes[position].process = process;
+        let ports: Vec<u16> = through.iter().map(|other| self[*other].port).collect();
+        self[position].options = format!("--join {} {options}", addresses(&ports));
+        self[position].spawn();
     }
 
     /// Starts one more node, which joins through the first.
     pub fn add(&mut self, options: &str) {
-        let (first, port) = (self.nodes[0].port, free_ports(1));
-        let options = format!("--join 127.0.0.1:{first} {options}");
-        let process = start_node_confined(&self.confinement, port, &options);
-        self.nodes.push(Node { port, process });
+        let options = format!("--join 127.0.0.1:{} {options}", self[0].port);
+        self.nodes.push(Node::launch(free_ports(1), &options));
     }
 
     fn is_complete(&mut self) -> bool {
@@ -247,8 +220,45 @@ impl Cluster {
 
     /// Positions of the followers.
     pub fn followers(&self) -> Vec<usize> {
-        let leader = self.leader();
-        (0..self.nodes.len()).filter(|position| *position != leader).collect()
+        self.others(&[self.leader()])
+    }
+
+    pub fn all(&self) -> Vec<usize> {
+        self.others(&[])
+    }
+
+    pub fn others(&self, than: &[usize]) -> Vec<usize> {
+        (0..self.len()).filter(|position| !than.contains(position)).collect()
+    }
+
+    pub fn ports(&self) -> Vec<u16> {
+        self.iter().map(|node| node.port).collect()
+    }
+
+    /// Transfers leadership to a node.
+    pub fn make_leader(&self, position: usize) {
+        let id = self.nodes[position].id();
+        wait::until_true("the chosen leader", LONG, || {
+            // Refused while another transfer is in progress, or while the node lags.
+            let leader = self.leader();
+            leader == position || {
+                self.client(leader).call(&format!("RAFT.TRANSFER_LEADER {id}"));
+                false
+            }
+        });
+    }
+
+    /// Writes `thousands` thousand keys and compacts the log, so that a joining node needs a
+    /// snapshot. It writes a thousand at a time, to allow for slow builds and machines.
+    pub fn fill(&self, thousands: usize) {
+        let mut client = self.client(0);
+        for part in 0..thousands {
+            assert_eq!(client.call(&format!("DEBUG POPULATE 1000 part{part} 40")), Value::ok());
+        }
+        self.iter().for_each(Node::wait_ready);
+        for node in &self.nodes {
+            assert_eq!(node.client().call("RAFT.DEBUG COMPACT"), Value::ok());
+        }
     }
 
     pub fn client(&self, position: usize) -> Client {
@@ -266,24 +276,13 @@ impl Cluster {
 
 /// Starts a node of the server under test.
 pub fn start_node(port: u16, options: &str) -> Process {
-    start_node_confined("", port, options)
-}
-
-fn start_node_confined(confinement: &str, port: u16, options: &str) -> Process {
-    let arguments = format!("node --port {port} {}", options.trim());
-    match confinement {
-        "" => Process::start(&binary(), arguments.trim()),
-        _ => Process::start(CONFINE, &format!("{confinement} {} {}", binary(), arguments.trim())),
-    }
+    Process::start(&binary(), format!("node --port {port} {}", options.trim()).trim())
 }
 
 /// The applied index and the digest of the state, as the node reports them.
-pub fn digest(cluster: &Cluster, node: usize) -> (i64, Value) {
-    match cluster.client(node).call("RAFT.DEBUG DIGEST") {
-        Value::Array(words) => match &words[..] {
-            [Value::Integer(index), digest @ Value::Bulk(_)] => (*index, digest.clone()),
-            other => panic!("{other:?}"),
-        },
+pub fn digest(client: &mut Client) -> (i64, Value) {
+    match client.call("RAFT.DEBUG DIGEST").elements() {
+        [Value::Integer(index), digest @ Value::Bulk(_)] => (*index, digest.clone()),
         other => panic!("{other:?}"),
     }
 }
@@ -291,8 +290,15 @@ pub fn digest(cluster: &Cluster, node: usize) -> (i64, Value) {
 /// Checks that the nodes have the same data, including versions and expiry times, once they have
 /// applied the same entries.
 pub fn check_same_digests(cluster: &Cluster, nodes: &[usize]) {
-    let digests = wait::until("the same index on all nodes", LONG, || {
-        let digests: Vec<_> = nodes.iter().map(|node| digest(cluster, *node)).collect();
+    check_digests(&nodes.iter().map(|node| cluster[*node].port).collect::<Vec<_>>());
+}
+
+/// Like [`check_same_digests`], for the nodes at `ports`.
+pub fn check_digests(ports: &[u16]) {
+    let mut clients: Vec<Client> = ports.iter().copied().map(Client::connect).collect();
+    // Key expiry keeps advancing the index for a while.
+    let digests = wait::until("the same index on all nodes", 3 * LONG, || {
+        let digests: Vec<_> = clients.iter_mut().map(digest).collect();
         digests.iter().all(|(index, _)| *index == digests[0].0).then_some(digests)
     });
     assert!(digests.iter().all(|digest| *digest == digests[0]), "{digests:?}");

@@ -26,7 +26,7 @@ pub fn binary() -> String {
 }
 
 /// The directory of the binaries that cargo built. Test binaries are in its subdirectory `deps`.
-fn built() -> PathBuf {
+pub(crate) fn built() -> PathBuf {
     let suite = std::env::current_exe().unwrap();
     suite.parent().and_then(Path::parent).expect("cargo puts it into a folder").to_owned()
 }
@@ -36,10 +36,10 @@ const OPTION_VARIABLES: [(&str, &str); 2] =
     [("MAYFLY_IO", "--io"), ("MAYFLY_READ_LEASES", "--raft.read-leases")];
 
 fn options_from_environment(program: &str, arguments: &str) -> Vec<String> {
-    let is_server = [program, arguments].iter().any(|text| text.contains(&binary()));
+    let is_server = || [program, arguments].iter().any(|text| text.contains(&binary()));
     let option = |(variable, name): (&str, &str)| {
-        let applies = is_server && !arguments.contains(&format!("{name} "));
-        Some([name.to_owned(), std::env::var(variable).ok().filter(|_| applies)?])
+        let applies = |_: &String| is_server() && !arguments.contains(&format!("{name} "));
+        Some([name.to_owned(), std::env::var(variable).ok().filter(applies)?])
     };
     OPTION_VARIABLES.into_iter().filter_map(option).flatten().collect()
 }
@@ -99,6 +99,22 @@ pub fn free_ports(count: u16) -> u16 {
         }
     }
     panic!("no {count} free ports in a row in {PORTS:?}");
+}
+
+/// Reserves `count` consecutive ports and their peer ports.
+pub fn ports(count: u16) -> Vec<u16> {
+    (free_ports(count)..).take(count.into()).collect()
+}
+
+/// The loopback addresses of `ports`, separated by commas.
+pub fn addresses(ports: &[u16]) -> String {
+    ports.iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",")
+}
+
+/// The number in an environment variable, if it is set.
+pub fn variable<T: std::str::FromStr>(name: &str) -> Option<T> {
+    let text = std::env::var(name).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{name} is {text}, not a number")))
 }
 
 /// A name for a file or a namespace that no other running test uses.
@@ -166,6 +182,14 @@ impl Process {
         self.child.wait().unwrap();
     }
 
+    /// Sends SIGTERM, and checks that the process exits successfully.
+    #[track_caller]
+    pub fn stop(&mut self) {
+        self.signal(Signal::TERM);
+        let status = self.wait("the exit after SIGTERM");
+        assert!(status.success(), "{status}");
+    }
+
     pub fn is_running(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()
     }
@@ -220,6 +244,25 @@ impl Drop for Process {
         // If this fails, the log is removed together with the target folder.
         let _ = fs::remove_file(&self.log);
     }
+}
+
+/// A process that is killed when the test ends, even if the test fails.
+pub struct Killed(pub Child);
+
+impl Drop for Killed {
+    fn drop(&mut self) {
+        // Fails if the process has already exited.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Starts a node that must refuse to start, and returns its output.
+pub fn refusal(arguments: &str) -> String {
+    let mut process = Process::start(&binary(), arguments);
+    let status = process.wait("the node refuses to start");
+    assert!(!status.success(), "{arguments}: {status}");
+    process.complaints()
 }
 
 /// Whether the process exists and is not a zombie.

@@ -5,9 +5,8 @@ use std::collections::hash_map::Entry;
 use std::io;
 
 use crate::client::{Client, Value, encode};
-use crate::cluster::{Cluster, Node, start_node};
-use crate::permit;
-use crate::process::{free_ports, is_free};
+use crate::cluster::{Cluster, Node};
+use crate::process::{addresses, ports};
 use crate::wait::{self, LONG};
 
 const SLOT_COUNT: usize = 16384;
@@ -62,8 +61,8 @@ impl Shards {
     /// Kills a node if it is running, and starts it again. Does not wait for it.
     pub fn restart(&mut self, shard: usize, node: usize) {
         self.shards[shard].nodes[node].kill();
-        let ports = self.ports(shard);
-        self.shards[shard].nodes[node] = self.start_node(shard, ports[node], &ports);
+        self.shards[shard][node].options = self.node_options(shard, &self.ports(shard));
+        self.shards[shard][node].spawn();
     }
 
     pub fn kill_shard(&mut self, shard: usize) {
@@ -78,28 +77,23 @@ impl Shards {
 
     /// Starts a cluster with the name and options of the shard at `position`.
     pub fn start_shard(&self, position: usize, ports: &[u16]) -> Cluster {
-        let permit = permit::light();
-        let nodes = ports.iter().map(|port| self.start_node(position, *port, ports));
-        Cluster::of(nodes.collect(), permit)
+        Cluster::plan_at(ports, |_, ports| self.node_options(position, ports)).spawned()
     }
 
-    fn start_node(&self, shard: usize, port: u16, peers: &[u16]) -> Node {
-        // The kernel closes an io_uring, and its sockets, shortly after its process exits.
-        wait::until_true("free ports", LONG, || is_free(port));
+    fn node_options(&self, shard: usize, peers: &[u16]) -> String {
         let names: Vec<_> = (0..self.initial.len()).map(Self::name).collect();
-        let options = format!(
+        format!(
             "--layout folded --peers {} --shard {} --shard-seeds {} --initial-shards {} {}",
             addresses(peers),
             Self::name(shard),
             addresses(&self.initial.concat()),
             names.join(","),
             self.options
-        );
-        Node::new(port, start_node(port, &options))
+        )
     }
 
     pub fn ports(&self, shard: usize) -> Vec<u16> {
-        self.shards[shard].nodes.iter().map(|node| node.port).collect()
+        self.shards[shard].ports()
     }
 
     /// Waits until every node is ready, knows the current process of every node, and can redirect
@@ -120,6 +114,17 @@ impl Shards {
                 ids.iter().all(|id| state.contains(id)) && keys.iter().all(is_routed)
             });
         }
+    }
+
+    /// Moves the slot of `key` to another shard.
+    pub fn migrate(&self, key: &str, source: usize, target: usize) {
+        let [mut from, mut to] = [source, target].map(|shard| self.shards[shard].client(0));
+        let (id, slot) = (to.call("CLUSTER MYID").text(), slot_of(key));
+        wait::until_true("the migration", LONG, || {
+            // It is refused while it is running, and must be repeated if it fails.
+            from.call(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {id}"));
+            matches!(to.call(&format!("EXISTS {key}")), Value::Integer(_))
+        });
     }
 
     /// Waits for a node's port, and logs in.
@@ -210,16 +215,6 @@ fn connect(port: u16, password: Option<&str>) -> io::Result<Client> {
         client.try_call(&format!("AUTH {password}"))?;
     }
     Ok(client)
-}
-
-/// Reserves the ports for a shard.
-pub fn ports(nodes: u16) -> Vec<u16> {
-    let first = free_ports(nodes);
-    (first..first + nodes).collect()
-}
-
-fn addresses(ports: &[u16]) -> String {
-    ports.iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",")
 }
 
 /// The hash slot of a key.

@@ -9,6 +9,7 @@ const STEP: Duration = Duration::from_millis(5);
 pub const LONG: Duration = Duration::from_secs(30);
 
 /// Calls `condition` until it returns a value. Fails after `limit`.
+#[track_caller]
 pub fn until<T>(what: &str, limit: Duration, mut condition: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + limit;
     loop {
@@ -27,6 +28,7 @@ pub fn rest(time: Duration) {
 }
 
 /// Like [`until`], for a plain condition.
+#[track_caller]
 pub fn until_true(what: &str, limit: Duration, mut condition: impl FnMut() -> bool) {
     until(what, limit, || condition().then_some(()));
 }

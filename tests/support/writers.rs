@@ -20,6 +20,23 @@ impl Drop for SetOnDrop<'_> {
     }
 }
 
+/// Runs `work` for each client on a thread of its own while `event` happens. Then sets `stop`, even
+/// if `event` panics, and returns the results.
+pub fn alongside<C: Send, T: Send>(
+    stop: &AtomicBool,
+    clients: impl IntoIterator<Item = C>,
+    work: impl Fn(C) -> T + Sync,
+    event: impl FnOnce(),
+) -> Vec<T> {
+    thread::scope(|scope| {
+        let (end, work) = (SetOnDrop(stop), &work);
+        let threads: Vec<_> = clients.into_iter().map(|it| scope.spawn(move || work(it))).collect();
+        event();
+        drop(end);
+        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+    })
+}
+
 /// The nodes as clients see them: their ports, and how often each was stopped or killed.
 pub struct Nodes {
     ports: Vec<u16>,
@@ -34,7 +51,7 @@ impl Nodes {
     pub fn of(cluster: &Cluster, clients: usize) -> Self {
         let counters = || (0..cluster.nodes.len()).map(|_| AtomicU64::new(0)).collect();
         Self {
-            ports: cluster.nodes.iter().map(|node| node.port).collect(),
+            ports: cluster.ports(),
             stops: counters(),
             kills: counters(),
             clients,
@@ -44,15 +61,7 @@ impl Nodes {
 
     /// Runs the clients while `event` happens, and returns their records.
     pub fn work_during(&self, event: impl FnOnce()) -> Vec<Done> {
-        thread::scope(|scope| {
-            let clients: Vec<_> =
-                (0..self.clients).map(|number| scope.spawn(move || work(self, number))).collect();
-            // Stops the clients even if `event` panics, or they would run forever.
-            let end = SetOnDrop(&self.done);
-            event();
-            drop(end);
-            clients.into_iter().map(|client| client.join().unwrap()).collect()
-        })
+        alongside(&self.done, 0..self.clients, |number| work(self, number), event)
     }
 
     /// Waits until the clients have made progress.

@@ -12,6 +12,8 @@
 #![allow(clippy::unwrap_used)]
 
 mod circles;
+#[path = "../consensus/fixtures.rs"]
+mod fixtures;
 mod links;
 mod mutants;
 mod node_layers;

@@ -15,6 +15,8 @@ use mayfly::raft::{
     ProgressState, Raft, ReadReady, RoleKind, SnapshotState, Status, TransferError, Watermark,
 };
 
+use crate::fixtures;
+
 /// Compiles only for plain value types.
 const fn value<T: Clone + Debug + Eq + Hash + Send + Sync + 'static>() {}
 
@@ -48,23 +50,11 @@ const _: () = {
 };
 
 fn member(seed: u64) -> Raft {
-    let config = Config {
-        election_timeout_ms: 100,
-        heartbeat_interval_ms: 20,
-        append_bytes_max: 1 << 20,
-        inflight_messages_max: 8,
-        inflight_bytes_max: 1 << 20,
-        no_leader_timeout_ms: 500,
-        seed,
-    };
-    let applicant = Applicant {
-        slot: "slot".to_owned(),
-        boot: 1,
-        client_address: String::new(),
-        peer_address: String::new(),
-        observer: false,
-    };
-    Raft::bootstrap(config, applicant.admitted(MemberId(1)), Now::default())
+    Raft::bootstrap(
+        Config { seed, ..fixtures::config() },
+        fixtures::applicant("slot", 1).admitted(MemberId(1)),
+        Now::default(),
+    )
 }
 
 fn hash(raft: &Raft) -> u64 {

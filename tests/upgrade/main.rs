@@ -38,7 +38,7 @@ fn check_all(fleet: &Fleet, before: &[client::Value], done: &[writers::Done]) {
         data::check(&mut node.client(), before);
         writers::check(&mut node.client(), done);
     }
-    check_same_digests(&fleet.cluster, &fleet.all());
+    check_same_digests(&fleet.cluster, &fleet.cluster.all());
 }
 
 /// Waits until the new nodes report the current binary's highest level if `is_raised`, otherwise
@@ -85,7 +85,7 @@ fn three_nodes_are_upgraded_leader_first() {
         let done = nodes.work_during(|| {
             let first = fleet.cluster.leader();
             fleet.upgrade(first, Signal::TERM, &nodes);
-            fleet.let_lead(first);
+            fleet.cluster.make_leader(first);
             fleet.upgrade((first + 1) % 3, Signal::KILL, &nodes);
             wait_for_level(&fleet, false);
             fleet.upgrade((first + 2) % 3, Signal::TERM, &nodes);
@@ -108,7 +108,7 @@ fn three_nodes_are_upgraded_leader_last() {
             let last = fleet.cluster.leader();
             for (position, signal) in [(last + 1, Signal::KILL), (last + 2, Signal::TERM)] {
                 fleet.upgrade(position % 3, signal, &nodes);
-                fleet.let_lead(last);
+                fleet.cluster.make_leader(last);
             }
             fleet.upgrade(last, Signal::TERM, &nodes);
         });
@@ -154,9 +154,9 @@ fn run_by_chance(fleet: &Fleet) {
     let (families, libraries) = (chance::families(), [library]);
     let generator = Generator { families: &families, payloads: &payloads, libraries: &libraries };
     for seed in 1..=SEQUENCES {
-        fleet.let_lead(seed as usize % 2);
-        chance::run(&fleet.ports(), &generator, seed, COMMANDS);
-        check_same_digests(&fleet.cluster, &fleet.all());
+        fleet.cluster.make_leader(seed as usize % 2);
+        chance::run(&fleet.cluster.ports(), &generator, seed, COMMANDS);
+        check_same_digests(&fleet.cluster, &fleet.cluster.all());
     }
 }
 
@@ -172,10 +172,7 @@ fn an_upgrade_is_taken_back_as_a_whole_while_the_level_is_held() {
             fleet.end_and_start(position, Signal::TERM, &held);
             fleet.cluster.nodes[position].wait_ready();
         }
-        let why = || fleet.cluster.nodes[0].info("raft_level_held_by");
-        wait::until_true("the reason", wait::LONG, || {
-            why().as_deref() == Some("raft.upgrade is hold")
-        });
+        fleet.cluster.nodes[0].wait_for("raft_level_held_by", "raft.upgrade is hold");
         wait_for_level(&fleet, false);
         for position in 0..3 {
             fleet.end_and_start(position, Signal::TERM, program);

@@ -22,7 +22,7 @@ fn an_upgraded_cluster_becomes_the_first_shard() {
         run_tool(&binary(), &format!("shard {line} --yes --timeout 10 --address 127.0.0.1:{port}"))
     };
 
-    for position in fleet.all() {
+    for position in fleet.cluster.all() {
         let (success, text) = tool("enable first --wait 0.1");
         assert!(!success && text.contains("sharding needs level 4"), "{text}");
         fleet.end_and_start(position, Signal::TERM, &binary());
@@ -43,7 +43,7 @@ fn an_upgraded_cluster_becomes_the_first_shard() {
 fn an_upgraded_shard_shares_its_cluster_id_through_a_released_one() {
     let Some(program) = releases::fourth() else { return };
     let mut fleet = Fleet::start(program, 3);
-    let (first, port) = (fleet.ports()[0], free_ports(1));
+    let (first, port) = (fleet.cluster.ports()[0], free_ports(1));
     let tool = |line: &str| {
         let (success, text) =
             run_tool(program, &format!("shard {line} --yes --address 127.0.0.1:{first}"));
@@ -53,7 +53,7 @@ fn an_upgraded_shard_shares_its_cluster_id_through_a_released_one() {
     let options = format!("--layout folded --init-now --shard b --shard-seeds 127.0.0.1:{first}");
     let old = Node::new(port, Process::start(program, &format!("node --port {port} {options}")));
     old.wait_ready();
-    for position in fleet.all() {
+    for position in fleet.cluster.all() {
         fleet.end_and_start(position, Signal::TERM, &binary());
         fleet.cluster.nodes[position].wait_ready();
         fleet.cluster.wait_until_complete();

@@ -2,7 +2,6 @@
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
-use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,8 +17,9 @@ use mayfly_loadgen::schedule::Arrival;
 use mayfly_loadgen::subscribers::{Subscribers, Subscription};
 use mayfly_loadgen::template::{Placeholders, Template};
 
+use crate::program::Folder;
 use crate::redis::Redis;
-use crate::server::{Answer, serve};
+use crate::server::{Answer, serve, serve_commands};
 
 const KEYS: u64 = 10;
 
@@ -36,7 +36,7 @@ fn request_len() -> usize {
     template(READ).request().len()
 }
 
-fn load(servers: Vec<SocketAddr>, work: Work, requests: u64) -> Load {
+pub fn load(servers: Vec<SocketAddr>, work: Work, requests: u64) -> Load {
     Load {
         servers,
         clients: 3,
@@ -59,18 +59,12 @@ fn load(servers: Vec<SocketAddr>, work: Work, requests: u64) -> Load {
     }
 }
 
-/// Waits by expecting a message that never comes.
-fn wait(time: Duration) {
-    let (_sender, receiver) = std::sync::mpsc::channel::<()>();
-    let _timed_out = receiver.recv_timeout(time);
-}
-
 fn read_and_write(next: Next) -> Work {
     let variants = vec![vec![template(READ), template(WRITE)]];
     Work::Mix(Workload::new(vec![Operation { weight: 1, variants, next }]))
 }
 
-fn measure(load: Load) -> Measured {
+pub fn measure(load: Load) -> Measured {
     run::run(&Arc::new(load), Vec::new(), |_| ()).unwrap()
 }
 
@@ -123,7 +117,7 @@ fn an_operation_counts_once_and_goes_on_as_it_was_told() {
 fn the_latency_of_an_operation_is_that_of_all_its_commands() {
     const DELAY: Duration = Duration::from_millis(20);
     let server = serve(request_len(), |_, _| {
-        wait(DELAY);
+        support::wait::rest(DELAY);
         Answer::Reply(b"+OK\r\n")
     });
     let pace = Pace::Rate { per_second: 100.0, arrival: Arrival::Constant };
@@ -216,45 +210,23 @@ fn read_edn(line: &str) -> HashMap<String, Vec<String>> {
 /// A mock register server for GET and SET. One write in ten closes the connection, and another gets
 /// an error with an unknown outcome.
 fn registers() -> SocketAddr {
-    use std::io::{BufRead, BufReader, Write};
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    let values = Arc::new(Mutex::new(HashMap::<String, String>::new()));
-    let writes = Arc::new(AtomicU64::new(0));
-    std::thread::spawn(move || {
-        for stream in listener.incoming().map_while(Result::ok) {
-            let (values, writes) = (Arc::clone(&values), Arc::clone(&writes));
-            std::thread::spawn(move || {
-                let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
-                let mut stream = stream;
-                while let Some(Ok(head)) = lines.next() {
-                    let count: usize = head[1..].parse().unwrap();
-                    let words: Vec<String> =
-                        (0..count).filter_map(|_| lines.nth(1).and_then(Result::ok)).collect();
-                    let mut values = values.lock().unwrap();
-                    let reply = match &words[..] {
-                        [_, key] => values
-                            .get(key)
-                            .map_or("$-1\r\n".into(), |v| format!("${}\r\n{v}\r\n", v.len())),
-                        [_, key, value] => {
-                            values.insert(key.clone(), value.clone());
-                            match writes.fetch_add(1, Ordering::SeqCst) % 10 {
-                                9 => return,
-                                4 => "-TIMEOUT no quorum\r\n".to_owned(),
-                                _ => "+OK\r\n".to_owned(),
-                            }
-                        }
-                        _ => return,
-                    };
-                    drop(values);
-                    if stream.write_all(reply.as_bytes()).is_err() {
-                        return;
-                    }
-                }
-            });
+    let (values, writes) = (Mutex::new(HashMap::<String, String>::new()), AtomicU64::new(0));
+    let answer = move |arguments: &[String]| match arguments {
+        [_, key] => {
+            let bulk = |value: &String| format!("${}\r\n{value}\r\n", value.len());
+            Some(values.lock().unwrap().get(key).map_or("$-1\r\n".into(), bulk))
         }
-    });
-    address
+        [_, key, value] => {
+            values.lock().unwrap().insert(key.clone(), value.clone());
+            match writes.fetch_add(1, Ordering::SeqCst) % 10 {
+                9 => None,
+                4 => Some("-TIMEOUT no quorum\r\n".to_owned()),
+                _ => Some("+OK\r\n".to_owned()),
+            }
+        }
+        _ => None,
+    };
+    serve_commands(std::net::TcpListener::bind("127.0.0.1:0").unwrap(), || true, answer)
 }
 
 #[test]
@@ -333,19 +305,10 @@ fn subscribers_hear_every_message_of_a_redis_server() {
 #[test]
 fn a_redis_server_takes_every_preset_without_an_error() {
     let redis = Redis::start("");
-    let folder = std::path::PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
-    let (json, edn) = (folder.join("presets.json"), folder.join("history.edn"));
+    let folder = Folder::new("presets");
     let run = |line: &str| {
-        let output = Command::new(env!("CARGO_BIN_EXE_mayfly-loadgen"))
-            .args(["-p", &redis.address.port().to_string(), "-c", "5", "-q", "--json"])
-            .arg(&json)
-            .args(line.split(' '))
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{line}: {output:?}");
-        let text = std::fs::read_to_string(&json).unwrap();
-        let results: serde_json::Value = serde_json::from_str(&text).unwrap();
-        results["tests"][0].clone()
+        folder.run(&format!("-p {} -c 5 -q --json a.json {line}", redis.address.port()), 0);
+        folder.tests("a.json").remove(0)
     };
     let filled = "ycsb-a ycsb-b ycsb-c ycsb-d ycsb-e ycsb-f session-store rate-limit queue";
     for preset in filled.split(' ') {
@@ -360,7 +323,6 @@ fn a_redis_server_takes_every_preset_without_an_error() {
     assert_eq!(run("--preset pubsub -n 50")["deliveries"]["received"], 500);
     let missed = run("-r 100 --fill --hit-rate 0.5 -n 2000")["nil"].as_u64().unwrap();
     assert!((800..1200).contains(&missed), "{missed}");
-    let history = format!("-n 200 --history {}", edn.display());
-    assert_eq!(run(&history)["ok"], 200);
-    assert_eq!(std::fs::read_to_string(&edn).unwrap().lines().count(), 400);
+    assert_eq!(run("-n 200 --history history.edn")["ok"], 200);
+    assert_eq!(folder.read("history.edn").lines().count(), 400);
 }

@@ -34,7 +34,7 @@ impl Folder {
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     }
 
-    fn read(&self, name: &str) -> String {
+    pub fn read(&self, name: &str) -> String {
         fs::read_to_string(self.0.join(name)).unwrap()
     }
 

@@ -2,10 +2,8 @@
 //! a node and corrupts its data on cue.
 
 use std::collections::HashMap;
-use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::Duration;
 
 use mayfly::client::{Client, Reply};
@@ -17,6 +15,7 @@ use support::wait;
 
 use crate::program::Folder;
 use crate::redis::Redis;
+use crate::server::serve_commands;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -170,14 +169,9 @@ impl Mock {
         self.nodes = listeners.iter().map(|it| it.local_addr().unwrap()).collect();
         let (seed, mock) = (self.nodes[0], Arc::new(Mutex::new(self)));
         for (node, listener) in listeners.into_iter().enumerate() {
-            let mock = Arc::clone(&mock);
-            thread::spawn(move || {
-                let is_alive = |_: &TcpStream| !mock.lock().unwrap().is_dead(node);
-                for stream in listener.incoming().map_while(Result::ok).take_while(is_alive) {
-                    let mock = Arc::clone(&mock);
-                    thread::spawn(move || converse(&stream, node, &mock));
-                }
-            });
+            let (watched, mock) = (Arc::clone(&mock), Arc::clone(&mock));
+            let is_alive = move || !watched.lock().unwrap().is_dead(node);
+            serve_commands(listener, is_alive, move |it| mock.lock().unwrap().answer(node, it));
         }
         seed
     }
@@ -233,17 +227,6 @@ impl Mock {
             self.counters.values_mut().for_each(|(_, lag)| *lag = 0);
         }
         reply
-    }
-}
-
-fn converse(mut stream: &TcpStream, node: usize, mock: &Mutex<Mock>) -> Option<()> {
-    stream.set_nodelay(true).ok()?;
-    let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
-    loop {
-        let count = lines.next()?[1..].parse().ok()?;
-        let words: Vec<String> = (0..count).map(|_| lines.nth(1)).collect::<Option<_>>()?;
-        let reply = mock.lock().unwrap().answer(node, &words)?;
-        stream.write_all(reply.as_bytes()).ok()?;
     }
 }
 

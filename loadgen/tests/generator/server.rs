@@ -1,10 +1,12 @@
 //! A mock server whose replies are scripted by each test.
 
-use std::io::{Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
+
+use support::resp::{self, Value};
 
 /// The server's answer to a request.
 pub enum Answer {
@@ -21,36 +23,54 @@ pub fn serve(
     answer: impl Fn(u64, &[u8]) -> Answer + Send + Sync + 'static,
 ) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    let answer = Arc::new(answer);
-    let number = Arc::new(AtomicU64::new(0));
+    let number = AtomicU64::new(0);
+    listen(
+        listener,
+        || true,
+        move |input| {
+            let mut request = vec![0; request_len];
+            input.read_exact(&mut request)?;
+            Ok(answer(number.fetch_add(1, Ordering::SeqCst), &request))
+        },
+    )
+}
+
+/// Serves RESP commands, and accepts connections while `is_alive`. If `answer` has no reply, the
+/// connection is closed.
+pub fn serve_commands(
+    listener: TcpListener,
+    is_alive: impl Fn() -> bool + Send + 'static,
+    answer: impl Fn(&[String]) -> Option<String> + Send + Sync + 'static,
+) -> SocketAddr {
+    listen(listener, is_alive, move |input| {
+        let arguments: Vec<_> = resp::read(input)?.elements().iter().map(Value::text).collect();
+        Ok(answer(&arguments).map_or(Answer::Close, Answer::Text))
+    })
+}
+
+fn listen(
+    listener: TcpListener,
+    is_alive: impl Fn() -> bool + Send + 'static,
+    answer: impl Fn(&mut BufReader<TcpStream>) -> io::Result<Answer> + Send + Sync + 'static,
+) -> SocketAddr {
+    let (address, answer) = (listener.local_addr().unwrap(), Arc::new(answer));
+    let converse = move |stream: TcpStream| -> io::Result<()> {
+        // Disable Nagle's algorithm, so that pipelined replies do not wait for each other.
+        stream.set_nodelay(true)?;
+        let mut stream = BufReader::new(stream);
+        loop {
+            match answer(&mut stream)? {
+                Answer::Reply(bytes) => stream.get_mut().write_all(bytes)?,
+                Answer::Text(text) => stream.get_mut().write_all(text.as_bytes())?,
+                Answer::Close => return Ok(()),
+            }
+        }
+    };
     thread::spawn(move || {
-        for stream in listener.incoming().map_while(Result::ok) {
-            let (answer, number) = (Arc::clone(&answer), Arc::clone(&number));
-            thread::spawn(move || {
-                // A client that has gone away ends its connection.
-                let _gone = converse(stream, request_len, &*answer, &number);
-            });
+        for stream in listener.incoming().map_while(Result::ok).take_while(|_| is_alive()) {
+            let converse = converse.clone();
+            thread::spawn(move || converse(stream));
         }
     });
     address
-}
-
-fn converse(
-    mut stream: TcpStream,
-    request_len: usize,
-    answer: &(dyn Fn(u64, &[u8]) -> Answer + Send + Sync),
-    number: &AtomicU64,
-) -> std::io::Result<()> {
-    // Disable Nagle's algorithm, so that pipelined replies do not wait for each other.
-    stream.set_nodelay(true)?;
-    let mut request = vec![0; request_len];
-    loop {
-        stream.read_exact(&mut request)?;
-        match answer(number.fetch_add(1, Ordering::SeqCst), &request) {
-            Answer::Reply(bytes) => stream.write_all(bytes)?,
-            Answer::Text(text) => stream.write_all(text.as_bytes())?,
-            Answer::Close => return Ok(()),
-        }
-    }
 }

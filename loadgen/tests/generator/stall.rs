@@ -7,15 +7,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use mayfly::net::ring::Io;
 use mayfly_loadgen::keys::Distribution;
-use mayfly_loadgen::load::{Connections, Greeting, Keys, Load, Pace, Redirects, Work, Workload};
+use mayfly_loadgen::load::{Keys, Load, Pace, Work, Workload};
 use mayfly_loadgen::record::LATENCY_US_MAX;
-use mayfly_loadgen::run::{self, Measured};
 use mayfly_loadgen::schedule::Arrival;
 use mayfly_loadgen::template::{Placeholders, Template};
 use mayfly_loadgen::verify::Counter;
 
+use crate::operations::{self, measure};
 use crate::server::{Answer, serve};
 
 const PING: &[u8] = b"PING\r\n";
@@ -23,34 +22,12 @@ const STALL: Duration = Duration::from_secs(1);
 const CLIENTS: usize = 4;
 
 fn load(server: SocketAddr, template: Template, pace: Pace, requests: u64) -> Load {
-    Load {
-        servers: vec![server],
-        clients: CLIENTS,
-        threads: 1,
-        io: Io::Auto,
-        pipeline: 1,
-        connections: Connections::Kept,
-        greeting: Greeting::default(),
-        work: Work::Mix(Workload::of_one(template)),
-        keys: Keys { distribution: Distribution::Uniform, count: 1 },
-        pace,
-        requests: Some(requests),
-        duration: None,
-        warmup: Duration::ZERO,
-        redirects: Redirects::Counted,
-        topology: None,
-        payload: String::new(),
-        bucket: Duration::from_millis(10),
-        seed: 1,
-    }
+    let base = operations::load(vec![server], Work::Mix(Workload::of_one(template)), requests);
+    Load { clients: CLIENTS, keys: Keys { count: 1, ..base.keys }, pace, ..base }
 }
 
 fn ping(server: SocketAddr, pace: Pace, requests: u64) -> Load {
     load(server, Template::raw(PING.to_vec(), Placeholders::Literal), pace, requests)
-}
-
-fn measure(load: Load) -> Measured {
-    run::run(&Arc::new(load), Vec::new(), |_| ()).unwrap()
 }
 
 /// A server that answers, except that all connections wait for `STALL` at request `stall_at`.
@@ -59,9 +36,7 @@ fn stalling_server(stall_at: u64) -> SocketAddr {
     serve(PING.len(), move |number, _| {
         let _passed = gate.lock().unwrap();
         if number == stall_at {
-            // Block, while holding the gate, on a message that never arrives.
-            let (_sender, receiver) = mpsc::channel::<()>();
-            let _timed_out = receiver.recv_timeout(STALL);
+            support::wait::rest(STALL);
         }
         Answer::Reply(b"+PONG\r\n")
     })
@@ -231,8 +206,7 @@ fn no_request_is_due_before_all_connections_are_greeted() {
             return Answer::Reply(if is_early { b"-EARLY\r\n" } else { b"+PONG\r\n" });
         }
         if number == 0 {
-            let (_sender, receiver) = mpsc::channel::<()>();
-            let _timed_out = receiver.recv_timeout(STALL / 4);
+            support::wait::rest(STALL / 4);
         }
         *greeted.lock().unwrap() += 1;
         Answer::Reply(b"+OK\r\n")

@@ -1,11 +1,9 @@
 //! Peer authentication.
 
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::fs;
+use std::net::TcpStream;
 use std::sync::{Arc, Mutex};
-use std::{fs, thread};
 
-use rustix::process::Signal;
 use support::client::{Client, Value};
 use support::cluster::{Cluster, Layout, Node, check_same_digests, start_node};
 use support::permit;
@@ -19,8 +17,7 @@ const PRESENT: &str = "the-present-secret";
 
 fn roll(cluster: &mut Cluster, options: &str) {
     for position in 0..cluster.nodes.len() {
-        cluster.nodes[position].signal(Signal::TERM);
-        assert!(cluster.nodes[position].wait("its end").success());
+        cluster.nodes[position].stop();
         cluster.restart(position, options);
         cluster.nodes[position].wait_ready();
         write_through_all(cluster);
@@ -171,31 +168,6 @@ fn a_node_joins_through_tls_and_a_password_while_the_cluster_is_at_maxclients() 
     }
 }
 
-/// Forwards connections from one port to another, and records their bytes.
-fn tap(port: u16, target: u16, seen: Arc<Mutex<Vec<u8>>>) {
-    let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
-    let copy = move |mut from: TcpStream, mut to: TcpStream| {
-        let seen = Arc::clone(&seen);
-        thread::spawn(move || {
-            let mut buffer = vec![0; 1 << 16];
-            while let Ok(len @ 1..) = from.read(&mut buffer) {
-                seen.lock().unwrap().extend_from_slice(&buffer[..len]);
-                if to.write_all(&buffer[..len]).is_err() {
-                    break;
-                }
-            }
-            to.shutdown(Shutdown::Both)
-        });
-    };
-    thread::spawn(move || {
-        for caller in listener.incoming().flatten() {
-            let Ok(called) = TcpStream::connect(("127.0.0.1", target)) else { continue };
-            copy(caller.try_clone().unwrap(), called.try_clone().unwrap());
-            copy(called, caller);
-        }
-    });
-}
-
 #[test]
 fn nothing_crosses_the_network_in_the_clear() {
     let (_permit, site) = (permit::light(), Site::new());
@@ -206,14 +178,13 @@ fn nothing_crosses_the_network_in_the_clear() {
         let (first, seen) = (free_ports(4), Arc::<Mutex<Vec<u8>>>::default());
         let start = |port: u16, role: &str| {
             let [client, peer] = [port, port + PEER_PORT_OFFSET].map(|port| {
-                tap(port + 2, port, Arc::clone(&seen));
+                let seen = Arc::clone(&seen);
+                support::proxy::forward(port + 2, port, move |it| seen.lock().unwrap().extend(it));
                 port + 2
             });
             let options = format!("{role} --announce-address 127.0.0.1:{client}@{peer} {lock}");
-            let node = Node::new(port, start_node(port, &options));
-            wait::until_true("it serves", LONG, || {
-                node.info("raft_state").as_deref() == Some("up")
-            });
+            let node = Node::launch(port, &options);
+            node.wait_for("raft_state", "up");
             node
         };
         let founder = start(first, "--init-now");

@@ -1,28 +1,27 @@
 //! A folder with certificates, and nodes that use them.
 
-use std::fs;
 use std::net::Ipv4Addr;
 use std::process::Command;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use mayfly::client::Client;
 use mayfly::tls::{ClientOptions, Dialler};
 use support::cluster::start_node;
-use support::process::{Process, binary, run_tool};
+use support::process::{Process, binary, run_tool, unique_name};
+use support::scratch::Scratch;
 use support::wait::{self, LONG};
 
 pub struct Site {
     pub folder: String,
+    _scratch: Scratch,
 }
 
 impl Site {
     pub fn new() -> Self {
-        static NUMBER: AtomicU32 = AtomicU32::new(0);
-        let (process, number) = (std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
-        let folder = format!("{}/mayfly-access-{process}-{number}", std::env::temp_dir().display());
+        // The path of a Unix socket in the target folder could be too long.
+        let folder = std::env::temp_dir().join(unique_name("mayfly-access")).display().to_string();
         let (is_made, text) = run_tool(&binary(), &format!("certificates --out {folder}"));
         assert!(is_made, "{text}");
-        Self { folder }
+        Self { _scratch: Scratch(folder.clone()), folder }
     }
 
     /// The server options that name the certificate files.
@@ -63,12 +62,6 @@ impl Site {
     pub fn shell(&self, lines: &str) {
         let output = Command::new("sh").args(["-ec", lines]).current_dir(&self.folder).output();
         assert!(output.as_ref().unwrap().status.success(), "{lines}: {output:?}");
-    }
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.folder).unwrap();
     }
 }
 

@@ -6,11 +6,11 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::thread::{Scope, ScopedJoinHandle};
 use std::time::Duration;
 
 use crate::client::{Client, Value, encode};
 use crate::wait;
+use crate::writers::alongside;
 
 /// A node as its clients see it.
 pub struct Host {
@@ -137,51 +137,38 @@ impl Load {
         verify_shared(accounts, &get(&[&self.name])[0], port);
     }
 
-    /// Returns a guard that stops the clients on drop, even if the test fails.
-    pub fn stop_guard(&self) -> StopGuard<'_> {
-        StopGuard(&self.stop)
-    }
-
-    /// Starts one client of each kind at each host.
-    pub fn start_all<'scope>(
-        &'scope self,
-        scope: &'scope Scope<'scope, '_>,
-    ) -> Vec<ScopedJoinHandle<'scope, Account>> {
-        let hosts = 0..self.hosts.len();
+    /// Runs a client of each kind on every host while `event` happens.
+    pub fn run_all(&self, event: impl FnOnce()) -> Vec<Account> {
         let kinds = [Kind::Counter, Kind::Setter, Kind::Ballast, Kind::Reader];
-        hosts
-            .flat_map(|host| kinds.map(|kind| self.start(scope, host, kind, kind.pace())))
-            .collect()
+        self.run(&Vec::from_iter(0..self.hosts.len()), &kinds.map(|it| (it, it.pace())), event)
     }
 
-    pub fn start<'scope>(
-        &'scope self,
-        scope: &'scope Scope<'scope, '_>,
-        host: usize,
-        kind: Kind,
-        pace: Pace,
-    ) -> ScopedJoinHandle<'scope, Account> {
-        scope.spawn(move || {
-            let mut worker = Worker {
-                load: self,
-                host,
-                name: format!("{}:{kind:?}{host}", self.name).to_lowercase(),
-                link: None,
-                account: Account::default(),
-            };
-            if let Err(failure) = worker.run(kind, pace) {
-                self.failures.lock().unwrap().push(format!("{}: {failure}", worker.name));
-            }
-            worker.account
-        })
+    /// Runs these clients on each of `hosts` while `event` happens. Fails if a client has failed.
+    pub fn run(
+        &self,
+        hosts: &[usize],
+        kinds: &[(Kind, Pace)],
+        event: impl FnOnce(),
+    ) -> Vec<Account> {
+        let clients = hosts.iter().flat_map(|host| kinds.iter().map(|kind| (*host, *kind)));
+        let work = |(host, (kind, pace))| self.work(host, kind, pace);
+        let accounts = alongside(&self.stop, clients, work, event);
+        self.check();
+        accounts
     }
-}
 
-pub struct StopGuard<'a>(&'a AtomicBool);
-
-impl Drop for StopGuard<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::SeqCst);
+    fn work(&self, host: usize, kind: Kind, pace: Pace) -> Account {
+        let mut worker = Worker {
+            load: self,
+            host,
+            name: format!("{}:{kind:?}{host}", self.name).to_lowercase(),
+            link: None,
+            account: Account::default(),
+        };
+        if let Err(failure) = worker.run(kind, pace) {
+            self.failures.lock().unwrap().push(format!("{}: {failure}", worker.name));
+        }
+        worker.account
     }
 }
 

@@ -11,12 +11,12 @@ pub mod random;
 mod respawn;
 pub mod swarm;
 
-use std::thread;
 use std::time::Duration;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Layout, on_both_layouts};
 use crate::permit;
+use crate::process::variable;
 use crate::wait;
 use load::{Account, Kind, Load, Pace};
 use random::Random;
@@ -33,40 +33,27 @@ on_both_layouts!(
 const OPTIONS: &str = "--raft.log-max-cache-size 1mb --raft.append-req-max-size 256kb \
                        --no-leader-timeout 20s";
 
-/// A number from the environment.
-pub fn variable(name: &str, default: usize) -> usize {
-    match std::env::var(name) {
-        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name} is {text}, not a number")),
-        Err(_) => default,
-    }
-}
-
 fn three_nodes_lose_nothing_to_random_kills(layout: Layout) {
-    run(3, layout, variable("MAYFLY_CHAOS_KILLS", 20).div_ceil(2));
+    run(3, layout, variable::<usize>("MAYFLY_CHAOS_KILLS").unwrap_or(20).div_ceil(2));
 }
 
 fn five_nodes_lose_nothing_to_random_kills_two_at_once_among_them(layout: Layout) {
-    run(5, layout, variable("MAYFLY_CHAOS_KILLS", 20).div_ceil(4));
+    run(5, layout, variable::<usize>("MAYFLY_CHAOS_KILLS").unwrap_or(20).div_ceil(4));
 }
 
 fn run(count: u16, layout: Layout, kills: usize) {
     let _permit = permit::heavy();
-    let seed = variable("MAYFLY_CHAOS_SEED", 1) as u64;
+    let seed = variable::<usize>("MAYFLY_CHAOS_SEED").unwrap_or(1) as u64;
     println!("chaos: MAYFLY_CHAOS_SEED={seed} MAYFLY_CHAOS_KILLS={kills} {count} {layout:?}");
     let mut swarm = Swarm::start(count, layout, OPTIONS);
-    prefill(swarm.ports()[0]);
-    let load = Load::new("run", swarm.ports());
-    let accounts: Vec<Account> = thread::scope(|scope| {
-        let guard = load.stop_guard();
-        let clients = load.start_all(scope);
+    prefill(swarm.cluster.ports()[0]);
+    let load = Load::new("run", swarm.cluster.ports());
+    let accounts = load.run_all(|| {
         let mut chaos =
             Chaos { swarm: &mut swarm, load: &load, random: Random::new(seed), done: 0 };
         chaos.run(kills);
-        drop(guard);
-        clients.into_iter().map(|client| client.join().unwrap()).collect()
     });
-    load.check();
-    swarm.settle(&load);
+    swarm::settle(&load);
     check(&load, &accounts);
     swarm.stop();
 }
@@ -81,7 +68,7 @@ fn check(load: &Load, accounts: &[Account]) {
         load.verify(accounts, *port);
         check_prefill(*port);
     }
-    swarm::check_digests(&ports);
+    crate::cluster::check_digests(&ports);
 }
 
 const PREFILLED: usize = 20_000;
@@ -162,23 +149,23 @@ const LATER: [Step; 7] = [
 
 impl Chaos<'_> {
     fn run(&mut self, kills: usize) {
-        self.swarm.settle(self.load);
-        let all: Vec<usize> = (0..self.swarm.len()).collect();
+        swarm::settle(self.load);
+        let all: Vec<usize> = (0..self.swarm.cluster.len()).collect();
         let mut first = FIRST.into_iter();
         while self.done < kills {
             let step = first.next().unwrap_or_else(|| self.random.pick(&LATER));
             println!("chaos: {} of {kills} done, next: {step:?}", self.done);
             self.step(step);
-            self.swarm.settle(self.load);
+            swarm::settle(self.load);
             self.load.wait_for_answers(&all, 5);
         }
     }
 
     fn step(&mut self, step: Step) {
-        let leader = self.swarm.leader();
+        let leader = self.swarm.cluster.leader();
         match step {
             Step::Any => {
-                let victim = self.random.below(self.swarm.len());
+                let victim = self.random.below(self.swarm.cluster.len());
                 let blow = self.any_blow();
                 self.strike_and_restart(victim, blow);
             }
@@ -199,7 +186,7 @@ impl Chaos<'_> {
     }
 
     fn other_than(&mut self, node: usize) -> usize {
-        (node + 1 + self.random.below(self.swarm.len() - 1)) % self.swarm.len()
+        (node + 1 + self.random.below(self.swarm.cluster.len() - 1)) % self.swarm.cluster.len()
     }
 
     fn strike(&mut self, victim: usize, blow: Blow) {
@@ -215,10 +202,10 @@ impl Chaos<'_> {
     }
 
     fn strike_minority(&mut self) {
-        let minority = (self.swarm.len() - 1) / 2;
-        let first = self.random.below(self.swarm.len());
+        let minority = (self.swarm.cluster.len() - 1) / 2;
+        let first = self.random.below(self.swarm.cluster.len());
         let victims: Vec<usize> =
-            (first..first + minority).map(|victim| victim % self.swarm.len()).collect();
+            (first..first + minority).map(|victim| victim % self.swarm.cluster.len()).collect();
         for victim in &victims {
             self.strike(*victim, Blow::Kill);
         }
@@ -226,7 +213,7 @@ impl Chaos<'_> {
     }
 
     fn strike_twice(&mut self, again: Blow) {
-        let victim = self.random.below(self.swarm.len());
+        let victim = self.random.below(self.swarm.cluster.len());
         self.strike_and_restart(victim, Blow::Kill);
         // The next fault hits before the node is admitted, during its snapshot, or during its
         // promotion.
@@ -244,8 +231,8 @@ impl Chaos<'_> {
         self.strike_and_restart(victim, Blow::Kill);
         self.swarm.wait_until_admitted(self.load, victim);
         wait::rest(Duration::from_millis(self.random.below(30) as u64));
-        let leader = self.swarm.leader();
-        if self.swarm.len() < 5 || leader == victim {
+        let leader = self.swarm.cluster.leader();
+        if self.swarm.cluster.len() < 5 || leader == victim {
             self.swarm.move_leadership(leader);
         } else {
             self.strike_and_restart(leader, Blow::Kill);
@@ -256,10 +243,10 @@ impl Chaos<'_> {
 fn nodes_rejoin_under_full_load(layout: Layout) {
     let _permit = permit::heavy();
     let mut swarm = Swarm::start(3, layout, OPTIONS);
-    prefill(swarm.ports()[0]);
+    prefill(swarm.cluster.ports()[0]);
     let follower = swarm.cluster.followers()[0];
     rejoin_under_full_load(&mut swarm, follower, "follower");
-    let leader = swarm.leader();
+    let leader = swarm.cluster.leader();
     rejoin_under_full_load(&mut swarm, leader, "leader");
     swarm.stop();
 }
@@ -269,24 +256,16 @@ fn rejoin_under_full_load(swarm: &mut Swarm, victim: usize, name: &str) {
     const PIPELINE: Pace = Pace { width: 64, rest: Duration::ZERO };
     const LARGE: Pace = Pace { width: 16, rest: Duration::from_millis(5) };
     const ROUNDS: u64 = 300;
-    let load = Load::new(name, swarm.ports());
+    let load = Load::new(name, swarm.cluster.ports());
     let survivors: Vec<usize> = (0..3).filter(|node| *node != victim).collect();
-    let accounts: Vec<Account> = thread::scope(|scope| {
-        let guard = load.stop_guard();
-        let clients = survivors.iter().flat_map(|node| {
-            [(Kind::Counter, PIPELINE), (Kind::Ballast, LARGE)]
-                .map(|(kind, pace)| load.start(scope, *node, kind, pace))
-        });
-        let clients: Vec<_> = clients.collect();
+    let kinds = [(Kind::Counter, PIPELINE), (Kind::Ballast, LARGE)];
+    let accounts = load.run(&survivors, &kinds, || {
         load.wait_for_answers(&survivors, ROUNDS);
         swarm.strike(&load, victim, Blow::Kill);
         load.wait_for_answers(&survivors, ROUNDS);
         swarm.restart(victim);
-        swarm.settle(&load);
+        swarm::settle(&load);
         load.wait_for_answers(&survivors, ROUNDS);
-        drop(guard);
-        clients.into_iter().map(|client| client.join().unwrap()).collect()
     });
-    load.check();
     check(&load, &accounts);
 }

@@ -1,8 +1,6 @@
 //! `mayfly local --respawn` under load: the supervisor restarts the nodes.
 
-use std::thread;
-
-use super::load::{Account, Load};
+use super::load::Load;
 use super::{OPTIONS, check, prefill, swarm};
 use crate::client::Client;
 use crate::cluster::{Layout, on_both_layouts};
@@ -17,9 +15,7 @@ fn every_node_of_a_local_cluster_is_replaced_under_load(layout: Layout) {
     let mut local = local::start(3, &format!("--respawn {} {OPTIONS}", layout.option()));
     prefill(local.ports[0]);
     let load = Load::new("run", local.ports.clone());
-    let accounts: Vec<Account> = thread::scope(|scope| {
-        let guard = load.stop_guard();
-        let clients = load.start_all(scope);
+    let accounts = load.run_all(|| {
         swarm::settle(&load);
         // Two leaders, then all others: none of the first three processes is left.
         for round in 0..5 {
@@ -30,10 +26,7 @@ fn every_node_of_a_local_cluster_is_replaced_under_load(layout: Layout) {
             local.wait_for_respawn();
             swarm::settle(&load);
         }
-        drop(guard);
-        clients.into_iter().map(|client| client.join().unwrap()).collect()
     });
-    load.check();
     swarm::settle(&load);
     check(&load, &accounts);
     local.stop();

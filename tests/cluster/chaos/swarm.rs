@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::load::Load;
-use crate::client::{Client, Value};
+use crate::client::Client;
 use crate::cluster::{Cluster, Layout};
 use crate::wait;
 
@@ -37,11 +37,9 @@ pub struct Swarm {
 pub struct Info(HashMap<String, String>);
 
 impl Info {
-    fn of(port: u16) -> Option<Self> {
-        Self::ask(&mut Client::try_connect(port).ok()?)
-    }
-
-    pub fn ask(client: &mut Client) -> Option<Self> {
+    pub fn of(port: u16, timeout: Duration) -> Option<Self> {
+        let mut client = Client::try_connect(port).ok()?;
+        client.set_patience(timeout).ok()?;
         let text = client.try_call("INFO raft").ok()?.text();
         let fields = text.lines().filter_map(|line| line.trim_end().split_once(':'));
         Some(Self(fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()))
@@ -96,30 +94,11 @@ fn wait(load: &Load, what: &str, mut condition: impl FnMut() -> bool) {
 pub fn settle(load: &Load) {
     let count = load.hosts.len();
     wait(load, "a settled cluster", || {
-        let infos: Vec<_> = load.hosts.iter().map(|host| Info::of(host.port)).collect();
+        let infos: Vec<_> = load.hosts.iter().map(|host| Info::of(host.port, wait::LONG)).collect();
         infos.iter().all(|info| info.as_ref().is_some_and(|info| info.is_settled(count)))
             && infos.iter().flatten().any(|info| info.leads() && info.is_followed(count))
     });
     load.hosts.iter().for_each(|host| host.settle());
-}
-
-/// Waits until all nodes have applied the same entries, and checks that they have the same data.
-///
-/// Precondition: there are no clients.
-pub fn check_digests(ports: &[u16]) {
-    let mut clients: Vec<Client> = ports.iter().map(|port| Client::connect(*port)).collect();
-    // Key expiry keeps advancing the index for a while.
-    let digests = wait::until("an equal index on all nodes", PATIENCE, || {
-        wait::rest(LOOK);
-        let states = clients.iter_mut().map(|client| match client.call("RAFT.DEBUG DIGEST") {
-            Value::Array(state) => state.try_into().expect("an index and a digest"),
-            other => panic!("RAFT.DEBUG DIGEST answered {other:?}"),
-        });
-        let states: Vec<[Value; 2]> = states.collect();
-        states.iter().all(|[index, _]| *index == states[0][0]).then_some(states)
-    });
-    let is_same = |state: &[Value; 2]| *state == digests[0];
-    assert!(digests.iter().all(is_same), "the nodes' data differ: {digests:?}");
 }
 
 impl Swarm {
@@ -127,24 +106,6 @@ impl Swarm {
         let cluster = Cluster::start_many(count, layout, options);
         let options = format!("{} {options}", layout.option());
         Self { cluster, options }
-    }
-
-    pub fn len(&self) -> usize {
-        self.cluster.nodes.len()
-    }
-
-    pub fn ports(&self) -> Vec<u16> {
-        self.cluster.nodes.iter().map(|node| node.port).collect()
-    }
-
-    /// See [`settle`].
-    pub fn settle(&self, load: &Load) {
-        settle(load);
-    }
-
-    /// Position of the leader.
-    pub fn leader(&self) -> usize {
-        self.cluster.leader()
     }
 
     pub fn strike(&mut self, load: &Load, victim: usize, blow: Blow) {
@@ -157,9 +118,7 @@ impl Swarm {
         match blow {
             Blow::Kill => node.kill(),
             Blow::Terminate => {
-                node.signal(Signal::TERM);
-                let status = node.wait("the end of a node");
-                assert!(status.success(), "a node that was asked to stop ended with {status}");
+                node.stop();
             }
             Blow::StandStill => {
                 node.signal(Signal::STOP);
@@ -179,7 +138,7 @@ impl Swarm {
     pub fn wait_until_admitted(&self, load: &Load, position: usize) {
         let port = self.cluster.nodes[position].port;
         wait(load, "a restarted node is admitted", || {
-            let id = Info::of(port).map(|info| info.get("node_id").to_owned());
+            let id = Info::of(port, wait::LONG).map(|info| info.get("node_id").to_owned());
             id.is_some_and(|id| id.parse::<u64>().is_ok_and(|id| id > 0))
         });
     }

@@ -3,6 +3,8 @@
 
 use std::io::Write;
 
+use support::scratch::Scratch;
+
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout, start_node};
 use crate::data::snapshot::check_same_digests;
@@ -32,15 +34,11 @@ fn words(line: &str) -> Vec<&[u8]> {
 fn login(cluster: &Cluster, position: usize, user: &str, password: &str) -> Client {
     let mut client = cluster.client(position);
     let login = format!("AUTH {user} {password}");
-    wait::until_true("the node knows the user", LONG, || client.call(&login) == Value::ok());
+    client.wait_for_reply(&login, &Value::ok());
     // The attempts that came too early are in the log. This fails if the default user has a
     // password, but no such test reads the log.
     cluster.client(position).call("ACL LOG RESET");
     client
-}
-
-fn error(text: &str) -> Value {
-    Value::Error(text.to_owned())
 }
 
 fn a_user_made_on_one_node_works_on_all_through_a_leader_kill_and_a_join(layout: Layout) {
@@ -54,18 +52,21 @@ fn a_user_made_on_one_node_works_on_all_through_a_leader_kill_and_a_join(layout:
         let mut client = login(&cluster, position, "worker", "secret");
         assert_eq!(client.call("ACL WHOAMI"), Value::bulk("worker"));
         assert_eq!(client.call("SET jobs:1 x"), Value::ok());
-        assert_eq!(client.call("SET conf:1 x"), error("NOPERM No permissions to access a key"));
+        assert_eq!(
+            client.call("SET conf:1 x"),
+            Value::error("NOPERM No permissions to access a key")
+        );
         assert_eq!(client.call("EXISTS conf:1"), Value::Integer(0));
         let told = client.call("CLIENT INFO").text();
         assert!(told.contains(" user=worker "), "{told}");
-        let wrong = error("WRONGPASS invalid username-password pair or user is disabled.");
+        let wrong = Value::error("WRONGPASS invalid username-password pair or user is disabled.");
         assert_eq!(client.call("AUTH worker wrong"), wrong);
         assert_eq!(client.call("ACL WHOAMI"), Value::bulk("worker"));
     }
     let list = admin.call("ACL LIST");
     cluster.nodes[leader].kill();
     let mut client = login(&cluster, follower, "worker", "secret");
-    wait::until_true("the others go on", LONG, || client.call("SET jobs:2 y") == Value::ok());
+    client.wait_for_reply("SET jobs:2 y", &Value::ok());
     // The new process gets the users from the log or a snapshot.
     cluster.restart(leader, layout.option());
     cluster.nodes[leader].wait_ready();
@@ -84,10 +85,10 @@ fn commands_are_denied_for_each_reason(layout: Layout) {
     assert_eq!(admin.call(&format!("ACL SETUSER u {rules}")), Value::ok());
     let mut client = login(&cluster, 1, "u", "p");
     let command = |name: &str| {
-        error(&format!("NOPERM User u has no permissions to run the '{name}' command"))
+        Value::error(&format!("NOPERM User u has no permissions to run the '{name}' command"))
     };
-    let key = || error("NOPERM No permissions to access a key");
-    let channel = || error("NOPERM No permissions to access a channel");
+    let key = || Value::error("NOPERM No permissions to access a key");
+    let channel = || Value::error("NOPERM No permissions to access a channel");
     let cases = [
         ("FLUSHALL", command("flushall")),
         ("CONFIG GET maxmemory", command("config|get")),
@@ -109,9 +110,9 @@ fn commands_are_denied_for_each_reason(layout: Layout) {
         ("MULTI", Value::ok()),
         ("SET k2 v", Value::Simple("QUEUED".to_owned())),
         ("KEYS *", command("keys")),
-        ("EXEC", error("EXECABORT Transaction discarded because of previous errors.")),
+        ("EXEC", Value::error("EXECABORT Transaction discarded because of previous errors.")),
         ("EXISTS k2", Value::Integer(0)),
-        ("CLIENT NOPE", error("ERR unknown subcommand 'NOPE'. Try CLIENT HELP.")),
+        ("CLIENT NOPE", Value::error("ERR unknown subcommand 'NOPE'. Try CLIENT HELP.")),
     ];
     for (line, expected) in cases {
         assert_eq!(client.call(line), expected, "{line}");
@@ -121,7 +122,7 @@ fn commands_are_denied_for_each_reason(layout: Layout) {
     let Value::Array(log) = cluster.client(1).call("ACL LOG 1") else { panic!("no log") };
     let Value::Array(entry) = &log[0] else { panic!("no entry") };
     assert!(entry.contains(&Value::bulk("multi")) && entry.contains(&Value::bulk("incr")));
-    let info = |field| cluster.nodes[1].info(field).unwrap().parse::<u32>().unwrap();
+    let info = |field| cluster.nodes[1].number::<u32>(field);
     assert!(info("acl_access_denied_cmd") >= 7);
     assert!(info("acl_access_denied_key") >= 5 && info("acl_access_denied_channel") >= 4);
     assert_eq!(cluster.client(0).call("ACL LOG"), Value::Array(Vec::new()));
@@ -139,7 +140,7 @@ fn a_script_can_do_what_its_user_may(layout: Layout) {
     check_log_of_scripts(&cluster, survivors[0]);
     assert_eq!(cluster.client(survivors[1]).call("ACL LOG"), Value::Array(Vec::new()));
     cluster.nodes[leader].kill();
-    wait::until_true("the others go on", LONG, || client.call("SET app:1 x") == Value::ok());
+    client.wait_for_reply("SET app:1 x", &Value::ok());
     check_scripts(&mut client);
     check_same_digests(&cluster, &survivors);
     // A node that got the user from the log or a snapshot denies the same commands.
@@ -243,9 +244,7 @@ fn a_blocked_client_is_checked_again_from_level_4(layout: Layout) {
         assert_eq!(admin.call(&rules), Value::ok());
         let mut client = login(&cluster, follower, "u", password);
         client.send_command("BLPOP jobs 0");
-        wait::until_true("the client is blocked", LONG, || {
-            cluster.nodes[follower].info("blocked_clients").as_deref() == Some("1")
-        });
+        cluster.nodes[follower].wait_for("blocked_clients", "1");
         assert_eq!(admin.call("ACL SETUSER u resetkeys"), Value::ok());
         assert_eq!(admin.call("RPUSH jobs x"), Value::Integer(1));
         (client.receive().unwrap(), client.call("ACL LOG"), admin.call("LLEN jobs"))
@@ -256,9 +255,12 @@ fn a_blocked_client_is_checked_again_from_level_4(layout: Layout) {
     assert!(refusal.contains("it needs level 4"), "{refusal}");
     assert_eq!(client.call("CONFIG SET raft.upgrade auto"), Value::ok());
     let node = &cluster.nodes[follower];
-    wait::until_true("the level", LONG, || node.info("raft_level") == node.info("raft_level_max"));
+    node.wait_for_level();
     let (reply, log, len) = revoke_and_push("b");
-    assert_eq!((reply, len), (error("NOPERM No permissions to access a key"), Value::Integer(1)));
+    assert_eq!(
+        (reply, len),
+        (Value::error("NOPERM No permissions to access a key"), Value::Integer(1))
+    );
     let Value::Array(entries) = log else { panic!("{log:?}") };
     let [Value::Array(fields)] = &entries[..] else { panic!("{entries:?}") };
     let entry = fields.iter().map(Value::text).collect::<Vec<_>>().join(" ");
@@ -269,11 +271,9 @@ fn a_blocked_client_is_checked_again_from_level_4(layout: Layout) {
 fn queued_commands_are_checked_again_and_in_their_database(layout: Layout) {
     let cluster = Cluster::start(layout);
     let mut admin = cluster.client(0);
-    wait::until_true("the cluster has database rules", LONG, || {
-        admin.call("ACL SETUSER u on >p +@all ~* db=1,2") == Value::ok()
-    });
+    admin.wait_for_reply("ACL SETUSER u on >p +@all ~* db=1,2", &Value::ok());
     let mut client = login(&cluster, 0, "u", "p");
-    let denied = error("NOPERM No permissions to access database");
+    let denied = Value::error("NOPERM No permissions to access database");
     assert_eq!([client.call("GET k"), client.call("SELECT 3")], [denied.clone(), denied]);
     assert_eq!(cluster.nodes[0].info("acl_access_denied_db").as_deref(), Some("2"));
     assert_eq!(client.call("MULTI"), Value::ok());
@@ -305,9 +305,7 @@ fn who_loses_a_user_or_its_channels_is_closed_on_every_node(layout: Layout) {
     let mut talking = login(&cluster, 2, "b", "p");
     waiting.send(&encode(&words("BLPOP nothing 0"))).unwrap();
     listening.call("SUBSCRIBE x");
-    wait::until_true("it waits", LONG, || {
-        cluster.nodes[2].info("blocked_clients").as_deref() == Some("1")
-    });
+    cluster.nodes[2].wait_for("blocked_clients", "1");
     assert_eq!(admin.call("ACL DELUSER a"), Value::Integer(1));
     assert!(idle.read_to_end().is_empty());
     assert!(waiting.read_to_end().is_empty());
@@ -335,7 +333,7 @@ fn a_password_set_on_one_node_is_asked_for_on_all(layout: Layout) {
     let mut former = cluster.client(2);
     let mut admin = cluster.client(1);
     assert_eq!(admin.call("CONFIG SET requirepass sesame"), Value::ok());
-    let refused = error("NOAUTH Authentication required.");
+    let refused = Value::error("NOAUTH Authentication required.");
     for position in 0..3 {
         wait::until_true("it asks for the password", LONG, || {
             cluster.client(position).call("GET k") == refused
@@ -354,7 +352,7 @@ fn a_password_set_on_one_node_is_asked_for_on_all(layout: Layout) {
 #[test]
 fn the_first_node_brings_its_users_along() {
     let _permit = permit::light();
-    let path = std::env::temp_dir().join(format!("mayfly-users-{}.acl", std::process::id()));
+    let path = Scratch::new("users.acl");
     let mut file = std::fs::File::create(&path).unwrap();
     writeln!(file, "user app on >p ~app:* +@all\nuser default on >root ~* &* +@all").unwrap();
     writeln!(file, "user peer on >secret +raft.cluster +raft.node").unwrap();
@@ -369,7 +367,7 @@ fn the_first_node_brings_its_users_along() {
             let Ok(mut client) = Client::try_connect(port) else { return false };
             client.call("AUTH app p") == Value::ok() && client.call("SET app:1 x") == Value::ok()
         });
-        let refused = error("NOAUTH Authentication required.");
+        let refused = Value::error("NOAUTH Authentication required.");
         assert_eq!(Client::connect(port).call("GET app:1"), refused);
     }
     let mut admin = Client::connect(first);
@@ -382,7 +380,6 @@ fn the_first_node_brings_its_users_along() {
     assert!(refused.contains(":5: Duplicate user 'late' found. WARNING: ACL errors"), "{refused}");
     let refused = admin.call("ACL SAVE").text();
     assert!(refused.contains("writes no files"), "{refused}");
-    std::fs::remove_file(&path).unwrap();
 }
 
 #[test]

@@ -25,13 +25,6 @@ on_both_layouts!(
     a_node_that_stops_lets_its_clients_go,
 );
 
-/// Waits until `count` clients of the node are blocked.
-fn wait_for_blocked(cluster: &Cluster, position: usize, count: usize) {
-    wait::until_true("clients that wait", LONG, || {
-        cluster.nodes[position].info("blocked_clients") == Some(count.to_string())
-    });
-}
-
 fn pair(key: &str, element: &str) -> Value {
     Value::Array(vec![Value::bulk(key), Value::bulk(element)])
 }
@@ -68,7 +61,7 @@ fn a_push_through_any_node_serves_who_waits_on_any_other(layout: Layout) {
                     assert_eq!(waiting.receive().unwrap(), entry("1-1"), "{wait}");
                     continue;
                 }
-                wait_for_blocked(&cluster, waits, 1);
+                cluster[waits].wait_for("blocked_clients", "1");
                 assert!(!matches!(pushing.call(push), Value::Error(_)), "{push}");
                 assert_eq!(waiting.receive().unwrap(), expected, "{wait}, {waits} and {pushes}");
             }
@@ -84,7 +77,7 @@ fn the_first_to_wait_is_the_first_to_be_served_on_whatever_node(layout: Layout) 
     let mut clients: Vec<Client> = (0..CLIENTS).map(|number| cluster.client(number % 3)).collect();
     for (number, client) in clients.iter_mut().enumerate() {
         client.send_command("BLPOP queue 0");
-        wait_for_blocked(&cluster, number % 3, number / 3 + 1);
+        cluster[number % 3].wait_for("blocked_clients", &(number / 3 + 1).to_string());
     }
     let mut pushing = cluster.client(1);
     for number in 0..CLIENTS / 2 {
@@ -121,12 +114,12 @@ fn commands_behind_a_wait_run_after_it_and_those_of_others_meanwhile(layout: Lay
     for line in ["SET before 1", "BLPOP l 0", "GET before", "INCR n", "BLPOP l 0", "PING"] {
         waiting.send_command(line);
     }
-    wait_for_blocked(&cluster, 0, 1);
+    cluster[0].wait_for("blocked_clients", "1");
     assert_eq!(other.call("GET n"), Value::Null);
     assert!(other.call("CLIENT LIST").text().contains("flags=b"));
     other.call("SET before 2");
     other.call("RPUSH l a");
-    wait::until_true("the second wait", LONG, || other.call("GET n") == Value::bulk("1"));
+    other.wait_for_reply("GET n", &Value::bulk("1"));
     other.call("RPUSH l b");
     let expected = [
         Value::ok(),
@@ -146,13 +139,13 @@ fn a_client_that_leaves_takes_nothing_along(layout: Layout) {
     for position in 0..3 {
         let mut client = cluster.client(position);
         client.send_command("BLPOP l 0");
-        wait_for_blocked(&cluster, position, 1);
+        cluster[position].wait_for("blocked_clients", "1");
         if position == 1 {
             client.finish_sending();
         } else {
             drop(client);
         }
-        wait_for_blocked(&cluster, position, 0);
+        cluster[position].wait_for("blocked_clients", "0");
         let nobody = || cluster.nodes[0].info("total_blocking_keys");
         let is_gone = || nobody().as_deref() == Some("0");
         wait::until_true("the wait is over on all nodes", LONG, is_gone);
@@ -172,15 +165,15 @@ fn clients_are_unblocked_by_others(layout: Layout) {
         let line = format!("CLIENT UNBLOCK {id}{reason}");
         assert_eq!(other.call(&line), Value::Integer(0));
         waiting.send_command("BLPOP l 0");
-        wait_for_blocked(&cluster, 2, 1);
+        cluster[2].wait_for("blocked_clients", "1");
         assert_eq!(other.call(&line), Value::Integer(1));
         assert_eq!(waiting.receive().unwrap(), expected);
     }
     waiting.send_command("BLPOP l 0");
-    wait_for_blocked(&cluster, 2, 1);
+    cluster[2].wait_for("blocked_clients", "1");
     assert_eq!(other.call(&format!("CLIENT KILL ID {id}")), Value::Integer(1));
     waiting.read_to_end();
-    wait_for_blocked(&cluster, 2, 0);
+    cluster[2].wait_for("blocked_clients", "0");
     assert!(matches!(other.call("WAIT 0 0"), Value::Integer(0..=2)));
 }
 
@@ -233,10 +226,10 @@ fn the_waits_of_a_node_that_is_replaced_are_gone(layout: Layout) {
     for client in &mut clients {
         client.send_command("BLPOP l 0");
     }
-    wait_for_blocked(&cluster, follower, 5);
+    cluster[follower].wait_for("blocked_clients", "5");
     let mut lasting = cluster.client(leader);
     lasting.send_command("BLPOP l 0");
-    wait_for_blocked(&cluster, leader, 1);
+    cluster[leader].wait_for("blocked_clients", "1");
     cluster.nodes[follower].kill();
     cluster.restart(follower, layout.option());
     cluster.wait_until_complete();
@@ -254,7 +247,7 @@ fn the_waits_of_a_node_that_is_silent_are_passed_over(layout: Layout) {
     let (dead, frozen) = (cluster.followers()[0], cluster.followers()[1]);
     let (mut client, mut lasting) = (cluster.client(frozen), cluster.client(leader));
     client.send_command("BLPOP l 0");
-    wait_for_blocked(&cluster, frozen, 1);
+    cluster[frozen].wait_for("blocked_clients", "1");
     cluster.nodes[frozen].pause();
     let keys = |cluster: &Cluster| cluster.nodes[leader].info("total_blocking_keys").unwrap();
     wait::until_true("the node is passed over", LONG, || keys(&cluster) == "0");
@@ -264,7 +257,7 @@ fn the_waits_of_a_node_that_is_silent_are_passed_over(layout: Layout) {
     assert_eq!(client.receive().unwrap(), pair("l", "a"));
     let mut lost = cluster.client(dead);
     lost.send_command("BLPOP l 0");
-    wait_for_blocked(&cluster, dead, 1);
+    cluster[dead].wait_for("blocked_clients", "1");
     cluster.nodes[dead].kill();
     wait::until_true("the node is passed over", LONG, || keys(&cluster) == "0");
     assert_eq!(lasting.call("RPUSH l b"), Value::Integer(1));
@@ -283,9 +276,8 @@ fn a_wait_that_was_given_up_takes_nothing_later(layout: Layout) {
     let reply = client.receive().unwrap();
     assert_eq!(reply, Value::Error("TIMEOUT not committed yet".into()));
     followers.iter().for_each(|position| cluster.nodes[*position].resume());
-    wait::until_true("a write after the pause", LONG, || client.call("SET k v") == Value::ok());
-    let is_over = || cluster.nodes[leader].info("total_blocking_keys").as_deref() == Some("0");
-    wait::until_true("nobody waits", LONG, is_over);
+    client.wait_for_reply("SET k v", &Value::ok());
+    cluster.nodes[leader].wait_for("total_blocking_keys", "0");
     assert_eq!(client.call("RPUSH l a"), Value::Integer(1));
     assert_eq!(client.call("BLPOP l 0"), pair("l", "a"));
 }
@@ -295,7 +287,7 @@ fn a_node_that_stops_lets_its_clients_go(layout: Layout) {
     for position in [cluster.followers()[0], cluster.leader()] {
         let mut client = cluster.client(position);
         client.send_command("BLPOP l 0");
-        wait_for_blocked(&cluster, position, 1);
+        cluster[position].wait_for("blocked_clients", "1");
         cluster.nodes[position].signal(Signal::TERM);
         // A client library would transparently reconnect and block again here.
         assert!(client.read_to_end().is_empty());

@@ -33,8 +33,7 @@ fn start(layout: Layout, options: &str) -> Cluster {
 fn wait_for_level(cluster: &Cluster) {
     for node in &cluster.nodes {
         let mut client = node.client();
-        let answers = || client.call("CLIENT UNPAUSE SCOPE CLUSTER") == Value::ok();
-        wait::until_true("the other nodes respond", LONG, answers);
+        client.wait_for_reply("CLIENT UNPAUSE SCOPE CLUSTER", &Value::ok());
     }
 }
 
@@ -190,7 +189,7 @@ fn the_cluster_scope_extends_kill_pause_and_monitor(layout: Layout) {
     assert_eq!(admin.call("ACL SETUSER app on nopass +@all -@admin ~*"), Value::ok());
     let mut apps: Vec<Client> = (0..3).map(|position| cluster.client(position)).collect();
     for app in &mut apps {
-        wait::until_true("the user exists", LONG, || app.call("AUTH app x") == Value::ok());
+        app.wait_for_reply("AUTH app x", &Value::ok());
         for line in ["CLIENT UNPAUSE SCOPE CLUSTER", "MONITOR SCOPE CLUSTER"] {
             assert!(app.call(line).text().starts_with("NOPERM"), "{line}");
         }
@@ -209,8 +208,7 @@ fn the_cluster_scope_extends_kill_pause_and_monitor(layout: Layout) {
     assert_eq!(admin.call("CLIENT PAUSE 600000 WRITE SCOPE CLUSTER"), Value::ok());
     for (app, node) in apps.iter_mut().zip(&cluster.nodes) {
         app.send_command("INCR n");
-        let is_held = || node.info("blocked_clients").as_deref() == Some("1");
-        wait::until_true("the write is paused", LONG, is_held);
+        node.wait_for("blocked_clients", "1");
     }
     assert_eq!(admin.call("CLIENT PAUSE 600000 ALL SCOPE CLUSTER"), Value::ok());
     assert_eq!(cluster.client(1).call("CLIENT UNPAUSE SCOPE CLUSTER"), Value::ok());
@@ -271,8 +269,7 @@ fn subscriptions_that_change_without_a_majority_are_counted_afterwards(layout: L
     let majority = [&cluster.nodes[cluster.leader()], &cluster.nodes[other]];
     let mut client = subscriber(&cluster, alone, "SUBSCRIBE old");
     majority.iter().for_each(|node| node.pause());
-    let has_no_leader = || cluster.nodes[alone].info("raft_leader_id").as_deref() == Some("-1");
-    wait::until_true("the leader is missed", LONG, has_no_leader);
+    cluster.nodes[alone].wait_for("raft_leader_id", "-1");
     // The confirmations come once the reports have timed out.
     client.pipeline(&["SUBSCRIBE new", "UNSUBSCRIBE old"].map(str::to_owned)).unwrap();
     majority.iter().for_each(|node| node.resume());
@@ -293,9 +290,7 @@ fn existing_subscribers_are_counted_when_the_level_rises(layout: Layout) {
         assert_eq!(node.client().call("CONFIG SET raft.upgrade auto"), Value::ok());
     }
     wait_for_level(&cluster);
-    wait::until_true("both are counted", LONG, || {
-        client.call("PUBSUB NUMSUB room") == counted("room", 2)
-    });
+    client.wait_for_reply("PUBSUB NUMSUB room", &counted("room", 2));
 }
 
 #[test]

@@ -18,21 +18,14 @@ on_both_layouts!(
 
 on_one_layout!(replies_can_be_turned_off, logs_tell_no_secrets_and_only_what_was_sent,);
 
-fn array(value: &Value) -> &[Value] {
-    match value {
-        Value::Array(items) => items,
-        other => panic!("not an array: {other:?}"),
-    }
-}
-
 /// The logged commands, newest first.
 fn logged(client: &mut Client, command: &str) -> Vec<String> {
     let reply = client.call(command);
     let line = |entry: &Value| {
-        let words = array(&array(entry)[3]).iter().map(Value::text).collect::<Vec<_>>();
+        let words = entry.elements()[3].elements().iter().map(Value::text).collect::<Vec<_>>();
         words.join(" ")
     };
-    array(&reply).iter().map(line).collect()
+    reply.elements().iter().map(line).collect()
 }
 
 #[test]
@@ -48,7 +41,7 @@ fn a_blocked_command_is_logged_once_when_it_completes() {
         [("BLPOP l 0", "RPUSH l x"), ("xread block 0 streams s $", "XADD s * f v")]
     {
         blocked.send_command(command);
-        wait::until_true("a blocked client", LONG, || near.info("blocked_clients").unwrap() == "1");
+        near.wait_for("blocked_clients", "1");
         assert_eq!(count(&mut near, command), 0);
         far.call(write);
         blocked.receive().unwrap();
@@ -95,7 +88,7 @@ fn slow_commands_are_logged_where_their_client_is(layout: Layout) {
         assert!(found.contains(&line.to_owned()), "{line} is not in {found:?}");
     }
     let reply = client.call("SLOWLOG GET -1");
-    let newest = array(&array(&reply)[0]);
+    let newest = reply.elements()[0].elements();
     assert!(newest[4].text().starts_with("127.0.0.1:"), "{newest:?}");
     assert_eq!(newest[5].text(), "someone");
     let elsewhere = logged(&mut other, "SLOWLOG GET 20");
@@ -130,10 +123,10 @@ fn spikes_are_remembered(client: &mut Client) {
         // Ten million instructions are slow enough to record an event on any machine.
         client.call_words(&[b"EVAL", b"for i = 1, 10000000 do end", b"0"]);
         let latest = client.call("LATENCY LATEST");
-        array(&latest).iter().any(|event| array(event)[0].text() == "command")
+        latest.elements().iter().any(|event| event.elements()[0].text() == "command")
     });
     let history = client.call("LATENCY HISTORY command");
-    assert!(array(&array(&history)[0])[1] != Value::Integer(0));
+    assert!(history.elements()[0].elements()[1] != Value::Integer(0));
     assert!(client.call("LATENCY GRAPH command").text().starts_with("command - high "));
     assert!(matches!(client.call("LATENCY RESET"), Value::Integer(1..)));
     assert_eq!(client.call("CONFIG SET latency-monitor-threshold 0"), Value::ok());
@@ -268,9 +261,7 @@ fn a_pause_of_writes_lets_reads_go_and_other_nodes_write(layout: Layout) {
 fn pauses_of_writes_hold_scripts(cluster: &mut Cluster) {
     let (mut admin, mut client) = (cluster.client(0), cluster.client(0));
     let mut blocked = |expected: &str| {
-        wait::until_true("the count of blocked clients", LONG, || {
-            admin.info("blocked_clients").unwrap() == expected
-        });
+        admin.wait_for("blocked_clients", expected);
     };
     let mut pauser = cluster.client(0);
     assert_eq!(pauser.call("CLIENT PAUSE 100000 WRITE"), Value::ok());
@@ -292,7 +283,7 @@ fn logs_tell_no_secrets_and_only_what_was_sent(layout: Layout) {
     assert_eq!(client.call("SLOWLOG RESET"), Value::ok());
     assert_eq!(client.call("ACL SETUSER joe on >secret1 +get"), Value::ok());
     let here = client.call("CONFIG GET port");
-    let port = array(&here)[1].text();
+    let port = here.elements()[1].text();
     client.call(&format!("MIGRATE 127.0.0.1 {port} none 0 100 AUTH secret2"));
     assert_eq!(client.call("CONFIG SET requirepass secret3"), Value::ok());
     let words: [&[u8]; 4] = [b"CONFIG", b"SET", b"requirepass", b""];
@@ -331,16 +322,12 @@ fn what_fails_or_waits_is_counted(layout: Layout) {
         unexpected => panic!("{unexpected:?}"),
     };
     other.send_command("BLPOP none 0");
-    wait::until_true("a client that waits", LONG, || {
-        client.call(&format!("CLIENT UNBLOCK {id} ERROR")) == Value::Integer(1)
-    });
+    client.wait_for_reply(&format!("CLIENT UNBLOCK {id} ERROR"), &Value::Integer(1));
     assert!(other.receive().unwrap().text().starts_with("UNBLOCKED "));
     other.send_command("BLPOP list 0");
-    wait::until_true("a client that waits", LONG, || {
-        client.info("blocked_clients").unwrap() == "1"
-    });
+    client.wait_for("blocked_clients", "1");
     client.call("RPUSH list a");
-    assert_eq!(array(&other.receive().unwrap())[1].text(), "a");
+    assert_eq!(other.receive().unwrap().elements()[1].text(), "a");
     let mut counts = |name: &str| {
         let stats = client.info(name).unwrap();
         let of = |field: &str| {
@@ -357,7 +344,7 @@ fn what_fails_or_waits_is_counted(layout: Layout) {
     assert!(client.info("latency_percentiles_usec_blpop").unwrap().contains("p99.9="));
     let name = "latency-tracking-info-percentiles";
     assert_eq!(client.call(&format!("CONFIG SET {name} 0.0,50.0,100.0")), Value::ok());
-    assert_eq!(array(&client.call(&format!("CONFIG GET {name}")))[1].text(), "0 50 100");
+    assert_eq!(client.call(&format!("CONFIG GET {name}")).elements()[1].text(), "0 50 100");
     assert!(client.info("latency_percentiles_usec_blpop").unwrap().contains(",p100="));
     cluster.check_alive();
 }
@@ -417,7 +404,7 @@ fn replies_can_be_turned_off(layout: Layout) {
         client.send_command(line);
     }
     for expected in ["subscribe", "unsubscribe"] {
-        assert_eq!(array(&client.receive().unwrap())[0].text(), expected);
+        assert_eq!(client.receive().unwrap().elements()[0].text(), expected);
     }
     assert_eq!(client.receive().unwrap(), Value::ok());
     client.send_command("CLIENT REPLY SKIP");

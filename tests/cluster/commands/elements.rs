@@ -20,9 +20,7 @@ const CLIENTS: usize = 50;
 fn waiting_clients(cluster: &Cluster, position: usize) -> Vec<Client> {
     let mut clients: Vec<Client> = (0..CLIENTS).map(|_| cluster.client(position)).collect();
     clients.iter_mut().for_each(|client| client.send_command("BLPOP jobs 0"));
-    wait::until_true("clients that wait", LONG, || {
-        cluster.nodes[position].info("blocked_clients") == Some(CLIENTS.to_string())
-    });
+    cluster.nodes[position].wait_for("blocked_clients", &CLIENTS.to_string());
     clients
 }
 

@@ -2,21 +2,16 @@
 //! substituted. Each works as written, or the node says what is unsupported.
 
 use std::fs;
-use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
-use std::thread;
+use std::net::{Ipv4Addr, TcpListener};
 
 use rustix::process::Signal;
+use support::scratch::Scratch;
 
 use crate::client::{Client, Value};
 use crate::cluster::start_node;
 use crate::permit;
 use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports};
 use crate::wait::{self, LONG};
-
-fn connect(port: u16) -> Client {
-    wait::until("a node", LONG, || Client::try_connect(port).ok())
-}
 
 /// The name and value pairs of a reply.
 fn pairs(reply: Value) -> Vec<(String, String)> {
@@ -35,7 +30,7 @@ fn remarks(log: &str) -> (Vec<&str>, Vec<&str>) {
 /// Forms a cluster of the three nodes as on RedisRaft's pages, and checks the replies that they
 /// show.
 fn form(ports: [u16; 3]) -> [Client; 3] {
-    let mut clients = ports.map(connect);
+    let mut clients = ports.map(Client::wait_for_port);
     let created = clients[0].call("RAFT.CLUSTER INIT").text();
     assert!(created.starts_with("OK ") && created.len() == 35, "{created}");
     for client in &mut clients[1..] {
@@ -87,7 +82,7 @@ fn redisrafts_parameters_are_known_by_their_old_names() {
     let _permit = permit::light();
     let port = free_ports(1);
     let _node = start_node(port, "--init");
-    let mut client = connect(port);
+    let mut client = Client::wait_for_port(port);
     for (name, value) in [
         ("id", "0"),
         ("raft-log-filename", "redisraft.db"),
@@ -141,7 +136,7 @@ fn redisrafts_tests_start_a_node() {
         )
     };
     let nodes = [node(first), node(first + 1)];
-    let mut clients = [first, first + 1].map(connect);
+    let mut clients = [first, first + 1].map(Client::wait_for_port);
     for client in &mut clients {
         assert_eq!(client.call("AUTH foo"), Value::ok());
     }
@@ -155,28 +150,10 @@ fn redisrafts_tests_start_a_node() {
     assert!(warning.contains("raft.id is ignored: the cluster"), "{warning}");
 }
 
-struct Folder(PathBuf);
-
-impl Folder {
-    fn new(name: &str) -> Self {
-        let name = format!("{name}-{}", std::process::id());
-        let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-        fs::create_dir_all(&path).unwrap();
-        Self(path)
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        // If this fails, the folder is removed together with the target folder.
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 #[test]
 fn prezs_page_forms_a_cluster() {
     let _permit = permit::light();
-    let folder = Folder::new("prez");
+    let folder = Scratch::folder("prez");
     // As on the page, the cluster ports lie above the client ports, here by 5.
     let first = free_ports(10);
     let ports = first..first + 5;
@@ -185,7 +162,7 @@ fn prezs_page_forms_a_cluster() {
     let nodes: Vec<Process> = ports
         .clone()
         .map(|port| {
-            let own = folder.0.join(port.to_string());
+            let own = folder.join(port.to_string());
             fs::create_dir_all(&own).unwrap();
             fs::write(own.join("nodes.conf"), &list).unwrap();
             let text = format!(
@@ -198,33 +175,13 @@ fn prezs_page_forms_a_cluster() {
             Process::start("env", &line)
         })
         .collect();
-    let mut clients: Vec<Client> = ports.map(connect).collect();
+    let mut clients: Vec<Client> = ports.map(Client::wait_for_port).collect();
     for client in &mut clients {
-        let is_served = || client.call("SET key value") == Value::ok();
-        wait::until_true("the listed nodes found a cluster", LONG, is_served);
+        client.wait_for_reply("SET key value", &Value::ok());
         assert_eq!(client.call("GET key"), Value::bulk("value"));
     }
     let log = nodes[0].complaints();
     assert!(log.contains("have no effect in Mayfly: cluster-node-timeout"), "{log}");
-}
-
-/// Forwards one local port to another until the test ends, like a container's published port.
-fn publish(published: u16, bound: u16) {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, published)).unwrap();
-    thread::spawn(move || {
-        for outer in listener.incoming().map_while(Result::ok) {
-            let Ok(inner) = TcpStream::connect((Ipv4Addr::LOCALHOST, bound)) else { continue };
-            for (from, to) in [(&outer, &inner), (&inner, &outer)] {
-                let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
-                thread::spawn(move || {
-                    // Either side may close the connection first; the other side must then learn of
-                    // it.
-                    let _ = std::io::copy(&mut from, &mut to);
-                    let _ = to.shutdown(Shutdown::Both);
-                });
-            }
-        }
-    });
 }
 
 #[test]
@@ -245,8 +202,8 @@ fn nodes_are_reached_by_published_ports() {
         false => format!("--announce-address 127.0.0.1:{}@{}", port + 1, port + 2),
     };
     for port in bound {
-        publish(port + 1, port);
-        publish(port + 2, port + PEER_PORT_OFFSET);
+        support::proxy::forward(port + 1, port, |_| {});
+        support::proxy::forward(port + 2, port + PEER_PORT_OFFSET, |_| {});
     }
     let _nodes = bound.map(|port| start_node(port, &format!("{} --peers {list}", announced(port))));
     for port in bound {
@@ -275,8 +232,8 @@ fn a_port_that_is_taken_for_a_moment_is_waited_for() {
         let tells = || node.complaints().contains(&format!("port {taken} is in use; trying again"));
         wait::until_true("the node tells that it waits", LONG, tells);
         drop(listener);
-        let mut client = connect(port);
-        wait::until_true("it serves", LONG, || client.call("SET k v") == Value::ok());
+        let mut client = Client::wait_for_port(port);
+        client.wait_for_reply("SET k v", &Value::ok());
     }
 }
 

@@ -23,7 +23,8 @@ fn every_node_reports_the_commands_of_all_clients_once(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let mut clients: Vec<Client> = (0..3).map(|node| cluster.client(node)).collect();
     for client in &mut clients {
-        wait::until_true("level 4", LONG, || client.call("HOTKEYS GET") == Value::Null);
+        // The command needs level 4.
+        client.wait_for_reply("HOTKEYS GET", &Value::Null);
     }
     assert_eq!(clients[1].call("HOTKEYS START METRICS 2 CPU NET COUNT 2"), Value::ok());
     for (node, client) in clients.iter_mut().enumerate() {

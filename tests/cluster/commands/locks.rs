@@ -5,7 +5,6 @@ use rustix::process::Signal;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::commands::elements::check_all_there;
-use crate::wait::{self, LONG};
 
 on_both_layouts!(
     who_waits_gets_the_lock_in_order_through_any_node,
@@ -22,13 +21,6 @@ fn token(reply: &Value) -> i64 {
     }
 }
 
-/// Waits until `count` clients of the node are blocked on locks.
-fn wait_for_blocked(cluster: &Cluster, position: usize, count: usize) {
-    wait::until_true("clients that wait", LONG, || {
-        cluster.nodes[position].info("blocked_clients") == Some(count.to_string())
-    });
-}
-
 fn who_waits_gets_the_lock_in_order_through_any_node(layout: Layout) {
     const CLIENTS: usize = 9;
     let cluster = Cluster::start(layout);
@@ -37,12 +29,12 @@ fn who_waits_gets_the_lock_in_order_through_any_node(layout: Layout) {
     let mut clients: Vec<Client> = (0..CLIENTS).map(|number| cluster.client(number % 3)).collect();
     for (number, client) in clients.iter_mut().enumerate() {
         client.send_command(&format!("LOCK l {number} 60000 WAIT 0"));
-        wait_for_blocked(&cluster, number % 3, number / 3 + 1);
+        cluster[number % 3].wait_for("blocked_clients", &(number / 3 + 1).to_string());
     }
     // A client that disconnects is skipped.
     let mut clients: Vec<Option<Client>> = clients.into_iter().map(Some).collect();
     clients[4] = None;
-    wait_for_blocked(&cluster, 1, 2);
+    cluster[1].wait_for("blocked_clients", "2");
     assert_eq!(first.call("UNLOCK l other"), Value::Integer(0));
     assert_eq!(first.call("UNLOCK l first"), Value::Integer(1));
     for (number, client) in clients.iter_mut().enumerate() {
@@ -70,7 +62,7 @@ fn a_lock_can_end_with_its_connection(layout: Layout) {
         owner.call("UNWATCH");
         assert_eq!(other.call("LOCK bound bob 60000"), Value::Null);
         other.send_command("LOCK bound bob 60000 WAIT 0");
-        wait_for_blocked(&cluster, leader, 1);
+        cluster[leader].wait_for("blocked_clients", "1");
         drop(owner);
         token(&other.receive().unwrap());
         assert_eq!(other.call("LOCK free bob 60000"), Value::Null);
@@ -113,7 +105,7 @@ fn tokens_grow_across_the_death_of_nodes(layout: Layout) {
         let first = token(&owner.call("LOCK l ann 1500 ONCLOSE"));
         assert!(first > last);
         waiting.send_command("LOCK l bob 60000 WAIT 0");
-        wait_for_blocked(&cluster, followers[1], 1);
+        cluster[followers[1]].wait_for("blocked_clients", "1");
         cluster.nodes[victim].kill();
         last = token(&waiting.receive().unwrap());
         assert!(last > first);
@@ -142,7 +134,7 @@ fn a_stopping_node_neither_revokes_a_token_nor_loses_an_element(layout: Layout) 
     let lockers = each(|key| format!("LOCK l{key} bob 600000 WAIT 0"));
     let lockers: Vec<Client> = lockers.iter().map(block).collect();
     let mut poppers: Vec<Client> = each(|_| "BLPOP jobs 0".into()).iter().map(block).collect();
-    wait_for_blocked(&cluster, victim, 2 * CLIENTS);
+    cluster[victim].wait_for("blocked_clients", &(2 * CLIENTS).to_string());
     for number in 0..CLIENTS {
         if number == 10 {
             cluster.nodes[victim].signal(Signal::TERM);

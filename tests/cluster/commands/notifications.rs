@@ -72,7 +72,7 @@ fn subscribers_of_all_nodes_are_told_of_the_same_events(layout: Layout) {
     for (client, line) in lines {
         assert!(!matches!(clients[client].call(line), Value::Error(_)), "{line}");
     }
-    wait::until_true("it is due", LONG, || clients[2].call("DBSIZE") == Value::Integer(0));
+    clients[2].wait_for_reply("DBSIZE", &Value::Integer(0));
     clients[1].call("PUBLISH end x");
     let expected = [
         "set k",

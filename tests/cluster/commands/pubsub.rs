@@ -201,9 +201,7 @@ fn a_client_of_resp3_listens_beside_its_commands(layout: Layout) {
     // Messages also arrive while the client is blocked.
     client.send_command("BLPOP l 0");
     let mut other = cluster.client(2);
-    wait::until_true("the client waits", LONG, || {
-        cluster.nodes[1].info("blocked_clients").as_deref() == Some("1")
-    });
+    cluster.nodes[1].wait_for("blocked_clients", "1");
     other.call("PUBLISH a y");
     assert_eq!(client.receive().unwrap(), array(&["message", "a", "y"]));
     other.call("RPUSH l element");

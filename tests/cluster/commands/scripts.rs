@@ -169,9 +169,7 @@ fn a_long_script_makes_its_node_busy_and_is_killed_if_it_cannot_write(layout: La
     let mut cluster = Cluster::start_with(layout, "--busy-reply-threshold 10");
     let node = cluster.followers()[0];
     let mut running = cluster.client(node);
-    wait::until_true("the setting", LONG, || {
-        running.call("CONFIG SET script-max-instructions 1000000000000") == Value::ok()
-    });
+    running.wait_for_reply("CONFIG SET script-max-instructions 1000000000000", &Value::ok());
     let endless = "while true do pcall(function() while true do end end) end";
     let library = format!(
         "#!lua name=l

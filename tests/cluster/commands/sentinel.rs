@@ -1,36 +1,22 @@
 //! The discovery port: clients of Sentinel find the leader, and follow it when it dies.
 
-use std::path::Path;
-
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, Node, start_node};
+use crate::cluster::{Cluster, Layout, start_node};
 use crate::permit;
 use crate::process::{free_ports, run_tool};
 use crate::wait::{self, LONG};
 
 /// Starts three nodes, each with a discovery port. Returns the first of these ports.
-fn start(options: &str) -> (Vec<Node>, u16) {
-    let (first, sentinel) = (free_ports(3), free_ports(3));
-    let start = |position: u16| {
-        let port = first + position;
-        let role = match position {
-            0 => "--init".to_owned(),
-            _ => format!("--join 127.0.0.1:{first}"),
-        };
-        let sentinel = sentinel + position;
-        let options = format!("{role} --sentinel-port {sentinel} {options}");
-        Node::new(port, start_node(port, &options))
-    };
-    let nodes: Vec<Node> = (0..3).map(start).collect();
-    nodes.iter().for_each(Node::wait_ready);
-    (nodes, sentinel)
+fn start(options: &str) -> (Cluster, u16) {
+    let (mut nodes, sentinel) = (Cluster::manual(options), free_ports(3));
+    for (node, port) in nodes.iter_mut().zip(sentinel..) {
+        node.options += &format!(" --sentinel-port {port}");
+    }
+    (nodes.started(), sentinel)
 }
 
 fn leader_of(client: &mut Client) -> u16 {
-    match client.call("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster") {
-        Value::Array(parts) => parts[1].text().parse().unwrap(),
-        other => panic!("no address: {other:?}"),
-    }
+    client.call("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster").elements()[1].text().parse().unwrap()
 }
 
 #[test]
@@ -40,7 +26,7 @@ fn a_node_that_waits_to_join_names_the_leader_once_it_has_reached_it() {
     // The name of a live member keeps the node out of the cluster.
     let options = format!("--name taken --join 127.0.0.1:{first} --sentinel-port {sentinel}");
     let _joining = start_node(first + 1, &options);
-    let mut client = wait::until("the port", LONG, || Client::try_connect(sentinel).ok());
+    let mut client = Client::wait_for_port(sentinel);
     let mut address = || client.call("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
     assert_eq!(address(), Value::Null);
     let leader = start_node(first, "--name taken --init-now");
@@ -73,9 +59,8 @@ fn a_switch_is_told_to_those_who_subscribe() {
     let confirmed = vec![Value::bulk("subscribe"), Value::bulk("+switch-master"), 1.into()];
     assert_eq!(subscriber.call("SUBSCRIBE +switch-master"), Value::Array(confirmed));
     nodes[position].kill();
-    let told = |client: &mut Client| match client.receive().unwrap() {
-        Value::Array(parts) => parts.iter().map(Value::text).collect::<Vec<_>>(),
-        other => panic!("no message: {other:?}"),
+    let told = |client: &mut Client| {
+        client.receive().unwrap().elements().iter().map(Value::text).collect::<Vec<_>>()
     };
     let message = told(&mut subscriber);
     assert_eq!(message[..2], ["message", "+switch-master"]);
@@ -94,9 +79,7 @@ fn a_switch_is_told_to_those_who_subscribe() {
 fn sentinel_of_redis_py_follows_the_leader() {
     let _permit = permit::light();
     let (nodes, sentinel) = start("--layout folded");
-    let installed = concat!(env!("CARGO_MANIFEST_DIR"), "/target/python/bin/python3");
-    let python = std::env::var("MAYFLY_PYTHON").unwrap_or_else(|_| installed.to_owned());
-    assert!(Path::new(&python).exists(), "{python} is missing: `tests/run install` installs it");
+    let python = support::servers::python();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/sentinel.py");
     let described = nodes
         .iter()

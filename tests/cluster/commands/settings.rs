@@ -15,10 +15,12 @@ on_one_layout!(
 );
 
 fn get(client: &mut Client, name: &str) -> String {
-    match client.call(&format!("CONFIG GET {name}")) {
-        Value::Array(items) => items.get(1).map(Value::text).unwrap_or_default(),
-        other => panic!("{name}: {other:?}"),
-    }
+    client
+        .call(&format!("CONFIG GET {name}"))
+        .elements()
+        .get(1)
+        .map(Value::text)
+        .unwrap_or_default()
 }
 
 fn await_everywhere(cluster: &Cluster, name: &str, value: &str) {
@@ -65,7 +67,7 @@ fn a_setting_of_the_cluster_changes_on_all_nodes(layout: Layout) {
     cluster.wait_until_complete();
     await_everywhere(&cluster, "maxmemory", "5368709120");
     let told = "not '1048576' as this node was told";
-    wait::until_true("a warning", LONG, || cluster.nodes[leader].log().contains(told));
+    cluster.nodes[leader].wait_for_log(told);
 }
 
 fn a_founder_brings_its_settings_and_who_joins_takes_them(layout: Layout) {

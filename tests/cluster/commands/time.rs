@@ -6,7 +6,7 @@ use crate::client::{Client, Value};
 use crate::clock::WallClock;
 use crate::cluster::{Cluster, Layout, Node, check_same_digests};
 use crate::permit;
-use crate::process::{Process, binary, free_ports};
+use crate::process::binary;
 use crate::wait::{self, LONG};
 
 /// A node with a wall clock of its own.
@@ -15,21 +15,14 @@ struct Skewed {
     clock: WallClock,
 }
 
-impl Skewed {
-    fn start(port: u16, list: &str, skew_seconds: i64) -> Self {
-        let clock = WallClock::new(&port.to_string(), skew_seconds);
-        let arguments =
-            format!("{} {} node --port {port} --peers {list}", clock.own_environment(), binary(),);
-        Self { node: Node::new(port, Process::start("env", &arguments)), clock }
-    }
-}
-
 fn start(skews: [i64; 3]) -> Vec<Skewed> {
-    let first = free_ports(3);
-    let ports = first..first + 3;
-    let list = ports.clone().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",");
-    let start = |(port, skew)| Skewed::start(port, &list, skew);
-    let nodes: Vec<Skewed> = ports.zip(skews).map(start).collect();
+    let start = |(mut node, skew): (Node, i64)| {
+        let clock = WallClock::new(skew);
+        node.program = format!("env {} {}", clock.own_environment(), binary());
+        node.spawn();
+        Skewed { node, clock }
+    };
+    let nodes: Vec<_> = Cluster::listed(3, "").nodes.into_iter().zip(skews).map(start).collect();
     nodes.iter().for_each(|skewed| skewed.node.wait_ready());
     nodes
 }
@@ -40,12 +33,12 @@ fn leader(nodes: &[Skewed]) -> usize {
 }
 
 fn jumps(node: &Node) -> u64 {
-    node.info("raft_clock_jumps").unwrap().parse().unwrap()
+    node.number("raft_clock_jumps")
 }
 
 /// How many seconds the cluster's clock is ahead of the node's wall clock.
 fn offset(node: &Node) -> i64 {
-    node.info("raft_clock_offset_ms").unwrap().parse::<i64>().unwrap() / 1000
+    node.number::<i64>("raft_clock_offset_ms") / 1000
 }
 
 /// Checks that a lock, a key, a field and a blocking command each expire after about one second.
@@ -58,9 +51,7 @@ fn check_ends(client: &mut Client) {
     client.call("HPEXPIRE hash 1000 FIELDS 1 field");
     assert_eq!(client.call("BLPOP nothing 1"), Value::Null);
     assert_eq!(client.call("XREAD BLOCK 100 STREAMS none $"), Value::Null);
-    wait::until_true("the lock is free", LONG, || {
-        client.call("SET lock b NX PX 100") == Value::ok()
-    });
+    client.wait_for_reply("SET lock b NX PX 100", &Value::ok());
     client.call("DEL lock");
     assert_eq!(client.call("GET key"), Value::Null);
     assert_eq!(client.call("HGET hash field"), Value::Null);

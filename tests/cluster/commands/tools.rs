@@ -1,7 +1,5 @@
 //! Common tools: redis-benchmark, redis-cli, redis-py.
 
-use std::path::Path;
-
 use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 use crate::permit;
 use crate::process::run_tool;
@@ -68,9 +66,7 @@ fn redis_cli_reads_what_it_wrote_elsewhere(layout: Layout) {
 
 fn redis_py_works(layout: Layout) {
     let mut cluster = Cluster::start(layout);
-    let installed = concat!(env!("CARGO_MANIFEST_DIR"), "/target/python/bin/python3");
-    let python = std::env::var("MAYFLY_PYTHON").unwrap_or_else(|_| installed.to_owned());
-    assert!(Path::new(&python).exists(), "{python} is missing: `tests/run install` installs it");
+    let python = support::servers::python();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/redis_py.py");
     let ports: Vec<String> = cluster.nodes.iter().map(|node| node.port.to_string()).collect();
     let (success, printed) = run_tool(&python, &format!("{script} {}", ports.join(" ")));

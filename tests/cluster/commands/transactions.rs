@@ -23,10 +23,6 @@ fn queued() -> Value {
     Value::Simple("QUEUED".into())
 }
 
-fn error(text: &str) -> Value {
-    Value::Error(text.into())
-}
-
 #[track_caller]
 fn check(client: &mut Client, cases: &[(&str, Value)]) {
     for (line, expected) in cases {
@@ -45,12 +41,12 @@ fn transactions_answer_as_redis_does(layout: Layout) {
         check(
             &mut client,
             &[
-                ("EXEC", error("ERR EXEC without MULTI")),
-                ("DISCARD", error("ERR DISCARD without MULTI")),
+                ("EXEC", Value::error("ERR EXEC without MULTI")),
+                ("DISCARD", Value::error("ERR DISCARD without MULTI")),
                 ("UNWATCH", ok()),
                 ("MULTI", ok()),
-                ("MULTI", error("ERR MULTI calls can not be nested")),
-                ("WATCH k", error("ERR WATCH inside MULTI is not allowed")),
+                ("MULTI", Value::error("ERR MULTI calls can not be nested")),
+                ("WATCH k", Value::error("ERR WATCH inside MULTI is not allowed")),
                 ("SET a b", queued()),
                 ("INCR a", queued()),
                 ("RPUSH l 1 2", queued()),
@@ -59,38 +55,38 @@ fn transactions_answer_as_redis_does(layout: Layout) {
             ],
         );
         let list = Value::Array(vec![Value::bulk("1"), Value::bulk("2")]);
-        let failed = error("ERR value is not an integer or out of range");
+        let failed = Value::error("ERR value is not an integer or out of range");
         let replies = vec![ok(), failed, 2.into(), list, ok()];
         assert_eq!(client.call("EXEC"), Value::Array(replies));
         check(
             &mut client,
             &[
                 ("MULTI", ok()),
-                ("SET a", error("ERR wrong number of arguments for 'set' command")),
+                ("SET a", Value::error("ERR wrong number of arguments for 'set' command")),
                 ("SET a c", queued()),
-                ("EXEC", error(ABORTED)),
+                ("EXEC", Value::error(ABORTED)),
                 ("MULTI", ok()),
-                ("NOPE", error("ERR unknown command 'NOPE', with args beginning with: ")),
-                ("EXEC", error(ABORTED)),
+                ("NOPE", Value::error("ERR unknown command 'NOPE', with args beginning with: ")),
+                ("EXEC", Value::error(ABORTED)),
                 ("MULTI", ok()),
-                ("SHUTDOWN", error("ERR Command not allowed inside a transaction")),
-                ("EXEC", error(ABORTED)),
+                ("SHUTDOWN", Value::error("ERR Command not allowed inside a transaction")),
+                ("EXEC", Value::error(ABORTED)),
                 ("MULTI", ok()),
-                ("OBJECT NOPE a", error("ERR unknown subcommand 'NOPE'. Try OBJECT HELP.")),
+                ("OBJECT NOPE a", Value::error("ERR unknown subcommand 'NOPE'. Try OBJECT HELP.")),
                 ("DISCARD", ok()),
                 ("MULTI", ok()),
                 ("SET a d", queued()),
                 ("RESET", Value::Simple("RESET".into())),
-                ("EXEC", error("ERR EXEC without MULTI")),
+                ("EXEC", Value::error("ERR EXEC without MULTI")),
                 ("MULTI", ok()),
                 (
                     "EXEC now",
-                    error(
+                    Value::error(
                         "EXECABORT Transaction discarded because of: wrong number of arguments for \
                      'exec' command",
                     ),
                 ),
-                ("EXEC", error("ERR EXEC without MULTI")),
+                ("EXEC", Value::error("ERR EXEC without MULTI")),
                 ("MULTI", ok()),
                 ("EXEC", Value::Array(vec![])),
                 ("GET a", Value::bulk("b")),
@@ -129,7 +125,7 @@ fn commands_of_the_node_keep_their_place_in_a_transaction(layout: Layout) {
     assert!(matches!(replies.remove(7), Value::Array(_)), "ROLE");
     assert!(replies.remove(5).text().contains("name=me"), "CLIENT LIST");
     let ok = Value::ok;
-    let refused = error("ERR DB index is out of range");
+    let refused = Value::error("ERR DB index is out of range");
     let pong = Value::Simple("PONG".into());
     let expected = [
         pong,

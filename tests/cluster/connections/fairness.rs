@@ -80,7 +80,7 @@ fn slow_pipelines_take_turns(layout: Layout) {
 fn cheap_pipelines_stay_batched(layout: Layout) {
     let cluster = Cluster::start_with(layout, STEADY);
     let mut client = cluster.client(cluster.leader());
-    let index = |it: &mut Client| it.info("raft_commit_index").unwrap().parse::<u64>().unwrap();
+    let index = |it: &mut Client| it.number::<u64>("raft_commit_index");
     for words in [&["INCR", "n"][..], &["LTRIM", "list", "0", "9"], &["EVAL", "return 1", "0"]] {
         wait::until_true(&format!("large batches of {words:?}"), LONG, || {
             let before = index(&mut client);
@@ -99,7 +99,7 @@ fn requests_fail_in_time_while_the_engine_is_stalled(layout: Layout) {
     let set_timeouts = |ms: u32| {
         let command = format!("CONFIG SET busy-reply-threshold {ms} no-leader-timeout {ms}");
         for mut client in nodes.map(|node| cluster.client(node)) {
-            wait::until_true("the setting", LONG, || client.call(&command) == Value::ok());
+            client.wait_for_reply(&command, &Value::ok());
         }
     };
     set_timeouts(200);

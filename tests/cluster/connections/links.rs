@@ -60,14 +60,10 @@ fn who_is_removed_while_it_is_away_learns_it_when_it_is_back(layout: Layout) {
         admin.call(&format!("RAFT.NODE REMOVE {id}")) == Value::ok()
     });
     for node in others {
-        wait::until_true("two voters", LONG, || {
-            node.info("raft_num_voting_nodes").as_deref() == Some("2")
-        });
+        node.wait_for("raft_num_voting_nodes", "2");
     }
     away.signal(Signal::CONT);
-    wait::until_true("the removed node knows", LONG, || {
-        away.info("raft_state").as_deref() == Some("removed")
-    });
+    away.wait_for("raft_state", "removed");
     let refused = away.client().call("GET k").text();
     assert!(refused.contains("this node has been removed"), "{refused}");
 }

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use crate::client::{Value, encode};
-use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
+use crate::cluster::{Cluster, Layout, Node, check_same_digests, on_both_layouts};
 use crate::permit;
-use crate::wait::{self, LONG};
+use crate::wait::LONG;
 use crate::writers::SetOnDrop;
 
 on_both_layouts!(
@@ -25,11 +25,7 @@ fn value(len: usize, seed: usize) -> Vec<u8> {
 
 fn start(layout: Layout) -> Cluster {
     let cluster = Cluster::start(layout);
-    for node in &cluster.nodes {
-        wait::until_true("the level", LONG, || {
-            node.info("raft_level") == node.info("raft_level_max")
-        });
-    }
+    cluster.iter().for_each(Node::wait_for_level);
     cluster
 }
 

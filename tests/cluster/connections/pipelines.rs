@@ -31,10 +31,6 @@ fn round() -> Vec<u8> {
     [encode(&[b"SET", b"page", &PAGE]), b"GET page\r\nINCR n\r\n".to_vec()].concat()
 }
 
-fn wait_for_info(client: &mut Client, field: &str, value: &str) {
-    wait::until_true(field, LONG, || client.info(field).as_deref() == Some(value));
-}
-
 /// A field of CLIENT LIST, or `None` if the client is gone.
 fn client_field(admin: &mut Client, id: &str, name: &str) -> Option<usize> {
     let line = admin.call(&format!("CLIENT LIST ID {id}")).text();
@@ -75,7 +71,7 @@ fn a_pipeline_beyond_the_limit_is_disconnected(layout: Layout) {
     let mut blocked = cluster.client(0);
     blocked.send_command("BLPOP l 0");
     assert!(is_cut_off(blocked) && is_cut_off(cluster.client(0)));
-    wait_for_info(&mut cluster.client(0), "client_query_buffer_limit_disconnections", "2");
+    cluster.client(0).wait_for("client_query_buffer_limit_disconnections", "2");
     assert!(cluster.nodes[0].log().contains("client-query-buffer-limit exceeded: 127.0.0.1:"));
 }
 
@@ -108,11 +104,11 @@ fn a_disconnect_is_noticed_in_every_wait(layout: Layout) {
             }
             worker.send(b"GET k\r\nXREADGROUP GROUP g dead BLOCK 0 STREAMS jobs >\r\n").unwrap();
             assert_eq!(worker.receive().unwrap(), Value::Null);
-            wait_for_info(&mut admin, "blocked_clients", "1");
+            admin.wait_for("blocked_clients", "1");
             worker.send(&round().repeat(rounds)).unwrap();
             close(worker);
             wait::until_true("the lock is free", LONG, || admin.call("EXISTS l") == 0.into());
-            wait_for_info(&mut admin, "blocked_clients", "0");
+            admin.wait_for("blocked_clients", "0");
             assert_eq!(admin.call("CLIENT UNPAUSE"), Value::ok());
             admin.call("XADD jobs * job 1");
             assert_ne!(admin.call("XREADGROUP GROUP g live STREAMS jobs >"), Value::Null);
@@ -124,7 +120,7 @@ fn a_disconnect_is_noticed_in_every_wait(layout: Layout) {
 /// Runs `during` while the first node has no leader.
 fn without_leader(cluster: &Cluster, during: impl FnOnce()) {
     cluster.nodes[1..].iter().for_each(|node| node.pause());
-    wait_for_info(&mut cluster.client(0), "raft_leader_id", "-1");
+    cluster.client(0).wait_for("raft_leader_id", "-1");
     during();
     cluster.nodes[1..].iter().for_each(|node| node.resume());
     cluster.nodes[0].wait_ready();

@@ -158,9 +158,7 @@ fn clients_that_hold_most_are_closed_first(layout: Layout) {
     assert_eq!(spared.call("CLIENT NO-EVICT ON"), Value::ok());
     spared.send_command("GET spared");
     let mut large = ask("large");
-    wait::until_true("a client is closed", LONG, || {
-        admin.info("evicted_clients").as_deref() == Some("1")
-    });
+    admin.wait_for("evicted_clients", "1");
     assert!(large.receive().is_err());
     assert_eq!(small.receive().unwrap().text().len(), 20 * MIB);
     assert_eq!(spared.receive().unwrap().text().len(), 40 * MIB);

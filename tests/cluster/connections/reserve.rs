@@ -4,8 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use crate::client::{Client, Value};
-use crate::cluster::start_node;
-use crate::manual_nodes::ManualNodes;
+use crate::cluster::{Cluster, start_node};
 use crate::permit;
 use crate::process::{binary, free_ports, run_tool};
 use crate::wait::{self, LONG};
@@ -17,7 +16,7 @@ const REQUEST: &[u8] = b"*0\r\n";
 
 /// Connects, and lowers `maxclients` so that this client is the only one that fits.
 fn fill(port: u16) -> Client {
-    let mut admin = wait::until("a node", LONG, || Client::try_connect(port).ok());
+    let mut admin = Client::wait_for_port(port);
     // This fails if the node has no password.
     admin.call("AUTH word");
     assert_eq!(admin.call("CONFIG SET maxclients 1"), Value::ok());
@@ -45,20 +44,20 @@ fn http_get(port: u16, path: &str) -> String {
 #[test]
 fn a_node_rejoins_and_is_monitored_while_the_others_are_full() {
     let http = free_ports(3);
-    let mut nodes = ManualNodes::new(3, |position, ports| {
+    let mut nodes = Cluster::plan(3, |position, ports| {
         let list: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         format!("--peers {} --http-port {}", list.join(","), http + position as u16)
     });
     nodes.start_all();
-    let mut admins = [0, 1].map(|position| fill(nodes.ports[position]));
+    let mut admins = [0, 1].map(|position| fill(nodes[position].port));
     assert_eq!(admins[0].call("SET k v"), Value::ok());
-    nodes.stop(2);
+    nodes[2].stop();
     let _silent: Vec<_> = (0..200).map(|number| nodes.client(number % 2)).collect();
-    nodes.start(2);
-    nodes.wait_ready(2);
+    nodes[2].start();
+    nodes[2].wait_ready();
     assert_eq!(nodes.client(2).call("GET k"), Value::bulk("v"));
     wait::until_true("mayfly status sees every node", LONG, || {
-        run_tool(&binary(), &format!("status 127.0.0.1:{}", nodes.ports[0]))
+        run_tool(&binary(), &format!("status 127.0.0.1:{}", nodes[0].port))
             .1
             .contains("3 of 3 members up")
     });

@@ -4,21 +4,19 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use rustix::process::Signal;
+use support::scratch::Scratch;
 use support::shards::Shards;
 
 use crate::client::{Client, Value};
-use crate::manual_nodes::ManualNodes;
-use crate::process::{Process, binary, free_ports, run_tool, unique_name};
+use crate::cluster::Cluster;
+use crate::process::{Process, binary, free_ports, run_tool};
 use crate::wait::{self, LONG};
 
-struct Folder(String);
+struct Folder(Scratch);
 
 impl Folder {
     fn new() -> Self {
-        let path = format!("{}/{}", env!("CARGO_TARGET_TMPDIR"), unique_name("backups"));
-        fs::create_dir(&path).unwrap();
-        Self(path)
+        Self(Scratch::folder("backups"))
     }
 
     /// Oldest first.
@@ -43,48 +41,38 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 fn corrupt(path: &str) {
     let mut bytes = fs::read(path).unwrap();
     *bytes.iter_mut().nth_back(10).unwrap() ^= 1;
     fs::write(path, bytes).unwrap();
 }
 
-fn cut_power(nodes: &mut ManualNodes) {
-    (0..nodes.ports.len()).for_each(|position| nodes.kill(position));
-    (0..nodes.ports.len()).for_each(|position| nodes.start(position));
+fn cut_power(nodes: &mut Cluster) {
+    (0..nodes.len()).for_each(|position| nodes[position].kill());
+    (0..nodes.len()).for_each(|position| nodes[position].start());
 }
 
 fn send(client: &mut Client, commands: &[&str]) {
     commands.iter().for_each(|command| assert_eq!(client.call(command), Value::ok(), "{command}"));
 }
 
-fn number(client: &mut Client, field: &str) -> i64 {
-    client.info(field).unwrap().parse().unwrap()
-}
-
 /// Logs in to a node, once it is a voter at the highest level.
-fn log_in(nodes: &ManualNodes, position: usize, password: &str) -> Client {
+fn log_in(nodes: &Cluster, position: usize, password: &str) -> Client {
     wait::until("a ready node", LONG, || {
         let mut client = nodes.client(position);
         client.call(&format!("AUTH {password}"));
         let is_ready = client.call("RAFT.WAIT_READY 100") == Value::ok();
-        (is_ready && number(&mut client, "health_cluster_age_seconds") >= 0).then_some(client)
+        (is_ready && client.number::<i64>("health_cluster_age_seconds") >= 0).then_some(client)
     })
 }
 
 #[test]
 fn a_cluster_with_scheduled_backups_comes_back_from_a_power_cut() {
     let folder = Folder::new();
-    let mut nodes = ManualNodes::listed(3, &format!("--requirepass s3cret --load {}", folder.0));
-    let line = format!("backup {} --every 1s --keep 2 -a s3cret -p {}", folder.0, nodes.ports[0]);
+    let mut nodes = Cluster::listed(3, &format!("--requirepass s3cret --load {}", folder.0));
+    let line = format!("backup {} --every 1s --keep 2 -a s3cret -p {}", folder.0, nodes[0].port);
     let mut schedule = Process::start(&binary(), &line);
-    (0..3).for_each(|position| nodes.start(position));
+    (0..3).for_each(|position| nodes[position].start());
     let mut client = log_in(&nodes, 1, "s3cret");
     let user = "ACL SETUSER ann on >hers ~app:* &news +@read -keys (~own +set)";
     // As if the clocks were years ahead until the power cut.
@@ -95,9 +83,9 @@ fn a_cluster_with_scheduled_backups_comes_back_from_a_power_cut() {
     assert_eq!(client.call("LOCK first me 60000"), Value::from(4_000_000_000_000_001));
     let questions = ["ACL LIST", "CONFIG GET maxmemory-policy acl-pubsub-default requirepass"];
     let answers = questions.map(|it| client.call(it));
-    let saves = number(&mut client, "rdb_saves");
-    wait::until_true("a whole backup", LONG, || number(&mut client, "rdb_saves") > saves + 1);
-    assert_eq!(number(&mut client, "health_backup_interval_seconds"), 1);
+    let saves = client.number::<i64>("rdb_saves");
+    wait::until_true("a whole backup", LONG, || client.number::<i64>("rdb_saves") > saves + 1);
+    assert_eq!(client.number::<i64>("health_backup_interval_seconds"), 1);
     let old_cluster = client.info("raft_dbid").unwrap();
 
     schedule.kill();
@@ -106,15 +94,14 @@ fn a_cluster_with_scheduled_backups_comes_back_from_a_power_cut() {
     for position in 0..3 {
         client = log_in(&nodes, position, "s3cret");
         assert_eq!(questions.map(|it| client.call(it)), answers);
-        assert!(number(&mut client, "health_restored_from_time") >= 4_000_000_000);
+        assert!(client.number::<i64>("health_restored_from_time") >= 4_000_000_000);
     }
     assert_eq!(client.call("LOCK second me 60000"), Value::from(4_000_000_000_000_002));
-    wait::until_true("a rotation", LONG, || number(&mut client, "rdb_saves") >= 3);
-    assert!((0..120).contains(&number(&mut client, "health_backup_age_seconds")));
+    wait::until_true("a rotation", LONG, || client.number::<i64>("rdb_saves") >= 3);
+    assert!((0..120).contains(&client.number::<i64>("health_backup_age_seconds")));
     send(&mut client, &["AUTH ann hers"]);
     assert_eq!(client.call("GET app:k"), Value::bulk("kept"));
-    schedule.signal(Signal::TERM);
-    assert!(schedule.wait("its exit").success());
+    schedule.stop();
     let files = folder.files().into_iter().filter(|it| it.ends_with(".rdb"));
     assert_eq!(files.map(|it| it.contains(&old_cluster)).collect::<Vec<_>>(), [true, false, false]);
 }
@@ -122,38 +109,38 @@ fn a_cluster_with_scheduled_backups_comes_back_from_a_power_cut() {
 #[test]
 fn the_newest_intact_backup_on_any_node_is_loaded() {
     let folders = [(); 3].map(|()| Folder::new());
-    let mut nodes = ManualNodes::listed(3, "--load");
-    nodes.lines.iter_mut().zip(&folders).for_each(|(line, it)| *line += &format!(" {}", it.0));
+    let mut nodes = Cluster::listed(3, "--load");
+    nodes.iter_mut().zip(&folders).for_each(|(node, it)| node.options += &format!(" {}", it.0));
     nodes.start_all();
     let files = [(1, "SET k old"), (2, "SET k intact"), (1, "SET k corrupt")].map(|(at, write)| {
         send(&mut nodes.client(0), &[write]);
-        folders[at].save(nodes.ports[0], "")
+        folders[at].save(nodes[0].port, "")
     });
     corrupt(&files[2]);
     cut_power(&mut nodes);
-    nodes.wait_until_complete();
+    nodes.wait_until_ready();
     assert_eq!(nodes.client(0).call("GET k"), Value::bulk("intact"));
-    assert!(nodes.log(1).contains("wrong checksum"), "{}", nodes.log(1));
+    assert!(nodes[1].log().contains("wrong checksum"), "{}", nodes[1].log());
 
     files[..2].iter().for_each(|file| corrupt(file));
     cut_power(&mut nodes);
     wait::until_true("a refusal to start empty", LONG, || {
-        nodes.info(0, "raft_waiting_for").is_some_and(|it| it.contains("no listed node has"))
+        nodes[0].info("raft_waiting_for").is_some_and(|it| it.contains("no listed node has"))
     });
 }
 
 #[test]
 fn a_new_cluster_never_costs_the_last_backup_of_an_earlier_one() {
-    let (folder, mut nodes) = (Folder::new(), ManualNodes::listed(1, ""));
-    let port = nodes.ports[0];
+    let (folder, mut nodes) = (Folder::new(), Cluster::listed(1, ""));
+    let port = nodes[0].port;
     nodes.start_all();
     send(&mut nodes.client(0), &["SET k precious"]);
     let [_, intact, last] = [(); 3].map(|()| folder.save(port, ""));
     corrupt(&last);
     cut_power(&mut nodes);
-    nodes.wait_until_complete();
+    nodes.wait_until_ready();
     assert!(folder.run(port, "--keep 1", false).contains("the cluster is empty, but"));
-    assert_eq!((folder.files().len(), number(&mut nodes.client(0), "rdb_saves")), (3, 0));
+    assert_eq!((folder.files().len(), nodes.client(0).number::<i64>("rdb_saves")), (3, 0));
 
     let foreign = format!("{}/dump.rdb", folder.0);
     fs::write(&foreign, "not ours").unwrap();
@@ -166,25 +153,25 @@ fn a_new_cluster_never_costs_the_last_backup_of_an_earlier_one() {
 
 #[test]
 fn a_backup_that_cannot_be_written_changes_nothing() {
-    let (folder, mut nodes) = (Folder::new(), ManualNodes::listed(1, ""));
+    let (folder, mut nodes) = (Folder::new(), Cluster::listed(1, ""));
     nodes.start_all();
     nodes.client(0).call("SETRANGE large 2000000 x");
-    let good = folder.save(nodes.ports[0], "");
+    let good = folder.save(nodes[0].port, "");
     // Writes beyond this limit fail, as on a full disk.
     let script = r#"trap "" XFSZ; ulimit -f 100; exec "$0" backup "$1" -p "$2" -t 30 --keep 1"#;
-    let arguments = ["-c", script, &binary(), &folder.0, &nodes.ports[0].to_string()];
+    let arguments = ["-c", script, &binary(), &folder.0.0, &nodes[0].port.to_string()];
     let done = Command::new("sh").args(arguments).output().unwrap();
     assert!(String::from_utf8_lossy(&done.stderr).contains("cannot write"), "{done:?}");
     assert_eq!((done.status.code(), folder.files()), (Some(1), vec![good]));
-    assert_eq!(number(&mut nodes.client(0), "rdb_saves"), 1);
+    assert_eq!(nodes.client(0).number::<i64>("rdb_saves"), 1);
 }
 
 #[test]
 fn users_are_private_and_the_configuration_takes_precedence() {
     let before = "--requirepass s3cret --databases 40 --maxmemory 90mb";
-    let (folder, mut nodes) = (Folder::new(), ManualNodes::listed(1, before));
-    let port = nodes.ports[0];
-    nodes.start(0);
+    let (folder, mut nodes) = (Folder::new(), Cluster::listed(1, before));
+    let port = nodes[0].port;
+    nodes[0].start();
     let mut client = log_in(&nodes, 0, "s3cret");
     send(&mut client, &["SELECT 39", "SET k v", "ACL SETUSER copy on >pw +info +replconf +sync"]);
     send(&mut client, &["CONFIG SET default-ttl 900000"]);
@@ -203,7 +190,7 @@ fn users_are_private_and_the_configuration_takes_precedence() {
     let config = format!("{}/mayfly.conf", folder.0);
     let lines = "requirepass other\nmaxmemory 80000000\nuser copy on >changed";
     fs::write(&config, format!("port {port}\ninit-now yes\nload {}\n{lines}", folder.0)).unwrap();
-    nodes.lines[0].clone_from(&config);
+    nodes[0].options.clone_from(&config);
     cut_power(&mut nodes);
     let mut client = log_in(&nodes, 0, "other");
     send(&mut client, &["SELECT 39"]);
@@ -211,7 +198,7 @@ fn users_are_private_and_the_configuration_takes_precedence() {
     send(&mut client, &["SET new v"]);
     assert_eq!(client.call("TTL k"), Value::from(-1));
     assert!(matches!(client.call("TTL new"), Value::Integer(1..=900)));
-    assert_eq!(number(&mut client, "maxmemory"), 80_000_000);
+    assert_eq!(client.number::<i64>("maxmemory"), 80_000_000);
     for login in ["AUTH s3cret", "AUTH copy pw"] {
         assert!(client.call(login).text().starts_with("WRONGPASS"));
     }
@@ -260,7 +247,7 @@ fn mistakes_in_the_options_are_explained() {
         ("backup @ --every 0", "from 1s"),
         ("backup @ --keep 0", "--keep"),
     ] {
-        let line = format!("{} --port {}", line.replace('@', &folder.0), free_ports(1));
+        let line = format!("{} --port {}", line.replace('@', &folder.0.0), free_ports(1));
         let (success, output) = run_tool(&binary(), &line);
         assert!(!success && output.contains(why), "{line}: {output}");
     }
@@ -269,9 +256,9 @@ fn mistakes_in_the_options_are_explained() {
 #[test]
 fn a_periodic_snapshot_undoes_a_flushall() {
     let folder = Folder::new();
-    let mut nodes = ManualNodes::listed(3, &format!("--requirepass s3cret --load {}", folder.0));
-    (0..3).for_each(|position| nodes.start(position));
-    let (mut client, port) = (log_in(&nodes, 1, "s3cret"), nodes.ports[1]);
+    let mut nodes = Cluster::listed(3, &format!("--requirepass s3cret --load {}", folder.0));
+    (0..3).for_each(|position| nodes[position].start());
+    let (mut client, port) = (log_in(&nodes, 1, "s3cret"), nodes[1].port);
     let refusal = |options| folder.run(port, &format!("--snapshot {options}"), false);
     assert!(refusal("-a s3cret").contains("no periodic snapshot"));
     assert!(refusal("--every 1s").contains("cannot be used with"));
@@ -286,9 +273,9 @@ fn a_periodic_snapshot_undoes_a_flushall() {
     assert!(refusal("--user cat -a word").contains("CONFIG GET"));
     assert!(refusal("--user bob -a word").contains("needs ACL LIST"));
     send(&mut client, &["CONFIG SET raft.snapshot-interval 1"]);
-    wait::until_true("a snapshot", LONG, || number(&mut client, "raft_kept_snapshot_keys") == 2);
+    wait::until_true("a snapshot", LONG, || client.number::<i64>("raft_kept_snapshot_keys") == 2);
     send(&mut client, &["CONFIG SET raft.snapshot-interval 1h", "FLUSHALL"]);
-    let index = number(&mut client, "raft_kept_snapshot_index");
+    let index = client.number::<i64>("raft_kept_snapshot_index");
     for bad in ["0 0 0", "-1 0 0", "x", &format!("{index} 999 0"), &format!("{index} 0 9999999")] {
         assert!(client.call(&format!("REPLCONF snapshot {bad}")).text().starts_with("ERR"));
     }
@@ -296,8 +283,8 @@ fn a_periodic_snapshot_undoes_a_flushall() {
 
     // The snapshot outlives the flush by an interval.
     send(&mut client, &["CONFIG SET raft.snapshot-interval 1"]);
-    wait::until_true("a new one", LONG, || number(&mut client, "raft_kept_snapshot_keys") == 0);
-    assert!(nodes.process(1).complaints().contains("for one more interval"));
+    wait::until_true("a new one", LONG, || client.number::<i64>("raft_kept_snapshot_keys") == 0);
+    assert!(nodes[1].complaints().contains("for one more interval"));
 
     cut_power(&mut nodes);
     let mut client = log_in(&nodes, 2, "s3cret");

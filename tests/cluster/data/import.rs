@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use crate::client::{Client, Value, encode};
-use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
+use crate::cluster::{Cluster, Layout, Node, on_both_layouts, on_one_layout};
 use crate::data::snapshot::check_same_digests;
-use crate::process::{Process, free_ports, peak_anonymous_memory};
+use crate::process::{free_ports, peak_anonymous_memory};
 use crate::wait::{self, LONG};
 use crate::writers::SetOnDrop;
 
@@ -24,32 +24,11 @@ on_one_layout!(
     what_cannot_be_applied_ends_the_import_with_an_error,
 );
 
-const SOURCE_OPTIONS: &str = "--bind 127.0.0.1 --save '' --repl-diskless-sync-delay 0";
-
-struct Source {
-    port: u16,
-    process: Process,
+fn start_source(options: &str) -> Node {
+    support::servers::start("redis-server", free_ports(1), options)
 }
 
-impl Source {
-    fn start(options: &str) -> Self {
-        let port = free_ports(1);
-        Self { port, process: start_source(port, options) }
-    }
-
-    fn client(&self) -> Client {
-        Client::connect(self.port)
-    }
-}
-
-fn start_source(port: u16, options: &str) -> Process {
-    let options = format!("--port {port} {SOURCE_OPTIONS} {options}");
-    let process = Process::start("redis-server", options.trim_end());
-    wait::until("redis-server", LONG, || Client::try_connect(port).ok());
-    process
-}
-
-fn follow(client: &mut Client, source: &Source) {
+fn follow(client: &mut Client, source: &Node) {
     assert_eq!(client.call(&format!("REPLICAOF 127.0.0.1 {}", source.port)), Value::ok());
 }
 
@@ -58,7 +37,7 @@ fn is_up(client: &mut Client) -> bool {
 }
 
 /// Waits until this node has applied all writes of the source.
-fn wait_until_followed(client: &mut Client, source: &Source) {
+fn wait_until_followed(client: &mut Client, source: &Node) {
     let mut there = source.client();
     wait::until_true("the import to reach its source", LONG, || {
         let (here, there) = (client.info("slave_repl_offset"), there.info("master_repl_offset"));
@@ -98,7 +77,7 @@ fn contents(client: &mut Client, database: usize) -> BTreeMap<String, (String, V
     all
 }
 
-fn check_same(client: &mut Client, source: &Source) {
+fn check_same(client: &mut Client, source: &Node) {
     let mut there = source.client();
     for database in 0..16 {
         let (here, there) = (contents(client, database), contents(&mut there, database));
@@ -162,7 +141,7 @@ fn fill(client: &mut Client) {
 
 fn all_that_a_source_has_is_taken_over_and_followed(layout: Layout) {
     let cluster = Cluster::start(layout);
-    let source = Source::start("--requirepass secret");
+    let source = start_source("--requirepass secret");
     let mut there = Client::connect(source.port);
     assert_eq!(there.call("AUTH secret"), Value::ok());
     fill(&mut there);
@@ -188,7 +167,7 @@ fn all_that_a_source_has_is_taken_over_and_followed(layout: Layout) {
 }
 
 /// Checks that the source's writes are replicated until the cluster is detached.
-fn check_followed(cluster: &Cluster, here: &mut Client, source: &Source) {
+fn check_followed(cluster: &Cluster, here: &mut Client, source: &Node) {
     let mut there = source.client();
     // All nodes follow, and all refuse writes.
     let read_only = "READONLY You can't write against a read only replica.";
@@ -240,7 +219,7 @@ fn check_followed(cluster: &Cluster, here: &mut Client, source: &Source) {
 
 fn large_values_come_in_parts(layout: Layout) {
     let cluster = Cluster::start(layout);
-    let source = Source::start("");
+    let source = start_source("");
     let mut there = source.client();
     for group in 0..20 {
         // Values that the source cannot compress.
@@ -294,7 +273,7 @@ fn write_until(stop: &AtomicBool, port: u16) {
 
 fn a_stream_of_writes_is_applied_exactly_once_across_leaders(layout: Layout) {
     let mut cluster = Cluster::start(layout);
-    let source = Source::start("--repl-backlog-size 100mb");
+    let source = start_source("--repl-backlog-size 100mb");
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         let _end = SetOnDrop(&stop);
@@ -337,7 +316,7 @@ fn a_stream_of_writes_is_applied_exactly_once_across_leaders(layout: Layout) {
 
 fn a_leader_that_dies_while_it_reads_the_snapshot_is_replaced(layout: Layout) {
     let mut cluster = Cluster::start(layout);
-    let source = Source::start("");
+    let source = start_source("");
     let mut there = source.client();
     for group in 0..500 {
         let pairs: Vec<String> =
@@ -362,26 +341,26 @@ fn a_leader_that_dies_while_it_reads_the_snapshot_is_replaced(layout: Layout) {
 
 fn a_source_may_come_back_and_may_be_another(layout: Layout) {
     let cluster = Cluster::start(layout);
-    let mut source = Source::start("");
+    let mut source = start_source("");
     source.client().call("SET k first");
     let mut here = cluster.client(cluster.leader());
     follow(&mut here, &source);
     wait_until_followed(&mut here, &source);
-    source.process.kill();
+    source.kill();
     wait::until_true("the loss of the source", LONG, || !is_up(&mut here));
     assert_eq!(here.call("GET k"), Value::bulk("first"));
     assert!(matches!(here.call("SET k v"), Value::Error(_)));
     assert!(here.info("master_link_down_since_seconds").is_some());
     // The source has lost its data.
-    source.process = start_source(source.port, "");
+    source = support::servers::start("redis-server", source.port, "");
     source.client().call("SET other second");
-    wait::until_true("the source", LONG, || here.call("GET k") == Value::Null);
+    here.wait_for_reply("GET k", &Value::Null);
     wait_until_followed(&mut here, &source);
     assert_eq!(here.call("GET other"), Value::bulk("second"));
-    let another = Source::start("");
+    let another = start_source("");
     another.client().call("SET k third");
     follow(&mut here, &another);
-    wait::until_true("the other source", LONG, || here.call("GET k") == Value::bulk("third"));
+    here.wait_for_reply("GET k", &Value::bulk("third"));
     wait_until_followed(&mut here, &another);
     check_same(&mut here, &another);
     // No server listens there.
@@ -396,15 +375,13 @@ fn a_source_may_come_back_and_may_be_another(layout: Layout) {
 
 fn what_cannot_be_applied_ends_the_import_with_an_error(layout: Layout) {
     let cluster = Cluster::start(layout);
-    let source = Source::start("--databases 20");
+    let source = start_source("--databases 20");
     let mut there = source.client();
     there.call("SET k v");
     let mut here = cluster.client(cluster.leader());
     let mut blocked = cluster.client(0);
     blocked.send_command("BLPOP queue 0");
-    wait::until_true("the wait", LONG, || {
-        cluster.nodes[0].info("blocked_clients").as_deref() == Some("1")
-    });
+    cluster.nodes[0].wait_for("blocked_clients", "1");
     follow(&mut here, &source);
     let unblocked = blocked.receive().unwrap();
     assert!(unblocked.text().starts_with("UNBLOCKED "), "{unblocked:?}");
@@ -412,9 +389,7 @@ fn what_cannot_be_applied_ends_the_import_with_an_error(layout: Layout) {
     there.call("SELECT 17");
     there.call("SET k v");
     let fails = |here: &mut Client, why: &str| {
-        wait::until_true("the failure", LONG, || {
-            here.info("import_state").as_deref() == Some("failed")
-        });
+        here.wait_for("import_state", "failed");
         let failure = here.info("import_failure").unwrap_or_default();
         assert!(failure.contains(why), "{failure}");
     };
@@ -435,7 +410,7 @@ fn what_cannot_be_applied_ends_the_import_with_an_error(layout: Layout) {
 fn a_source_that_is_too_large_ends_the_import_and_not_the_node() {
     let _permit = crate::permit::heavy();
     let cluster = Cluster::start_many(1, Layout::Folded, "--memory-limit 160mb");
-    let source = Source::start("--enable-debug-command yes");
+    let source = start_source("--enable-debug-command yes");
     let mut here = cluster.client(0);
     // Each is 200 MB, which the snapshot compresses to a few.
     let list = "for i = 1, 2000 do redis.call('RPUSH', 'list', ('x'):rep(100000)) end";

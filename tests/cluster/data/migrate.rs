@@ -1,13 +1,13 @@
 //! MIGRATE: keys move to a redis-server and to another cluster with their whole value. They are
 //! deleted here only if they have arrived and did not change meanwhile.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 
 use crate::client::{Client, Value, encode};
-use crate::cluster::{Cluster, Layout, Node, on_both_layouts, on_one_layout, start_node};
+use crate::cluster::{Cluster, Layout, Node, on_both_layouts, on_one_layout};
 use crate::data::snapshot::check_same_digests;
-use crate::process::{Process, free_ports};
+use crate::process::free_ports;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -17,15 +17,6 @@ on_both_layouts!(
 );
 
 on_one_layout!(keys_go_to_a_redis_server_and_come_back, what_is_refused_or_cannot_be_reached_stays);
-
-/// Starts a redis-server that requires a password.
-fn redis() -> (u16, Process) {
-    let port = free_ports(1);
-    let options = format!("--port {port} --bind 127.0.0.1 --save '' --requirepass secret");
-    let process = Process::start("redis-server", &options);
-    wait::until("redis-server", LONG, || Client::try_connect(port).ok());
-    (port, process)
-}
 
 /// A key of each type.
 const FILL: [&str; 7] = [
@@ -59,10 +50,6 @@ fn read(client: &mut Client) -> Vec<Value> {
     READ.iter().map(|line| client.call(line)).collect()
 }
 
-fn error(text: &str) -> Value {
-    Value::Error(text.to_owned())
-}
-
 /// Sends MIGRATE with an empty key argument.
 fn send_migrate(client: &mut Client, port: u16, rest: &str) {
     let port = port.to_string();
@@ -78,7 +65,8 @@ fn migrate(client: &mut Client, port: u16, rest: &str) -> Value {
 
 fn keys_go_to_a_redis_server_and_come_back(layout: Layout) {
     let cluster = Cluster::start(layout);
-    let (port, _redis) = redis();
+    let port = free_ports(1);
+    let _redis = support::servers::start("redis-server", port, "--requirepass secret");
     let mut there = Client::connect(port);
     assert_eq!(there.call("AUTH secret"), Value::ok());
     there.call("SELECT 2");
@@ -112,7 +100,7 @@ fn keys_go_to_a_redis_server_and_come_back(layout: Layout) {
 fn keys_go_from_one_cluster_to_another(layout: Layout) {
     let cluster = Cluster::start(layout);
     let port = free_ports(1);
-    let other = Node::new(port, start_node(port, "--init"));
+    let other = Node::launch(port, "--init");
     other.wait_ready();
     let (mut here, mut there) = (cluster.client(cluster.followers()[0]), other.client());
     let values = fill(&mut here);
@@ -136,7 +124,8 @@ fn keys_go_from_one_cluster_to_another(layout: Layout) {
 
 fn what_is_refused_or_cannot_be_reached_stays(layout: Layout) {
     let cluster = Cluster::start(layout);
-    let (port, _redis) = redis();
+    let port = free_ports(1);
+    let _redis = support::servers::start("redis-server", port, "--requirepass secret");
     let mut there = Client::connect(port);
     there.call("AUTH secret");
     there.call("SET a theirs");
@@ -147,7 +136,7 @@ fn what_is_refused_or_cannot_be_reached_stays(layout: Layout) {
     assert!(told.starts_with("ERR Target instance replied with error: NOAUTH"), "{told}");
     let busy = "ERR Target instance replied with error: BUSYKEY Target key name already exists.";
     let told = migrate(&mut here, port, "0 5000 AUTH secret KEYS a b");
-    assert_eq!(told, error(busy));
+    assert_eq!(told, Value::error(busy));
     assert_eq!(here.call("MGET a b"), Value::Array(vec![Value::bulk("1"), Value::Null]));
     let theirs = Value::Array(vec![Value::bulk("theirs"), Value::bulk("2")]);
     assert_eq!(there.call("MGET a b"), theirs);
@@ -155,37 +144,22 @@ fn what_is_refused_or_cannot_be_reached_stays(layout: Layout) {
     assert!(told.starts_with("ERR Target instance replied with error: WRONGPASS"), "{told}");
     let nobody = free_ports(1);
     let told = here.call(&format!("MIGRATE 127.0.0.1 {nobody} a 0 5000"));
-    assert_eq!(told, error("IOERR error or timeout writing to target instance"));
+    assert_eq!(told, Value::error("IOERR error or timeout writing to target instance"));
     // A target that accepts the keys and does not answer.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = silent.local_addr().unwrap().port();
     let told = here.call(&format!("MIGRATE 127.0.0.1 {port} a 0 100"));
-    assert_eq!(told, error("IOERR error or timeout reading to target instance"));
+    assert_eq!(told, Value::error("IOERR error or timeout reading to target instance"));
     assert_eq!(here.call("GET a"), Value::bulk("1"));
     assert_eq!(here.call("MULTI"), Value::ok());
     let text = "ERR MIGRATE is not allowed inside a transaction";
-    assert_eq!(here.call(&line), error(text));
+    assert_eq!(here.call(&line), Value::error(text));
     assert!(here.call("EXEC").text().starts_with("EXECABORT"));
 }
 
 /// Reads the arguments of a request.
 fn request(stream: &mut BufReader<TcpStream>) -> Vec<Vec<u8>> {
-    let mut number = || {
-        let mut line = String::new();
-        stream.read_line(&mut line).unwrap();
-        line.trim_end()[1..].parse::<usize>().unwrap()
-    };
-    let count = number();
-    let mut words = Vec::new();
-    for _ in 0..count {
-        let mut line = String::new();
-        stream.read_line(&mut line).unwrap();
-        let mut word = vec![0; line.trim_end()[1..].parse::<usize>().unwrap() + 2];
-        stream.read_exact(&mut word).unwrap();
-        word.truncate(word.len() - 2);
-        words.push(word);
-    }
-    words
+    support::resp::read(stream).unwrap().elements().iter().map(|it| it.bytes().to_vec()).collect()
 }
 
 /// The target answers only after another client has written to the key, on another node.

@@ -10,10 +10,6 @@ use crate::wait::{self, LONG};
 
 on_both_layouts!(members_join_from_the_kept_snapshot_while_the_log_allows,);
 
-fn number(node: &Node, field: &str) -> i64 {
-    node.info(field).unwrap().parse().unwrap()
-}
-
 fn set_interval(node: &Node, interval: &str) {
     let command = format!("CONFIG SET raft.snapshot-interval {interval}");
     assert_eq!(node.client().call(&command), Value::ok());
@@ -28,7 +24,7 @@ fn fill(node: &Node, megabytes: Range<usize>) {
 }
 
 fn await_snapshot(node: &Node, keys: i64) {
-    wait::until_true("a snapshot", LONG, || number(node, "raft_kept_snapshot_keys") == keys);
+    wait::until_true("a snapshot", LONG, || node.number::<i64>("raft_kept_snapshot_keys") == keys);
 }
 
 fn members_join_from_the_kept_snapshot_while_the_log_allows(layout: Layout) {
@@ -36,19 +32,26 @@ fn members_join_from_the_kept_snapshot_while_the_log_allows(layout: Layout) {
     let mut cluster = Cluster::start_many(1, layout, options);
     let leader = &cluster.nodes[0];
     fill(leader, 0..6);
-    assert_eq!(number(leader, "raft_kept_snapshot_index"), -1, "there is none by default");
+    assert_eq!(leader.number::<i64>("raft_kept_snapshot_index"), -1, "there is none by default");
     set_interval(leader, "1");
     await_snapshot(leader, 6 * 64);
     set_interval(leader, "1h");
-    wait::until_true("a compacted log", LONG, || number(leader, "raft_cache_memory_size") < 16_000);
+    wait::until_true("a compacted log", LONG, || {
+        leader.number::<i64>("raft_cache_memory_size") < 16_000
+    });
     // This is more than a log normally keeps.
     fill(leader, 5..9);
     for is_reused in [true, false] {
         cluster.add(options);
         cluster.wait_until_complete();
         let (leader, joined) = (&cluster.nodes[0], cluster.nodes.last().unwrap());
-        let kept = number(leader, "raft_kept_snapshot_index");
-        assert_eq!(number(joined, "raft_snapshot_last_idx") == kept, is_reused, "{}", leader.log());
+        let kept = leader.number::<i64>("raft_kept_snapshot_index");
+        assert_eq!(
+            joined.number::<i64>("raft_snapshot_last_idx") == kept,
+            is_reused,
+            "{}",
+            leader.log()
+        );
         assert_eq!(leader.log().contains("created snapshot"), !is_reused);
         assert_eq!(leader.client().call("RAFT.DEBUG COMPACT"), Value::ok());
     }
@@ -70,9 +73,9 @@ fn a_snapshot_gives_way_to_the_data_and_is_skipped_if_it_does_not_fit() {
     await_snapshot(node, 61 * 64);
     fill(node, 61..150);
     await_snapshot(node, -1);
-    let skipped = number(node, "raft_kept_snapshots_skipped");
+    let skipped = node.number::<i64>("raft_kept_snapshots_skipped");
     wait::until_true("a warning", LONG, || {
-        number(node, "raft_kept_snapshots_skipped") > skipped
+        node.number::<i64>("raft_kept_snapshots_skipped") > skipped
             && node.log().contains("skipping the periodic snapshot")
     });
     assert!(peak_anonymous_memory(node.pid()) < 256 << 20);

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 
-use crate::client::{Client, Value, encode};
+use crate::client::{Client, Value, encode_line};
 use crate::cluster::{Cluster, Layout, Node, check_same_digests, start_node};
 use crate::permit;
 use crate::process::{Process, binary, free_ports, run_tool};
@@ -16,7 +16,7 @@ const FOLDER: &str = env!("CARGO_TARGET_TMPDIR");
 fn start_redis(port: u16, options: &str) -> (Process, Client) {
     let line = format!("{options} --port {port} --bind 127.0.0.1 --dir {FOLDER}");
     let process = Process::start("redis-server", &line);
-    (process, wait::until("redis-server", LONG, || Client::try_connect(port).ok()))
+    (process, Client::wait_for_port(port))
 }
 
 /// Makes the node replicate from a mock source that sends `head` and an empty snapshot.
@@ -39,7 +39,7 @@ fn follow_script(here: &mut Client, head: &str) -> TcpStream {
 }
 
 fn send(link: &mut TcpStream, line: &str) {
-    link.write_all(&encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())).unwrap();
+    link.write_all(&encode_line(line)).unwrap();
 }
 
 fn failure(here: &mut Client) -> String {
@@ -60,7 +60,7 @@ fn what_is_not_understood_ends_the_import_and_deletes_nothing() {
     for line in ["SET a 1", "BITOP DIFF d a b", "XADD s KEEPREF 1-1 a b", "SET a 2 IFNE x"] {
         send(&mut link, line);
     }
-    wait::until_true("the writes", LONG, || here.call("GET a") == Value::bulk("2"));
+    here.wait_for_reply("GET a", &Value::bulk("2"));
     assert_eq!(here.call("EXISTS d s mine"), Value::Integer(2));
     assert_eq!(here.info("import_state").as_deref(), Some("following"));
     send(&mut link, "SET a 3 NEWER");
@@ -111,13 +111,13 @@ fn a_source_is_followed_through_tls_if_its_authority_is_trusted() {
     there.call("SET k before");
     let mut here = cluster.client(0);
     here.call(&format!("REPLICAOF 127.0.0.1 {}", port + 1));
-    wait::until_true("the refusal", LONG, || cluster.nodes[0].log().contains("cannot connect to"));
+    cluster.nodes[0].wait_for_log("cannot connect to");
     assert_eq!(here.call("GET k"), Value::Null);
     assert_eq!(here.call(&format!("CONFIG SET tls-ca-cert-file {own}/ca.crt")), Value::ok());
-    wait::until_true("the snapshot", LONG, || here.call("GET k") == Value::bulk("before"));
+    here.wait_for_reply("GET k", &Value::bulk("before"));
     there.call(&format!("SET k {}", "x".repeat(1 << 20)));
     there.call("XADD s MAXLEN ~ 5 LIMIT 10 * a b");
-    wait::until_true("the report", LONG, || there.call("WAIT 1 1000") == Value::Integer(1));
+    there.wait_for_reply("WAIT 1 1000", &Value::Integer(1));
     assert_eq!(here.call("STRLEN k"), Value::Integer(1 << 20));
     fs::remove_dir_all(folder).unwrap();
 }
@@ -138,12 +138,10 @@ fn saved_file() -> String {
 
 #[test]
 fn a_cluster_begins_with_all_of_a_file_and_only_once() {
-    let permit = permit::light();
-    let (file, first) = (saved_file(), free_ports(3));
-    let (founds, joins) = (format!("--init --load {file}"), format!("--join 127.0.0.1:{first}"));
-    let start =
-        |port| Node::new(port, start_node(port, if port == first { &founds } else { &joins }));
-    let mut cluster = Cluster::of((first..first + 3).map(start).collect(), permit);
+    let _permit = permit::light();
+    let (file, mut cluster) = (saved_file(), Cluster::manual(""));
+    cluster[0].options += &format!(" --load {file}");
+    cluster.iter_mut().for_each(Node::spawn);
     let size = wait::until("the first answer of any node", LONG, || {
         let ask = |node: &Node| Client::try_connect(node.port).ok()?.try_call("DBSIZE").ok();
         cluster.nodes.iter().filter_map(ask).find(|reply| matches!(reply, Value::Integer(_)))
@@ -157,7 +155,7 @@ fn a_cluster_begins_with_all_of_a_file_and_only_once() {
     assert_eq!(client.call("PEXPIRETIME brief"), Value::Integer(4_000_000_000_000));
     // The same command line now joins the running cluster, whose data is newer than the file.
     cluster.nodes[0].kill();
-    cluster.nodes[0] = start(first);
+    cluster.nodes[0].spawn_now();
     cluster.wait_until_complete();
     assert_eq!(cluster.client(0).call("GET key:1"), Value::bulk("newer"));
     check_same_digests(&cluster, &[0, 1, 2]);

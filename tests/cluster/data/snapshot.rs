@@ -10,6 +10,7 @@ use crate::cluster::{Cluster, Layout, digest, on_both_layouts, on_one_layout};
 use crate::permit;
 use crate::process::peak_memory;
 use crate::wait::{self, LONG};
+use crate::writers::{SetOnDrop, alongside};
 
 pub use crate::cluster::check_same_digests;
 
@@ -42,7 +43,7 @@ const STEADY: &str = "--raft.election-timeout 10000";
 const LOG_BYTES_MAX: u64 = (1 << 20) + (1 << 20) + (1 << 20);
 
 fn log_bytes(cluster: &Cluster, node: usize) -> u64 {
-    cluster.nodes[node].info("raft_cache_memory_size").unwrap().parse().unwrap()
+    cluster.nodes[node].number("raft_cache_memory_size")
 }
 
 fn check_logs(cluster: &Cluster, nodes: &[usize]) {
@@ -108,10 +109,6 @@ fn check_same_data(cluster: &Cluster) {
     check_same_digests(cluster, &(0..cluster.nodes.len()).collect::<Vec<_>>());
 }
 
-fn number(cluster: &Cluster, node: usize, field: &str) -> u64 {
-    cluster.nodes[node].info(field).unwrap().parse().unwrap()
-}
-
 fn a_fresh_process_gets_a_snapshot_and_serves_everything(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
@@ -120,18 +117,18 @@ fn a_fresh_process_gets_a_snapshot_and_serves_everything(layout: Layout) {
     cluster.nodes[victim].kill();
     cluster.restart(victim, &format!("{} {SMALL_LOG}", layout.option()));
     cluster.wait_until_complete();
-    assert_eq!(number(&cluster, victim, "raft_snapshots_received"), 1);
+    assert_eq!(cluster[victim].number::<u64>("raft_snapshots_received"), 1);
     // On a slow machine the leader may have changed since the snapshot.
-    let last = number(&cluster, victim, "raft_snapshot_last_idx");
+    let last = cluster[victim].number::<u64>("raft_snapshot_last_idx");
     let made_it = |node: usize| {
-        number(&cluster, node, "raft_snapshots_created") > 0
-            && number(&cluster, node, "raft_snapshot_last_idx") == last
+        cluster[node].number::<u64>("raft_snapshots_created") > 0
+            && cluster[node].number::<u64>("raft_snapshot_last_idx") == last
     };
     assert!((0..3).any(|node| node != victim && made_it(node)), "who made the snapshot?");
     check_same_data(&cluster);
     fill(&cluster, victim, 5, &[0, 1, 2]);
     check_same_data(&cluster);
-    assert_eq!(number(&cluster, victim, "raft_snapshots_received"), 1);
+    assert_eq!(cluster[victim].number::<u64>("raft_snapshots_received"), 1);
     cluster.check_alive();
 }
 
@@ -143,9 +140,15 @@ fn a_follower_that_stands_still_costs_no_log_and_comes_back_by_a_snapshot(layout
     cluster.nodes[still].signal(Signal::STOP);
     // Exceed the follower's in-flight window, so that it needs entries that have been compacted.
     fill(&cluster, other, 90, &[leader, other]);
-    assert_eq!(number(&cluster, leader, "raft_snapshots_created"), 0, "none for who is not heard");
+    assert_eq!(
+        cluster[leader].number::<u64>("raft_snapshots_created"),
+        0,
+        "none for who is not heard"
+    );
     cluster.nodes[still].signal(Signal::CONT);
-    wait::until_true("a snapshot", LONG, || number(&cluster, still, "raft_snapshots_received") > 0);
+    wait::until_true("a snapshot", LONG, || {
+        cluster[still].number::<u64>("raft_snapshots_received") > 0
+    });
     check_same_data(&cluster);
     check_logs(&cluster, &[0, 1, 2]);
     cluster.check_alive();
@@ -159,13 +162,13 @@ fn a_log_compacted_on_request_is_no_obstacle_to_a_newcomer(layout: Layout) {
     for node in 0..3 {
         wait::until_true("an empty log", LONG, || {
             assert_eq!(cluster.client(node).call("RAFT.DEBUG COMPACT"), Value::ok());
-            number(&cluster, node, "raft_log_entries") == 0
+            cluster[node].number::<u64>("raft_log_entries") == 0
         });
     }
     cluster.nodes[victim].kill();
     cluster.restart(victim, layout.option());
     cluster.wait_until_complete();
-    assert_eq!(number(&cluster, victim, "raft_snapshots_received"), 1);
+    assert_eq!(cluster[victim].number::<u64>("raft_snapshots_received"), 1);
     check_same_data(&cluster);
     cluster.check_alive();
 }
@@ -200,33 +203,16 @@ fn change_all(cluster: &Cluster, through: usize, stop: &AtomicBool) -> i64 {
     rounds
 }
 
-/// Stops the clients on drop, even if the test fails.
-pub struct StopAtEnd<'a>(pub &'a AtomicBool);
-
-impl Drop for StopAtEnd<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 /// Lets clients of `through` change everything while `event` happens, and checks their counters.
 fn while_clients_write(cluster: &Cluster, through: &[usize], event: impl FnOnce()) {
     let stop = AtomicBool::new(false);
-    let stop = &stop;
-    thread::scope(|scope| {
-        let clients = through.iter().map(|node| scope.spawn(|| change_all(cluster, *node, stop)));
-        let clients: Vec<_> = clients.collect();
-        let stop_at_end = StopAtEnd(stop);
-        event();
-        drop(stop_at_end);
-        for (node, client) in through.iter().zip(clients) {
-            let rounds = client.join().unwrap();
-            let counter = cluster.client(*node).call(&format!("GET counter{node}"));
-            assert_eq!(counter, Value::bulk(&rounds.to_string()));
-        }
-    });
+    let rounds = alongside(&stop, through, |node| change_all(cluster, *node, &stop), event);
+    for (node, rounds) in through.iter().zip(rounds) {
+        let counter = cluster.client(*node).call(&format!("GET counter{node}"));
+        assert_eq!(counter, Value::bulk(&rounds.to_string()));
+    }
     // Expired keys are removed by separate log entries; wait for those.
-    let index = || digest(cluster, through[0]).0;
+    let index = || digest(&mut cluster.client(through[0])).0;
     wait::until_true("nothing left to expire", LONG, || index() == index());
 }
 
@@ -245,7 +231,7 @@ fn a_newcomer_loads_while_clients_write(layout: Layout) {
         });
     });
     cluster.wait_until_complete();
-    assert!(number(&cluster, victim, "raft_snapshots_received") > 0);
+    assert!(cluster[victim].number::<u64>("raft_snapshots_received") > 0);
     check_same_data(&cluster);
     cluster.check_alive();
 }
@@ -262,7 +248,7 @@ fn a_newcomer_loads_while_a_large_value_changes(layout: Layout) {
     cluster.nodes[victim].kill();
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
-        let stop_at_end = StopAtEnd(&stop);
+        let stop_at_end = SetOnDrop(&stop);
         scope.spawn(|| {
             let mut changes = 0;
             while !stop.load(Ordering::Relaxed) {
@@ -271,13 +257,11 @@ fn a_newcomer_loads_while_a_large_value_changes(layout: Layout) {
             }
         });
         cluster.restart(victim, &format!("{} {SMALL_LOG}", layout.option()));
-        wait::until_true("a voter again", LONG, || {
-            cluster.nodes[victim].info("raft_is_voting").as_deref() == Some("yes")
-        });
+        cluster.nodes[victim].wait_for("raft_is_voting", "yes");
         drop(stop_at_end);
     });
     cluster.wait_until_complete();
-    let created = number(&cluster, cluster.leader(), "raft_snapshots_created");
+    let created = cluster[cluster.leader()].number::<u64>("raft_snapshots_created");
     assert!((1..4).contains(&created), "{created} snapshots were begun for one member");
     check_same_data(&cluster);
     cluster.check_alive();
@@ -301,7 +285,7 @@ fn a_node_rejoins_while_a_queue_with_most_of_the_data_is_in_use(layout: Layout) 
         cluster.nodes[victim].info("raft_is_voting").as_deref() == Some("yes")
     });
     cluster.wait_until_complete();
-    assert!(number(&cluster, victim, "raft_snapshots_received") > 0);
+    assert!(cluster[victim].number::<u64>("raft_snapshots_received") > 0);
     assert_eq!(cluster.client(victim).call("LLEN queue"), Value::Integer(25_000));
     cluster.check_alive();
 }
@@ -315,13 +299,11 @@ fn two_newcomers_load_at_once(layout: Layout) {
     }
     while_clients_write(&cluster, &[1], || {
         for node in 3..5 {
-            wait::until_true("five voters", LONG, || {
-                cluster.nodes[node].info("raft_num_voting_nodes").as_deref() == Some("5")
-            });
+            cluster.nodes[node].wait_for("raft_num_voting_nodes", "5");
         }
     });
     for node in 3..5 {
-        assert!(number(&cluster, node, "raft_snapshots_received") > 0);
+        assert!(cluster[node].number::<u64>("raft_snapshots_received") > 0);
     }
     check_same_data(&cluster);
     cluster.check_alive();
@@ -349,10 +331,10 @@ fn a_leader_that_dies_while_it_sends_a_snapshot_leaves_it_to_the_next(layout: La
     cluster.nodes[still].signal(Signal::CONT);
     wait::until_true("a transfer", LONG, || in_progress(&cluster, leader));
     cluster.nodes[leader].kill();
-    wait::until_true("a new leader", LONG, || {
-        cluster.nodes[other].info("raft_role").as_deref() == Some("leader")
+    cluster.nodes[other].wait_for("raft_role", "leader");
+    wait::until_true("a snapshot", LONG, || {
+        cluster[still].number::<u64>("raft_snapshots_received") > 0
     });
-    wait::until_true("a snapshot", LONG, || number(&cluster, still, "raft_snapshots_received") > 0);
     check_same_digests(&cluster, &[still, other]);
     assert_eq!(cluster.client(still).call("INCR counter"), Value::Integer(1));
     // `restart` joins through the other nodes, which run.
@@ -378,7 +360,9 @@ fn a_member_that_stops_reading_its_snapshot_costs_no_memory(layout: Layout) {
     fill(&cluster, other, 2, &[other]);
     wait::until_true("a short log", LONG, || log_bytes(&cluster, leader) <= LOG_BYTES_MAX);
     cluster.nodes[still].signal(Signal::CONT);
-    wait::until_true("a snapshot", LONG, || number(&cluster, still, "raft_snapshots_received") > 0);
+    wait::until_true("a snapshot", LONG, || {
+        cluster[still].number::<u64>("raft_snapshots_received") > 0
+    });
     check_same_data(&cluster);
     cluster.check_alive();
 }
@@ -390,7 +374,7 @@ fn a_log_is_bounded_by_entries_too(layout: Layout) {
         for node in 0..3 {
             // A node outside the quorum may lag, and keeps the entries that it has not applied yet.
             wait::until_true(&format!("at most {max} entries in node {node}"), LONG, || {
-                number(&cluster, node, "raft_log_entries") <= max
+                cluster[node].number::<u64>("raft_log_entries") <= max
             });
         }
     };
@@ -401,7 +385,7 @@ fn a_log_is_bounded_by_entries_too(layout: Layout) {
             check(100 + 25 + 20);
         }
     }
-    assert!(number(&cluster, 0, "raft_current_index") > 500);
+    assert!(cluster[0].number::<u64>("raft_current_index") > 500);
     for node in 0..3 {
         assert_eq!(cluster.client(node).call("CONFIG SET raft.log-max-entries 10"), Value::ok());
     }
@@ -428,7 +412,7 @@ fn logs_are_short_while_all_keep_up_and_grow_for_a_member_that_is_away(layout: L
     assert!(log_bytes(&cluster, followers[1]) > 6 << 20, "a next leader would need it, too");
     cluster.nodes[followers[0]].resume();
     wait_for_short_logs();
-    assert_eq!(number(&cluster, followers[0], "raft_snapshots_received"), 0);
+    assert_eq!(cluster[followers[0]].number::<u64>("raft_snapshots_received"), 0);
     check_same_data(&cluster);
 }
 

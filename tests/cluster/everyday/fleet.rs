@@ -11,8 +11,9 @@ use rustix::process::Signal;
 use crate::chaos::swarm::Info;
 use crate::client::{Client, Value};
 use crate::clock::WallClock;
+use crate::cluster::{Node, start_node};
 use crate::permit::{self, Permit};
-use crate::process::{Process, binary, free_ports, is_free};
+use crate::process::{Process, addresses, binary, free_ports, is_free};
 use crate::wait::{self, LONG};
 
 /// Timeout for a node-local reply on a busy machine.
@@ -33,11 +34,9 @@ pub struct Fleet {
 pub struct Machine {
     /// The number of the machine in the printed lines.
     pub name: usize,
-    pub port: u16,
-    /// The arguments after `mayfly node --port P`.
-    pub line: String,
+    pub node: Node,
     clock: WallClock,
-    process: Option<Process>,
+    pub is_up: bool,
 }
 
 /// Ways to stop a node.
@@ -72,29 +71,21 @@ pub fn rest(time: Duration) {
 
 impl Machine {
     fn new(name: usize, port: u16) -> Self {
-        let clock = WallClock::new(&format!("everyday-{name}"), 0);
-        Self { name, port, line: String::new(), clock, process: None }
-    }
-
-    pub fn is_up(&self) -> bool {
-        self.process.is_some()
+        let (mut node, clock) = (Node::plan(port, ""), WallClock::new(0));
+        node.program = format!("env {} {}", clock.own_environment(), binary());
+        Self { name, node, clock, is_up: false }
     }
 
     pub fn start(&mut self) {
-        let Self { name, port, line, .. } = &*self;
+        let (name, Node { port, options: line, .. }) = (self.name, &self.node);
         say(&format!("start {name} --port {port} {line}; p{name}=$!"));
-        let node = format!("{} node --port {port} {line}", binary());
-        let process = Process::start("env", &format!("{} {node}", self.clock.own_environment()));
-        self.process = Some(process);
-    }
-
-    fn process(&mut self) -> &mut Process {
-        self.process.as_mut().expect("it runs")
+        self.node.spawn_now();
+        self.is_up = true;
     }
 
     /// Asks the node to exit, without waiting for it.
     pub fn ask_to_end(&mut self, end: End) {
-        let (name, port) = (self.name, self.port);
+        let (name, port) = (self.name, self.node.port);
         let signal = match end {
             End::Terminate => Signal::TERM,
             End::Interrupt => Signal::INT,
@@ -107,8 +98,7 @@ impl Machine {
                 };
                 say(&format!("redis-cli -p {port} {command} &"));
                 // The node may have been started just now.
-                let connect = || Client::try_connect(port).ok();
-                return wait::until("a node", LONG, connect).send_command(command);
+                return Client::wait_for_port(port).send_command(command);
             }
         };
         let word = match end {
@@ -117,27 +107,27 @@ impl Machine {
             _ => "KILL",
         };
         say(&format!("kill -{word} $p{name}"));
-        self.process().signal(signal);
+        self.node.signal(signal);
     }
 
     pub fn wait_for_end(&mut self, end: End) {
         say(&format!("wait $p{}", self.name));
-        let status = self.process().wait("the node ends");
+        let status = self.node.wait("the node ends");
         // A node that just started has no signal handlers yet, so the signal kills it.
         let signal = status.signal();
         let is_early = [Signal::TERM, Signal::INT].iter().any(|it| signal == Some(it.as_raw()));
         assert_eq!(status.success() || is_early, end != End::Kill, "{status} after {end:?}");
-        self.process = None;
+        self.is_up = false;
     }
 
     pub fn pause(&mut self) {
         say(&format!("kill -STOP $p{}", self.name));
-        self.process().signal(Signal::STOP);
+        self.node.signal(Signal::STOP);
     }
 
     pub fn resume(&mut self) {
         say(&format!("kill -CONT $p{}", self.name));
-        self.process().signal(Signal::CONT);
+        self.node.signal(Signal::CONT);
     }
 
     pub fn set_clock(&self, seconds_ahead: i64) {
@@ -147,18 +137,12 @@ impl Machine {
 
     /// The fields of INFO; `None` while the node does not answer.
     pub fn info(&self) -> Option<Info> {
-        let mut client = Client::try_connect(self.port).ok()?;
-        client.set_patience(ANSWER_TIME).ok()?;
-        Info::ask(&mut client)
-    }
-
-    pub fn log(&self) -> String {
-        self.process.as_ref().map_or(String::new(), Process::complaints)
+        Info::of(self.node.port, ANSWER_TIME)
     }
 
     pub fn ask(&self, command: &str) -> Value {
-        say(&format!("redis-cli -p {} {command}", self.port));
-        Client::connect(self.port).call(command)
+        say(&format!("redis-cli -p {} {command}", self.node.port));
+        Client::connect(self.node.port).call(command)
     }
 }
 
@@ -188,21 +172,21 @@ impl Fleet {
     /// Removes a machine whose node has exited.
     pub fn give_up(&mut self, position: usize) {
         let machine = self.machines.remove(position);
-        assert!(!machine.is_up());
-        self.spare.push_back(machine.port);
+        assert!(!machine.is_up);
+        self.spare.push_back(machine.node.port);
         self.publish();
     }
 
     /// Starts a node outside the cluster. Dropping the returned process stops it.
     pub fn visitor(&self, port: u16, line: &str) -> Process {
         say(&format!("start 0 --port {port} {line}; p0=$!"));
-        Process::start(&binary(), &format!("node --port {port} {line}"))
+        start_node(port, line)
     }
 
     /// Gives a machine another address for its next start.
     pub fn move_away(&mut self, position: usize) {
         let port = self.spare.pop_front().unwrap();
-        let former = std::mem::replace(&mut self.machines[position].port, port);
+        let former = std::mem::replace(&mut self.machines[position].node.port, port);
         self.spare.push_back(former);
         self.publish();
     }
@@ -221,14 +205,14 @@ impl Fleet {
     }
 
     pub fn ports(&self) -> Vec<u16> {
-        self.machines.iter().map(|machine| machine.port).collect()
+        self.machines.iter().map(|machine| machine.node.port).collect()
     }
 
     /// The addresses of all other machines.
     pub fn others_of(&self, position: usize) -> String {
-        let others = self.machines.iter().enumerate().filter(|(other, _)| *other != position);
-        let address = |(_, machine): (_, &Machine)| format!("127.0.0.1:{}", machine.port);
-        others.map(address).collect::<Vec<_>>().join(",")
+        let mut ports = self.ports();
+        ports.remove(position);
+        addresses(&ports)
     }
 
     /// Stops all nodes at once, losing the data.

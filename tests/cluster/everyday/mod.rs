@@ -17,12 +17,12 @@ use std::thread;
 use std::time::Duration;
 
 use crate::chaos::random::Random;
-use crate::chaos::variable;
 use crate::writers::SetOnDrop;
 use clients::Clients;
 use fleet::{Fleet, rest, say};
 use operations::Operator;
 use settled::Watch;
+use support::process::{addresses, variable};
 
 const CLIENTS: usize = 3;
 
@@ -47,8 +47,8 @@ enum Style {
 
 #[test]
 fn everyday_operations_lose_nothing_and_leave_no_riddle() {
-    let count = variable("MAYFLY_EVERYDAY_OPERATIONS", 30);
-    let seed = variable("MAYFLY_EVERYDAY_SEED", 1);
+    let count = variable::<usize>("MAYFLY_EVERYDAY_OPERATIONS").unwrap_or(30);
+    let seed = variable::<usize>("MAYFLY_EVERYDAY_SEED").unwrap_or(1);
     say(&format!("# MAYFLY_EVERYDAY_SEED={seed} MAYFLY_EVERYDAY_OPERATIONS={count}"));
     Fleet::introduce();
     let mut random = Random::new(seed as u64);
@@ -90,14 +90,14 @@ fn found(fleet: &mut Fleet, style: Style, random: &mut Random) {
         fleet.add();
     }
     let ports = fleet.ports();
-    let list = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",");
+    let list = addresses(&ports);
     for (position, machine) in fleet.machines.iter_mut().enumerate() {
         let role = match position {
             _ if style == Style::Listed => format!("--peers {list}"),
             0 => "--init".to_owned(),
             _ => format!("--join 127.0.0.1:{}", ports[0]),
         };
-        machine.line = format!("{role} {}", options(style, machine.name));
+        machine.node.options = format!("{role} {}", options(style, machine.name));
         machine.set_clock(0);
     }
     let first = random.below(3);

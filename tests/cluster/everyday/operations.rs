@@ -206,12 +206,12 @@ impl<'a, 'b> Operator<'a, 'b> {
             Return::SameLine => {}
             Return::Elsewhere => {
                 self.fleet.move_away(position);
-                self.fleet.machines[position].line = usual;
+                self.fleet.machines[position].node.options = usual;
             }
             Return::Founding => {
-                self.fleet.machines[position].line = format!("--init {OPTIONS}");
+                self.fleet.machines[position].node.options = format!("--init {OPTIONS}");
             }
-            Return::Bare => OPTIONS.clone_into(&mut self.fleet.machines[position].line),
+            Return::Bare => OPTIONS.clone_into(&mut self.fleet.machines[position].node.options),
         }
         self.start_again(position);
     }
@@ -219,13 +219,13 @@ impl<'a, 'b> Operator<'a, 'b> {
     /// Restarts a node with its last command line, unless that would not find the cluster.
     fn start_again(&mut self, position: usize) {
         let others = self.fleet.others_of(position);
-        let line = &self.fleet.machines[position].line;
+        let line = &self.fleet.machines[position].node.options;
         let leads_somewhere = others.split(',').any(|other| line.contains(other));
         let is_out_of_date = line.contains("127.0.0.1:") && !leads_somewhere;
         // A named node started with `--init` cannot tell which node on its host is connecting to
         // it.
         if is_out_of_date || self.style == Style::Named && line.contains("--init") {
-            self.fleet.machines[position].line = self.join_line(position);
+            self.fleet.machines[position].node.options = self.join_line(position);
         }
         self.fleet.machines[position].start();
     }
@@ -251,7 +251,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         for _ in 0..count.min(NODES_MAX - self.fleet.len()) {
             self.fleet.add();
             let newest = self.fleet.len() - 1;
-            self.fleet.machines[newest].line = self.join_line(newest);
+            self.fleet.machines[newest].node.options = self.join_line(newest);
             self.fleet.machines[newest].start();
         }
     }
@@ -311,7 +311,7 @@ impl<'a, 'b> Operator<'a, 'b> {
             self.fleet.machines[victim].info().is_some_and(|it| it.get("state") == "removed")
         });
         self.end(victim, End::Terminate);
-        self.fleet.machines[victim].line = self.join_line(victim);
+        self.fleet.machines[victim].node.options = self.join_line(victim);
         self.fleet.machines[victim].start();
     }
 
@@ -323,7 +323,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         if self.random.below(3) > 0 {
             return;
         }
-        let port = self.fleet.machines[position].port;
+        let port = self.fleet.machines[position].node.port;
         let mut second = self.fleet.visitor(port, "--init");
         say("wait $p0");
         let status = second.wait("it gives up");
@@ -335,7 +335,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         let (port, node) = (self.fleet.unused_port(), self.any());
         let nobody = port - 1;
         let wrong = match self.random.below(3) {
-            0 => self.fleet.machines[node].port + PEER_PORT_OFFSET,
+            0 => self.fleet.machines[node].node.port + PEER_PORT_OFFSET,
             1 => port,
             _ if self.fleet.ports().contains(&nobody) => port,
             _ => nobody,

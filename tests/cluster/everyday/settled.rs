@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use super::clients::Clients;
 use super::fleet::{Fleet, Machine, say};
 use super::operations::NODES_MAX;
-use crate::chaos::swarm::{Info, check_digests};
+use crate::chaos::swarm::Info;
 use crate::client::{Client, Value};
+use crate::cluster::check_digests;
 use crate::wait;
 
 /// Polling interval; each poll costs CPU time.
@@ -44,12 +45,12 @@ fn is_well(info: &Info, count: usize) -> bool {
 }
 
 fn describe(machine: &Machine) -> String {
-    let told = Client::try_connect(machine.port).and_then(|mut it| it.try_call("INFO raft"));
+    let told = Client::try_connect(machine.node.port).and_then(|mut it| it.try_call("INFO raft"));
     let told = told.map_or_else(|error| error.to_string(), |text| text.text());
-    let log = machine.log();
+    let log = machine.node.log();
     let lines: Vec<_> = log.lines().collect();
     let last = lines[lines.len().saturating_sub(30)..].join("\n");
-    format!("node {} at {}\n{told}\n{last}\n", machine.name, machine.port)
+    format!("node {} at {}\n{told}\n{last}\n", machine.name, machine.node.port)
 }
 
 impl<'a> Watch<'a> {

@@ -8,21 +8,18 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::client::{Client, Value};
+use crate::client::{Client, Value, try_call};
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
 use crate::lifecycle::local;
 use crate::permit;
 use crate::process::binary;
 use crate::wait::{self, LONG};
+use crate::writers::SetOnDrop;
 
 on_both_layouts!(
     a_panic_is_an_error_and_ends_no_node,
     an_operator_recovers_from_a_crash_and_its_retry_is_refused,
 );
-
-fn try_call(port: u16, command: &str) -> Option<Value> {
-    Client::try_connect(port).ok()?.try_call(command).ok()
-}
 
 fn wait_for_level(port: u16) {
     wait::until_true("the highest level", LONG, || {
@@ -45,15 +42,6 @@ fn count(ports: &[u16], acknowledged: &AtomicI64, stops: &AtomicBool) {
     }
 }
 
-/// Stops the writer when the test ends, even if it fails.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 #[test]
 fn a_supervised_cluster_outlives_crashes_with_every_acknowledged_write() {
     let _permit = permit::light();
@@ -69,7 +57,7 @@ fn a_supervised_cluster_outlives_crashes_with_every_acknowledged_write() {
         wait::until_true("writes", LONG, || acknowledged.load(Ordering::Relaxed) > before + 10);
     };
     thread::scope(|scope| {
-        let _stop = Stop(&stops);
+        let _stop = SetOnDrop(&stops);
         scope.spawn(|| count(ports, &acknowledged, &stops));
         let forms = ["segv", "kill"].iter().cycle().take(2 * rounds.unwrap_or(1));
         for (form, port) in forms.zip(ports.iter().cycle()) {
@@ -131,8 +119,7 @@ fn crash_and_recover(layout: Layout, has_leases: bool) {
     wait_for_level(cluster.nodes[origin].port);
     if has_leases {
         assert_eq!(cluster.client(origin).call("CONFIG SET raft.read-leases yes"), Value::ok());
-        let lease = || cluster.nodes[origin].info("raft_read_lease");
-        wait::until_true("a lease", LONG, || lease().as_deref() == Some("held"));
+        cluster.nodes[origin].wait_for("raft_read_lease", "held");
     }
     assert_eq!(cluster.client(leader).call("SET k acknowledged"), Value::ok());
     // With one voter down already, whichever node does not try the entry is the last copy.

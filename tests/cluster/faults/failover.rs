@@ -1,14 +1,13 @@
 //! The loss of the leader, a follower or a majority, as seen by clients of the surviving nodes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::permit;
 use crate::wait::{self, LONG};
-use crate::writers::SetOnDrop;
+use crate::writers::alongside;
 
 on_both_layouts!(
     a_leader_kill_is_a_pause_and_every_command_runs_once,
@@ -52,23 +51,15 @@ pub fn count_during(
     event: impl FnOnce(&mut Cluster),
 ) -> Vec<Count> {
     let stop = AtomicBool::new(false);
-    let stop = &stop;
-    let counts: Vec<Count> = thread::scope(|scope| {
-        let clients: Vec<_> = ports
-            .iter()
-            .flat_map(|port| [(*port, 1), (*port, 1), (*port, 16)])
-            .map(|(port, pipeline)| scope.spawn(move || count(port, pipeline, stop)))
-            .collect();
-        // Stop the clients even if this panics, or they would run forever.
-        let _end = SetOnDrop(stop);
+    let clients = ports.iter().flat_map(|port| [(*port, 1), (*port, 1), (*port, 16)]);
+    let work = |(port, pipeline)| count(port, pipeline, &stop);
+    let counts = alongside(&stop, clients, work, || {
         let mut observer = Client::connect(ports[0]);
         let mut value = || observer.call("INCRBY counter 0").text().parse::<i64>().unwrap();
         wait::until_true("counting before", LONG, || value() > 500);
         event(cluster);
         let at_event = value();
         wait::until_true("counting after", LONG, || value() > at_event + 500);
-        stop.store(true, Ordering::Relaxed);
-        clients.into_iter().map(|client| client.join().unwrap()).collect()
     });
     let calls: i64 = counts.iter().map(|count| count.calls).sum();
     for port in ports {
@@ -120,8 +111,7 @@ fn without_a_leader_requests_wait_and_then_say_so(layout: Layout) {
     cluster.nodes[leader].kill();
     cluster.nodes[victim].kill();
     let node = &cluster.nodes[survivor];
-    let leaderless = || node.info("raft_leader_id").as_deref() == Some("-1");
-    wait::until_true("the survivor knows no leader", LONG, leaderless);
+    node.wait_for("raft_leader_id", "-1");
     for command in ["SET k w", "GET k", "INCR n", "DEL k"] {
         let asked = Instant::now();
         let reply = node.client().call(command);
@@ -159,7 +149,7 @@ fn leadership_moves_on_request_and_every_command_runs_once(layout: Layout) {
     // The election timeout also limits the transfer, and no other election may start before it
     // ends.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
-    let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();
+    let ports: Vec<u16> = cluster.ports();
     let before = cluster.leader();
     count_during(&mut cluster, &ports, |cluster| {
         let target = cluster.followers()[0];

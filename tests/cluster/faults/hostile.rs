@@ -4,10 +4,10 @@
 //! `MAYFLY_HOSTILE_SECONDS` runs for that long, with nodes of 1 GiB and larger requests.
 //! `MAYFLY_HOSTILE_SEED` picks other requests.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{env, thread};
 
 use rustix::process::Signal;
 use support::hostile::{Command, Hostile};
@@ -16,7 +16,7 @@ use crate::client::encode;
 use crate::cluster::Cluster;
 use crate::memory::budgets::{check_unharmed, start};
 use crate::permit;
-use crate::process::{cap_address_space, peak_memory};
+use crate::process::{cap_address_space, peak_memory, variable};
 
 const BRIEF_REQUESTS: usize = 400;
 const REQUESTS_BETWEEN_RESTARTS: usize = 150;
@@ -24,15 +24,11 @@ const REQUESTS_BETWEEN_RESTARTS: usize = 150;
 /// A reply that takes longer counts as a hang.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 
-fn number(name: &str) -> Option<u64> {
-    env::var(name).ok().map(|text| text.parse().unwrap())
-}
-
 #[test]
 fn hostile_requests_harm_no_node() {
     let _permit = permit::heavy();
-    let seed = number("MAYFLY_HOSTILE_SEED").unwrap_or(1);
-    let end = number("MAYFLY_HOSTILE_SECONDS").map(|it| Instant::now() + Duration::from_secs(it));
+    let seed = variable("MAYFLY_HOSTILE_SEED").unwrap_or(1);
+    let end = variable("MAYFLY_HOSTILE_SECONDS").map(|it| Instant::now() + Duration::from_secs(it));
     let (megabytes, request_bytes) = if end.is_some() { (1024, 16 << 20) } else { (400, 1 << 20) };
     // Most endless scripts would otherwise take seconds each.
     let options = "--script-max-instructions 2000000";
@@ -106,7 +102,8 @@ fn send(port: u16, request: &[Command]) -> io::Result<()> {
     let outcome = thread::scope(|scope| {
         // The node stops reading while its replies are unread.
         scope.spawn(|| (&stream).write_all(&bytes));
-        skip_replies(&mut BufReader::with_capacity(1 << 16, &stream), request.len() as i64)
+        let mut input = BufReader::with_capacity(1 << 16, &stream);
+        request.iter().try_for_each(|_| support::resp::skip(&mut input))
     });
     match outcome {
         // A node may close a client whose buffers take too much of its memory.
@@ -120,26 +117,4 @@ fn send(port: u16, request: &[Command]) -> io::Result<()> {
         }
         outcome => outcome,
     }
-}
-
-fn skip_replies(input: &mut impl BufRead, mut missing: i64) -> io::Result<()> {
-    let mut line = Vec::new();
-    while missing > 0 {
-        missing -= 1;
-        line.clear();
-        input.read_until(b'\n', &mut line)?;
-        let [kind, digits @ .., b'\r', b'\n'] = &line[..] else {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        };
-        let len = || str::from_utf8(digits).unwrap().parse::<i64>().unwrap();
-        match kind {
-            b'*' => missing += len().max(0),
-            b'$' if len() >= 0 => {
-                io::copy(&mut input.by_ref().take(len() as u64 + 2), &mut io::sink())?;
-            }
-            b'$' | b'+' | b'-' | b':' => {}
-            _ => return Err(io::Error::other(format!("not RESP: {:.80}", line.escape_ascii()))),
-        }
-    }
-    Ok(())
 }

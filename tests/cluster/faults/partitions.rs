@@ -210,9 +210,13 @@ fn a_node_that_was_cut_off_hands_no_element_over_twice() {
         net.info(follower, "blocked_clients") == CLIENTS.to_string()
     });
     let mut pushing = net.client(leader);
-    let left = |client: &mut Client| match client.call("LRANGE jobs 0 -1") {
-        Value::Array(left) => left.iter().map(|it| it.text().parse().unwrap()).collect(),
-        reply => panic!("{reply:?}"),
+    let left = |client: &mut Client| {
+        client
+            .call("LRANGE jobs 0 -1")
+            .elements()
+            .iter()
+            .map(|it| it.text().parse().unwrap())
+            .collect()
     };
     let push = |client: &mut Client, number: usize| {
         assert!(matches!(client.call(&format!("RPUSH jobs {number}")), Value::Integer(_)));

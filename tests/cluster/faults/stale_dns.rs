@@ -2,16 +2,14 @@
 //!
 //! Needs root and `ip`; without them the test is skipped.
 
-use std::fs;
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
 
-use rustix::process::Signal;
+use support::scratch::Scratch;
 
 use crate::client::{Client, Value};
 use crate::namespaces::Namespaces;
 use crate::permit;
-use crate::process::{Process, binary, run_tool, unique_name};
+use crate::process::{Process, binary, run_tool};
 use crate::wait::{self, LONG};
 
 const PORT: u16 = 21_000;
@@ -24,20 +22,19 @@ struct Pods {
     nodes: Vec<(usize, Process)>,
     places: Namespaces,
     /// Runs a command with the test's own `/etc/hosts`.
-    script: PathBuf,
+    folder: Scratch,
 }
 
 impl Pods {
     fn start() -> Option<Self> {
         let places = Namespaces::new(Ipv4Addr::new(10, 91, 0, 1), 2 * NAMES.len())?;
-        let script = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(unique_name("stale-dns"));
-        let hosts = script.with_extension("hosts");
+        let folder = Scratch::folder("stale-dns");
         let line = |node: usize| format!("{} {}\n", places.address(node), NAMES[node]);
-        fs::write(&hosts, [0, 1, 2].map(line).concat()).unwrap();
+        let hosts = folder.write("hosts", &[0, 1, 2].map(line).concat());
         // `ip netns exec` gives the command a mount namespace of its own.
-        let text = format!("mount --bind {} /etc/hosts && exec \"$@\"\n", hosts.display());
-        fs::write(&script, text).unwrap();
-        let mut pods = Self { nodes: Vec::new(), places, script };
+        let text = format!("mount --bind {hosts} /etc/hosts && exec \"$@\"\n");
+        folder.write("run", &text);
+        let mut pods = Self { nodes: Vec::new(), places, folder };
         pods.nodes = (0..3).map(|node| (node, pods.spawn(node, node, ""))).collect();
         pods.wait_until_linked();
         Some(pods)
@@ -45,10 +42,10 @@ impl Pods {
 
     fn spawn(&self, node: usize, place: usize, options: &str) -> Process {
         let line = format!(
-            "netns exec {} sh {} {} node --bind 0.0.0.0 --port {PORT} --announce-address {} \
+            "netns exec {} sh {}/run {} node --bind 0.0.0.0 --port {PORT} --announce-address {} \
              --peers {} --cluster-secret 0123456789abcdef --requirepass word {options}",
             self.places.name(place),
-            self.script.display(),
+            self.folder,
             binary(),
             NAMES[node],
             NAMES.map(|name| format!("{name}:{PORT}")).join(","),
@@ -63,8 +60,7 @@ impl Pods {
             assert_eq!(self.client(node).call("RAFT.DEBUG COMPACT"), Value::ok());
         }
         let (place, process) = &mut self.nodes[node];
-        process.signal(Signal::TERM);
-        assert!(process.wait("the node exits").success());
+        process.stop();
         assert!(run_tool("ip", &format!("-n {} link set eth0 down", self.places.name(*place))).0);
         self.nodes[node] = (node + 3, self.spawn(node, node + 3, options));
         self.wait_until_linked();
@@ -95,14 +91,6 @@ impl Pods {
             client.call(&transfer);
             client.info("raft_role").as_deref() == Some("leader")
         });
-    }
-}
-
-impl Drop for Pods {
-    fn drop(&mut self) {
-        for path in [self.script.clone(), self.script.with_extension("hosts")] {
-            _ = fs::remove_file(path);
-        }
     }
 }
 

@@ -2,32 +2,24 @@
 //! as the clients of this suite.
 
 use std::io::Read;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::fleet::Fleet;
 use super::nemesis::{FAULTS, Plan};
 use super::record::{History, Names};
 use super::workload::Window;
-use super::{
-    CLIENTS_MAX, OPTIONS, disturb, edn, summary, this_build, variable, verify, verify_transactions,
-};
+use super::{CLIENTS_MAX, OPTIONS, disturb, edn, summary, this_build, verify, verify_transactions};
 use crate::chaos::random::Random;
-use crate::chaos::swarm::check_digests;
-use crate::cluster::Layout;
+use crate::cluster::{Layout, check_digests};
+use crate::process::{Killed, variable};
 
 /// The `record.py` process. It exits when its stdin closes, and is killed on drop.
-struct Recorder(Child);
+struct Recorder(Killed);
 
 impl Recorder {
     fn start(seed: u64, window: &Window<'_>) -> Self {
-        let installed = concat!(env!("CARGO_MANIFEST_DIR"), "/target/python/bin/python3");
-        let python = std::env::var("MAYFLY_PYTHON").unwrap_or_else(|_| installed.to_owned());
-        assert!(
-            Path::new(&python).exists(),
-            "{python} is missing: `tests/run install` installs it"
-        );
+        let python = support::servers::python();
         let ports: Vec<String> = window.ports.iter().map(u16::to_string).collect();
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--", &python])
@@ -38,30 +30,23 @@ impl Recorder {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        Self(child)
+        Self(Killed(child))
     }
 
     /// Stops the recorder and returns its history.
     fn finish(mut self) -> History {
-        drop(self.0.stdin.take());
+        let Killed(child) = &mut self.0;
+        drop(child.stdin.take());
         let mut text = String::new();
-        self.0.stdout.take().unwrap().read_to_string(&mut text).unwrap();
-        assert!(self.0.wait().unwrap().success(), "record.py failed");
+        child.stdout.take().unwrap().read_to_string(&mut text).unwrap();
+        assert!(child.wait().unwrap().success(), "record.py failed");
         edn::read(&text).unwrap()
-    }
-}
-
-impl Drop for Recorder {
-    fn drop(&mut self) {
-        // Fails only if the process has exited.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
 #[test]
 fn redis_py_records_a_linearizable_history_beside_other_clients() {
-    let seed = variable("MAYFLY_HISTORY_SEED", 1);
+    let seed = variable::<u64>("MAYFLY_HISTORY_SEED").unwrap_or(1);
     println!("history: redis-py MAYFLY_HISTORY_SEED={seed}");
     let mut fleet = Fleet::start(3, Layout::Folded, OPTIONS, &this_build());
     let names = Names::default();

@@ -8,9 +8,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use support::mutants::patch;
+
 use super::fleet::{Build, Fleet};
 use super::nemesis::{Fault, Plan, Who};
-use super::patch;
 use super::proxy::{Passage, Traffic};
 use super::record::{Names, Op, Outcome};
 use super::stage::{DEFAULT_MS, NEVER_MS, Schedule, Stage, play};

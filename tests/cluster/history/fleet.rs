@@ -7,12 +7,14 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use support::scratch::Scratch;
+
 use super::proxy::{ANNOUNCED, Network};
 use crate::chaos::swarm::Info;
 use crate::client::{Client, Value};
-use crate::cluster::{Layout, Node};
-use crate::permit::{self, Permit};
-use crate::process::{Process, free_ports, is_free, run_tool};
+use crate::cluster::{Cluster, Layout, Node};
+use crate::permit;
+use crate::process::run_tool;
 use crate::wait;
 
 /// Timeout for a node to die, restart, load a snapshot and replace its predecessor, on a slow
@@ -34,17 +36,22 @@ pub enum Life {
 }
 
 pub struct Fleet {
-    pub nodes: Vec<Node>,
+    cluster: Cluster,
     pub lives: Vec<Life>,
     pub network: Network,
     /// The nodes from this position on are observers.
     voters: usize,
-    clocks: Vec<Clock>,
-    binary: String,
-    /// `NAME=value` arguments for `env`.
-    environment: String,
+    /// `clock.c` shifts the wall clock of each node by the number in its file.
+    clocks: Vec<Scratch>,
     options: String,
-    _permit: Permit,
+}
+
+impl std::ops::Deref for Fleet {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.cluster
+    }
 }
 
 /// The binary under test.
@@ -69,66 +76,40 @@ impl Fleet {
         options: &str,
         build: &Build<'_>,
     ) -> Self {
-        let permit = permit::heavy();
-        let count = voters + observers;
-        let first = free_ports(count);
-        let ports: Vec<u16> = (first..first + count).collect();
-        let options = format!("--announce-address {ANNOUNCED} {} {options}", layout.option());
-        let mut fleet = Self {
-            nodes: Vec::new(),
-            lives: vec![Life::Running; ports.len()],
-            network: Network::start(&ports),
-            voters: voters.into(),
-            clocks: ports.iter().map(|port| Clock::new(*port)).collect(),
-            binary: build.binary.to_owned(),
-            environment: build.environment.to_owned(),
-            options: options.trim().to_owned(),
-            _permit: permit,
+        let _permit = permit::heavy();
+        let mut cluster = Cluster::plan(voters + observers, |_, _| String::new());
+        let (Build { binary, environment }, library) = (build, shifted_clock().display());
+        let clock = |node: &mut Node| {
+            let file = Scratch::file("clock", 0i64.to_ne_bytes());
+            node.program =
+                format!("env LD_PRELOAD={library} CLOCK_OFFSET_FILE={file} {environment} {binary}");
+            file
         };
-        for (position, port) in ports.iter().enumerate() {
-            let role = match position {
-                0 => "--init".to_owned(),
-                _ => format!("--join {ANNOUNCED}:{first}"),
-            };
-            let process = fleet.launch(position, *port, &role);
-            fleet.nodes.push(Node::new(*port, process));
-        }
+        let mut fleet = Self {
+            lives: vec![Life::Dead; cluster.len()],
+            network: Network::start(&cluster.ports()),
+            voters: voters.into(),
+            clocks: cluster.iter_mut().map(clock).collect(),
+            options: format!("--announce-address {ANNOUNCED} {} {options}", layout.option()),
+            cluster,
+        };
+        let join = format!("--join {ANNOUNCED}:{}", fleet.nodes[0].port);
+        (0..fleet.len()).for_each(|at| fleet.launch(at, if at == 0 { "--init" } else { &join }));
         fleet.settle();
         fleet
     }
 
-    fn launch(&self, position: usize, port: u16, role: &str) -> Process {
-        let Self { binary, environment, options, .. } = self;
-        let clock = self.clocks[position].environment();
+    fn launch(&mut self, position: usize, role: &str) {
         let observer = if position < self.voters { "" } else { "--observer" };
-        let arguments = format!(
-            "{clock} {environment} {binary} node --port {port} {role} {observer} {options}"
-        );
-        Process::start("env", &arguments.split_whitespace().collect::<Vec<_>>().join(" "))
-    }
-
-    pub fn len(&self) -> usize {
-        self.nodes.len()
-    }
-
-    pub fn ports(&self) -> Vec<u16> {
-        self.nodes.iter().map(|node| node.port).collect()
-    }
-
-    pub fn all(&self) -> Vec<usize> {
-        (0..self.len()).collect()
-    }
-
-    pub fn others(&self, than: &[usize]) -> Vec<usize> {
-        (0..self.len()).filter(|position| !than.contains(position)).collect()
+        self.cluster[position].options = format!("{role} {observer} {}", self.options);
+        self.cluster[position].spawn();
+        self.lives[position] = Life::Running;
     }
 
     /// `None` if the node does not run or does not answer.
     pub fn info(&self, position: usize) -> Option<Info> {
         (self.lives[position] == Life::Running).then_some(())?;
-        let mut client = Client::try_connect(self.nodes[position].port).ok()?;
-        client.set_patience(ANSWER_TIME).ok()?;
-        Info::ask(&mut client)
+        Info::of(self.cluster[position].port, ANSWER_TIME)
     }
 
     /// The leader of the newest term.
@@ -156,7 +137,7 @@ impl Fleet {
     /// caught up, and is a voter unless it is an observer.
     pub fn settle(&mut self) {
         self.network.heal();
-        for position in 0..self.nodes.len() {
+        for position in 0..self.cluster.len() {
             match self.lives[position] {
                 Life::Running => {}
                 Life::Paused => self.resume(position),
@@ -164,7 +145,7 @@ impl Fleet {
             }
         }
         wait::until_true("a settled cluster", PATIENCE, || {
-            for (position, node) in self.nodes.iter_mut().enumerate() {
+            for (position, node) in self.cluster.iter_mut().enumerate() {
                 assert!(node.is_running(), "node {position} has ended by itself");
             }
             wait::rest(LOOK);
@@ -185,57 +166,48 @@ impl Fleet {
     }
 
     pub fn kill(&mut self, position: usize) {
-        self.nodes[position].kill();
+        self.cluster[position].kill();
         self.lives[position] = Life::Dead;
     }
 
     pub fn terminate(&mut self, position: usize) {
-        self.nodes[position].signal(rustix::process::Signal::TERM);
-        let status = self.nodes[position].wait("the end of a node");
-        assert!(status.success(), "a node that was asked to stop ended with {status}");
+        self.cluster[position].stop();
         self.lives[position] = Life::Dead;
     }
 
     pub fn pause(&mut self, position: usize) {
-        self.nodes[position].pause();
+        self.cluster[position].pause();
         self.lives[position] = Life::Paused;
     }
 
     pub fn resume(&mut self, position: usize) {
-        self.nodes[position].resume();
+        self.cluster[position].resume();
         self.lives[position] = Life::Running;
     }
 
     /// Starts the node again with the same command line. It joins through any other node.
     pub fn restart(&mut self, position: usize) {
-        let port = self.nodes[position].port;
-        wait::until_true("free ports", PATIENCE, || is_free(port));
-        let others: Vec<String> = self
-            .others(&[position])
-            .iter()
-            .map(|other| format!("{ANNOUNCED}:{}", self.nodes[*other].port))
-            .collect();
-        let process = self.launch(position, port, &format!("--join {}", others.join(",")));
-        self.nodes[position] = Node::new(port, process);
-        self.lives[position] = Life::Running;
+        let address = |other: usize| format!("{ANNOUNCED}:{}", self.cluster[other].port);
+        let others: Vec<String> = self.others(&[position]).into_iter().map(address).collect();
+        self.launch(position, &format!("--join {}", others.join(",")));
     }
 
     /// Sends a command; `None` if there is no reply in time.
     pub fn ask(&self, position: usize, command: &str) -> Option<Value> {
-        let mut client = Client::try_connect(self.nodes[position].port).ok()?;
+        let mut client = Client::try_connect(self.cluster[position].port).ok()?;
         client.set_patience(ANSWER_TIME).ok()?;
         client.try_call(command).ok()
     }
 
     /// Changes a setting of a running node.
     pub fn configure(&self, position: usize, name: &str, value: impl Display) {
-        let reply = self.nodes[position].client().call(&format!("CONFIG SET {name} {value}"));
+        let reply = self.cluster[position].client().call(&format!("CONFIG SET {name} {value}"));
         assert_eq!(reply, Value::ok(), "{name} at node {position}");
     }
 
     /// The number of read batches that the process of a running node has served from a lease.
     pub fn lease_reads(&self, position: usize) -> u64 {
-        self.nodes[position].info("raft_lease_reads").unwrap().parse().unwrap()
+        self.cluster[position].number("raft_lease_reads")
     }
 
     /// Waits until each of `holders` serves a read from its lease.
@@ -243,7 +215,7 @@ impl Fleet {
         for &holder in holders {
             wait::until_true(&format!("a lease at node {holder}"), PATIENCE, || {
                 let before = self.lease_reads(holder);
-                self.nodes[holder].client().call("GET unrelated");
+                self.cluster[holder].client().call("GET unrelated");
                 let info = self.info(holder);
                 self.lease_reads(holder) > before
                     && info.is_some_and(|info| info.get("read_lease") == "held")
@@ -253,39 +225,9 @@ impl Fleet {
 
     /// Sets the wall clock of a node this far ahead of the true time.
     pub fn set_clock(&self, position: usize, seconds: i64) {
-        self.clocks[position].set(seconds);
-    }
-}
-
-/// The wall clock of a node. `clock.c` shifts it by the number in a file.
-struct Clock {
-    path: PathBuf,
-    file: File,
-}
-
-impl Clock {
-    fn new(port: u16) -> Self {
-        let name = format!("clock-{}-{port}", std::process::id());
-        let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
-        fs::write(&path, 0i64.to_ne_bytes()).unwrap();
-        let file = File::options().write(true).open(&path).unwrap();
-        Self { path, file }
-    }
-
-    fn environment(&self) -> String {
-        let library = shifted_clock().display();
-        format!("LD_PRELOAD={library} CLOCK_OFFSET_FILE={}", self.path.display())
-    }
-
-    fn set(&self, seconds: i64) {
-        self.file.write_all_at(&seconds.to_ne_bytes(), 0).unwrap();
-    }
-}
-
-impl Drop for Clock {
-    fn drop(&mut self) {
-        // If this fails, the file is removed together with the target folder.
-        let _ = fs::remove_file(&self.path);
+        // The node has mapped the file, so it must not be truncated.
+        let file = File::options().write(true).open(&self.clocks[position]).unwrap();
+        file.write_all_at(&seconds.to_ne_bytes(), 0).unwrap();
     }
 }
 

@@ -5,18 +5,18 @@
 //! tokens must increase.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use socket2::SockRef;
 
 use super::fleet::{Fleet, PATIENCE};
-use super::{OPTIONS, this_build, variable};
+use super::{OPTIONS, this_build};
 use crate::chaos::random::Random;
-use crate::chaos::swarm::check_digests;
-use crate::client::{Client, Value, encode};
-use crate::cluster::Layout;
+use crate::client::{Client, Value, encode_line};
+use crate::cluster::{Layout, check_digests};
+use crate::process::variable;
 use crate::wait;
+use crate::writers::alongside;
 
 const CLIENTS: usize = 12;
 const KEYS: usize = 3;
@@ -70,10 +70,9 @@ impl Contender<'_> {
 
     /// Sends a command, and resets the connection without reading the reply.
     fn abandon(&mut self, command: &str) {
-        let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
         let client = self.connected();
         // These fail only if the node has closed the connection, which has the same effect.
-        let _ = client.send(&encode(&words));
+        let _ = client.send(&encode_line(command));
         let _ = SockRef::from(client.socket()).set_linger(Some(Duration::ZERO));
         self.client = None;
     }
@@ -100,15 +99,6 @@ impl Contender<'_> {
     }
 }
 
-/// Stops the clients, even if the test fails.
-pub struct StopOnDrop<'a>(pub &'a AtomicBool);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, SeqCst);
-    }
-}
-
 /// Frees the locks of finished owners. An abandoned renewal may commit after its owner's UNLOCK,
 /// leaving an orphaned lock.
 fn free_leftovers(janitor: &mut Contender<'_>, rounds: &[AtomicUsize]) {
@@ -128,7 +118,8 @@ fn free_leftovers(janitor: &mut Contender<'_>, rounds: &[AtomicUsize]) {
 
 /// Lets clients contend while each node is restarted once, or for `MAYFLY_HISTORY_SECONDS`.
 fn record(fleet: &mut Fleet, seed: u64) -> Vec<Hold> {
-    let end = Instant::now() + Duration::from_secs(variable("MAYFLY_HISTORY_SECONDS", 0));
+    let end = Instant::now()
+        + Duration::from_secs(variable::<u64>("MAYFLY_HISTORY_SECONDS").unwrap_or(0));
     contend(&fleet.ports(), seed, Duration::ZERO, |held| {
         let mut restarts = 0;
         while restarts < fleet.len() || Instant::now() < end {
@@ -174,13 +165,7 @@ pub fn contend(
         }
         holds
     };
-    thread::scope(|scope| {
-        let guard = StopOnDrop(&stop);
-        let clients: Vec<_> = (0..CLIENTS).map(|it| scope.spawn(move || compete(it))).collect();
-        disturb(&held);
-        drop(guard);
-        clients.into_iter().flat_map(|client| client.join().unwrap()).collect()
-    })
+    alongside(&stop, 0..CLIENTS, compete, || disturb(&held)).into_iter().flatten().collect()
 }
 
 /// Describes the first violation of mutual exclusion, if there is one.
@@ -198,7 +183,7 @@ pub fn violation(mut holds: Vec<Hold>) -> Option<String> {
 }
 
 fn run(layout: Layout) {
-    let seed = variable("MAYFLY_HISTORY_SEED", 1);
+    let seed = variable::<u64>("MAYFLY_HISTORY_SEED").unwrap_or(1);
     let mut fleet = Fleet::start(3, layout, OPTIONS, &this_build());
     let holds = record(&mut fleet, seed);
     println!("history: locks: {} holds, MAYFLY_HISTORY_SEED={seed}", holds.len());

@@ -33,13 +33,11 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use support::mutants::patch;
-
 use crate::chaos::random::Random;
-use crate::chaos::swarm::check_digests;
-use crate::cluster::Layout;
-use crate::process::binary;
+use crate::cluster::{Layout, check_digests};
+use crate::process::{binary, variable};
 use crate::wait;
+use crate::writers::SetOnDrop;
 use edn::Model;
 use fleet::{Build, Fleet};
 use nemesis::{FAULTS, Fault, Nemesis, Plan};
@@ -55,13 +53,6 @@ const CLIENTS_MAX: usize = 10;
 
 /// Faults in one window of keys.
 const FAULTS_A_WINDOW: usize = 3;
-
-fn variable(name: &str, default: u64) -> u64 {
-    match std::env::var(name) {
-        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name} is {text}, not a number")),
-        Err(_) => default,
-    }
-}
 
 #[test]
 fn three_folded_nodes_are_linearizable_under_faults() {
@@ -86,8 +77,8 @@ fn five_split_nodes_are_linearizable_under_faults() {
 /// Runs and checks a history of several windows, starting at the given quarter of `faults`.
 /// Returns how many read batches each node has served from a lease, at least, during the faults.
 fn run(name: &str, mut fleet: Fleet, faults: &[Fault], quarter: usize) -> Vec<u64> {
-    let seed = variable("MAYFLY_HISTORY_SEED", 1);
-    let seconds = variable("MAYFLY_HISTORY_SECONDS", 15);
+    let seed = variable::<u64>("MAYFLY_HISTORY_SEED").unwrap_or(1);
+    let seconds = variable::<u64>("MAYFLY_HISTORY_SECONDS").unwrap_or(15);
     println!("history: {name} MAYFLY_HISTORY_SEED={seed} MAYFLY_HISTORY_SECONDS={seconds}");
     let names = Names::default();
     let mut random = Random::new(seed ^ (quarter as u64) << 32);
@@ -136,7 +127,7 @@ fn disturb(
 ) {
     let nodes = fleet.len();
     thread::scope(|scope| {
-        let guard = StopGuard(window);
+        let guard = SetOnDrop(&window.stop);
         let mut clients: Vec<_> = (0..CLIENTS_MAX.min(3 * nodes))
             .map(|client| {
                 let random = Random::new(random.below(1 << 30) as u64);
@@ -162,15 +153,6 @@ fn disturb(
         clients.into_iter().for_each(|client| client.join().unwrap());
     });
     window.check();
-}
-
-/// Stops a window's clients, even if the test fails.
-struct StopGuard<'a>(&'a Window<'a>);
-
-impl Drop for StopGuard<'_> {
-    fn drop(&mut self) {
-        self.0.stop.store(true, std::sync::atomic::Ordering::SeqCst);
-    }
 }
 
 /// Fails the test if `history` is not linearizable.

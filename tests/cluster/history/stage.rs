@@ -7,9 +7,8 @@ use std::time::Duration;
 use super::check::{Violation, check};
 use super::fleet::{Build, Fleet, Life, PATIENCE};
 use super::record::{History, Names, Op, Operation, Outcome, perform};
-use crate::chaos::swarm::check_digests;
 use crate::client::{Client, Value};
-use crate::cluster::Layout;
+use crate::cluster::{Layout, check_digests};
 use crate::wait::{self, LONG};
 
 /// Reply timeout. Some requests in a schedule are never answered.

@@ -48,9 +48,7 @@ fn check_host(host: &str, bound: &str) {
         .collect();
     let connect = || Client::try_connect_to((bound, first)).ok();
     let mut client = wait::until("a node", LONG, connect);
-    wait::until_true("three voters", LONG, || {
-        client.info("raft_num_voting_nodes").as_deref() == Some("3")
-    });
+    client.wait_for("raft_num_voting_nodes", "3");
     let places: Vec<_> = ports.map(|port| (host.to_owned(), port.to_string())).into();
     for port in ports {
         let mut client = ready(bound, port);
@@ -92,10 +90,8 @@ fn a_node_comes_back_at_another_address() {
         ["--init --name one", &format!("{join} --name two"), &format!("{join} --name three")];
     let mut nodes: Vec<Process> =
         (first..).zip(roles).map(|(port, role)| start_node(port, role)).collect();
-    let mut survivor = wait::until("a node", LONG, || Client::try_connect(first).ok());
-    wait::until_true("three voters", LONG, || {
-        survivor.info("raft_num_voting_nodes").as_deref() == Some("3")
-    });
+    let mut survivor = Client::wait_for_port(first);
+    survivor.wait_for("raft_num_voting_nodes", "3");
     assert_eq!(survivor.call("SET k v"), Value::ok());
     let old = first + 2;
     let new = first + 3;

@@ -7,10 +7,6 @@ use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout};
 use crate::wait::{self, LONG};
 
-fn error(text: &str) -> Value {
-    Value::Error(text.into())
-}
-
 fn own_id(client: &mut Client) -> String {
     client.call("CLUSTER MYID").text()
 }
@@ -23,10 +19,10 @@ fn operators_of_redis_change_who_leads() {
     let mut client = cluster.client(next);
     assert_eq!(client.call("CLUSTER FAILOVER"), Value::ok());
     assert_eq!(cluster.leader(), next);
-    let master = error("ERR You should send CLUSTER FAILOVER to a replica");
+    let master = Value::error("ERR You should send CLUSTER FAILOVER to a replica");
     assert_eq!(client.call("CLUSTER FAILOVER FORCE"), master);
-    assert_eq!(client.call("FAILOVER ABORT"), error("ERR No failover in progress."));
-    let unknown = error("ERR FAILOVER target HOST and PORT is not a replica.");
+    assert_eq!(client.call("FAILOVER ABORT"), Value::error("ERR No failover in progress."));
+    let unknown = Value::error("ERR FAILOVER target HOST and PORT is not a replica.");
     assert_eq!(client.call("FAILOVER TO 127.0.0.1 1"), unknown);
     let port = cluster.nodes[first].port;
     assert_eq!(client.call(&format!("FAILOVER TO 127.0.0.1 {port} TIMEOUT 20000")), Value::ok());
@@ -57,10 +53,10 @@ fn a_follower_forwards_failover_to_the_leader() {
     let [asked, target] = cluster.followers()[..] else { panic!() };
     let to = |node: usize| format!("FAILOVER TO 127.0.0.1 {}", cluster.nodes[node].port);
     let mut client = follow(asked, first);
-    assert_eq!(client.call("FAILOVER ABORT"), error("ERR No failover in progress."));
+    assert_eq!(client.call("FAILOVER ABORT"), Value::error("ERR No failover in progress."));
     assert_eq!(
         client.call(&to(first)),
-        error("ERR FAILOVER target HOST and PORT is not a replica.")
+        Value::error("ERR FAILOVER target HOST and PORT is not a replica.")
     );
     assert_eq!(client.call(&format!("{} TIMEOUT {}", to(target), i64::MAX)), Value::ok());
     assert_eq!(follow(asked, target).call(&to(asked)), Value::ok());
@@ -73,13 +69,13 @@ fn a_follower_forwards_failover_to_the_leader() {
     cluster.nodes[paused].pause();
     assert_eq!(
         client.call(&format!("{} TIMEOUT 200", to(paused))),
-        error("ERR transfer timed out")
+        Value::error("ERR transfer timed out")
     );
     client.send_command(&format!("{} TIMEOUT 30000", to(paused)));
     wait::until_true("the abort", LONG, || {
         cluster.client(asked).call("FAILOVER ABORT") == Value::ok()
     });
-    assert_eq!(client.receive().unwrap(), error("ERR failover aborted"));
+    assert_eq!(client.receive().unwrap(), Value::error("ERR failover aborted"));
 }
 
 #[test]
@@ -102,14 +98,14 @@ fn a_failover_to_who_does_not_answer_ends_with_its_time_or_when_it_is_called_off
     let port = cluster.nodes[target].port;
     let mut client = cluster.client(leader);
     cluster.nodes[target].pause();
-    let timed_out = error("ERR transfer timed out");
+    let timed_out = Value::error("ERR transfer timed out");
     assert_eq!(client.call(&format!("FAILOVER TO 127.0.0.1 {port} TIMEOUT 200")), timed_out);
     assert_eq!(client.call("SET k v"), Value::ok());
     client.send_command(&format!("FAILOVER TO 127.0.0.1 {port} TIMEOUT 30000"));
     let mut other = cluster.client(leader);
     let aborted = || other.call("FAILOVER ABORT") == Value::ok();
     wait::until_true("the failover is called off", Duration::from_secs(20), aborted);
-    assert_eq!(client.receive().unwrap(), error("ERR failover aborted"));
+    assert_eq!(client.receive().unwrap(), Value::error("ERR failover aborted"));
     assert_eq!(client.call("SET k w"), Value::ok());
     // The target was told to start an election. When it resumes, it learns that the failover was
     // aborted.
@@ -131,19 +127,19 @@ fn a_member_is_forgotten_and_a_node_is_stopped() {
     let links = client.call("CLUSTER LINKS");
     assert!(matches!(&links, Value::Array(links) if links.len() == 4), "{links:?}");
     let forget = |id: &str| format!("CLUSTER FORGET {id}");
-    let myself = error("ERR I tried hard but I can't forget myself...");
+    let myself = Value::error("ERR I tried hard but I can't forget myself...");
     assert_eq!(client.call(&forget(&own)), myself);
-    assert_eq!(client.call(&forget("abc")), error("ERR Unknown node abc"));
+    assert_eq!(client.call(&forget("abc")), Value::error("ERR Unknown node abc"));
     let mut follower = cluster.client(kept);
-    assert_eq!(follower.call(&forget(&own)), error("ERR Can't forget my master!"));
+    assert_eq!(follower.call(&forget(&own)), Value::error("ERR Can't forget my master!"));
     let id = cluster.nodes[lost].id();
-    assert_eq!(client.call("RAFT.NODESHUTDOWN 999"), error("invalid node id"));
+    assert_eq!(client.call("RAFT.NODESHUTDOWN 999"), Value::error("invalid node id"));
     let mut stopped = cluster.client(lost);
     assert!(stopped.try_call(&format!("RAFT.NODESHUTDOWN {id}")).is_err());
     assert!(cluster.nodes[lost].wait("the node that was stopped").success());
     assert_eq!(follower.call(&forget(&other)), Value::ok(), "the leader does it");
     assert_eq!(client.info("raft_num_nodes").as_deref(), Some("2"));
-    assert_eq!(client.call(&forget(&other)), error(&format!("ERR Unknown node {other}")));
+    assert_eq!(client.call(&forget(&other)), Value::error(&format!("ERR Unknown node {other}")));
     assert_eq!(client.call("SET k v"), Value::ok());
 }
 
@@ -176,10 +172,13 @@ fn commands_run_explicitly_or_on_one_node_alone() {
     let mut client = cluster.client(survivor);
     assert_eq!(client.call("RAFT SET k v"), Value::ok());
     assert_eq!(client.call("raft get k"), Value::bulk("v"));
-    assert_eq!(client.call("RAFT"), error("ERR wrong number of arguments for 'raft' command"));
+    assert_eq!(
+        client.call("RAFT"),
+        Value::error("ERR wrong number of arguments for 'raft' command")
+    );
     assert_eq!(
         client.call("RAFT NOSUCH"),
-        error("ERR unknown command 'NOSUCH', with args beginning with: ")
+        Value::error("ERR unknown command 'NOSUCH', with args beginning with: ")
     );
     let nested = client.call("RAFT RAFT GET k").text();
     assert!(nested.starts_with("ERR unknown command 'RAFT'"), "{nested}");
@@ -189,14 +188,14 @@ fn commands_run_explicitly_or_on_one_node_alone() {
     client.call("MULTI");
     client.call("RAFT");
     let aborted = "EXECABORT Transaction discarded because of previous errors.";
-    assert_eq!(client.call("EXEC"), error(aborted));
+    assert_eq!(client.call("EXEC"), Value::error(aborted));
     // Without a quorum no read is linearizable, but the node's local data can still be inspected.
     let leader = cluster.leader();
     cluster.nodes[leader].kill();
     cluster.nodes[other].kill();
     assert_eq!(client.call("RAFT.DEBUG EXEC GET k"), Value::bulk("vw"));
     let refused = client.call("RAFT.DEBUG EXEC SET k x");
-    assert_eq!(refused, error("ERR RAFT.DEBUG EXEC runs what changes nothing only"));
+    assert_eq!(refused, Value::error("ERR RAFT.DEBUG EXEC runs what changes nothing only"));
 }
 
 #[test]
@@ -209,7 +208,7 @@ fn debug_changes_all_nodes_alike_where_it_is_allowed() {
     assert_eq!(client.call("DEBUG SET-ACTIVE-EXPIRE 0"), Value::ok());
     assert_eq!(client.call("SET gone v PX 1"), Value::ok());
     // The key expires without a further write.
-    wait::until_true("it has expired", LONG, || client.call("GET gone") == Value::Null);
+    client.wait_for_reply("GET gone", &Value::Null);
     let leader = cluster.leader();
     cluster.nodes[leader].kill();
     cluster.leader();

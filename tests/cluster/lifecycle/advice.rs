@@ -4,12 +4,12 @@ use std::fs;
 use std::net::TcpStream;
 
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use support::scratch::Scratch;
 
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, Node};
-use crate::manual_nodes::ManualNodes;
 use crate::permit;
-use crate::process::{Process, binary, free_ports, run_tool, unique_name};
+use crate::process::{Process, binary, free_ports, run_tool};
 use crate::wait::{self, LONG};
 
 fn status(port: u16) -> String {
@@ -23,24 +23,24 @@ fn await_status(port: u16, phrase: &str) -> String {
 #[test]
 fn restarted_nodes_give_the_advice_of_the_survivor() {
     // The last node knows only the other restarted one.
-    let mut nodes = ManualNodes::new(3, |position, ports| match position {
+    let mut nodes = Cluster::plan(3, |position, ports| match position {
         2 => format!("--join 127.0.0.1:{}", ports[1]),
         _ => format!("--peers 127.0.0.1:{},127.0.0.1:{}", ports[0], ports[1]),
-    });
-    nodes.start_all();
+    })
+    .started();
     assert_eq!(nodes.client(0).call("SET k v"), Value::ok());
     assert_eq!(nodes.client(0).call("CONFIG SET no-leader-timeout 1s"), Value::ok());
-    (1..3).for_each(|position| nodes.kill(position));
-    (1..3).for_each(|position| nodes.start(position));
+    (1..3).for_each(|position| nodes[position].kill());
+    (1..3).for_each(|position| nodes[position].start());
     let commands = [0, 1, 2].map(|position| {
-        let text = await_status(nodes.ports[position], "FORCE-RECOVER");
+        let text = await_status(nodes[position].port, "FORCE-RECOVER");
         assert!(text.contains("keys 1\n") && !text.contains("--init"), "{text}");
         text.lines().find(|line| line.contains("FORCE-RECOVER")).unwrap().to_owned()
     });
     assert!(commands.iter().all(|it| *it == commands[0]), "{commands:?}");
-    let (_, command) = commands[0].split_once(&format!("-p {} ", nodes.ports[0])).unwrap();
+    let (_, command) = commands[0].split_once(&format!("-p {} ", nodes[0].port)).unwrap();
     assert!(nodes.client(0).call(command).text().starts_with("OK"));
-    nodes.wait_until_complete();
+    nodes.wait_until_ready();
     assert_eq!(nodes.client(2).call("GET k"), Value::bulk("v"));
 }
 
@@ -76,7 +76,7 @@ fn a_lack_of_file_descriptors_is_reported() {
 #[test]
 fn options_that_disagree_with_the_cluster_are_reported_until_they_are_corrected() {
     let _permit = permit::light();
-    let (port, file) = (free_ports(1), std::env::temp_dir().join(unique_name("conflict")));
+    let (port, file) = (free_ports(1), Scratch::new("conflict"));
     fs::write(&file, "maxmemory-samples 7\n").unwrap();
     let options = "--init-now --maxmemory-policy allkeys-adaptive";
     let line = format!("node {} --port {port} {options}", file.display());
@@ -88,7 +88,6 @@ fn options_that_disagree_with_the_cluster_are_reported_until_they_are_corrected(
     let text = await_status(port, "has maxmemory-samples '9', but");
     assert!(text.contains("say '7'") && !text.contains("lfu-log-factor"), "{text}");
     call("CONFIG REWRITE");
-    fs::remove_file(file).unwrap();
     let text = await_status(port, "CONFIG SET maxmemory-policy 'allkeys-adaptive'");
     assert!(!text.contains("maxmemory-samples"), "{text}");
     call("CONFIG SET maxmemory-policy allkeys-adaptive");

@@ -4,30 +4,29 @@
 use rustix::process::Signal;
 
 use crate::client::{Client, Value};
-use crate::manual_nodes::ManualNodes;
+use crate::cluster::Cluster;
 use crate::permit;
 use crate::process::{Process, binary, free_ports};
 use crate::wait::{self, LONG};
 
 #[test]
 fn the_lines_of_the_manual_are_run_again_and_nothing_is_lost() {
-    let mut nodes = ManualNodes::manual("");
-    nodes.start_all();
-    let cluster = nodes.cluster_id(0);
+    let mut nodes = Cluster::manual("").started();
+    let cluster = nodes[0].cluster_id();
     assert_eq!(nodes.client(1).call("SET greeting hello"), Value::ok());
     for position in 0..3 {
-        nodes.stop(position);
-        nodes.start(position);
-        nodes.wait_until_complete();
-        assert_eq!(nodes.cluster_id(position), cluster);
+        nodes[position].stop();
+        nodes[position].start();
+        nodes.wait_until_ready();
+        assert_eq!(nodes[position].cluster_id(), cluster);
     }
     // The first node is now the oldest member. After its crash it is the newest, so the older
     // members expect it to connect to them.
     for _ in 0..2 {
-        nodes.kill(0);
-        nodes.start(0);
-        nodes.wait_until_complete();
-        assert_eq!(nodes.cluster_id(0), cluster);
+        nodes[0].kill();
+        nodes[0].start();
+        nodes.wait_until_ready();
+        assert_eq!(nodes[0].cluster_id(), cluster);
     }
     for position in 0..3 {
         assert_eq!(nodes.client(position).call("GET greeting"), Value::bulk("hello"));
@@ -36,73 +35,73 @@ fn the_lines_of_the_manual_are_run_again_and_nothing_is_lost() {
 
 #[test]
 fn a_bare_line_in_the_place_of_a_member_joins_and_founds_nothing() {
-    let mut nodes = ManualNodes::manual("");
-    nodes.lines[2] = String::new();
-    nodes.start(0);
-    nodes.start(1);
-    nodes.start(2);
-    let through = format!("RAFT.CLUSTER JOIN 127.0.0.1:{}", nodes.ports[0]);
+    let mut nodes = Cluster::manual("");
+    nodes[2].options = String::new();
+    nodes[0].start();
+    nodes[1].start();
+    nodes[2].start();
+    let through = format!("RAFT.CLUSTER JOIN 127.0.0.1:{}", nodes[0].port);
     wait::until_true("the first node has its cluster", LONG, || {
         nodes.client(2).call(&through) == Value::ok()
     });
-    nodes.wait_until_complete();
-    let cluster = nodes.cluster_id(0);
+    nodes.wait_until_ready();
+    let cluster = nodes[0].cluster_id();
     assert_eq!(nodes.client(0).call("SET k v"), Value::ok());
-    nodes.kill(2);
-    nodes.start(2);
-    nodes.wait_until_complete();
+    nodes[2].kill();
+    nodes[2].start();
+    nodes.wait_until_ready();
     assert_eq!(nodes.client(2).call("GET k"), Value::bulk("v"));
-    nodes.kill(2);
-    nodes.start(2);
+    nodes[2].kill();
+    nodes[2].start();
     let created = nodes.client(2).call("RAFT.CLUSTER INIT").text();
     assert!(created.starts_with("ERR "), "{created}");
-    nodes.wait_until_complete();
-    assert_eq!(nodes.cluster_id(2), cluster);
+    nodes.wait_until_ready();
+    assert_eq!(nodes[2].cluster_id(), cluster);
 }
 
 /// With four nodes, one that exits is removed at once, since three tolerate as many failures.
 #[test]
 fn the_founder_comes_back_by_its_line_after_it_was_dropped() {
-    let mut nodes = ManualNodes::new(4, |position, ports| match position {
+    let mut nodes = Cluster::plan(4, |position, ports| match position {
         0 => "--init".to_owned(),
         _ => format!("--join 127.0.0.1:{}", ports[0]),
-    });
-    nodes.start_all();
-    let cluster = nodes.cluster_id(1);
+    })
+    .started();
+    let cluster = nodes[1].cluster_id();
     assert_eq!(nodes.client(1).call("SET k v"), Value::ok());
-    nodes.stop(0);
-    (1..4).for_each(|position| nodes.wait_for(position, "raft_num_nodes", "3"));
-    nodes.start(0);
-    nodes.wait_until_complete();
-    assert_eq!(nodes.cluster_id(0), cluster);
+    nodes[0].stop();
+    (1..4).for_each(|position| nodes[position].wait_for("raft_num_nodes", "3"));
+    nodes[0].start();
+    nodes.wait_until_ready();
+    assert_eq!(nodes[0].cluster_id(), cluster);
     assert_eq!(nodes.client(0).call("GET k"), Value::bulk("v"));
 }
 
 /// These nodes' names do not contain their client addresses.
 #[test]
 fn who_is_called_and_cannot_find_the_caller_says_so_until_an_operator_decides() {
-    let mut nodes = ManualNodes::new(3, |position, ports| match position {
+    let mut nodes = Cluster::plan(3, |position, ports| match position {
         0 => "--name red --init".to_owned(),
         1 => format!("--name green --join 127.0.0.1:{}", ports[0]),
         _ => format!("--name blue --join 127.0.0.1:{}", ports[0]),
-    });
-    nodes.start_all();
-    let cluster = nodes.cluster_id(1);
+    })
+    .started();
+    let cluster = nodes[1].cluster_id();
     assert_eq!(nodes.client(1).call("SET k v"), Value::ok());
-    nodes.kill(0);
-    nodes.start(0);
+    nodes[0].kill();
+    nodes[0].start();
     let waiting = wait::until("it says who calls", LONG, || who_calls(&nodes));
     assert!(waiting.contains(&cluster), "{waiting}");
-    assert_eq!(nodes.cluster_id(0), "");
+    assert_eq!(nodes[0].cluster_id(), "");
     let refused = nodes.client(0).call("RAFT.CLUSTER INIT").text();
     assert!(refused.starts_with("ERR ") && refused.contains("NOW"), "{refused}");
-    let through = format!("RAFT.CLUSTER JOIN 127.0.0.1:{}", nodes.ports[1]);
+    let through = format!("RAFT.CLUSTER JOIN 127.0.0.1:{}", nodes[1].port);
     assert_eq!(nodes.client(0).call(&through), Value::ok());
-    nodes.wait_until_complete();
+    nodes.wait_until_ready();
     assert_eq!(nodes.client(0).call("GET k"), Value::bulk("v"));
     // The operator may also want another cluster.
-    nodes.kill(0);
-    nodes.start(0);
+    nodes[0].kill();
+    nodes[0].start();
     wait::until("it says who calls", LONG, || who_calls(&nodes));
     let created = nodes.client(0).call("RAFT.CLUSTER INIT NOW").text();
     assert!(created.starts_with("OK "), "{created}");
@@ -111,34 +110,32 @@ fn who_is_called_and_cannot_find_the_caller_says_so_until_an_operator_decides() 
     assert_eq!(nodes.client(1).call("GET k"), Value::bulk("v"));
 }
 
-fn who_calls(nodes: &ManualNodes) -> Option<String> {
-    let waiting = nodes.info(0, "raft_waiting_for")?;
+fn who_calls(nodes: &Cluster) -> Option<String> {
+    let waiting = nodes[0].info("raft_waiting_for")?;
     waiting.contains("lists this node as a member").then_some(waiting)
 }
 
 /// The voters die while a new member is receiving their data, leaving it with a partial copy.
 #[test]
 fn a_member_that_is_left_half_way_begins_anew_and_the_others_do_not_wait_for_it() {
-    let mut nodes = ManualNodes::listed(3, "--no-leader-timeout 1s --enable-debug-command local");
-    nodes.start_all();
-    let former = nodes.cluster_id(0);
+    let mut nodes =
+        Cluster::listed(3, "--no-leader-timeout 1s --enable-debug-command local").started();
+    let former = nodes[0].cluster_id();
     nodes.fill(300);
-    nodes.kill(2);
-    nodes.start(2);
-    wait::until_true("a snapshot on its way", LONG, || {
-        nodes.log(2).contains("receiving a snapshot")
-    });
-    nodes.kill(0);
-    nodes.kill(1);
-    assert!(!nodes.log(2).contains("installed the snapshot"), "the test needs more keys");
+    nodes[2].kill();
+    nodes[2].start();
+    nodes[2].wait_for_log("receiving a snapshot");
+    nodes[0].kill();
+    nodes[1].kill();
+    assert!(!nodes[2].log().contains("installed the snapshot"), "the test needs more keys");
     wait::until_true("it says why it waits", LONG, || {
-        let waiting = nodes.info(2, "raft_waiting_for");
+        let waiting = nodes[2].info("raft_waiting_for");
         waiting.is_some_and(|waiting| waiting.contains("the rest of the data"))
     });
-    nodes.start(0);
-    nodes.start(1);
-    nodes.wait_until_complete();
-    assert_ne!(nodes.cluster_id(2), former);
+    nodes[0].start();
+    nodes[1].start();
+    nodes.wait_until_ready();
+    assert_ne!(nodes[2].cluster_id(), former);
     assert_eq!(nodes.client(2).call("DBSIZE"), 0.into());
     assert_eq!(nodes.client(2).call("SET k v"), Value::ok());
 }
@@ -148,8 +145,7 @@ fn a_node_that_nobody_admits_says_why_and_may_give_up() {
     let _permit = permit::light();
     let first = free_ports(3);
     let (port, other, nobody) = (first, first + 1, first + 2);
-    let foreign = Process::start("redis-server", &format!("--port {other} --save ''"));
-    wait::until("redis-server", LONG, || Client::try_connect(other).ok());
+    let foreign = support::servers::start("redis-server", other, "");
     let line = format!("node --port {port} --join 127.0.0.1:{nobody},127.0.0.1:{other}");
     let node = Process::start(&binary(), &line);
     let reasons =
@@ -174,17 +170,16 @@ fn a_node_that_nobody_admits_says_why_and_may_give_up() {
 /// To the isolated node, all others appear dead. Its advice must not lead to data loss.
 #[test]
 fn a_single_node_that_is_cut_off_advises_no_recovery() {
-    let mut nodes = ManualNodes::listed(3, "--no-leader-timeout 1s");
-    nodes.start_all();
+    let nodes = Cluster::listed(3, "--no-leader-timeout 1s").started();
     for position in [0, 1] {
-        nodes.signal(position, Signal::STOP);
+        nodes[position].signal(Signal::STOP);
     }
-    nodes.wait_for(2, "raft_state", "quorum_lost");
-    let log = nodes.log(2);
+    nodes[2].wait_for("raft_state", "quorum_lost");
+    let log = nodes[2].log();
     assert!(log.contains("cut off from them"), "{log}");
     assert!(!log.contains("FORCE-RECOVER"), "{log}");
     for position in [0, 1] {
-        nodes.signal(position, Signal::CONT);
+        nodes[position].signal(Signal::CONT);
     }
-    nodes.wait_for(2, "raft_state", "up");
+    nodes[2].wait_for("raft_state", "up");
 }

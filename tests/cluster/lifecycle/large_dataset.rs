@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::chaos::variable;
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout};
 use crate::permit;
-use crate::process::run_tool;
+use crate::process::{run_tool, variable};
 use crate::wait::{self, LONG};
 use crate::writers::{Nodes, check};
 
@@ -37,7 +36,7 @@ fn a_full_cluster_is_restarted_by_who_looks_at_nothing() {
 fn restart_full_cluster(pause: impl Fn(u16)) {
     let _permit = permit::exclusive();
     let usual = if std::env::var("MAYFLY_BIN").is_ok() { 3_000_000 } else { 300_000 };
-    let keys = variable("MAYFLY_ROLLING_KEYS", usual);
+    let keys = variable::<usize>("MAYFLY_ROLLING_KEYS").unwrap_or(usual);
     let options = "--enable-debug-command local";
     let mut cluster = Cluster::start_with(Layout::Folded, options);
     let began = Instant::now();

@@ -6,10 +6,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, Node, start_node};
-use crate::manual_nodes::ManualNodes;
-use crate::permit;
-use crate::process::{free_ports, is_free};
+use crate::cluster::{Cluster, Layout, Node};
 use crate::wait::{self, LONG};
 
 /// A stop that waits for no other node takes less than this.
@@ -17,8 +14,7 @@ const STOP: Duration = Duration::from_secs(6);
 
 /// Waits until a configuration with so many voters is committed.
 fn wait_for_voters(node: &Node, count: u64) {
-    let voters = || node.info("raft_num_voting_nodes");
-    wait::until_true("voters", LONG, || voters() == Some(count.to_string()));
+    node.wait_for("raft_num_voting_nodes", &count.to_string());
     node.wait_ready();
 }
 
@@ -26,30 +22,22 @@ fn wait_for_voters(node: &Node, count: u64) {
 /// process of the previous one has started.
 #[test]
 fn restarts_upon_restarts_without_a_probe_lose_nothing() {
-    let permit = permit::light();
-    let first = free_ports(3);
-    let ports = [first, first + 1, first + 2];
-    let list = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
-    let options = format!("--peers {list}");
-    let mut nodes = ports.map(|port| Node::new(port, start_node(port, &options)));
-    nodes.iter().for_each(Node::wait_ready);
+    let mut nodes = Cluster::listed(3, "").started();
     let cluster = nodes[0].info("raft_dbid");
     let keys: Vec<String> = (0..2_000).map(|key| format!("SET key:{key} {key}")).collect();
     nodes[0].client().pipeline(&keys).unwrap();
     for round in 0..2 {
-        for node in &mut nodes {
+        for node in nodes.iter_mut() {
             node.signal(Signal::TERM);
             assert!(node.wait("the node stops").success(), "round {round}");
-            wait::until_true("free ports", LONG, || is_free(node.port));
-            *node = Node::new(node.port, start_node(node.port, &options));
+            node.spawn();
         }
     }
     nodes.iter().for_each(Node::wait_ready);
-    for node in &nodes {
+    for node in nodes.iter() {
         assert_eq!(node.info("raft_dbid"), cluster, "the same cluster");
         assert_eq!(node.client().call("DBSIZE"), Value::Integer(2_000));
     }
-    drop((nodes, permit));
 }
 
 #[test]
@@ -57,8 +45,7 @@ fn a_successor_need_not_wait_for_the_slot_of_a_node_that_was_stopped() {
     // A node name whose process may still be alive stays reserved for four election timeouts.
     let mut cluster = Cluster::start_with(Layout::Folded, "--raft.election-timeout 5000");
     let victim = cluster.followers()[0];
-    cluster.nodes[victim].signal(Signal::TERM);
-    assert!(cluster.nodes[victim].wait("the node stops").success());
+    cluster.nodes[victim].stop();
     let began = Instant::now();
     cluster.restart(victim, "--raft.election-timeout 5000");
     cluster.nodes[victim].wait_ready();
@@ -72,8 +59,7 @@ fn newcomers_take_the_places_of_nodes_that_were_stopped() {
     assert_eq!(cluster.client(0).call("SET k v"), Value::ok());
     for _ in 0..4 {
         let mut oldest = cluster.nodes.remove(0);
-        oldest.signal(Signal::TERM);
-        assert!(oldest.wait("the node stops").success());
+        oldest.stop();
         cluster.add(Layout::Folded.option());
         let newcomer = cluster.nodes.last().unwrap();
         newcomer.wait_ready();
@@ -87,8 +73,7 @@ fn five_shrink_to_three_by_stopping_two() {
     let mut cluster = Cluster::start_many(5, Layout::Folded, "");
     for _ in 0..2 {
         let mut last = cluster.nodes.pop().unwrap();
-        last.signal(Signal::TERM);
-        assert!(last.wait("the node stops").success());
+        last.stop();
     }
     wait_for_voters(&cluster.nodes[0], 3);
     // Three voters are left, so one more may die.
@@ -106,8 +91,7 @@ fn who_leaves_is_no_member_any_more() {
     // The option makes the second-to-last node leave the cluster, so that the last keeps a quorum.
     assert_eq!(cluster.client(1).call("CONFIG SET leave-on-terminate yes"), Value::ok());
     let mut leaver = cluster.nodes.pop().unwrap();
-    leaver.signal(Signal::TERM);
-    assert!(leaver.wait("the node stops").success());
+    leaver.stop();
     wait_for_voters(&cluster.nodes[0], 1);
     assert_eq!(cluster.client(0).call("SET k v"), Value::ok());
 }
@@ -124,7 +108,7 @@ fn a_stop_right_after_a_death_waits_for_the_successor() {
     assert!(cluster.nodes[followers[1]].wait("the node stops").success());
     for position in [leader, followers[0]] {
         let mut client = cluster.client(position);
-        wait::until_true("the data", LONG, || client.call("GET k") == Value::bulk("v"));
+        client.wait_for_reply("GET k", &Value::bulk("v"));
     }
 }
 
@@ -134,14 +118,10 @@ fn a_node_that_cannot_be_missed_serves_on_until_its_time_is_over() {
     let followers = cluster.followers();
     cluster.nodes[followers[0]].kill();
     let leader = cluster.leader();
-    wait::until_true("the dead one is missed", LONG, || {
-        cluster.nodes[leader].info("raft_voters_connected").as_deref() == Some("no")
-    });
+    cluster.nodes[leader].wait_for("raft_voters_connected", "no");
     let (asked, mut client) = (Instant::now(), cluster.client(followers[1]));
     cluster.nodes[followers[1]].signal(Signal::TERM);
-    wait::until_true("it says that it waits", LONG, || {
-        cluster.nodes[followers[1]].log().contains("delaying shutdown")
-    });
+    cluster.nodes[followers[1]].wait_for_log("delaying shutdown");
     assert_eq!(client.call("INCR n"), Value::Integer(1));
     assert!(cluster.nodes[followers[1]].wait("the node stops").success());
     let took = asked.elapsed();
@@ -159,9 +139,7 @@ fn a_node_without_a_leader_waits_for_others_that_may_live() {
     let [suspended, first, second] = followers[..] else { panic!("{followers:?}") };
     cluster.nodes[suspended].pause();
     cluster.nodes[first].kill();
-    wait::until_true("no leader", LONG, || {
-        cluster.nodes[second].info("raft_leader_id").as_deref() == Some("-1")
-    });
+    cluster.nodes[second].wait_for("raft_leader_id", "-1");
     cluster.nodes[second].signal(Signal::TERM);
     wait::rest(Duration::from_secs(4));
     assert!(cluster.nodes[second].is_running(), "it waits");
@@ -169,37 +147,36 @@ fn a_node_without_a_leader_waits_for_others_that_may_live() {
     assert!(cluster.nodes[second].wait("the node stops").success());
     for position in [leader, suspended] {
         let mut client = cluster.client(position);
-        wait::until_true("the data", LONG, || client.call("GET k") == Value::bulk("v"));
+        client.wait_for_reply("GET k", &Value::bulk("v"));
     }
 }
 
 /// Sends SIGTERM to all nodes at once. Like a StatefulSet, it starts a node again only after its
 /// process has exited, and not before only `serving` are left and have said that they wait.
 fn terminate_all(count: u16, serving: usize) {
-    let mut nodes = ManualNodes::listed(count, "--shutdown-timeout 1000");
-    nodes.start_all();
-    let (cluster, mut old) = (nodes.cluster_id(0), (0..usize::from(count)).collect::<Vec<_>>());
+    let mut nodes = Cluster::listed(count, "--shutdown-timeout 1000").started();
+    let (cluster, mut old) = (nodes[0].cluster_id(), (0..usize::from(count)).collect::<Vec<_>>());
     assert_eq!(nodes.client(0).call("SET k v"), Value::ok());
-    old.iter().for_each(|position| nodes.signal(*position, Signal::TERM));
-    let running = |nodes: &mut ManualNodes| -> Vec<usize> {
-        (0..count.into()).filter(|it| nodes.process(*it).is_running()).collect()
+    old.iter().for_each(|position| nodes[*position].signal(Signal::TERM));
+    let running = |nodes: &mut Cluster| -> Vec<usize> {
+        (0..count.into()).filter(|it| nodes[*it].is_running()).collect()
     };
     let waiting = wait::until("the nodes that wait", LONG, || {
         let left = running(&mut nodes);
-        let waits = left.iter().all(|it| nodes.log(*it).contains("delaying shutdown"));
+        let waits = left.iter().all(|it| nodes[*it].log().contains("delaying shutdown"));
         (left.len() <= serving && waits).then_some(left)
     });
     wait::rest(Duration::from_secs(3));
     assert_eq!((running(&mut nodes), waiting.len()), (waiting.clone(), serving));
     assert_eq!(nodes.client(waiting[0]).call("APPEND k w"), Value::Integer(2));
     while !old.is_empty() {
-        let has_exited = || old.iter().position(|it| !nodes.process(*it).is_running());
+        let has_exited = || old.iter().position(|it| !nodes[*it].is_running());
         let position = old.remove(wait::until("the next exit", LONG, has_exited));
-        assert!(nodes.process(position).wait("its status").success());
-        nodes.start(position);
+        assert!(nodes[position].wait("its status").success());
+        nodes[position].start();
     }
-    nodes.wait_until_complete();
-    assert_eq!(nodes.cluster_id(0), cluster);
+    nodes.wait_until_ready();
+    assert_eq!(nodes[0].cluster_id(), cluster);
     assert_eq!(nodes.client(0).call("GET k"), Value::bulk("vw"));
 }
 
@@ -222,33 +199,32 @@ fn terminating_both_of_two_nodes_becomes_a_rolling_restart() {
 /// The second node's timeout expires before any replacement has started.
 #[test]
 fn the_last_copy_waits_for_a_replacement() {
-    let mut nodes = ManualNodes::listed(3, "--shutdown-timeout 1000");
-    nodes.start_all();
+    let mut nodes = Cluster::listed(3, "--shutdown-timeout 1000").started();
     assert_eq!(nodes.client(0).call("SET k v"), Value::ok());
     assert_eq!(nodes.client(1).call("CONFIG SET shutdown-timeout 2"), Value::ok());
-    nodes.stop(0);
-    nodes.stop(1);
-    nodes.signal(2, Signal::TERM);
-    wait::until_true("it waits", LONG, || nodes.log(2).contains("delaying shutdown"));
+    nodes[0].stop();
+    nodes[1].stop();
+    nodes[2].signal(Signal::TERM);
+    nodes[2].wait_for_log("delaying shutdown");
     wait::rest(Duration::from_secs(3));
-    assert!(nodes.process(2).is_running(), "{}", nodes.log(2));
+    assert!(nodes[2].is_running(), "{}", nodes[2].log());
 }
 
 #[test]
 fn a_deliberate_stop_of_all_nodes_does_not_wait() {
-    let ways: [fn(&ManualNodes, usize); 3] = [
+    let ways: [fn(&Cluster, usize); 3] = [
         |nodes, position| nodes.client(position).send_command("SHUTDOWN NOW"),
-        |nodes, position| nodes.signal(position, Signal::INT),
+        |nodes, position| nodes[position].signal(Signal::INT),
         |nodes, position| {
             assert_eq!(nodes.client(position).call("CONFIG SET shutdown-timeout 0"), Value::ok());
-            nodes.signal(position, Signal::TERM);
+            nodes[position].signal(Signal::TERM);
         },
     ];
-    let mut nodes = ManualNodes::listed(3, "--shutdown-timeout 1000");
+    let mut nodes = Cluster::listed(3, "--shutdown-timeout 1000");
     for stop in ways {
         nodes.start_all();
         (0..3).for_each(|position| stop(&nodes, position));
-        assert!((0..3).all(|position| nodes.process(position).wait("its exit").success()));
+        assert!((0..3).all(|position| nodes[position].wait("its exit").success()));
     }
 }
 

@@ -6,7 +6,6 @@ use mayfly::level::Level;
 
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
-use crate::manual_nodes::ManualNodes;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(a_node_that_holds_other_data_begins_anew);
@@ -29,12 +28,11 @@ fn the_level_is_held_as_long_as_the_leader_is_told_so() {
 
 #[test]
 fn a_new_cluster_gets_a_secret_hash_seed_without_disturbing_its_clients() {
-    let mut nodes = ManualNodes::listed(3, "--raft.upgrade hold");
-    nodes.start_all();
+    let nodes = Cluster::listed(3, "--raft.upgrade hold").started();
     let [mut client, mut blocked, mut watcher] = [0, 1, 2].map(|node| nodes.client(node));
     let mut keys: Vec<String> = (0..50).map(|key| key.to_string()).collect();
     client.call(&format!("MSET {} v", keys.join(" v ")));
-    let id = u128::from_str_radix(&nodes.cluster_id(0), 16).unwrap();
+    let id = u128::from_str_radix(&nodes[0].cluster_id(), 16).unwrap();
     let public = Keyspace::new(Random::new((id >> 64) as u64 ^ id as u64).next());
     keys.sort_by_key(|key| public.hash(key.as_bytes()));
     let page = Value::Array(keys.iter().map(|key| Value::bulk(key)).collect());
@@ -45,12 +43,12 @@ fn a_new_cluster_gets_a_secret_hash_seed_without_disturbing_its_clients() {
     let replication_id = sync("?").split(' ').nth(1).unwrap().to_owned();
     watcher.call("WATCH 7");
     blocked.send_command("BLMOVE from to LEFT LEFT 0");
-    nodes.wait_for(1, "blocked_clients", "1");
+    nodes[1].wait_for("blocked_clients", "1");
 
     for node in 0..3 {
         nodes.client(node).call("CONFIG SET raft.upgrade auto");
     }
-    nodes.wait_for(0, "raft_level", &Level::HIGHEST.to_string());
+    nodes[0].wait_for("raft_level", &Level::HIGHEST.to_string());
     assert_ne!(scan(0), predicted);
     assert_eq!([scan(1), scan(2)], [scan(0), scan(0)]);
     assert_eq!(client.call(&format!("DEL {}", keys.join(" "))), Value::Integer(50));

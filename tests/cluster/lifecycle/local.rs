@@ -5,7 +5,7 @@ use std::sync::mpsc::Receiver;
 
 use rustix::process::Signal;
 
-use crate::client::{Client, Value};
+use crate::client::{Client, Value, try_call};
 use crate::cluster::CONFINE;
 use crate::permit;
 use crate::process::{Process, binary, free_ports, is_alive};
@@ -63,8 +63,7 @@ impl Local {
 
     /// Stops the cluster, and checks that it exits completely and successfully.
     pub fn stop(mut self) {
-        self.supervisor.signal(Signal::TERM);
-        assert!(self.supervisor.wait("the supervisor ends").success());
+        self.supervisor.stop();
         self.check_all_gone();
     }
 
@@ -154,8 +153,7 @@ fn a_node_that_dies_is_replaced_when_asked_for() {
     kill_node(&local, victim);
     assert_eq!(Client::connect(local.ports[0]).call("SET k after"), Value::ok());
     wait::until_true("the new node serves", LONG, || {
-        let Ok(mut client) = Client::try_connect(victim) else { return false };
-        client.try_call("GET k").is_ok_and(|value| value == Value::bulk("after"))
+        try_call(victim, "GET k") == Some(Value::bulk("after"))
     });
     let mut client = Client::connect(victim);
     wait::until_true("the new node votes in the place of the old", LONG, || {

@@ -11,8 +11,7 @@ use std::path::PathBuf;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::client::{Client, Value};
-use crate::cluster::{Node, start_node};
-use crate::manual_nodes::ManualNodes;
+use crate::cluster::{Cluster, Node, start_node};
 use crate::permit;
 use crate::process::{Process, binary, free_ports, run_tool, unique_name, wait_for_log};
 use crate::wait::{self, LONG};
@@ -47,9 +46,7 @@ fn node_with(options: &str) -> Node {
 fn ready(port: u16, process: Process) -> Node {
     let node = Node::new(port, process);
     node.wait_ready();
-    wait::until_true("the highest level", LONG, || {
-        node.info("raft_level") == node.info("raft_level_max")
-    });
+    node.wait_for_level();
     node
 }
 
@@ -118,8 +115,7 @@ fn a_local_cluster_respawns_and_stops_while_nobody_reads_its_output() {
     let first = info("process_id").unwrap();
     kill_process(Pid::from_raw(first.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
     wait::until_true("a new process", LONG, || info("process_id").is_some_and(|pid| pid != first));
-    local.signal(Signal::TERM);
-    assert!(local.wait("the supervisor exits").success());
+    local.stop();
 }
 
 #[test]
@@ -187,21 +183,21 @@ const HEALTHY: &str = "--system-check off --maxclients 100 --memory-limit 4Gi --
                        --maxmemory-policy allkeys-adaptive --databases 4";
 
 /// Starts the nodes and restarts each one. Returns the logs of all processes.
-fn logs_of_rolling_restart(mut nodes: ManualNodes) -> String {
+fn logs_of_rolling_restart(mut nodes: Cluster) -> String {
     let mut logs = String::new();
     nodes.start_all();
     for position in 0..3 {
-        nodes.stop(position);
-        logs += &nodes.log(position);
-        nodes.start(position);
-        nodes.wait_until_complete();
+        nodes[position].stop();
+        logs += &nodes[position].log();
+        nodes[position].start();
+        nodes.wait_until_ready();
     }
-    logs + &[0, 1, 2].map(|position| nodes.log(position)).concat()
+    logs + &[0, 1, 2].map(|position| nodes[position].log()).concat()
 }
 
 /// On a loaded machine a node may stall, and the warnings about that are right. A wrong warning is
 /// logged in every attempt.
-fn check_quiet(nodes: impl Fn() -> ManualNodes) {
+fn check_quiet(nodes: impl Fn() -> Cluster) {
     let mut warnings = Vec::new();
     for _ in 0..3 {
         let logs = logs_of_rolling_restart(nodes());
@@ -224,10 +220,10 @@ fn check_quiet(nodes: impl Fn() -> ManualNodes) {
 
 #[test]
 fn a_bootstrap_and_a_rolling_restart_with_a_peer_list_log_no_warnings() {
-    check_quiet(|| ManualNodes::listed(3, &format!("{HEALTHY} --cluster-secret 0123456789abcdef")));
+    check_quiet(|| Cluster::listed(3, &format!("{HEALTHY} --cluster-secret 0123456789abcdef")));
 }
 
 #[test]
 fn a_bootstrap_and_a_rolling_restart_with_init_and_join_log_no_warnings() {
-    check_quiet(|| ManualNodes::manual(HEALTHY));
+    check_quiet(|| Cluster::manual(HEALTHY));
 }

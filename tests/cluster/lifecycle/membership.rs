@@ -21,10 +21,6 @@ on_one_layout!(
 
 const REMOVED: &str = "NOCLUSTER No Raft Cluster (this node has been removed)";
 
-fn error(text: &str) -> Value {
-    Value::Error(text.to_owned())
-}
-
 fn a_follower_removed_in_its_sleep_disturbs_nobody(layout: Layout) {
     let _permit = permit::heavy();
     // The long timeout prevents elections on a slow machine.
@@ -37,30 +33,27 @@ fn a_follower_removed_in_its_sleep_disturbs_nobody(layout: Layout) {
     let ports = [cluster.nodes[leader].port, cluster.nodes[other].port];
     let mut waiting = cluster.client(victim);
     waiting.send_command("BLPOP queue 0");
-    wait::until_true("a client that waits", LONG, || {
-        cluster.nodes[victim].info("blocked_clients").as_deref() == Some("1")
-    });
+    cluster.nodes[victim].wait_for("blocked_clients", "1");
     count_during(&mut cluster, &ports, |cluster| {
         cluster.nodes[victim].pause();
         let mut admin = cluster.client(leader);
         assert_eq!(admin.call(&format!("RAFT.NODE REMOVE {id}")), Value::ok());
         assert_eq!(cluster.nodes[leader].voters(), 2);
         cluster.nodes[victim].resume();
-        let state = || cluster.nodes[victim].info("raft_state");
-        wait::until_true("it knows", LONG, || state().as_deref() == Some("removed"));
+        cluster.nodes[victim].wait_for("raft_state", "removed");
     });
     assert_eq!(cluster.leader(), leader);
     assert_eq!(cluster.nodes[leader].term(), term, "nobody stood for election");
-    assert_eq!(waiting.receive().unwrap(), error(REMOVED));
+    assert_eq!(waiting.receive().unwrap(), Value::error(REMOVED));
     let mut removed = cluster.client(victim);
     for command in ["GET counter", "INCR counter"] {
-        assert_eq!(removed.call(command), error(REMOVED));
+        assert_eq!(removed.call(command), Value::error(REMOVED));
     }
     let down = "MASTERDOWN this node has been removed from its cluster";
-    assert_eq!(removed.call("PING"), error(down));
+    assert_eq!(removed.call("PING"), Value::error(down));
     let not_ready = "TIMEOUT not ready: the node is not a voter";
-    assert_eq!(removed.call("RAFT.WAIT_READY 1"), error(not_ready));
-    assert_eq!(removed.call("RAFT.CLUSTER INIT"), error("ERR Already cluster member"));
+    assert_eq!(removed.call("RAFT.WAIT_READY 1"), Value::error(not_ready));
+    assert_eq!(removed.call("RAFT.CLUSTER INIT"), Value::error("ERR Already cluster member"));
 }
 
 fn a_leader_removes_itself(layout: Layout) {
@@ -72,13 +65,12 @@ fn a_leader_removes_itself(layout: Layout) {
     count_during(&mut cluster, &ports, |cluster| {
         let mut admin = cluster.client(leader);
         assert_eq!(admin.call(&format!("RAFT.NODE REMOVE {id}")), Value::ok());
-        let state = || cluster.nodes[leader].info("raft_state");
-        wait::until_true("it knows", LONG, || state().as_deref() == Some("removed"));
+        cluster.nodes[leader].wait_for("raft_state", "removed");
     });
     let new_leader = cluster.leader();
     assert_ne!(new_leader, leader);
     assert_eq!(cluster.nodes[new_leader].voters(), 2);
-    assert_eq!(cluster.client(leader).call("GET counter"), error(REMOVED));
+    assert_eq!(cluster.client(leader).call("GET counter"), Value::error(REMOVED));
 }
 
 fn a_cluster_shrinks_to_one_voter_and_grows_again(layout: Layout) {
@@ -96,16 +88,16 @@ fn a_cluster_shrinks_to_one_voter_and_grows_again(layout: Layout) {
     // The previous change is committed, but may not have finished.
     let reply = wait::until("a change", LONG, || {
         let reply = remove();
-        (reply != error("ERR one voting change only")).then_some(reply)
+        (reply != Value::error("ERR one voting change only")).then_some(reply)
     });
     assert_eq!(reply, Value::ok());
     let voters = || cluster.nodes[leader].voters();
     wait::until_true("one voter", LONG, || voters() == 1);
     let last = wait::until("an answer", LONG, || {
         let reply = admin.call(&format!("RAFT.NODE REMOVE {own_id}"));
-        (reply != error("ERR one voting change only")).then_some(reply)
+        (reply != Value::error("ERR one voting change only")).then_some(reply)
     });
-    assert_eq!(last, error("ERR the last voter cannot be removed"));
+    assert_eq!(last, Value::error("ERR the last voter cannot be removed"));
     assert_eq!(admin.call("SET k w"), Value::ok(), "it goes on alone");
     assert_eq!(admin.call("RAFT.WAIT_READY 5000"), Value::ok());
     cluster.nodes[followers[1]].kill();
@@ -126,7 +118,7 @@ fn removals_are_refused_in_words(layout: Layout) {
     // A follower forwards the request to the leader.
     for position in [leader, cluster.followers()[0]] {
         let refused = cluster.client(position).call("RAFT.NODE REMOVE 4711");
-        assert_eq!(refused, error("ERR node id does not exist"));
+        assert_eq!(refused, Value::error("ERR node id does not exist"));
     }
     assert_eq!(cluster.nodes[leader].voters(), 3);
 }
@@ -145,22 +137,18 @@ fn one_change_of_the_voters_at_a_time(layout: Layout) {
         cluster.nodes[*follower].pause();
     }
     first.send_command(&format!("RAFT.NODE REMOVE {}", ids[0]));
-    wait::until_true("the change is under way", LONG, || {
-        cluster.nodes[leader].info("raft_is_joint").as_deref() == Some("yes")
-    });
+    cluster.nodes[leader].wait_for("raft_is_joint", "yes");
     for command in [format!("RAFT.NODE REMOVE {}", ids[1]), "RAFT.NODE REMOVE 4711".to_owned()] {
-        assert_eq!(second.call(&command), error("ERR one voting change only"));
+        assert_eq!(second.call(&command), Value::error("ERR one voting change only"));
     }
     let not_ready = "TIMEOUT not ready: a configuration change is in progress";
-    assert_eq!(second.call("RAFT.WAIT_READY 1"), error(not_ready));
-    assert_eq!(first.receive().unwrap(), error("TIMEOUT not committed yet"));
+    assert_eq!(second.call("RAFT.WAIT_READY 1"), Value::error(not_ready));
+    assert_eq!(first.receive().unwrap(), Value::error("TIMEOUT not committed yet"));
     for follower in &followers {
         cluster.nodes[*follower].resume();
     }
     // The change has ended, with or without success.
-    wait::until_true("a settled configuration", LONG, || {
-        cluster.nodes[followers[1]].info("raft_is_ready").as_deref() == Some("yes")
-    });
+    cluster.nodes[followers[1]].wait_for("raft_is_ready", "yes");
     assert_eq!(cluster.client(followers[1]).call("SET k v"), Value::ok());
 }
 
@@ -175,20 +163,18 @@ fn transfers_are_refused_in_words(layout: Layout) {
     for client in [&mut admin, &mut cluster.client(followers[0])] {
         for target in [own_id, 4711] {
             let reply = client.call(&format!("RAFT.TRANSFER_LEADER {target}"));
-            assert_eq!(reply, error("ERR invalid node id"), "{target}");
+            assert_eq!(reply, Value::error("ERR invalid node id"), "{target}");
         }
     }
     // A transfer to a node that does not answer, and a second one to another node meanwhile.
     cluster.nodes[followers[0]].pause();
     admin.send_command(&format!("RAFT.TRANSFER_LEADER {id}"));
     let mut other = cluster.client(leader);
-    wait::until_true("the transfer is under way", LONG, || {
-        other.info("raft_transfer_target") == Some(id.to_string())
-    });
-    let busy = error("ERR leader transfer is in progress");
+    other.wait_for("raft_transfer_target", &id.to_string());
+    let busy = Value::error("ERR leader transfer is in progress");
     assert_eq!(other.call("RAFT.TRANSFER_LEADER"), busy);
     assert_eq!(other.call(&format!("RAFT.NODE REMOVE {id}")), busy);
-    assert_eq!(admin.receive().unwrap(), error("ERR transfer timed out"));
+    assert_eq!(admin.receive().unwrap(), Value::error("ERR transfer timed out"));
     assert_eq!(other.call("SET k v"), Value::ok(), "it leads on");
     // Without a target, the node that is up to date takes over.
     assert_eq!(admin.call("RAFT.TRANSFER_LEADER"), Value::ok());

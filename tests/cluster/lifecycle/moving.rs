@@ -140,7 +140,6 @@ fn the_wait_for_a_client_that_stays_is_bounded() {
 fn the_last_node_notifies_nobody() {
     let mut cluster = Cluster::start_many(1, Layout::Folded, &format!("{ENDLESS} {ALL_LIBRARIES}"));
     let mut client = client_of("Lettuce", &cluster, 0);
-    cluster.nodes[0].signal(Signal::TERM);
-    assert!(cluster.nodes[0].wait("the end of the shutdown").success());
+    cluster.nodes[0].stop();
     assert_eq!(client.read_to_end(), b"");
 }

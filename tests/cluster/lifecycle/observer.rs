@@ -3,9 +3,9 @@
 use rustix::process::Signal;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
+use crate::cluster::{Cluster, Layout, Node, on_both_layouts, start_node};
 use crate::permit;
-use crate::process::{Process, free_ports};
+use crate::process::free_ports;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -13,39 +13,20 @@ on_both_layouts!(
     an_observer_that_restarts_takes_its_own_place,
 );
 
-struct Observer {
-    port: u16,
-    process: Process,
-}
-
-impl Observer {
-    /// Starts an observer of `cluster` and waits until it serves.
-    fn join(cluster: &Cluster, port: u16, layout: Layout) -> Self {
-        let options =
-            format!("--join 127.0.0.1:{} --observer {}", cluster.nodes[0].port, layout.option());
-        let process = start_node(port, &options);
-        wait::until_true("the observer serves", LONG, || is_up(port));
-        Self { port, process }
-    }
-
-    fn client(&self) -> Client {
-        Client::connect(self.port)
-    }
-}
-
-fn info(port: u16, name: &str) -> Option<String> {
-    Client::try_connect(port).ok()?.info(name)
-}
-
-fn is_up(port: u16) -> bool {
-    info(port, "raft_state").as_deref() == Some("up")
+/// Starts an observer of `cluster` and waits until it serves.
+fn join(cluster: &Cluster, port: u16, layout: Layout) -> Node {
+    let options =
+        format!("--join 127.0.0.1:{} --observer {}", cluster.nodes[0].port, layout.option());
+    let node = Node::launch(port, &options);
+    node.wait_for("raft_state", "up");
+    node
 }
 
 fn an_observer_serves_like_every_node_and_never_votes(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     assert_eq!(cluster.client(0).call("SET before 1"), Value::ok());
     let port = free_ports(1);
-    let observer = Observer::join(&cluster, port, layout);
+    let observer = join(&cluster, port, layout);
     let mut client = observer.client();
     for (name, expected) in [
         ("raft_is_voting", "no"),
@@ -80,7 +61,7 @@ fn an_observer_serves_like_every_node_and_never_votes(layout: Layout) {
     let new_leader = cluster.leader();
     let removed = cluster.client(new_leader).call(&format!("RAFT.NODE REMOVE {id}"));
     assert_eq!(removed, Value::ok());
-    let is_removed = || info(port, "raft_state").as_deref() == Some("removed");
+    let is_removed = || observer.info("raft_state").as_deref() == Some("removed");
     wait::until_true("the observer knows that it was removed", LONG, is_removed);
     assert!(client.call("GET counter").text().starts_with("NOCLUSTER "));
 }
@@ -88,12 +69,11 @@ fn an_observer_serves_like_every_node_and_never_votes(layout: Layout) {
 fn an_observer_that_restarts_takes_its_own_place(layout: Layout) {
     let cluster = Cluster::start(layout);
     let port = free_ports(1);
-    let mut observer = Observer::join(&cluster, port, layout);
+    let mut observer = join(&cluster, port, layout);
     assert_eq!(observer.client().call("SET k v"), Value::ok());
     let former = observer.client().info("raft_node_id");
-    observer.process.kill();
-    wait::until_true("free ports", LONG, || crate::process::is_free(port));
-    let again = Observer::join(&cluster, port, layout);
+    observer.kill();
+    let again = join(&cluster, port, layout);
     assert_ne!(again.client().info("raft_node_id"), former);
     assert_eq!(again.client().call("GET k"), Value::bulk("v"));
     assert_eq!(again.client().info("raft_num_nodes").as_deref(), Some("4"));
@@ -103,22 +83,19 @@ fn an_observer_that_restarts_takes_its_own_place(layout: Layout) {
 fn an_observer_that_slept_through_the_restart_of_every_voter_finds_its_way_back() {
     let mut cluster = Cluster::start(Layout::Folded);
     let port = free_ports(1);
-    let observer = Observer::join(&cluster, port, Layout::Folded);
-    observer.process.signal(Signal::STOP);
+    let observer = join(&cluster, port, Layout::Folded);
+    observer.signal(Signal::STOP);
     for position in 0..cluster.nodes.len() {
         cluster.nodes[position].kill();
         cluster.restart(position, Layout::Folded.option());
         let node = &cluster.nodes[position];
-        let is_voter = || node.info("raft_is_voting").as_deref() == Some("yes");
-        wait::until_true("its successor is a voter", LONG, is_voter);
+        node.wait_for("raft_is_voting", "yes");
     }
     assert_eq!(cluster.client(0).call("SET k v"), Value::ok());
-    observer.process.signal(Signal::CONT);
+    observer.signal(Signal::CONT);
     // None of the nodes that the observer knows exists any more.
     let mut client = observer.client();
-    wait::until_true("it is with the cluster again", LONG, || {
-        client.call("GET k") == Value::bulk("v")
-    });
+    client.wait_for_reply("GET k", &Value::bulk("v"));
 }
 
 #[test]
@@ -128,20 +105,21 @@ fn a_second_process_of_a_slot_waits_until_the_first_has_died() {
     let port = free_ports(1);
     let options =
         format!("--name 127.0.0.1:{first} --join 127.0.0.1:{other} {}", Layout::Folded.option());
-    let second = start_node(port, &options);
+    let second = Node::launch(port, &options);
     let is_refused =
-        || info(port, "raft_join_refusal").is_some_and(|reason| reason.starts_with("SLOTALIVE "));
+        || second.info("raft_join_refusal").is_some_and(|reason| reason.starts_with("SLOTALIVE "));
     wait::until_true("it is refused", LONG, is_refused);
-    assert_eq!(info(port, "raft_state").as_deref(), Some("joining"));
+    assert_eq!(second.info("raft_state").as_deref(), Some("joining"));
     assert!(second.complaints().contains("another process has the slot"));
     assert!(Client::connect(port).call("GET k").text().starts_with("LOADING "));
     assert_eq!(cluster.client(1).call("SET k v"), Value::ok());
     cluster.nodes[1].kill();
     wait::until_true("it has the place", LONG, || {
-        is_up(port) && info(port, "raft_is_voting").as_deref() == Some("yes")
+        second.info("raft_state").as_deref() == Some("up")
+            && second.info("raft_is_voting").as_deref() == Some("yes")
     });
     assert_eq!(Client::connect(port).call("GET k"), Value::bulk("v"));
-    assert_eq!(info(port, "raft_num_nodes").as_deref(), Some("3"));
+    assert_eq!(second.info("raft_num_nodes").as_deref(), Some("3"));
 }
 
 #[test]

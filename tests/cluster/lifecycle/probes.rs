@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use crate::client::{Client, Value};
-use crate::manual_nodes::ManualNodes;
+use crate::cluster::Cluster;
 use crate::permit;
 use crate::wait::{self, LONG};
 
@@ -24,23 +24,23 @@ fn a_rolling_restart_that_only_pings_loses_nothing() {
     for line in ["peers", "manual"] {
         let options = "--enable-debug-command local";
         let mut nodes = match line {
-            "peers" => ManualNodes::listed(3, options),
-            _ => ManualNodes::manual(options),
+            "peers" => Cluster::listed(3, options),
+            _ => Cluster::manual(options),
         };
         nodes.start_all();
-        let cluster = nodes.cluster_id(0);
+        let cluster = nodes[0].cluster_id();
         nodes.fill(THOUSANDS);
         for position in [2, 1, 0] {
-            nodes.stop(position);
-            nodes.start(position);
+            nodes[position].stop();
+            nodes[position].start();
             let refused = nodes.client(position).call("PING").text();
             assert!(refused.starts_with("LOADING "), "{refused}");
-            let port = nodes.ports[position];
+            let port = nodes[position].port;
             wait::until_true("PONG", LONG, || answers_ping(port));
         }
         for position in 0..3 {
             assert_eq!(nodes.client(position).call("DBSIZE"), (THOUSANDS as i64 * 1000).into());
-            assert_eq!(nodes.cluster_id(position), cluster);
+            assert_eq!(nodes[position].cluster_id(), cluster);
         }
     }
 }
@@ -48,23 +48,20 @@ fn a_rolling_restart_that_only_pings_loses_nothing() {
 /// An orchestrator starts each node only after the previous one is ready.
 #[test]
 fn a_first_start_in_order_does_not_lock_itself_up() {
-    let mut nodes = ManualNodes::listed(3, "");
+    let mut nodes = Cluster::listed(3, "");
     for position in 0..3 {
-        nodes.start(position);
-        let port = nodes.ports[position];
+        nodes[position].start();
+        let port = nodes[position].port;
         wait::until_true("PONG", LONG, || answers_ping(port));
     }
-    nodes.wait_until_complete();
+    nodes.wait_until_ready();
 }
 
 #[test]
 fn a_node_may_serve_while_the_next_one_must_not_be_restarted() {
-    let mut nodes = ManualNodes::listed(3, "");
-    nodes.start_all();
-    nodes.kill(2);
-    wait::until_true("they notice", LONG, || {
-        nodes.info(0, "raft_is_ready").as_deref() == Some("no")
-    });
+    let mut nodes = Cluster::listed(3, "").started();
+    nodes[2].kill();
+    nodes[0].wait_for("raft_is_ready", "no");
     let mut client = nodes.client(0);
     assert_eq!(client.call("RAFT.WAIT_READY 25000 SERVES"), Value::ok());
     assert_eq!(client.info("raft_serves").as_deref(), Some("yes"));
@@ -77,14 +74,11 @@ fn a_node_may_serve_while_the_next_one_must_not_be_restarted() {
 
 #[test]
 fn of_five_one_may_be_away_and_another_be_restarted() {
-    let mut nodes = ManualNodes::listed(5, "");
-    nodes.start_all();
-    nodes.kill(4);
-    wait::until_true("it is missed", LONG, || {
-        nodes.info(0, "raft_voters_connected").as_deref() == Some("no")
-    });
+    let mut nodes = Cluster::listed(5, "").started();
+    nodes[4].kill();
+    nodes[0].wait_for("raft_voters_connected", "no");
     assert_eq!(nodes.client(0).call("RAFT.WAIT_READY 25000"), Value::ok());
-    nodes.kill(3);
+    nodes[3].kill();
     wait::until_true("two are missed", LONG, || {
         let refused = nodes.client(0).call("RAFT.WAIT_READY 50").text();
         refused.starts_with("TIMEOUT not ready: voter ")
@@ -94,18 +88,17 @@ fn of_five_one_may_be_away_and_another_be_restarted() {
 /// WAIT counts the other nodes that have a client's writes, on whichever node the client is.
 #[test]
 fn wait_counts_alike_on_every_node() {
-    let mut nodes = ManualNodes::listed(3, "");
-    nodes.start_all();
+    let mut nodes = Cluster::listed(3, "").started();
     for position in 0..3 {
         let mut client = nodes.client(position);
         assert_eq!(client.call("SET k v"), Value::ok());
         assert_eq!(client.call("WAIT 2 20000"), 2.into(), "{position}");
         assert_eq!(client.call("WAIT 0 0"), 2.into(), "{position}");
     }
-    nodes.kill(2);
+    nodes[2].kill();
     for position in 0..2 {
         let mut client = nodes.client(position);
-        wait::until_true("a write without it", LONG, || client.call("SET k w") == Value::ok());
+        client.wait_for_reply("SET k w", &Value::ok());
         assert_eq!(client.call("WAIT 2 100"), 1.into(), "{position}");
     }
 }
@@ -113,18 +106,17 @@ fn wait_counts_alike_on_every_node() {
 /// HAProxy's usual check: PING, and the role in INFO.
 #[test]
 fn a_node_without_a_leader_is_no_master_and_lives() {
-    let mut nodes = ManualNodes::listed(3, "");
-    nodes.start_all();
+    let nodes = Cluster::listed(3, "").started();
     let role = |position| {
         let text = nodes.client(position).call("INFO replication").text();
         text.lines().find_map(|line| line.strip_prefix("role:")).map(str::to_owned)
     };
     assert_eq!(role(2).as_deref(), Some("master"));
-    [0, 1].into_iter().for_each(|position| nodes.signal(position, Signal::STOP));
+    [0, 1].into_iter().for_each(|position| nodes[position].signal(Signal::STOP));
     let patience = Duration::from_secs(10);
     wait::until_true("another role", patience, || role(2).as_deref() == Some("slave"));
     // A liveness probe kills a process that does not answer PONG. It must not kill the last one
     // that has the data.
-    nodes.wait_for(2, "raft_state", "quorum_lost");
-    assert!(answers_ping(nodes.ports[2]));
+    nodes[2].wait_for("raft_state", "quorum_lost");
+    assert!(answers_ping(nodes[2].port));
 }

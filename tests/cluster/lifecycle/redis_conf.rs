@@ -72,7 +72,7 @@ fn systemd_is_told_once_the_node_serves() {
     let options = format!("--supervised systemd --port {port} --join 127.0.0.1:{}", port + 1);
     let _node =
         Process::start("env", &format!("NOTIFY_SOCKET=@{name} {} node {options}", binary()));
-    let mut client = wait::until("the node", LONG, || Client::try_connect(port).ok());
+    let mut client = Client::wait_for_port(port);
     assert_eq!(client.info("process_supervised").as_deref(), Some("systemd"));
     let mut notice = [0; 256];
     assert!(manager.recv(&mut notice).is_err(), "the node has no cluster yet");
@@ -88,7 +88,7 @@ fn a_cluster_has_the_databases_of_its_founder() {
     let options = "--databases 256 --enable-debug-command yes";
     let mut cluster = Cluster::start_each(1, |_| options.to_owned());
     let mut client = cluster.client(0);
-    wait::until_true("the setting", LONG, || client.call("SWAPDB 0 255") == Value::ok());
+    client.wait_for_reply("SWAPDB 0 255", &Value::ok());
     for line in ["MULTI", "SELECT 255", "SET k last", "COPY k k DB 16", "EXEC", "WATCH k"] {
         assert!(!matches!(client.call(line), Value::Error(_)), "{line}");
     }

@@ -15,11 +15,7 @@ fn await_voters(node: &Node, count: &str) {
 #[test]
 fn a_silent_voter_rejoins_and_one_that_an_operator_removed_stays_out() {
     let mut cluster = Cluster::start_many(5, Layout::Folded, "");
-    for node in &cluster.nodes {
-        wait::until_true("the level", LONG, || {
-            node.info("raft_level") == node.info("raft_level_max")
-        });
-    }
+    cluster.iter().for_each(Node::wait_for_level);
     // Node 0 has `--init-now`, and must not bootstrap a second cluster.
     let [silent, removed] = [0, 1].map(|position| cluster.nodes[position].id());
     cluster.nodes[..2].iter().for_each(Node::pause);

@@ -44,7 +44,7 @@ fn check(confinement: &str, options: &str, interfaces: &[&str], told: &[&str]) {
         assert!(interfaces.contains(&&*interface), "{interface}: {}", node.log());
         for words in told {
             // Without prctl the log's thread has no name, so `log` cannot wait for it.
-            wait::until_true(words, LONG, || node.log().contains(words));
+            node.wait_for_log(words);
             let log = node.log();
             assert_eq!(log.matches(words).count(), 1, "'{words}' once in: {log}");
         }

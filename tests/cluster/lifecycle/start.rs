@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout, start_node};
 use crate::permit;
-use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports};
+use crate::process::{PEER_PORT_OFFSET, free_ports, refusal};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(every_node_tells_its_layout,);
@@ -18,8 +18,7 @@ fn a_cluster_is_formed_by_command(layout: Layout) {
     let first = free_ports(3);
     let ports = [first, first + 1, first + 2];
     let _nodes = ports.map(|port| start_node(port, layout.option()));
-    let mut clients =
-        ports.map(|port| wait::until("a node", LONG, || Client::try_connect(port).ok()));
+    let mut clients = ports.map(|port| Client::wait_for_port(port));
     for client in &mut clients {
         let refused = client.call("SET k v");
         assert_eq!(refused, Value::Error("NOCLUSTER No Raft Cluster".into()));
@@ -35,9 +34,7 @@ fn a_cluster_is_formed_by_command(layout: Layout) {
         assert_eq!(client.call(&format!("RAFT.CLUSTER JOIN 127.0.0.1:{first}")), Value::ok());
     }
     for client in &mut clients {
-        wait::until_true("three voters", LONG, || {
-            client.info("raft_num_voting_nodes").as_deref() == Some("3")
-        });
+        client.wait_for("raft_num_voting_nodes", "3");
         assert_eq!(client.call("INCR joined").text().parse::<i32>().ok(), Some(1));
         assert_eq!(client.call("DEL joined"), Value::Integer(1));
         assert!(matches!(client.call("RAFT.CLUSTER INIT"), Value::Error(_)));
@@ -49,11 +46,11 @@ fn a_node_that_joins_first_waits_for_the_cluster(layout: Layout) {
     let first = free_ports(2);
     let join = format!("--join 127.0.0.1:{first} {}", layout.option());
     let _early = start_node(first + 1, &join);
-    let mut early = wait::until("a node", LONG, || Client::try_connect(first + 1).ok());
+    let mut early = Client::wait_for_port(first + 1);
     let refused = early.call("GET k").text();
     assert!(refused.starts_with("LOADING "), "{refused}");
     let _late = start_node(first, &format!("--init {}", layout.option()));
-    wait::until_true("the early node is admitted", LONG, || early.call("SET k v") == Value::ok());
+    early.wait_for_reply("SET k v", &Value::ok());
     assert_eq!(Client::connect(first).call("GET k"), Value::bulk("v"));
 }
 
@@ -66,14 +63,6 @@ fn every_node_tells_its_layout(layout: Layout) {
             assert!(told.contains(role), "{told}");
         }
     }
-}
-
-/// Starts a node that must refuse to start, and returns its output.
-fn refusal(arguments: &str) -> String {
-    let mut process = Process::start(&binary(), arguments);
-    let status = process.wait("the node refuses to start");
-    assert!(!status.success(), "{arguments}: {status}");
-    process.complaints()
 }
 
 #[test]

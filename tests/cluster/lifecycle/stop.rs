@@ -10,7 +10,6 @@ use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
 use crate::faults::failover::count_during;
 use crate::permit;
 use crate::process::free_ports;
-use crate::wait::{self, LONG};
 
 on_both_layouts!(
     a_leader_that_stops_is_hardly_missed,
@@ -32,8 +31,7 @@ fn a_leader_that_stops_is_hardly_missed(layout: Layout) {
         cluster.followers().iter().map(|position| cluster.nodes[*position].port).collect();
     count_during(&mut cluster, &ports, |cluster| {
         let term = cluster.nodes[leader].term();
-        cluster.nodes[leader].signal(Signal::TERM);
-        assert!(cluster.nodes[leader].wait("the leader stops").success());
+        cluster.nodes[leader].stop();
         // The term shows that leadership was transferred: an election after a timeout would have
         // used at least one more.
         let new_leader = cluster.leader();
@@ -116,7 +114,7 @@ fn with_nobody_to_hand_over_to_it_stops_all_the_same(layout: Layout) {
     for options in ["--init", ""] {
         let port = free_ports(1);
         let mut process = start_node(port, &format!("{options} {}", layout.option()));
-        wait::until("a node", LONG, || Client::try_connect(port).ok());
+        Client::wait_for_port(port);
         process.signal(Signal::TERM);
         assert!(process.wait("a node without others stops").success(), "{options}");
     }

@@ -1,9 +1,11 @@
 //! Memory that no pool accounts for stops the writes, and then the node, but loses no data.
 
+use support::scratch::Scratch;
+
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::permit;
-use crate::process::{anonymous_memory, run_tool, unique_name};
+use crate::process::{anonymous_memory, run_tool};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(a_leak_stops_the_writes, a_leak_that_cannot_be_refused_stalls_the_node,);
@@ -26,11 +28,10 @@ fn check_within_limit(cluster: &Cluster) {
 }
 
 fn check_backup(port: u16) {
-    let path = format!("{}/{}", env!("CARGO_TARGET_TMPDIR"), unique_name("backstop"));
+    let path = Scratch::new("backstop");
     let (is_done, output) = run_tool("redis-cli", &format!("-p {port} --rdb {path}"));
     assert!(is_done, "{output}");
     assert!(String::from_utf8_lossy(&std::fs::read(&path).unwrap()).contains("precious"));
-    std::fs::remove_file(path).unwrap();
 }
 
 fn a_leak_stops_the_writes(layout: Layout) {
@@ -46,7 +47,7 @@ fn a_leak_stops_the_writes(layout: Layout) {
         check_within_limit(&cluster);
         let warning = "close to the memory limit of 128 MB (memory-limit)";
         assert!(cluster.nodes.iter().any(|node| node.log().contains(warning)));
-        let unaccounted: u64 = client.info("mem_unaccounted").unwrap().parse().unwrap();
+        let unaccounted: u64 = client.number("mem_unaccounted");
         assert!(unaccounted > LIMIT_BYTES / 3, "{unaccounted}");
         assert_eq!(client.call("GET key"), Value::bulk("precious"));
         assert_eq!(client.call("DEL other"), Value::Integer(1));
@@ -87,5 +88,5 @@ fn a_full_voter_stops_the_writes_of_all_nodes_only_while_it_lives() {
     });
     assert!(anonymous_memory(cluster.nodes[2].pid()) < LIMIT_BYTES);
     cluster.nodes[2].kill();
-    wait::until_true("a write", LONG, || client.call("SET key value") == Value::ok());
+    client.wait_for_reply("SET key value", &Value::ok());
 }

@@ -79,7 +79,7 @@ fn a_stream_entry_for_many_blocked_readers_is_stored_once(layout: Layout) {
         reader.call(&format!("HELLO {}", 2 + at % 2));
         reader.send(b"INCR before\r\nXREAD BLOCK 0 STREAMS s $\r\nECHO after\r\n").unwrap();
     }
-    wait::until_true("the readers", LONG, || admin.info("blocked_clients").unwrap() == "300");
+    admin.wait_for("blocked_clients", "300");
     admin.call_words(&[b"XADD", b"s", b"*", b"field", &vec![b'x'; MIB]]);
     let expected = ["HELLO 2", "HELLO 3"].map(|hello| {
         admin.call(hello);
@@ -173,6 +173,6 @@ fn leaked_subscriptions_and_tracked_keys_are_bounded() {
     assert!(number(&mut other, "mem_pool_clients") > 8 * MIB);
     assert_eq!(other.call("CLIENT TRACKING ON"), Value::ok());
     (0..400).for_each(|at| assert_eq!(call(&mut other, "GET", at), Value::Null));
-    let tracked: usize = other.info("tracking_total_keys").unwrap().parse().unwrap();
+    let tracked: usize = other.number("tracking_total_keys");
     assert!((50..300).contains(&tracked), "{tracked}");
 }

@@ -29,10 +29,6 @@ const POLICIES: [&str; 8] = [
 ];
 const REFUSED: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
-fn number(client: &mut Client, field: &str) -> usize {
-    client.info(field).unwrap().parse().unwrap()
-}
-
 /// Writes `count` values of a kilobyte that expire after an hour.
 fn write(client: &mut Client, from: usize, count: usize) -> Vec<Value> {
     let value = "v".repeat(1000);
@@ -56,15 +52,15 @@ fn each_policy_keeps_the_limit_alike_on_all_nodes(layout: Layout) {
     for policy in POLICIES {
         let set = client.call(&format!("CONFIG SET maxmemory-policy {policy}"));
         assert_eq!(set, Value::ok());
-        let before = number(&mut client, "evicted_keys");
+        let before = client.number::<usize>("evicted_keys");
         for from in (0..6000).step_by(500) {
             let replies = write(&mut client, from, 500);
             assert!(replies.iter().all(|reply| *reply == Value::ok()), "{policy}");
         }
         await_within_limit(&cluster);
-        let evicted = number(&mut client, "evicted_keys") - before;
+        let evicted = client.number::<usize>("evicted_keys") - before;
         assert!(evicted > 3000, "{policy}: {evicted}");
-        let bytes = number(&mut client, "mem_logical");
+        let bytes = client.number::<usize>("mem_logical");
         assert!(bytes > LIMIT - (64 << 10), "{policy}: no more went than had to: {bytes}");
         check_same_digests(&cluster, &all);
         client.call("FLUSHALL");
@@ -74,13 +70,11 @@ fn each_policy_keeps_the_limit_alike_on_all_nodes(layout: Layout) {
     let refused = replies.iter().filter(|reply| **reply == Value::Error(REFUSED.into())).count();
     let written = replies.iter().filter(|reply| **reply == Value::ok()).count();
     assert_eq!(written + refused, 4000);
-    assert!(number(&mut client, "mem_logical") < LIMIT + 2000, "one value over it at most");
+    assert!(client.number::<usize>("mem_logical") < LIMIT + 2000, "one value over it at most");
     for line in ["MULTI", "GET key:0"] {
         client.call(line);
     }
-    wait::until_true("a refusal to queue", LONG, || {
-        client.call("SET k v") == Value::Error(REFUSED.into())
-    });
+    client.wait_for_reply("SET k v", &Value::Error(REFUSED.into()));
     assert_eq!(client.call("GET key:0"), Value::Error(REFUSED.into()));
     assert!(client.call("EXEC").text().starts_with("EXECABORT"));
     check_same_digests(&cluster, &all);
@@ -155,7 +149,7 @@ fn what_goes_is_told_of(layout: Layout) {
         write(&mut client, from, 500);
     }
     await_within_limit(&cluster);
-    let evicted = number(&mut client, "evicted_keys");
+    let evicted = client.number::<usize>("evicted_keys");
     assert!(evicted > 3000, "{evicted}");
     let mut gone = HashSet::new();
     for _ in 0..evicted {

@@ -15,10 +15,6 @@ on_both_layouts!(who_has_no_memory_left_refuses_what_takes_more, what_was_flushe
 const MB: u64 = 1 << 20;
 const VALUE_BYTES: usize = 50_000;
 
-fn memory(cluster: &Cluster, position: usize, field: &str) -> u64 {
-    cluster.nodes[position].info(field).unwrap().parse().unwrap()
-}
-
 /// Writes up to `count` values. Returns the first refusal, if there is one.
 fn fill(client: &mut Client, prefix: &str, count: usize) -> Option<Value> {
     let value = vec![b'v'; VALUE_BYTES];
@@ -30,20 +26,20 @@ fn fill(client: &mut Client, prefix: &str, count: usize) -> Option<Value> {
 fn who_has_no_memory_left_refuses_what_takes_more(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, "--memory-limit 250mb");
-    assert_eq!(memory(&cluster, 0, "mem_limit"), 250 * MB);
+    assert_eq!(cluster[0].number::<u64>("mem_limit"), 250 * MB);
     assert_eq!(cluster.nodes[0].info("mem_limit_source").unwrap(), "memory-limit");
     let mut client = cluster.client(0);
     let refusal = fill(&mut client, "k", 10_000).expect("memory that comes to an end").text();
     assert!(refusal.starts_with("OOM command not allowed"), "{refusal}");
     for position in 0..3 {
         // This peak includes the memory of the binary itself.
-        let taken = memory(&cluster, position, "used_memory_rss_peak");
+        let taken = cluster[position].number::<u64>("used_memory_rss_peak");
         assert!((100 * MB..300 * MB).contains(&taken), "{taken}");
     }
     cluster.check_alive();
     assert_eq!(client.call("STRLEN k0"), Value::Integer(VALUE_BYTES as i64));
     assert_eq!(client.call("FLUSHALL"), Value::ok());
-    wait::until_true("room for more", LONG, || client.call("SET k v") == Value::ok());
+    client.wait_for_reply("SET k v", &Value::ok());
 }
 
 /// Several writers outrun eviction, first with the derived bound and then with a much lower one.
@@ -53,7 +49,7 @@ fn a_cache_sizes_itself_and_refuses_no_write() {
     let options = "--memory-limit 200mb --maxmemory-policy volatile-ttl --default-ttl 3600000";
     let mut cluster = Cluster::start_with(Layout::Folded, options);
     wait::until_true("a derived bound", LONG, || {
-        (25 * MB..100 * MB).contains(&memory(&cluster, 0, "mem_bound"))
+        (25 * MB..100 * MB).contains(&cluster[0].number::<u64>("mem_bound"))
     });
     let mut client = cluster.client(0);
     let token = client.call("LOCK lock first 600000");
@@ -74,7 +70,7 @@ fn a_cache_sizes_itself_and_refuses_no_write() {
             }
         });
         wait::until_true("data within the bound", LONG, || {
-            memory(&cluster, 0, "mem_logical") <= memory(&cluster, 0, "mem_bound")
+            cluster[0].number::<u64>("mem_logical") <= cluster[0].number::<u64>("mem_bound")
         });
     }
     assert_eq!(client.call("LOCK lock first 600000"), token);
@@ -86,7 +82,7 @@ fn a_cache_sizes_itself_and_refuses_no_write() {
 fn what_was_flushed_is_given_back(layout: Layout) {
     let _permit = permit::heavy();
     let cluster = Cluster::start(layout);
-    let before = memory(&cluster, 1, "used_memory_rss");
+    let before = cluster[1].number::<u64>("used_memory_rss");
     // Allowance for the receive buffers of each core: the load touches all of them.
     let buffers = match layout {
         Layout::Folded => RING_BYTES,
@@ -94,11 +90,11 @@ fn what_was_flushed_is_given_back(layout: Layout) {
     };
     let mut client = cluster.client(1);
     assert_eq!(fill(&mut client, "k", 2000), None);
-    assert!(memory(&cluster, 1, "used_memory_rss") > before + 90 * MB);
+    assert!(cluster[1].number::<u64>("used_memory_rss") > before + 90 * MB);
     assert_eq!(client.call("FLUSHALL"), Value::ok());
     for position in 0..3 {
         wait::until_true("memory that comes down", LONG, || {
-            memory(&cluster, position, "used_memory_rss") < before + buffers + 15 * MB
+            cluster[position].number::<u64>("used_memory_rss") < before + buffers + 15 * MB
         });
     }
 }

@@ -6,12 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
+use support::scratch::Scratch;
+
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, Node, check_same_digests, start_node};
-use crate::data::snapshot::StopAtEnd;
 use crate::permit;
-use crate::process::{free_ports, peak_anonymous_memory, unique_name};
+use crate::process::{free_ports, peak_anonymous_memory};
 use crate::wait::{self, LONG};
+use crate::writers::SetOnDrop;
 
 const LIMIT: u64 = 192 << 20;
 const OPTIONS: &str = "--memory-limit 192mb --raft.election-timeout 5000";
@@ -32,10 +34,6 @@ fn write(client: &mut Client, megabyte: usize) -> bool {
 fn fill(node: &Node, megabytes: usize) {
     let mut client = node.client();
     assert!((0..megabytes).all(|megabyte| write(&mut client, megabyte)), "{}", node.log());
-}
-
-fn number(node: &Node, field: &str) -> u64 {
-    node.info(field).unwrap().parse().unwrap()
 }
 
 fn check_peak(node: &Node, limit: u64) {
@@ -76,7 +74,7 @@ fn a_slow_node_joins_under_heavy_writes_within_the_leaders_limit() {
     let [leader, newcomer] = &cluster.nodes[..] else { panic!("two nodes") };
     let has_joined = AtomicBool::new(false);
     thread::scope(|scope| {
-        let _stop = StopAtEnd(&has_joined);
+        let _stop = SetOnDrop(&has_joined);
         scope.spawn(|| {
             let mut client = leader.client();
             for megabyte in (0..5000).take_while(|_| !has_joined.load(Relaxed)) {
@@ -154,7 +152,7 @@ fn a_full_node_is_backed_up_and_a_smaller_one_says_what_the_file_needs() {
     let mut stream = BufReader::new(client.socket());
     let header = stream.by_ref().lines().map(Result::unwrap).find(|line| !line.is_empty());
     let length = number_after(&header.unwrap(), "$");
-    let path = format!("{}/{}.rdb", env!("CARGO_TARGET_TMPDIR"), unique_name("full"));
+    let path = Scratch::new("full.rdb");
     let mut file = fs::File::create(&path).unwrap();
     assert_eq!(io::copy(&mut stream.take(length), &mut file).unwrap(), length);
     check_peak(&cluster.nodes[0], LIMIT);
@@ -171,7 +169,6 @@ fn a_full_node_is_backed_up_and_a_smaller_one_says_what_the_file_needs() {
     wait::until_true("the data", 3 * LONG, || {
         Client::try_connect(port).is_ok_and(|mut client| client.call("DBSIZE") == keys)
     });
-    fs::remove_file(path).unwrap();
 }
 
 /// Freeing the hash writes to all of its pages, which the dry run has no memory to copy.
@@ -191,9 +188,9 @@ fn a_dry_run_that_runs_out_of_memory_blames_only_the_request_that_crashes() {
     cluster.nodes[1 - leader].kill();
     let node = &cluster.nodes[leader];
     for command in ["DEL h", "DEBUG CRASH-IN-APPLY segv"] {
-        let before = number(node, "raft_current_index");
+        let before = node.number::<u64>("raft_current_index");
         client.send_command(command);
-        wait::until_true("an entry", LONG, || number(node, "raft_current_index") > before);
+        wait::until_true("an entry", LONG, || node.number::<u64>("raft_current_index") > before);
     }
     let last = wait::until("a lost quorum", LONG, || node.info("raft_last_log_id"));
     let id = node.info("raft_dbid").unwrap();

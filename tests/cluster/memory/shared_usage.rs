@@ -1,7 +1,7 @@
 //! Reads on any node reach the LRU/LFU data of all nodes, also of those that join later, and each
 //! hit is counted once.
 
-use crate::client::{Client, Value};
+use crate::client::Value;
 use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 use crate::data::snapshot::check_same_digests;
 use crate::wait::{self, LONG};
@@ -17,16 +17,10 @@ const OPTIONS: &str =
 /// The counter of a new key.
 const NEW: i64 = 5;
 
-fn number(client: &mut Client, field: &str) -> u64 {
-    client.info(field).unwrap().parse().unwrap()
-}
-
 fn await_counter(cluster: &Cluster, key: &str, expected: i64) {
     for node in 0..cluster.nodes.len() {
         let mut client = cluster.client(node);
-        wait::until_true("the counter on every node", LONG, || {
-            client.call(&format!("OBJECT FREQ {key}")) == Value::Integer(expected)
-        });
+        client.wait_for_reply(&format!("OBJECT FREQ {key}"), &Value::Integer(expected));
     }
 }
 
@@ -60,7 +54,7 @@ fn reads_are_known_on_all_nodes_and_counted_on_one(layout: Layout) {
         let mut client = cluster.client(node);
         let fields = ["keyspace_hits", "keyspace_misses", "raft_usage_reports_received"];
         let expected = if node == here { [14, 1, 20] } else { [10, 0, 20] };
-        assert_eq!(fields.map(|field| number(&mut client, field)), expected);
+        assert_eq!(fields.map(|field| client.number::<u64>(field)), expected);
     }
 }
 
@@ -83,6 +77,6 @@ fn keys_that_are_read_at_a_follower_survive_restarts_and_eviction(layout: Layout
         let lines: Vec<_> = (from..from + 500).map(|key| format!("SET {key} {value}")).collect();
         client.pipeline(&lines).unwrap();
     }
-    wait::until_true("evictions", LONG, || number(&mut client, "evicted_keys") > 3000);
+    wait::until_true("evictions", LONG, || client.number::<u64>("evicted_keys") > 3000);
     assert_eq!(client.call(&format!("EXISTS {}", hot.join(" "))), Value::Integer(100));
 }

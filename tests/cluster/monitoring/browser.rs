@@ -8,9 +8,8 @@ use std::thread;
 
 use rustix::process::{Pid, Signal, geteuid, kill_process_group};
 use serde_json::{Value, json};
+use support::scratch::Scratch;
 use support::wait::LONG;
-
-use crate::fixtures::Folder;
 
 /// Chromium reads commands from file descriptor 3 and replies on 4. It can reach only loopback.
 const COMMAND_LINE: &str = "exec chromium --headless --disable-gpu --disable-quic --no-first-run \
@@ -26,12 +25,12 @@ pub struct Browser {
     pub exceptions: Vec<Value>,
     /// The URLs of all requests.
     pub requested: Vec<String>,
-    _profile: Folder,
+    _profile: Scratch,
 }
 
 impl Browser {
     pub fn start() -> Self {
-        let profile = Folder::new("chromium");
+        let profile = Scratch::folder("chromium");
         let mut process = Command::new("sh")
             .args(["-c", COMMAND_LINE, "sh", &format!("--user-data-dir={}", profile.0)])
             .args(geteuid().is_root().then_some("--no-sandbox"))

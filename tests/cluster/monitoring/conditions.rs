@@ -5,11 +5,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::process::Signal;
 use support::client::Value;
-use support::cluster::{Cluster, Node, start_node};
-use support::process::{Process, free_ports};
+use support::cluster::{Cluster, Node};
+use support::process::{addresses, free_ports};
+use support::scratch::Scratch;
 use support::{permit, servers};
 
-use crate::fixtures::{Folder, start};
+use crate::fixtures::start;
 use crate::http::{self, poll_until};
 use crate::status::await_status;
 
@@ -76,7 +77,7 @@ fn leave(node: &mut Node) {
 }
 
 /// Writes a self-signed certificate and its key to one file, and returns its path.
-fn certificate(folder: &Folder, name: &str, seconds_left: u64) -> String {
+fn certificate(folder: &Scratch, name: &str, seconds_left: u64) -> String {
     let now =
         rcgen::date_time_ymd(1970, 1, 1) + SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let mut parameters = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
@@ -89,7 +90,7 @@ fn certificate(folder: &Folder, name: &str, seconds_left: u64) -> String {
 #[test]
 fn a_certificate_warns_days_ahead_and_forbids_restarts_once_it_has_expired() {
     let _permit = permit::exclusive();
-    let (folder, http, tls) = (Folder::new("expiry"), free_ports(3), free_ports(3));
+    let (folder, http, tls) = (Scratch::folder("expiry"), free_ports(3), free_ports(3));
     let file = |at| certificate(&folder, &format!("{at}.pem"), 90 * 86_400);
     let cluster = Cluster::start_each(3, |at| {
         let ports = format!("--http-port {} --tls-port {}", http + at, tls + at);
@@ -120,10 +121,9 @@ fn a_certificate_warns_days_ahead_and_forbids_restarts_once_it_has_expired() {
 fn an_import_that_is_stuck_or_has_failed_is_reported_with_its_cause() {
     let (cluster, ports) = start(1, "");
     let (node, port) = (Watched(&cluster.nodes[0], ports[0]), free_ports(1));
-    let folder = Folder::new("import");
-    let options = "--bind 127.0.0.1 --save '' --repl-diskless-sync-delay 0 --requirepass word";
+    let folder = Scratch::folder("import");
     let _redis =
-        Process::start(&servers::redis(), &format!("--port {port} --dir {} {options}", folder.0));
+        servers::start(&servers::redis(), port, &format!("--dir {folder} --requirepass word"));
     let mut client = cluster.client(0);
     assert_eq!(client.call(&format!("REPLICAOF 127.0.0.1 {port}")), Value::ok());
     node.await_condition("import_disconnected", 1, "rejecting writes: the source replied to PSYNC");
@@ -156,18 +156,13 @@ fn optional_peer_authentication_warns_but_lets_the_rollout_continue() {
 
 #[test]
 fn a_missing_voter_warns_until_it_is_taken_out_of_the_peer_list() {
-    let (permit, folder) = (permit::exclusive(), Folder::new("voters"));
-    let (first, http) = (free_ports(4), free_ports(4));
-    let list = |count| {
-        let peers: Vec<_> = (first..first + count).map(|it| format!("127.0.0.1:{it}")).collect();
-        folder.write("mayfly.conf", &format!("peers {}\n", peers.join(",")))
-    };
+    let (_permit, folder) = (permit::exclusive(), Scratch::folder("voters"));
+    let (nodes, http) = (support::process::ports(4), free_ports(4));
+    let list =
+        |count| folder.write("mayfly.conf", &format!("peers {}\n", addresses(&nodes[..count])));
     let file = list(4);
-    let start = |at| {
-        let options = format!("{file} --http-port {}", http + at);
-        Node::new(first + at, start_node(first + at, &options))
-    };
-    let mut cluster = Cluster::of((0..4).map(start).collect(), permit);
+    let options = |at, _: &_| format!("{file} --http-port {}", http + at as u16);
+    let mut cluster = Cluster::plan_at(&nodes, options).spawned();
     cluster.wait_until_complete();
     Watched(&cluster.nodes[0], http).await_healthy();
     leave(&mut cluster.nodes[3]);

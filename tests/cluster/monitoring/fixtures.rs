@@ -1,4 +1,4 @@
-//! Fixtures: clusters with HTTP ports, and temporary directories.
+//! Fixtures: clusters with HTTP ports, and the programs of Prometheus.
 
 use std::fs;
 
@@ -22,29 +22,4 @@ pub fn start(nodes: u16, options: &str) -> (Cluster, Vec<u16>) {
 pub fn program(name: &str) -> String {
     let unpacked = format!("{}/target/services/usr/bin/{name}", env!("CARGO_MANIFEST_DIR"));
     if fs::exists(&unpacked).unwrap() { unpacked } else { name.to_owned() }
-}
-
-/// A temporary directory, removed on drop.
-pub struct Folder(pub String);
-
-impl Folder {
-    pub fn new(name: &str) -> Self {
-        let path = format!("{}/{name}-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
-        fs::create_dir_all(&path).unwrap();
-        Self(path)
-    }
-
-    /// Returns the path of the file.
-    pub fn write(&self, name: &str, text: &str) -> String {
-        let path = format!("{}/{name}", self.0);
-        fs::write(&path, text).unwrap();
-        path
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        // If this fails, the directory is left under `target`, where `cargo clean` removes it.
-        let _ = fs::remove_dir_all(&self.0);
-    }
 }

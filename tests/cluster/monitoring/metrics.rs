@@ -4,9 +4,9 @@ use std::fs::File;
 use std::process::Command;
 
 use serde_json::Value;
-use support::process::unique_name;
+use support::scratch::Scratch;
 
-use crate::fixtures::{Folder, program, start};
+use crate::fixtures::{program, start};
 use crate::http::{await_status, poll_until};
 
 pub fn scrape(port: u16) -> String {
@@ -21,7 +21,7 @@ fn value(text: &str, series: &str) -> f64 {
 }
 
 pub fn check_with_promtool(text: &str) {
-    let folder = Folder::new(&unique_name("metrics"));
+    let folder = Scratch::folder("metrics");
     let file = File::open(folder.write("metrics", text)).unwrap();
     let check = Command::new(program("promtool")).args(["check", "metrics"]).stdin(file).output();
     assert!(check.as_ref().unwrap().status.success(), "{check:?}");

@@ -7,9 +7,10 @@ use support::client::Value;
 use support::cluster::start_node;
 use support::permit;
 use support::process::{Process, binary, free_ports, run_tool};
+use support::scratch::Scratch;
 use support::wait::{self, LONG};
 
-use crate::fixtures::{Folder, start};
+use crate::fixtures::start;
 use crate::http::{await_status, get, poll_until, send};
 
 const GUARDED: [&str; 4] = ["/", "/metrics", "/info", "/status"];
@@ -88,7 +89,7 @@ fn check_guarded(port: u16, headers: &[&str], status: u16) {
 
 #[test]
 fn a_password_guards_all_but_the_probes() {
-    let folder = Folder::new("password");
+    let folder = Scratch::folder("password");
     let file = folder.write("password", "secret\n");
     let (_cluster, ports) = start(1, &format!("--http-password-file {file}"));
     let right = "Authorization: Bearer secret";

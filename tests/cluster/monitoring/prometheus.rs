@@ -9,8 +9,9 @@ use support::client::Client;
 use support::cluster::start_node;
 use support::permit;
 use support::process::{Process, binary, free_ports};
+use support::scratch::Scratch;
 
-use crate::fixtures::{Folder, program};
+use crate::fixtures::program;
 use crate::http::{await_status, get, poll_until};
 use crate::rules::RULES;
 
@@ -23,7 +24,7 @@ struct Prometheus {
 
 impl Prometheus {
     /// Shortens `for: 1m` in the rules to one second, unless `MAYFLY_SLOW` is set.
-    fn start(folder: &Folder, targets: [u16; 3]) -> Self {
+    fn start(folder: &Scratch, targets: [u16; 3]) -> Self {
         let wait = if std::env::var_os("MAYFLY_SLOW").is_some() { "for: 1m" } else { "for: 1s" };
         let config = json!({
             "global": {"scrape_interval": "1s", "evaluation_interval": "500ms"},
@@ -84,7 +85,7 @@ impl Prometheus {
 }
 
 /// Returns the load generator, and the client addresses of its nodes.
-fn start_failover(folder: &Folder, http: u16) -> (Process, Vec<String>) {
+fn start_failover(folder: &Scratch, http: u16) -> (Process, Vec<String>) {
     let server = binary();
     let script = format!(
         "#!/bin/sh\nexec setpriv --pdeathsig KILL {server} \"$@\" --http-port {http} \
@@ -110,7 +111,7 @@ fn start_failover(folder: &Folder, http: u16) -> (Process, Vec<String>) {
 #[test]
 fn alerts_fire_at_a_failover_and_clear_and_every_panel_has_data() {
     let _permit = permit::exclusive();
-    let (folder, first) = (Folder::new("prometheus"), free_ports(3));
+    let (folder, first) = (Scratch::folder("prometheus"), free_ports(3));
     let ports = [first, first + 1, first + 2];
     let prometheus = Prometheus::start(&folder, ports);
     let (mut load, addresses) = start_failover(&folder, first);

@@ -2,16 +2,16 @@
 
 use std::process::Command;
 
-use support::cluster::{Node, start_node};
+use support::cluster::{Cluster, Node};
 use support::permit;
-use support::process::{binary, free_ports, run_tool};
+use support::process::{addresses, binary, run_tool};
+use support::scratch::Scratch;
 
-use crate::fixtures::Folder;
 use crate::http::poll_until;
 use crate::status::await_status;
 
 /// Runs a command line in a shell, and returns its output.
-pub fn shell(folder: &Folder, password: Option<&str>, line: &str) -> String {
+pub fn shell(folder: &Scratch, password: Option<&str>, line: &str) -> String {
     let mut shell = Command::new("sh");
     let line = format!("mayfly() {{ {} \"$@\"; }}; {line}", binary());
     shell.args(["-c", &line]).current_dir(&folder.0).env_remove("REDISCLI_AUTH");
@@ -21,20 +21,18 @@ pub fn shell(folder: &Folder, password: Option<&str>, line: &str) -> String {
 
 /// `access` holds the options that the status command and redis-cli share.
 fn back_up_and_recover(
-    folder: &Folder,
+    folder: &Scratch,
     options: impl Fn(u16) -> String,
     access: &str,
     password: Option<&str>,
 ) {
-    let first = free_ports(3);
-    let peers: Vec<_> = (first..first + 3).map(|port| format!("127.0.0.1:{port}")).collect();
-    let start = |port| {
-        let common = format!("--peers {} --no-leader-timeout 1000", peers.join(","));
-        Node::new(port, start_node(port, &format!("{common} {}", options(port))))
-    };
-    let mut nodes: Vec<Node> = (first..first + 3).map(start).collect();
+    let mut nodes = Cluster::plan(3, |at, ports| {
+        format!("--peers {} --no-leader-timeout 1000 {}", addresses(ports), options(ports[at]))
+    })
+    .spawned();
+    let first = nodes[0].port;
     let login = password.map_or(String::new(), |it| format!(" -a {it}"));
-    let arguments = format!("{}{access}{login}", peers[0]);
+    let arguments = format!("127.0.0.1:{first}{access}{login}");
     await_status(&arguments, 0, &["3 of 3"]);
     let run = |line: &str| shell(folder, password, line);
     let await_reply = |command: &str, reply: &str| {
@@ -61,13 +59,13 @@ fn back_up_and_recover(
 #[test]
 fn the_printed_commands_back_up_and_recover_a_survivor() {
     let _permit = permit::exclusive();
-    back_up_and_recover(&Folder::new("recovery"), |_| String::new(), "", None);
+    back_up_and_recover(&Scratch::folder("recovery"), |_| String::new(), "", None);
 }
 
 #[test]
 fn the_printed_commands_work_with_tls_and_a_user() {
     let _permit = permit::exclusive();
-    let folder = Folder::new("recovery-tls");
+    let folder = Scratch::folder("recovery-tls");
     let keys = &folder.0;
     assert!(run_tool(&binary(), &format!("certificates --out {keys}")).0);
     let file = folder.write("mayfly.conf", "requirepass other\nuser ann on >s3cret ~* +@all\n");

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use mayfly::node::overview::Condition;
 use serde_json::{Value, json};
 use support::process::run_tool;
+use support::scratch::Scratch;
 
-use crate::fixtures::{Folder, program};
+use crate::fixtures::program;
 
 pub const RULES: &str = include_str!("../../../tuning/monitoring/rules.yml");
 
@@ -117,7 +118,7 @@ fn fault(labels: &str, name: &str, good: &str, bad: &str) -> Value {
 }
 
 fn run(name: &str, tests: &[Value]) {
-    let folder = Folder::new(name);
+    let folder = Scratch::folder(name);
     let rules = folder.write("rules.yml", RULES);
     let plan = json!({"rule_files": [rules], "evaluation_interval": "4m", "tests": tests});
     let plan = folder.write("plan.yml", &plan.to_string());

@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use support::cluster::{Cluster, Layout};
 use support::permit;
 use support::process::{Process, binary, free_ports, run_tool};
+use support::scratch::Scratch;
 use support::wait::LONG;
 
-use crate::fixtures::Folder;
 use crate::http::{get, poll_until};
 
 /// Runs the command until it exits with this code and prints all of `phrases`. Returns its output.
@@ -70,7 +70,7 @@ fn the_memory_estimate_grows_and_the_backup_command_works() {
     cluster.client(0).call("MGET large missing missing missing");
     await_status(arguments.trim_end_matches(" --json"), 0, &["25.0% hits in 4 reads, 0 keys"]);
     assert_eq!(state["restart_obstacle"], "stopping the only voter would lose all data");
-    let folder = Folder::new("backup");
+    let folder = Scratch::folder("backup");
     let backup = format!("{} && redis-check-rdb mayfly-*.rdb", state["backup"].as_str().unwrap());
     let output = crate::recovery::shell(&folder, None, &backup);
     assert!(output.contains(" 1 keys read"), "{output}");
@@ -80,7 +80,7 @@ fn the_memory_estimate_grows_and_the_backup_command_works() {
 #[test]
 fn all_members_are_visible_with_tls_and_a_password() {
     let _permit = permit::exclusive();
-    let folder = Folder::new("status-tls");
+    let folder = Scratch::folder("status-tls");
     let (keys, port, http) = (&folder.0, free_ports(2), free_ports(2));
     assert!(run_tool(&binary(), &format!("certificates --out {keys}")).0);
     let local = format!(

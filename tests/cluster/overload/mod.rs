@@ -78,7 +78,7 @@ fn no_application_gets_a_node_killed(layout: Layout) {
 
 fn fill_cache(cluster: &Cluster, round: u64, megabytes: u64) {
     let (mut client, value) = (cluster.client(0), vec![b'v'; 4000]);
-    let mut field = |name| client.info(name).unwrap().parse::<u64>().unwrap();
+    let mut field = |name| client.number::<u64>(name);
     let missing = field("mem_bound").min(megabytes << 20).saturating_sub(field("used_memory"));
     for batch in 0..missing / 400_000 {
         for key in 0..100 {

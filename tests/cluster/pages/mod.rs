@@ -33,8 +33,7 @@ fn on_machine(shells: &Shells, line: &str, place: usize) -> String {
 }
 
 fn stop(mut process: Process) {
-    process.signal(Signal::TERM);
-    assert!(process.wait("it ends").success());
+    process.stop();
 }
 
 /// Migrates the data of a redis-server at 10.0.0.3:6379 into the cluster at `address`.

@@ -5,13 +5,14 @@ use std::cell::Cell;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::Receiver;
 
+use support::scratch::Scratch;
+
 use crate::namespaces::Namespaces;
 use crate::permit::{self, Permit};
-use crate::process::{Process, binary, unique_name};
+use crate::process::{Process, binary};
 use crate::wait::{self, LONG};
 
 /// A fake cargo that runs the existing binary instead of building for minutes.
@@ -24,7 +25,7 @@ esac
 
 pub struct Shells {
     /// The shells' working directory. The binaries are in its `bin`.
-    folder: PathBuf,
+    folder: Scratch,
     pub places: Namespaces,
     /// Number of commands started so far.
     started: Cell<u32>,
@@ -37,7 +38,7 @@ impl Shells {
     pub fn open() -> Option<Self> {
         let permit = permit::light();
         let places = Namespaces::new(Ipv4Addr::new(10, 0, 0, 1), 3)?;
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(unique_name("pages"));
+        let folder = Scratch::new("pages");
         let programs = folder.join("bin");
         fs::create_dir_all(&programs).unwrap();
         let program = fs::canonicalize(binary()).unwrap();
@@ -93,12 +94,5 @@ impl Shells {
         let shell = format!("netns exec {} sh {}", self.places.name(place), script.display());
         let arguments = format!("PATH={} ip {shell}", self.path());
         Process::start_with_lines("env", &arguments)
-    }
-}
-
-impl Drop for Shells {
-    fn drop(&mut self) {
-        // A leftover folder is removed with the target folder.
-        let _ = fs::remove_dir_all(&self.folder);
     }
 }

@@ -1,14 +1,10 @@
 //! A slot has one owner, whatever the command lines say.
 
 use support::client::Value;
-use support::cluster::{Node, start_node};
-use support::process::{binary, free_ports, is_free, run_tool};
-use support::shards::{Shards, slot_of};
+use support::cluster::Node;
+use support::process::{addresses, binary, free_ports, run_tool};
+use support::shards::Shards;
 use support::wait::{self, LONG};
-
-fn wait_for_log(node: &Node, text: &str) {
-    wait::until_true(text, LONG, || node.log().contains(text));
-}
 
 fn cluster_id(node: &Node) -> String {
     wait::until("a cluster id", LONG, || node.info("shard_cluster_id").filter(|it| !it.is_empty()))
@@ -24,14 +20,12 @@ pub(super) fn wait_for_critical(node: &Node, text: &str) {
 
 /// Starts a shard of one node.
 fn start(port: u16, name: &str, initial: &str, seeds: &[u16]) -> Node {
-    wait::until_true("a free port", LONG, || is_free(port));
-    let seeds: Vec<_> = seeds.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let options = format!(
         "--layout folded --peers 127.0.0.1:{port} --shard {name} --initial-shards {initial} \
          --shard-seeds {}",
-        seeds.join(",")
+        addresses(seeds)
     );
-    Node::new(port, start_node(port, &options))
+    Node::launch(port, &options)
 }
 
 /// Moves a key of the first shard to an added one, and kills both initial shards. Returns the
@@ -39,14 +33,11 @@ fn start(port: u16, name: &str, initial: &str, seeds: &[u16]) -> Node {
 fn lose_initial_shards(added_nodes: u16) -> (Shards, String) {
     let mut shards = Shards::start(2, 1);
     let (key, added) = (shards.key_in(0), shards.add(added_nodes));
-    let (slot, get) = (slot_of(&key), format!("GET {key}"));
+    let get = format!("GET {key}");
     let [mut source, mut target] = [0, added].map(|shard| shards.shards[shard].client(0));
     assert_eq!(source.call(&format!("SET {key} v")), Value::ok());
-    let id = target.info("run_id").unwrap();
-    wait::until_true("the migration", LONG, || {
-        source.call(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {id}"));
-        target.call(&get) == Value::bulk("v")
-    });
+    shards.migrate(&key, 0, added);
+    target.wait_for_reply(&get, &Value::bulk("v"));
     assert_eq!(cluster_id(&shards.shards[0].nodes[0]), cluster_id(&shards.shards[added].nodes[0]));
     (0..2).for_each(|shard| shards.kill_shard(shard));
     (shards, get)
@@ -56,7 +47,7 @@ fn lose_initial_shards(added_nodes: u16) -> (Shards, String) {
 fn restarted_shards_are_found_by_a_survivor_that_no_option_names() {
     let (mut shards, get) = lose_initial_shards(1);
     shards.restart_shard(0);
-    wait_for_log(&shards.shards[0].nodes[0], "enrolled as shard");
+    shards.shards[0].nodes[0].wait_for_log("enrolled as shard");
     shards.restart_shard(1);
     shards.wait_until_ready();
     assert!(shards.shards[0].client(0).call(&get).text().starts_with("MOVED"));
@@ -70,8 +61,8 @@ fn restarted_shards_wait_for_a_seed_that_has_lost_its_majority() {
     let (port, survivor) = (free_ports(2), &shards.shards[2].nodes[0]);
     let first = start(port, "1", "1,2", &[port + 1]);
     let second = start(port + 1, "2", "1,2", &[port, survivor.port]);
-    wait_for_log(&first, "enrolled as shard");
-    wait_for_log(&second, "waiting for a node of another shard");
+    first.wait_for_log("enrolled as shard");
+    second.wait_for_log("waiting for a node of another shard");
     wait::until_true("a recovery", LONG, || {
         let field = |name| survivor.info(name).unwrap_or_default();
         let (cluster, last) = (field("raft_dbid"), field("raft_last_log_id"));
@@ -92,9 +83,9 @@ fn restarted_shards_wait_for_a_seed_that_is_cut_off() {
     survivor.pause();
     let seeds = [port, port + 1, survivor.port];
     let nodes = [start(port, "1", "1,2", &seeds), start(port + 1, "2", "1,2", &seeds)];
-    nodes.iter().for_each(|node| wait_for_log(node, "a seed that may own slots"));
+    nodes.iter().for_each(|node| node.wait_for_log("a seed that may own slots"));
     assert_eq!(nodes[0].client().call("CONFIG SET shard-seed-timeout 3"), Value::ok());
-    wait_for_log(&nodes[0], "enrolled as shard");
+    nodes[0].wait_for_log("enrolled as shard");
     survivor.resume();
     nodes[0].wait_ready();
     wait::until_true("MOVED", LONG, || nodes[0].client().call(&get).text().starts_with("MOVED"));
@@ -140,9 +131,9 @@ fn a_new_cluster_that_reuses_an_address_stays_separate() {
     let ports = [free_ports(1), old.ports(1)[0], free_ports(1)];
     let start = |shard: usize| start(ports[shard], &Shards::name(shard), "1,2,3", &ports[..2]);
     let mut new = vec![start(0), start(1)];
-    wait_for_log(&old.shards[2].nodes[0], "a shard named '1' is already running");
+    old.shards[2].nodes[0].wait_for_log("a shard named '1' is already running");
     new.push(start(2));
-    wait_for_log(&old.shards[2].nodes[0], "belongs to another cluster");
+    old.shards[2].nodes[0].wait_for_log("belongs to another cluster");
     for (shard, key) in [0, 2].into_iter().zip(keys) {
         new[shard].wait_ready();
         assert_eq!(new[shard].client().call(&format!("GET {key}")), Value::Null);

@@ -2,10 +2,11 @@
 
 use mayfly::shard::{self, Shard};
 use support::client::{Client, Value};
-use support::cluster::{Node, start_node};
+use support::cluster::Node;
 use support::permit;
-use support::process::{Process, binary, free_ports, run_tool, unique_name};
-use support::shards::{Shards, ports, slot_of};
+use support::process::{Process, binary, free_ports, ports, run_tool};
+use support::scratch::Scratch;
+use support::shards::{Shards, slot_of};
 use support::wait::{self, LONG};
 
 fn wait_for_reply(client: &mut Client, command: &str, start: &str) {
@@ -113,8 +114,7 @@ fn links_survive_a_password_change_and_get_past_maxclients() {
     // A shard that rejects the link is still up, so its clients must still be redirected.
     assert_eq!(other.call("CONFIG SET requirepass unknown"), Value::ok());
     other.call("CLIENT KILL TYPE normal");
-    let log = || shards.shards[0].nodes[0].log();
-    wait::until_true("a complaint", LONG, || log().contains("it rejected this node's password"));
+    shards.shards[0].nodes[0].wait_for_log("it rejected this node's password");
     assert!(publisher.call(&format!("GET {}", shards.key_in(1))).text().starts_with("MOVED"));
 }
 
@@ -128,15 +128,14 @@ fn a_shard_needs_the_cluster_secret() {
     }
     shards.options = "--cluster-secret fedcba9876543210fedcba9876543210".to_owned();
     let stranger = shards.start_shard(2, &ports(1));
-    let log = || stranger.nodes[0].log();
-    wait::until_true("a complaint", LONG, || log().contains("give all nodes the same cluster-sec"));
+    stranger.nodes[0].wait_for_log("give all nodes the same cluster-sec");
     assert!(stranger.client(0).call("GET k").text().starts_with("LOADING"));
 }
 
 #[test]
 fn shards_use_tls_with_client_certificates() {
     let _permit = permit::light();
-    let folder = format!("{}/{}", env!("CARGO_TARGET_TMPDIR"), unique_name("shard-tls"));
+    let folder = Scratch::new("shard-tls");
     assert!(run_tool(&binary(), &format!("certificates --out {folder}")).0);
     let tls = format!(
         "--tls-cluster yes --tls-cert-file {folder}/node.crt --tls-key-file {folder}/node.key \
@@ -149,8 +148,7 @@ fn shards_use_tls_with_client_certificates() {
 
     let port = free_ports(1);
     let options = format!("--layout folded --init-now --shard 3 --shard-seeds 127.0.0.1:{first}");
-    let stranger = Node::new(port, start_node(port, &options));
-    wait::until_true("a complaint", LONG, || stranger.log().contains("TLS"));
+    let stranger = Node::launch(port, &options);
+    stranger.wait_for_log("TLS");
     assert!(stranger.client().call("GET k").text().starts_with("LOADING"));
-    std::fs::remove_dir_all(folder).unwrap();
 }

@@ -69,7 +69,7 @@ fn populate(router: &mut Router, count: usize, bytes: usize) {
 }
 
 fn wait_for_keys(client: &mut Client, count: i64) {
-    wait::until_true("the number of keys", LONG, || client.call("DBSIZE") == Value::Integer(count));
+    client.wait_for_reply("DBSIZE", &Value::Integer(count));
 }
 
 #[test]

@@ -25,17 +25,6 @@ fn confirmation(kind: &str, channel: &str, count: i64) -> Value {
     Value::Array(vec![Value::bulk(kind), Value::bulk(channel), count.into()])
 }
 
-/// Moves the slot of `key`, and waits until the target serves it.
-fn migrate(shards: &Shards, key: &str, source: usize, target: usize) {
-    let (id, slot) = (shards.shards[target].client(0).call("CLUSTER MYID").text(), slot_of(key));
-    let (mut from, mut to) = (shards.shards[source].client(0), shards.shards[target].client(0));
-    wait::until_true("the migration", LONG, || {
-        // It is refused while it is running, and must be repeated if it fails.
-        from.call(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {id}"));
-        matches!(to.call(&format!("EXISTS {key}")), Value::Integer(_))
-    });
-}
-
 #[test]
 fn all_nodes_show_the_same_topology_and_a_dead_shard_leaves_it_usable() {
     let mut shards = Shards::start(2, 2);
@@ -142,7 +131,7 @@ fn subscribers_of_a_moved_slot_are_unsubscribed_after_its_last_message() {
     let mut publisher = shards.shards[0].client(0);
     let message = |parts: [&str; 3]| Value::Array(parts.map(Value::bulk).to_vec());
     publisher.call("SPUBLISH b last");
-    migrate(&shards, "b", 0, 1);
+    shards.migrate("b", 0, 1);
     assert_eq!(subscriber.receive().unwrap(), message(["smessage", "b", "last"]));
     assert_eq!(subscriber.receive().unwrap(), confirmation("sunsubscribe", "b", 1));
     assert!(subscriber.call("SSUBSCRIBE b").text().starts_with("MOVED "));
@@ -185,7 +174,7 @@ fn writers_do_not_bounce_between_source_and_target() {
         let mover = scope.spawn(|| {
             for source in [0, 1, 0, 1] {
                 moves.fetch_add(1, Relaxed);
-                migrate(&shards, "b", source, 1 - source);
+                shards.migrate("b", source, 1 - source);
             }
         });
         let moved = mover.join();

@@ -2,14 +2,10 @@
 
 use support::client::{Client, Value};
 use support::shards::Shards;
-use support::wait::{self, LONG};
 
 /// The payload of the next message.
 fn next(subscriber: &mut Client) -> String {
-    match subscriber.receive().unwrap() {
-        Value::Array(parts) => parts.last().unwrap().text(),
-        other => panic!("{other:?}"),
-    }
+    subscriber.receive().unwrap().elements().last().unwrap().text()
 }
 
 fn subscribe(mut client: Client) -> Client {
@@ -40,8 +36,7 @@ fn each_message_arrives_once_and_in_order_while_another_shard_hangs() {
     shards.shards[1].client(0).call("PUBLISH news back");
     assert_eq!([next(&mut near), next(&mut far)], ["back", "back"]);
 
-    let dropped = || shards.shards[0].nodes[0].info("shard_publish_dropped").unwrap();
-    wait::until_true("the count for the hanging shard", LONG, || dropped() == "501");
+    shards.shards[0].nodes[0].wait_for("shard_publish_dropped", "501");
 }
 
 #[test]

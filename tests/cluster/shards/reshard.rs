@@ -7,7 +7,8 @@ use mayfly::shard::{Shard, decode};
 use rustix::process::Signal;
 use support::client::{Client, Value};
 use support::cluster::{Cluster, Layout};
-use support::process::{Process, binary, unique_name};
+use support::process::{Process, binary};
+use support::scratch::Scratch;
 use support::shards::Shards;
 use support::wait::{self, LONG};
 
@@ -154,11 +155,7 @@ fn a_run_survives_an_interruption_and_the_death_of_a_leader() {
 
     // The first node is the one that the tool talks to.
     let source = &mut shards.shards[0];
-    wait::until_true("the first node to lead", LONG, || {
-        let transfer = format!("RAFT.TRANSFER_LEADER {}", source.nodes[0].id());
-        source.client(source.leader()).call(&transfer);
-        source.leader() == 0
-    });
+    source.make_leader(0);
     let mut tool = start(source);
     source.nodes[0].kill();
     assert_eq!(target.call("CLIENT UNPAUSE"), Value::ok());
@@ -212,8 +209,7 @@ fn the_login_comes_from_an_option_or_from_a_configuration_file() {
     assert_eq!(cluster.client(0).call("CONFIG SET requirepass sesame"), Value::ok());
     check(&cluster, "enable a --yes -a wrong", 1, &["the password is missing or wrong"]);
     check(&cluster, "enable a --yes -a sesame", 0, &[]);
-    let file = std::env::temp_dir().join(unique_name("reshard"));
+    let file = Scratch::new("reshard");
     fs::write(&file, "requirepass sesame\n").unwrap();
     check(&cluster, &format!("rebalance --config {}", file.display()), 0, &["balanced"]);
-    fs::remove_file(file).unwrap();
 }

@@ -2,24 +2,9 @@
 
 use support::client::{Client, Value};
 use support::cluster::check_same_digests;
-use support::process::{Process, free_ports};
+use support::process::free_ports;
 use support::shards::Shards;
 use support::wait::{self, LONG};
-
-/// Moves the slot of the key `b` from the first shard, which also has `c`, to the second. The
-/// command is repeated, since an unplanned election aborts a migration.
-fn migrate(shards: &Shards) {
-    let (mut source, mut target) = (shards.shards[0].client(0), shards.shards[1].client(0));
-    let id = target.info("run_id").unwrap();
-    wait::until_true("the migration", LONG, || {
-        source.call(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {id}"));
-        matches!(target.call("EXISTS b"), Value::Integer(_))
-    });
-}
-
-fn wait_for_reply(client: &mut Client, command: &str, expected: &Value) {
-    wait::until_true(command, LONG, || client.call(command) == *expected);
-}
 
 fn block(shards: &Shards, node: usize, command: &str) -> Client {
     let (mut client, node) = (shards.shards[0].client(node), &shards.shards[0].nodes[node]);
@@ -40,13 +25,13 @@ fn clients_learn_that_a_slot_has_moved_and_all_nodes_delete_its_keys() {
     assert_eq!(tracker.call("GET b"), Value::Null);
     let mut blocked = block(&shards, 1, "BLPOP {b}list 0");
 
-    migrate(&shards);
+    shards.migrate("b", 0, 1);
     assert!(blocked.receive().unwrap().text().starts_with("MOVED 3300 127.0.0.1:"));
     assert!(format!("{:?}", tracker.receive().unwrap()).contains("Null"));
     let replies = watcher.pipeline(&["MULTI", "SET c 1", "EXEC", "DBSIZE"].map(String::from));
     assert_eq!(replies.unwrap()[2..], [Value::Null, Value::Integer(0)]);
     for node in &source.nodes {
-        wait::until_true("the deletion", LONG, || node.log().contains("deleted 5000 keys"));
+        node.wait_for_log("deleted 5000 keys");
     }
     check_same_digests(source, &[0, 1]);
 }
@@ -58,13 +43,13 @@ fn an_undelivered_element_follows_its_slot() {
     let mut source = shards.shards[0].client(0);
     assert_eq!(source.call("RPUSH b x y"), Value::Integer(2));
     blocked.receive().unwrap();
-    migrate(&shards);
+    shards.migrate("b", 0, 1);
 
     // This is what the leader appends if the client's node has died before the pop.
     let put_back = format!("RAFT.RETURN MEMBER {} 0", shards.shards[0].nodes[0].id());
     assert_eq!(source.call(&put_back), Value::Integer(1));
     let list = Value::Array(["x", "y"].map(Value::bulk).into());
-    wait_for_reply(&mut shards.shards[1].client(0), "LRANGE b 0 -1", &list);
+    shards.shards[1].client(0).wait_for_reply("LRANGE b 0 -1", &list);
 }
 
 #[test]
@@ -73,18 +58,16 @@ fn redis_replicas_end_up_with_the_keys_of_their_shards() {
     let folder = env!("CARGO_TARGET_TMPDIR");
     let mut replicas = [0, 1].map(|shard| {
         let (port, primary) = (free_ports(1), shards.ports(shard)[0]);
-        let options = format!(
-            "--port {port} --bind 127.0.0.1 --save '' --dir {folder} --repl-diskless-load swapdb \
-             --replicaof 127.0.0.1 {primary}"
-        );
-        let process = Process::start("redis-server", &options);
-        (wait::until("redis-server", LONG, || Client::try_connect(port).ok()), process)
+        let options =
+            format!("--dir {folder} --repl-diskless-load swapdb --replicaof 127.0.0.1 {primary}");
+        let server = support::servers::start("redis-server", port, &options);
+        (server.client(), server)
     });
     let mut wait_for_keys = |expected: [&[&str]; 2]| {
         for ((replica, _), keys) in replicas.iter_mut().zip(expected) {
-            wait_for_reply(replica, "DBSIZE", &Value::Integer(keys.len() as i64));
+            replica.wait_for_reply("DBSIZE", &Value::Integer(keys.len() as i64));
             for key in keys {
-                wait_for_reply(replica, &format!("GET {key}"), &Value::bulk("v"));
+                replica.wait_for_reply(&format!("GET {key}"), &Value::bulk("v"));
             }
         }
     };
@@ -92,6 +75,6 @@ fn redis_replicas_end_up_with_the_keys_of_their_shards() {
         assert_eq!(shards.client().call(&format!("SET {key} v")), Value::ok());
     }
     wait_for_keys([&["b", "c"], &["a"]]);
-    migrate(&shards);
+    shards.migrate("b", 0, 1);
     wait_for_keys([&["c"], &["a", "b"]]);
 }

@@ -5,10 +5,11 @@ use std::time::Duration;
 use mayfly::shard::{self, Details, Enrollment, Incarnation, Request, Shard, SlotSet};
 use rustix::process::Signal;
 use support::client::{Client, Value};
-use support::cluster::{Cluster, Layout, Node, start_node};
+use support::cluster::{Cluster, Layout, Node};
 use support::permit;
-use support::process::{Process, binary, free_ports, run_tool, unique_name};
-use support::shards::{Shards, ports, slot_of};
+use support::process::{Process, binary, free_ports, ports, run_tool};
+use support::scratch::Scratch;
+use support::shards::{Shards, slot_of};
 use support::wait::{self, LONG};
 
 /// The keys `a` and `b`, which are in different halves of the slots.
@@ -16,10 +17,6 @@ const BACKUP: &[u8] = b"REDIS0010\x00\x01a\x011\x00\x01b\x012\xff\0\0\0\0\0\0\0\
 
 fn moved(key: &str, port: u16) -> Value {
     Value::Error(format!("MOVED {} 127.0.0.1:{port}", slot_of(key)))
-}
-
-fn wait_for_log(node: &Node, text: &str) {
-    wait::until_true(text, LONG, || node.log().contains(text));
 }
 
 /// How often the node has run a subcommand of RAFT.SHARD.
@@ -46,12 +43,12 @@ fn no_shard_serves_until_all_initial_shards_have_started() {
     let key = shards.key_in(0);
     shards.start_next();
     let mut first = shards.connect(shards.ports(0)[0]);
-    wait_for_log(&shards.shards[0].nodes[0], "waiting for a node of another shard");
+    shards.shards[0].nodes[0].wait_for_log("waiting for a node of another shard");
     assert!(first.call(&format!("SET {key} v")).text().starts_with("LOADING"));
     assert!(first.call("RAFT.WAIT_READY 1").text().contains("has not joined"));
 
     shards.start_next();
-    wait_for_log(&shards.shards[0].nodes[0], "state is now up");
+    shards.shards[0].nodes[0].wait_for_log("state is now up");
     assert!(first.call(&format!("SET {key} v")).text().starts_with("CLUSTERDOWN"));
     assert!(first.call("RAFT.WAIT_READY 1").text().contains("has not joined"));
 
@@ -128,7 +125,7 @@ fn a_running_cluster_copies_the_users_when_it_is_enrolled() {
 
 #[test]
 fn each_shard_keeps_its_part_of_one_backup() {
-    let file = format!("{}/{}.rdb", env!("CARGO_TARGET_TMPDIR"), unique_name("shards"));
+    let file = Scratch::new("shards.rdb");
     std::fs::write(&file, BACKUP).unwrap();
     let shards = Shards::start_with(2, 2, &format!("--load {file}"));
     for (shard, key, value) in [(0, "b", "2"), (1, "a", "1")] {
@@ -136,12 +133,11 @@ fn each_shard_keeps_its_part_of_one_backup() {
         assert_eq!(client.call("KEYS *"), Value::Array(vec![Value::bulk(key)]));
         assert_eq!(client.call(&format!("GET {key}")), Value::bulk(value));
     }
-    std::fs::remove_file(file).unwrap();
 }
 
 #[test]
 fn a_restore_is_critical_until_some_shard_has_loaded_each_key() {
-    let file = format!("{}/{}.rdb", env!("CARGO_TARGET_TMPDIR"), unique_name("shards"));
+    let file = Scratch::new("shards.rdb");
     std::fs::write(&file, BACKUP).unwrap();
     let mut shards = Shards::plan(2, 1, "");
     shards.start_next();
@@ -156,12 +152,11 @@ fn a_restore_is_critical_until_some_shard_has_loaded_each_key() {
     assert_eq!(shards.client().call("GET b"), Value::bulk("2"));
     let is_complete = |it: &Cluster| it.nodes[0].info("shard_restore_missing1").is_none();
     wait::until_true("a complete restore", LONG, || shards.shards.iter().all(is_complete));
-    std::fs::remove_file(file).unwrap();
 }
 
 #[test]
 fn a_backup_is_restored_only_into_its_own_slots() {
-    let file = format!("{}/{}.rdb", env!("CARGO_TARGET_TMPDIR"), unique_name("shards"));
+    let file = Scratch::new("shards.rdb");
     let mut shards = Shards::start(2, 1);
     assert_eq!(shards.client().call("SET a 1"), Value::ok());
     let backup = format!("-p {} --rdb {file}", shards.ports(1)[0]);
@@ -170,7 +165,7 @@ fn a_backup_is_restored_only_into_its_own_slots() {
     let port = free_ports(1);
     let options =
         format!("--layout folded --init-now --load {file} --shard x --initial-shards x,y");
-    let mut node = Node::new(port, start_node(port, &options));
+    let mut node = Node::launch(port, &options);
     assert!(!node.wait("a refusal").success());
     for text in ["would own 0-8191 and drop 1 keys", "--shard-slots 8192-16383"] {
         assert!(node.log().contains(text), "{}", node.log());
@@ -181,7 +176,6 @@ fn a_backup_is_restored_only_into_its_own_slots() {
     shards.restart_shard(1);
     shards.wait_until_ready();
     assert_eq!(shards.client().call("GET a"), Value::bulk("1"));
-    std::fs::remove_file(file).unwrap();
 }
 
 #[test]
@@ -190,7 +184,7 @@ fn a_second_cluster_waits_while_a_shard_of_its_name_runs() {
     let key = shards.key_in(1);
     assert_eq!(shards.client().call(&format!("SET {key} v")), Value::ok());
     let twin = shards.start_shard(1, &ports(1));
-    wait_for_log(&twin.nodes[0], "a shard named '2' is already running");
+    twin.nodes[0].wait_for_log("a shard named '2' is already running");
     assert!(twin.client(0).call(&format!("GET {key}")).text().starts_with("LOADING"));
     assert_eq!(shards.client().call(&format!("GET {key}")), Value::bulk("v"));
 
@@ -204,14 +198,14 @@ fn an_option_changes_neither_a_running_cluster_nor_the_name_of_a_shard() {
     let mut cluster = Cluster::start_many(1, Layout::Folded, "");
     cluster.add("--layout folded --shard a --shard-slots 0");
     cluster.wait_until_complete();
-    wait_for_log(&cluster.nodes[1], "this cluster was not bootstrapped as a shard");
+    cluster.nodes[1].wait_for_log("this cluster was not bootstrapped as a shard");
     assert_eq!(cluster.client(1).call("MSET a 1 b 2"), Value::ok());
 
     let mut shard = Cluster::start_many(1, Layout::Folded, "--shard a --initial-shards a");
     shard.add("--layout folded --shard b --initial-shards b");
     shard.add("--layout folded");
     shard.wait_until_complete();
-    wait_for_log(&shard.nodes[1], "started with --shard b, but its cluster is the shard 'a'");
+    shard.nodes[1].wait_for_log("started with --shard b, but its cluster is the shard 'a'");
     let port = shard.nodes[0].port;
     let dry_run = format!("node --dry-run --layout folded --port {port} --shard-slots 0 --shard");
     let passes = |name| run_tool(&binary(), &format!("{dry_run} {name}")).0;
@@ -228,8 +222,8 @@ fn redisrafts_shard_groups_are_linked() {
     let group = |slots: &str, init: &str| {
         let port = free_ports(1);
         let options = format!("--layout folded --raft.sharding yes --raft.slot-config {slots}");
-        let node = Node::new(port, start_node(port, &options));
-        let mut client = wait::until("a node", LONG, || Client::try_connect(port).ok());
+        let node = Node::launch(port, &options);
+        let mut client = Client::wait_for_port(port);
         assert!(client.call(&format!("RAFT.CLUSTER INIT {init}")).text().starts_with("OK"));
         node.wait_ready();
         node
@@ -288,6 +282,5 @@ fn local_starts_shards_and_respawns_a_lost_one() {
     assert!(next_line().ends_with(" shard 3 respawned"));
     let set = || Client::try_connect(first + 2).and_then(|mut it| it.try_call("SET a 1"));
     wait::until_true("the lost shard's slots", LONG, || set().is_ok_and(|it| it == Value::ok()));
-    local.signal(Signal::TERM);
-    assert!(local.wait("the supervisor").success());
+    local.stop();
 }

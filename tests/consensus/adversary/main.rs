@@ -12,12 +12,13 @@
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]
 
+#[path = "../fixtures.rs"]
+mod fixtures;
 mod founding;
 mod laws;
 mod world;
 
-use std::env;
-
+use support::process::variable;
 use support::rng;
 
 use founding::Founding;
@@ -38,14 +39,10 @@ impl Drop for Announce {
     }
 }
 
-fn number(name: &str) -> Option<u64> {
-    env::var(name).ok().map(|value| value.parse().expect("a number"))
-}
-
 fn seeds(default: u64) -> impl Iterator<Item = u64> {
-    let (first, count) = match number("MAYFLY_SIM_SEED") {
+    let (first, count) = match variable("MAYFLY_SIM_SEED") {
         Some(seed) => (seed, 1),
-        None => (1, number("MAYFLY_SIM_SEEDS").unwrap_or(default)),
+        None => (1, variable("MAYFLY_SIM_SEEDS").unwrap_or(default)),
     };
     first..first + count
 }
@@ -73,6 +70,12 @@ fn run(scenario: &'static str, count: u64, style: impl Fn(&mut Rng) -> Style) ->
     }
     println!("{scenario}: {total:?}");
     total
+}
+
+/// All seeds together must exercise what a scenario is about. A single seed need not.
+#[track_caller]
+fn check_coverage(is_covered: bool) {
+    assert!(is_covered || variable::<u64>("MAYFLY_SIM_SEED").is_some(), "the counts are too low");
 }
 
 fn one_of<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
@@ -223,57 +226,43 @@ fn leases(rng: &mut Rng) -> Style {
 #[test]
 fn no_schedule_of_early_commits_breaks_a_promise() {
     let counts = run("early commits", 200, early_commits);
-    if number("MAYFLY_SIM_SEED").is_none() {
-        assert!(counts.early_commits > 100 && counts.reads > 0 && counts.swaps > 0, "{counts:?}");
-    }
+    check_coverage(counts.early_commits > 100 && counts.reads > 0 && counts.swaps > 0);
 }
 
 #[test]
 fn no_schedule_of_leases_breaks_a_promise() {
     let counts = run("leases", 150, leases);
-    if number("MAYFLY_SIM_SEED").is_none() {
-        assert!(counts.leases > 1_000 && counts.transfers > 0 && counts.swaps > 0, "{counts:?}");
-    }
+    check_coverage(counts.leases > 1_000 && counts.transfers > 0 && counts.swaps > 0);
 }
 
 #[test]
 fn no_schedule_of_elections_breaks_a_promise() {
     let counts = run("leaders", 400, leaders);
-    if number("MAYFLY_SIM_SEED").is_none() {
-        assert!(counts.elections > 0 && counts.transfers > 0, "{counts:?}");
-    }
+    check_coverage(counts.elections > 0 && counts.transfers > 0);
 }
 
 #[test]
 fn no_schedule_of_reads_breaks_a_promise() {
     let counts = run("readers", 400, readers);
-    if number("MAYFLY_SIM_SEED").is_none() {
-        assert!(counts.elections > 0 && counts.reads > 0, "{counts:?}");
-    }
+    check_coverage(counts.elections > 0 && counts.reads > 0);
 }
 
 #[test]
 fn no_schedule_of_reads_on_two_sides_breaks_a_promise() {
     let counts = run("sides", 300, sides);
-    if number("MAYFLY_SIM_SEED").is_none() {
-        assert!(counts.swaps > 0 && counts.reads > 0, "{counts:?}");
-    }
+    check_coverage(counts.swaps > 0 && counts.reads > 0);
 }
 
 #[test]
 fn no_schedule_of_snapshots_breaks_a_promise() {
     let counts = run("laggards", 400, laggards);
-    if number("MAYFLY_SIM_SEED").is_none() {
-        assert!(counts.elections > 0 && counts.snapshots > 0, "{counts:?}");
-    }
+    check_coverage(counts.elections > 0 && counts.snapshots > 0);
 }
 
 #[test]
 fn no_schedule_of_swaps_breaks_a_promise() {
     let counts = run("members", 400, members);
-    if number("MAYFLY_SIM_SEED").is_none() {
-        assert!(counts.swaps > 0 && counts.crashes > 0, "{counts:?}");
-    }
+    check_coverage(counts.swaps > 0 && counts.crashes > 0);
 }
 
 #[test]
@@ -289,9 +278,7 @@ fn no_two_survivors_of_a_dead_majority_go_on() {
         gone_on += world.gone_on;
     }
     println!("survivors: {gone_on} went on");
-    if number("MAYFLY_SIM_SEED").is_none() {
-        assert!(gone_on > 0);
-    }
+    check_coverage(gone_on > 0);
 }
 
 #[test]
@@ -304,9 +291,7 @@ fn no_schedule_of_foundings_makes_two_clusters() {
         founded += founding.founded;
     }
     println!("foundings: {founded} clusters");
-    if number("MAYFLY_SIM_SEED").is_none() {
-        assert!(founded > 0);
-    }
+    check_coverage(founded > 0);
 }
 
 #[test]

@@ -5,6 +5,8 @@
 //! a run ends when it has exhausted the states or reached a limit on their number.
 //! `MAYFLY_MODEL_STATES=n` sets that limit.
 
+#[path = "../fixtures.rs"]
+mod fixtures;
 mod model;
 mod properties;
 mod table;

@@ -7,10 +7,11 @@
 use std::fmt;
 use std::sync::{Mutex, MutexGuard};
 
-use mayfly::raft::types::{Applicant, Configuration, MemberId, Term};
+use mayfly::raft::types::{Configuration, MemberId, Term};
 use mayfly::raft::{Config, FreshNode, Now, Raft};
 use stateright::{Model, Property};
 
+use crate::fixtures;
 use crate::table::{Act, Facts, Local, Numbered, Table};
 use crate::{CLUSTER, ELECTION_TIMEOUT_MS, FOUNDERS, NEW_BOOT, SEED};
 
@@ -135,13 +136,7 @@ pub struct Cluster {
 impl Cluster {
     /// The actions in `before` produce the initial state and do not count against `budget`.
     pub fn new(features: Features, budget: Budget, before: &[Deed]) -> Self {
-        let applicant = Applicant {
-            slot: slot(FOUNDERS),
-            boot: NEW_BOOT,
-            client_address: String::new(),
-            peer_address: String::new(),
-            observer: false,
-        };
+        let applicant = fixtures::applicant(&slot(FOUNDERS), NEW_BOOT);
         let world = World { table: Table::new(applicant), pasts: Numbered::new() };
         Self { features, budget, before: before.to_vec(), world: Mutex::new(world) }
     }
@@ -169,12 +164,7 @@ impl Cluster {
     }
 
     fn found(&self, world: &mut World) -> State {
-        let node = |number: usize| FreshNode {
-            slot: slot(number),
-            boot: number as u128,
-            client_address: String::new(),
-            peer_address: String::new(),
-        };
+        let node = |number: usize| fixtures::fresh_node(&slot(number), number as u128);
         let founders: Vec<FreshNode> = (1..=FOUNDERS).map(node).collect();
         let mut state = State {
             seats: [Seat::Free; SEATS],

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{
-    Applicant, Configuration, Entry, EntryBody, Index, MemberId, Millis, Payload, Term, Ticket,
+    Applicant, Configuration, Entry, EntryBody, Index, MemberId, Millis, Term, Ticket,
 };
 use mayfly::raft::{Now, Raft};
-use rkyv::util::AlignedVec;
 
+use crate::fixtures;
 use crate::{ELECTION_TIMEOUT_MS, SEED};
 
 /// Interns values and assigns each an id.
@@ -206,7 +206,7 @@ impl Table {
                 local.raft.tick();
             }
             Act::Propose(number) => {
-                local.raft.submit(0, Ticket(u64::from(number)), payload(number));
+                local.raft.submit(0, Ticket(u64::from(number)), fixtures::payload(&[number]));
             }
             Act::Admit => {
                 // Long enough that unresponsive members count as dead.
@@ -268,12 +268,6 @@ impl Table {
             self.networks.len()
         )
     }
-}
-
-fn payload(number: u8) -> Payload {
-    let mut buffer = AlignedVec::new();
-    buffer.push(number);
-    Payload::new(buffer)
 }
 
 /// The random seeds in entries have no effect on consensus.

@@ -11,6 +11,8 @@
 mod commit;
 mod disruption;
 mod election;
+#[path = "../fixtures.rs"]
+mod fixtures;
 mod flow;
 mod identity;
 mod members;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use mayfly::raft::message::Body;
 use mayfly::raft::types::{
-    Applicant, Boot, Configuration, Entry, EntryBody, Index, Member, MemberId, Payload, Round, Seq,
-    Term, Ticket,
+    Configuration, Entry, EntryBody, Index, MemberId, Payload, Round, Seq, Term, Ticket,
 };
 use mayfly::raft::{Config, Output, PeerStatus, Raft};
-use rkyv::util::AlignedVec;
 
+use crate::fixtures;
+pub use crate::fixtures::{applicant, configuration};
 use crate::messages::{accepted, append, granted, message, noop, said_to, tell};
 use crate::network::{at, config, founder};
 
@@ -58,25 +58,6 @@ pub fn take_the_lead(raft: &mut Raft, voters: impl IntoIterator<Item = u64>) {
     raft.take_output();
 }
 
-fn ids(numbers: &[u64]) -> Vec<MemberId> {
-    numbers.iter().map(|number| MemberId(*number)).collect()
-}
-
-/// A configuration in which each member `id` has incarnation id `id` and node name `slot-id`.
-pub fn configuration(voters: &[u64], outgoing: &[u64], learners: &[u64]) -> Configuration {
-    let mut all = [voters, outgoing, learners].concat();
-    all.sort_unstable();
-    all.dedup();
-    let member = |id: u64| applicant(&format!("slot-{id}"), u128::from(id)).admitted(MemberId(id));
-    let members: Vec<Member> = all.into_iter().map(member).collect();
-    Configuration {
-        voters: ids(voters),
-        voters_outgoing: ids(outgoing),
-        learners: ids(learners),
-        members,
-    }
-}
-
 pub fn configuration_entry(index: u64, term: u64, configuration: Configuration) -> Entry {
     let body = EntryBody::Configuration(Arc::new(configuration));
     Entry { body, ..noop(index, term) }
@@ -108,17 +89,6 @@ pub fn leader_of(configuration: Configuration, voters: &[u64], settled: bool) ->
     raft
 }
 
-/// A process that asks to join under the node name `slot`.
-pub fn applicant(slot: &str, boot: Boot) -> Applicant {
-    Applicant {
-        slot: slot.to_owned(),
-        boot,
-        client_address: String::new(),
-        peer_address: String::new(),
-        observer: false,
-    }
-}
-
 /// Submits a batch of `bytes` bytes to `raft` and runs one pass.
 pub fn write(raft: &mut Raft, ticket: u64, bytes: usize) -> Output {
     raft.submit(0, Ticket(ticket), zeroes(bytes));
@@ -126,9 +96,7 @@ pub fn write(raft: &mut Raft, ticket: u64, bytes: usize) -> Output {
 }
 
 pub fn zeroes(bytes: usize) -> Payload {
-    let mut buffer = AlignedVec::new();
-    buffer.resize(bytes, 0);
-    Payload::new(buffer)
+    fixtures::payload(&vec![0; bytes])
 }
 
 pub fn forward(seq: u64) -> Body {

@@ -10,13 +10,16 @@ use std::collections::{BTreeMap, VecDeque};
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{Applicant, Entry, EntryBody, Index, MemberId, Payload, Stream, Ticket};
 use mayfly::raft::{
-    Config, FreshNode, GivenUp, Now, Raft, ReadReady, RoleKind, SnapshotState, TransferError,
+    Config, FreshNode, GivenUp, Raft, ReadReady, RoleKind, SnapshotState, TransferError,
 };
-use rkyv::util::AlignedVec;
+
+use crate::fixtures;
+pub use crate::fixtures::{at, config};
+use crate::messages::{append, message, noop};
 
 /// The election timeout: elections begin after T to 2T of silence.
-pub const T: u64 = 100;
-pub const HEARTBEAT: u64 = 20;
+pub const T: u64 = fixtures::ELECTION_TIMEOUT_MS;
+pub const HEARTBEAT: u64 = fixtures::HEARTBEAT_MS;
 const STREAM: Stream = 0;
 /// Maximum messages per scenario. Exceeding it means that members are responding to each other in a
 /// loop.
@@ -24,26 +27,8 @@ const MESSAGES_MAX: usize = 100_000;
 
 type Chosen = Box<dyn Fn(&Message) -> bool>;
 
-pub fn config() -> Config {
-    Config {
-        election_timeout_ms: T,
-        heartbeat_interval_ms: HEARTBEAT,
-        append_bytes_max: 1 << 20,
-        inflight_messages_max: 8,
-        inflight_bytes_max: 1 << 20,
-        no_leader_timeout_ms: 500,
-        seed: 1,
-    }
-}
-
-pub fn at(ms: u64) -> Now {
-    Now { monotonic_ms: ms, unix_ms: 1_000_000 + ms }
-}
-
 pub fn payload(text: &str) -> Payload {
-    let mut buffer = AlignedVec::new();
-    buffer.extend_from_slice(text.as_bytes());
-    Payload::new(buffer)
+    fixtures::payload(text.as_bytes())
 }
 
 /// The text of a batch; `None` for every other entry.
@@ -57,12 +42,7 @@ pub fn text(entry: &Entry) -> Option<String> {
 }
 
 pub fn fresh(id: u64) -> FreshNode {
-    FreshNode {
-        slot: format!("slot-{id:02}"),
-        boot: u128::from(id),
-        client_address: String::new(),
-        peer_address: String::new(),
-    }
+    fixtures::fresh_node(&format!("slot-{id:02}"), u128::from(id))
 }
 
 /// Initial member `id` of `count`. Its log holds the committed entries 1 to `count` of term 1.
@@ -173,18 +153,9 @@ impl Network {
         let count = self.nodes.len() as u64;
         let ghost = MemberId(id % count + 1);
         let node = &mut self.get(id).raft;
-        let mut previous = (Index(count), mayfly::raft::types::Term(1));
-        for term in terms.iter().map(|term| mayfly::raft::types::Term(*term)) {
-            let index = previous.0.next();
-            let entry = Entry { index, term, at_ms: 1, seed: 0, body: EntryBody::Noop };
-            let body = Body::AppendRequest {
-                prev_index: previous.0,
-                prev_term: previous.1,
-                commit_index: Index(count),
-                round: mayfly::raft::types::Round(0),
-                entries: vec![entry],
-            };
-            node.step(Message { from: ghost, to: MemberId(id), term, body });
+        let mut previous = (count, 1);
+        for (index, &term) in (count + 1..).zip(terms) {
+            node.step(message(ghost.0, id, term, append(previous, count, vec![noop(index, term)])));
             previous = (index, term);
         }
         node.peer_unreachable(ghost);
@@ -322,13 +293,7 @@ impl Network {
     /// Returns its id.
     pub fn join(&mut self, leader: u64, slot: &str, observer: bool) -> u64 {
         self.last_boot += 1;
-        let applicant = Applicant {
-            slot: slot.to_owned(),
-            boot: self.last_boot,
-            client_address: String::new(),
-            peer_address: String::new(),
-            observer,
-        };
+        let applicant = Applicant { observer, ..fixtures::applicant(slot, self.last_boot) };
         for _ in 0..10 * T {
             if let Ok(index) = self.get(leader).raft.admit(applicant.clone()) {
                 self.deliver_all();

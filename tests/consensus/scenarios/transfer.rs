@@ -2,9 +2,10 @@
 
 use mayfly::raft::RoleKind::{Candidate, Follower, Leader};
 use mayfly::raft::message::{Body, Message};
-use mayfly::raft::types::{Applicant, MemberId};
+use mayfly::raft::types::MemberId;
 use mayfly::raft::{Config, MembershipError, Raft, TransferError};
 
+use crate::fixtures;
 use crate::messages::{append, granted, is_append, is_append_answer, message, tell};
 use crate::network::{HEARTBEAT, Network, T, at, config};
 
@@ -202,13 +203,7 @@ fn leader_transfer_demote_node() {
     assert!(net.raft(1).configuration().is_joint());
     assert_eq!(transfer(&mut net, 1, 3), Err(TransferError::InvalidTarget));
     let mut net = stuck();
-    let applicant = Applicant {
-        slot: "slot-04".to_owned(),
-        boot: 9,
-        client_address: String::new(),
-        peer_address: String::new(),
-        observer: false,
-    };
+    let applicant = fixtures::applicant("slot-04", 9);
     let admitted = net.get(1).raft.admit(applicant);
     assert_eq!(admitted, Err(MembershipError::TransferInProgress));
     assert_given_up(&mut net);

@@ -6,8 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use mayfly::raft::types::{
-    Applicant, Configuration, Entry, EntryBody, Index, MemberId, Millis, Payload, Seq, Stream,
-    Term, Ticket,
+    Configuration, Entry, EntryBody, Index, MemberId, Millis, Payload, Seq, Stream, Term, Ticket,
 };
 use mayfly::raft::{Config, Now, SnapshotState};
 
@@ -16,6 +15,7 @@ use crate::cluster::{Cluster, Size};
 use crate::consensus::{Consensus, Effects, Joining, Supports, View};
 use crate::core::Core;
 use crate::faults::Faults;
+use crate::fixtures;
 use crate::invariants::Invariant;
 use crate::light::LightMachine;
 use crate::oracle::{Batches, Op, Oracle};
@@ -88,25 +88,7 @@ impl Consensus for Puppet {
 }
 
 fn configuration(voters: &[u64], outgoing: &[u64], learners: &[u64]) -> Arc<Configuration> {
-    let ids = |numbers: &[u64]| numbers.iter().map(|id| MemberId(*id)).collect::<Vec<_>>();
-    let all: std::collections::BTreeSet<u64> =
-        [voters, outgoing, learners].concat().into_iter().collect();
-    let member = |id: &u64| {
-        let applicant = Applicant {
-            slot: format!("slot-{id}"),
-            boot: u128::from(*id),
-            client_address: String::new(),
-            peer_address: String::new(),
-            observer: false,
-        };
-        applicant.admitted(MemberId(*id))
-    };
-    Arc::new(Configuration {
-        voters: ids(voters),
-        voters_outgoing: ids(outgoing),
-        learners: ids(learners),
-        members: all.iter().map(member).collect(),
-    })
+    Arc::new(fixtures::configuration(voters, outgoing, learners))
 }
 
 impl Puppet {

@@ -6,6 +6,7 @@ use mayfly::raft::{Answer, Decision, FreshNode, OnTotalLoss, decide, seen};
 
 use crate::cluster::{Cluster, Lineage, Process};
 use crate::consensus::{Consensus, Joining};
+use crate::fixtures;
 use crate::invariants::ensure;
 use crate::lifecycle::{Newcomer, node_name};
 use crate::machine::Machine;
@@ -31,8 +32,7 @@ impl Search {
 }
 
 pub fn fresh_node(node_index: usize, boot: Boot) -> FreshNode {
-    let (client_address, peer_address) = (String::new(), String::new());
-    FreshNode { slot: node_name(node_index), boot, client_address, peer_address }
+    fixtures::fresh_node(&node_name(node_index), boot)
 }
 
 impl<C: Consensus, M: Machine> Cluster<C, M> {

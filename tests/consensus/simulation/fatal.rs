@@ -10,14 +10,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{Applicant, Entry, EntryBody, Index, MemberId, Payload, Ticket};
 use mayfly::raft::{Committed, Config, FreshNode, Now, Raft};
-use rkyv::util::AlignedVec;
 
 use crate::bootstrap::fresh_node;
+use crate::fixtures::{self, ELECTION_TIMEOUT_MS, HEARTBEAT_MS};
 use crate::invariants::ensure;
 use crate::rng::Rng;
-
-const ELECTION_TIMEOUT_MS: u64 = 100;
-const HEARTBEAT_MS: u64 = 20;
 
 /// The batch number that marks a fatal batch. Other batches count up from 1.
 const FATAL: u64 = 0;
@@ -67,9 +64,7 @@ struct Outcome {
 }
 
 fn payload(number: u64) -> Payload {
-    let mut bytes = AlignedVec::new();
-    bytes.extend_from_slice(&number.to_le_bytes());
-    Payload::new(bytes)
+    fixtures::payload(&number.to_le_bytes())
 }
 
 fn number_of(entry: &Entry) -> Option<u64> {

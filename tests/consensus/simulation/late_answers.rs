@@ -5,17 +5,15 @@
 //! answers to its first use confirm the second one. The core numbers its rounds itself and never
 //! uses a number twice in a term, so its callers cannot make that mistake.
 
-use mayfly::raft::types::{Index, MemberId, Payload, Ticket};
+use mayfly::raft::types::{Index, MemberId, Ticket};
 use mayfly::raft::{Config, FreshNode, Now, ReadReady};
-use rkyv::util::AlignedVec;
 
 use crate::bootstrap::fresh_node;
 use crate::consensus::{Consensus, Effects, Joining};
 use crate::core::Core;
+use crate::fixtures::{self, ELECTION_TIMEOUT_MS, HEARTBEAT_MS};
 use crate::reference::Reference;
 
-const ELECTION_TIMEOUT_MS: u64 = 100;
-const HEARTBEAT_MS: u64 = 20;
 /// The leader that is deposed, and the member whose answers are late.
 const DEPOSED: usize = 0;
 const LATE: usize = 2;
@@ -32,15 +30,8 @@ impl<C: Consensus> Trio<C> {
     fn new() -> Self {
         let founders: Vec<FreshNode> = (0..3).map(|at| fresh_node(at, at as u128 + 1)).collect();
         let start = |id: u64| {
-            let config = Config {
-                election_timeout_ms: ELECTION_TIMEOUT_MS,
-                heartbeat_interval_ms: HEARTBEAT_MS,
-                append_bytes_max: 1 << 20,
-                inflight_messages_max: 8,
-                inflight_bytes_max: 1 << 20,
-                no_leader_timeout_ms: 1 << 30,
-                seed: 20 * id,
-            };
+            let config =
+                Config { no_leader_timeout_ms: 1 << 30, seed: 20 * id, ..fixtures::config() };
             let joining = Joining::Founder { cluster: 1, id: MemberId(id), founders: &founders };
             C::start(config, joining, Now::default())
         };
@@ -88,12 +79,6 @@ impl<C: Consensus> Trio<C> {
     }
 }
 
-fn payload() -> Payload {
-    let mut bytes = AlignedVec::new();
-    bytes.push(1);
-    Payload::new(bytes)
-}
-
 /// Returns the read indexes that the first leader grants to a second read once the late responses
 /// for its first read arrive, and the commit index at that time.
 fn second_read<C: Consensus>(is_deposed: bool, prepare: impl Fn(&mut C)) -> (Vec<Index>, Index) {
@@ -123,7 +108,7 @@ fn second_read<C: Consensus>(is_deposed: bool, prepare: impl Fn(&mut C)) -> (Vec
         }
         let next = if trio.leads(1) { 1 } else { LATE };
         assert!(trio.leads(next) && trio.leads(DEPOSED), "the old leader knows nothing");
-        trio.members[next].submit(0, Ticket(7), payload());
+        trio.members[next].submit(0, Ticket(7), fixtures::payload(&[1]));
         trio.exchange(|from, to| from != DEPOSED && to != DEPOSED);
         trio.in_flight.clear();
     }

@@ -8,6 +8,7 @@ use mayfly::raft::types::{Applicant, Boot, Configuration, MemberId, Millis};
 use crate::bootstrap::Search;
 use crate::cluster::{Cluster, Process, Size};
 use crate::consensus::{Consensus, Joining};
+use crate::fixtures;
 use crate::machine::Machine;
 use crate::network::{Event, Pid};
 
@@ -44,11 +45,8 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
 
     fn applicant(&self, node_index: usize, boot: Boot) -> Applicant {
         Applicant {
-            slot: node_name(node_index),
-            boot,
-            client_address: String::new(),
-            peer_address: String::new(),
             observer: node_index >= self.size.voters,
+            ..fixtures::applicant(&node_name(node_index), boot)
         }
     }
 

@@ -27,6 +27,8 @@ mod costs;
 mod fatal;
 mod faults;
 mod features;
+#[path = "../fixtures.rs"]
+mod fixtures;
 mod invariants;
 mod late_answers;
 mod leases;

@@ -22,10 +22,10 @@ use mayfly::raft::{Committed, Config, FreshNode, GiveUpReason, GivenUp, Now, Rea
 use raft::eraftpb::{Entry as WireEntry, HardState, Message};
 use raft::storage::MemStorage;
 use raft::{GetEntriesContext, RawNode, StateRole};
-use rkyv::util::AlignedVec;
 use slog::{Discard, Logger, o};
 
 use crate::consensus::{Consensus, Effects, Joining, Supports, View};
+use crate::fixtures;
 use crate::rng::Fold;
 
 /// The term of the initial entries.
@@ -165,9 +165,7 @@ impl Reference {
         let founders = self.bootstrap.members.len() as u64;
         let body = match Context::of(entry) {
             Some(Context { origin, stream, ticket, .. }) => {
-                let mut bytes = AlignedVec::new();
-                bytes.extend_from_slice(&entry.data);
-                let payload = Payload::new(bytes);
+                let payload = fixtures::payload(&entry.data);
                 EntryBody::Batch { origin, stream, seq: Seq(ticket.0), payload }
             }
             None if index.0 == founders => EntryBody::Configuration(Arc::clone(&self.bootstrap)),

@@ -10,6 +10,8 @@
 //! the same term.
 
 mod commands;
+#[path = "../fixtures.rs"]
+mod fixtures;
 mod trace;
 mod world;
 

@@ -8,14 +8,13 @@ use mayfly::raft::types::{
     Applicant, Boot, ClusterId, Entry, EntryBody, Index, Member, MemberId, Millis, Payload, Stream,
     Term, Ticket,
 };
-use mayfly::raft::{Config, FreshNode, Now, Output, Raft, RoleKind, SnapshotState};
+use mayfly::raft::{Config, FreshNode, Output, Raft, RoleKind, SnapshotState};
 use rkyv::util::AlignedVec;
 
+pub use crate::fixtures::config;
+use crate::fixtures::{self, HEARTBEAT_MS, at};
 use crate::trace;
 
-/// An election starts after one to two times this long without a message from the leader.
-pub const ELECTION_TIMEOUT_MS: Millis = 100;
-const HEARTBEAT_MS: Millis = 20;
 /// The length of a step of time.
 const STEP_MS: Millis = 5;
 /// One proposal queue is enough, since batches are identified by name.
@@ -38,17 +37,13 @@ pub struct Node {
 }
 
 impl Node {
-    fn now(clock_ms: Millis) -> Now {
-        Now { monotonic_ms: clock_ms, unix_ms: 1_000_000 + clock_ms }
-    }
-
     fn seen(raft: &Raft) -> Seen {
         Seen { role: raft.role_kind(), term: raft.term(), leader_id: raft.leader_id() }
     }
 
     pub fn pass_time(&mut self, ms: Millis) {
         self.clock_ms += ms;
-        self.raft.set_now(Self::now(self.clock_ms));
+        self.raft.set_now(at(self.clock_ms));
         self.raft.tick();
     }
 
@@ -81,18 +76,6 @@ pub struct World {
     leaders: BTreeMap<Term, MemberId>,
 }
 
-pub fn config() -> Config {
-    Config {
-        election_timeout_ms: ELECTION_TIMEOUT_MS,
-        heartbeat_interval_ms: HEARTBEAT_MS,
-        append_bytes_max: 1 << 20,
-        inflight_messages_max: 8,
-        inflight_bytes_max: 1 << 20,
-        no_leader_timeout_ms: 500,
-        seed: 1,
-    }
-}
-
 impl World {
     pub fn config(&self) -> Config {
         self.config.clone().unwrap_or_else(config)
@@ -120,7 +103,7 @@ impl World {
         let (id, clock_ms) = (raft.id().0, self.latest_ms());
         let seen = Node::seen(&raft);
         let mut node = Node { raft, clock_ms, names: BTreeMap::new(), seen };
-        node.raft.set_now(Node::now(clock_ms));
+        node.raft.set_now(at(clock_ms));
         self.nodes.insert(id, node);
     }
 
@@ -137,7 +120,7 @@ impl World {
         let founders: Vec<FreshNode> =
             (1..=count).map(|id| self.fresh_node(&format!("slot-{id}"))).collect();
         for id in 1..=count {
-            let now = Node::now(self.latest_ms());
+            let now = at(self.latest_ms());
             self.add(Raft::found(self.config(), CLUSTER, MemberId(id), &founders, now));
         }
         self.conclude();
@@ -155,7 +138,7 @@ impl World {
         let founders: Vec<FreshNode> = self.listed.values().map(|(node, _)| node.clone()).collect();
         let position = self.listed.keys().position(|listed| listed == slot);
         let id = MemberId(position.expect("it is listed") as u64 + 1);
-        let now = Node::now(self.latest_ms());
+        let now = at(self.latest_ms());
         self.add(Raft::found(self.config(), CLUSTER, id, &founders, now));
     }
 
@@ -163,24 +146,17 @@ impl World {
     pub fn bootstrap(&mut self) {
         let boot = self.next_boot("slot-1");
         let member: Member = applicant("slot-1", boot, false).admitted(MemberId(1));
-        let raft = Raft::bootstrap(self.config(), member, Node::now(0));
+        let raft = Raft::bootstrap(self.config(), member, at(0));
         self.add(raft);
     }
 
     pub fn fresh_node(&mut self, slot: &str) -> FreshNode {
-        let boot = self.next_boot(slot);
-        let address = String::new();
-        FreshNode {
-            slot: slot.to_owned(),
-            boot,
-            client_address: address.clone(),
-            peer_address: address,
-        }
+        fixtures::fresh_node(slot, self.next_boot(slot))
     }
 
     /// Starts the process that was admitted as `id`, with connections to all members.
     pub fn start(&mut self, id: u64) {
-        let now = Node::now(self.latest_ms());
+        let now = at(self.latest_ms());
         self.add(Raft::join(self.config(), MemberId(id), now));
         for (other, node) in &mut self.nodes {
             if *other != id {
@@ -343,13 +319,7 @@ impl World {
 }
 
 pub fn applicant(slot: &str, boot: Boot, observer: bool) -> Applicant {
-    Applicant {
-        slot: slot.to_owned(),
-        boot,
-        client_address: String::new(),
-        peer_address: String::new(),
-        observer,
-    }
+    Applicant { observer, ..fixtures::applicant(slot, boot) }
 }
 
 /// The name of a batch: its payload without the padding.

@@ -13,9 +13,11 @@ use std::net::TcpStream;
 use std::time::Instant;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, Node, start_node};
-use crate::process::{Process, free_ports, run_tool, unique_name};
+use crate::cluster::{Cluster, Layout, Node};
+use crate::process::{free_ports, run_tool, unique_name};
 use crate::wait::{self, LONG};
+use support::client::info;
+use support::scratch::Scratch;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
@@ -41,8 +43,8 @@ impl Kind {
 struct Server {
     kind: Kind,
     port: u16,
-    folder: String,
-    process: Process,
+    process: Node,
+    folder: Scratch,
 }
 
 impl Server {
@@ -53,18 +55,12 @@ impl Server {
     /// `prepare` gets the path of the file that the server loads.
     fn start_from(kind: Kind, prepare: impl FnOnce(&str)) -> Self {
         let port = free_ports(1);
-        let name = format!("mayfly-replica-{}-{port}", std::process::id());
-        let folder = std::env::temp_dir().join(name).display().to_string();
-        fs::create_dir_all(&folder).unwrap();
+        let folder = Scratch::folder("replica");
         prepare(&format!("{folder}/dump.rdb"));
-        let options = format!(
-            "--port {port} --bind 127.0.0.1 --dir {folder} --logfile log \
-             --repl-diskless-sync-delay 0"
-        );
-        let server =
-            Self { kind, port, folder, process: Process::start(&kind.program(), &options) };
-        wait::until_true("redis-server", LONG, || info(port, "loading").as_deref() == Some("0"));
-        server
+        let options = format!("--dir {folder} --logfile log");
+        let process = support::servers::start(&kind.program(), port, &options);
+        process.wait_for("loading", "0");
+        Self { kind, port, process, folder }
     }
 
     fn call(&self, command: &str) -> Value {
@@ -78,7 +74,7 @@ impl Server {
     fn follow(&self, port: u16) {
         assert_eq!(self.call(&format!("REPLICAOF 127.0.0.1 {port}")), Value::ok());
         wait::until_true("the replica", LONG, || {
-            info(self.port, "master_link_status").as_deref() == Some("up")
+            self.process.info("master_link_status").as_deref() == Some("up")
         });
     }
 
@@ -89,7 +85,7 @@ impl Server {
         while let Some(difference) = contents::difference(&read(port), &read(self.port)) {
             assert!(Instant::now() < deadline, "{:?}: {difference}\n{}", self.kind, self.log());
         }
-        let errors = info(self.port, "unexpected_error_replies");
+        let errors = self.process.info("unexpected_error_replies");
         assert_eq!(errors.as_deref(), Some("0"), "{}", self.log());
     }
 
@@ -115,17 +111,10 @@ impl Server {
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.process.kill();
-        let _ = fs::remove_dir_all(&self.folder);
-    }
-}
-
 /// Starts a second, single-node cluster.
 fn lone_node(options: &str) -> Node {
     let port = free_ports(1);
-    let node = Node::new(port, start_node(port, &format!("--init-now {options}")));
+    let node = Node::launch(port, &format!("--init-now {options}"));
     node.wait_ready();
     node
 }
@@ -137,10 +126,6 @@ fn upgraded_node() -> Node {
         node.client().call("SADDEX s MXX MEMBERS 1 a") == Value::Integer(0)
     });
     node
-}
-
-fn info(port: u16, name: &str) -> Option<String> {
-    Client::try_connect(port).ok()?.info(name)
 }
 
 /// The line of INFO about the first replica of a node; empty without one.
@@ -246,7 +231,7 @@ fn a_new_cluster_does_not_wipe_the_copy_of_a_lost_one() {
     let cluster = start();
     let port = cluster.nodes[0].port;
     replica.call(&format!("REPLICAOF 127.0.0.1 {port}"));
-    wait::until_true("a refusal", LONG, || replica.log().contains("data of another cluster"));
+    wait::until_true("the refusal", LONG, || replica.log().contains("data of another cluster"));
     assert_eq!(replica.call("GET last").text(), "copy");
     replica.call("REPLICAOF NO ONE");
     let mut client = cluster.client(0);
@@ -266,9 +251,7 @@ fn a_cluster_follows_another_one_but_not_itself() {
         client.info("import_failure").is_some_and(|why| why.contains("feeds no replicas"))
     });
     run(&mut client, &["REPLICAOF NO ONE"]);
-    wait::until_true("level 4", LONG, || {
-        client.call("SADDEX s PXAT 4102444800000 MEMBERS 2 a b") == Value::Integer(1)
-    });
+    client.wait_for_reply("SADDEX s PXAT 4102444800000 MEMBERS 2 a b", &Value::Integer(1));
     let other = upgraded_node();
     run(&mut other.client(), &[&format!("REPLICAOF 127.0.0.1 {port}")]);
     wait::until_true("the snapshot", LONG, || other.client().call("HGET h a").text() == "1");

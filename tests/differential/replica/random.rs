@@ -8,10 +8,11 @@ use crate::avoided::{is_avoided, logs_as_it_loads};
 use crate::client::Client;
 use crate::cluster::{Cluster, Layout};
 use crate::generate::{CONNECTIONS, Generator, SUBSCRIBERS, Step, is_resp3};
+use crate::process::variable;
 use crate::reference::Reference;
 use crate::wait::{self, LONG};
 use crate::wire::{Connection, encode};
-use crate::{grammar, libraries, number, payloads};
+use crate::{grammar, libraries, payloads};
 
 /// Commands between two comparisons: later ones would soon overwrite a wrong key.
 const SEQUENCE: usize = 600;
@@ -71,7 +72,7 @@ fn a_replica_has_the_same_data_through_ten_leaders() {
     let families = families();
     let (payloads, libraries) = (payloads(steady[0].port), libraries(steady[0].port));
     let generator = Generator { families: &families, payloads: &payloads, libraries: &libraries };
-    let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();
+    let ports: Vec<u16> = cluster.ports();
     let sequence_of = |seed| {
         let mut steps = generator.sequence(seed, SEQUENCE);
         steps.retain(|step| !step.words.iter().any(|word| logs_as_it_loads(word)));
@@ -80,8 +81,8 @@ fn a_replica_has_the_same_data_through_ten_leaders() {
     let check_steady = || steady.iter().for_each(|replica| replica.check_same(ports[0]));
     steady.iter().for_each(|replica| replica.follow(ports[0]));
     check_steady();
-    let mut seeds = number("MAYFLY_DIFF_SEED", 1)..;
-    for round in 0..number("MAYFLY_REPLICA_LEADERS", 10) {
+    let mut seeds = variable::<u64>("MAYFLY_DIFF_SEED").unwrap_or(1)..;
+    for round in 0..variable::<u64>("MAYFLY_REPLICA_LEADERS").unwrap_or(10) {
         let restless = &restless[round as usize % restless.len()];
         for (sequence, seed) in (0..SEQUENCES_PER_LEADER).zip(&mut seeds) {
             let steps = sequence_of(seed);
@@ -118,7 +119,10 @@ fn import_from(kind: Kind, reference: Reference) {
     let generator = Generator { families: &families, payloads: &payloads, libraries: &libraries };
     replica.follow(source.port);
     assert_eq!(source.feed(&node), None);
-    let (first, count) = (number("MAYFLY_DIFF_SEED", 1), number("MAYFLY_IMPORT_SEQUENCES", 20));
+    let (first, count) = (
+        variable::<u64>("MAYFLY_DIFF_SEED").unwrap_or(1),
+        variable::<u64>("MAYFLY_IMPORT_SEQUENCES").unwrap_or(20),
+    );
     let mut stopped = 0;
     for seed in first..first + count {
         println!("{kind:?}: seed {seed}");

@@ -13,15 +13,16 @@ use std::time::{Duration, Instant};
 use mayfly::limits::SLOT_HOLD_MS_MAX;
 
 use super::fleet::{Fleet, PATIENCE};
-use super::locks::{self, StopOnDrop};
+use super::locks;
 use super::record::Names;
 use super::workload::Window;
-use super::{OPTIONS, this_build, variable, verify, verify_transactions};
+use super::{OPTIONS, this_build, verify, verify_transactions};
 use crate::chaos::random::Random;
-use crate::chaos::swarm::check_digests;
 use crate::client::Value;
-use crate::cluster::Layout;
+use crate::cluster::{Layout, check_digests};
+use crate::process::variable;
 use crate::wait;
+use crate::writers::SetOnDrop;
 use faults::{FAULTS, Fault};
 use mover::Mover;
 use queues::Queues;
@@ -49,7 +50,7 @@ fn start(layout: Layout) -> Vec<Fleet> {
 }
 
 fn ports(fleets: &[Fleet]) -> Vec<u16> {
-    fleets.iter().flat_map(Fleet::ports).collect()
+    fleets.iter().flat_map(|fleet| fleet.ports()).collect()
 }
 
 /// Runs the clients during the faults. Slots must go on moving after each.
@@ -64,7 +65,7 @@ fn disturb(
     let stop: &AtomicBool = &window.stop;
     let mut fork = || Random::new(random.below(1 << 30) as u64);
     thread::scope(|scope| {
-        let _guard = StopOnDrop(stop);
+        let _guard = SetOnDrop(stop);
         for node in 0..ports.len() {
             let [one, two, three, four] = [(); 4].map(|()| fork());
             scope.spawn(move || window.run_client(node as u32, node, one));
@@ -97,10 +98,11 @@ fn disturb(
 
 /// Runs each of `faults` at least once.
 fn run(name: &str, layout: Layout, faults: &[Fault]) {
-    let seed = variable("MAYFLY_HISTORY_SEED", 1);
+    let seed = variable::<u64>("MAYFLY_HISTORY_SEED").unwrap_or(1);
     println!("history: {name} MAYFLY_HISTORY_SEED={seed}");
     let mut fleets = start(layout);
-    let end = Instant::now() + Duration::from_secs(variable("MAYFLY_HISTORY_SECONDS", 0));
+    let end = Instant::now()
+        + Duration::from_secs(variable::<u64>("MAYFLY_HISTORY_SECONDS").unwrap_or(0));
     let (names, mut random) = (Names::default(), Random::new(seed));
     let rounds = faults.chunks(FAULTS_A_WINDOW);
     let least = rounds.len();

@@ -12,12 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{
-    Applicant, Boot, Configuration, EntryBody, Index, Member, MemberId, Millis, Payload, Term,
-    Ticket,
+    Applicant, Boot, Configuration, EntryBody, Index, Member, MemberId, Millis, Term, Ticket,
 };
 use mayfly::raft::{Config, FreshNode, GiveUpReason, Now, Output, Raft, SnapshotState};
-use rkyv::util::AlignedVec;
 
+use crate::fixtures::{self, payload};
 use crate::laws::{Laws, Seen};
 use crate::rng::Rng;
 
@@ -117,12 +116,6 @@ fn slot_name(slot: usize) -> String {
     format!("slot-{slot}")
 }
 
-fn payload(bytes: &[u8]) -> Payload {
-    let mut buffer = AlignedVec::new();
-    buffer.extend_from_slice(bytes);
-    Payload::new(buffer)
-}
-
 impl World {
     pub fn new(seed: u64, style: Style) -> Self {
         let mut world = Self {
@@ -140,12 +133,7 @@ impl World {
             gone_on: 0,
             laws: Laws::default(),
         };
-        let founder = |slot| FreshNode {
-            slot: slot_name(slot),
-            boot: slot as Boot + 1,
-            client_address: String::new(),
-            peer_address: String::new(),
-        };
+        let founder = |slot| fixtures::fresh_node(&slot_name(slot), slot as Boot + 1);
         let founders: Vec<FreshNode> = (0..style.voters).map(founder).collect();
         for slot in 0..founders.len() {
             let (config, id) = (world.config(), MemberId(slot as u64 + 1));
@@ -394,13 +382,7 @@ impl World {
     /// A process asks `at` to join. If it is admitted, it learns so from the committed log.
     fn join(&mut self, at: usize) {
         if let Some(Joiner { slot, boot }) = self.rng.pick(&self.joiners) {
-            let applicant = Applicant {
-                slot: slot_name(*slot),
-                boot: *boot,
-                client_address: String::new(),
-                peer_address: String::new(),
-                observer: false,
-            };
+            let applicant = fixtures::applicant(&slot_name(*slot), *boot);
             self.admit(at, applicant);
         }
         let known = self.laws.configuration_at(Index(u64::MAX)).cloned().unwrap_or_default();

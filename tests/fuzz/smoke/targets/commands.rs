@@ -14,7 +14,6 @@ use mayfly::raft::types::{Entry, EntryBody, Payload};
 use mayfly::snapshot::{Reader, write};
 
 use super::input::{Input, aligned};
-use super::syntax;
 
 /// Limit on the commands of one input.
 const COMMANDS_MAX: usize = 48;
@@ -89,9 +88,9 @@ fn answer(engine: &mut Engine, commands: Commands<'_>, entry: &Entry, protocol: 
     for command in commands {
         let mut reply = Reply::new(protocol);
         engine.run(&command, &mut reply, entry.at_ms, &mut random);
-        let rest = syntax::value(&reply.buffer);
+        let mut rest = &reply.buffer[..];
         assert!(
-            rest.is_some_and(<[u8]>::is_empty),
+            support::resp::read(&mut rest).is_ok() && rest.is_empty(),
             "{} {:?}: no single reply: {}",
             spec(command.id).name,
             command.arguments,

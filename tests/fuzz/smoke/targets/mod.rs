@@ -17,7 +17,6 @@ mod resp;
 mod restore;
 mod shard;
 mod snapshot;
-mod syntax;
 mod tls;
 
 /// A function that parses untrusted bytes.
