@@ -7,8 +7,8 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Seek};
 use std::path::{Path, PathBuf};
 
+use crate::engine::base::rdb::crc64;
 use crate::engine::export::rdb::backup::{MANIFEST, Manifest};
-use crate::engine::export::rdb::crc64;
 use crate::engine::export::rdb::file::{Feed, FileReader, Item};
 use crate::logging::civil;
 use crate::numbers::ClusterId;

@@ -27,7 +27,7 @@ pub mod root {
 }
 
 pub mod trail {
-    pub use crate::engine::types::undo_log::UndoLog as Trail;
+    pub use crate::engine::types::containers::undo_log::UndoLog as Trail;
 }
 
 impl crate::engine::state::acl::Selector {

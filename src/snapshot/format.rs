@@ -8,8 +8,9 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::usage::UsageSection;
 use super::users::{BlockedUsersSection, UsersRecord};
-pub use crate::engine::export::records::CHUNK_BYTES;
-use crate::engine::export::records::{Malformed, Records};
+pub use crate::engine::base::records::CHUNK_BYTES;
+use crate::engine::base::records::Malformed;
+use crate::engine::export::records::Records;
 use crate::numbers::{Index, MemberId, Seq, Term};
 use crate::raft::types::Payload;
 use crate::raft::{SnapshotState, Watermark};

@@ -5,10 +5,11 @@ use rkyv::vec::ArchivedVec;
 
 use crate::engine::Engine;
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::records::Words;
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::{CommandId, command_count};
 use crate::engine::export::records::{
-    ArchivedRecords, CONTINUES, FIRST, Kind, Partial, Stamp, USED, Words, string_of,
+    ArchivedRecords, CONTINUES, FIRST, Head, Kind, Partial, Stamp, USED, read_stamp,
 };
 use crate::engine::keyspace::{Entry, Keyspace, SessionId, Watching};
 use crate::engine::state::blocked::Waiter;
@@ -278,7 +279,7 @@ impl Loading {
     }
 
     fn read_record(&mut self, words: &mut Words<'_>) -> Result<(), SnapshotError> {
-        let head = words.head()?;
+        let head = Head::read(words)?;
         let key = words.bytes()?;
         if !self.engine.keyspace.has_database(head.database) {
             return Err(SnapshotError::Value);
@@ -289,7 +290,7 @@ impl Loading {
                 database: head.database,
                 key: SmallBytes::new(key),
                 deadline_ms: words.number()?,
-                stamp: words.stamp(head.flags)?,
+                stamp: read_stamp(words, head.flags)?,
                 value: Partial::begin(head.kind, words)?,
             },
             (Some(open), false)
@@ -302,21 +303,19 @@ impl Loading {
             _ => return Err(SnapshotError::Shape),
         };
         let items = words.word()?;
-        if items == 1 && head.flags & !USED == FIRST && matches!(open.value, Partial::String(_)) {
+        if items == 1 && head.flags & !USED == FIRST && open.kind == Kind::STRING {
             // Most strings have a single piece, which is stored directly without an intermediate
             // copy.
-            let value = string_of(open.kind, words.bytes()?);
+            let value = Value::string(words.bytes()?);
             return self.restore(open.database, open.key, value, open.deadline_ms, open.stamp);
         }
-        for _ in 0..items {
-            open.value.read_item(words)?;
-        }
+        open.value.read_items(items, words)?;
         if head.flags & CONTINUES != 0 {
             self.open = Some(open);
             return Ok(());
         }
-        let Open { kind, database, key, deadline_ms, stamp, value } = open;
-        self.restore(database, key, value.end(kind)?, deadline_ms, stamp)
+        let Open { database, key, deadline_ms, stamp, value, .. } = open;
+        self.restore(database, key, value.end(true)?, deadline_ms, stamp)
     }
 
     fn restore(

@@ -70,7 +70,7 @@ const PURE_ENOUGH_FOR_TESTS: [&str; 4] = ["RandomState", "DefaultHasher", "HashM
 
 /// A lock that belongs to one engine and is never contended. It stands in for a `RefCell`, with
 /// which an engine could not move between threads.
-const PURE_LOCK: (&str, &str) = ("src/engine/types/chunk.rs", "Mutex");
+const PURE_LOCK: (&str, &str) = ("src/engine/types/containers/chunk.rs", "Mutex");
 
 /// The places that may have `unsafe` code.
 pub const UNSAFE_ALLOWED: [&str; 4] =

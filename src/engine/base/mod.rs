@@ -10,6 +10,8 @@ pub mod histogram;
 pub(crate) mod long_double;
 pub mod number;
 pub(crate) mod pools;
+pub(crate) mod rdb;
+pub(crate) mod records;
 pub mod reply;
 pub mod settings;
 pub mod slot;

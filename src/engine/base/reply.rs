@@ -4,7 +4,6 @@
 
 use super::error::CommandError;
 use super::number::format_double;
-use crate::engine::types::string::{Digits, StringRef};
 use crate::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
 use crate::shared_bytes::SharedBytes;
 
@@ -34,7 +33,7 @@ pub struct Reply {
     pub buffer: Vec<u8>,
     pub protocol: Protocol,
     /// Whether long values are referenced ([`Lent`]) instead of copied into the buffer.
-    borrows: bool,
+    pub(in crate::engine) borrows: bool,
     lent: Vec<Lent>,
     lent_bytes: usize,
     bound: ReplyBound,
@@ -358,16 +357,6 @@ impl Reply {
         self.buffer.extend_from_slice(b"\r\n");
     }
 
-    /// A string value as a bulk string.
-    #[inline]
-    pub fn string<'a>(&mut self, value: impl Into<StringRef<'a>>) {
-        let value = value.into();
-        match value.shared() {
-            Some(bytes) if self.borrows => self.bulk_around(&[], bytes, &[]),
-            _ => self.bulk(value.as_bytes(&mut Digits::default())),
-        }
-    }
-
     /// A bulk string made of `head`, a long value and `tail`. The value is lent if possible.
     #[cold]
     pub fn bulk_around(&mut self, head: &[u8], bytes: SharedBytes, tail: &[u8]) {
@@ -486,28 +475,6 @@ pub struct Deferred(usize);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::types::string::StringValue;
-    use crate::shared_bytes::SHARED_LEN_MIN;
-
-    #[test]
-    fn long_values_are_lent_and_taken_back_with_the_reply() {
-        let long = StringValue::from_bytes(&[b'x'; SHARED_LEN_MIN]);
-        let mut reply = Reply::borrowing(b"+OK\r\n".to_vec());
-        reply.string(&long);
-        let len = reply.buffer.len();
-        assert_eq!(reply.buffer, b"+OK\r\n$65536\r\n\r\n");
-        assert_eq!(reply.written(), len + SHARED_LEN_MIN);
-        reply.string(&StringValue::from_bytes(b"short"));
-        reply.string(&long);
-        reply.truncate(len);
-        assert_eq!(reply.written(), len + SHARED_LEN_MIN);
-        let lent = reply.take_lent();
-        assert_eq!((lent.len(), lent[0].at), (1, len - 2));
-        assert_eq!((reply.written(), reply.take_lent().len()), (len, 0));
-        let mut copied = Reply::default();
-        copied.string(&long);
-        assert_eq!(copied.buffer.len(), len - 5 + SHARED_LEN_MIN);
-    }
 
     #[test]
     fn a_value_is_lent_between_other_bytes() {

@@ -62,7 +62,7 @@ impl Size {
     #[inline(always)]
     pub fn of_elements(value: ValueRef<'_>) -> Self {
         let footprint = value.footprint() + field_deadline_bytes(value);
-        Self { logical: value.bytes(), footprint, overcount: value.overcount() }
+        Self { logical: value.logical_bytes(), footprint, overcount: value.overcount() }
     }
 }
 
@@ -116,7 +116,7 @@ impl EntryRef<'_> {
     #[inline(always)]
     pub fn bytes(&self) -> usize {
         let of_deadline = if self.deadline_ms != 0 { DEADLINE_LOGICAL_BYTES } else { 0 };
-        ENTRY_LOGICAL_BYTES + self.long_key_bytes() + self.value.bytes() + of_deadline
+        ENTRY_LOGICAL_BYTES + self.long_key_bytes() + self.value.logical_bytes() + of_deadline
     }
 
     /// The memory that the entry takes in a table. It depends only on the content, so it is the

@@ -78,27 +78,11 @@ impl Keyspace {
 
 fn describe(database: u8, entry: EntryRef<'_>, text: &mut Beginning) {
     let EntryRef { key, value, deadline_ms, .. } = entry;
-    let items = items_of(value);
+    let items = value.digest_items();
     text.0.clear();
     (database, key, deadline_ms, entry.version(), items).hash(text);
     if items <= PART_ITEMS_MAX || matches!(value, ValueRef::String(_)) {
         value.hash(text);
-    }
-}
-
-/// The length of a value, which determines the cost of its digest.
-fn items_of(value: ValueRef<'_>) -> usize {
-    match value {
-        ValueRef::String(string) => string.len(),
-        ValueRef::List(list) => list.len(),
-        ValueRef::Set(set) => set.len(),
-        ValueRef::Hash(hash) => hash.len(),
-        ValueRef::SortedSet(sorted_set) => sorted_set.len(),
-        ValueRef::Stream(stream) => {
-            let pending = stream.groups.values().map(|group| group.pending_len());
-            let named = stream.producers.as_ref().map_or(0, |producers| producers.entry_count());
-            stream.log.len() + pending.sum::<usize>() + named
-        }
     }
 }
 
@@ -152,6 +136,6 @@ mod tests {
             let line = format!("XADD s MAXLEN 1 IDMP p {name} * f v");
             run_line(&mut engine, Protocol::Resp2, &line);
         }
-        assert_eq!(items_of(engine.keyspace.peek(0, b"s").unwrap().value), 6);
+        assert_eq!(engine.keyspace.peek(0, b"s").unwrap().value.digest_items(), 6);
     }
 }

@@ -1,8 +1,7 @@
 //! Frees a large collection a few chunks at a time, after its key has been removed.
 
 use super::table::{Position, Table};
-use crate::engine::types::resume::Consumed;
-use crate::engine::types::stream::StreamId;
+use crate::engine::types::resume;
 use crate::engine::types::value::Value;
 
 /// Elements to free per log entry. This takes about 200 µs if each has its own allocation.
@@ -46,7 +45,9 @@ impl RemovedValue {
         }
         match &mut self.value {
             Value::Stream(stream) => _ = stream.log.trim_to_len(0, FREED_PER_STEP),
-            value => value.release_before(Consumed { index: self.freed, id: StreamId::MIN }),
+            value => {
+                value.release_before(resume::Position { index: self.freed, ..Default::default() })
+            }
         }
         false
     }

@@ -18,7 +18,7 @@
 //!
 //! Copy-on-write works per key rather than per table segment, because random writes touch every
 //! segment within about a second and would force a copy of the whole dataset. Within a large
-//! collection it works per chunk: see [`crate::engine::types::chunk`].
+//! collection it works per chunk: see [`crate::engine::types::containers::chunk`].
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
@@ -31,8 +31,8 @@ use super::{Entry, EntryRef, Keyspace, Stamp, Table};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::settings::DATABASES_MAX;
 use crate::engine::base::slot::{SlotBits, key_slot};
-use crate::engine::types::chunk::{Retained, Sharing};
-use crate::engine::types::resume::Consumed;
+use crate::engine::types::containers::chunk::{Retained, Sharing};
+use crate::engine::types::resume;
 use crate::engine::types::value::Value;
 use crate::shard::SlotSet;
 
@@ -529,7 +529,7 @@ impl Keyspace {
     }
 
     /// Reports how far the visitor has come in the entry that it has left unfinished, if any.
-    pub(crate) fn release_consumed(&mut self, consumed: Option<Consumed>) {
+    pub(crate) fn release_consumed(&mut self, consumed: Option<resume::Position>) {
         if let Some((snapshot_iter, consumed)) = self.snapshot_iter.as_ref().zip(consumed)
             && snapshot_iter.unfinished == Unfinished::None
             && let Some(Method::Shared(number)) =

@@ -19,7 +19,7 @@ use indexmap::IndexMap;
 
 use super::table::Position;
 use super::{Change, Database, Entry, EntryRef, Keyspace, Place};
-use crate::engine::types::undo_log::UndoLog;
+use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::hashing::SecretState;
 use crate::numbers::Millis;

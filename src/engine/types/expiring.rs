@@ -1,8 +1,10 @@
 //! What hashes and sets have in common: their elements can have TTLs.
 
-use super::hash::Hash;
+use super::hash::{FIELD_DEADLINE_LIMIT_MS, FIELD_DEADLINE_MAX_MS, Hash};
 use super::set::Set;
 use super::value::{Kind, Readable};
+use crate::engine::base::rdb::{self, Bytes, Input, RdbError, new_only};
+use crate::engine::base::records::{Malformed, Words};
 use crate::numbers::Millis;
 
 /// A collection whose elements, fields or members, can expire one by one. Expired elements count as
@@ -53,3 +55,40 @@ macro_rules! expiring {
 }
 
 expiring!(Hash, Set);
+
+/// Reads the deadline of a field or member from a record, and returns whether it is valid.
+pub(super) fn read_deadline(
+    value: &mut impl Expiring,
+    name: &[u8],
+    words: &mut Words<'_>,
+) -> Result<bool, Malformed> {
+    Ok(match words.number()? {
+        0 => true,
+        at_ms @ ..FIELD_DEADLINE_LIMIT_MS => value.set_deadline(name, at_ms),
+        _ => false,
+    })
+}
+
+/// Reads an RDB deadline that is stored relative to the earliest one.
+pub(super) fn deadline_after(input: &mut Input<'_>, first: Millis) -> rdb::Result<Option<Millis>> {
+    let after = input.length()?.checked_sub(1);
+    after.map(|after| first.checked_add(after).ok_or(RdbError::Format)).transpose()
+}
+
+/// Converts a deadline in a listpack, where 0 means none.
+pub(super) fn listed_deadline(at_ms: i64) -> rdb::Result<Option<Millis>> {
+    let at_ms = Millis::try_from(at_ms).map_err(|_| RdbError::Format)?;
+    Ok(Some(at_ms).filter(|at_ms| *at_ms != 0))
+}
+
+pub(super) fn set_deadline(
+    value: &mut impl Expiring,
+    name: &[u8],
+    deadline: Option<Millis>,
+) -> rdb::Result<()> {
+    match deadline {
+        None => Ok(()),
+        Some(at_ms @ 1..=FIELD_DEADLINE_MAX_MS) => new_only(value.set_deadline(name, at_ms)),
+        Some(_) => Err(RdbError::Format),
+    }
+}

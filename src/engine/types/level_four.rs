@@ -4,7 +4,7 @@
 //! From level 5, each table counts what it really takes, but never more than at level 4, so
 //! raising the level evicts nothing.
 
-use super::capacity::{buffer_footprint, tree_footprint};
+use super::containers::capacity::{buffer_footprint, tree_footprint};
 use crate::engine::base::heap::allocated;
 
 /// The box of a large set.
@@ -12,7 +12,7 @@ pub(super) const SET_BYTES: usize = 80;
 
 /// The size of a value at both levels.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Footprints {
+pub(crate) struct Footprints {
     pub footprint: usize,
     /// How much more level 4 counts.
     pub overcount: usize,

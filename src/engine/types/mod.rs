@@ -3,20 +3,15 @@
 //! node.
 
 pub mod bitmap;
-mod capacity;
-pub(super) mod chunk;
-mod chunked_map;
-mod column;
+pub(crate) mod containers;
+pub(super) mod data_type;
+pub(super) mod encoding_limits;
 pub mod expiring;
 pub mod geo;
 pub mod hash;
 pub mod hyperloglog;
-mod indexed;
 mod level_four;
 pub mod list;
-pub(super) mod lookup;
-pub mod packed;
-mod positions;
 pub mod resume;
 pub mod set;
 pub mod sorted_set;
@@ -26,11 +21,27 @@ pub mod string;
 mod table_tests;
 #[cfg(test)]
 mod tests;
-pub mod undo_log;
 pub mod value;
 
 #[doc(hidden)]
 pub use super::compat::trail;
+#[doc(hidden)]
+pub use containers::{packed, undo_log};
+
+/// Every data type, as `Variant(what a Value holds): the DataType => what a ValueRef holds`.
+macro_rules! data_types {
+    ($define:ident) => {
+        $define! {
+            String(string::StringValue): string::StringValue => string::StringRef<'a>,
+            List(list::List): list::List => &'a list::List,
+            Set(set::Set): set::Set => &'a set::Set,
+            Hash(hash::Hash): hash::Hash => &'a hash::Hash,
+            SortedSet(sorted_set::SortedSet): sorted_set::SortedSet => &'a sorted_set::SortedSet,
+            Stream(Box<stream::Stream>): stream::Stream => &'a stream::Stream,
+        }
+    };
+}
+use data_types;
 
 /// The maximum number of fields or members in a compact hash or set, as in Redis by default.
 pub const COMPACT_LEN_MAX: usize = 128;

@@ -7,14 +7,16 @@ use super::hash::{Hash, HashEncoding};
 use super::set::{Member, Set, SetEncoding};
 use super::sorted_set::{SortedSet, SortedSetEncoding};
 use super::stream::StreamId;
+use super::stream::records::StreamItem;
 
-/// The items of a value that its writer will not read again.
-#[derive(Clone, Copy)]
-pub(crate) struct Consumed {
-    /// Those before this position, except in a stream.
+/// The next item of a value that is written in parts. Only streams need more than the index.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Position {
+    /// In the records of a stream, the consumer's index within its group.
     pub index: usize,
-    /// The stream entries before this id.
+    pub kind: StreamItem,
     pub id: StreamId,
+    pub group: usize,
 }
 
 pub fn members(set: &Set, start: usize) -> impl Iterator<Item = Member<'_>> {

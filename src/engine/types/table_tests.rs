@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::chunk::{Retained, Sharing};
+use super::containers::chunk::{Retained, Sharing};
 use super::hash::Hash;
+use super::resume::Position;
 use super::set::Set;
 use super::sorted_set::SortedSet;
 use super::value::Value;
@@ -12,6 +13,7 @@ use crate::engine::base::defrag::Defrag;
 use crate::engine::base::reply::Protocol;
 use crate::engine::keyspace::Entry;
 use crate::engine::testing::{engine, run_line};
+use crate::engine::types::data_type::DataType;
 use crate::level::Level;
 use crate::numbers::Millis;
 use crate::random::Random;
@@ -114,7 +116,7 @@ fn a_write_during_a_snapshot_copies_a_few_chunks_and_counts_them() {
         hash.remove(&name(9));
         let copied = retained.bytes();
         assert!(copied < 80 << 10, "{shape:?}: {copied}");
-        shared.release_before(len - 1);
+        shared.release_before(Position { index: len - 1, ..Position::default() });
         assert_eq!(retained.bytes() < copied, len > 256 && !expires, "{shape:?}");
         assert_eq!(shared.at(len - 1).unwrap().0, name(len - 1));
     }

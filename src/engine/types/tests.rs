@@ -10,6 +10,7 @@ use super::stream::{Delivery, Group, Limits, Stream, StreamId};
 use super::value::{Kind, Value};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::keyspace::digest_of;
+use crate::engine::types::data_type::DataType;
 use crate::random::Random;
 use crate::sys::counting::heap_bytes;
 
@@ -37,12 +38,30 @@ macro_rules! measured {
     )*};
 }
 
-measured!(|_, _, _| false; List, SortedSet, Box<Stream>);
+measured!(|_, _, _| false; List, SortedSet);
 measured!(awaits_index; Hash);
 // A set of one long member takes a little more than level 4 counts, which caps the footprint.
 measured!(|step, real, counted| {
     awaits_index(step, real, counted) || (counted..=counted + 128).contains(&real)
 }; Set);
+
+impl Measured for Box<Stream> {
+    fn counted(&self) -> usize {
+        self.footprint()
+    }
+
+    fn relocate(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
+        let mut value = Value::Stream(std::mem::take(self));
+        let is_done = value.defragment(cursor, defrag);
+        let Value::Stream(stream) = value else { unreachable!() };
+        *self = stream;
+        is_done
+    }
+
+    fn is_excused(_: usize, _: usize, _: usize) -> bool {
+        false
+    }
+}
 
 /// A growing table is counted with an index a few rows before it gets one.
 fn awaits_index(step: usize, real: usize, counted: usize) -> bool {

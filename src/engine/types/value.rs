@@ -1,33 +1,25 @@
-//! The value of a key, of any type.
+//! The value of a key, of any type, and the static dispatch to its [`DataType`].
 
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 
-use super::chunk::Sharing;
+use super::containers::chunk::Sharing;
+use super::containers::lookup::MemberIndex;
+use super::containers::undo_log::UndoLog;
+use super::data_type::{CommandSink, DataType, TypeInfo};
+use super::encoding_limits::EncodingLimits;
 use super::hash::Hash as HashValue;
-use super::list::{End, List};
-use super::lookup::MemberIndex;
-use super::resume::Consumed;
-use super::set::Set;
-use super::sorted_set::SortedSet;
-use super::stream::Stream;
-use super::string::{Digits, StringRef, StringValue};
-use super::undo_log::UndoLog;
+use super::resume::Position;
+use super::string::{Digits, StringValue};
+use super::*;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::error::CommandError;
+use crate::engine::base::rdb::{self, FieldDeadlines, Writer};
+use crate::engine::base::records::{Flow, ItemSink, Malformed, Words};
+use crate::engine::base::settings::Settings;
 use crate::numbers::Millis;
 
 const _: () = assert!(size_of::<Value>() == 24);
-
-#[derive(Clone, Debug)]
-pub enum Value {
-    String(StringValue),
-    List(List),
-    Set(Set),
-    Hash(HashValue),
-    SortedSet(SortedSet),
-    Stream(Box<Stream>),
-}
 
 /// A type that a [`Value`] can hold. The accessors return WRONGTYPE for any other type.
 pub trait Kind: Readable + Sized {
@@ -38,31 +30,121 @@ pub trait Kind: Readable + Sized {
     fn is_empty(&self) -> bool;
 }
 
-impl Kind for StringValue {
-    fn of(value: &Value) -> Result<&Self, CommandError> {
-        match value {
-            Value::String(string) => Ok(string),
-            _ => Err(CommandError::WrongType),
+/// A type that can be borrowed from a [`ValueRef`].
+pub trait Readable {
+    type Ref<'a>;
+
+    /// Returns WRONGTYPE for a value of any other type.
+    fn read(value: ValueRef<'_>) -> Result<Self::Ref<'_>, CommandError>;
+}
+
+macro_rules! define {
+    ($($variant:ident($stored:ty): $type:ty => $borrowed:ty,)*) => {
+        #[derive(Clone, Debug)]
+        pub enum Value {
+            $($variant($stored),)*
         }
-    }
 
-    fn of_mut(value: &mut Value) -> Result<&mut Self, CommandError> {
-        match value {
-            Value::String(string) => Ok(string),
-            _ => Err(CommandError::WrongType),
+        /// A borrowed value. Most strings in a key table are not inside a [`Value`], so lookups
+        /// return this rather than a reference.
+        #[derive(Clone, Copy, Debug)]
+        pub enum ValueRef<'a> {
+            $($variant($borrowed),)*
         }
-    }
 
-    fn empty() -> Value {
-        Value::String(StringValue::from_bytes(b""))
-    }
+        pub(in crate::engine) static TYPES: &[TypeInfo] = &[$(TypeInfo::of::<$type>(),)*];
 
-    fn is_empty(&self) -> bool {
-        self.is_empty()
-    }
+        /// Evaluates `$body` with the content of `$value` as `$it`, and its type as `$t`.
+        macro_rules! dispatch {
+            ($value:expr, |$it:tt: $t:ident| $body:expr) => {
+                match $value {
+                    $(Self::$variant($it) => {
+                        type $t = $type;
+                        $body
+                    })*
+                }
+            };
+        }
+
+        impl Value {
+            #[inline]
+            pub fn view(&self) -> ValueRef<'_> {
+                match self {
+                    $(Self::$variant(it) => ValueRef::$variant(From::<&$type>::from(it)),)*
+                }
+            }
+        }
+
+        impl ValueRef<'_> {
+            /// A copy of the value.
+            pub fn to_value(self) -> Value {
+                match self {
+                    $(Self::$variant(it) => Value::$variant(it.to_owned().into()),)*
+                }
+            }
+        }
+
+        $(impl From<$type> for Value {
+            #[inline]
+            fn from(it: $type) -> Self {
+                Self::$variant(it.into())
+            }
+        }
+
+        impl Kind for $type {
+            fn of(value: &Value) -> Result<&Self, CommandError> {
+                if let Value::$variant(it) = value { Ok(it) } else { Err(CommandError::WrongType) }
+            }
+
+            fn of_mut(value: &mut Value) -> Result<&mut Self, CommandError> {
+                if let Value::$variant(it) = value { Ok(it) } else { Err(CommandError::WrongType) }
+            }
+
+            fn empty() -> Value {
+                Value::$variant(Default::default())
+            }
+
+            fn is_empty(&self) -> bool {
+                <Self as DataType>::length(self.into()) == 0
+            }
+        }
+
+        impl Readable for $type {
+            type Ref<'a> = $borrowed;
+
+            #[inline]
+            fn read(value: ValueRef<'_>) -> Result<Self::Ref<'_>, CommandError> {
+                let ValueRef::$variant(it) = value else { return Err(CommandError::WrongType) };
+                Ok(it)
+            }
+        })*
+    };
+}
+
+super::data_types!(define);
+
+/// Defines methods that call the [`DataType`] method of the same name.
+macro_rules! forward {
+    ($($(#[$meta:meta])* fn $name:ident($this:ty $(, $arg:ident: $of:ty)*) $(-> $out:ty)?;)*) => {$(
+        $(#[$meta])*
+        pub(in crate::engine) fn $name(self: $this $(, $arg: $of)*) $(-> $out)? {
+            dispatch!(self, |it: T| <T as DataType>::$name(it $(, $arg)*))
+        }
+    )*};
 }
 
 impl Value {
+    forward! {
+        #[inline] fn prefetch(&Self);
+        #[inline] fn member_index(&Self) -> Option<&dyn MemberIndex>;
+        fn limit_encoding(&mut Self, limits: &EncodingLimits);
+        fn release_before(&mut Self, next: Position);
+        fn begin_undo_log(&mut Self) -> bool;
+        fn read_records(&mut Self, encoding: u8, items: u32, words: &mut Words<'_>)
+            -> Result<(), Malformed>;
+        fn end_records(&mut Self, encoding: u8, header: &[u64], is_complete: bool) -> bool;
+    }
+
     pub fn string(bytes: &[u8]) -> Self {
         Self::String(StringValue::from_bytes(bytes))
     }
@@ -70,84 +152,20 @@ impl Value {
     /// Fills the place of a value that has been moved out.
     pub(in crate::engine) const PLACEHOLDER: Self = Self::String(StringValue::from_integer(0));
 
-    #[inline]
-    pub fn view(&self) -> ValueRef<'_> {
-        match self {
-            Self::String(string) => ValueRef::String(string.view()),
-            Self::List(list) => ValueRef::List(list),
-            Self::Set(set) => ValueRef::Set(set),
-            Self::Hash(hash) => ValueRef::Hash(hash),
-            Self::SortedSet(sorted_set) => ValueRef::SortedSet(sorted_set),
-            Self::Stream(stream) => ValueRef::Stream(stream),
-        }
-    }
-
-    /// Prefetches the first block of a collection.
-    #[inline]
-    pub(in crate::engine) fn prefetch(&self) {
-        match self {
-            Self::String(_) | Self::Stream(_) => {}
-            Self::List(list) => list.prefetch(),
-            Self::Set(set) => set.prefetch(),
-            Self::Hash(hash) => hash.prefetch(),
-            Self::SortedSet(sorted_set) => sorted_set.prefetch(),
-        }
-    }
-
-    /// The hash table of a large hash, set or sorted set.
-    #[inline]
-    pub(in crate::engine) fn member_index(&self) -> Option<&dyn MemberIndex> {
-        match self {
-            Self::String(_) | Self::List(_) | Self::Stream(_) => None,
-            Self::Set(set) => set.member_index(),
-            Self::Hash(hash) => hash.member_index(),
-            Self::SortedSet(sorted_set) => sorted_set.member_index(),
-        }
-    }
-
-    /// Relocates the value's heap blocks. See [`crate::engine::base::defrag`] for the cursor and the result.
     pub(in crate::engine) fn defragment(
         &mut self,
         cursor: &mut usize,
         defrag: &mut Defrag<'_>,
     ) -> bool {
-        match self {
-            Self::String(string) => {
-                string.defragment(defrag);
-                true
-            }
-            Self::List(list) => list.defragment(cursor, defrag),
-            Self::Set(set) => set.defragment(cursor, defrag),
-            Self::Hash(hash) => hash.defragment(cursor, defrag),
-            Self::SortedSet(sorted_set) => sorted_set.defragment(cursor, defrag),
-            Self::Stream(stream) => stream.defragment(cursor, defrag),
+        // The other types contain their boxes.
+        if let (Self::Stream(stream), 0) = (&mut *self, *cursor) {
+            defrag.boxed(stream);
         }
+        dispatch!(self, |it: T| <T as DataType>::defragment(it, cursor, defrag))
     }
 
-    /// A read-only value for a snapshot, which shares this one's chunks. Returns `None` if it
-    /// has to be copied instead. See [`super::chunk`].
     pub(in crate::engine) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
-        match self {
-            Self::List(list) => list.share(sharing).map(Self::List),
-            Self::Stream(stream) => stream.share(sharing).map(Box::new).map(Self::Stream),
-            Self::Set(set) => set.share(sharing).map(Self::Set),
-            Self::Hash(hash) => hash.share(sharing).map(Self::Hash),
-            Self::SortedSet(sorted_set) => sorted_set.share(sharing).map(Self::SortedSet),
-            Self::String(_) => None,
-        }
-    }
-
-    /// Drops chunks that a snapshot has written, so that the live value need not copy them. Only
-    /// later items can then be read. Precondition: the value does not belong to a live key.
-    pub(in crate::engine) fn release_before(&mut self, consumed: Consumed) {
-        match self {
-            Self::List(list) => list.release_before(consumed.index),
-            Self::Stream(stream) => stream.log.release_before(consumed.id),
-            Self::Set(set) => set.release_before(consumed.index),
-            Self::Hash(hash) => hash.release_before(consumed.index),
-            Self::SortedSet(sorted_set) => sorted_set.release_before(consumed.index),
-            Self::String(_) => {}
-        }
+        dispatch!(self, |it: T| <T as DataType>::share(it, sharing).map(Self::from))
     }
 
     /// See [`ValueRef::expiring_fields`].
@@ -162,61 +180,13 @@ impl Value {
     /// Appends the elements of another collection of the same type. Returns false for strings and
     /// streams.
     pub fn append(&mut self, other: Self) -> bool {
-        match (self, other) {
-            (Self::List(list), Self::List(other)) => {
-                other.iter().for_each(|element| list.push(End::Right, element));
-            }
-            (Self::Set(set), Self::Set(other)) => set.append(&other),
-            (Self::Hash(hash), Self::Hash(other)) => hash.append(&other),
-            (Self::SortedSet(sorted_set), Self::SortedSet(other)) => {
-                other.entries().for_each(|(member, score)| {
-                    sorted_set.insert(member, score);
-                });
-            }
-            _ => return false,
-        }
-        true
+        dispatch!(self, |it: T| <T as Kind>::of(&other).is_ok_and(|part| it.append_part(part)))
     }
 
-    /// Starts recording undo steps for all changes. Returns false for strings and compact
-    /// encodings, which have no undo log.
-    pub(in crate::engine) fn begin_undo_log(&mut self) -> bool {
-        fn begin<T: 'static>(undo_log: Option<&mut UndoLog<T>>) -> bool {
-            undo_log.map(|undo_log| *undo_log = UndoLog::on()).is_some()
-        }
-        match self {
-            Self::String(_) => false,
-            Self::List(list) => list.begin_undo_log(),
-            Self::Set(set) => set.begin_undo_log(),
-            Self::Hash(hash) => hash.begin_undo_log(),
-            Self::SortedSet(sorted_set) => begin(sorted_set.large().map(|it| &mut it.undo_log)),
-            Self::Stream(stream) => {
-                stream.begin_undo_log();
-                true
-            }
-        }
-    }
-
-    /// Stops recording and returns the undo log. Precondition: [`Value::begin_undo_log`] returned
-    /// true.
     pub(in crate::engine) fn end_undo_log(&mut self) -> UndoLog<Self> {
-        const LARGE: &str = "invariant: a large form stays";
-        fn of<K: Kind>(value: &mut Value) -> Option<&mut K> {
-            K::of_mut(value).ok()
-        }
-        let mut undo_log = UndoLog::on();
-        match self {
-            Self::String(_) => {}
-            Self::List(list) => undo_log.adopt(&mut list.end_undo_log(), of),
-            Self::Set(set) => undo_log.adopt(&mut set.end_undo_log(), of),
-            Self::Hash(hash) => undo_log.adopt(&mut hash.end_undo_log(), of),
-            Self::SortedSet(sorted_set) => {
-                let large = sorted_set.large().expect(LARGE);
-                undo_log.adopt(&mut large.undo_log, |value| of::<SortedSet>(value)?.large());
-            }
-            Self::Stream(stream) => undo_log.adopt(&mut stream.end_undo_log(), of),
-        }
-        undo_log
+        let mut log = UndoLog::<Self>::on();
+        dispatch!(self, |it: T| log.adopt(&mut it.end_undo_log(), |value| T::of_mut(value).ok()));
+        log
     }
 
     /// Builds an undo log for a string that may grow and whose `ranges` are about to be
@@ -245,51 +215,6 @@ impl Value {
     }
 }
 
-/// A borrowed value. Most strings in a key table are not inside a [`Value`], so lookups return this
-/// rather than a reference.
-#[derive(Clone, Copy, Debug)]
-pub enum ValueRef<'a> {
-    String(StringRef<'a>),
-    List(&'a List),
-    Set(&'a Set),
-    Hash(&'a HashValue),
-    SortedSet(&'a SortedSet),
-    Stream(&'a Stream),
-}
-
-/// A type that can be borrowed from a [`ValueRef`].
-pub trait Readable {
-    type Ref<'a>;
-
-    /// Returns WRONGTYPE for a value of any other type.
-    fn read(value: ValueRef<'_>) -> Result<Self::Ref<'_>, CommandError>;
-}
-
-macro_rules! readable {
-    ($($variant:ident: $owned:ty => $borrowed:ty,)*) => {$(
-        impl Readable for $owned {
-            type Ref<'a> = $borrowed;
-
-            #[inline]
-            fn read(value: ValueRef<'_>) -> Result<Self::Ref<'_>, CommandError> {
-                match value {
-                    ValueRef::$variant(borrowed) => Ok(borrowed),
-                    _ => Err(CommandError::WrongType),
-                }
-            }
-        }
-    )*};
-}
-
-readable! {
-    String: StringValue => StringRef<'a>,
-    List: List => &'a List,
-    Set: Set => &'a Set,
-    Hash: HashValue => &'a HashValue,
-    SortedSet: SortedSet => &'a SortedSet,
-    Stream: Stream => &'a Stream,
-}
-
 impl<'a> From<&'a Value> for ValueRef<'a> {
     fn from(value: &'a Value) -> Self {
         value.view()
@@ -297,53 +222,29 @@ impl<'a> From<&'a Value> for ValueRef<'a> {
 }
 
 impl<'a> ValueRef<'a> {
-    /// A copy of the value.
-    pub fn to_value(self) -> Value {
-        match self {
-            Self::String(string) => Value::String(string.to_value()),
-            Self::List(list) => Value::List(list.clone()),
-            Self::Set(set) => Value::Set(set.clone()),
-            Self::Hash(hash) => Value::Hash(hash.clone()),
-            Self::SortedSet(sorted_set) => Value::SortedSet(sorted_set.clone()),
-            Self::Stream(stream) => Value::Stream(stream.clone().into()),
-        }
+    forward! {
+        #[inline(always)] fn logical_bytes(Self) -> usize;
+        #[inline(always)] fn footprint(Self) -> usize;
+        #[inline(always)] fn overcount(Self) -> usize;
+        #[inline] fn length(Self) -> usize;
+        fn encoding_name(Self, settings: &Settings) -> &'static str;
+        fn digest_items(Self) -> usize;
+        #[inline] fn record_encoding(Self) -> u8;
+        #[inline] fn record_header(Self) -> Vec<u64>;
+        fn write_records(Self, out: &mut impl ItemSink, next: &mut Position) -> Flow;
+        fn write_rdb_head(Self, out: &mut Writer);
+        fn write_rdb_items(Self, out: &mut Writer, next: &mut Position, goal: usize) -> bool;
+        fn newer_dump(Self) -> Option<Vec<u8>>;
+        fn write_commands(Self, out: &mut impl CommandSink);
     }
 
-    /// The logical size. See [`EntryRef::bytes`](crate::engine::keyspace::EntryRef::bytes).
-    #[inline(always)]
-    pub(in crate::engine) fn bytes(self) -> usize {
-        match self {
-            Self::String(string) => string.heap_bytes(),
-            Self::List(list) => list.bytes(),
-            Self::Set(set) => set.bytes(),
-            Self::Hash(hash) => hash.bytes(),
-            Self::SortedSet(sorted_set) => sorted_set.bytes(),
-            Self::Stream(stream) => stream.bytes(),
-        }
-    }
-
-    /// The memory of the heap allocations that a [`Value`] with this content has.
-    #[inline(always)]
-    pub(in crate::engine) fn footprint(self) -> usize {
-        match self {
-            Self::String(string) => string.footprint(),
-            Self::List(list) => list.footprint(),
-            Self::Set(set) => set.footprint(),
-            Self::Hash(hash) => hash.footprint(),
-            Self::SortedSet(sorted_set) => sorted_set.footprint(),
-            Self::Stream(stream) => stream.footprint(),
-        }
-    }
-
-    /// How much more than the footprint level 4 counts.
-    #[inline(always)]
-    pub(in crate::engine) fn overcount(self) -> usize {
-        match self {
-            Self::Set(set) => set.overcount(),
-            Self::Hash(hash) => hash.overcount(),
-            Self::SortedSet(sorted_set) => sorted_set.overcount(),
-            _ => 0,
-        }
+    /// A DUMP payload with this RDB version.
+    pub(in crate::engine) fn dump_as(self, form: FieldDeadlines, version: u16) -> Vec<u8> {
+        let mut out = Writer::new(form);
+        self.write_rdb_head(&mut out);
+        let is_complete = self.write_rdb_items(&mut out, &mut Position::default(), usize::MAX);
+        debug_assert!(is_complete);
+        rdb::close(out.bytes, version)
     }
 
     /// The elements that can expire one by one: a hash, or the members of a set that has had member
@@ -365,26 +266,17 @@ impl<'a> ValueRef<'a> {
 
     /// The number of elements, members, fields or entries; 0 for a string.
     pub(in crate::engine) fn element_count(self) -> usize {
-        match self {
-            Self::String(_) => 0,
-            Self::List(list) => list.len(),
-            Self::Set(set) => set.len(),
-            Self::Hash(hash) => hash.len(),
-            Self::SortedSet(sorted_set) => sorted_set.len(),
-            Self::Stream(stream) => stream.log.len(),
-        }
+        if matches!(self, Self::String(_)) { 0 } else { self.length() }
     }
 
     /// The type name that TYPE returns.
     pub fn type_name(self) -> &'static str {
-        match self {
-            Self::String(_) => "string",
-            Self::List(_) => "list",
-            Self::Set(_) => "set",
-            Self::Hash(_) => "hash",
-            Self::SortedSet(_) => "zset",
-            Self::Stream(_) => "stream",
-        }
+        dispatch!(self, |_: T| T::NAME)
+    }
+
+    #[inline]
+    pub(in crate::engine) fn code(self) -> u8 {
+        dispatch!(self, |_: T| T::CODE)
     }
 }
 
@@ -394,22 +286,10 @@ impl Hash for Value {
     }
 }
 
-/// Used for the keyspace digest. Covers everything a client can observe, including member order and
-/// encoding, and nothing else, such as the memory layout.
+/// Used for the keyspace digest.
 impl Hash for ValueRef<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.type_name().hash(state);
-        match self {
-            Self::String(string) => (string, string.encoding()).hash(state),
-            Self::List(list) => list.hash(state),
-            Self::Set(set) => (set, set.encoding().name()).hash(state),
-            Self::Hash(hash) => (hash, hash.encoding().name()).hash(state),
-            Self::SortedSet(sorted_set) => {
-                (sorted_set.encoding().name(), sorted_set.len()).hash(state);
-                let entries = sorted_set.entries();
-                entries.for_each(|(member, score)| (member, score.to_bits()).hash(state));
-            }
-            Self::Stream(stream) => stream.hash(state),
-        }
+        dispatch!(*self, |it: T| <T as DataType>::digest(it, state));
     }
 }

@@ -4,6 +4,7 @@
 use super::{Arguments, Outcome, Wait};
 use crate::engine::base::error::CommandError;
 use crate::engine::handlers::delmatch::Filter;
+use crate::level::Level;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PatternDelete {
@@ -17,7 +18,8 @@ pub struct PatternDelete {
 
 /// Precondition: the arity has been checked.
 pub fn delmatch(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
-    Filter::parse(arguments[0], &arguments[1..])?;
+    // Each step checks the type against the cluster level.
+    Filter::parse(arguments[0], &arguments[1..], Level::HIGHEST)?;
     let arguments = arguments.iter().map(|argument| argument.to_vec()).collect();
     let delete = PatternDelete { arguments, start: 0, cursor: 0, deleted: 0 };
     Ok(Outcome::Wait(Wait::Delmatch(Box::new(delete))))

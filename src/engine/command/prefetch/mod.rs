@@ -10,7 +10,7 @@ use super::batch::{Batch, Commands, Preview, Previews};
 use super::{Members, spec};
 use crate::engine::base::bytes::are_same;
 use crate::engine::keyspace::{Hint, Keyspace, WARM_RUN};
-use crate::engine::types::lookup::MemberProbes;
+use crate::engine::types::containers::lookup::MemberProbes;
 
 #[doc(hidden)]
 pub use crate::engine::compat::Ahead;

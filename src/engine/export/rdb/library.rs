@@ -1,9 +1,8 @@
 //! The FUNCTION DUMP payload: an opcode and the code for each library, followed by the usual
 //! footer.
 
-use super::read::Input;
-use super::write::Writer;
-use super::{Bytes, RdbError, Result, VERSION, body_of, close};
+use super::body_of;
+use crate::engine::base::rdb::{Bytes, Input, RdbError, Result, VERSION, Writer, close};
 use crate::limits::LIBRARIES_MAX;
 
 /// The opcode that precedes a library's code.

@@ -1,6 +1,7 @@
-use super::packed::ListpackWriter;
 use super::*;
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::rdb::length;
+use crate::engine::base::rdb::packed::ListpackWriter;
 use crate::engine::keyspace::digest_of;
 use crate::engine::types::hash::{FIELD_DEADLINE_MAX_MS, Hash};
 use crate::engine::types::list::{End, List};
@@ -82,6 +83,10 @@ fn values(random: &mut Random, len: usize) -> Vec<Value> {
     ]
 }
 
+pub(super) fn body_of_value(value: ValueRef<'_>) -> Vec<u8> {
+    body_of(&dump(value)).unwrap().0.to_vec()
+}
+
 #[test]
 fn dumped_values_round_trip() {
     let mut random = Random::new(3);
@@ -125,7 +130,7 @@ fn footers_are_checked_before_anything_else() {
 fn damage_is_an_error_or_another_value_but_never_a_panic() {
     let mut random = Random::new(9);
     let mut bodies: Vec<Vec<u8>> =
-        values(&mut random, 3).iter().map(Value::view).map(write::value).collect();
+        values(&mut random, 3).iter().map(Value::view).map(body_of_value).collect();
     bodies.extend(FORMS.map(|(_, body)| body.to_vec()));
     let mut refused = 0;
     for body in bodies {
@@ -288,7 +293,7 @@ fn few_bytes_do_not_become_too_many() {
     // A length above the limit is rejected before anything is decompressed.
     let told = b"\x00\xc3\x02\x80\x20\x00\x00\x01\x00x";
     assert_eq!(load(&payload(told, 10)).err(), Some(RdbError::Format));
-    let mut input = read::Input::new(b"");
+    let mut input = Input::new(b"");
     assert_eq!(input.unpack(2 << 30), Ok(()));
     assert_eq!(input.unpack(1), Err(RdbError::Format));
 }
@@ -306,7 +311,7 @@ fn entries_read_is_estimated_for_an_old_stream() {
             .groups
             .insert(SmallBytes::new(name.as_bytes()), Group::new(StreamId { ms, seq: 0 }, Some(9)));
     }
-    let body = write::value(Value::Stream(Box::new(stream)).view());
+    let body = body_of_value(Value::Stream(Box::new(stream)).view());
     let end = b"\x02\x06\0\x05\0\0\0\x02\x02\x02g1\x05\0\x09\0\0\x02g2\0\0\x09\0\0";
     let entries = body.strip_suffix(end).expect("the counters come last");
     let old_end = b"\x02\x06\0\x02\x02g1\x05\0\0\0\x02g2\0\0\0\0";

@@ -1,17 +1,12 @@
 //! Writes one key as records. Writing a large value can pause between chunks and resume later.
 
 use std::mem;
-use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::ControlFlow::{Break, Continue};
 
+use super::{CONTINUES, FIRST, Head, Kind, Records, USED, VERSION_BITS};
+use crate::engine::base::records::{CHUNK_BYTES, Flow, ItemSink, word};
 use crate::engine::keyspace::EntryRef;
-use crate::engine::types::resume::{self, Consumed};
-use crate::engine::types::stream::{Group, Producers, Stream, StreamId};
-use crate::engine::types::string::Digits;
-use crate::engine::types::value::ValueRef;
-
-use super::{
-    CHUNK_BYTES, CONTINUES, FIRST, Head, Kind, Records, StreamItem, UNKNOWN, USED, VERSION_BITS,
-};
+use crate::engine::types::resume::Position;
 
 /// An item larger than this, including any key before it, is split across chunks. A string piece
 /// with a normal key is always smaller.
@@ -24,9 +19,6 @@ const RECORD_BYTES_MAX: usize = 64 << 20;
 /// Minimum bytes to write per call for each field of a split item, because every call scans all
 /// fields.
 const BYTES_PER_FIELD_MIN: usize = 64;
-
-/// `Break` means that this call has written enough.
-type Flow<T = ()> = ControlFlow<(), T>;
 
 /// The variant of the format.
 #[derive(Clone, Copy, Default)]
@@ -66,9 +58,8 @@ pub struct Bookmark {
 }
 
 impl Bookmark {
-    pub(crate) fn consumed(&self) -> Consumed {
-        let Position { index, kind, id, .. } = self.next;
-        Consumed { index, id: if kind == StreamItem::Entry { id } else { StreamId::MAX } }
+    pub(crate) fn consumed(&self) -> Position {
+        self.next
     }
 }
 
@@ -77,27 +68,6 @@ struct Written {
     has_first_record: bool,
     /// Bytes of the next item that were sent ahead of its record.
     bytes_ahead: usize,
-}
-
-/// The next item of a value.
-struct Position {
-    /// The item's index. In a stream, the consumer's index within its group.
-    index: usize,
-    kind: StreamItem,
-    id: StreamId,
-    group: usize,
-}
-
-impl Default for Position {
-    fn default() -> Self {
-        Self { index: 0, kind: StreamItem::Entry, id: StreamId::MIN, group: 0 }
-    }
-}
-
-impl Position {
-    fn move_to(&mut self, kind: StreamItem) {
-        (self.kind, self.id) = (kind, StreamId::MIN);
-    }
 }
 
 /// Writes a key, or its next part. Returns a bookmark if it stops early, which happens only after
@@ -148,7 +118,7 @@ enum Bytes {
 
 impl<S: Sink> Encoder<'_, S> {
     fn write_key(&mut self, next: &mut Position) -> Flow {
-        self.write_value(next)?;
+        self.entry.value.write_records(self, next)?;
         if !self.written.has_first_record {
             // An empty string or stream has a record without items.
             self.open_record(&[])?;
@@ -157,142 +127,6 @@ impl<S: Sink> Encoder<'_, S> {
         if self.output.records().bytes() >= CHUNK_BYTES {
             self.output.cut();
         }
-        Continue(())
-    }
-
-    fn write_value(&mut self, next: &mut Position) -> Flow {
-        let (entry, start) = (self.entry, next.index);
-        let mut write = |strings: &[&[u8]], numbers: &[u64]| {
-            self.item(&[], strings, numbers)?;
-            next.index += 1;
-            Continue(())
-        };
-        match entry.value {
-            ValueRef::String(string) => {
-                let mut digits = Digits::default();
-                let mut pieces = string.as_bytes(&mut digits).chunks(CHUNK_BYTES).skip(start);
-                pieces.try_for_each(|piece| write(&[piece], &[]))
-            }
-            ValueRef::List(list) => {
-                list.range(start, list.len()).try_for_each(|it| write(&[it], &[]))
-            }
-            ValueRef::Set(set) if set.as_fields().is_some() => resume::members(set, start)
-                .try_for_each(|it| write(&[&it], &[set.deadline(&it).unwrap_or(0)])),
-            ValueRef::Set(set) => resume::members(set, start).try_for_each(|it| write(&[&it], &[])),
-            ValueRef::Hash(hash) if hash.first_deadline() != 0 => resume::fields(hash, start)
-                .try_for_each(|(field, value)| {
-                    write(&[field, value], &[hash.deadline(field).unwrap_or(0)])
-                }),
-            ValueRef::Hash(hash) => resume::fields(hash, start)
-                .try_for_each(|(field, value)| write(&[field, value], &[])),
-            ValueRef::SortedSet(set) => resume::scores(set, start)
-                .try_for_each(|(member, score)| write(&[member], &[score.to_bits()])),
-            ValueRef::Stream(stream) => self.write_stream(stream, next),
-        }
-    }
-
-    /// Writes the entries, then the producers, then each group.
-    fn write_stream(&mut self, stream: &Stream, next: &mut Position) -> Flow {
-        if next.kind == StreamItem::Entry {
-            let mut fields = Vec::new();
-            for entry in stream.log.range(next.id, StreamId::MAX) {
-                next.id = entry.id;
-                fields.clear();
-                fields.extend(entry.fields());
-                let [a, b, c, d] = words_of(entry.id);
-                self.item(
-                    &[StreamItem::Entry as u32, a, b, c, d, word(fields.len())],
-                    &fields,
-                    &[],
-                )?;
-            }
-            next.move_to(StreamItem::Producers);
-        }
-        if matches!(next.kind, StreamItem::Producers | StreamItem::Sent) {
-            if let Some(producers) = &stream.producers {
-                self.write_producers(producers, next)?;
-            }
-            next.move_to(StreamItem::Group);
-        }
-        for (name, group) in stream.groups.iter().skip(next.group) {
-            self.write_group(name, group, next)?;
-            (next.group, next.index) = (next.group + 1, 0);
-            next.move_to(StreamItem::Group);
-        }
-        Continue(())
-    }
-
-    fn write_producers(&mut self, producers: &Producers, next: &mut Position) -> Flow {
-        if next.kind == StreamItem::Producers {
-            let (limits, counts) = (producers.limits(), producers.counts());
-            let numbers = [limits.seconds, limits.names, counts.added, counts.duplicates];
-            self.item(&[StreamItem::Producers as u32], &[], &numbers)?;
-            next.move_to(StreamItem::Sent);
-        }
-        for (id, sent) in producers.entries_from(next.id) {
-            next.id = id;
-            let [a, b, c, d] = words_of(id);
-            let may_refer = self.layout.is_linear && sent.producer.len() > size_of::<StreamId>();
-            let oldest = may_refer.then(|| producers.oldest_of(&sent.producer)).flatten();
-            match oldest.filter(|oldest| *oldest < id).map(words_of) {
-                Some([e, f, g, h]) => {
-                    let words = [StreamItem::SentAgain as u32, a, b, c, d, e, f, g, h];
-                    self.item(&words, &[&sent.name], &[sent.at_ms])?;
-                }
-                None => {
-                    let words = [StreamItem::Sent as u32, a, b, c, d];
-                    self.item(&words, &[&sent.producer, &sent.name], &[sent.at_ms])?;
-                }
-            }
-        }
-        Continue(())
-    }
-
-    /// Each consumer is followed by its pending entries.
-    fn write_group(&mut self, name: &[u8], group: &Group, next: &mut Position) -> Flow {
-        if next.kind == StreamItem::Group {
-            let StreamId { ms, seq } = group.last_id();
-            let numbers = [ms, seq, group.entries_read().unwrap_or(UNKNOWN)];
-            self.item(&[StreamItem::Group as u32], &[name], &numbers)?;
-            next.move_to(StreamItem::Consumer);
-        }
-        for (name, consumer) in group.all_consumers().skip(next.index) {
-            if next.kind == StreamItem::Consumer {
-                let numbers = [consumer.seen_ms, consumer.active_ms.unwrap_or(UNKNOWN)];
-                self.item(&[StreamItem::Consumer as u32], &[name], &numbers)?;
-                next.move_to(StreamItem::Pending);
-            }
-            for id in consumer.pending(next.id..=StreamId::MAX) {
-                next.id = id;
-                let delivery = group.delivery(id).expect("invariant: the group has it too");
-                let numbers = [id.ms, id.seq, delivery.at_ms, delivery.count];
-                self.item(&[StreamItem::Pending as u32], &[], &numbers)?;
-            }
-            next.index += 1;
-            next.move_to(StreamItem::Consumer);
-        }
-        Continue(())
-    }
-
-    /// Writes an item: `words`, then `strings`, then `numbers`. After a `Break`, the caller must
-    /// pass the same item again.
-    #[inline]
-    fn item(&mut self, words: &[u32], strings: &[&[u8]], numbers: &[u64]) -> Flow {
-        if let Some(open) = &self.open
-            && (self.output.records().bytes() >= open.chunk_bytes_min
-                || self.is_split(&[], strings))
-        {
-            self.end_record(CONTINUES);
-            self.output.cut();
-            if self.output.written() >= self.goal {
-                return Break(());
-            }
-        }
-        let bytes = if self.open.is_some() { Bytes::Due } else { self.open_record(strings)? };
-        self.open.as_mut().expect("invariant: just opened").items += 1;
-        words.iter().for_each(|word| self.word(*word));
-        strings.iter().for_each(|string| self.string(string, bytes));
-        numbers.iter().for_each(|number| self.number(*number));
         Continue(())
     }
 
@@ -313,7 +147,8 @@ impl<S: Sink> Encoder<'_, S> {
         self.written.has_first_record = true;
         let (used, bits) = if self.layout.has_usage { (USED, entry.usage()) } else { (0, 0) };
         let flags = if is_first { FIRST | used } else { 0 };
-        let head = Head { kind: kind_of(entry.value), database: self.database, flags };
+        let kind = Kind { code: entry.value.code(), encoding: entry.value.record_encoding() };
+        let head = Head { kind, database: self.database, flags };
         // The head and the item count are filled in when the record is closed.
         let head_at = self.output.records().shape.len();
         self.word(0);
@@ -321,12 +156,7 @@ impl<S: Sink> Encoder<'_, S> {
         if is_first || self.layout.is_resumable {
             self.number(entry.deadline_ms);
             self.number(bits << VERSION_BITS | entry.version());
-            if let ValueRef::Stream(stream) = entry.value {
-                let (last, deleted) = (stream.log.last_id(), stream.log.max_deleted_id());
-                let counters =
-                    [last.ms, last.seq, stream.log.entries_added(), deleted.ms, deleted.seq];
-                counters.into_iter().for_each(|number| self.number(number));
-            }
+            entry.value.record_header().into_iter().for_each(|number| self.number(number));
         }
         let items_at = self.output.records().shape.len();
         self.word(0);
@@ -386,24 +216,28 @@ impl<S: Sink> Encoder<'_, S> {
     }
 }
 
-fn word(len: usize) -> u32 {
-    u32::try_from(len).expect("invariant: lengths are below 4 GiB")
-}
+impl<S: Sink> ItemSink for Encoder<'_, S> {
+    #[inline]
+    fn item(&mut self, words: &[u32], strings: &[&[u8]], numbers: &[u64]) -> Flow {
+        if let Some(open) = &self.open
+            && (self.output.records().bytes() >= open.chunk_bytes_min
+                || self.is_split(&[], strings))
+        {
+            self.end_record(CONTINUES);
+            self.output.cut();
+            if self.output.written() >= self.goal {
+                return Break(());
+            }
+        }
+        let bytes = if self.open.is_some() { Bytes::Due } else { self.open_record(strings)? };
+        self.open.as_mut().expect("invariant: just opened").items += 1;
+        words.iter().for_each(|word| self.word(*word));
+        strings.iter().for_each(|string| self.string(string, bytes));
+        numbers.iter().for_each(|number| self.number(*number));
+        Continue(())
+    }
 
-fn words_of(StreamId { ms, seq }: StreamId) -> [u32; 4] {
-    [ms as u32, (ms >> 32) as u32, seq as u32, (seq >> 32) as u32]
-}
-
-fn kind_of(value: ValueRef<'_>) -> Kind {
-    match value {
-        ValueRef::String(string) if string.is_growing() => Kind::GrowingString,
-        ValueRef::String(_) => Kind::String,
-        ValueRef::List(_) => Kind::List,
-        ValueRef::Set(set) if set.as_fields().is_some() => Kind::ExpiringSet(set.encoding()),
-        ValueRef::Set(set) => Kind::Set(set.encoding()),
-        ValueRef::Hash(hash) if hash.first_deadline() != 0 => Kind::ExpiringHash(hash.encoding()),
-        ValueRef::Hash(hash) => Kind::Hash(hash.encoding()),
-        ValueRef::SortedSet(sorted_set) => Kind::SortedSet(sorted_set.encoding()),
-        ValueRef::Stream(_) => Kind::Stream,
+    fn is_linear(&self) -> bool {
+        self.layout.is_linear
     }
 }

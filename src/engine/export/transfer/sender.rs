@@ -5,9 +5,10 @@ use std::mem;
 
 use super::LACKS_MEMORY;
 use super::payload::{self, GRANT, MARK, RecordSink, TOKEN};
+use crate::engine::base::records::CHUNK_BYTES;
 use crate::engine::base::reply::{Reply, first_reply_len};
 use crate::engine::base::slot::key_slot;
-use crate::engine::export::records::{self, Bookmark, CHUNK_BYTES, Records, Sink};
+use crate::engine::export::records::{self, Bookmark, Records, Sink};
 use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
 use crate::engine::state::locks::is_owned;
 use crate::engine::state::replicated::Replicated;

@@ -6,7 +6,6 @@
 
 use super::Context;
 use super::cost;
-use super::object::encoding_of;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::{integer, parse_integer};
@@ -36,7 +35,7 @@ fn object(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let bytes = rdb::dump(value).len().saturating_sub(1 + rdb::FOOTER_BYTES);
     let text = format!(
         "Value at:0x0 refcount:1 encoding:{} serializedlength:{bytes} lru:0 lru_seconds_idle:0",
-        encoding_of(value, context.settings)
+        value.encoding_name(context.settings)
     );
     context.reply.simple(&text);
     Ok(())

@@ -29,6 +29,7 @@ use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Keys, NodeCommand};
 pub use crate::engine::state::replicated::Swaps;
+use crate::engine::types::value::TYPES;
 use crate::glob;
 use crate::level::Level;
 
@@ -48,8 +49,6 @@ const PATTERN_BYTES_MAX: usize = 16 << 10;
 /// with wildcards between two stars can need more, and the command then fails.
 const COMPARISONS_PER_KEY_MAX: u64 = 8 << 20;
 
-const TYPE_NAMES: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
-
 const TOO_LONG: CommandError = CommandError::text("ERR the pattern is longer than 16 KiB");
 const TOO_COMPLEX: CommandError = CommandError::text(
     "ERR the pattern is too slow to match against a long key: use fewer wildcards between stars",
@@ -63,12 +62,12 @@ pub(crate) struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
-    pub(crate) fn parse(pattern: &'a [u8], options: &[&[u8]]) -> Result<Self> {
+    pub(crate) fn parse(pattern: &'a [u8], options: &[&[u8]], level: Level) -> Result<Self> {
         let type_name = match options {
             [] => None,
             [option, name] if is_word(option, "TYPE") => {
-                let known = TYPE_NAMES.into_iter().find(|known| is_word(name, known));
-                Some(known.ok_or(CommandError::text("ERR unknown type name"))?)
+                let known = TYPES.iter().find(|it| is_word(name, it.name) && it.exists_at(level));
+                Some(known.ok_or(CommandError::text("ERR unknown type name"))?.name)
             }
             _ => return Err(CommandError::Syntax),
         };
@@ -93,7 +92,7 @@ impl<'a> Filter<'a> {
 /// step's entry, and both numbers are 0 in the first step. Replies with `start`, the next cursor (0
 /// at the end) and the number of deleted keys. A step that fails has deleted nothing.
 fn step(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let filter = Filter::parse(arguments[0], &arguments[3..])?;
+    let filter = Filter::parse(arguments[0], &arguments[3..], context.level)?;
     let unsigned = |text| u64::try_from(integer(text)?).map_err(|_| CommandError::NotInteger);
     let start = match unsigned(arguments[1])? {
         0 => context.keyspace.entry_index(),

@@ -13,6 +13,8 @@ use crate::engine::command::Effect::Whole;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Keys, access};
 use crate::engine::export::rdb::{self, Loaded, RdbError};
 use crate::engine::keyspace::Deadline;
+use crate::engine::types::hash::rdb::check_field_deadlines;
+use crate::engine::types::stream;
 use crate::engine::types::string::StringValue;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::level::Feature;
@@ -34,7 +36,7 @@ fn dump(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             context.room().check(entry.bytes())?;
             let newer = match value {
                 ValueRef::Stream(stream) if context.level.has(Feature::Redis8) => {
-                    rdb::dump_newer_stream(stream)
+                    stream::rdb::dump_newer(stream)
                 }
                 _ => None,
             };
@@ -126,7 +128,7 @@ fn restore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         Loaded::String(Cow::Owned(bytes)) => Value::String(StringValue::from_shared(bytes.into())),
         Loaded::Other(value) => value,
     };
-    rdb::check_field_deadlines(&value, context.level)?;
+    check_field_deadlines(&value, context.level)?;
     context.request.work.add_result(value.view().element_count(), 0);
     let deadline = match ttl_ms {
         0 => Deadline::Clear,

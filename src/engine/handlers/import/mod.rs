@@ -12,6 +12,7 @@ use crate::engine::export::effects::whole;
 use crate::engine::export::rdb;
 use crate::engine::keyspace::{Deadline, EntryRef};
 use crate::engine::state::import::source;
+use crate::engine::types::hash::rdb::check_field_deadlines;
 use crate::engine::types::set::Set;
 use crate::engine::types::value::Value;
 use crate::level::Feature;
@@ -67,7 +68,7 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.check_growth()?;
     let part = rdb::at_level(arguments[2], context.level).and_then(rdb::load);
     let mut part = part.map_err(|_| CommandError::text("ERR Bad data format"))?;
-    rdb::check_field_deadlines(&part, context.level)?;
+    check_field_deadlines(&part, context.level)?;
     let (database, clock_ms) = (context.database, context.keyspace.clock_ms());
     if let Value::Hash(hash) = &mut part {
         hash.remove_due(clock_ms, usize::MAX);

@@ -2,12 +2,8 @@
 
 use super::Context;
 use crate::engine::base::error::CommandError;
-use crate::engine::base::settings::{SettingId, Settings};
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::{CommandSpec, Docs, Flags, Handler, Keys, access, container};
-use crate::engine::types::hash::HashEncoding;
-use crate::engine::types::set::SetEncoding;
-use crate::engine::types::value::ValueRef;
 
 type Result = std::result::Result<(), CommandError>;
 
@@ -15,28 +11,11 @@ fn encoding(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     match context.keyspace.peek(context.database, arguments[0]) {
         None => context.reply.null(),
         Some(entry) => {
-            let encoding = encoding_of(entry.value, context.settings);
+            let encoding = entry.value.encoding_name(context.settings);
             context.reply.bulk(encoding.as_bytes());
         }
     }
     Ok(())
-}
-
-pub(super) fn encoding_of(value: ValueRef<'_>, settings: &Settings) -> &'static str {
-    match value {
-        ValueRef::String(string) => string.encoding(),
-        ValueRef::List(list) => list.encoding(settings.get(SettingId::ListMaxListpackSize)),
-        ValueRef::Set(set) => match set.encoding() {
-            SetEncoding::Listpack if set.as_fields().is_some() => "listpackex",
-            encoding => encoding.name(),
-        },
-        ValueRef::Hash(hash) => match hash.encoding() {
-            HashEncoding::Listpack if hash.first_deadline() != 0 => "listpackex",
-            encoding => encoding.name(),
-        },
-        ValueRef::SortedSet(sorted_set) => sorted_set.encoding().name(),
-        ValueRef::Stream(_) => "stream",
-    }
 }
 
 fn refcount(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {

@@ -12,12 +12,12 @@ use crate::engine::base::number::parse_integer;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::ByHandler;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
-use crate::engine::export::effects::whole::write_scores;
 use crate::engine::keyspace::effects::CommandWriter;
 use crate::engine::keyspace::{Place, SessionId};
 use crate::engine::state::handover::{Elements, Taken};
 use crate::engine::types::list::{End, List};
 use crate::engine::types::sorted_set::SortedSet;
+use crate::engine::types::sorted_set::data_type::zadd_arguments;
 use crate::engine::types::value::ValueRef;
 use crate::level::Level;
 use crate::numbers::MemberId;
@@ -54,7 +54,8 @@ impl Returned {
     fn write(&self, writer: &mut CommandWriter<'_>, value: ValueRef<'_>) {
         let Self { left, right, members, .. } = self;
         let ValueRef::List(list) = value else {
-            return write_scores(writer, members.iter().map(|(member, score)| (&**member, *score)));
+            let scores = members.iter().map(|(member, score)| (&**member, *score));
+            return writer.write_many("ZADD", zadd_arguments(scores));
         };
         let end = list.len() - right.count;
         let head: Vec<_> = list.iter().take(left.count).collect();

@@ -7,11 +7,12 @@ use rkyv::rend::u32_le;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
+use crate::engine::base::records::{Malformed, Words};
 use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::base::work::Work;
 use crate::engine::command::batch::Command;
 use crate::engine::command::{keys_of, lookup, spec};
-use crate::engine::export::records::{CONTINUES, FIRST, Head, Kind, Malformed, Partial, Words};
+use crate::engine::export::records::{CONTINUES, FIRST, Head, Kind, Partial};
 use crate::engine::export::transfer::LACKS_MEMORY;
 use crate::engine::export::transfer::payload::{self, GRANT, MARK, RECORDS, REPLAY, TOKEN};
 use crate::engine::handlers::Context;
@@ -223,7 +224,7 @@ fn store_records(keyspace: &mut Keyspace, shape: &[u8], blob: &[u8]) -> Result<b
     let shape: Vec<u32_le> = shape.iter().map(|word| u32::from_le_bytes(*word).into()).collect();
     let (mut words, mut is_open) = (Words { shape: &shape, blob }, false);
     while !words.shape.is_empty() {
-        let head = words.head()?;
+        let head = Head::read(&mut words)?;
         is_open = head.flags & CONTINUES != 0;
         store_record(keyspace, head, &mut words, headroom)?;
     }
@@ -243,10 +244,11 @@ fn store_record(
     }
     let deadline = if deadline_ms == 0 { Deadline::Clear } else { Deadline::At(deadline_ms) };
     let (mut partial, items) = (Partial::begin(kind, words)?, words.word()?);
-    if (kind, flags, items) == (Kind::String, FIRST, 1) {
+    if (kind, flags, items) == (Kind::STRING, FIRST, 1) {
         keyspace.store_string(0, key, words.bytes()?, deadline);
         return Ok(());
     }
+    partial.check_level(keyspace.level())?;
     if flags & FIRST == 0 {
         let value = keyspace.take_incomplete(key).ok_or(Failure::Malformed)?;
         // A string is copied when its buffer grows, and when it is complete.
@@ -255,10 +257,8 @@ fn store_record(
         }
         partial.resume(value)?;
     }
-    for _ in 0..items {
-        partial.read_item(words)?;
-    }
-    let value = if flags & CONTINUES == 0 { partial.end(kind)? } else { partial.suspend(kind)? };
+    partial.read_items(items, words)?;
+    let value = partial.end(flags & CONTINUES == 0)?;
     keyspace.store(0, key, value, deadline);
     Ok(())
 }

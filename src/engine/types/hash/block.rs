@@ -18,7 +18,7 @@ use std::ops::Range;
 use crate::engine::base::bytes::are_same;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
-use crate::engine::types::chunk::{Chunk, Sharing};
+use crate::engine::types::containers::chunk::{Chunk, Sharing};
 use crate::numbers::Millis;
 use crate::sys::{prefetch, prefetch_start};
 

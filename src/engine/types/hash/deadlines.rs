@@ -5,9 +5,9 @@
 use super::rows::Rows;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
-use crate::engine::types::capacity::{Lean, shared_footprint};
-use crate::engine::types::chunk::{Chunk, Sharing};
-use crate::engine::types::column::chunk_bytes;
+use crate::engine::types::containers::capacity::{Lean, shared_footprint};
+use crate::engine::types::containers::chunk::{Chunk, Sharing};
+use crate::engine::types::containers::column::chunk_bytes;
 use crate::engine::types::level_four;
 use crate::numbers::Millis;
 
@@ -38,7 +38,7 @@ impl FieldDeadlines {
     }
 
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub fn logical_bytes(&self) -> usize {
         self.payload + self.len * DEADLINE_OVERHEAD_BYTES
     }
 

@@ -11,31 +11,26 @@
 
 mod block;
 pub(crate) mod commands;
+mod data_type;
 mod deadlines;
 mod expiry;
 mod pairs;
+pub(in crate::engine) mod rdb;
 mod rows;
 mod table;
 
 use std::fmt;
 use std::hash::{Hash as HashKey, Hasher};
 
-use super::chunk::Sharing;
-use super::value::{Kind, Value};
 use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::base::bytes::SmallBytes;
-use crate::engine::base::defrag::Defrag;
-use crate::engine::base::error::CommandError;
 use crate::engine::base::heap::allocated;
-use crate::engine::types::lookup::MemberIndex;
-use crate::engine::types::undo_log::UndoLog;
 use crate::numbers::Millis;
-use crate::sys::prefetch_all;
 pub use expiry::View;
 use pairs::Pairs;
 use table::Table;
 
-/// A hash is stored inline in a [`Value`], so that a small one needs only one allocation.
+/// A hash is stored inline in a `Value`, so that a small one needs only one allocation.
 const _: () = assert!(size_of::<Hash>() == 16);
 
 /// The maximum field deadline. Redis stores it in 48 bits and reserves the top two.
@@ -96,7 +91,7 @@ fn can_be_packed(table: &Table) -> bool {
 
 #[cold]
 fn is_small_and_short(table: &Table) -> bool {
-    is_small_table(table.len(), table.bytes())
+    is_small_table(table.len(), table.logical_bytes())
         && table.iter().all(|(field, value)| Pairs::can_hold(field, value))
 }
 
@@ -131,8 +126,8 @@ impl Hash {
     #[inline]
     pub fn bytes(&self) -> usize {
         match &self.form {
-            Form::Packed(pairs) => pairs.bytes(),
-            Form::Table(table) => table.bytes(),
+            Form::Packed(pairs) => pairs.logical_bytes(),
+            Form::Table(table) => table.logical_bytes(),
         }
     }
 
@@ -155,55 +150,6 @@ impl Hash {
         match &self.form {
             Form::Table(table) if !can_be_packed(table) => table.footprints().overcount,
             _ => 0,
-        }
-    }
-
-    /// A snapshot's copy of a large hash, in which only deadlines can be looked up by field. See
-    /// [`super::chunk`].
-    pub(in crate::engine) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
-        let Form::Table(table) = &mut self.form else { return None };
-        Some(Self { form: Form::Table(table.share(sharing)) })
-    }
-
-    /// Drops chunks of a snapshot's copy that end before `index`.
-    pub(in crate::engine) fn release_before(&mut self, index: usize) {
-        if let Form::Table(table) = &mut self.form {
-            table.release_before(index);
-        }
-    }
-
-    /// Prefetches the block that the value points to.
-    #[inline]
-    pub(in crate::engine) fn prefetch(&self) {
-        match &self.form {
-            Form::Packed(pairs) => pairs.prefetch(),
-            Form::Table(table) => prefetch_all(&**table),
-        }
-    }
-
-    /// The hash table, unless the encoding is compact.
-    #[inline]
-    pub(in crate::engine) fn member_index(&self) -> Option<&dyn MemberIndex> {
-        if let Form::Table(table) = &self.form { Some(table.member_index()) } else { None }
-    }
-
-    /// One step of relocating the hash's blocks. Returns true at the end.
-    pub(in crate::engine) fn defragment(
-        &mut self,
-        cursor: &mut usize,
-        defrag: &mut Defrag<'_>,
-    ) -> bool {
-        match &mut self.form {
-            Form::Packed(pairs) => {
-                pairs.defragment(defrag);
-                true
-            }
-            Form::Table(table) => {
-                if *cursor == 0 {
-                    defrag.boxed(table);
-                }
-                table.defragment(cursor, defrag)
-            }
         }
     }
 
@@ -328,20 +274,6 @@ impl Hash {
         } else {
             self.remove(&SmallBytes::new(self.at(index).expect("invariant: index < len").0));
         }
-    }
-
-    /// Starts recording undo steps. Returns false for a packed hash, which has no undo log.
-    pub(in crate::engine) fn begin_undo_log(&mut self) -> bool {
-        let Form::Table(table) = &mut self.form else { return false };
-        table.undo_log = UndoLog::on();
-        true
-    }
-
-    pub(in crate::engine) fn end_undo_log(&mut self) -> UndoLog<Self> {
-        let Form::Table(table) = &mut self.form else { return UndoLog::default() };
-        let undo_log = std::mem::take(&mut table.undo_log);
-        self.settle();
-        undo_log
     }
 
     /// Records an undo step with the value, deadline and position of a field that is about to
@@ -501,7 +433,7 @@ impl Hash {
     fn settle(&mut self) {
         match &self.form {
             Form::Packed(pairs) => {
-                if pairs.is_table() && !is_small_table(pairs.len(), pairs.bytes()) {
+                if pairs.is_table() && !is_small_table(pairs.len(), pairs.logical_bytes()) {
                     self.unpack();
                 }
             }
@@ -579,30 +511,6 @@ impl HashKey for Hash {
         self.len().hash(state);
         self.iter().for_each(|pair| pair.hash(state));
         self.expiring_fields().for_each(|field| field.hash(state));
-    }
-}
-
-impl Kind for Hash {
-    fn of(value: &Value) -> Result<&Self, CommandError> {
-        match value {
-            Value::Hash(hash) => Ok(hash),
-            _ => Err(CommandError::WrongType),
-        }
-    }
-
-    fn of_mut(value: &mut Value) -> Result<&mut Self, CommandError> {
-        match value {
-            Value::Hash(hash) => Ok(hash),
-            _ => Err(CommandError::WrongType),
-        }
-    }
-
-    fn empty() -> Value {
-        Value::Hash(Self::default())
-    }
-
-    fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 }
 

@@ -12,10 +12,10 @@ use super::block::{
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
 use crate::engine::types::COMPACT_STRING_BYTES_MAX;
-use crate::engine::types::chunk::{Chunk, Sharing};
-use crate::engine::types::column::{Column, chunk_bytes};
-use crate::engine::types::lookup::{Item, MemberIndex, hash_of};
-use crate::engine::types::positions::{Bucket, POSITION_BYTES, Positions, Vacancy};
+use crate::engine::types::containers::chunk::{Chunk, Sharing};
+use crate::engine::types::containers::column::{Column, chunk_bytes};
+use crate::engine::types::containers::lookup::{Item, MemberIndex, hash_of};
+use crate::engine::types::containers::positions::{Bucket, POSITION_BYTES, Positions, Vacancy};
 use crate::numbers::Millis;
 use crate::sys::prefetch_start;
 

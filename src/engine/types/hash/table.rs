@@ -5,10 +5,10 @@ use std::ops::Range;
 use super::deadlines::FieldDeadlines;
 use super::rows::{Iter, Rows};
 use crate::engine::base::defrag::Defrag;
-use crate::engine::types::chunk::Sharing;
+use crate::engine::types::containers::chunk::Sharing;
+use crate::engine::types::containers::lookup::{MemberIndex, hash_of};
+use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::level_four::{self, Footprints};
-use crate::engine::types::lookup::{MemberIndex, hash_of};
-use crate::engine::types::undo_log::UndoLog;
 use crate::numbers::Millis;
 
 /// The accounted size of a pair in the `hashtable` encoding, excluding its field and value.
@@ -35,8 +35,8 @@ impl Table {
 
     /// The accounted size, which depends only on the content.
     #[inline]
-    pub fn bytes(&self) -> usize {
-        let of_deadlines = self.deadlines.as_deref().map_or(0, FieldDeadlines::bytes);
+    pub fn logical_bytes(&self) -> usize {
+        let of_deadlines = self.deadlines.as_deref().map_or(0, FieldDeadlines::logical_bytes);
         self.rows.payload() + self.len() * PAIR_OVERHEAD_BYTES + of_deadlines
     }
 

@@ -6,6 +6,7 @@ use proptest::prelude::*;
 
 use super::table::PAIR_OVERHEAD_BYTES;
 use super::*;
+use crate::engine::types::data_type::DataType;
 use crate::random::Random;
 
 #[derive(Clone, Debug)]

@@ -11,10 +11,10 @@ use std::ops::Range;
 use super::List;
 use super::compact::Compact;
 use crate::engine::base::defrag::Defrag;
-use crate::engine::types::capacity::Lean;
-use crate::engine::types::chunk::{Chunk, Sharing};
-use crate::engine::types::packed::{self, End, Packed, entry_size};
-use crate::engine::types::undo_log::UndoLog;
+use crate::engine::types::containers::capacity::Lean;
+use crate::engine::types::containers::chunk::{Chunk, Sharing};
+use crate::engine::types::containers::packed::{self, End, Packed, entry_size};
+use crate::engine::types::containers::undo_log::UndoLog;
 
 /// Adding an element never grows a chunk beyond this. An edit in the middle moves half of it, in
 /// about 100 ns, and a million short elements need fewer than a thousand chunks.
@@ -36,7 +36,7 @@ pub(super) struct Chunks {
 impl Chunks {
     #[cold]
     pub fn of(compact: &Compact) -> Box<Self> {
-        let (len, size) = (compact.len(), compact.bytes());
+        let (len, size) = (compact.len(), compact.logical_bytes());
         let mut chunk = Packed::with_room(size, End::Right);
         compact.iter().for_each(|element| chunk.push_back(element));
         let chunks = if len == 0 { VecDeque::new() } else { VecDeque::from([Chunk::new(chunk)]) };
@@ -50,7 +50,7 @@ impl Chunks {
 
     /// The accounted size, which depends only on the elements and not on their chunking.
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub fn logical_bytes(&self) -> usize {
         self.size
     }
 

@@ -9,8 +9,8 @@ use std::ops::Range;
 
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
-use crate::engine::types::lookup::prefetch_compact;
-use crate::engine::types::packed::entry_size;
+use crate::engine::types::containers::lookup::prefetch_compact;
+use crate::engine::types::containers::packed::entry_size;
 
 const LEN_MAX: usize = u8::MAX as usize;
 
@@ -103,7 +103,7 @@ impl Compact {
 
     /// The accounted size: the sum of [`entry_size`] over the elements.
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub fn logical_bytes(&self) -> usize {
         let Header { len, wide, start, end } = self.header();
         let overhead = |len| entry_size(len) - len;
         end - start + (len - wide) * overhead(0) + wide * overhead(WIDE.into())

@@ -7,6 +7,7 @@
 mod chunks;
 pub(crate) mod commands;
 mod compact;
+mod data_type;
 
 use std::collections::vec_deque;
 use std::hash::{Hash as HashKey, Hasher};
@@ -14,19 +15,14 @@ use std::{fmt, iter};
 
 use smallvec::SmallVec;
 
-use super::chunk::{Chunk, Sharing};
-use super::packed::{self, Packed, entry_size};
-use super::undo_log::UndoLog;
-use super::value::{Kind, Value};
-use crate::engine::base::defrag::Defrag;
-use crate::engine::base::error::CommandError;
-use crate::sys::prefetch_all;
+use super::containers::chunk::Chunk;
+use super::containers::packed::{self, Packed, entry_size};
 use chunks::Chunks;
 use compact::Compact;
 
-pub use super::packed::End;
+pub use super::containers::packed::End;
 
-/// A list is stored inline in a [`Value`], so that a short one needs only one allocation.
+/// A list is stored inline in a `Value`, so that a short one needs only one allocation.
 const _: () = assert!(size_of::<List>() == 16);
 
 #[derive(Clone)]
@@ -61,8 +57,8 @@ impl List {
     #[inline]
     pub fn bytes(&self) -> usize {
         match &self.0 {
-            Form::Compact(compact) => compact.bytes(),
-            Form::Chunks(chunks) => chunks.bytes(),
+            Form::Compact(compact) => compact.logical_bytes(),
+            Form::Chunks(chunks) => chunks.logical_bytes(),
         }
     }
 
@@ -72,52 +68,10 @@ impl List {
         match &self.0 {
             Form::Compact(compact) => compact.footprint(),
             // It will be compact when its undo log ends.
-            Form::Chunks(chunks) if Compact::fits(chunks.len(), chunks.bytes()) => {
+            Form::Chunks(chunks) if Compact::fits(chunks.len(), chunks.logical_bytes()) => {
                 Compact::footprint_of(chunks.iter())
             }
             Form::Chunks(chunks) => chunks.footprint(),
-        }
-    }
-
-    /// Prefetches the block that the value points to.
-    #[inline]
-    pub(in crate::engine) fn prefetch(&self) {
-        match &self.0 {
-            Form::Compact(compact) => compact.prefetch(),
-            Form::Chunks(chunks) => prefetch_all(&**chunks),
-        }
-    }
-
-    /// One step of relocating the list's blocks. Returns true at the end.
-    pub(in crate::engine) fn defragment(
-        &mut self,
-        cursor: &mut usize,
-        defrag: &mut Defrag<'_>,
-    ) -> bool {
-        match &mut self.0 {
-            Form::Compact(compact) => {
-                compact.defragment(defrag);
-                true
-            }
-            Form::Chunks(chunks) => {
-                if *cursor == 0 {
-                    defrag.boxed(chunks);
-                }
-                chunks.defragment(cursor, defrag)
-            }
-        }
-    }
-
-    /// See [`Value::share`].
-    pub(in crate::engine) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
-        let Form::Chunks(chunks) = &mut self.0 else { return None };
-        Some(Self(Form::Chunks(Box::new(chunks.share(sharing)))))
-    }
-
-    /// See [`Value::release_before`].
-    pub(in crate::engine) fn release_before(&mut self, index: usize) {
-        if let Form::Chunks(chunks) = &mut self.0 {
-            chunks.release_before(index);
         }
     }
 
@@ -136,7 +90,7 @@ impl List {
         let size = elements.iter().map(|element| entry_size(element.len())).sum::<usize>();
         if let Form::Compact(compact) = &mut self.0
             && let len = compact.len()
-            && Compact::fits(len + elements.len(), compact.bytes() + size)
+            && Compact::fits(len + elements.len(), compact.logical_bytes() + size)
         {
             return match end {
                 End::Left => compact.splice(0..0, elements.iter().rev().copied()),
@@ -224,7 +178,7 @@ impl List {
     /// Replaces the element at `index`. Precondition: `index < len`.
     pub fn set(&mut self, index: usize, element: &[u8]) {
         if let Form::Compact(compact) = &mut self.0 {
-            let size = compact.bytes() + entry_size(element.len());
+            let size = compact.logical_bytes() + entry_size(element.len());
             let old_size = || entry_size(compact.iter_from(index).next().map_or(0, <[u8]>::len));
             if Compact::fits(0, size) || Compact::fits(0, size - old_size()) {
                 return compact.splice(index..index + 1, iter::once(element));
@@ -242,7 +196,7 @@ impl List {
     /// Inserts `element` at `index`. Precondition: `index <= len`.
     pub fn insert(&mut self, index: usize, element: &[u8]) {
         if let Form::Compact(compact) = &mut self.0
-            && Compact::fits(compact.len() + 1, compact.bytes() + entry_size(element.len()))
+            && Compact::fits(compact.len() + 1, compact.logical_bytes() + entry_size(element.len()))
         {
             return compact.splice(index..index, iter::once(element));
         }
@@ -289,20 +243,6 @@ impl List {
         };
         indexes.sort_unstable();
         indexes
-    }
-
-    /// Starts recording undo steps. Returns false for a compact list, which has no undo log.
-    pub(in crate::engine) fn begin_undo_log(&mut self) -> bool {
-        let Form::Chunks(chunks) = &mut self.0 else { return false };
-        chunks.undo_log = UndoLog::on();
-        true
-    }
-
-    pub(in crate::engine) fn end_undo_log(&mut self) -> UndoLog<Self> {
-        let Form::Chunks(chunks) = &mut self.0 else { return UndoLog::default() };
-        let undo_log = std::mem::take(&mut chunks.undo_log);
-        self.settle();
-        undo_log
     }
 
     #[inline]
@@ -371,7 +311,7 @@ impl List {
     #[inline]
     fn settle(&mut self) {
         if let Form::Chunks(chunks) = &self.0
-            && Compact::fits(chunks.len(), chunks.bytes())
+            && Compact::fits(chunks.len(), chunks.logical_bytes())
             && !chunks.undo_log.is_on()
         {
             self.0 = Form::Compact(Compact::of(chunks.iter()));
@@ -437,30 +377,6 @@ impl HashKey for List {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.len().hash(state);
         self.iter().for_each(|element| element.hash(state));
-    }
-}
-
-impl Kind for List {
-    fn of(value: &Value) -> Result<&Self, CommandError> {
-        match value {
-            Value::List(list) => Ok(list),
-            _ => Err(CommandError::WrongType),
-        }
-    }
-
-    fn of_mut(value: &mut Value) -> Result<&mut Self, CommandError> {
-        match value {
-            Value::List(list) => Ok(list),
-            _ => Err(CommandError::WrongType),
-        }
-    }
-
-    fn empty() -> Value {
-        Value::List(Self::default())
-    }
-
-    fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 }
 

@@ -6,6 +6,7 @@ use proptest::prelude::*;
 
 use super::chunks::CHUNK_BYTES_MAX;
 use super::*;
+use crate::engine::types::data_type::DataType;
 
 #[derive(Clone, Debug)]
 enum Operation {

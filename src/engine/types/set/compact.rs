@@ -15,8 +15,8 @@ use crate::engine::base::bytes::are_same;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
 use crate::engine::base::number::parse_integer;
-use crate::engine::types::capacity::{edit, resize_gap};
-use crate::engine::types::lookup::prefetch_compact;
+use crate::engine::types::containers::capacity::{edit, resize_gap};
+use crate::engine::types::containers::lookup::prefetch_compact;
 
 /// Higher than any number of strings.
 const INTEGERS: u8 = 0xf0;
@@ -70,7 +70,7 @@ impl Compact {
 
     /// The accounted size: 8 bytes for an integer, and a string's length plus 2.
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub fn logical_bytes(&self) -> usize {
         match self.has_integers() {
             true => self.len() * size_of::<i64>(),
             false => self.body().len() + self.len(),

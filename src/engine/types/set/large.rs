@@ -4,10 +4,11 @@
 use super::{Form, Set};
 use crate::engine::base::bytes::{INLINE_MAX, SmallBytes};
 use crate::engine::base::heap::allocated;
-use crate::engine::types::chunk::Sharing;
+use crate::engine::types::containers::chunk::Sharing;
+use crate::engine::types::containers::undo_log::UndoLog;
+use crate::engine::types::data_type::DataType;
 use crate::engine::types::hash::{self, Hash, HashEncoding};
 use crate::engine::types::level_four::{self, Footprints};
-use crate::engine::types::undo_log::UndoLog;
 
 /// The accounted size of a member, including up to [`INLINE_MAX`] bytes of it.
 const MEMBER_OVERHEAD_BYTES: usize = 40;
@@ -36,7 +37,7 @@ impl Large {
     }
 
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub fn logical_bytes(&self) -> usize {
         match self.is_expiring {
             true => self.fields.bytes(),
             false => self.payload + self.fields.len() * MEMBER_OVERHEAD_BYTES,
@@ -115,7 +116,7 @@ impl Large {
             } else {
                 // A small hash records no steps, so this one also undoes all later changes.
                 let old = Box::new(self.clone());
-                self.undo_log.note(old.bytes(), move |set| set.form = Form::Large(old));
+                self.undo_log.note(old.logical_bytes(), move |set| set.form = Form::Large(old));
             }
         }
         self.is_expiring = true;

@@ -9,31 +9,26 @@
 
 pub(crate) mod commands;
 mod compact;
+mod data_type;
 mod expiry;
 mod large;
 
 use std::fmt;
 use std::hash::{Hash as HashKey, Hasher};
-use std::mem;
 use std::ops::Deref;
 
 use smallvec::SmallVec;
 
-use super::chunk::Sharing;
+use super::data_type::DataType;
 use super::hash::{self, HashEncoding};
-use super::value::{Kind, Value};
 use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::base::defrag::Defrag;
-use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
-use crate::engine::types::lookup::MemberIndex;
-use crate::engine::types::undo_log::UndoLog;
-use crate::sys::prefetch_all;
 use compact::Compact;
 pub use expiry::View;
 use large::Large;
 
-/// A set is stored inline in a [`Value`], so that a small one needs only one allocation.
+/// A set is stored inline in a `Value`, so that a small one needs only one allocation.
 const _: () = assert!(size_of::<Set>() == 16);
 
 #[derive(Clone, Default)]
@@ -109,8 +104,8 @@ impl Set {
     #[inline]
     pub fn bytes(&self) -> usize {
         match &self.form {
-            Form::Compact(compact) => compact.bytes(),
-            Form::Large(large) => large.bytes(),
+            Form::Compact(compact) => compact.logical_bytes(),
+            Form::Large(large) => large.logical_bytes(),
         }
     }
 
@@ -120,46 +115,6 @@ impl Set {
         match &self.form {
             Form::Compact(compact) => compact.footprint(),
             Form::Large(large) => large.footprints().footprint,
-        }
-    }
-
-    /// How much more than the footprint level 4 counts.
-    #[inline]
-    pub(in crate::engine) fn overcount(&self) -> usize {
-        if let Form::Large(large) = &self.form { large.footprints().overcount } else { 0 }
-    }
-
-    /// See [`hash::Hash::share`].
-    pub(in crate::engine) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
-        let Form::Large(large) = &mut self.form else { return None };
-        Some(Self { form: Form::Large(large.share(sharing)?) })
-    }
-
-    /// Drops chunks of a snapshot's copy that end before `index`. An RDB file lists member TTLs
-    /// separately, so a set that can have them is read twice and keeps all.
-    pub(in crate::engine) fn release_before(&mut self, index: usize) {
-        if let Form::Large(large) = &mut self.form
-            && !large.is_expiring
-        {
-            large.fields.release_before(index);
-        }
-    }
-
-    /// Prefetches the block that the value points to.
-    #[inline]
-    pub(in crate::engine) fn prefetch(&self) {
-        match &self.form {
-            Form::Compact(compact) => compact.prefetch(),
-            Form::Large(large) => prefetch_all(&**large),
-        }
-    }
-
-    /// The hash table, unless the encoding is compact.
-    #[inline]
-    pub(in crate::engine) fn member_index(&self) -> Option<&dyn MemberIndex> {
-        match &self.form {
-            Form::Compact(_) => None,
-            Form::Large(large) => large.fields.member_index(),
         }
     }
 
@@ -259,26 +214,6 @@ impl Set {
             Form::Compact(compact) => compact.remove_at(index),
             Form::Large(large) => large.remove_at(index),
         }
-    }
-
-    /// Starts recording undo steps. Returns false for a small set, which has no undo log.
-    pub(in crate::engine) fn begin_undo_log(&mut self) -> bool {
-        let Form::Large(large) = &mut self.form else { return false };
-        if large.is_expiring && !large.fields.begin_undo_log() {
-            return false;
-        }
-        large.undo_log = UndoLog::on();
-        true
-    }
-
-    /// Stops recording and returns the steps.
-    pub(in crate::engine) fn end_undo_log(&mut self) -> UndoLog<Self> {
-        let Form::Large(large) = &mut self.form else { return UndoLog::default() };
-        let mut undo_log = mem::take(&mut large.undo_log);
-        if let Some(fields) = self.as_fields_mut() {
-            undo_log.adopt(&mut fields.end_undo_log(), Self::as_fields_mut);
-        }
-        undo_log
     }
 
     /// One step of SSCAN: the next cursor (0 at the end) and a batch of members. A compact set is
@@ -382,30 +317,6 @@ impl HashKey for Set {
         }
         self.len().hash(state);
         self.iter().for_each(|member| (*member).hash(state));
-    }
-}
-
-impl Kind for Set {
-    fn of(value: &Value) -> Result<&Self, CommandError> {
-        match value {
-            Value::Set(set) => Ok(set),
-            _ => Err(CommandError::WrongType),
-        }
-    }
-
-    fn of_mut(value: &mut Value) -> Result<&mut Self, CommandError> {
-        match value {
-            Value::Set(set) => Ok(set),
-            _ => Err(CommandError::WrongType),
-        }
-    }
-
-    fn empty() -> Value {
-        Value::Set(Self::default())
-    }
-
-    fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 }
 

@@ -7,6 +7,7 @@
 //! only on the sequence of operations.
 
 pub(crate) mod commands;
+pub(in crate::engine) mod data_type;
 mod order;
 mod ordered;
 mod packed;
@@ -18,13 +19,7 @@ use std::ops::{Bound, Range};
 
 use self::ordered::{Ordered, OrderedRange};
 use self::packed::{Packed, PackedRange};
-use super::value::{Kind, Value};
-use crate::engine::base::defrag::Defrag;
-use crate::engine::base::error::CommandError;
 use crate::engine::base::heap::allocated;
-use crate::engine::types::chunk::Sharing;
-use crate::engine::types::lookup::MemberIndex;
-use crate::sys::prefetch_all;
 
 /// The accounted size of a member of a large set, excluding its length.
 const MEMBER_OVERHEAD_BYTES: usize = 60;
@@ -32,7 +27,7 @@ const MEMBER_OVERHEAD_BYTES: usize = 60;
 /// The accounted size of an empty set, which is the same in all releases.
 const EMPTY_BYTES: usize = 136;
 
-/// A set is stored inline in a [`Value`], so that a small one needs only one allocation.
+/// A set is stored inline in a `Value`, so that a small one needs only one allocation.
 const _: () = assert!(size_of::<SortedSet>() == 16);
 
 #[derive(Clone)]
@@ -125,7 +120,7 @@ impl SortedSet {
     pub fn bytes(&self) -> usize {
         EMPTY_BYTES
             + match &self.0 {
-                Form::Packed(packed) => packed.bytes(),
+                Form::Packed(packed) => packed.logical_bytes(),
                 Form::Ordered(large) => large.bytes(),
             }
     }
@@ -136,59 +131,6 @@ impl SortedSet {
         match &self.0 {
             Form::Packed(packed) => allocated(packed.size()),
             Form::Ordered(ordered) => ordered.footprint(),
-        }
-    }
-
-    /// How much more than the footprint level 4 counts.
-    #[inline]
-    pub(in crate::engine) fn overcount(&self) -> usize {
-        if let Form::Ordered(ordered) = &self.0 { ordered.overcount() } else { 0 }
-    }
-
-    /// Prefetches the block that the value points to.
-    #[inline]
-    pub(in crate::engine) fn prefetch(&self) {
-        match &self.0 {
-            Form::Packed(packed) => packed.prefetch(),
-            Form::Ordered(ordered) => prefetch_all(&**ordered),
-        }
-    }
-
-    /// The hash table, unless the encoding is compact.
-    #[inline]
-    pub(in crate::engine) fn member_index(&self) -> Option<&dyn MemberIndex> {
-        if let Form::Ordered(ordered) = &self.0 { Some(ordered.member_index()) } else { None }
-    }
-
-    /// One step of relocating the set's blocks. Returns true at the end.
-    pub(in crate::engine) fn defragment(
-        &mut self,
-        cursor: &mut usize,
-        defrag: &mut Defrag<'_>,
-    ) -> bool {
-        match &mut self.0 {
-            Form::Packed(packed) => {
-                packed.defragment(defrag);
-                true
-            }
-            Form::Ordered(ordered) => {
-                if *cursor == 0 {
-                    defrag.boxed(ordered);
-                }
-                ordered.defragment(cursor, defrag)
-            }
-        }
-    }
-
-    /// See [`Value::share`]. The result can be read only by position, not by name, rank or score.
-    pub(in crate::engine) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
-        Some(Self(Form::Ordered(Box::new(self.large()?.share(sharing)))))
-    }
-
-    /// See [`Value::release_before`].
-    pub(in crate::engine) fn release_before(&mut self, position: usize) {
-        if let Some(ordered) = self.large() {
-            ordered.release_before(position);
         }
     }
 
@@ -240,7 +182,7 @@ impl SortedSet {
     }
 
     /// The large encoding, which is the only one with an undo log.
-    pub(in crate::engine) fn large(&mut self) -> Option<&mut Ordered> {
+    fn large(&mut self) -> Option<&mut Ordered> {
         if let Form::Ordered(ordered) = &mut self.0 { Some(ordered) } else { None }
     }
 
@@ -385,30 +327,6 @@ impl<'a> IntoIterator for &'a SortedSet {
 
     fn into_iter(self) -> Members<'a> {
         self.iter()
-    }
-}
-
-impl Kind for SortedSet {
-    fn of(value: &Value) -> Result<&Self, CommandError> {
-        match value {
-            Value::SortedSet(set) => Ok(set),
-            _ => Err(CommandError::WrongType),
-        }
-    }
-
-    fn of_mut(value: &mut Value) -> Result<&mut Self, CommandError> {
-        match value {
-            Value::SortedSet(set) => Ok(set),
-            _ => Err(CommandError::WrongType),
-        }
-    }
-
-    fn empty() -> Value {
-        Value::SortedSet(Self::default())
-    }
-
-    fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 }
 

@@ -15,7 +15,7 @@ use std::ops::Range;
 
 use super::ordered::Names;
 use crate::engine::base::defrag::Defrag;
-use crate::engine::types::capacity::{Lean, buffer_footprint};
+use crate::engine::types::containers::capacity::{Lean, buffer_footprint};
 use crate::sys::prefetch_all;
 
 const CHUNK_LEN_MAX: usize = 256;

@@ -11,10 +11,10 @@ use super::order::{Items, Order};
 use crate::engine::base::bytes::{SmallBytes, are_same};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
-use crate::engine::types::chunk::Sharing;
-use crate::engine::types::indexed::{Indexed, Named};
-use crate::engine::types::lookup::{Lookahead, MemberIndex, hash_of};
-use crate::engine::types::undo_log::UndoLog;
+use crate::engine::types::containers::chunk::Sharing;
+use crate::engine::types::containers::indexed::{Indexed, Named};
+use crate::engine::types::containers::lookup::{Lookahead, MemberIndex, hash_of};
+use crate::engine::types::containers::undo_log::UndoLog;
 
 /// When at least one in this many members is removed at once, a single pass is cheaper than a
 /// search for each.

@@ -11,11 +11,11 @@
 
 use std::ops::Range;
 
-use super::super::capacity::{edit, resize_gap};
 use super::super::{COMPACT_LEN_MAX as LEN_MAX, COMPACT_STRING_BYTES_MAX as MEMBER_BYTES_MAX};
 use super::precedes;
 use crate::engine::base::defrag::Defrag;
-use crate::engine::types::lookup::prefetch_compact;
+use crate::engine::types::containers::capacity::{edit, resize_gap};
+use crate::engine::types::containers::lookup::prefetch_compact;
 
 const HEADER_BYTES: usize = 3;
 
@@ -47,7 +47,7 @@ impl Packed {
 
     /// The accounted size.
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub fn logical_bytes(&self) -> usize {
         let (len, member_bytes) = counts(&self.bytes);
         len * ITEM_OVERHEAD_BYTES + member_bytes
     }

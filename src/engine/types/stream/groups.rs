@@ -13,9 +13,9 @@ use super::Group;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
-use crate::engine::types::capacity::{release_nodes, tree_footprint};
-use crate::engine::types::chunk::Sharing;
-use crate::engine::types::undo_log::UndoLog;
+use crate::engine::types::containers::capacity::{release_nodes, tree_footprint};
+use crate::engine::types::containers::chunk::Sharing;
+use crate::engine::types::containers::undo_log::UndoLog;
 
 /// The footprint of a name and its group in a tree node. It is the same in all releases.
 const ITEM_BYTES: usize = 152;

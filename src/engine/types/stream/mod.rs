@@ -5,10 +5,13 @@
 //! pending. Invariant: the state depends only on the operations and their timestamps.
 
 pub(crate) mod commands;
+mod data_type;
 mod group;
 mod groups;
 mod log;
 mod producers;
+pub(in crate::engine) mod rdb;
+pub(super) mod records;
 #[cfg(test)]
 mod tests;
 
@@ -20,20 +23,9 @@ pub use groups::Groups;
 pub use log::{ENTRY_BYTES_MAX, Entry, StreamLog};
 pub use producers::{Counts, Limits, Producers, Sent};
 
-use super::value::{Kind, Value};
+use super::containers::undo_log::UndoLog;
 use crate::engine::base::bytes::SmallBytes;
-use crate::engine::base::defrag::Defrag;
-use crate::engine::base::error::CommandError;
 use crate::engine::base::heap::allocated;
-use crate::engine::types::chunk::Sharing;
-use crate::engine::types::undo_log::UndoLog;
-
-/// The nodes of a tree can be relocated only by rebuilding it, which must fit in one step. Of
-/// larger groups and producers, only the groups' pending entries are relocated.
-const RELOCATED_BYTES_MAX: usize = 128 << 10;
-
-/// Defragmentation cursors from here on count parts of the pending entries, not blocks of the log.
-const PENDING_CURSOR: usize = usize::MAX / 2;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
@@ -104,49 +96,6 @@ impl Stream {
         allocated(size_of::<Self>()) + self.log.footprint() + self.groups.footprint() + producers
     }
 
-    /// One step of relocating the stream's blocks. Returns true at the end.
-    pub(in crate::engine) fn defragment(
-        self: &mut Box<Self>,
-        cursor: &mut usize,
-        defrag: &mut Defrag<'_>,
-    ) -> bool {
-        if *cursor == 0 {
-            defrag.boxed(self);
-            if self.groups.footprint() <= RELOCATED_BYTES_MAX {
-                self.groups.defragment(defrag);
-            }
-            let is_small =
-                |producers: &&mut Box<Producers>| producers.footprint() <= RELOCATED_BYTES_MAX;
-            if let Some(producers) = self.producers.as_mut().filter(is_small) {
-                producers.defragment(defrag);
-            }
-        }
-        if *cursor < PENDING_CURSOR && !self.log.defragment(cursor, defrag) {
-            return false;
-        }
-        *cursor = PENDING_CURSOR.max(*cursor);
-        while self.groups.footprint() > RELOCATED_BYTES_MAX
-            && self.groups.defragment_part(*cursor - PENDING_CURSOR, defrag)
-        {
-            *cursor += 1;
-            if defrag.is_spent() {
-                return false;
-            }
-        }
-        true
-    }
-
-    /// See [`Value::share`]. With tiny entries or many groups, the directories are a good part of
-    /// the stream, so they must fit before they are built.
-    pub(in crate::engine) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
-        sharing.admits(self.log.shared_bytes() + self.groups.directory_bytes()).then(|| Self {
-            log: self.log.share(sharing),
-            groups: self.groups.share(sharing),
-            producers: self.producers.as_mut().map(|it| Box::new(it.share(sharing))),
-            undo_log: UndoLog::default(),
-        })
-    }
-
     pub fn producers_mut(&mut self) -> &mut Producers {
         if self.producers.is_none() {
             self.undo_log.note(0, |stream| stream.producers = None);
@@ -164,23 +113,6 @@ impl Stream {
         self.groups.remove(name)
     }
 
-    pub(in crate::engine) fn begin_undo_log(&mut self) {
-        (self.undo_log, self.log.undo_log) = (UndoLog::on(), UndoLog::on());
-        self.groups.begin_undo_log();
-        if let Some(producers) = &mut self.producers {
-            producers.undo_log = UndoLog::on();
-        }
-    }
-
-    pub(in crate::engine) fn end_undo_log(&mut self) -> UndoLog<Self> {
-        self.undo_log.adopt(&mut self.log.undo_log, |stream| Some(&mut stream.log));
-        self.undo_log.adopt(&mut self.groups.end_undo_log(), |stream| Some(&mut stream.groups));
-        if let Some(producers) = &mut self.producers {
-            self.undo_log.adopt(&mut producers.undo_log, |stream| stream.producers.as_deref_mut());
-        }
-        std::mem::take(&mut self.undo_log)
-    }
-
     /// Whether any group has not yet read or acknowledged the entry.
     pub fn is_needed(&self, id: StreamId) -> bool {
         self.groups.values().any(|group| group.last_id() < id || group.delivery(id).is_some())
@@ -193,30 +125,5 @@ impl Stream {
         for name in names {
             self.groups.get_mut(&name).expect("invariant: found above").acknowledge(id);
         }
-    }
-}
-
-impl Kind for Stream {
-    fn of(value: &Value) -> Result<&Self, CommandError> {
-        match value {
-            Value::Stream(stream) => Ok(stream),
-            _ => Err(CommandError::WrongType),
-        }
-    }
-
-    fn of_mut(value: &mut Value) -> Result<&mut Self, CommandError> {
-        match value {
-            Value::Stream(stream) => Ok(stream),
-            _ => Err(CommandError::WrongType),
-        }
-    }
-
-    fn empty() -> Value {
-        Value::Stream(Box::default())
-    }
-
-    /// Considers only the entries. An empty stream is not deleted, and keeps its groups.
-    fn is_empty(&self) -> bool {
-        self.log.is_empty()
     }
 }

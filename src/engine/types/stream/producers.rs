@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use super::{Name, StreamId};
 use crate::engine::base::defrag::Defrag;
-use crate::engine::types::capacity::{
+use crate::engine::types::containers::capacity::{
     Lean, buffer_footprint, release_nodes, shared_footprint, sum_of_shares, tree_footprint,
 };
-use crate::engine::types::chunk::{Chunk, Sharing};
-use crate::engine::types::chunked_map::{ChunkedMap, node_bytes};
-use crate::engine::types::undo_log::UndoLog;
+use crate::engine::types::containers::chunk::{Chunk, Sharing};
+use crate::engine::types::containers::chunked_map::{ChunkedMap, node_bytes};
+use crate::engine::types::containers::undo_log::UndoLog;
 use crate::numbers::Millis;
 
 /// The accounted size without any entries. It is a fixed number because all releases must agree on

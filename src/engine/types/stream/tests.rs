@@ -2,6 +2,7 @@
 
 use super::{Group, Limits, Stream, StreamId};
 use crate::engine::keyspace::digest_of;
+use crate::engine::types::data_type::DataType;
 use crate::random::Random;
 
 /// Changes the groups or the producers of `stream` at random.

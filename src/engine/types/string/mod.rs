@@ -8,14 +8,15 @@
 //! same bytes are equal.
 
 pub(crate) mod commands;
+mod data_type;
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use crate::engine::base::bytes::INLINE_MAX;
-use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
 use crate::engine::base::number::parse_integer;
+use crate::engine::base::reply::Reply;
 use crate::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
 use crate::sys::{copy_cold, to_cold_vec};
 
@@ -235,25 +236,6 @@ impl StringValue {
         }
     }
 
-    pub(in crate::engine) fn defragment(&mut self, defrag: &mut Defrag<'_>) {
-        match &mut self.0 {
-            Repr::Integer(_) | Repr::Inline { .. } => {}
-            Repr::Heap(bytes) => defrag.slice(bytes),
-            Repr::Shared(bytes) => {
-                defrag.shared(bytes);
-                defrag.boxed_with(bytes, || Vec::new().into());
-            }
-            Repr::Growing(shared) => {
-                let moves = defrag.should_move(Arc::as_ptr(shared), size_of::<Vec<u8>>());
-                let Some(bytes) = Arc::get_mut(shared) else { return };
-                defrag.vec(bytes);
-                if moves {
-                    *shared = Arc::new(std::mem::take(bytes));
-                }
-            }
-        }
-    }
-
     /// The bytes, for in-place modification.
     pub fn bytes_mut(&mut self) -> &mut Vec<u8> {
         if !matches!(self.0, Repr::Growing(_)) {
@@ -387,6 +369,30 @@ impl<'a> From<&'a StringValue> for StringRef<'a> {
     }
 }
 
+impl From<StringRef<'_>> for StringValue {
+    fn from(string: StringRef<'_>) -> Self {
+        string.to_value()
+    }
+}
+
+impl Default for StringValue {
+    fn default() -> Self {
+        Self::from_bytes(b"")
+    }
+}
+
+impl Reply {
+    /// A string value as a bulk string.
+    #[inline]
+    pub fn string<'a>(&mut self, value: impl Into<StringRef<'a>>) {
+        let value = value.into();
+        match value.shared() {
+            Some(bytes) if self.borrows => self.bulk_around(&[], bytes, &[]),
+            _ => self.bulk(value.as_bytes(&mut Digits::default())),
+        }
+    }
+}
+
 impl Hash for StringRef<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.as_bytes(&mut Digits::default()).hash(state);
@@ -419,6 +425,26 @@ impl Hash for StringValue {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_values_are_lent_and_taken_back_with_the_reply() {
+        let long = StringValue::from_bytes(&[b'x'; SHARED_LEN_MIN]);
+        let mut reply = Reply::borrowing(b"+OK\r\n".to_vec());
+        reply.string(&long);
+        let len = reply.buffer.len();
+        assert_eq!(reply.buffer, b"+OK\r\n$65536\r\n\r\n");
+        assert_eq!(reply.written(), len + SHARED_LEN_MIN);
+        reply.string(&StringValue::from_bytes(b"short"));
+        reply.string(&long);
+        reply.truncate(len);
+        assert_eq!(reply.written(), len + SHARED_LEN_MIN);
+        let lent = reply.take_lent();
+        assert_eq!((lent.len(), lent[0].at), (1, len - 2));
+        assert_eq!((reply.written(), reply.take_lent().len()), (len, 0));
+        let mut copied = Reply::default();
+        copied.string(&long);
+        assert_eq!(copied.buffer.len(), len - 5 + SHARED_LEN_MIN);
+    }
 
     #[test]
     fn bytes_round_trip_in_every_representation() {

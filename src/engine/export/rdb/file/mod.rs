@@ -17,10 +17,12 @@ mod names;
 mod templates;
 mod value;
 
-use super::{
-    Bytes, VERSION_EXPIRING, VERSION_MEMBER_TTLS, VERSION_NEWEST, VERSION_RELEASED_ENTRIES,
-    VERSION_TEMPLATES, VERSION_VALKEY, VERSION_VALKEY_NEWEST, close, crc64, has_kind, kind,
+use super::has_kind;
+use crate::engine::base::rdb::{
+    self, Bytes, VERSION_EXPIRING, VERSION_MEMBER_TTLS, VERSION_NEWEST, VERSION_RELEASED_ENTRIES,
+    VERSION_TEMPLATES, VERSION_VALKEY, VERSION_VALKEY_NEWEST, close, crc64, kind, module,
 };
+use crate::engine::types::data_type::TypeInfo;
 use crate::numbers::Millis;
 use templates::{Cursor, TEMPLATES_BYTES_MAX, Templates};
 
@@ -146,13 +148,6 @@ pub(super) mod opcode {
     pub const END: u8 = 255;
     /// The lowest opcode. Smaller bytes are value types.
     pub const FIRST: u8 = 100;
-}
-
-/// The tags that precede the fields of a module's data.
-mod module_tag {
-    pub const END: u64 = 0;
-    pub const SIGNED: u64 = 1;
-    pub const UNSIGNED: u64 = 2;
 }
 
 /// A value that is being read.
@@ -284,9 +279,9 @@ impl<F: Feed> FileReader<F> {
         self.input.lengths(2)?;
         loop {
             match self.input.length()? {
-                module_tag::END => return Ok(()),
-                module_tag::SIGNED | module_tag::UNSIGNED if self.input.length()? == 0 => {}
-                _ => return Err(FileError::Module(names::module_type(id))),
+                module::END => return Ok(()),
+                module::SIGNED | module::UNSIGNED if self.input.length()? == 0 => {}
+                _ => return Err(FileError::Module(module::name(id))),
             }
         }
     }
@@ -299,8 +294,12 @@ impl<F: Feed> FileReader<F> {
             _ if !has_kind(self.version, kind) => return Err(unsupported()),
             kind::MODULE_PRERELEASE => return Err(FileError::ModuleValue(shown())),
             kind::MODULE => {
-                let name = names::module_type(self.input.length()?);
-                return Err(FileError::ModuleType { key: shown(), name });
+                self.input.begin_taking(kind);
+                let name = module::name(self.input.length()?);
+                if TypeInfo::named(&name).is_none() {
+                    return Err(FileError::ModuleType { key: shown(), name });
+                }
+                Open::Verbatim(value::Open::begin(kind, value::Form::Module))
             }
             kind::HASH_TEMPLATE_LISTPACK_REF => Open::TemplateListpack,
             kind::HASH_TEMPLATE_ARRAY_REF => Open::TemplateArray(Cursor::new(self.input.length()?)),
@@ -432,7 +431,7 @@ impl<F: Feed> Input<F> {
 
     /// Reads a string that is part of a value.
     fn string(&mut self) -> Result<(), F> {
-        use super::form::{INT_8, INT_16, INT_32, LZF};
+        use rdb::form::{INT_8, INT_16, INT_32, LZF};
         match self.length_or_form()? {
             Ok(len) => self.take(len),
             Err(INT_8) => self.take(1),
@@ -456,7 +455,7 @@ impl<F: Feed> Input<F> {
         let bytes = self.end_taking();
         self.expansion = 0;
         read?;
-        let text = super::read::Input::new(&bytes).string().map(std::borrow::Cow::into_owned);
+        let text = rdb::Input::new(&bytes).string().map(std::borrow::Cow::into_owned);
         text.map_err(|_| FileError::Damaged)
     }
 }

@@ -1,11 +1,5 @@
 //! Names the unsupported content of a file, so that users know what to remove.
 
-/// Decodes a module type's name: nine 6-bit characters above a 10-bit version.
-pub(super) fn module_type(id: u64) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    (0..9).map(|at| char::from(LETTERS[(id >> (58 - 6 * at) & 63) as usize])).collect()
-}
-
 pub(super) fn describe_module(type_name: &str) -> String {
     let description = match type_name {
         "ReJSON-RL" => "JSON",

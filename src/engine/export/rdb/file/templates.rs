@@ -5,9 +5,8 @@
 use std::collections::BTreeMap;
 
 use super::{Feed, FileError, Input, PART_BYTES, Result, WHOLE_BYTES_MAX};
-use crate::engine::export::rdb::packed::{Items, Listpack};
-use crate::engine::export::rdb::write::Writer;
-use crate::engine::export::rdb::{self, Bytes, RdbError, TEMPLATE_FIELD_BYTES, kind};
+use crate::engine::base::rdb::packed::{Items, Listpack};
+use crate::engine::base::rdb::{self, Bytes, RdbError, TEMPLATE_FIELD_BYTES, Writer, kind};
 
 /// The memory limit for all templates of a file, which is enough for over a million field names.
 pub(super) const TEMPLATES_BYTES_MAX: usize = 128 << 20;

@@ -1,7 +1,7 @@
 //! The RDB layout of each value type: where a value ends, and where it can be split.
 
 use super::{Feed, FileError, Input, PART_BYTES, Result};
-use crate::engine::export::rdb::{Bytes, kind, length};
+use crate::engine::base::rdb::{Bytes, kind, length, module};
 
 /// The primitives that elements and values are made of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +22,7 @@ pub(super) enum Form {
     /// A header of this many bytes, a count, and that many elements made of these atoms.
     Elements(u8, &'static [Atom]),
     Stream,
+    Module,
 }
 
 pub(super) fn form_of(kind: u8) -> Option<Form> {
@@ -71,6 +72,7 @@ impl Open {
     pub fn read_part<F: Feed>(&mut self, input: &mut Input<F>, goes_on: bool) -> Result<bool, F> {
         match self.form {
             Form::Plain(atoms) => atoms.iter().try_for_each(|atom| input.atom(*atom))?,
+            Form::Module => input.module_fields()?,
             Form::Stream => input.stream(self.kind)?,
             Form::Elements(head_bytes, atoms) => {
                 if !goes_on {
@@ -114,6 +116,19 @@ impl<F: Feed> Input<F> {
                 253..=255 => Ok(()),
                 len => self.take(len.into()),
             },
+        }
+    }
+
+    fn module_fields(&mut self) -> Result<(), F> {
+        loop {
+            match self.length()? {
+                module::END => return Ok(()),
+                module::SIGNED | module::UNSIGNED => self.lengths(1)?,
+                module::FLOAT => self.take(4)?,
+                module::DOUBLE => self.take(8)?,
+                module::STRING => self.string()?,
+                _ => return Err(FileError::Damaged),
+            }
         }
     }
 

@@ -7,9 +7,9 @@ use support::differential::generate::Generator;
 use support::differential::grammar;
 
 use super::*;
+use crate::engine::base::records::CHUNK_BYTES;
 use crate::engine::base::slot::key_slot;
 use crate::engine::command::{keys_of, spec};
-use crate::engine::export::records::CHUNK_BYTES;
 use crate::engine::export::transfer::payload::{self, GRANT, RECORDS};
 use crate::engine::export::transfer::{Failure, Sender};
 use crate::engine::keyspace::{EntryRef, Keyspace, digest_of};

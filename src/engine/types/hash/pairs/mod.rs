@@ -17,8 +17,8 @@ use super::deadlines::DEADLINE_OVERHEAD_BYTES;
 use super::table::PAIR_OVERHEAD_BYTES;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::types::COMPACT_LEN_MAX;
-use crate::engine::types::capacity::{edit, resize_gap};
-use crate::engine::types::lookup::prefetch_compact;
+use crate::engine::types::containers::capacity::{edit, resize_gap};
+use crate::engine::types::containers::lookup::prefetch_compact;
 use crate::numbers::Millis;
 
 /// In the field-length nibble, indicates that the lengths follow in separate bytes.
@@ -245,7 +245,7 @@ impl Pairs {
 
     /// The accounted size.
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub fn logical_bytes(&self) -> usize {
         Header::read(&self.bytes).accounted
     }
 

@@ -1,10 +1,10 @@
 //! Effects of commands that modify part of a sorted set.
 
 use crate::engine::command::Edit;
-use crate::engine::export::effects::whole::write_scores;
 use crate::engine::keyspace::Removed;
 use crate::engine::keyspace::effects::CommandWriter;
 use crate::engine::types::sorted_set::SortedSet;
+use crate::engine::types::sorted_set::data_type::zadd_arguments;
 
 /// For a command that ends with groups of `WIDTH` arguments, the last of each being a member.
 /// Mistaking an option for a member is harmless: that member is just set to its current score.
@@ -14,7 +14,8 @@ pub(in crate::engine) fn scores<const WIDTH: usize>(
 ) -> Option<()> {
     let sorted_set = edit.value::<SortedSet>()?;
     let members = edit.arguments[1..].iter().rev().step_by(WIDTH);
-    write_scores(writer, members.filter_map(|it| Some((*it, sorted_set.score(it)?))));
+    let scores = members.filter_map(|it| Some((*it, sorted_set.score(it)?)));
+    writer.write_many("ZADD", zadd_arguments(scores));
     Some(())
 }
 

@@ -38,7 +38,7 @@ pub(super) fn autoclaim(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Opti
 
 pub(super) fn read(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Option<()> {
     // An empty read changes nothing, unless it created the consumer.
-    if replied(edit).next().is_none() && edit.after.bytes() == edit.before.bytes {
+    if replied(edit).next().is_none() && edit.after.logical_bytes() == edit.before.bytes {
         return Some(());
     }
     deliver(writer, edit, reader_of(edit), replied(edit))
@@ -50,7 +50,7 @@ pub(super) fn release(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Option
     let (stream, name) = (edit.value::<Stream>()?, edit.arguments[1]);
     let group = stream.groups.get(name)?;
     let is_dangling = |id| group.delivery(id).is_some() && stream.log.get(id).is_none();
-    if edit.after.bytes() <= RESENT_BYTES_MAX && named(edit, 5).any(is_dangling) {
+    if edit.after.logical_bytes() <= RESENT_BYTES_MAX && named(edit, 5).any(is_dangling) {
         return None;
     }
     deliver(writer, edit, (name, None), named(edit, 5))

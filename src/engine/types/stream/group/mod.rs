@@ -15,10 +15,10 @@ use std::sync::Arc;
 
 use super::{StreamId, StreamLog};
 use crate::engine::base::defrag::Defrag;
-use crate::engine::types::capacity::{shared_footprint, sum_of_shares, tree_footprint};
-use crate::engine::types::chunk::Sharing;
-use crate::engine::types::chunked_map::{ChunkedMap, node_bytes};
-use crate::engine::types::undo_log::UndoLog;
+use crate::engine::types::containers::capacity::{shared_footprint, sum_of_shares, tree_footprint};
+use crate::engine::types::containers::chunk::Sharing;
+use crate::engine::types::containers::chunked_map::{ChunkedMap, node_bytes};
+use crate::engine::types::containers::undo_log::UndoLog;
 use crate::numbers::Millis;
 
 /// The name of a consumer, shared by all entries that are pending for it.

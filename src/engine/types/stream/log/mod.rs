@@ -21,9 +21,9 @@ use std::ops::{AddAssign, Range, SubAssign};
 use super::StreamId;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
-use crate::engine::types::capacity::{Lean, buffer_footprint};
-use crate::engine::types::chunk::{Chunk, Sharing};
-use crate::engine::types::undo_log::UndoLog;
+use crate::engine::types::containers::capacity::{Lean, buffer_footprint};
+use crate::engine::types::containers::chunk::{Chunk, Sharing};
+use crate::engine::types::containers::undo_log::UndoLog;
 
 /// A block takes no entry that would make it larger than this, unless it is empty. It is one page,
 /// like Redis's `stream-node-max-bytes`.

@@ -271,3 +271,14 @@ fn a_listpack_set_with_member_ttls_is_read() {
     assert_eq!((set.len(), set.deadline(b"ab"), set.deadline(b"5")), (2, None, Some(9)));
     assert!(load(&close(body, VERSION_NEWEST)).is_err());
 }
+
+#[test]
+fn a_module_value_ends_after_its_tagged_fields() {
+    let rest = |bytes: &'static [u8]| {
+        let mut input = FileReader::new(Bytes(bytes)).input;
+        let mut value = value::Open::begin(kind::MODULE, value::Form::Module);
+        value.read_part(&mut input, false).map(|_| input.feed.0)
+    };
+    assert_eq!(rest(b"\x01\x00\x02\x41\x00\x03four\x04eight...\x05\x01x\x00k"), Ok(&b"k"[..]));
+    assert_eq!(rest(b"\x06\x00"), Err(FileError::Damaged));
+}

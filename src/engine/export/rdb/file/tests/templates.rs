@@ -1,9 +1,9 @@
 //! The template hashes of Redis 8.10, in files and in payloads.
 
 use super::*;
+use crate::engine::base::rdb::Writer;
+use crate::engine::base::rdb::packed::ListpackWriter;
 use crate::engine::base::reply::Protocol;
-use crate::engine::export::rdb::packed::ListpackWriter;
-use crate::engine::export::rdb::write::Writer;
 use crate::engine::export::rdb::{RdbError, at_level, load_within};
 use crate::engine::testing::{check, engine, run_words};
 use crate::level::Level;

@@ -1,10 +1,9 @@
 //! Redis's compact collections: listpacks, ziplists (before 7.0) and intsets.
 
-use super::read::Input;
-use super::{Bytes, RdbError, Result};
+use super::{Bytes, Input, RdbError, Result};
 
 /// Iterates forward over a packed sequence.
-pub(super) trait Items: Sized {
+pub trait Items: Sized {
     /// Checks the header of a sequence.
     fn items(bytes: &[u8]) -> Result<Sequence<'_, Self>>;
 
@@ -14,7 +13,7 @@ pub(super) trait Items: Sized {
 
 /// A byte string, or an integer that represents its decimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Item<'a> {
+pub enum Item<'a> {
     Bytes(&'a [u8]),
     Integer(i64),
 }
@@ -38,12 +37,12 @@ impl<'a> Item<'a> {
 }
 
 /// A callback that receives an item as bytes.
-pub(super) type Visit<'v> = dyn FnMut(&[u8]) -> Result<()> + 'v;
+pub type Visit<'v> = dyn FnMut(&[u8]) -> Result<()> + 'v;
 
 /// A callback that receives a pair of items, such as a field and its value.
-pub(super) type VisitPair<'v> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'v;
+pub type VisitPair<'v> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'v;
 
-pub(super) struct Sequence<'a, T> {
+pub struct Sequence<'a, T> {
     input: Input<'a>,
     form: std::marker::PhantomData<T>,
 }
@@ -94,7 +93,7 @@ const END: u8 = 0xff;
 
 /// Layout: the total size (4 bytes), the item count (2 bytes, possibly "unknown"), the items, and
 /// the byte 255. Each item is followed by its size, for backward traversal.
-pub(super) enum Listpack {}
+pub enum Listpack {}
 
 impl Items for Listpack {
     fn items(bytes: &[u8]) -> Result<Sequence<'_, Self>> {
@@ -147,7 +146,7 @@ fn back_len(size: usize) -> usize {
 
 /// Layout: the total size (4 bytes), the offset of the last item (4), the item count (2), the
 /// items, and the byte 255. Each item is preceded by the size of the previous one.
-pub(super) enum Ziplist {}
+pub enum Ziplist {}
 
 impl Items for Ziplist {
     fn items(bytes: &[u8]) -> Result<Sequence<'_, Self>> {
@@ -198,7 +197,7 @@ fn integer_24([low, middle, high]: [u8; 3]) -> i64 {
 
 /// Layout: the member size (4 bytes), the member count (4 bytes), and the members in ascending
 /// order.
-pub(super) fn intset(bytes: &[u8], visit: &mut Visit<'_>) -> Result<()> {
+pub fn intset(bytes: &[u8], visit: &mut Visit<'_>) -> Result<()> {
     let mut input = Input::new(bytes);
     let size = u32::from_le_bytes(input.array()?);
     for _ in 0..u32::from_le_bytes(input.array()?) {
@@ -214,7 +213,7 @@ pub(super) fn intset(bytes: &[u8], visit: &mut Visit<'_>) -> Result<()> {
 }
 
 /// Writes a [`Listpack`].
-pub(super) struct ListpackWriter {
+pub struct ListpackWriter {
     bytes: Vec<u8>,
     count: usize,
 }

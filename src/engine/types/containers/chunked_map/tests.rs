@@ -1,6 +1,6 @@
 use super::*;
 use crate::engine::keyspace::digest_of;
-use crate::engine::types::chunk::Retained;
+use crate::engine::types::containers::chunk::Retained;
 use crate::random::Random;
 
 fn assert_same(map: &ChunkedMap<usize, usize>, model: &BTreeMap<usize, usize>, from: usize) {

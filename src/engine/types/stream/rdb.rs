@@ -14,13 +14,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::packed::{Items, Listpack, ListpackWriter};
-use super::read::Input;
-use super::write::Writer;
-use super::{Bytes, RdbError, Result, VERSION_ACTIVE_TIMES, VERSION_PRODUCERS, close, kind};
-use crate::engine::base::bytes::SmallBytes;
-use crate::engine::types::stream::{
+use super::{
     Counts, Delivery, ENTRY_BYTES_MAX, Entry, Group, Limits, Producers, Stream, StreamId, StreamLog,
+};
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::rdb::packed::{Items, Listpack, ListpackWriter};
+use crate::engine::base::rdb::{
+    Bytes, Input, RdbError, Result, VERSION_ACTIVE_TIMES, VERSION_PRODUCERS, Writer, close, kind,
 };
 
 /// The value of a group's entries-read counter when it is unknown.
@@ -63,7 +63,7 @@ pub(super) fn write_listpack(out: &mut Writer, entries: &[Entry<'_>]) {
 
 /// The payload in the oldest format that has room for the stream's active times and producers.
 /// Returns `None` if that is the format of Redis 7.0.
-pub fn dump_newer_stream(stream: &Stream) -> Option<Vec<u8>> {
+pub(in crate::engine) fn dump_newer(stream: &Stream) -> Option<Vec<u8>> {
     let mut consumers = stream.groups.values().flat_map(Group::consumers);
     let (kind, version) = if stream.producers.is_some() {
         (kind::STREAM_LISTPACKS_4, VERSION_PRODUCERS)

@@ -13,7 +13,7 @@ const LEAN_CHUNKS_MAX: usize = 16;
 
 /// Invariant: all chunks but the last have `N` items, and none is empty.
 #[derive(Clone, Debug)]
-pub(super) struct Column<T, const N: usize> {
+pub(crate) struct Column<T, const N: usize> {
     chunks: Vec<Chunk<Vec<T>>>,
     len: usize,
 }
@@ -101,7 +101,7 @@ impl<T: Clone, const N: usize> Column<T, N> {
 }
 
 /// The heap bytes of a chunk, given those that each item owns.
-pub(super) fn chunk_bytes<T>(items: &Vec<T>, of_item: impl Fn(&T) -> usize) -> usize {
+pub(crate) fn chunk_bytes<T>(items: &Vec<T>, of_item: impl Fn(&T) -> usize) -> usize {
     allocated(items.capacity() * size_of::<T>()) + items.iter().map(of_item).sum::<usize>()
 }
 

@@ -20,7 +20,7 @@ const PART_LEN_MAX: usize = 512;
 const MERGED_LEN_MAX: usize = PART_LEN_MAX / 2;
 
 #[derive(Clone)]
-pub(super) struct ChunkedMap<K, V>(Form<K, V>);
+pub(crate) struct ChunkedMap<K, V>(Form<K, V>);
 
 #[derive(Clone)]
 enum Form<K, V> {
@@ -42,7 +42,7 @@ struct Part<K, V> {
 }
 
 /// The heap bytes of a part whose items own nothing.
-pub(super) fn node_bytes<K, V>(tree: &BTreeMap<K, V>) -> usize {
+pub(crate) fn node_bytes<K, V>(tree: &BTreeMap<K, V>) -> usize {
     tree_footprint(tree.len(), size_of::<(K, V)>())
 }
 
@@ -333,7 +333,7 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for ChunkedMap<K, V> {
     }
 }
 
-pub(super) struct Iter<'a, K, V> {
+pub(crate) struct Iter<'a, K, V> {
     front: btree_map::Iter<'a, K, V>,
     parts: vec_deque::Iter<'a, Part<K, V>>,
     back: btree_map::Iter<'a, K, V>,

@@ -27,15 +27,15 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::{fmt, mem};
 
-use super::value::Value;
 use crate::engine::base::heap::allocated;
+use crate::engine::types::value::Value;
 
 /// Returns the heap bytes that a chunk's content owns. It is called only when a shared chunk is
 /// copied or dropped, so it may look at every item.
-pub(super) type HeapBytes<T> = fn(&T) -> usize;
+pub(crate) type HeapBytes<T> = fn(&T) -> usize;
 
 /// A part of a collection that a snapshot can share. `T` is a small handle, such as a `Vec`.
-pub(super) struct Chunk<T>(State<T>);
+pub(crate) struct Chunk<T>(State<T>);
 
 enum State<T> {
     Owned(T),
@@ -184,7 +184,7 @@ impl<T: fmt::Debug> fmt::Debug for Chunk<T> {
 }
 
 /// The context in which one value is shared with a snapshot.
-pub(in crate::engine) struct Sharing<'a> {
+pub(crate) struct Sharing<'a> {
     retained: &'a Arc<Retained>,
     copied_bytes: usize,
 }
@@ -209,7 +209,7 @@ impl<'a> Sharing<'a> {
     }
 
     /// Shares all chunks of a directory, and records the size of the new one.
-    pub(super) fn chunks<'c, T: Clone + Default + 'c, D: FromIterator<Chunk<T>>>(
+    pub(crate) fn chunks<'c, T: Clone + Default + 'c, D: FromIterator<Chunk<T>>>(
         &mut self,
         chunks: impl IntoIterator<Item = &'c mut Chunk<T>>,
         heap_bytes: HeapBytes<T>,
@@ -224,7 +224,7 @@ impl<'a> Sharing<'a> {
 
 /// The copy-on-write memory of one snapshot, and the values that share chunks with live ones. Only
 /// the engine's thread uses it. The atomics and the lock let an engine move between threads.
-pub(in crate::engine) struct Retained {
+pub(crate) struct Retained {
     bytes: AtomicUsize,
     bytes_max: AtomicUsize,
     is_aborted: AtomicBool,

@@ -6,35 +6,24 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::{Position, Writer};
+use crate::engine::base::rdb::{
+    FieldDeadlines, VERSION, VERSION_EXPIRING, VERSION_VALKEY, Writer, crc64, kind,
+};
 use crate::engine::base::settings::Settings;
 use crate::engine::export::rdb::backup::{self, Manifest};
 use crate::engine::export::rdb::file::{MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, opcode};
-use crate::engine::export::rdb::{VERSION, VERSION_EXPIRING, VERSION_VALKEY, crc64, kind};
 use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
 use crate::engine::state::acl::Acl;
 use crate::engine::state::replicated::Replicated;
 use crate::engine::state::scripts::portable::for_redis;
-use crate::engine::types::resume;
+use crate::engine::types::resume::{self, Position};
 use crate::engine::types::set::Set;
 use crate::engine::types::value::ValueRef;
 use crate::shared_bytes::SharedBytes;
 
-/// Which encoding of hash field TTLs the reader supports.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum FieldDeadlines {
-    #[default]
-    LeftOut,
-    /// The encoding of Redis 7.4 and later.
-    Redis,
-    /// The encoding of Valkey 9.0 and later.
-    Valkey,
-}
-
 /// Uses the keyspace's snapshot iterator. The caller must not start or end another iteration before
 /// the last piece, and must end this one if it aborts.
 pub struct FileWriter {
-    form: FieldDeadlines,
     with_member_deadlines: bool,
     has_dropped_member_deadlines: bool,
     out: Writer,
@@ -43,6 +32,8 @@ pub struct FileWriter {
     database: Option<u8>,
     /// Where to resume in a partially written value.
     unfinished: Option<Position>,
+    /// The unfinished value is a set whose members are written, and whose TTLs follow.
+    is_at_ttls: bool,
     /// The checksum of the pieces so far, or `None` once it has been written.
     crc: Option<u64>,
     progress: WalkProgress,
@@ -63,7 +54,7 @@ impl FileWriter {
             FieldDeadlines::Valkey if expires => format!("VALKEY{VERSION_VALKEY:03}"),
             _ => format!("REDIS{VERSION:04}"),
         };
-        let mut out = Writer::default();
+        let mut out = Writer::new(form);
         out.raw(magic.as_bytes());
         out.byte(opcode::AUX);
         out.string(b"ctime");
@@ -83,13 +74,13 @@ impl FileWriter {
         }
         let (ready, progress) = (VecDeque::new(), WalkProgress::Walking);
         Self {
-            form,
             with_member_deadlines: false,
             has_dropped_member_deadlines: false,
             out,
             ready,
             database: None,
             unfinished: None,
+            is_at_ttls: false,
             crc: Some(0),
             progress,
             users: None,
@@ -174,17 +165,16 @@ impl FileWriter {
                 false => Visit::Pause,
             }
         });
-        let next = self.unfinished.as_ref();
-        keyspace.release_consumed(next.map(|it| resume::Consumed { index: it.index, id: it.id }));
+        keyspace.release_consumed(self.unfinished);
         if self.progress == WalkProgress::Complete {
             self.out.byte(opcode::END);
         }
         self.cut();
     }
 
-    /// Like [`Writer::body`], followed by any member TTLs.
+    /// Writes some of a value's items, and then any member TTLs. Returns whether all are written.
     fn write_items(&mut self, value: ValueRef<'_>, next: &mut Position, goal: usize) -> bool {
-        if !next.is_at_ttls && !self.out.body(value, self.form, next, goal) {
+        if !self.is_at_ttls && !value.write_rdb_items(&mut self.out, next, goal) {
             return false;
         }
         let ValueRef::Set(set) = value else { return true };
@@ -192,11 +182,12 @@ impl FileWriter {
             self.has_dropped_member_deadlines |= set.first_deadline() != 0;
             return true;
         }
-        if !std::mem::replace(&mut next.is_at_ttls, true) {
+        if !self.is_at_ttls {
             next.index = 0;
         }
         self.write_member_ttls(set, &mut next.index, goal.min(PART_BYTES));
-        next.index == set.len()
+        self.is_at_ttls = next.index < set.len();
+        !self.is_at_ttls
     }
 
     /// Reads about `bytes` of members, starting at `index`, and writes those that have a TTL as one
@@ -214,9 +205,8 @@ impl FileWriter {
             }
         }
         if !members.is_empty() {
-            let mut value = Writer::default();
-            value.expiring_set(set, members.len(), members.into_iter());
-            self.field(MEMBER_TTLS, &value.bytes);
+            let value = set.rdb_with_ttls(members.len(), members.into_iter());
+            self.field(MEMBER_TTLS, &value);
         }
     }
 
@@ -249,7 +239,7 @@ impl FileWriter {
         let start = out.bytes.len();
         out.string(entry.key);
         let type_at = out.bytes.len();
-        out.head(entry.value, self.form);
+        entry.value.write_rdb_head(out);
         out.bytes[start..=type_at].rotate_right(1);
         Some(Position::default())
     }
@@ -259,6 +249,7 @@ impl FileWriter {
 mod tests {
     use super::*;
     use crate::engine::base::reply::Protocol;
+    use crate::engine::export::rdb::tests::body_of_value;
     use crate::engine::testing::{advance, engine, run_line};
 
     #[test]
@@ -270,7 +261,7 @@ mod tests {
             for number in 1..5000 {
                 run_line(&mut engine, Protocol::Resp2, &line.replace('#', &number.to_string()));
             }
-            let whole = super::super::value(engine.keyspace.peek(0, b"k").unwrap().value);
+            let whole = body_of_value(engine.keyspace.peek(0, b"k").unwrap().value);
             let mut writer = FileWriter::new(&mut engine, FieldDeadlines::Redis, true);
             let mut file = Vec::new();
             while let Some(piece) = writer.next_piece(&mut engine.keyspace, 500) {

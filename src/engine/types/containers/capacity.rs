@@ -17,7 +17,7 @@ const NODE_LEN: usize = 11;
 
 /// Modifies a block, and leaves it without spare capacity.
 #[inline]
-pub(super) fn edit<T>(block: &mut Box<[u8]>, change: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+pub(crate) fn edit<T>(block: &mut Box<[u8]>, change: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     let mut bytes = mem::take(block).into_vec();
     let result = change(&mut bytes);
     *block = bytes.into_boxed_slice();
@@ -26,7 +26,7 @@ pub(super) fn edit<T>(block: &mut Box<[u8]>, change: impl FnOnce(&mut Vec<u8>) -
 
 /// Resizes the range `gap` to `size` bytes, and returns them for the caller to fill.
 #[inline]
-pub(super) fn resize_gap(bytes: &mut Vec<u8>, gap: Range<usize>, size: usize) -> &mut [u8] {
+pub(crate) fn resize_gap(bytes: &mut Vec<u8>, gap: Range<usize>, size: usize) -> &mut [u8] {
     let (old_len, end) = (bytes.len(), gap.start + size);
     let len = old_len - gap.len() + size;
     if len > old_len {
@@ -39,7 +39,7 @@ pub(super) fn resize_gap(bytes: &mut Vec<u8>, gap: Range<usize>, size: usize) ->
 }
 
 /// A growable buffer whose capacity stays within 1.3 times its length, or within its size class.
-pub(super) trait Lean {
+pub(crate) trait Lean {
     /// Makes room for `count` more items, growing by one size class or a quarter.
     fn make_room(&mut self, count: usize);
 
@@ -97,14 +97,14 @@ lean!(VecDeque);
 
 /// The footprint of a [`Lean`] buffer with `bytes` of content.
 #[inline]
-pub(super) fn buffer_footprint(bytes: usize) -> usize {
+pub(crate) fn buffer_footprint(bytes: usize) -> usize {
     allocated(bytes) + if bytes < CLASS_BYTES_MAX { bytes / 16 } else { bytes / 8 }
 }
 
 /// The footprint of the nodes of a `BTreeMap` with `len` items, whose key and value together take
 /// `item_bytes`. Its owner must call [`release_nodes`].
 #[inline]
-pub(super) fn tree_footprint(len: usize, item_bytes: usize) -> usize {
+pub(crate) fn tree_footprint(len: usize, item_bytes: usize) -> usize {
     let leaf_bytes = 16 + NODE_LEN * item_bytes;
     let (leaf, inner) = (allocated(leaf_bytes), allocated(leaf_bytes + (NODE_LEN + 1) * 8));
     match len {
@@ -118,7 +118,7 @@ pub(super) fn tree_footprint(len: usize, item_bytes: usize) -> usize {
 /// Must be called after an item has been removed from a B-tree, which now has `len` items. It would
 /// otherwise keep its root when empty, and three nodes when one is enough.
 #[inline]
-pub(super) fn release_nodes<T>(len: usize, tree: &mut T)
+pub(crate) fn release_nodes<T>(len: usize, tree: &mut T)
 where
     T: Default + IntoIterator + FromIterator<T::Item>,
 {
@@ -128,7 +128,7 @@ where
 }
 
 /// The sum of `footprint` over `owners` that have equal shares of `items`.
-pub(super) fn sum_of_shares(
+pub(crate) fn sum_of_shares(
     items: usize,
     owners: usize,
     footprint: impl Fn(usize) -> usize,
@@ -139,6 +139,6 @@ pub(super) fn sum_of_shares(
 }
 
 /// The footprint of an `Arc<[u8]>`.
-pub(super) fn shared_footprint(len: usize) -> usize {
+pub(crate) fn shared_footprint(len: usize) -> usize {
     allocated(16 + len)
 }

@@ -17,7 +17,7 @@ const COMPACT_BYTES_MAX: usize = 256;
 
 /// The hash of a field or member, in all types of collection.
 #[inline(always)]
-pub(super) fn hash_of(name: &[u8]) -> u32 {
+pub(crate) fn hash_of(name: &[u8]) -> u32 {
     let mut hasher = SecretState.build_hasher();
     hasher.write(name);
     hasher.finish() as u32
@@ -25,7 +25,7 @@ pub(super) fn hash_of(name: &[u8]) -> u32 {
 
 /// The hash table of a large collection. The methods are the stages of a lookup, and each reads
 /// what the one before it has prefetched.
-pub(in crate::engine) trait MemberIndex {
+pub(crate) trait MemberIndex {
     /// Prefetches the part of the index for a member with this [`hash_of`].
     fn prefetch_bucket(&self, hash: u32) -> Bucket<'_>;
 
@@ -33,7 +33,7 @@ pub(in crate::engine) trait MemberIndex {
 }
 
 /// What a table has at a position.
-pub(in crate::engine) trait Item {
+pub(crate) trait Item {
     /// Prefetches the bytes of the member at this position.
     fn prefetch_member(&self, position: usize);
 }
@@ -46,7 +46,7 @@ struct Probe<'a> {
 
 /// Members to be prefetched together, which may belong to different collections.
 #[derive(Default)]
-pub(in crate::engine) struct MemberProbes<'a>(SmallVec<[Probe<'a>; RUN]>);
+pub(crate) struct MemberProbes<'a>(SmallVec<[Probe<'a>; RUN]>);
 
 impl<'a> MemberProbes<'a> {
     #[inline]
@@ -75,13 +75,13 @@ impl<'a> MemberProbes<'a> {
 }
 
 #[inline]
-pub(super) fn prefetch_compact(bytes: &[u8]) {
+pub(crate) fn prefetch_compact(bytes: &[u8]) {
     prefetch_all(&bytes[..bytes.len().min(COMPACT_BYTES_MAX)]);
 }
 
 /// Prefetches for an iterator whose items are scattered. Counts the items that are left of a run.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Lookahead(usize);
+pub(crate) struct Lookahead(usize);
 
 impl Lookahead {
     /// Call before each item, with the addresses of all remaining ones.

@@ -16,7 +16,7 @@ use crate::engine::base::heap::allocated;
 use crate::sys::prefetch;
 
 /// The average heap bytes per element, with segments between 55 and 85 % full.
-pub(super) const POSITION_BYTES: usize = 12;
+pub(crate) const POSITION_BYTES: usize = 12;
 
 /// A segment is added when the average one has more elements than this, and removed at half of it.
 const SEGMENT_LEN: usize = 512;
@@ -25,7 +25,7 @@ const SEGMENT_LEN: usize = 512;
 const EMPTY: u64 = u64::MAX;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Positions {
+pub(crate) struct Positions {
     segments: Vec<Chunk<Segment>>,
 }
 
@@ -41,7 +41,7 @@ struct Segment {
 
 /// The slots of a segment, from the home of a hash onwards.
 #[derive(Default)]
-pub(in crate::engine) struct Bucket<'a>(&'a [u64]);
+pub(crate) struct Bucket<'a>(&'a [u64]);
 
 impl Bucket<'_> {
     /// The first position with that hash.
@@ -55,7 +55,7 @@ impl Bucket<'_> {
 
 /// Where a new element belongs, until the index changes.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Vacancy {
+pub(crate) struct Vacancy {
     segment: usize,
     index: usize,
 }
@@ -175,7 +175,7 @@ impl Segment {
 }
 
 /// The positions that have one hash.
-pub(super) struct Search<'a> {
+pub(crate) struct Search<'a> {
     slots: &'a [u64],
     lowest: u64,
     next: Vacancy,

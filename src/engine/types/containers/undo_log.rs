@@ -51,6 +51,13 @@ impl<T: 'static> UndoLog<T> {
         }
     }
 
+    /// The same steps, with the same size, for a value that contains the `T`.
+    pub(crate) fn within<W: 'static>(self, part: fn(&mut W) -> &mut T) -> UndoLog<W> {
+        let bytes = self.bytes();
+        let step: Step<W> = Box::new(move |whole| self.walk_back(part(whole)));
+        UndoLog(Some(Box::new(Steps { steps: vec![step], bytes })))
+    }
+
     /// The approximate memory used by the steps.
     pub fn bytes(&self) -> usize {
         self.0.as_ref().map_or(0, |steps| steps.bytes)

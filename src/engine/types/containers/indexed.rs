@@ -7,11 +7,11 @@ use std::ops::Deref;
 
 use super::chunk::Sharing;
 use super::column::{Column, chunk_bytes};
-use super::level_four::{self, Footprints};
 use super::lookup::{Item, MemberIndex};
 use super::positions::{Bucket, POSITION_BYTES, Positions};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
+use crate::engine::types::level_four::{self, Footprints};
 use crate::sys::prefetch_start;
 
 const CHUNK_LEN: usize = 256;
@@ -19,7 +19,7 @@ const CHUNK_LEN: usize = 256;
 /// The smallest directories of the items and the index.
 const DIRECTORY_BYTES: usize = 64;
 
-pub(super) trait Named: Clone {
+pub(crate) trait Named: Clone {
     /// Whether the item has this name, whose hash is `hash`.
     fn is(&self, name: &[u8], hash: u32) -> bool;
     /// The hash of the item's name.
@@ -32,7 +32,7 @@ pub(super) trait Named: Clone {
 
 /// Invariant: `positions` holds each item's position once.
 #[derive(Clone, Debug)]
-pub(super) struct Indexed<T> {
+pub(crate) struct Indexed<T> {
     items: Column<T, CHUNK_LEN>,
     positions: Positions,
     /// What level 4 counts, which every write to the collection reads.

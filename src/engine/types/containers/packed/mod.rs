@@ -110,7 +110,7 @@ impl Packed {
         (self.end - self.start) as usize
     }
 
-    pub(super) fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.buffer.len()
     }
 
@@ -344,7 +344,7 @@ impl Packed {
     }
 
     /// Shrinks the buffer to the size class of the entries.
-    pub(super) fn fit(&mut self) {
+    pub(crate) fn fit(&mut self) {
         let capacity = allocated(self.size());
         if capacity < self.buffer.len() {
             self.move_to(capacity, 0);
@@ -354,7 +354,7 @@ impl Packed {
     /// Shrinks the buffer if it has more than `bytes` unused, and more than a third of the entries'
     /// size.
     #[inline]
-    pub(super) fn limit_spare(&mut self, bytes: usize) {
+    pub(crate) fn limit_spare(&mut self, bytes: usize) {
         let used = self.size();
         if self.buffer.len() - used > bytes.max(used / 3) {
             let capacity = allocated(used + used / SPARE_SHARE);
@@ -364,7 +364,7 @@ impl Packed {
         }
     }
 
-    pub(super) fn defragment(&mut self, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment(&mut self, defrag: &mut Defrag<'_>) {
         defrag.slice(&mut self.buffer);
     }
 }

@@ -1,0 +1,140 @@
+//! Reads RDB lengths and strings from a payload, within a memory limit.
+
+use std::borrow::Cow;
+
+use super::packed::Visit;
+use super::{Bytes, RdbError, Result, form};
+
+/// The maximum decoded string length, which is Redis's default `proto-max-bulk-len`.
+const STRING_BYTES_MAX: usize = 512 << 20;
+
+/// The memory that a value may use beyond the size of its payload: four maximum-length strings. A
+/// few bytes can expand enormously, which would otherwise crash every node at once.
+const UNPACKED_BYTES_MAX: usize = 4 * STRING_BYTES_MAX;
+
+pub struct Input<'a> {
+    rest: &'a [u8],
+    /// How much of [`UNPACKED_BYTES_MAX`] is left.
+    unpacked_left: usize,
+    /// The memory that the caller has left for the value.
+    room: usize,
+}
+
+impl Bytes for Input<'_> {
+    type Error = RdbError;
+    const DAMAGED: RdbError = RdbError::Format;
+
+    fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
+        let (array, rest) = self.rest.split_first_chunk().ok_or(RdbError::Format)?;
+        self.rest = rest;
+        Ok(*array)
+    }
+}
+
+impl<'a> Input<'a> {
+    pub fn new(bytes: &'a [u8]) -> Self {
+        Self::within(bytes, usize::MAX)
+    }
+
+    pub fn within(bytes: &'a [u8], room: usize) -> Self {
+        Self { rest: bytes, unpacked_left: UNPACKED_BYTES_MAX, room }
+    }
+
+    /// Accounts for memory that is about to be allocated.
+    pub fn allocate(&mut self, bytes: usize) -> Result<()> {
+        self.room = self.room.checked_sub(bytes).ok_or(RdbError::TooLarge)?;
+        Ok(())
+    }
+
+    /// Returns a function that checks the accounted size of a collection being read.
+    pub fn size_check(&self) -> impl Fn(usize) -> Result<()> + use<> {
+        let room = self.room;
+        move |bytes| if bytes <= room { Ok(()) } else { Err(RdbError::TooLarge) }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.rest.is_empty()
+    }
+
+    pub fn take(&mut self, len: usize) -> Result<&'a [u8]> {
+        let (taken, rest) = self.rest.split_at_checked(len).ok_or(RdbError::Format)?;
+        self.rest = rest;
+        Ok(taken)
+    }
+
+    /// Accounts for decoded bytes that are not in the input.
+    pub fn unpack(&mut self, len: usize) -> Result<()> {
+        self.unpacked_left = self.unpacked_left.checked_sub(len).ok_or(RdbError::Format)?;
+        self.allocate(len)
+    }
+
+    fn size(&mut self) -> Result<usize> {
+        usize::try_from(self.length()?).map_err(|_| RdbError::Format)
+    }
+
+    pub fn string(&mut self) -> Result<Cow<'a, [u8]>> {
+        let integer = |number: i32| Cow::Owned(number.to_string().into_bytes());
+        Ok(match self.length_or_form()? {
+            Ok(len) => {
+                let len = usize::try_from(len).map_err(|_| RdbError::Format)?;
+                if len > STRING_BYTES_MAX {
+                    return Err(RdbError::Format);
+                }
+                Cow::Borrowed(self.take(len)?)
+            }
+            Err(form::INT_8) => integer(i8::from_le_bytes(self.array()?).into()),
+            Err(form::INT_16) => integer(i16::from_le_bytes(self.array()?).into()),
+            Err(form::INT_32) => integer(i32::from_le_bytes(self.array()?)),
+            Err(form::LZF) => {
+                let (packed_len, len) = (self.size()?, self.size()?);
+                self.unpack(len)?;
+                Cow::Owned(unpack_lzf(self.take(packed_len)?, len)?)
+            }
+            Err(_) => return Err(RdbError::Format),
+        })
+    }
+
+    /// Visits each string of a count-prefixed list.
+    pub fn strings(&mut self, visit: &mut Visit<'_>) -> Result<()> {
+        for _ in 0..self.length()? {
+            visit(&self.string()?)?;
+        }
+        Ok(())
+    }
+}
+
+/// LZF's maximum expansion ratio: 3 bytes can expand to 264.
+const UNPACKED_SHARE_MAX: usize = 88;
+
+/// Decompresses LZF, which consists of literal runs and back references. The result has no spare
+/// capacity, since a long string value keeps the allocation.
+fn unpack_lzf(packed: &[u8], len: usize) -> Result<Vec<u8>> {
+    if len > STRING_BYTES_MAX.min(packed.len().saturating_mul(UNPACKED_SHARE_MAX)) {
+        return Err(RdbError::Format);
+    }
+    let mut out = Vec::with_capacity(len);
+    let mut input = Input::new(packed);
+    while !input.is_empty() {
+        let control = usize::from(input.byte()?);
+        if control < 0x20 {
+            out.extend_from_slice(input.take(control + 1)?);
+        } else {
+            let mut count = control >> 5;
+            if count == 7 {
+                count += usize::from(input.byte()?);
+            }
+            let distance = (control & 0x1f) << 8 | usize::from(input.byte()?);
+            let start = out.len().checked_sub(distance + 1).ok_or(RdbError::Format)?;
+            // A back reference may overlap its own output, which repeats the data.
+            let end = out.len() + count + 2;
+            while out.len() < end {
+                let len = (end - out.len()).min(out.len() - start);
+                out.extend_from_within(start..start + len);
+            }
+        }
+        if out.len() > len {
+            return Err(RdbError::Format);
+        }
+    }
+    if out.len() == len { Ok(out) } else { Err(RdbError::Format) }
+}

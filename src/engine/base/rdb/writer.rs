@@ -1,0 +1,107 @@
+//! Writes RDB lengths and strings.
+
+use super::{form, length};
+use crate::engine::base::number::parse_integer;
+
+/// Integers with more digits than an `i32` are written as text.
+const INTEGER_LEN_MAX: usize = 11;
+
+/// Which encoding of hash field TTLs the reader supports.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FieldDeadlines {
+    #[default]
+    LeftOut,
+    /// The encoding of Redis 7.4 and later.
+    Redis,
+    /// The encoding of Valkey 9.0 and later.
+    Valkey,
+}
+
+#[derive(Default)]
+pub struct Writer {
+    pub bytes: Vec<u8>,
+    pub field_deadlines: FieldDeadlines,
+}
+
+impl Writer {
+    pub fn new(field_deadlines: FieldDeadlines) -> Self {
+        Self { bytes: Vec::new(), field_deadlines }
+    }
+
+    /// Writes and counts items until the output reaches `goal` bytes. Returns whether all were
+    /// written.
+    pub fn items<T>(
+        &mut self,
+        items: impl Iterator<Item = T>,
+        count: &mut usize,
+        goal: usize,
+        mut write: impl FnMut(&mut Self, T),
+    ) -> bool {
+        for (position, item) in items.enumerate() {
+            if position > 0 && self.bytes.len() >= goal {
+                return false;
+            }
+            write(self, item);
+            *count += 1;
+        }
+        true
+    }
+
+    pub fn begin(&mut self, kind: u8, len: usize) {
+        self.byte(kind);
+        self.length(len as u64);
+    }
+
+    pub fn byte(&mut self, byte: u8) {
+        self.bytes.push(byte);
+    }
+
+    pub fn length(&mut self, length: u64) {
+        match length {
+            0..0x40 => self.byte(length::BITS_6 << 6 | length as u8),
+            0x40..0x4000 => {
+                self.byte(length::BITS_14 << 6 | (length >> 8) as u8);
+                self.byte(length as u8);
+            }
+            _ => match u32::try_from(length) {
+                Ok(length) => {
+                    self.byte(length::BITS_32);
+                    self.bytes.extend_from_slice(&length.to_be_bytes());
+                }
+                Err(_) => {
+                    self.byte(length::BITS_64);
+                    self.bytes.extend_from_slice(&length.to_be_bytes());
+                }
+            },
+        }
+    }
+
+    pub fn into_bytes(self) -> Vec<u8> {
+        self.bytes
+    }
+
+    /// Writes bytes without a length prefix.
+    pub fn raw(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    pub fn string(&mut self, bytes: &[u8]) {
+        let integer = Some(bytes).filter(|bytes| bytes.len() <= INTEGER_LEN_MAX);
+        let integer = integer.and_then(parse_integer).and_then(|number| i32::try_from(number).ok());
+        if let Some(integer) = integer {
+            return self.integer(integer);
+        }
+        self.length(bytes.len() as u64);
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    fn integer(&mut self, integer: i32) {
+        let (form, len) = match integer {
+            -0x80..0x80 => (form::INT_8, 1),
+            -0x8000..0x8000 => (form::INT_16, 2),
+            _ => (form::INT_32, 4),
+        };
+        self.byte(length::STRING_FORM << 6 | form);
+        self.bytes.extend_from_slice(&integer.to_le_bytes()[..len]);
+    }
+}

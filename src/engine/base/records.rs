@@ -1,0 +1,70 @@
+//! The primitives from which each data type builds its snapshot records.
+
+use std::ops::ControlFlow;
+
+use rkyv::rend::u32_le;
+
+/// A chunk is closed once it reaches this size. A large keyspace then has a few hundred thousand
+/// chunks, and one chunk delays a heartbeat on the same link by at most a millisecond.
+pub const CHUNK_BYTES: usize = 128 << 10;
+
+/// `Break` means that this call has written enough.
+pub type Flow<T = ()> = ControlFlow<(), T>;
+
+/// Receives the items of a value, and splits them into records.
+pub trait ItemSink {
+    /// Writes an item: `words`, then `strings`, then `numbers`. After a `Break`, the caller must
+    /// pass the same item again.
+    fn item(&mut self, words: &[u32], strings: &[&[u8]], numbers: &[u64]) -> Flow;
+
+    /// Whether the reader has [`Feature::LinearSnapshots`](crate::level::Feature::LinearSnapshots).
+    fn is_linear(&self) -> bool;
+
+    /// Writes an item without words, and advances `index` past it.
+    #[inline]
+    fn element(&mut self, index: &mut usize, strings: &[&[u8]], numbers: &[u64]) -> Flow {
+        self.item(&[], strings, numbers).map_continue(|()| *index += 1)
+    }
+}
+
+pub fn word(len: usize) -> u32 {
+    u32::try_from(len).expect("invariant: lengths are below 4 GiB")
+}
+
+/// What is wrong with some records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Malformed {
+    Shape,
+    Value,
+}
+
+pub fn require(is_valid: bool) -> Result<(), Malformed> {
+    if is_valid { Ok(()) } else { Err(Malformed::Value) }
+}
+
+/// A cursor over the unread part of a chunk's records.
+pub struct Words<'a> {
+    pub shape: &'a [u32_le],
+    pub blob: &'a [u8],
+}
+
+impl<'a> Words<'a> {
+    pub fn word(&mut self) -> Result<u32, Malformed> {
+        let (word, rest) = self.shape.split_first().ok_or(Malformed::Shape)?;
+        self.shape = rest;
+        Ok(word.to_native())
+    }
+
+    pub fn number(&mut self) -> Result<u64, Malformed> {
+        let low = u64::from(self.word()?);
+        Ok(low | u64::from(self.word()?) << 32)
+    }
+
+    /// Reads a length word and then that many bytes.
+    pub fn bytes(&mut self) -> Result<&'a [u8], Malformed> {
+        let len = self.word()? as usize;
+        let (bytes, rest) = self.blob.split_at_checked(len).ok_or(Malformed::Shape)?;
+        self.blob = rest;
+        Ok(bytes)
+    }
+}

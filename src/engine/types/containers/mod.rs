@@ -1,0 +1,11 @@
+//! The containers that several data types are built from.
+
+pub(crate) mod capacity;
+pub(crate) mod chunk;
+pub(crate) mod chunked_map;
+pub(crate) mod column;
+pub(crate) mod indexed;
+pub(crate) mod lookup;
+pub mod packed;
+pub(crate) mod positions;
+pub mod undo_log;

@@ -1,0 +1,152 @@
+//! The RDB encodings of hashes. Redis and Valkey each have their own for field TTLs.
+
+use super::{FIELD_DEADLINE_LIMIT_MS, FIELD_DEADLINE_MAX_MS, Hash};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::rdb::packed::{Items, Listpack, Ziplist};
+use crate::engine::base::rdb::{
+    Bytes, FieldDeadlines, Input, RdbError, TEMPLATE_FIELD_BYTES, Writer, kind, new_only,
+    template_format,
+};
+use crate::engine::types::expiring::{deadline_after, listed_deadline, set_deadline};
+use crate::engine::types::value::Value;
+use crate::level::{Feature, Level};
+use crate::numbers::Millis;
+
+pub const TOO_DISTANT: CommandError = CommandError::text(
+    "ERR a hash field expires after the year 10889, which is not supported. Shorten its TTL",
+);
+
+/// Rejects a decoded value with a field TTL from Valkey that the cluster cannot store.
+pub fn check_field_deadlines(value: &Value, level: Level) -> Result<(), CommandError> {
+    let Value::Hash(hash) = value else { return Ok(()) };
+    match hash.expiring_fields().map(|(_, at_ms)| at_ms).max().unwrap_or(0) {
+        ..=FIELD_DEADLINE_MAX_MS => Ok(()),
+        _ if !level.has(Feature::Redis8) => Err(CommandError::text("ERR Bad data format")),
+        FIELD_DEADLINE_LIMIT_MS.. => Err(TOO_DISTANT),
+        _ => Ok(()),
+    }
+}
+
+/// A hash without field TTLs uses the plain encoding for every reader.
+fn form_of(hash: &Hash, out: &Writer) -> FieldDeadlines {
+    if hash.first_deadline() == 0 { FieldDeadlines::LeftOut } else { out.field_deadlines }
+}
+
+pub(super) fn write_head(hash: &Hash, out: &mut Writer) {
+    match form_of(hash, out) {
+        FieldDeadlines::LeftOut => out.begin(kind::HASH, hash.len()),
+        FieldDeadlines::Valkey => out.begin(kind::HASH_DEADLINES, hash.len()),
+        FieldDeadlines::Redis => {
+            out.byte(kind::HASH_METADATA);
+            out.raw(&hash.first_deadline().min(FIELD_DEADLINE_MAX_MS).to_le_bytes());
+            out.length(hash.len() as u64);
+        }
+    }
+}
+
+pub(super) fn write_field(hash: &Hash, (field, value): (&[u8], &[u8]), out: &mut Writer) {
+    let form = form_of(hash, out);
+    if form == FieldDeadlines::Redis {
+        // Redis rejects the later deadlines that may have come from Valkey.
+        let first_ms = hash.first_deadline().min(FIELD_DEADLINE_MAX_MS);
+        let deadline = hash.deadline(field).map(|at_ms| at_ms.min(FIELD_DEADLINE_MAX_MS));
+        out.length(deadline.map_or(0, |at_ms| at_ms - first_ms + 1));
+    }
+    out.string(field);
+    out.string(value);
+    if form == FieldDeadlines::Valkey {
+        out.raw(&hash.deadline(field).map_or(-1, u64::cast_signed).to_le_bytes());
+    }
+}
+
+pub(super) fn read_plain(input: &mut Input<'_>, kind: u8) -> Result<Hash, RdbError> {
+    let (mut hash, check_size) = (Hash::default(), input.size_check());
+    let mut set =
+        |field: &[u8], value: &[u8]| new_only(hash.set(field, value)).and(check_size(hash.bytes()));
+    match kind {
+        kind::HASH => {
+            for _ in 0..input.length()? {
+                set(&input.string()?, &input.string()?)?;
+            }
+        }
+        kind::HASH_ZIPLIST => Ziplist::items(&input.string()?)?.each_pair(&mut set)?,
+        _ => Listpack::items(&input.string()?)?.each_pair(&mut set)?,
+    }
+    Ok(hash)
+}
+
+pub(super) fn read_template(input: &mut Input<'_>, kind: u8) -> Result<Hash, RdbError> {
+    let fields = template_fields(input)?;
+    let (mut hash, check_size) = (Hash::default(), input.size_check());
+    let mut set =
+        |field: &[u8], value: &[u8]| new_only(hash.set(field, value)).and(check_size(hash.bytes()));
+    if kind == kind::HASH_TEMPLATE_ARRAY {
+        fields.iter().try_for_each(|field| set(field, &input.string()?))?;
+    } else {
+        let bytes = input.string()?;
+        let mut values = Listpack::items(&bytes)?;
+        let _template_id = values.item()?;
+        values.each_with(&fields, &mut set)?;
+    }
+    Ok(hash)
+}
+
+fn template_fields(input: &mut Input<'_>) -> Result<Vec<Vec<u8>>, RdbError> {
+    let mut fields = Vec::new();
+    let mut push = |input: &mut Input<'_>, field: &[u8]| {
+        input.unpack(TEMPLATE_FIELD_BYTES + field.len()).map(|()| fields.push(field.to_vec()))
+    };
+    match input.length()? {
+        template_format::LISTPACK => {
+            Listpack::items(&input.string()?)?.each(&mut |field| push(input, field))?;
+        }
+        template_format::STRINGS => {
+            for _ in 0..input.length()? {
+                let field = input.string()?;
+                push(input, &field)?;
+            }
+        }
+        _ => return Err(RdbError::Format),
+    }
+    Ok(fields)
+}
+
+/// Past deadlines are accepted, and left for the caller, which knows the time.
+pub(super) fn read_expiring(input: &mut Input<'_>, kind: u8) -> Result<Hash, RdbError> {
+    let first = match kind {
+        kind::HASH_DEADLINES => 0,
+        _ => Millis::from_le_bytes(input.array()?),
+    };
+    let (mut hash, check_size) = (Hash::default(), input.size_check());
+    let mut set = |field: &[u8], value: &[u8], at_ms: Option<Millis>| {
+        new_only(hash.set(field, value)).and(check_size(hash.bytes()))?;
+        match at_ms {
+            // Valkey has no maximum; see `check_field_deadlines`.
+            Some(at_ms @ 1..) if kind == kind::HASH_DEADLINES => {
+                new_only(hash.set_deadline(field, at_ms.min(FIELD_DEADLINE_LIMIT_MS)))
+            }
+            _ => set_deadline(&mut hash, field, at_ms),
+        }
+    };
+    if kind == kind::HASH_DEADLINES {
+        for _ in 0..input.length()? {
+            let (field, value) = (input.string()?, input.string()?);
+            let at_ms = i64::from_le_bytes(input.array()?);
+            set(&field, &value, Millis::try_from(at_ms).ok())?;
+        }
+    } else if kind == kind::HASH_METADATA {
+        for _ in 0..input.length()? {
+            let at_ms = deadline_after(input, first)?;
+            set(&input.string()?, &input.string()?, at_ms)?;
+        }
+    } else {
+        let bytes = input.string()?;
+        let mut items = Listpack::items(&bytes)?;
+        while let Some(field) = items.next()? {
+            let (value, at_ms) = (items.item()?, items.item()?.integer()?);
+            let at_ms = listed_deadline(at_ms)?;
+            field.with(|field| value.with(|value| set(field, value, at_ms)))?;
+        }
+    }
+    Ok(hash)
+}

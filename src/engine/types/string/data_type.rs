@@ -1,0 +1,116 @@
+//! How the engine measures, copies and serializes a string.
+
+use std::hash::{Hash as _, Hasher};
+use std::sync::Arc;
+
+use super::{Digits, Repr, StringRef, StringValue};
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::rdb::{Input, RdbError, Writer, kind};
+use crate::engine::base::records::{CHUNK_BYTES, Flow, ItemSink, Malformed, Words};
+use crate::engine::base::settings::Settings;
+use crate::engine::types::data_type::DataType;
+use crate::engine::types::resume::Position;
+use crate::level::Feature;
+
+/// The record encoding of a string that has been changed in place.
+const GROWING: u8 = 1;
+
+impl DataType for StringValue {
+    const NAME: &'static str = "string";
+    const CODE: u8 = 0;
+    const FEATURE: Option<Feature> = None;
+    const RDB_TYPES: &'static [u8] = &[kind::STRING];
+
+    #[inline]
+    fn length(string: StringRef<'_>) -> usize {
+        string.len()
+    }
+
+    #[inline(always)]
+    fn footprint(string: StringRef<'_>) -> usize {
+        string.footprint()
+    }
+
+    #[inline(always)]
+    fn logical_bytes(string: StringRef<'_>) -> usize {
+        string.heap_bytes()
+    }
+
+    fn digest(string: StringRef<'_>, state: &mut impl Hasher) {
+        (string, string.encoding()).hash(state);
+    }
+
+    fn encoding_name(string: StringRef<'_>, _: &Settings) -> &'static str {
+        string.encoding()
+    }
+
+    fn is_storable(&self) -> bool {
+        true
+    }
+
+    fn record_encoding(string: StringRef<'_>) -> u8 {
+        if string.is_growing() { GROWING } else { 0 }
+    }
+
+    fn write_records(string: StringRef<'_>, out: &mut impl ItemSink, next: &mut Position) -> Flow {
+        let mut digits = Digits::default();
+        let mut pieces = string.as_bytes(&mut digits).chunks(CHUNK_BYTES).skip(next.index);
+        pieces.try_for_each(|piece| out.element(&mut next.index, &[piece], &[]))
+    }
+
+    fn begin_records(encoding: u8) -> Option<Self> {
+        (encoding <= GROWING).then(Self::default)
+    }
+
+    fn read_records(&mut self, _: u8, items: u32, words: &mut Words<'_>) -> Result<(), Malformed> {
+        let bytes = self.bytes_mut();
+        (0..items).try_for_each(|_| words.bytes().map(|piece| bytes.extend_from_slice(piece)))
+    }
+
+    fn end_records(&mut self, encoding: u8, _: &[u64], is_complete: bool) -> bool {
+        // The pieces were collected in a buffer with spare capacity, which only a growing string
+        // keeps.
+        if is_complete && encoding != GROWING {
+            *self = Self::from_bytes(self.bytes_mut());
+        }
+        true
+    }
+
+    fn write_rdb_head(_: StringRef<'_>, out: &mut Writer) {
+        out.byte(kind::STRING);
+    }
+
+    fn write_rdb_items(
+        string: StringRef<'_>,
+        out: &mut Writer,
+        _: &mut Position,
+        _: usize,
+    ) -> bool {
+        out.string(string.as_bytes(&mut Digits::default()));
+        true
+    }
+
+    fn read_rdb(_: u8, input: &mut Input<'_>) -> Result<Self, RdbError> {
+        Ok(Self::from_bytes(&input.string()?))
+    }
+
+    fn defragment(&mut self, _: &mut usize, defrag: &mut Defrag<'_>) -> bool {
+        match &mut self.0 {
+            Repr::Integer(_) | Repr::Inline { .. } => {}
+            Repr::Heap(bytes) => defrag.slice(bytes),
+            Repr::Shared(bytes) => {
+                defrag.shared(bytes);
+                defrag.boxed_with(bytes, || Vec::new().into());
+            }
+            Repr::Growing(shared) => {
+                let moves = defrag.should_move(Arc::as_ptr(shared), size_of::<Vec<u8>>());
+                let Some(bytes) = Arc::get_mut(shared) else { return true };
+                defrag.vec(bytes);
+                if moves {
+                    *shared = Arc::new(std::mem::take(bytes));
+                }
+            }
+        }
+        true
+    }
+}
