@@ -12,6 +12,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod circles;
+mod engine_layers;
 #[path = "../consensus/fixtures.rs"]
 mod fixtures;
 mod links;

@@ -1,10 +1,15 @@
-//! Whole-database operations: swapping, flushing, and sizing by the `databases` setting.
+//! The databases of a keyspace: their key tables, and the index of field deadlines.
 //!
 //! A cluster learns its database count just after bootstrap, and uses the default until then. The
 //! keyspace therefore never shrinks below the default: clients may already be watching or blocked
 //! on keys in those databases.
 
-use super::{Database, Keyspace};
+use super::table::Table;
+use super::{Hasher, Size};
+use crate::numbers::Millis;
+use std::collections::BTreeSet;
+use std::ops::{Deref, DerefMut, Index, IndexMut};
+
 pub use crate::engine::base::settings::DATABASES_MAX;
 
 pub const DATABASES_DEFAULT: usize = 16;
@@ -17,90 +22,134 @@ pub fn database_among(number: impl TryInto<u8>, count: usize) -> Option<u8> {
     number.try_into().ok().filter(|database| usize::from(*database) < count)
 }
 
-/// A flushed database up to this size is freed at once.
-const FREED_AT_ONCE_BYTES: usize = 64 << 10;
+/// The value of [`Databases::fields_due_ms`] when no field has a TTL.
+pub(super) const NEVER: Millis = Millis::MAX;
 
-impl Keyspace {
-    /// The numbers of all databases that may hold keys.
+#[derive(Default)]
+pub(super) struct Database {
+    pub table: Table,
+    /// The earliest field or member deadline of each hash or set that has any, with its key hash.
+    pub field_deadlines: BTreeSet<(Millis, u64)>,
+    /// The size of all entries except the open one.
+    pub size: Size,
+}
+
+/// Indexed by database number.
+pub(super) struct Databases {
+    all: Vec<Database>,
+    /// The earliest deadline of any hash field or set member.
+    pub fields_due_ms: Millis,
+}
+
+impl Default for Databases {
+    fn default() -> Self {
+        let all = (0..DATABASES_DEFAULT).map(|_| Database::default()).collect();
+        Self { all, fields_due_ms: NEVER }
+    }
+}
+
+impl Deref for Databases {
+    type Target = [Database];
+
+    #[inline]
+    fn deref(&self) -> &[Database] {
+        &self.all
+    }
+}
+
+impl DerefMut for Databases {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut [Database] {
+        &mut self.all
+    }
+}
+
+impl Index<u8> for Databases {
+    type Output = Database;
+
+    #[inline(always)]
+    fn index(&self, number: u8) -> &Database {
+        &self.all[usize::from(number)]
+    }
+}
+
+impl IndexMut<u8> for Databases {
+    #[inline(always)]
+    fn index_mut(&mut self, number: u8) -> &mut Database {
+        &mut self.all[usize::from(number)]
+    }
+}
+
+impl Databases {
     #[inline]
     pub fn numbers(&self) -> impl Iterator<Item = u8> + use<> {
-        (0..self.databases.len()).map(|number| number as u8)
-    }
-
-    #[inline]
-    pub fn has_database(&self, database: u8) -> bool {
-        usize::from(database) < self.databases.len()
-    }
-
-    /// Exchanges all keys of two databases.
-    pub fn swap(&mut self, first: u8, second: u8) {
-        if first == second {
-            return;
-        }
-        self.change_all();
-        self.touch_swapped(first, second);
-        if let Some(effects) = self.effects() {
-            effects.write_swap(first, second);
-        }
-        if self.undo.is_on {
-            self.save_swap(first, second);
-        }
-        self.exchange(first, second);
-    }
-
-    pub(super) fn exchange(&mut self, first: u8, second: u8) {
-        self.settle();
-        self.databases.swap(first.into(), second.into());
-        if let Some(snapshot_iter) = &mut self.snapshot_iter {
-            snapshot_iter.swap(first, second);
-        }
-    }
-
-    pub fn flush(&mut self, database: u8) {
-        self.announce_flush(database);
-        self.settle();
-        let home = &mut self.databases[usize::from(database)];
-        let flushed = std::mem::take(home);
-        if flushed.table.counts_slots() {
-            home.table.count_slots();
-        }
-        self.account.forget(flushed.size);
-        match self.undo.is_on {
-            true => self.save_flushed(database, flushed),
-            false => self.free_lazily(database, flushed),
-        }
-        self.find_fields_due();
-    }
-
-    /// Tells interested clients and Redis replicas that a database is about to be flushed.
-    pub(super) fn announce_flush(&mut self, database: u8) {
-        self.change_all();
-        self.touch_present(database);
-        if !self.is_empty(database) {
-            self.effects().into_iter().for_each(|effects| effects.write_flush(database));
-            self.migration_effects().into_iter().for_each(|effects| effects.lose());
-        }
-    }
-
-    /// Queues the keys of a flushed database for lazy freeing, once the snapshot iterator no longer
-    /// needs them.
-    pub(super) fn free_lazily(&mut self, database: u8, flushed: Database) {
-        let mut table = Some(flushed.table.into());
-        if let Some(snapshot_iter) = &mut self.snapshot_iter {
-            table = table.and_then(|table| snapshot_iter.flush(database, table));
-        }
-        // Small tables can be flushed faster than the queue would free them.
-        if flushed.size.footprint > FREED_AT_ONCE_BYTES {
-            self.lazy_free.add_flushed(table, flushed.size.footprint);
-        }
-    }
-
-    pub fn flush_all(&mut self) {
-        self.numbers().for_each(|database| self.flush(database));
+        (0..self.len()).map(|number| number as u8)
     }
 
     /// Precondition: `count` is at most [`DATABASES_MAX`].
-    pub(super) fn provide_databases(&mut self, count: usize) {
-        self.databases.resize_with(count.max(self.databases.len()), Database::default);
+    pub fn grow_to(&mut self, count: usize) {
+        self.all.resize_with(count.max(self.all.len()), Database::default);
+    }
+
+    /// The number of keys in all databases, or only of those with a TTL.
+    pub fn key_count(&self, only_volatile: bool) -> usize {
+        let count = if only_volatile { Table::volatile_len } else { Table::len };
+        self.iter().map(|database| count(&database.table)).sum()
+    }
+
+    pub fn relist_fields(
+        &mut self,
+        hasher: &Hasher,
+        database: u8,
+        hash: u64,
+        old: Millis,
+        new: Millis,
+    ) {
+        let home = &mut self[database];
+        if old != 0 {
+            let is_shared = home
+                .table
+                .with_hash(hash)
+                .any(|entry| entry.value.field_deadline() == old && hasher.hash(entry.key) == hash);
+            if !is_shared {
+                home.field_deadlines.remove(&(old, hash));
+            }
+        }
+        if new != 0 {
+            home.field_deadlines.insert((new, hash));
+            self.fields_due_ms = self.fields_due_ms.min(new);
+        }
+        if old == self.fields_due_ms {
+            self.find_fields_due();
+        }
+    }
+
+    /// Recomputes when the next field expires.
+    pub fn find_fields_due(&mut self) {
+        self.fields_due_ms = self.earliest_fields().map_or(NEVER, |(at_ms, ..)| at_ms);
+    }
+
+    pub fn earliest_fields(&self) -> Option<(Millis, u8, u64)> {
+        self.numbers()
+            .filter_map(|database| {
+                let first = self[database].field_deadlines.first();
+                first.map(|&(at_ms, hash)| (at_ms, database, hash))
+            })
+            .min()
+    }
+
+    pub fn earliest(&self) -> Option<(Millis, u8)> {
+        let first = |number: u8| self[number].table.first_deadline();
+        self.numbers().filter_map(|database| Some((first(database)?, database))).min()
+    }
+
+    /// While expired keys are kept, the time at which the next key or field becomes hidden from
+    /// reads. The log clock must advance for that too.
+    #[cold]
+    pub fn next_hidden(&self, clock_ms: Millis) -> Option<Millis> {
+        let next = |database: &Database| database.table.next_deadline_after(clock_ms);
+        let keys = self.iter().filter_map(next);
+        let is_ahead = |ms: &Millis| *ms != NEVER && *ms > clock_ms;
+        keys.chain(Some(self.fields_due_ms).filter(is_ahead)).min()
     }
 }

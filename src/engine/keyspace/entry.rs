@@ -49,7 +49,7 @@ impl Stamp {
     }
 }
 
-/// The size of entries in all accounts. See [`super::memory`].
+/// The size of entries in all accounts. See [`super::operations::memory`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Size {
     pub logical: usize,

@@ -9,7 +9,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use super::{EntryRef, Keyspace};
+use super::{Databases, EntryRef};
 use crate::engine::types::value::ValueRef;
 use crate::limits::{PART_BYTES, PART_ITEMS_MAX, PART_VALUE_BYTES_MAX};
 
@@ -50,23 +50,20 @@ impl Part {
             }
         }
     }
-}
 
-impl Keyspace {
-    /// The digest of one part. It is equal on nodes that hold the same data.
-    pub fn digest_of_part(&self, part: Part) -> u64 {
-        let (first, last) = part.range();
+    pub(super) fn digest(self, databases: &Databases, hasher: &super::Hasher) -> u64 {
+        let (first, last) = self.range();
         let (mut digest, mut text) = (0_u64, Beginning::default());
-        for database in self.numbers() {
-            let table = &self.databases[usize::from(database)].table;
+        for database in databases.numbers() {
+            let table = &databases[database].table;
             let mut from = Some(first).filter(|_| table.len() > 0);
             while let Some(at) = from {
                 let (entries, end) = table.range_of(at);
                 for entry in entries.iter() {
-                    let hash = self.hash(entry.key);
+                    let hash = hasher.hash(entry.key);
                     if (first..=last).contains(&hash) {
                         describe(database, entry, &mut text);
-                        digest = digest.wrapping_add(self.hash(&text.0));
+                        digest = digest.wrapping_add(hasher.hash(&text.0));
                     }
                 }
                 from = end.filter(|end| *end <= last);

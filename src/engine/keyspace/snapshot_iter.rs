@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use super::removed_value::RemovedValue;
 use super::table::{Detached, Position};
-use super::{Entry, EntryRef, Keyspace, Stamp, Table};
+use super::{Databases, Entry, EntryRef, Hasher, Stamp, Table};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::settings::DATABASES_MAX;
 use crate::engine::base::slot::{SlotBits, key_slot};
@@ -93,7 +93,7 @@ pub(super) struct SnapshotIter {
     moved_bytes: usize,
     /// The size of those that were copied whole. It is part of `retained`.
     copied_bytes: usize,
-    retained: Arc<Retained>,
+    pub retained: Arc<Retained>,
     /// The size of the largest entry that has been moved or copied.
     largest_bytes: usize,
     /// The size of the largest entry that has been shared.
@@ -145,7 +145,7 @@ struct Flushed {
 }
 
 impl SnapshotIter {
-    fn new(mark: u64) -> Self {
+    pub fn new(mark: u64) -> Self {
         Self {
             mark,
             next: (0, 0),
@@ -229,7 +229,7 @@ impl SnapshotIter {
         }
     }
 
-    fn displaced_bytes(&self) -> usize {
+    pub fn displaced_bytes(&self) -> usize {
         self.moved_bytes + self.retained.bytes()
     }
 
@@ -354,6 +354,123 @@ impl SnapshotIter {
         self.next = end.map_or((database + 1, 0), |end| (database, end));
         if wanted == Visit::Next { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     }
+
+    pub fn restrict(&mut self, slots: &SlotSet) {
+        self.slots = Some(Box::new(SlotBits::of(slots)));
+    }
+
+    /// Preserves the entries with this hash, and skips them from now on.
+    pub fn keep_hash(
+        &mut self,
+        databases: &mut Databases,
+        hasher: &Hasher,
+        database: u8,
+        hash: u64,
+    ) {
+        let mut is_preserved = false;
+        let table = &mut databases[database].table;
+        for position in table.positions_of(hash).collect::<Vec<_>>() {
+            let entry = table.at(position);
+            if hasher.hash(entry.key) == hash && self.needs(database, hash, entry.stamp) {
+                self.keep_copy(database, hash, table, position);
+                is_preserved = true;
+            }
+        }
+        if is_preserved {
+            self.skipped.insert((self.number(database), hash));
+        }
+    }
+
+    /// Preserves all entries that the iteration still needs, so that the hash order may change.
+    pub fn keep_unvisited(&mut self, databases: &mut Databases, hasher: &Hasher) {
+        let hash_of = |key: &[u8]| hasher.hash(key);
+        while self.take_flushed(hash_of) {}
+        for (home, database) in databases.iter_mut().zip(0..=u8::MAX) {
+            let table = &mut home.table;
+            let segments: Vec<_> = table.segments().map(|it| it.positions()).collect();
+            for position in segments.into_iter().flatten() {
+                let hash = hash_of(table.key(position));
+                if self.needs(database, hash, table.stamp(position)) {
+                    self.keep_copy(database, hash, table, position);
+                }
+            }
+        }
+        if self.unfinished != Unfinished::None && !self.retained.is_aborted() {
+            self.find_unfinished(hash_of);
+        }
+        self.next = (databases.len(), 0);
+    }
+
+    pub fn piece_bytes_min(&self) -> usize {
+        self.hashed_bytes / HASHED_PER_BYTE_MAX
+    }
+
+    pub fn is_settled(&self) -> bool {
+        self.preserved.is_empty() && self.unfinished == Unfinished::None && self.flushed.is_empty()
+    }
+
+    /// Returns whether the visitor has stopped.
+    pub fn visit_only_preserved(
+        &mut self,
+        mut visit: impl FnMut(u8, EntryRef<'_>) -> Visit,
+    ) -> bool {
+        self.unfinished == Unfinished::None
+            && !self.retained.is_aborted()
+            && self.visit_preserved(&mut visit).is_break()
+    }
+
+    pub fn release(&self, consumed: resume::Position) {
+        if self.unfinished == Unfinished::None
+            && let Some(Method::Shared(number)) = self.preserved.front().map(|it| it.method)
+            && let Some(value) = self.retained.values().get_mut(&number)
+        {
+            value.release_before(consumed);
+        }
+    }
+
+    pub fn bytes_without_largest(&self) -> usize {
+        let of_shared = self.largest_shared_bytes.min(self.retained.bytes() - self.copied_bytes);
+        self.displaced_bytes().saturating_sub(self.largest_bytes.max(of_shared))
+    }
+
+    pub fn visit_some(
+        &mut self,
+        databases: &Databases,
+        hasher: &Hasher,
+        mut visit: impl FnMut(u8, EntryRef<'_>) -> Visit,
+    ) -> WalkProgress {
+        if self.retained.is_aborted() {
+            return WalkProgress::Walking;
+        }
+        let hash_of = |key: &[u8]| hasher.hash(key);
+        for _ in 0..SEGMENTS_PER_CALL {
+            if self.unfinished == Unfinished::Preserved {
+                if self.take_flushed(hash_of) {
+                    continue;
+                }
+                self.find_unfinished(hash_of);
+            }
+            if self.unfinished == Unfinished::None {
+                if self.visit_preserved(&mut visit).is_break() {
+                    return WalkProgress::Walking;
+                }
+                if self.take_flushed(hash_of) {
+                    continue;
+                }
+            }
+            let database = self.next.0;
+            if database == databases.len() {
+                return WalkProgress::Complete;
+            }
+            let place = self.numbers.iter().position(|number| usize::from(*number) == database);
+            let place = place.expect("invariant: a swap keeps all numbers");
+            let table = &databases[place as u8].table;
+            if self.visit_segment(table, hash_of, &mut visit).is_break() {
+                return WalkProgress::Walking;
+            }
+        }
+        WalkProgress::Walking
+    }
 }
 
 /// Keys waiting to be freed. A few are freed with each log entry, and the rest when the node is
@@ -363,7 +480,7 @@ pub(super) struct LazyFreeQueue {
     tables: Vec<Detached>,
     entries: VecDeque<Preserved>,
     /// Only the latest one waits. Removing another frees it at once.
-    value: Option<RemovedValue>,
+    pub value: Option<RemovedValue>,
     shared_keys: Vec<SharedKey>,
     /// The footprint of the databases flushed since the queue was last empty.
     flushed_bytes: usize,
@@ -372,9 +489,6 @@ pub(super) struct LazyFreeQueue {
 /// Segments of flushed databases to free per log entry. Each has up to 900 allocations and takes 50
 /// µs.
 const SEGMENTS_FREED_PER_ENTRY: usize = 2;
-
-/// Flushed keys may occupy the data limit divided by this without being counted in budgets.
-const FLUSHED_SHARE: usize = 16;
 
 impl LazyFreeQueue {
     #[inline]
@@ -403,7 +517,7 @@ impl LazyFreeQueue {
             + usize::from(self.value.is_some())
     }
 
-    fn free_some(&mut self) {
+    pub fn free_some(&mut self) {
         for _ in 0..SEGMENTS_FREED_PER_ENTRY {
             self.tables.pop_if(|table| !table.free_some());
         }
@@ -413,258 +527,31 @@ impl LazyFreeQueue {
         }
     }
 
-    fn end(&mut self, snapshot_iter: SnapshotIter) {
+    pub fn end(&mut self, snapshot_iter: SnapshotIter) {
         self.tables.extend(snapshot_iter.flushed.into_iter().map(|flushed| flushed.table));
         self.entries.extend(snapshot_iter.preserved);
         self.shared_keys.extend(snapshot_iter.shared_keys);
     }
-}
 
-impl Keyspace {
-    /// Starts a snapshot iteration over the current state, ending any previous one. Call it between
-    /// log entries.
-    pub fn begin_walk(&mut self) {
-        self.end_walk();
-        self.snapshot_iter = Some(Box::new(SnapshotIter::new(self.version)));
-    }
-
-    /// An upper bound on the memory of flushed or removed keys that have not been freed yet.
-    pub(crate) fn lazy_free_bytes(&self) -> usize {
-        let queue = &self.lazy_free;
-        let flushed_bytes = if queue.is_empty() { 0 } else { queue.flushed_bytes };
-        flushed_bytes + queue.value.as_ref().map_or(0, |value| value.bytes)
-    }
-
-    /// Limits the iteration that has just begun to the keys of these hash slots.
-    pub fn restrict_walk(&mut self, slots: &SlotSet) {
-        if let Some(snapshot_iter) = &mut self.snapshot_iter {
-            snapshot_iter.slots = Some(Box::new(SlotBits::of(slots)));
-        }
-    }
-
-    /// Preserves the entries with this hash, one of which is about to change without getting a new
-    /// version.
-    pub(super) fn before_unversioned_change(&mut self, database: u8, hash: u64) {
-        let Some(snapshot_iter) = &mut self.snapshot_iter else { return };
-        let mut is_preserved = false;
-        let table = &mut self.databases[usize::from(database)].table;
-        for position in table.positions_of(hash).collect::<Vec<_>>() {
-            let entry = table.at(position);
-            if self.hasher.hash(entry.key) == hash
-                && snapshot_iter.needs(database, hash, entry.stamp)
-            {
-                snapshot_iter.keep_copy(database, hash, table, position);
-                is_preserved = true;
-            }
-        }
-        if is_preserved {
-            snapshot_iter.skipped.insert((snapshot_iter.number(database), hash));
-        }
-    }
-
-    /// Preserves all entries that the iteration still needs, so that the hash order may change.
-    pub(super) fn preserve_unvisited(&mut self) {
-        let Some(snapshot_iter) = &mut self.snapshot_iter else { return };
-        let hash_of = |key: &[u8]| self.hasher.hash(key);
-        while snapshot_iter.take_flushed(hash_of) {}
-        for (home, database) in self.databases.iter_mut().zip(0..=u8::MAX) {
-            let table = &mut home.table;
-            let segments: Vec<_> = table.segments().map(|it| it.positions()).collect();
-            for position in segments.into_iter().flatten() {
-                let hash = hash_of(table.key(position));
-                if snapshot_iter.needs(database, hash, table.stamp(position)) {
-                    snapshot_iter.keep_copy(database, hash, table, position);
-                }
-            }
-        }
-        if snapshot_iter.unfinished != Unfinished::None && !snapshot_iter.retained.is_aborted() {
-            snapshot_iter.find_unfinished(hash_of);
-        }
-        snapshot_iter.next = (self.databases.len(), 0);
-    }
-
-    /// Sets the copy-on-write limit of the current iteration, unless it already has one. A write
-    /// that would exceed the limit aborts the iteration instead of making a copy.
-    pub fn limit_walk(&mut self, copied_bytes_max: usize) {
-        if let Some(snapshot_iter) = &self.snapshot_iter
-            && snapshot_iter.retained.bytes_max() == usize::MAX
-        {
-            snapshot_iter.retained.set_bytes_max(copied_bytes_max);
-        }
-    }
-
-    /// Whether the iteration has hit its copy-on-write limit. It then visits nothing more, and its
-    /// owner must end it.
-    pub fn is_walk_aborted(&self) -> bool {
-        self.snapshot_iter.as_ref().is_some_and(|snapshot_iter| snapshot_iter.retained.is_aborted())
-    }
-
-    /// How many bytes a visitor should consume per call, given that it prefers `bytes`. Each call
-    /// hashes all keys of a segment, and with very long keys that cost must not dominate.
-    pub fn walk_piece_bytes(&self, bytes: usize) -> usize {
-        bytes.max(
-            self.snapshot_iter
-                .as_ref()
-                .map_or(0, |snapshot_iter| snapshot_iter.hashed_bytes / HASHED_PER_BYTE_MAX),
-        )
-    }
-
-    /// Whether every key that has changed since the iteration began has been visited completely.
-    pub(in crate::engine) fn is_walk_settled(&self) -> bool {
-        self.snapshot_iter.as_ref().is_none_or(|it| {
-            it.preserved.is_empty() && it.unfinished == Unfinished::None && it.flushed.is_empty()
-        })
-    }
-
-    /// Like [`Keyspace::walk_in_parts`], but visits only preserved entries. Returns whether the
-    /// visitor has stopped.
-    pub(in crate::engine) fn walk_preserved(
-        &mut self,
-        mut visit: impl FnMut(u8, EntryRef<'_>) -> Visit,
-    ) -> bool {
-        let unblocked = self.snapshot_iter.as_mut().filter(|it| it.unfinished == Unfinished::None);
-        unblocked.is_some_and(|it| {
-            !it.retained.is_aborted() && it.visit_preserved(&mut visit).is_break()
-        })
-    }
-
-    /// Reports how far the visitor has come in the entry that it has left unfinished, if any.
-    pub(crate) fn release_consumed(&mut self, consumed: Option<resume::Position>) {
-        if let Some((snapshot_iter, consumed)) = self.snapshot_iter.as_ref().zip(consumed)
-            && snapshot_iter.unfinished == Unfinished::None
-            && let Some(Method::Shared(number)) =
-                snapshot_iter.preserved.front().map(|it| it.method)
-            && let Some(value) = snapshot_iter.retained.values().get_mut(&number)
-        {
-            value.release_before(consumed);
-        }
-    }
-
-    /// Aborts the snapshot iteration, if there is one.
-    pub fn end_walk(&mut self) {
-        if let Some(snapshot_iter) = self.snapshot_iter.take() {
-            self.lazy_free.end(*snapshot_iter);
-        }
-    }
-
-    #[cold]
-    pub(super) fn free_value_lazily(&mut self, value: Value) {
-        self.lazy_free.value = Some(RemovedValue::new(value, self.footprint()));
-    }
-
-    /// Frees part of the lazy-free queue. Returns false if the queue was empty.
-    pub fn free_some(&mut self) -> bool {
-        let has_some = self.has_condemned();
-        if has_some {
-            self.unshare_some();
-            let data_bytes = self.footprint();
-            self.lazy_free.value.take_if(|value| value.free_some(data_bytes));
-            self.lazy_free.free_some();
-        }
-        has_some
+    pub fn bytes(&self) -> usize {
+        let flushed_bytes = if self.is_empty() { 0 } else { self.flushed_bytes };
+        flushed_bytes + self.value.as_ref().map_or(0, |value| value.bytes)
     }
 
     /// Defragmenting takes back each chunk that is no longer shared, even if nothing is relocated.
     /// A key that has been renamed is left to the next sweep.
-    fn unshare_some(&mut self) {
+    pub fn unshare_some(&mut self, databases: &mut Databases, hasher: &Hasher) {
         let mut defrag = Defrag::new(&|_, _| false, 4 * FREED_PER_ENTRY);
-        self.lazy_free.shared_keys.pop_if(|SharedKey { database, hash, cursor }| {
-            let Some(home) = self.databases.get_mut(usize::from(*database)) else { return true };
-            let is_it = |at: &Position| self.hasher.hash(home.table.key(*at)) == *hash;
+        self.shared_keys.pop_if(|SharedKey { database, hash, cursor }| {
+            let Some(home) = databases.get_mut(usize::from(*database)) else { return true };
+            let is_it = |at: &Position| hasher.hash(home.table.key(*at)) == *hash;
             let position = home.table.positions_of(*hash).find(is_it);
             let value = position.and_then(|at| home.table.object_mut(at));
             value.is_none_or(|value| value.defragment(cursor, &mut defrag))
         });
     }
 
-    /// Frees flushed keys immediately if they use a large share of memory, since budgets do not
-    /// count them.
-    #[cold]
-    pub(in crate::engine) fn free_flushed_if_large(&mut self) {
-        if self.lazy_free_bytes() > self.ceiling().data_bytes_max() / FLUSHED_SHARE {
-            let shared_keys = mem::take(&mut self.lazy_free.shared_keys);
-            self.lazy_free = LazyFreeQueue { shared_keys, ..LazyFreeQueue::default() };
-        }
-    }
-
-    #[inline]
-    pub fn has_condemned(&self) -> bool {
-        !self.lazy_free.is_empty()
-    }
-
-    /// The number of keys in the lazy-free queue: from flushed databases, or old values.
-    pub fn condemned_len(&self) -> usize {
-        self.lazy_free.len()
-    }
-
-    /// Roughly how many bytes are retained only for the snapshot iterator.
-    pub fn displaced_bytes(&self) -> usize {
-        self.snapshot_iter.as_deref().map_or(0, SnapshotIter::displaced_bytes)
-    }
-
-    /// Bytes retained for the snapshot iterator, not counting the largest entry. A value that is
-    /// modified constantly must be preserved by every snapshot, however large it is.
-    pub fn displaced_bytes_beside_largest(&self) -> usize {
-        let beside = |it: &SnapshotIter| {
-            let of_shared = it.largest_shared_bytes.min(it.retained.bytes() - it.copied_bytes);
-            it.displaced_bytes().saturating_sub(it.largest_bytes.max(of_shared))
-        };
-        self.snapshot_iter.as_deref().map_or(0, beside)
-    }
-
-    /// Visits some entries as they were when the iteration began, including expired ones that had
-    /// not been removed. Each entry is visited once across all calls. Returns when the visitor
-    /// breaks, or after a bounded amount of work. Without an active iterator, reports completion.
-    ///
-    /// The visitor must read a hash, set or sorted set by position. A preserved one has no index.
-    pub fn walk_some(
-        &mut self,
-        mut visit: impl FnMut(u8, EntryRef<'_>) -> ControlFlow<()>,
-    ) -> WalkProgress {
-        self.walk_in_parts(|database, entry| match visit(database, entry) {
-            ControlFlow::Continue(()) => Visit::Next,
-            ControlFlow::Break(()) => Visit::Pause,
-        })
-    }
-
-    /// Like [`Keyspace::walk_some`], for a visitor that may consume an entry over several calls.
-    pub fn walk_in_parts(
-        &mut self,
-        mut visit: impl FnMut(u8, EntryRef<'_>) -> Visit,
-    ) -> WalkProgress {
-        let Some(snapshot_iter) = &mut self.snapshot_iter else { return WalkProgress::Complete };
-        if snapshot_iter.retained.is_aborted() {
-            return WalkProgress::Walking;
-        }
-        let hash_of = |key: &[u8]| self.hasher.hash(key);
-        for _ in 0..SEGMENTS_PER_CALL {
-            if snapshot_iter.unfinished == Unfinished::Preserved {
-                if snapshot_iter.take_flushed(hash_of) {
-                    continue;
-                }
-                snapshot_iter.find_unfinished(hash_of);
-            }
-            if snapshot_iter.unfinished == Unfinished::None {
-                if snapshot_iter.visit_preserved(&mut visit).is_break() {
-                    return WalkProgress::Walking;
-                }
-                if snapshot_iter.take_flushed(hash_of) {
-                    continue;
-                }
-            }
-            let database = snapshot_iter.next.0;
-            if database == self.databases.len() {
-                self.end_walk();
-                return WalkProgress::Complete;
-            }
-            let place =
-                snapshot_iter.numbers.iter().position(|number| usize::from(*number) == database);
-            let place = place.expect("invariant: a swap keeps all numbers");
-            let table = &self.databases[place].table;
-            if snapshot_iter.visit_segment(table, hash_of, &mut visit).is_break() {
-                return WalkProgress::Walking;
-            }
-        }
-        WalkProgress::Walking
+    pub fn free_all(&mut self) {
+        *self = Self { shared_keys: mem::take(&mut self.shared_keys), ..Self::default() };
     }
 }

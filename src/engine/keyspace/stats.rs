@@ -1,6 +1,6 @@
 //! Keyspace statistics.
 
-use super::Keyspace;
+use std::cell::Cell;
 
 /// Counters since the node started, for INFO.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -12,33 +12,23 @@ pub struct KeyspaceStats {
     pub evicted: u64,
 }
 
-/// Why lookups do not count as hits and misses.
 #[derive(Default)]
-pub(super) struct Counting {
-    is_for_other_node: bool,
-    is_for_write: bool,
+pub(super) struct Counters {
+    hits: Cell<u64>,
+    misses: Cell<u64>,
+    pub expired: u64,
+    pub expired_fields: u64,
+    pub evicted: u64,
+    /// While either of these is set, lookups count as neither hits nor misses.
+    pub is_for_other_node: bool,
+    pub is_for_write: bool,
 }
 
-impl Keyspace {
-    /// Sets whether lookups count as hits and misses. Returns the previous setting. A command that
-    /// runs on every node counts only on its client's node, so that the nodes' counters add up.
+impl Counters {
     #[inline]
-    pub fn count_lookups(&mut self, counts: bool) -> bool {
-        !std::mem::replace(&mut self.counting.is_for_other_node, !counts)
-    }
-
-    /// Sets whether the current command looks up keys only to write them. As in Redis, that is
-    /// neither a hit nor a miss.
-    #[inline]
-    pub(crate) fn set_write_lookups(&mut self, is_for_write: bool) {
-        self.counting.is_for_write = is_for_write;
-    }
-
-    #[inline]
-    pub(super) fn count_lookup(&self, is_hit: bool) {
+    pub fn count_lookup(&self, is_hit: bool) {
         let counter = if is_hit { &self.hits } else { &self.misses };
-        let Counting { is_for_other_node, is_for_write } = self.counting;
-        counter.set(counter.get() + u64::from(!(is_for_other_node | is_for_write)));
+        counter.set(counter.get() + u64::from(!(self.is_for_other_node | self.is_for_write)));
     }
 
     pub fn stats(&self) -> KeyspaceStats {
@@ -51,15 +41,12 @@ impl Keyspace {
         }
     }
 
-    pub fn reset_stats(&mut self) {
-        self.hits.set(0);
-        self.misses.set(0);
-        self.expired = 0;
-        self.expired_fields = 0;
-        self.evicted = 0;
+    pub fn set(&mut self, stats: KeyspaceStats) {
+        let KeyspaceStats { hits, misses, expired, expired_fields, evicted } = stats;
+        let (hits, misses) = (hits.into(), misses.into());
+        *self = Self { hits, misses, expired, expired_fields, evicted, ..*self };
     }
 }
-
 #[cfg(test)]
 mod tests {
     use crate::engine::Engine;

@@ -14,8 +14,8 @@
 
 use std::cell::Cell;
 
-use super::adaptive::{Adaptive, Population};
-use super::{EntryRef, Keyspace, Stamp};
+use super::Stamp;
+use super::adaptive::Adaptive;
 use crate::engine::base::settings::{SettingId, Settings};
 use crate::numbers::Millis;
 use crate::random::Random;
@@ -32,10 +32,6 @@ const MINUTES_MASK: u64 = USAGE_MASK >> COUNTER_BITS;
 /// evicted.
 const COUNTER_NEW: u64 = 5;
 
-/// The adaptive clock also ticks with the log clock, so that a cache without insertions still
-/// learns which keys are recent.
-const IDLE_TICK_MS: Millis = 10 * 60 * 1000;
-
 /// The LRU clock, the LFU settings and the state of an adaptive policy.
 pub(super) struct Usage {
     /// Seconds since the Unix epoch. Never decreases.
@@ -44,7 +40,7 @@ pub(super) struct Usage {
     now_bits: Cell<u64>,
     /// The policy is LFU or adaptive.
     pub counts: bool,
-    adaptive: Option<Box<Adaptive>>,
+    pub adaptive: Option<Box<Adaptive>>,
     pub is_volatile: bool,
     log_factor: u64,
     decay_minutes: u64,
@@ -153,7 +149,7 @@ impl Usage {
     }
 
     #[inline]
-    fn hide(&self, hides: bool) -> bool {
+    pub fn hide(&self, hides: bool) -> bool {
         self.skips_reads.set(hides || self.is_lrm);
         self.skips_writes.set(hides && !self.is_lrm);
         self.is_hidden.replace(hides)
@@ -232,7 +228,7 @@ impl Usage {
     }
 
     /// How many seconds ago an entry was last used.
-    fn idle_seconds(&self, stamp: &Stamp) -> u64 {
+    pub fn idle_seconds(&self, stamp: &Stamp) -> u64 {
         self.seconds.get().wrapping_sub(stamp.usage()) & USAGE_MASK
     }
 
@@ -245,101 +241,31 @@ impl Usage {
             None => COUNTER_MAX - self.counter(stamp),
         }
     }
-}
 
-impl Keyspace {
-    /// The usage bits for a key that is about to be inserted.
+    /// The usage bits for a new key under an adaptive policy.
     #[inline]
-    pub(super) fn usage_of_inserted(&mut self, database: u8, hash: u64) -> u64 {
-        if self.usage.adaptive.is_none() {
-            return self.usage.of_new();
-        }
-        self.tick_adaptive_if(Adaptive::count_insertion);
-        let random = self.usage.random();
-        let adaptive = self.usage.adaptive.as_mut();
+    pub fn of_inserted(&mut self, database: u8, hash: u64) -> u64 {
+        let random = self.random();
+        let adaptive = self.adaptive.as_mut();
         adaptive.map_or(0, |adaptive| adaptive.inserted(key_id(database, hash), random))
     }
 
-    /// Counts the eviction of a key that has just been removed.
-    pub(super) fn count_eviction(&mut self) {
-        self.evicted += 1;
-        self.tick_adaptive_if(Adaptive::count_eviction);
-    }
-
-    /// Starts log entry `index`. Precondition: the log clock has not been moved to `at_ms` yet.
-    #[inline]
-    pub(super) fn begin_usage(&mut self, index: u64, at_ms: Millis) {
-        self.usage.begin(index, at_ms);
-        let clock_ms = self.clock_ms;
-        self.tick_adaptive_if(|_| clock_ms != 0 && at_ms / IDLE_TICK_MS > clock_ms / IDLE_TICK_MS);
-    }
-
-    #[inline]
-    fn tick_adaptive_if(&mut self, is_due: impl FnOnce(&mut Adaptive) -> bool) {
-        if self.usage.adaptive.as_deref_mut().is_some_and(is_due) {
-            let keys = self.numbers().map(|database| self.len(database)).sum();
-            let evictable = match self.usage.is_volatile {
-                true => self.numbers().map(|database| self.volatile_len(database)).sum(),
-                false => keys,
-            };
-            let bytes_max = self.bound().unwrap_or(usize::MAX);
-            let population = Population { keys, evictable, bytes: self.memory(), bytes_max };
-            self.usage.adaptive.iter_mut().for_each(|adaptive| adaptive.tick(population));
+    pub fn use_counter(&self, stamp: &Stamp) -> Option<u64> {
+        match &self.adaptive {
+            Some(adaptive) => Some(adaptive.counter(stamp.usage())),
+            None => self.counts.then(|| self.counter(stamp)),
         }
     }
 
-    /// The logical clock of the adaptive policy, if one is set. It is the same on all nodes.
-    pub fn adaptive_clock(&self) -> Option<u64> {
-        self.usage.adaptive.as_ref().map(|adaptive| adaptive.clock())
+    pub fn set_idle_seconds(&self, stamp: &Stamp, seconds: u64) {
+        let longest = seconds.min(USAGE_MASK);
+        stamp.set_usage(self.seconds.get().wrapping_sub(longest) & USAGE_MASK);
     }
 
-    /// Restores the logical clock from a snapshot. Does nothing unless an adaptive policy is set.
-    pub fn set_adaptive_clock(&mut self, clock: u64) {
-        if let Some(adaptive) = &mut self.usage.adaptive {
-            **adaptive = Adaptive::from_clock(clock);
-        }
-    }
-
-    /// Advances the LRU clock. The replicated state does not depend on it.
-    #[inline]
-    pub fn move_usage_clock(&self, unix_ms: Millis) {
-        self.usage.move_to(unix_ms);
-    }
-
-    /// Sets whether reads leave LRU/LFU data untouched. Returns the previous setting.
-    #[inline]
-    pub fn hide_usage(&self, hides: bool) -> bool {
-        self.usage.hide(hides)
-    }
-
-    /// Seconds since the last access, or `None` under an LFU or adaptive policy.
-    pub fn idle_seconds(&self, entry: EntryRef<'_>) -> Option<u64> {
-        (!self.usage.counts).then(|| self.usage.idle_seconds(entry.stamp))
-    }
-
-    /// The logarithmic access counter, or `None` in LRU mode.
-    pub fn use_counter(&self, entry: EntryRef<'_>) -> Option<u64> {
-        match &self.usage.adaptive {
-            Some(adaptive) => Some(adaptive.counter(entry.usage())),
-            None => self.usage.counts.then(|| self.usage.counter(entry.stamp)),
-        }
-    }
-
-    /// Sets the idle time of a live key. Does nothing under an LFU or adaptive policy.
-    pub fn set_idle_seconds(&self, database: u8, key: &[u8], seconds: u64) {
-        if let Some(entry) = self.peek(database, key).filter(|_| !self.usage.counts) {
-            let longest = seconds.min(USAGE_MASK);
-            entry.stamp.set_usage(self.usage.seconds.get().wrapping_sub(longest) & USAGE_MASK);
-        }
-    }
-
-    /// Sets the access counter of a live key. Does nothing in LRU mode.
-    pub fn set_use_counter(&self, database: u8, key: &[u8], counter: u8) {
-        if let Some(entry) = self.peek(database, key).filter(|_| self.usage.counts) {
-            entry.stamp.set_usage(match &self.usage.adaptive {
-                Some(adaptive) => adaptive.with_counter(counter),
-                None => self.usage.counter_bits(counter.into()),
-            });
-        }
+    pub fn set_counter(&self, stamp: &Stamp, counter: u8) {
+        stamp.set_usage(match &self.adaptive {
+            Some(adaptive) => adaptive.with_counter(counter),
+            None => self.counter_bits(counter.into()),
+        });
     }
 }

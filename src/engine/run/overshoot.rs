@@ -3,7 +3,8 @@
 //! An entry only makes up for its own growth. A backlog from before, as after `maxmemory` is
 //! lowered, is left to the leader, which evicts by the policy and in small steps.
 
-use super::{Engine, propagate};
+use super::Engine;
+use crate::engine::handlers::context::dispatch::propagate;
 use crate::limits::FORCED_EVICTION_BYTES;
 use crate::random::Random;
 

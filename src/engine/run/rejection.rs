@@ -1,11 +1,12 @@
 //! Rejects commands before they run: those for other shards, quarantined requests, writes while
 //! the cluster is read-only, and commands that may allocate while memory is low.
 
-use super::{is_unit, slot_of};
+use super::is_unit;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::{Flags, resolve, spec};
 use crate::engine::handlers::Context;
+use crate::engine::handlers::context::dispatch::slot_of;
 
 impl Context<'_> {
     /// Replies with an error and returns true if the command, or any command of its transaction,

@@ -1,12 +1,13 @@
 //! Runs EXEC with its queued commands, and rolls them back if they exceed their memory budget.
 
-use super::{is_unit, propagate};
+use super::is_unit;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::work::Scope;
 use crate::engine::command::batch::Command;
 use crate::engine::command::{spec, traits};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::{Budget, growth_bound};
+use crate::engine::handlers::context::dispatch::propagate;
 use crate::engine::handlers::context::rollback::Failure;
 use crate::level::Feature;
 

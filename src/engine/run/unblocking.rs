@@ -1,9 +1,10 @@
 //! Retries the commands of blocked clients when one of their keys changes or their timer fires.
 
-use super::{Engine, propagate};
+use super::Engine;
 use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::command::batch::Command;
 use crate::engine::command::{Awaited, spec};
+use crate::engine::handlers::context::dispatch::propagate;
 use crate::engine::keyspace::Place;
 use crate::engine::state::blocked::{Due, Waiter};
 use crate::engine::state::sharding::Route;

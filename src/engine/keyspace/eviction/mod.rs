@@ -119,7 +119,7 @@ impl Sample<'_> {
 
     /// Samples up to `share` keys of a database. Precondition: it has that many candidates.
     fn sweep(&mut self, database: u8, share: usize, cursor: &mut u64) {
-        let table = self.keyspace.table_of(database);
+        let table = &self.keyspace.databases[database].table;
         let (mut sampled, mut segments) = (0, 0);
         while sampled < share && (segments < SEGMENTS_MAX || sampled < self.per_victim) {
             let (entries, next) = table.range_of(*cursor);
@@ -149,7 +149,7 @@ impl Sample<'_> {
         if len == 0 {
             return 0;
         }
-        let (table, wanted) = (self.keyspace.table_of(database), wanted.min(len));
+        let (table, wanted) = (&self.keyspace.databases[database].table, wanted.min(len));
         let mut phase = self.random.below(len);
         positions.for_each(|position| {
             phase += wanted;
@@ -221,7 +221,7 @@ impl Choice<'_> {
             let best;
             (best, candidates) = candidates.split_at_mut(run.min(candidates.len()));
             best.sort_unstable_by_key(|it| it.order);
-            let table = |it: &Candidate| keyspace.table_of(it.order as u8);
+            let table = |it: &Candidate| &keyspace.databases[it.order as u8].table;
             best.iter().for_each(|it| table(it).prefetch_record(it.position));
             for candidate in best {
                 if !self.is_complete() {
@@ -245,11 +245,5 @@ impl Choice<'_> {
             heads[number] = orders[number].next();
             self.add(number as u8, entry);
         }
-    }
-}
-
-impl Keyspace {
-    fn table_of(&self, database: u8) -> &Table {
-        &self.databases[usize::from(database)].table
     }
 }

@@ -16,11 +16,13 @@ use std::cell::RefCell;
 
 use smallvec::SmallVec;
 
-use self::resolution::{Resolution, Turnover};
+use self::resolution::Resolution;
+pub(super) use self::resolution::Turnover;
+use super::WARM_RUN;
 use super::table::Table;
 use super::usage::USAGE_MASK;
-use super::{Keyspace, WARM_RUN};
-use crate::numbers::Millis;
+use super::usage::Usage;
+use super::{Databases, Hasher};
 use crate::sys::prefetch;
 
 /// Further reports are dropped while this many are pending, which takes 768 KiB. Only a pass that
@@ -58,91 +60,67 @@ fn decode(report: &UsageReport) -> (u8, u64, u64) {
     (database, u64::from_le_bytes(hash), bits & USAGE_MASK)
 }
 
-impl Keyspace {
-    /// Whether local reads are reported.
+impl Sharing {
+    /// Records a change of usage bits, if it is large enough. `key` gives the database and hash.
     #[inline]
-    pub fn shares_usage(&self) -> bool {
-        self.sharing.is_enabled
-    }
-
-    /// The time that an access gets now.
-    pub fn usage_clock_ms(&self) -> Millis {
-        self.usage.now_ms()
-    }
-
-    /// Sets whether the following commands are reads that run on this node only.
-    #[inline]
-    pub fn set_local_reads(&mut self, are_local: bool) {
-        self.usage.is_local = are_local;
-    }
-
-    pub(in crate::engine) fn are_reads_local(&self) -> bool {
-        self.usage.is_local
-    }
-
-    /// Records that an access has changed a key's usage bits, unless all nodes have seen it.
-    #[inline]
-    pub(super) fn report_usage(&self, database: u8, key: &[u8], (old, new): (u64, u64)) {
-        if !(self.sharing.is_enabled && self.usage.is_local) {
-            return;
-        }
-        let pending = &mut *self.sharing.pending.borrow_mut();
-        let now = self.usage.now_ms() / 1000;
-        if self.usage.counts || pending.resolution.admits((old, new), now, || self.turnover()) {
-            match pending.reports.len() < PENDING_MAX {
-                true => pending.reports.push(encode(database, self.hash(key), new)),
-                false => pending.dropped += 1,
+    pub fn report(
+        &self,
+        usage: &Usage,
+        (old, new): (u64, u64),
+        turnover: impl Fn() -> Turnover,
+        key: impl FnOnce() -> (u8, u64),
+    ) {
+        let pending = &mut *self.pending.borrow_mut();
+        if usage.counts || pending.resolution.admits((old, new), usage.now_ms() / 1000, turnover) {
+            match (pending.reports.len() < PENDING_MAX).then(key) {
+                Some((database, hash)) => pending.reports.push(encode(database, hash, new)),
+                None => pending.dropped += 1,
             }
         }
     }
 
-    #[cold]
-    fn turnover(&self) -> Turnover {
-        let count = if self.usage.is_volatile { Self::volatile_len } else { Self::len };
-        let keys: usize = self.numbers().map(|database| count(self, database)).sum();
-        Turnover { keys: keys as u64, evicted: self.evicted }
-    }
-
-    /// The reports recorded since the last [`Keyspace::clear_usage_reports`].
     #[inline]
-    pub fn usage_reports(&mut self) -> &[UsageReport] {
-        &self.sharing.pending.get_mut().reports
+    pub fn reports(&mut self) -> &[UsageReport] {
+        &self.pending.get_mut().reports
     }
 
-    /// Discards the pending reports. Returns how many others did not fit since the last call.
-    pub fn clear_usage_reports(&mut self) -> u64 {
-        let pending = self.sharing.pending.get_mut();
+    /// Returns how many reports did not fit since the last call.
+    pub fn clear(&mut self) -> u64 {
+        let pending = self.pending.get_mut();
         pending.reports.clear();
         std::mem::take(&mut pending.dropped)
     }
+}
 
-    /// Merges another member's reports. Those for unknown databases or keys are ignored.
-    pub fn merge_usage(&self, reports: &[UsageReport]) {
-        for run in reports.chunks(WARM_RUN) {
-            let mut accesses: SmallVec<[(&Table, u64, u64); WARM_RUN]> = SmallVec::new();
-            for (database, hash, bits) in run.iter().map(decode) {
-                let home = self.databases.get(usize::from(database));
-                accesses.extend(home.map(|home| (&home.table, hash, bits)));
-            }
-            accesses.iter().for_each(|(table, hash, _)| table.probe(*hash).prefetch_index());
-            let mut found = SmallVec::<[_; WARM_RUN]>::new();
-            for (table, hash, bits) in accesses {
-                // The index compares 22 bits of the hash, so a single candidate is accepted without
-                // reading its key.
-                let mut candidates = table.positions_of(hash);
-                let position = match (candidates.next(), candidates.next()) {
-                    (first, None) => first,
-                    _ => table.positions_of(hash).find(|at| self.hash(table.key(*at)) == hash),
-                };
-                found.extend(position.map(|position| (table.stamp(position), bits)));
-            }
-            found.iter().for_each(|(stamp, _)| prefetch(*stamp));
-            for (stamp, bits) in found {
-                self.usage.merge(stamp, bits);
-            }
+pub(super) fn merge(
+    reports: &[UsageReport],
+    usage: &Usage,
+    databases: &Databases,
+    hasher: &Hasher,
+) {
+    for run in reports.chunks(WARM_RUN) {
+        let mut accesses: SmallVec<[(&Table, u64, u64); WARM_RUN]> = SmallVec::new();
+        for (database, hash, bits) in run.iter().map(decode) {
+            let home = databases.get(usize::from(database));
+            accesses.extend(home.map(|home| (&home.table, hash, bits)));
+        }
+        accesses.iter().for_each(|(table, hash, _)| table.probe(*hash).prefetch_index());
+        let mut found = SmallVec::<[_; WARM_RUN]>::new();
+        for (table, hash, bits) in accesses {
+            // The index compares 22 bits of the hash, so a single candidate is accepted without
+            // reading its key.
+            let mut candidates = table.positions_of(hash);
+            let position = match (candidates.next(), candidates.next()) {
+                (first, None) => first,
+                _ => table.positions_of(hash).find(|at| hasher.hash(table.key(*at)) == hash),
+            };
+            found.extend(position.map(|position| (table.stamp(position), bits)));
+        }
+        found.iter().for_each(|(stamp, _)| prefetch(*stamp));
+        for (stamp, bits) in found {
+            usage.merge(stamp, bits);
         }
     }
 }
-
 #[cfg(test)]
 mod tests;

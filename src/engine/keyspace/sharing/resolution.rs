@@ -16,7 +16,7 @@ const PERIOD_SECONDS_MAX: u64 = 64;
 const PERIODS_PER_TURNOVER_MIN: u64 = 32;
 
 /// The state of the cache when a new second begins.
-pub(super) struct Turnover {
+pub struct Turnover {
     /// The keys that may be evicted.
     pub keys: u64,
     /// The keys evicted so far.

@@ -60,6 +60,12 @@ pub(super) fn footprint(key: &[u8], value: ValueRef<'_>) -> usize {
 #[derive(Clone, Debug)]
 pub(super) struct Hasher(RapidSecrets);
 
+impl Default for Hasher {
+    fn default() -> Self {
+        Self::new(0)
+    }
+}
+
 impl Hasher {
     pub fn new(seed: u64) -> Self {
         Self(RapidSecrets::seed(seed))

@@ -247,7 +247,7 @@ impl Keyspace {
 
     /// Whether the policy covers a key that is neither a lock nor being migrated here.
     pub fn has_evictable_key(&self) -> bool {
-        let (incoming, policy) = (self.incoming_counts(), self.account.limit.policy);
+        let (incoming, policy) = (self.migration.incoming_counts(), self.account.limit.policy);
         let incoming = if policy.is_volatile() { incoming.volatile } else { incoming.keys };
         self.has_more_candidates_than(self.lock_count() + incoming)
     }

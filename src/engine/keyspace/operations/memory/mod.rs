@@ -19,15 +19,15 @@ mod evict;
 mod limit;
 
 use self::limit::Limit;
-use super::table::Position;
-use super::{Change, Deadline, EntryRef, Keyspace, Size};
 use crate::engine::base::settings::{Policy, SettingId, Settings};
+use crate::engine::keyspace::table::Position;
+use crate::engine::keyspace::{Change, Deadline, EntryRef, Keyspace, Size};
 use crate::engine::types::value::{Value, ValueRef};
 use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 
 #[derive(Default)]
-pub(super) struct Account {
+pub(in crate::engine) struct Account {
     /// The total size of all entries except the open one.
     size: Size,
     /// The entry that may be under modification. Its position is valid until [`Keyspace::settle`].
@@ -41,7 +41,7 @@ pub(super) struct Account {
 
 /// What may change in the open entry. The rest of it stays in the total.
 #[derive(Clone, Copy, Default)]
-pub(super) enum Scope {
+pub(in crate::engine) enum Scope {
     #[default]
     Entry,
     /// Only the elements of a collection, whose size is much cheaper to find.
@@ -101,7 +101,7 @@ impl Keyspace {
     pub fn follow_settings(&mut self, settings: &Settings) {
         self.set_event_classes(settings.event_classes());
         self.configure_encodings(settings);
-        self.provide_databases(settings.databases());
+        self.databases.grow_to(settings.databases());
         let policy = settings.policy();
         self.account.limit.configure(settings.unsigned(SettingId::Maxmemory) as usize, policy);
         self.account.ttl = TtlBounds {
@@ -132,7 +132,7 @@ impl Keyspace {
 
     /// The size of what is open of an entry.
     fn size_at(&self, database: u8, position: Position) -> Size {
-        let table = &self.databases[usize::from(database)].table;
+        let table = &self.databases[database].table;
         match self.account.scope {
             Scope::Entry => table.at(position).size(),
             Scope::Elements => Size::of_elements(table.value(position)),
@@ -195,7 +195,7 @@ impl Keyspace {
     fn settle_open(&mut self) {
         if let Some((database, position)) = self.account.open.take() {
             let size = self.size_at(database, position);
-            self.databases[usize::from(database)].size += size;
+            self.databases[database].size += size;
             self.account.add(size);
         }
     }
@@ -210,7 +210,7 @@ impl Keyspace {
         self.settle();
         self.account.scope = scope;
         let size = self.size_at(database, position);
-        self.databases[usize::from(database)].size -= size;
+        self.databases[database].size -= size;
         self.account.forget(size);
         self.account.open = Some((database, position));
     }
@@ -218,7 +218,7 @@ impl Keyspace {
     /// The value that may be under modification, unless it is a string inside its record.
     pub(super) fn open_value(&mut self) -> Option<&mut Value> {
         let (database, position) = self.account.open?;
-        self.databases[usize::from(database)].table.object_mut(position)
+        self.databases[database].table.object_mut(position)
     }
 
     /// Opens a newly created entry, which may be about to be modified.

@@ -1,13 +1,13 @@
-//! The journal of keys that a command modifies, from which its [effects](super::effects)
+//! The journal of keys that a command modifies, from which its [effects](crate::engine::keyspace::effects)
 //! are generated. It is node-local, and is kept only while Redis replicas are attached to this
 //! node, or while it sends a slot migration.
 
 use std::ops::Range;
 
-use super::effects::{CommandWriter, Effects, EffectsMark};
-use super::table::Position;
-use super::{EntryRef, Keyspace};
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::keyspace::effects::{CommandWriter, Effects, EffectsMark};
+use crate::engine::keyspace::table::Position;
+use crate::engine::keyspace::{EntryRef, Keyspace};
 use crate::engine::types::stream::StreamId;
 use crate::engine::types::value::ValueRef;
 use crate::numbers::Millis;
@@ -142,7 +142,7 @@ impl Keyspace {
 
     /// Looks up an entry even if it has expired, since replicas keep it until it is removed here.
     pub(in crate::engine) fn held(&self, database: u8, key: &[u8]) -> Option<EntryRef<'_>> {
-        self.databases[usize::from(database)].table.find(self.hash(key), key)
+        self.databases[database].table.find(self.hash(key), key)
     }
 
     #[inline]
@@ -155,7 +155,7 @@ impl Keyspace {
     #[inline]
     pub(super) fn note(&mut self, database: u8, position: Position, change: Change) {
         if let Some(journal) = &mut self.journal {
-            let entry = self.databases[usize::from(database)].table.at(position);
+            let entry = self.databases[database].table.at(position);
             if !self.hidden.covers(entry.key) {
                 journal.note(database, entry, change);
             }
@@ -164,7 +164,7 @@ impl Keyspace {
 
     /// Records the removal of the first `limit` expired fields of a hash or members of a set.
     pub(super) fn note_due_fields(&mut self, database: u8, position: Position, limit: usize) {
-        let entry = self.databases[usize::from(database)].table.at(position);
+        let entry = self.databases[database].table.at(position);
         if let (Some(journal), Some(hash)) = (&mut self.journal, entry.value.expiring_fields())
             && !self.hidden.covers(entry.key)
         {

@@ -7,8 +7,8 @@
 
 use std::mem;
 
-use super::Keyspace;
-use super::table::{Detached, Hasher};
+use crate::engine::keyspace::Keyspace;
+use crate::engine::keyspace::table::{Detached, Hasher};
 use crate::limits::RESEED_BYTES_MAX;
 
 impl Keyspace {
@@ -21,7 +21,9 @@ impl Keyspace {
         if self.memory() > RESEED_BYTES_MAX {
             return;
         }
-        self.preserve_unvisited();
+        if let Some(snapshot_iter) = &mut self.snapshot_iter {
+            snapshot_iter.keep_unvisited(&mut self.databases, &self.hasher);
+        }
         self.initial_hash_seed = Some(mem::replace(&mut self.hash_seed, seed));
         self.hasher = Hasher::new(seed);
         self.hint.take();
@@ -32,11 +34,11 @@ impl Keyspace {
             self.rehash(database);
         }
         self.journal = journal;
-        self.find_fields_due();
+        self.databases.find_fields_due();
     }
 
     fn rehash(&mut self, database: u8) {
-        let old = mem::take(&mut self.databases[usize::from(database)]);
+        let old = mem::take(&mut self.databases[database]);
         self.account.forget(old.size);
         let mut table = Detached::from(old.table);
         while let Some(entries) = table.pop_entries() {

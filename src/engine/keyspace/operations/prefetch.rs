@@ -3,8 +3,8 @@
 //! Prefetching finds where a key most likely is, and passes that to the key's lookup as a [`Hint`].
 //! The lookup checks that the entry exists and compares the keys, so any hint is safe.
 
-use super::Keyspace;
-use super::table::{Position, Probe, Table};
+use crate::engine::keyspace::Keyspace;
+use crate::engine::keyspace::table::{Position, Probe, Table};
 use crate::engine::types::value::Value;
 
 /// Keys prefetched at a time: enough to keep the memory bus busy, and few enough for their data to

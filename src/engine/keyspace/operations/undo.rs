@@ -17,8 +17,9 @@ use std::ops::Range;
 
 use indexmap::IndexMap;
 
-use super::table::Position;
-use super::{Change, Database, Entry, EntryRef, Keyspace, Place};
+use crate::engine::base::bytes::SmallBytes;
+use crate::engine::keyspace::table::Position;
+use crate::engine::keyspace::{Change, Database, Entry, EntryRef, Keyspace, Place};
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::hashing::SecretState;
@@ -43,7 +44,7 @@ const SAVED: usize = usize::MAX;
 
 /// The sections of the undo log before the current one.
 #[derive(Default)]
-pub(super) struct Sealed {
+pub(in crate::engine) struct Sealed {
     sections: Vec<Undo>,
     /// The sum of their charges.
     bytes: usize,
@@ -69,7 +70,7 @@ impl Charge {
 
 /// One section of the undo log. Database numbers are as of the start of the section.
 #[derive(Default)]
-pub(super) struct Undo {
+pub(in crate::engine) struct Undo {
     pub is_on: bool,
     charge: Charge,
     steps: Vec<Step>,
@@ -194,7 +195,7 @@ impl Keyspace {
     pub(super) fn end_undo_log(&mut self) {
         let Some(((database, key), deadline_ms)) = self.undo.logged_key.take() else { return };
         let hash = self.hash(&key);
-        let table = &mut self.databases[usize::from(database)].table;
+        let table = &mut self.databases[database].table;
         let position = table.position(hash, &key).expect("invariant: ended before a removal");
         let undo_log = table.value_mut(&self.hasher, position).end_undo_log();
         self.undo.add_undo_log((self.undo.origin(database), key), deadline_ms, undo_log);
@@ -204,7 +205,7 @@ impl Keyspace {
     #[cold]
     pub(super) fn save(&mut self, database: u8, position: Position, change: Change) {
         self.end_undo_log();
-        let (undo, home) = (&mut self.undo, &mut self.databases[usize::from(database)]);
+        let (undo, home) = (&mut self.undo, &mut self.databases[database]);
         let entry = home.table.at(position);
         if change == Change::Made || entry.version() != self.version {
             // The key is copied into its step and into `spent`.
@@ -382,10 +383,10 @@ impl Keyspace {
             Step::Flushed(database, previous) => {
                 self.settle();
                 self.account.add(previous.size);
-                let later = mem::replace(&mut self.databases[usize::from(database)], *previous);
+                let later = mem::replace(&mut self.databases[database], *previous);
                 self.account.forget(later.size);
                 self.lazy_free.add_flushed(Some(later.table.into()), later.size.footprint);
-                self.find_fields_due();
+                self.databases.find_fields_due();
             }
         }
     }
@@ -393,7 +394,7 @@ impl Keyspace {
     /// Takes an entry, even if it has expired.
     fn take_held(&mut self, database: u8, key: &[u8]) -> Option<Entry> {
         let hash = self.hash(key);
-        let position = self.databases[usize::from(database)].table.position(hash, key)?;
+        let position = self.databases[database].table.position(hash, key)?;
         Some(self.take_at(database, hash, position))
     }
 
@@ -403,5 +404,29 @@ impl Keyspace {
         let usage = entry.stamp.usage();
         let is_new = self.restore_used(database, entry, Some(usage));
         debug_assert!(is_new);
+    }
+
+    /// Rebuilds the index of field deadlines if the open key is a hash or set. That index is
+    /// updated after a change, so an interrupted change leaves it stale.
+    pub(in crate::engine) fn relist_open_key(&mut self) {
+        let Some((database, position)) = self.account.open_position() else { return };
+        let home = &mut self.databases[database];
+        if !matches!(home.table.at(position).value, ValueRef::Hash(_) | ValueRef::Set(_)) {
+            return;
+        }
+        home.field_deadlines.clear();
+        for entry in home.table.iter().filter(|entry| entry.value.field_deadline() != 0) {
+            home.field_deadlines
+                .insert((entry.value.field_deadline(), self.hasher.hash(entry.key)));
+        }
+        self.databases.find_fields_due();
+    }
+
+    /// Removes the key that the running command has opened for writing, and returns its name.
+    pub(in crate::engine) fn remove_open_key(&mut self) -> Option<SmallBytes> {
+        let (database, position) = self.account.open_position()?;
+        let key = SmallBytes::new(self.databases[database].table.key(position));
+        self.remove_at(database, self.hash(&key), position);
+        Some(key)
     }
 }

@@ -1,9 +1,11 @@
-//! The keyspace interface for WATCH, blocked clients and locks.
+//! The keyspace interface for notifications, client-side caching, WATCH, blocked clients and locks.
 
 use std::collections::BTreeMap;
 
-use super::{Keyspace, Place, SessionId, WatchError, Watching};
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::event::{Event, EventClasses};
+use crate::engine::keyspace::events::Changed;
+use crate::engine::keyspace::{Keyspace, Place, SessionId, WatchError, Watching};
 use crate::numbers::MemberId;
 
 impl Keyspace {
@@ -173,5 +175,135 @@ impl Keyspace {
         if places.iter().any(|place| self.peek(*place, key).is_some()) {
             self.touch(database, self.hasher.hash(key), key);
         }
+    }
+
+    /// Signals a change to the clients blocked on the key, but not to watchers.
+    pub fn tell_waiters(&mut self, database: u8, key: &[u8]) {
+        self.interest.touch_waiters(database, self.hasher.hash(key), key);
+    }
+
+    /// Signals a change to the clients that watch the key or are blocked on it.
+    #[inline]
+    pub fn tell(&mut self, database: u8, key: &[u8]) {
+        if !self.interest.is_empty() {
+            self.touch(database, self.hash(key), key);
+        }
+    }
+
+    /// Raises a keyspace event, if its class is enabled. `name` is Redis's name for the event.
+    #[inline]
+    pub fn notify(&self, class: EventClasses, name: &'static str, database: u8, key: &[u8]) {
+        self.events.add(class, name, database, key);
+    }
+
+    /// Like [`Keyspace::notify`], for an event that concerns these hash fields or set members.
+    #[inline]
+    pub fn notify_fields<'a>(
+        &self,
+        (class, name): (EventClasses, &'static str),
+        (database, key): (u8, &[u8]),
+        fields: impl Iterator<Item = &'a [u8]>,
+    ) {
+        if self.events.publishes(class) {
+            let subkeys = self.events.subkeys(class, key, fields);
+            self.events.add_with((class, name), (database, key), subkeys);
+        }
+    }
+
+    #[inline]
+    pub(super) fn tells_overwrites(&self) -> bool {
+        self.events.publishes(EventClasses::OVERWRITTEN.union(EventClasses::TYPE_CHANGED))
+    }
+
+    /// The argument for [`Keyspace::notify_overwritten`], taken before the key is replaced.
+    #[inline]
+    pub fn overwritten_type(&self, database: u8, key: &[u8]) -> Option<&'static str> {
+        self.tells_overwrites().then(|| Some(self.peek(database, key)?.value.type_name()))?
+    }
+
+    /// Raises the events for a key that has been replaced, if it had a value before.
+    #[inline]
+    pub fn notify_overwritten(&self, database: u8, key: &[u8], old_type: Option<&'static str>) {
+        let Some(old_type) = old_type else { return };
+        self.notify(EventClasses::OVERWRITTEN, "overwritten", database, key);
+        if self.held(database, key).is_some_and(|new| new.value.type_name() != old_type) {
+            self.notify(EventClasses::TYPE_CHANGED, "type_changed", database, key);
+        }
+    }
+
+    /// The classes of `notify-keyspace-events`.
+    pub fn event_classes(&self) -> EventClasses {
+        self.events.classes()
+    }
+
+    pub fn set_event_classes(&mut self, classes: EventClasses) {
+        self.events.set_classes(classes);
+    }
+
+    /// Whether there may be events or changes that have not been taken yet.
+    #[inline]
+    pub fn has_news(&self) -> bool {
+        self.events.is_any()
+    }
+
+    /// Sets whether [`Keyspace::has_news`] always returns true.
+    pub fn set_always_news(&mut self, is_always: bool) {
+        self.events.set_always(is_always);
+    }
+
+    /// The events since the last call, in order.
+    pub fn take_events(&mut self) -> Vec<Event> {
+        let mut events = self.events.take(self.journal.is_some());
+        if self.hidden.is_any() {
+            events.retain(|event| !self.is_hidden(&event.key));
+        }
+        events
+    }
+
+    /// Starts or stops collecting modified keys.
+    pub fn gather_changes(&mut self, gathers: bool) {
+        self.interest.gather_changes(gathers);
+    }
+
+    /// The keys that have changed since the last call.
+    pub fn take_changes(&mut self) -> Changed {
+        let mut changed = self.interest.take_changes();
+        if self.hidden.is_any() {
+            changed.keys.retain(|key| !self.is_hidden(key));
+        }
+        changed
+    }
+
+    /// Records a change that matters only to client-side caching.
+    pub fn tell_trackers(&mut self, key: &[u8]) {
+        if self.interest.gathers_changes() {
+            self.interest.gather_change(key);
+            self.events.note();
+        }
+    }
+
+    /// Records that any key may have changed.
+    pub(super) fn change_all(&mut self) {
+        if self.interest.gathers_changes() {
+            self.interest.gather_all();
+            self.events.note();
+        }
+    }
+
+    /// Notifies the clients that watch, track or are blocked on a key that it has changed.
+    #[cold]
+    pub(super) fn notify_interested(&mut self, database: u8, hash: u64, key: &[u8]) {
+        self.interest.touch(database, hash, key, |key| self.hasher.hash(key));
+        self.events.note();
+    }
+
+    /// Drops the buffered key-miss events.
+    pub fn drop_misses(&mut self) {
+        self.drop_events(EventClasses::MISS);
+    }
+
+    /// Drops the buffered events of a class.
+    pub fn drop_events(&mut self, class: EventClasses) {
+        self.events.discard(class);
     }
 }

@@ -24,7 +24,7 @@ impl Keyspace {
         let Some(policy) = self.eviction_policy().filter(|_| self.needs_victims()) else {
             return false;
         };
-        let (hash, table) = (self.hash(key), &self.databases[usize::from(database)].table);
+        let (hash, table) = (self.hash(key), &self.databases[database].table);
         let Some(position) = table.position(hash, key) else { return false };
         let entry = table.at(position);
         self.is_live(entry)
@@ -64,7 +64,7 @@ impl Keyspace {
             while let Some(from) = next {
                 let (keys, end) = self.evictable_from(database, from, policy);
                 for (hash, key) in keys {
-                    let table = &self.databases[usize::from(database)].table;
+                    let table = &self.databases[database].table;
                     if let Some(position) = table.position(hash, &key) {
                         self.remove_evicted(database, (hash, &key), position);
                     }
@@ -98,7 +98,7 @@ impl Keyspace {
         from: u64,
         policy: Policy,
     ) -> (Vec<(u64, SmallBytes)>, Option<u64>) {
-        let (entries, end) = self.databases[usize::from(database)].table.range_of(from);
+        let (entries, end) = self.databases[database].table.range_of(from);
         if policy.is_volatile() && entries.volatile_len() == 0 {
             return (Vec::new(), end);
         }

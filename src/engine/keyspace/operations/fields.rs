@@ -4,20 +4,17 @@
 //! key removes them first.
 
 use super::memory::Scope;
-use super::table::Position;
-use super::{Change, Keyspace, Notify};
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
+use crate::engine::keyspace::databases::NEVER;
+use crate::engine::keyspace::table::Position;
+use crate::engine::keyspace::{Change, Keyspace, Notify};
 use crate::engine::types::expiring::Expiring;
-use crate::engine::types::hash::{Hash, View};
-use crate::engine::types::set::{self, Set};
+use crate::engine::types::hash::Hash;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::level::Feature;
 use crate::numbers::Millis;
-
-/// The value of [`Keyspace::fields_due_ms`] when no field has a TTL.
-pub(super) const NEVER: Millis = Millis::MAX;
 
 /// The event for expired fields of this value.
 pub(super) fn expiry_event(value: ValueRef<'_>) -> (EventClasses, &'static str) {
@@ -28,23 +25,6 @@ pub(super) fn expiry_event(value: ValueRef<'_>) -> (EventClasses, &'static str) 
 }
 
 impl Keyspace {
-    /// The live fields of a hash; `Ok(None)` when there is no such key.
-    #[inline]
-    pub fn read_hash(&self, database: u8, key: &[u8]) -> Result<Option<View<'_>>, CommandError> {
-        let hash = self.read::<Hash>(database, key)?;
-        Ok(hash.map(|hash| hash.at_time(self.clock_ms)))
-    }
-
-    /// The live members of a set; `Ok(None)` when there is no such key.
-    #[inline]
-    pub fn read_set(
-        &self,
-        database: u8,
-        key: &[u8],
-    ) -> Result<Option<set::View<'_>>, CommandError> {
-        Ok(self.read::<Set>(database, key)?.map(|set| set.at_time(self.clock_ms)))
-    }
-
     /// [`Keyspace::change_expiring`] for a hash.
     #[inline]
     pub fn change_hash<T>(
@@ -116,13 +96,13 @@ impl Keyspace {
 
     /// Whether any hash field or set member has a deadline.
     pub fn has_field_deadlines(&self) -> bool {
-        self.fields_due_ms != NEVER
+        self.databases.fields_due_ms != NEVER
     }
 
     /// Whether any expired field has not been removed yet.
     #[inline]
     pub(super) fn fields_are_due(&self) -> bool {
-        self.fields_due_ms <= self.clock_ms
+        self.databases.fields_due_ms <= self.clock_ms
     }
 
     /// Updates the index after a value's earliest deadline has changed. The value must already have
@@ -136,43 +116,8 @@ impl Keyspace {
         new: Millis,
     ) {
         if old != new {
-            self.relist_fields(database, hash, old, new);
+            self.databases.relist_fields(&self.hasher, database, hash, old, new);
         }
-    }
-
-    fn relist_fields(&mut self, database: u8, hash: u64, old: Millis, new: Millis) {
-        let home = &mut self.databases[usize::from(database)];
-        if old != 0 {
-            let hasher = &self.hasher;
-            let is_shared = home
-                .table
-                .with_hash(hash)
-                .any(|entry| entry.value.field_deadline() == old && hasher.hash(entry.key) == hash);
-            if !is_shared {
-                home.field_deadlines.remove(&(old, hash));
-            }
-        }
-        if new != 0 {
-            home.field_deadlines.insert((new, hash));
-            self.fields_due_ms = self.fields_due_ms.min(new);
-        }
-        if old == self.fields_due_ms {
-            self.find_fields_due();
-        }
-    }
-
-    /// Recomputes when the next field expires.
-    pub(super) fn find_fields_due(&mut self) {
-        self.fields_due_ms = self.earliest_fields().map_or(NEVER, |(at_ms, ..)| at_ms);
-    }
-
-    fn earliest_fields(&self) -> Option<(Millis, u8, u64)> {
-        self.numbers()
-            .filter_map(|database| {
-                let first = self.databases[usize::from(database)].field_deadlines.first();
-                first.map(|&(at_ms, hash)| (at_ms, database, hash))
-            })
-            .min()
     }
 
     /// Removes up to `limit` expired fields, in order of each key's earliest deadline. Returns the
@@ -181,7 +126,7 @@ impl Keyspace {
         let mut removed = 0;
         while removed < limit && self.fields_are_due() {
             let (at_ms, database, hash) =
-                self.earliest_fields().expect("invariant: some field is due");
+                self.databases.earliest_fields().expect("invariant: some field is due");
             removed += self.expire_field_item(database, at_ms, hash, limit - removed);
         }
         removed
@@ -190,7 +135,7 @@ impl Keyspace {
     /// Removes expired fields from the keys of one index item. There is only one, unless key
     /// hashes collide.
     fn expire_field_item(&mut self, database: u8, at_ms: Millis, hash: u64, limit: usize) -> usize {
-        let table = &self.databases[usize::from(database)].table;
+        let table = &self.databases[database].table;
         let mut keys: Vec<SmallBytes> = table
             .with_hash(hash)
             .filter(|entry| entry.value.field_deadline() == at_ms && self.hash(entry.key) == hash)
@@ -203,7 +148,7 @@ impl Keyspace {
             if removed == limit {
                 break;
             }
-            let table = &self.databases[usize::from(database)].table;
+            let table = &self.databases[database].table;
             let position = table.position(hash, &key).expect("invariant: found just before");
             removed += self.remove_due_fields(database, hash, position, limit - removed);
         }
@@ -221,7 +166,7 @@ impl Keyspace {
         limit: usize,
     ) -> usize {
         let (clock_ms, is_write) = (self.clock_ms, !self.level().has(Feature::PatternDeletes));
-        let entry = self.databases[usize::from(database)].table.at(position);
+        let entry = self.databases[database].table.at(position);
         let old = entry.value.field_deadline();
         if old == 0 || old > clock_ms {
             return 0;
@@ -229,7 +174,7 @@ impl Keyspace {
         self.before_unversioned_change(database, hash);
         self.note_due_fields(database, position, limit);
         self.open(database, position, Change::Deadline, Scope::Entry);
-        let table = &mut self.databases[usize::from(database)].table;
+        let table = &mut self.databases[database].table;
         let entry = table.at(position);
         let (class, event) = expiry_event(entry.value);
         let all = entry.value.expiring_fields().into_iter().flat_map(|it| it.expiring_fields());
@@ -247,7 +192,7 @@ impl Keyspace {
             self.events.add(EventClasses::GENERIC, "del", database, table.key(position));
         }
         self.touch_at(database, hash, position);
-        self.expired_fields += removed as u64;
+        self.counters.expired_fields += removed as u64;
         self.move_field_deadline(database, hash, old, new);
         if is_empty {
             self.remove_at(database, hash, position);

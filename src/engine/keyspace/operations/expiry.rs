@@ -1,8 +1,20 @@
 //! Removes expired keys, in order of deadline, database and hash, which is the same on every node.
+//!
+//! During an import, the source server decides when keys expire: a key that has expired here may
+//! have had its TTL extended there, with the update still in flight.
 
-use super::{Database, Keyspace, fields};
+use super::memory::TtlBounds;
 use crate::engine::base::event::EventClasses;
+use crate::engine::keyspace::Keyspace;
+use crate::engine::keyspace::databases::NEVER;
 use crate::numbers::Millis;
+
+/// The clock and the client-facing limits, saved while an import unit runs.
+pub struct ForClients {
+    clock_ms: Millis,
+    ttl: TtlBounds,
+    is_read_only: bool,
+}
 
 impl Keyspace {
     /// Removes expired keys in deadline order, then expired fields, up to about `limit` in total.
@@ -17,17 +29,17 @@ impl Keyspace {
         }
         let (mut removed, mut hashes) = (0, Vec::new());
         while removed < limit
-            && let Some((deadline_ms, database)) = self.earliest()
+            && let Some((deadline_ms, database)) = self.databases.earliest()
             && deadline_ms <= self.clock_ms
         {
-            self.databases[usize::from(database)].table.first_to_expire(&self.hasher, &mut hashes);
+            self.databases[database].table.first_to_expire(&self.hasher, &mut hashes);
             for hash in &hashes {
                 if removed < limit {
                     removed += self.expire_keys(database, deadline_ms, *hash);
                 }
             }
         }
-        self.expired += removed as u64;
+        self.counters.expired += removed as u64;
         removed += self.expire_fields_due(limit.saturating_sub(removed));
         self.settle();
         removed
@@ -45,15 +57,15 @@ impl Keyspace {
     /// When the next key or field expires, ignoring those that have expired but are being kept.
     pub fn next_deadline(&self) -> Option<Millis> {
         if self.keeps_expired | self.imports {
-            return self.next_hidden();
+            return self.databases.next_hidden(self.clock_ms);
         }
-        let key = self.earliest().map_or(fields::NEVER, |(deadline_ms, ..)| deadline_ms);
-        match key.min(self.fields_due_ms) {
+        let key = self.databases.earliest().map_or(NEVER, |(deadline_ms, ..)| deadline_ms);
+        match key.min(self.databases.fields_due_ms) {
             next if next > self.expiry_limit_ms() && next <= self.clock_ms => {
-                let pause_end = self.expiry_pause_end_ms().filter(|it| *it != fields::NEVER);
-                self.next_hidden().into_iter().chain(pause_end).min()
+                let pause_end = self.expiry_pause_end_ms().filter(|it| *it != NEVER);
+                self.databases.next_hidden(self.clock_ms).into_iter().chain(pause_end).min()
             }
-            next => Some(next).filter(|next| *next != fields::NEVER),
+            next => Some(next).filter(|next| *next != NEVER),
         }
     }
 
@@ -64,26 +76,11 @@ impl Keyspace {
         deadlines.iter().any(|deadline_ms| (1..=at_ms).contains(deadline_ms))
     }
 
-    /// While expired keys are kept, the time at which the next key or field becomes hidden from
-    /// reads. The log clock must advance for that too.
-    #[cold]
-    fn next_hidden(&self) -> Option<Millis> {
-        let next = |database: &Database| database.table.next_deadline_after(self.clock_ms);
-        let keys = self.databases.iter().filter_map(next);
-        let is_ahead = |ms: &Millis| *ms != fields::NEVER && *ms > self.clock_ms;
-        keys.chain(Some(self.fields_due_ms).filter(is_ahead)).min()
-    }
-
-    fn earliest(&self) -> Option<(Millis, u8)> {
-        let first = |number| self.databases[usize::from(number)].table.first_deadline();
-        self.numbers().filter_map(|database| Some((first(database)?, database))).min()
-    }
-
     /// Removes the keys with this deadline and hash. There is only one, unless hashes collide.
     fn expire_keys(&mut self, database: u8, deadline_ms: Millis, hash: u64) -> usize {
         let mut removed = 0;
         loop {
-            let table = &self.databases[usize::from(database)].table;
+            let table = &self.databases[database].table;
             let found = table.positions_of(hash).find(|position| {
                 table.deadline(*position) == deadline_ms && self.hash(table.key(*position)) == hash
             });
@@ -103,5 +100,39 @@ impl Keyspace {
             let hash = self.hash(key);
             self.live_position(database, hash, key);
         }
+    }
+
+    /// Whether expired keys are removed on time. Only tests turn this off.
+    pub fn has_active_expire(&self) -> bool {
+        !self.keeps_expired
+    }
+
+    /// This flag is part of the replicated state.
+    pub fn set_active_expire(&mut self, is_active: bool) {
+        self.keeps_expired = !is_active;
+    }
+
+    /// During an import, expired keys are hidden from reads but removed only when the source
+    /// deletes them.
+    pub fn set_importing(&mut self, imports: bool) {
+        self.imports = imports;
+    }
+
+    /// Starts an import unit. Until it ends, nothing expires, TTL limits do not apply, and all
+    /// commands may write.
+    pub fn begin_unit(&mut self) -> ForClients {
+        let is_read_only = self.is_read_only();
+        self.set_read_only(false);
+        ForClients {
+            clock_ms: std::mem::take(&mut self.clock_ms),
+            ttl: self.set_ttl_bounds(TtlBounds::default()),
+            is_read_only,
+        }
+    }
+
+    pub fn end_unit(&mut self, for_clients: ForClients) {
+        self.clock_ms = for_clients.clock_ms;
+        self.set_ttl_bounds(for_clients.ttl);
+        self.set_read_only(for_clients.is_read_only);
     }
 }

@@ -4,7 +4,8 @@ use std::hash::{Hash, Hasher as _};
 
 use rapidhash::v3::{RapidSecrets, RapidStreamHasherV3};
 
-use super::{EntryRef, Keyspace};
+use crate::engine::keyspace::parts::Part;
+use crate::engine::keyspace::{EntryRef, Keyspace};
 use crate::level::Feature;
 use crate::random::Random;
 
@@ -46,17 +47,17 @@ const RANDOM_NEIGHBOURS: usize = 16;
 impl Keyspace {
     /// All live entries of a database that are not hidden, in no particular order.
     pub fn entries(&self, database: u8) -> impl Iterator<Item = EntryRef<'_>> {
-        self.databases[usize::from(database)].table.iter().filter(|entry| self.is_listed(*entry))
+        self.databases[database].table.iter().filter(|entry| self.is_listed(*entry))
     }
 
     /// The total length of the keys of a database.
     pub fn key_bytes(&self, database: u8) -> usize {
-        self.databases[usize::from(database)].table.key_bytes()
+        self.databases[database].table.key_bytes()
     }
 
     /// Roughly how many keys, and how many key bytes, a scan must hash to find its position.
     pub fn segment_load(&self, database: u8) -> (usize, usize) {
-        self.databases[usize::from(database)].table.segment_load()
+        self.databases[database].table.segment_load()
     }
 
     /// True while a script that may write is running. KEYS and SCAN must then return the same
@@ -111,7 +112,7 @@ impl Keyspace {
         format: CursorFormat,
         mut visit: impl FnMut(EntryRef<'a>),
     ) -> u64 {
-        let table = &self.databases[usize::from(database)].table;
+        let table = &self.databases[database].table;
         let mut visited = 0;
         let is_exact = self.must_read_alike();
         for _ in 0..if is_exact { usize::MAX } else { SEGMENTS_PER_SCAN_MAX } {
@@ -151,7 +152,7 @@ impl Keyspace {
     /// A live key, picked at random; the pick does not depend on the layout of the table.
     pub fn random_key(&self, database: u8, random: &mut Random) -> Option<EntryRef<'_>> {
         let start = random.next();
-        let table = &self.databases[usize::from(database)].table;
+        let table = &self.databases[database].table;
         if self.visible(database).keys == 0 {
             return None;
         }
@@ -182,7 +183,7 @@ impl Keyspace {
     /// that have applied the same entries. Takes time linear in the size of the data.
     pub fn digest(&self) -> u128 {
         let entries = self.numbers().flat_map(|database| {
-            let table = &self.databases[usize::from(database)].table;
+            let table = &self.databases[database].table;
             table.iter().map(move |entry| Self::digest_of(database, entry))
         });
         entries.fold(0, u128::wrapping_add)
@@ -193,6 +194,43 @@ impl Keyspace {
     pub fn digest_of(database: u8, entry: EntryRef<'_>) -> u128 {
         let EntryRef { key, value, deadline_ms, .. } = entry;
         digest_of(&(database, key, value, deadline_ms, entry.version()))
+    }
+
+    /// The entries whose hash is at least `from`, with their hashes, sorted by hash and key.
+    /// Includes expired keys that have not been removed yet. The iterator sorts one segment at a
+    /// time, so taking a few entries is cheap.
+    pub(in crate::engine) fn in_hash_order(
+        &self,
+        database: u8,
+        from: u64,
+    ) -> impl Iterator<Item = (u64, EntryRef<'_>)> {
+        let table = &self.databases[database].table;
+        let starts = std::iter::successors(Some(from), |start| table.range_of(*start).1);
+        starts.flat_map(move |start| {
+            let entries = table.range_of(start).0.iter();
+            let mut found: Vec<_> = entries.map(|entry| (self.hash(entry.key), entry)).collect();
+            found.retain(|(hash, _)| *hash >= start);
+            found.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| a.1.key.cmp(b.1.key)));
+            found
+        })
+    }
+
+    /// Visits the live entries of the segment that holds `hash`, without hashing their keys.
+    /// Returns the number of its entries, and the first hash of the next segment.
+    pub(in crate::engine) fn visit_segment_at(
+        &self,
+        database: u8,
+        hash: u64,
+        visit: impl FnMut(EntryRef<'_>),
+    ) -> (usize, Option<u64>) {
+        let (entries, end) = self.databases[database].table.range_of(hash);
+        entries.iter().filter(|entry| self.is_listed(*entry)).for_each(visit);
+        (entries.len(), end)
+    }
+
+    /// The digest of one part. It is equal on nodes that hold the same data.
+    pub fn digest_of_part(&self, part: Part) -> u64 {
+        part.digest(&self.databases, &self.hasher)
     }
 }
 
@@ -211,7 +249,7 @@ pub struct TableStats {
 
 impl Keyspace {
     pub fn table_stats(&self, database: u8) -> TableStats {
-        let home = &self.databases[usize::from(database)];
+        let home = &self.databases[database];
         let mut stats = TableStats {
             keys: home.table.len(),
             volatile: home.table.volatile_len(),

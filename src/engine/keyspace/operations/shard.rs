@@ -1,0 +1,216 @@
+//! The keyspace of a shard: counting, deleting and migrating hash slots. A shard has keys only in
+//! database 0.
+
+use crate::engine::base::slot::{SlotBits, key_slot};
+use crate::engine::base::work::steps_of_bytes;
+use crate::engine::keyspace::databases::NEVER;
+use crate::engine::keyspace::table::Position;
+use crate::engine::keyspace::{EntryRef, KeyCounts, Keyspace};
+use crate::engine::types::value::Value;
+use crate::level::Feature;
+use crate::numbers::Millis;
+use crate::shard::{Shard, SlotSet};
+
+/// The work of deleting a key, apart from its size. Visiting a key is 1.
+const DELETION_WORK: u64 = 4;
+
+impl Keyspace {
+    /// Makes this the keyspace of a shard that hides these slots. The first call reads every key.
+    pub(in crate::engine) fn hide_slots(&mut self, slots: &SlotSet) {
+        if !self.databases[0].table.counts_slots() {
+            self.databases[0].table.count_slots();
+        }
+        self.hidden.set(slots, &self.databases[0].table);
+    }
+
+    /// How often existing keys have become hidden or visible, which no effect describes. It differs
+    /// between nodes.
+    pub fn visibility_changes(&self) -> u64 {
+        self.hidden.changes
+    }
+
+    #[inline]
+    pub(in crate::engine) fn is_hidden(&self, key: &[u8]) -> bool {
+        self.hidden.covers(key)
+    }
+
+    /// Whether commands that list keys show this one.
+    #[inline]
+    pub(super) fn is_listed(&self, entry: EntryRef<'_>) -> bool {
+        self.is_live(entry) && !self.is_hidden(entry.key)
+    }
+
+    /// The number of keys in a slot of a shard, including hidden and expired ones.
+    pub fn slot_len(&self, slot: u16) -> usize {
+        self.databases[0].table.slot_counts(slot).keys
+    }
+
+    /// The sum of [`Keyspace::slot_len`].
+    pub fn slots_len(&self, slots: &SlotSet) -> usize {
+        slots.iter().map(|slot| self.slot_len(slot)).sum()
+    }
+
+    /// Like [`Keyspace::len`] and [`Keyspace::volatile_len`], but without hidden keys.
+    pub fn visible(&self, database: u8) -> KeyCounts {
+        let table = &self.databases[database].table;
+        let all = KeyCounts { keys: table.len(), volatile: table.volatile_len() };
+        self.hidden.slots().iter().map(|slot| table.slot_counts(slot)).fold(all, |left, hidden| {
+            KeyCounts { keys: left.keys - hidden.keys, volatile: left.volatile - hidden.volatile }
+        })
+    }
+
+    /// Limits the snapshot iteration that has just begun to the keys that are visible now.
+    pub fn restrict_walk_to_visible(&mut self) {
+        if self.hidden.is_any() {
+            self.restrict_walk(&self.hidden.slots().complement());
+        }
+    }
+
+    /// Deletes keys of these slots, in hash order from `from`, until it has done about `work`.
+    /// Returns the hash at which to continue, or 0 at the end. Raises no events.
+    ///
+    /// Where it stops depends only on the keys, not on how the table is split into segments.
+    pub(in crate::engine) fn delete_slots(&mut self, slots: &SlotSet, from: u64, work: u64) -> u64 {
+        self.settle();
+        let (slots, mut from, mut left) = (SlotBits::of(slots), from, work);
+        let mut found: Vec<Found> = Vec::new();
+        loop {
+            let table = &self.databases[0].table;
+            let (entries, end) = table.range_of(from);
+            found.clear();
+            found.extend(entries.iter().zip(entries.positions()).map(|(entry, position)| {
+                let is_deleted = slots.contains(key_slot(entry.key));
+                let work = work_of(entry, is_deleted);
+                Found { hash: self.hash(entry.key), position, work, is_deleted }
+            }));
+            found.retain(|it| it.hash >= from);
+            let stop = first_beyond(&found, &mut left);
+            // A removal moves the segment's last entry, so the earlier positions stay valid.
+            for it in found.iter().rev() {
+                if it.is_deleted && stop.is_none_or(|stop| it.hash < stop) {
+                    self.remove_at(0, it.hash, it.position);
+                }
+            }
+            match (stop, end) {
+                (None, Some(end)) => from = end,
+                _ => return stop.unwrap_or(0),
+            }
+        }
+    }
+
+    /// Like [`Keyspace::flush`] for database 0, but keeps the keys of these hidden slots. It takes
+    /// time linear in the number of keys. Precondition: there is no undo log.
+    pub(in crate::engine) fn flush_except(&mut self, kept: &SlotSet) {
+        self.announce_flush(0);
+        let (journal, interest) = (self.journal.take(), std::mem::take(&mut self.interest));
+        self.delete_slots(&kept.complement(), 0, u64::MAX);
+        (self.journal, self.interest) = (journal, interest);
+    }
+
+    /// Starts a snapshot iteration over the keys of these slots, and records their effects.
+    pub(in crate::engine) fn begin_migration(&mut self, slots: &SlotSet, bytes_max: usize) {
+        self.begin_walk();
+        self.restrict_walk(slots);
+        self.limit_walk(bytes_max);
+        self.record_migration(slots, bytes_max);
+    }
+
+    /// A time up to which every key or field that expires is already dead.
+    pub(in crate::engine) fn expired_until_ms(&self) -> Millis {
+        let first = self.databases[0].table.first_deadline().unwrap_or(NEVER);
+        let until_ms = first.min(self.databases.fields_due_ms) - 1;
+        if self.expiry_pause_end_ms().is_some() { until_ms } else { until_ms.max(self.clock_ms) }
+    }
+
+    pub(in crate::engine) fn protect_incoming(&mut self, shard: Option<&Shard>) {
+        self.migration.follow(shard);
+        self.count_incoming();
+    }
+
+    /// Summing over the slots for each command would take too long.
+    #[inline]
+    pub(super) fn count_incoming(&mut self) {
+        if self.migration.is_receiving() {
+            self.migration.count(&self.databases[0].table, self.eviction_policy().is_some());
+        }
+    }
+
+    pub(in crate::engine) fn note_unit(&mut self, expires_until_ms: Millis) {
+        self.count_incoming();
+        self.migration.set_expiry_limit(expires_until_ms);
+    }
+
+    /// Whether the key belongs to a slot that is being received. Such a key is never evicted.
+    #[inline]
+    pub(in crate::engine) fn is_incoming(&self, key: &[u8]) -> bool {
+        self.migration.covers(key)
+    }
+
+    /// The latest deadline that may be acted on. Keys expire in order, so it applies to all slots.
+    #[inline]
+    pub(super) fn expiry_limit_ms(&self) -> Millis {
+        if self.expiry_pause_end_ms().is_some() { 0 } else { self.migration.expiry_limit_ms() }
+    }
+
+    /// Both sides of a handover pause expiry, so that only the one that serves the slots afterwards
+    /// removes and reports their keys.
+    #[inline]
+    pub(super) fn expiry_pause_end_ms(&self) -> Option<Millis> {
+        (self.clock_ms < self.migration.handover_until_ms
+            && self.level().has(Feature::MovingExpiry))
+        .then_some(self.migration.handover_until_ms)
+    }
+
+    /// Whether a migration keeps keys that have expired.
+    #[inline]
+    pub(in crate::engine) fn has_overdue_keys(&self) -> bool {
+        self.expiry_limit_ms() < self.clock_ms
+            && self.databases[0].table.first_deadline().is_some_and(|it| it <= self.clock_ms)
+    }
+
+    /// How much data can be added without rejecting writes or evicting keys.
+    pub(in crate::engine) fn room_for_incoming(&self) -> usize {
+        let limit = self.bound().unwrap_or(usize::MAX).min(self.full_bytes());
+        if self.ceiling().is_any_voter_short() { 0 } else { limit.saturating_sub(self.memory()) }
+    }
+
+    /// Removes a key and returns its value, so that its next part can be appended.
+    pub(in crate::engine) fn take_incomplete(&mut self, key: &[u8]) -> Option<Value> {
+        let hash = self.hash(key);
+        let position = self.databases[0].table.position(hash, key)?;
+        self.before_change(0, hash, position);
+        Some(self.take_at(0, hash, position).value)
+    }
+}
+
+struct Found {
+    hash: u64,
+    position: Position,
+    work: u64,
+    is_deleted: bool,
+}
+
+fn work_of(entry: EntryRef<'_>, is_deleted: bool) -> u64 {
+    let of_visit = 1 + steps_of_bytes(entry.key.len()) / 4;
+    let of_value = || entry.value.element_count() as u64 + steps_of_bytes(entry.bytes()) / 4;
+    if is_deleted { of_visit + DELETION_WORK + of_value() } else { of_visit }
+}
+
+/// Subtracts the work of the keys from `left`, in hash order. Returns the first hash for which
+/// nothing is left.
+fn first_beyond(found: &[Found], left: &mut u64) -> Option<u64> {
+    let total: u64 = found.iter().map(|it| it.work).sum();
+    if total < *left {
+        *left -= total;
+        return None;
+    }
+    let mut sorted: Vec<_> = found.iter().map(|it| (it.hash, it.work)).collect();
+    sorted.sort_unstable();
+    for equal in sorted.chunk_by(|a, b| a.0 == b.0) {
+        if *left == 0 {
+            return Some(equal[0].0);
+        }
+        *left = left.saturating_sub(equal.iter().map(|(_, work)| work).sum());
+    }
+    None
+}
