@@ -101,7 +101,7 @@ mod tests {
             ("--announce-address h:7@8", "h:7 h:8"),
             ("--announce-address h@8 --port 9", "h:9 h:8"),
             ("--bind * --cluster-announce-ip 10.0.0.1", "10.0.0.1:5001 10.0.0.1:15001"),
-            // The peer port is 10000 above the client port, as in Redis Cluster.
+            // The cluster port is 10000 above the client port, as in Redis Cluster.
             ("--cluster-announce-port 7", "127.0.0.1:7 127.0.0.1:10007"),
             ("--cluster-announce-port 7 --cluster-announce-bus-port 8", "127.0.0.1:7 127.0.0.1:8"),
             ("--announce-address ::1 --cluster-announce-bus-port 8", "[::1]:5001 [::1]:8"),

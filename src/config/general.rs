@@ -98,8 +98,8 @@ pub(super) static GENERAL: &[D] = &[
         "",
         Kind::Text,
         "Read the node list from this file instead of --peers, one 'name host:port' line per node. \
-         List either all client ports or all peer ports; with peer ports, every node must use the \
-         same offset from its client port",
+         List either all client ports or all cluster ports; with cluster ports, every node must \
+         use the same offset from its client port",
     ),
     D::at_start(
         Cluster,
@@ -157,7 +157,7 @@ pub(super) static GENERAL: &[D] = &[
         "",
         Kind::Announce,
         "Advertise this address to clients and other nodes instead of the listening address, for \
-         example behind NAT or published container ports. The port after the @ is the peer port",
+         example behind NAT or published container ports. The port after the @ is the cluster port",
     )
     .alias("raft.addr"),
     D::at_start(
@@ -179,8 +179,8 @@ pub(super) static GENERAL: &[D] = &[
         "cluster-announce-bus-port",
         "0",
         number(0, 65535),
-        "Set the peer port of announce-address; 0 advertises cluster-announce-port + 10000 if that \
-         is set, and the listening peer port otherwise",
+        "Set the cluster port of announce-address; 0 advertises cluster-announce-port + 10000 if \
+         that is set, and the listening cluster port otherwise",
     ),
     D::at_start(
         Cluster,
@@ -219,7 +219,7 @@ pub(super) static GENERAL: &[D] = &[
         "cluster-port",
         "0",
         number(0, 65535),
-        "Listen for other nodes on this port (the peer port); 0 uses the client port + 10000",
+        "Listen for other nodes on this port; 0 uses the client port + 10000",
     ),
     D::at_start(
         Network,

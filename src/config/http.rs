@@ -106,7 +106,7 @@ impl NodeConfig {
     }
 }
 
-/// Offset of the HTTP port from the client port in a local cluster: twice the peer port's offset.
+/// Offset of the HTTP port from the client port in a local cluster: twice the cluster port's.
 const LOCAL_OFFSET: u16 = 20_000;
 
 /// Gives each node of a local cluster a preferred HTTP port, so that a port conflict cannot prevent

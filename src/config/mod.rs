@@ -67,7 +67,7 @@ pub use value::{
     percentiles,
 };
 
-/// Default offset of the peer port from the client port, as in Redis Cluster.
+/// Default offset of the cluster port from the client port, as in Redis Cluster.
 pub const CLUSTER_PORT_OFFSET: u16 = 10_000;
 
 /// Node names appear in handshakes, membership entries and INFO. This fits any `host:port`.
@@ -194,7 +194,7 @@ pub enum ConfigError {
     NameTooLong,
     #[error("--join lists only this node ({0}); give the address of another cluster member")]
     JoinsItself(String),
-    #[error("port {0} is too high for the default peer port (port + 10000); set --cluster-port")]
+    #[error("port {0} is too high for the default cluster port (port + 10000); set --cluster-port")]
     ClusterPortOutOfRange(u16),
     #[error("--port and --cluster-port are both {0}; choose another --cluster-port")]
     SamePort(u16),
@@ -204,7 +204,7 @@ pub enum ConfigError {
     NoPort,
     #[error(transparent)]
     Tls(#[from] TlsError),
-    #[error("--sentinel-port {0} is already the client port or the peer port; choose another")]
+    #[error("--sentinel-port {0} is already the client port or the cluster port; choose another")]
     SameSentinelPort(u16),
     #[error(
         "other nodes and clients cannot connect to --bind {0}; set --announce-address to this \

@@ -1,10 +1,10 @@
 //! The static list of a cluster's nodes: `--peers`, or the file of `cluster-config-file`.
 //!
 //! The file has the format of Prez's `nodes.conf`: one `name host:port` line per node, identical on
-//! all nodes. Empty lines and lines starting with `#` are skipped. Prez lists peer ports, but
+//! all nodes. Empty lines and lines starting with `#` are skipped. Prez lists cluster ports, but
 //! client ports work too: a node finds out which by comparing its own line with its two ports. With
-//! peer ports, every node is assumed to have the same offset between its client port and its peer
-//! port.
+//! cluster ports, every node is assumed to have the same offset between its client port and its
+//! cluster port.
 
 use std::path::{Path, PathBuf};
 
@@ -55,7 +55,7 @@ pub enum ListError {
     NotListed(String),
     #[error("{name} is listed at {listed}, but this node's address is {own}")]
     Elsewhere { name: String, listed: HostPort, own: String },
-    #[error("{0}: cannot derive a client port from this peer port; list client ports instead")]
+    #[error("{0}: cannot derive a client port from this cluster port; list client ports instead")]
     NoClusterPort(HostPort),
 }
 
@@ -202,7 +202,8 @@ mod tests {
                 "h:1",
                 10001,
                 "a h:10001\nb h:4",
-                "h:4: cannot derive a client port from this peer port; list client ports instead",
+                "h:4: cannot derive a client port from this cluster port; list client ports \
+                 instead",
             ),
         ] {
             let error = parse_as(name, client, cluster_port, text).unwrap_err();

@@ -19,5 +19,5 @@ macro_rules! pages {
 
 pages! {
     architecture backup cache commands comparison concepts configuration guarantees install
-    kubernetes memory monitoring operations recipes security sharding tuning upgrade
+    kubernetes memory monitoring operations recipes security sharding troubleshooting tuning upgrade
 }

@@ -1,9 +1,10 @@
 //! Generates the command reference, and lists Mayfly's own commands from `commands.txt`.
 
 use mayfly::engine::command::table as commands;
+use support::differential::reference::Reference;
 
 use crate::table::{self, Entry};
-use crate::{errors, info, status};
+use crate::{differential, errors, info, status};
 
 fn entries() -> Vec<Entry> {
     table::parse(include_str!("commands.txt"))
@@ -11,19 +12,18 @@ fn entries() -> Vec<Entry> {
 
 pub fn page() -> String {
     let shown = |entry: &Entry| entry.keys.iter().map(|key| (*key).to_owned()).collect();
-    let (summary, support) = status::summary_and_table();
     include_str!("commands.in")
         .replace("{commands}", &table::sections(&entries(), ["Syntax", "Purpose"], shown))
         .replace("{errors}", &errors::tables())
         .replace("{info}", &info::tables())
-        .replace("{differences}", &status::general_differences())
-        .replace("{valkey}", &status::differences_from_valkey())
-        .replace("{summary}", &summary)
-        .replace("{support}", &support)
+        .replace("{unsupported}", &status::unsupported())
+        .replace("{compared}", &differential::generated().len().to_string())
+        .replace("{redis}", &status::differences(Reference::Redis))
+        .replace("{valkey}", &status::differences(Reference::Valkey))
 }
 
 /// Whether a command exists in neither Redis nor Valkey.
-pub fn is_own(name: &str) -> bool {
+fn is_own(name: &str) -> bool {
     name.starts_with("raft.") || ["delmatch", "lock", "unlock"].contains(&name)
 }
 

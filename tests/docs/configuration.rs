@@ -1,5 +1,7 @@
 //! Generates the configuration reference from the directive table and the command line.
 
+use std::collections::BTreeMap;
+
 use mayfly::config::{Change, DIRECTIVES, Directive, Effect, Kind, Section, cli};
 
 use crate::table::{code, escaped, markdown};
@@ -15,13 +17,10 @@ const SECTIONS: [Section; 8] = [
     Section::Log,
 ];
 
-/// Node settings that CONFIG SET stores in the replicated ACL.
-const IN_ACL: [&str; 2] = ["requirepass", "acl-pubsub-default"];
-
 pub fn page() -> String {
     include_str!("configuration.in")
         .replace("{settings}", &SECTIONS.map(section).concat())
-        .replace("{subcommands}", &["local", "status", "certificates"].map(subcommand).concat())
+        .replace("{subcommands}", &subcommands())
         .replace("{fixed}", &fixed())
         .replace("{ignored}", &ignored())
 }
@@ -33,19 +32,12 @@ fn of(section: Section) -> impl Iterator<Item = &'static Directive> {
 fn section(section: Section) -> String {
     let row = |directive: &Directive| {
         let is_shared = matches!(directive.kind, Kind::OfCluster(_));
-        let scope = if is_shared || IN_ACL.contains(&directive.name) { "cluster" } else { "node" };
-        let live = if directive.change == Change::AtStart { "no" } else { "yes" };
-        let description = escaped(directive.doc) + ".";
-        [
-            names(directive),
-            value(directive),
-            default(directive),
-            scope.into(),
-            live.into(),
-            description,
-        ]
+        assert_eq!(is_shared, section == Section::Dataset, "{}: wrong section", directive.name);
+        let mark = if directive.change == Change::AtStart { "†" } else { "" };
+        let syntax = format!("{}{mark}: {}", names(directive), value(directive));
+        [syntax, default(directive), escaped(directive.doc) + "."]
     };
-    let headings = ["Setting", "Value", "Default", "Scope", "Live", "Description"];
+    let headings = ["Setting and value", "Default", "Description"];
     format!("\n## {}\n\n{}", section.heading(), markdown(headings, of(section).map(row)))
 }
 
@@ -71,22 +63,52 @@ fn default(directive: &Directive) -> String {
 }
 
 /// The options of a subcommand, without the settings that it passes on to nodes.
-fn subcommand(name: &str) -> String {
-    let root = cli::command();
-    let command = root.find_subcommand(name).unwrap();
-    let is_own = |arg: &&clap::Arg| name != "local" || arg.get_help_heading().is_none();
+fn options(command: &clap::Command) -> Vec<[String; 2]> {
+    let is_own = |arg: &&clap::Arg| {
+        let is_setting = command.get_name() == "local" && arg.get_help_heading().is_some();
+        !is_setting && !arg.is_hide_set() && arg.get_long() != Some("help")
+    };
     let row = |arg: &clap::Arg| {
         let long = arg.get_long().map(|long| format!("--{long}"));
         let value = arg.get_value_names().map(|names| format!("<{}>", names[0]));
         let syntax: Vec<String> = long.into_iter().chain(value).collect();
-        let default = arg.get_default_values().first().map(|it| code(&it.to_string_lossy()));
+        let default = arg.get_default_values().first().map(|it| it.to_string_lossy());
+        let default = default.map(|it| format!(" (default `{it}`)")).unwrap_or_default();
         let help = arg.get_help().unwrap_or_else(|| panic!("{} has no help", arg.get_id()));
-        [code(&syntax.join(" ")), default.unwrap_or_default(), escaped(&help.to_string()) + "."]
+        [code(&syntax.join(" ")), escaped(&help.to_string()) + &default + "."]
     };
-    let rows = command.get_arguments().filter(is_own).map(row);
-    let table = markdown(["Option", "Default", "Description"], rows);
-    let after = command.get_after_help().map(|text| format!("\n{text}\n")).unwrap_or_default();
-    format!("\n## `mayfly {name}`\n\n{}.\n\n{table}{after}", command.get_about().unwrap())
+    command.get_arguments().filter(is_own).map(row).collect()
+}
+
+/// Every subcommand but `node`, with the options for connecting listed once.
+fn subcommands() -> String {
+    let root = cli::command();
+    let [mut shared, backup] =
+        ["status", "backup"].map(|it| options(root.find_subcommand(it).unwrap()));
+    shared.retain(|row| backup.contains(row));
+    let table = |rows: Vec<_>| markdown(["Argument", "Description"], rows.into_iter());
+    let about = |it: &clap::Command| escaped(&it.get_about().unwrap().to_string()) + ".";
+    let section = |command: &clap::Command| {
+        let action = |action: &clap::Command| {
+            let values = action.get_positionals().filter_map(clap::Arg::get_value_names);
+            let syntax = values.fold(action.get_name().to_owned(), |all, it| all + " " + &it[0]);
+            [code(&syntax), about(action)]
+        };
+        let mut rows: Vec<_> = command.get_subcommands().map(action).collect();
+        let nested = command.get_subcommands().flat_map(options);
+        for row in options(command).into_iter().chain(nested.filter(|it| it[0].contains("--"))) {
+            if !shared.contains(&row) && !rows.contains(&row) {
+                rows.push(row);
+            }
+        }
+        format!("\n## `mayfly {}`\n\n{}\n\n{}", command.get_name(), about(command), table(rows))
+    };
+    let all: String =
+        root.get_subcommands().filter(|it| it.get_name() != "node").map(section).collect();
+    format!(
+        "{all}\n## Connection options\n\nFor `status`, `shard` and `backup`:\n\n{}",
+        table(shared)
+    )
 }
 
 fn is_merely_ignored(directive: &Directive) -> bool {
@@ -94,7 +116,8 @@ fn is_merely_ignored(directive: &Directive) -> bool {
 }
 
 fn fixed() -> String {
-    let row = |directive: &Directive| {
+    let mut rows: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for directive in of(Section::Fixed).filter(|it| !is_merely_ignored(it)) {
         let other = match directive.effect {
             Effect::Full => "An error.".to_owned(),
             Effect::None => "Ignored.".to_owned(),
@@ -102,16 +125,18 @@ fn fixed() -> String {
         };
         let doc =
             (directive.kind == Kind::Module).then(|| escaped(directive.doc) + ". Other modules: ");
-        [names(directive), default(directive), doc.unwrap_or_default() + &other]
-    };
-    let rows = of(Section::Fixed).filter(|it| !is_merely_ignored(it)).map(row);
-    markdown(["Setting", "Value", "Any other value at startup"], rows)
+        let setting = format!("{}: {}", names(directive), default(directive));
+        rows.entry(doc.unwrap_or_default() + &other).or_default().push(setting);
+    }
+    let rows = rows.into_iter().map(|(other, settings)| [settings.join("; "), other]);
+    markdown(["Settings and values", "Any other value at startup"], rows)
 }
 
 fn ignored() -> String {
     let mut ignored: Vec<_> = of(Section::Fixed).filter(|it| is_merely_ignored(it)).collect();
     ignored.sort_by_key(|directive| directive.name);
-    markdown(["Setting", "Default"], ignored.into_iter().map(|it| [names(it), default(it)]))
+    let line = |some: &[&Directive]| some.iter().map(|it| names(it)).collect::<Vec<_>>().join(", ");
+    ignored.chunks(5).map(line).collect::<Vec<_>>().join(",\n") + "."
 }
 
 #[test]
@@ -119,7 +144,7 @@ fn every_setting_is_listed_and_described() {
     let page = page();
     for directive in DIRECTIVES.iter() {
         let Directive { name, doc, .. } = directive;
-        assert!(page.contains(&format!("\n| `{name}` ")), "{name} is not on the page");
+        assert!(page.contains(&names(directive)), "{name} is not on the page");
         let is_sentence = doc.starts_with(char::is_uppercase) && doc.split(' ').count() >= 4;
         assert!(is_sentence && !doc.ends_with('.'), "{name}: '{doc}' must say what it does");
     }

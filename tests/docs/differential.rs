@@ -19,7 +19,7 @@ pub fn implemented() -> BTreeSet<String> {
 }
 
 /// The names of all commands that the grammar generates, in the same form.
-fn generated() -> BTreeSet<String> {
+pub fn generated() -> BTreeSet<String> {
     let families = grammar::read(grammar::TEXT).unwrap_or_else(|error| panic!("{error}"));
     let rules = families.iter().flat_map(|family| &family.rules);
     let mut names = BTreeSet::new();
@@ -35,7 +35,7 @@ fn generated() -> BTreeSet<String> {
 }
 
 /// The commands of `implemented` that `excluded.txt` names, each with the reason.
-pub fn excluded(implemented: &BTreeSet<String>) -> BTreeMap<String, String> {
+fn excluded(implemented: &BTreeSet<String>) -> BTreeMap<String, String> {
     let rows = EXCLUDED.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let mut excluded = BTreeMap::new();
     for line in rows {

@@ -32,7 +32,7 @@ pub fn tables() -> String {
     table::sections(&entries(), ["Error", "Meaning and what to do"], shown)
 }
 
-/// The whole message that starts with `key`.
+/// The first sentence of the message that starts with `key`.
 fn message(key: &str) -> String {
     let Some((code, start)) = key.split_once(' ') else {
         assert!(!literals(key).is_empty(), "errors.txt: the source has no error code {key}");
@@ -46,7 +46,7 @@ fn message(key: &str) -> String {
     let [text] = &Vec::from_iter(&found)[..] else {
         panic!("errors.txt: '{key}' must be the start of exactly one message, but found {found:?}");
     };
-    (*text).clone()
+    text.split(". ").next().unwrap().to_owned()
 }
 
 /// Unescapes a format string, and replaces each placeholder with an ellipsis.

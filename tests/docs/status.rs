@@ -1,87 +1,64 @@
-//! The support status of every command of Redis and Valkey, and its differences from Redis.
+//! The commands of Redis and Valkey that are unsupported, or that behave differently.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use mayfly::engine::command::{CommandSpec, table as commands};
+use mayfly::engine::command::table as commands;
 use support::differential::avoided::AVOIDED;
 use support::differential::differences::DIFFERENCES;
 use support::differential::missing::{self, REFUSED};
 use support::differential::reference::Reference;
 
-use crate::commands::is_own;
 use crate::differential;
 use crate::table::{code, markdown};
 
-/// The commands and the reason of each difference from `server`, without those that Valkey shares
-/// with Redis.
-fn listed(server: Reference) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let replies = DIFFERENCES.iter().map(|it| (it.only, it.commands, it.reason));
-    let rows = replies.chain(AVOIDED.iter().map(|it| (it.only, it.commands, it.reason)));
-    rows.filter(move |row| row.0[0] == server).map(|(_, commands, reason)| (commands, reason))
-}
+/// The groups that `commands.in` names as unsupported as a whole.
+const MISSING_TYPES: [&str; 2] = ["array", "vector-set"];
 
-/// The differences from Redis.
-fn differences(command: &str) -> Vec<&'static str> {
-    let rows = listed(Reference::Redis).filter(|row| row.0.split(' ').any(|name| name == command));
-    rows.map(|(_, reason)| reason).collect()
-}
-
-pub fn differences_from_valkey() -> String {
-    let name = |name: &str| match name {
+fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let shown = |name: &str| match name {
         "*" => "Any".to_owned(),
         _ => code(&name.replace('|', " ").to_uppercase()),
     };
-    let row = |(commands, reason): (&str, &str)| {
-        [commands.split(' ').map(name).collect::<Vec<_>>().join(", "), format!("{reason}.")]
-    };
-    markdown(["Commands", "Difference"], listed(Reference::Valkey).map(row))
+    names.into_iter().map(shown).collect::<Vec<_>>().join(", ")
 }
 
-pub fn general_differences() -> String {
-    differences("*").iter().map(|reason| format!("- {reason}.\n")).collect()
+/// The differences from `server`. Those that Valkey shares with Redis are listed only for Redis.
+pub fn differences(server: Reference) -> String {
+    let replies = DIFFERENCES.iter().map(|it| (it.only, it.commands, it.reason));
+    let all = replies.chain(AVOIDED.iter().map(|it| (it.only, it.commands, it.reason)));
+    let mut rows: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for (_, commands, reason) in all.filter(|row| row.0[0] == server) {
+        rows.entry(commands).or_default().insert(reason);
+    }
+    let rows = rows.into_iter().map(|(commands, reasons)| {
+        [names(commands.split(' ')), Vec::from_iter(reasons).join(". ") + "."]
+    });
+    markdown(["Commands", "Difference"], rows)
 }
 
-/// The columns of the table after the name, by command.
-fn rows() -> BTreeMap<String, [String; 5]> {
+pub fn unsupported() -> String {
     let implemented = differential::implemented();
-    let excluded = differential::excluded(&implemented);
-    let mut rows = BTreeMap::new();
-    for name in implemented.iter().filter(|name| !is_own(name)) {
-        let CommandSpec { docs, .. } = commands::named(name).unwrap();
-        let mut notes = differences(name);
-        let refusal =
-            docs.summary.strip_prefix(REFUSED).map(|_| docs.summary.trim_end_matches('.'));
-        notes.extend(refusal);
-        let status = if refusal.is_some() { "refused" } else { "yes" };
-        // What follows "; see" points maintainers to other tests.
-        let reason = excluded.get(name).and_then(|reason| reason.split("; see ").next());
-        let compared = reason.map_or("yes".to_owned(), |reason| format!("no: {reason}"));
-        let mut notes: Vec<String> = notes.iter().map(|note| format!("{note}.")).collect();
-        let lacking = missing::options().filter(|it| it.command == name);
-        notes.extend(
-            lacking.map(|it| format!("{} is not supported: {}.", code(it.token), it.reason)),
-        );
-        let row = [docs.group, docs.since, status, &compared, &notes.join(" ")];
-        rows.insert(name.clone(), row.map(str::to_owned));
+    let mut rows: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for name in &implemented {
+        if let Some(reason) = commands::named(name).unwrap().docs.summary.strip_prefix(REFUSED) {
+            rows.entry(format!("Refused{reason}")).or_default().push(name);
+        }
     }
-    for missing::Command { name, group, since, status } in missing::commands() {
-        let known = rows.insert(name.to_owned(), [group, since, status, "", ""].map(str::to_owned));
-        assert!(known.is_none(), "missing_commands.tsv: {name} is implemented, or listed twice");
+    for missing::Command { name, group, status, .. } in missing::commands() {
+        let is_listed_once = missing::commands().filter(|it| it.name == name).count() == 1;
+        assert!(is_listed_once, "missing_commands.tsv: {name} is listed twice");
+        assert!(!implemented.contains(name), "missing_commands.tsv: {name} is implemented");
+        let result = match (status, group) {
+            ("Sentinel port", _) => continue,
+            ("no", _) if MISSING_TYPES.contains(&group) => continue,
+            ("no", _) => "Unknown command.",
+            ("refused", "sentinel") => "Refused. The other subcommands work on `sentinel-port`.",
+            _ => panic!("missing_commands.tsv: {name} has the unknown status '{status}'"),
+        };
+        rows.entry(result.to_owned()).or_default().push(name);
     }
-    rows
-}
-
-pub fn summary_and_table() -> (String, String) {
-    let rows = rows();
-    let count = |column: usize| rows.values().filter(|row| row[column] == "yes").count();
-    let (all, supported, compared) = (rows.len(), count(2), count(3));
-    let summary = format!(
-        "Of these {all} commands and subcommands, {supported} are supported on the client port, \
-         and {compared} are compared with Redis."
-    );
-    let row = |(name, [group, since, status, compared, notes]): (String, [String; 5])| {
-        [code(&name.replace('|', " ").to_uppercase()), group, since, status, compared, notes]
-    };
-    let headings = ["Command", "Group", "Since", "Status", "Compared", "Differences"];
-    (summary, markdown(headings, rows.into_iter().map(row)))
+    for missing::CommandOption { command, token, reason } in missing::options() {
+        rows.entry(format!("`{token}` is not supported: {reason}.")).or_default().push(command);
+    }
+    markdown(["Commands", "Result"], rows.into_iter().map(|(result, all)| [names(all), result]))
 }

@@ -3,6 +3,9 @@
 //! A `[Title]` line starts a section. An entry is one or more lines of keys, followed by an
 //! indented description in Markdown. Lines that start with `#` are comments.
 
+/// The description of entries that are checked, but left off the page.
+const AS_IN_REDIS: &str = "As in Redis.";
+
 pub struct Entry {
     pub section: &'static str,
     pub keys: Vec<&'static str>,
@@ -37,13 +40,14 @@ pub fn sections(
     headings: [&str; 2],
     shown: impl Fn(&Entry) -> Vec<String>,
 ) -> String {
-    let section = |entries: &[Entry]| {
-        let row = |entry: &Entry| {
+    let section = |entries: &[&Entry]| {
+        let row = |entry: &&Entry| {
             let keys: Vec<String> = shown(entry).iter().map(|key| code(key)).collect();
             [keys.join(", "), entry.description.clone()]
         };
         format!("\n### {}\n\n{}", entries[0].section, markdown(headings, entries.iter().map(row)))
     };
+    let entries: Vec<_> = entries.iter().filter(|it| it.description != AS_IN_REDIS).collect();
     entries.chunk_by(|a, b| a.section == b.section).map(section).collect()
 }
 
@@ -65,7 +69,7 @@ pub fn code(text: &str) -> String {
 /// Escapes the characters of plain text that Markdown or rustdoc would interpret.
 pub fn escaped(text: &str) -> String {
     let escape = |text: String, c: char| text.replace(c, &format!("\\{c}"));
-    let word = |word: &str| match word.trim_end_matches([',', '.', ';', ')']) {
+    let word = |word: &str| match word.trim_end_matches([',', '.', ';', ')', '\'']) {
         // Outside of code, rustdoc would turn the two hyphens into a dash.
         option if option.starts_with("--") => code(option) + &word[option.len()..],
         _ => "*<>[]".chars().fold(word.to_owned(), escape),

@@ -72,6 +72,10 @@ fn broken(path: &str, text: &str) -> Vec<String> {
 
 /// The rustdoc path for a link target in the manual.
 fn rustdoc_path(target: &str) -> String {
+    if target.starts_with("images/") {
+        // rustdoc copies no images, so this leads from `target/doc` back to the source.
+        return format!("../../../../../src/manual/{target}");
+    }
     match target.split_once(".md").unwrap_or((target, "")) {
         ("README", anchor) => format!("crate::manual{anchor}"),
         ("../raft/SPECIFICATION", anchor) => format!("crate::raft::specification{anchor}"),

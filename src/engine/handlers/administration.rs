@@ -89,7 +89,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .takes("args:oneof(host-port:block(host:string port:integer) no-one:block(no:token='NO' \
             one:token='ONE'))"),
     refused("restore-asking", -4, RESTORE, "server", "3.0.0",
-        "Not supported: hash slots never move between nodes.")
+        "Not supported: slots move atomically, not key by key.")
         .keys(Keys::FIRST)
         .takes("key:key#0 ttl:integer serialized-value:string replace:token?^3.0.0='REPLACE' \
             absttl:token?^5.0.0='ABSTTL' seconds:integer?^5.0.0='IDLETIME' \

@@ -43,7 +43,7 @@ macro_rules! data_types {
 }
 use data_types;
 
-/// The maximum number of fields or members in a compact hash or set, as in Redis by default.
+/// The maximum number of fields or members in a compact hash or set. Redis allows hashes 512.
 pub const COMPACT_LEN_MAX: usize = 128;
 /// The maximum string length in a compact hash or set, as in Redis by default.
 pub const COMPACT_STRING_BYTES_MAX: usize = 64;

@@ -8,7 +8,7 @@ pub struct Command {
     pub name: &'static str,
     pub group: &'static str,
     pub since: &'static str,
-    /// As shown in the command reference.
+    /// `no` (unknown), `refused` (always an error) or `Sentinel port`.
     pub status: &'static str,
 }
 

@@ -3,7 +3,7 @@
 //! The writes of a pass form one [`Batch`], which is serialized with rkyv. The archive is the
 //! payload of a log entry: it is sent to every peer and applied in place on every node. Reads are
 //! batched in the same layout but never archived. [`Commands`] iterates over either kind without
-//! decoding it.
+//! decoding it. Building the archive in place would save a copy, but gains less than 5 %.
 //!
 //! `shape` is a sequence of 32-bit words. For each command it holds `command | database << 16 |
 //! marks << 24`, then `argc`, the `argc` argument lengths, and any extra words that the marks

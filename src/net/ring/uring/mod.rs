@@ -4,6 +4,9 @@
 //! The ring uses SINGLE_ISSUER and DEFER_TASKRUN, so completions are processed only within the
 //! owner's own calls. It needs Linux 6.1 or newer.
 //!
+//! Registered files and receive bundles are not used, because they change throughput by less than
+//! 5 %. Send bundles do not apply, since there is one send per connection and pass.
+//!
 //! Invariant: memory that the kernel reads or writes stays in place until the last completion of
 //! the operation. Endpoints count their operations (`in_flight`) and are released after the last.
 
