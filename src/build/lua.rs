@@ -1,10 +1,10 @@
-//! Builds Lua 5.1 from the source in the `lua-src` crate, with our edits and compiler flags.
+//! Builds Lua 5.1 from the source in the `lua-src` crate, with our patch and compiler flags.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use super::edits::EDITS;
+const PATCH: &str = include_str!("lua.patch");
 
 const OWN_FILES: [(&str, &str); 2] =
     [("mayfly.h", include_str!("mayfly.h")), ("mayfly.c", include_str!("mayfly.c"))];
@@ -34,7 +34,7 @@ pub fn build() {
     // change to a Rust file.
     let mut inputs = DefaultHasher::new();
     let command = format!("{:?}", compiler.get_compiler().to_command());
-    (EDITS, OWN_FILES, include_str!("lua.rs"), command).hash(&mut inputs);
+    (PATCH, OWN_FILES, include_str!("lua.rs"), command).hash(&mut inputs);
     let (stamp, inputs) = (out.join("lua.stamp"), inputs.finish().to_string());
     if fs::read_to_string(&stamp).ok().as_ref() != Some(&inputs) {
         write(&stamp, "");
@@ -55,10 +55,12 @@ fn edit(out: &Path, edited: &Path) -> Vec<PathBuf> {
         files.push((entry.file_name().to_string_lossy().into_owned(), text));
     }
     files.sort();
-    for (file, old, new) in EDITS.concat() {
+    for diff in diffs() {
+        let patch =
+            diffy::Patch::from_str(&diff).unwrap_or_else(|error| panic!("{error}:\n{diff}"));
+        let file = patch.original().expect("a diff starts with its file's name");
         let (_, text) = files.iter_mut().find(|(name, _)| name == file).expect("a file of Lua");
-        assert_eq!(text.matches(old).count(), 1, "{file} must contain {old:?} exactly once");
-        *text = text.replace(old, &new.replace('@', old));
+        *text = diffy::apply(text, &patch).unwrap_or_else(|error| panic!("{error}:\n{diff}"));
     }
     fs::create_dir_all(edited).expect("OUT_DIR is writable");
     for (name, text) in &files {
@@ -66,6 +68,12 @@ fn edit(out: &Path, edited: &Path) -> Vec<PathBuf> {
     }
     let sources = files.iter().filter(|(name, _)| name.ends_with(".c"));
     sources.map(|(name, _)| edited.join(name)).collect()
+}
+
+/// Splits the patch, because `diffy` takes one file at a time and no comments.
+fn diffs() -> Vec<String> {
+    let lines: Vec<_> = PATCH.split_inclusive('\n').filter(|line| !line.starts_with('#')).collect();
+    lines.chunk_by(|_, next| !next.starts_with("--- ")).map(|diff| diff.concat()).collect()
 }
 
 /// Finds the directory with Lua's source. `lua-src` does not expose it, so this has that crate run

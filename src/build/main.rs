@@ -4,7 +4,6 @@
 //! or a changed test does not trigger one, so a binary built before a commit reports the previous
 //! commit with `-dirty`.
 
-mod edits;
 mod lua;
 
 use std::fs;

@@ -1,4 +1,4 @@
-/* The functions declared in mayfly.h, and those that src/sys/lua.rs calls. */
+/* The functions declared in mayfly.h, and those that src/sys/lua calls. */
 
 #define LUA_CORE
 

@@ -1,4 +1,4 @@
-/* Declarations for the patches in edits.rs. Every Lua source file is compiled with this header.
+/* Declarations for lua.patch. Every Lua source file is compiled with this header.
  *
  * Work is counted in units of one VM instruction, which is about 5 ns. The weights are part of
  * level 4: all nodes must stop a script at the same point, so changing one needs a new level. A
@@ -14,7 +14,7 @@ struct lua_State;
 struct lua_TValue;
 union TString;
 
-/* The context of this thread's Lua state; `Context` in src/sys/lua.rs describes the fields. They
+/* The context of this thread's Lua state; `Context` in src/sys/lua describes the fields. They
  * are kept out of Lua's structures, whose sizes count toward the limits of released levels. */
 struct mayfly_context {
   int64_t left;
@@ -72,7 +72,7 @@ uint32_t mayfly_object_hash(const struct lua_TValue *key);
 uint32_t mayfly_key_hash(const char *text, size_t len);
 int mayfly_compare(const union TString *left, const union TString *right);
 
-/* In src/sys/lua.rs. */
+/* In src/sys/lua. */
 uint32_t mayfly_secret_hash(const char *text, size_t len);
 uint32_t mayfly_stable_hash(const char *text, size_t len);
 double mayfly_pow(double base, double exponent);
