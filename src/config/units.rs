@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use crate::engine::base::settings::parse_bytes;
+use crate::engine::base::settings::{parse_bytes, parse_scaled};
 
 /// What a bare number counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,17 +40,11 @@ impl Unit {
     /// Converts a value with a suffix to a bare number of this unit. Any other text is returned
     /// unchanged, for the parser to accept or refuse.
     pub(super) fn convert(self, text: &str) -> Result<Cow<'_, str>, NotWhole> {
-        let (digits, suffix) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
-        let suffix = suffix.to_ascii_lowercase();
-        let scaled = |table: &[(&str, i64)], suffix: &str| {
-            let (_, factor) = table.iter().find(|(name, _)| *name == suffix)?;
-            Some(i128::from(digits.parse::<i64>().ok()?) * i128::from(*factor))
-        };
         let number = match self.microseconds() {
-            _ if suffix.is_empty() => None,
-            None => scaled(&BINARY_SIZES, suffix.strip_suffix('b').unwrap_or(&suffix))
+            _ if text.ends_with(|last: char| last.is_ascii_digit()) => None,
+            None => parse_scaled(text.strip_suffix(['b', 'B']).unwrap_or(text), &BINARY_SIZES)
                 .or_else(|| parse_bytes(text).map(i128::from)),
-            Some(length) => match scaled(&DURATIONS, &suffix) {
+            Some(length) => match parse_scaled(text, &DURATIONS) {
                 Some(time) if time % length != 0 => return Err(NotWhole(self)),
                 time => time.map(|time| time / length),
             },

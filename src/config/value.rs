@@ -1,4 +1,5 @@
-//! The value types of directives, and how each is parsed and formatted.
+//! The value types of directives. Lists, addresses and limits are parsed here, and all single
+//! numbers and choices by [`Scalar`].
 //!
 //! CONFIG GET relies on every formatted value parsing back to the same value.
 
@@ -7,7 +8,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::units::{NotWhole, Unit};
-use crate::engine::base::settings::{self, SettingId, SettingValue, parse_bytes};
+use crate::engine::base::settings::{self, Kind as Scalar, SettingId, SettingValue, parse_bytes};
 
 /// What a directive accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,16 +76,24 @@ impl Kind {
         )
     }
 
+    /// The parser of a value that is a single number, size, duration or choice.
+    fn scalar(self) -> Option<Scalar> {
+        Some(match self {
+            Kind::Flag | Kind::YesNo => Scalar::YesNo,
+            Kind::Number { min, max } | Kind::Quantity { min, max, .. } => {
+                Scalar::Number { min, max }
+            }
+            Kind::Bytes { min, max } => Scalar::Bytes { min, max },
+            Kind::Milliseconds { min, max } => Scalar::Milliseconds { min, max },
+            Kind::OneOf(choices) => Scalar::OneOf(choices),
+            Kind::OfCluster(id) => id.setting().kind,
+            _ => return None,
+        })
+    }
+
     /// The accepted values, if they are a fixed list of words.
     pub fn choices(self) -> &'static [&'static str] {
-        match self {
-            Kind::OneOf(choices) => choices,
-            Kind::OfCluster(id) => match id.setting().kind {
-                settings::Kind::OneOf(choices) => choices,
-                _ => &[],
-            },
-            _ => &[],
-        }
+        if let Some(Scalar::OneOf(choices)) = self.scalar() { choices } else { &[] }
     }
 
     /// Whether repeating the directive at startup adds to its value, instead of replacing it.
@@ -93,17 +102,12 @@ impl Kind {
     }
 
     fn unit(self) -> Option<Unit> {
-        match self {
-            Kind::Quantity { unit, .. } => Some(unit),
-            Kind::Bytes { .. } | Kind::BytesOrShare => Some(Unit::Bytes),
-            Kind::Milliseconds { .. } => Some(Unit::Milliseconds),
-            Kind::OfCluster(SettingId::ReplTimeout) => Some(Unit::Seconds),
-            Kind::OfCluster(SettingId::LfuDecayTime) => Some(Unit::Minutes),
-            Kind::OfCluster(id) => match id.setting().kind {
-                settings::Kind::Bytes { .. } => Some(Unit::Bytes),
-                settings::Kind::Milliseconds { .. } => Some(Unit::Milliseconds),
-                _ => None,
-            },
+        match (self, self.scalar()) {
+            (Kind::Quantity { unit, .. }, _) => Some(unit),
+            (Kind::OfCluster(SettingId::ReplTimeout), _) => Some(Unit::Seconds),
+            (Kind::OfCluster(SettingId::LfuDecayTime), _) => Some(Unit::Minutes),
+            (Kind::BytesOrShare, _) | (_, Some(Scalar::Bytes { .. })) => Some(Unit::Bytes),
+            (_, Some(Scalar::Milliseconds { .. })) => Some(Unit::Milliseconds),
             _ => None,
         }
     }
@@ -115,13 +119,6 @@ impl Kind {
 
     pub fn placeholder(self) -> &'static str {
         match self {
-            Kind::Quantity { unit, .. } => unit.placeholder(),
-            Kind::Flag | Kind::YesNo => "yes|no",
-            Kind::Number { .. } => "number",
-            Kind::Bytes { .. } => "bytes",
-            Kind::Milliseconds { .. } => "ms",
-            Kind::OneOf(_) => "choice",
-            Kind::Text | Kind::Constant(_) | Kind::Module => "text",
             Kind::Cpus { .. } => "cpus",
             Kind::Addresses => "addresses",
             Kind::Peers => "host:port,...",
@@ -129,10 +126,10 @@ impl Kind {
             Kind::Host => "host",
             Kind::OutputLimit => "bytes",
             Kind::BytesOrShare => "bytes|%",
-            Kind::OfCluster(id) => {
-                self.unit().map_or(id.setting().kind.placeholder(), Unit::placeholder)
-            }
             Kind::Percentiles => "percentages",
+            _ => self
+                .unit()
+                .map_or(self.scalar().map_or("text", Scalar::placeholder), Unit::placeholder),
         }
     }
 }
@@ -310,19 +307,14 @@ impl Value {
 
     pub fn parse(kind: Kind, text: &str) -> Result<Self, ValueError> {
         let text = &*kind.without_unit(text)?;
+        let number = || kind.scalar().expect("invariant: the kind is scalar").parse(text);
         match kind {
-            Kind::Flag | Kind::YesNo => Ok(Value::Boolean(settings::Kind::YesNo.parse(text)? != 0)),
-            Kind::Number { min, max } | Kind::Quantity { min, max, .. } => {
-                number(settings::Kind::Number { min, max }, text)
-            }
-            Kind::Bytes { min, max } => number(settings::Kind::Bytes { min, max }, text),
-            Kind::Milliseconds { min, max } => {
-                number(settings::Kind::Milliseconds { min, max }, text)
-            }
-            Kind::OneOf(choices) => {
-                let place = settings::Kind::OneOf(choices).parse(text)?;
-                Ok(Value::Text(choices[place as usize].to_owned()))
-            }
+            Kind::Flag | Kind::YesNo => Ok(Value::Boolean(number()? != 0)),
+            Kind::Number { .. }
+            | Kind::Quantity { .. }
+            | Kind::Bytes { .. }
+            | Kind::Milliseconds { .. } => Ok(Value::Number(number()?)),
+            Kind::OneOf(choices) => Ok(Value::Text(choices[number()? as usize].to_owned())),
             Kind::Text | Kind::Module => plain_text(text),
             Kind::Constant(value) if text.eq_ignore_ascii_case(value) => {
                 Ok(Value::Text(value.to_owned()))
@@ -399,10 +391,6 @@ pub fn list<T: fmt::Display>(
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split([',', ' ', '\t']).filter(|word| !word.is_empty())
-}
-
-fn number(kind: settings::Kind, text: &str) -> Result<Value, ValueError> {
-    Ok(Value::Number(kind.parse(text)?))
 }
 
 /// Normalises a size to a number of bytes, or to a percentage with a `%` sign.

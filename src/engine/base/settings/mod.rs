@@ -19,6 +19,7 @@ use super::event::EventClasses;
 use crate::level::Level;
 
 pub use policy::Policy;
+pub(crate) use value::parse_scaled;
 pub use value::{Kind, ValueError, parse_bytes};
 
 /// Log entries store the database number in one byte.

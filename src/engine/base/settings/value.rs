@@ -1,9 +1,19 @@
-//! The types of setting values, and their parsing and formatting. All values are stored as numbers
-//! for fast lookup.
+//! Parses and formats the numbers, sizes, durations and choices of all settings, both cluster-wide
+//! and node-local. Each value becomes a number, for fast lookup.
 
 use std::fmt;
 
 use crate::engine::base::event::{EventClasses, UnknownClass};
+use crate::engine::base::number::parse_integer;
+
+// Log entries may contain these suffixes, so all releases must agree on them. `config` converts any
+// others before it proposes a value.
+const MILLISECONDS: [(&str, i64); 4] = [("", 1), ("ms", 1), ("s", 1000), ("m", 60_000)];
+#[rustfmt::skip]
+const SIZES: [(&str, i64); 8] = [
+    ("", 1), ("k", 1000), ("m", 1_000_000), ("g", 1_000_000_000),
+    ("b", 1), ("kb", 1 << 10), ("mb", 1 << 20), ("gb", 1 << 30),
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -67,7 +77,7 @@ impl Kind {
         };
         match self {
             Self::Number { min, max } => {
-                within(parse_canonical(text).ok_or(ValueError::NotAnInteger)?, min, max)
+                within(parse_integer(text.as_bytes()).ok_or(ValueError::NotAnInteger)?, min, max)
             }
             Self::Bytes { min, max } => {
                 within(parse_bytes(text).ok_or(ValueError::NotBytes)?, min, max)
@@ -102,44 +112,18 @@ impl Kind {
     }
 }
 
-/// Parses an integer in the canonical form that CONFIG SET requires: no `+`, leading zeros or
-/// surrounding text.
-fn parse_canonical(text: &str) -> Option<i64> {
-    let digits = text.strip_prefix('-').unwrap_or(text);
-    let canonical =
-        digits == "0" || digits.starts_with(|first: char| first.is_ascii_digit() && first != '0');
-    if !canonical || text == "-0" { None } else { text.parse().ok() }
-}
-
-fn split_unit(text: &str) -> (&str, String) {
-    let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    (&text[..end], text[end..].to_ascii_lowercase())
-}
-
-/// `1k` is 1000 and `1kb` 1024 bytes, likewise m, mb, g and gb.
+/// Parses a size with one of Redis's suffixes: `1k` is 1000 and `1kb` is 1024 bytes.
 pub fn parse_bytes(text: &str) -> Option<i64> {
-    let (digits, unit) = split_unit(text);
-    let factor = match unit.as_str() {
-        "" | "b" => 1,
-        "k" => 1000,
-        "kb" => 1 << 10,
-        "m" => 1_000_000,
-        "mb" => 1 << 20,
-        "g" => 1_000_000_000,
-        "gb" => 1 << 30,
-        _ => return None,
-    };
-    digits.parse::<i64>().ok()?.checked_mul(factor)
+    parse_scaled(text, &SIZES)?.try_into().ok()
 }
 
-/// `5000`, `500ms`, `5s`, `2m`.
 fn parse_milliseconds(text: &str) -> Option<i64> {
-    let (digits, unit) = split_unit(text);
-    let factor = match unit.as_str() {
-        "" | "ms" => 1,
-        "s" => 1000,
-        "m" => 60_000,
-        _ => return None,
-    };
-    digits.parse::<i64>().ok()?.checked_mul(factor)
+    parse_scaled(text, &MILLISECONDS)?.try_into().ok()
+}
+
+/// Parses digits followed by one of `suffixes`, and multiplies them by its factor.
+pub(crate) fn parse_scaled(text: &str, suffixes: &[(&str, i64)]) -> Option<i128> {
+    let (digits, suffix) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    let (_, factor) = suffixes.iter().find(|(name, _)| name.eq_ignore_ascii_case(suffix))?;
+    Some(i128::from(digits.parse::<i64>().ok()?) * i128::from(*factor))
 }
