@@ -1,9 +1,11 @@
 //! A small blocking RESP client for occasional requests to a node. It is not built for throughput.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
+
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
 
 use crate::resp::{self, Header};
 use crate::tls::{Dialler, Mismatch, Stream, is_alert};
@@ -99,10 +101,8 @@ impl Client {
 
     /// Whether the server has neither sent anything nor closed the connection since its last reply.
     pub(crate) fn is_idle(&self) -> bool {
-        let socket = socket2::SockRef::from(self.stream.get_ref().socket());
-        let flags = libc::MSG_PEEK | libc::MSG_DONTWAIT;
-        let peeked = socket.recv_with_flags(&mut [MaybeUninit::uninit()], flags);
-        peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        let socket = self.stream.get_ref().socket();
+        recv(socket, &mut [0_u8], RecvFlags::PEEK | RecvFlags::DONTWAIT) == Err(Errno::AGAIN)
     }
 
     /// Makes a node serve this connection even if it is at `maxclients`. Precondition: nothing has

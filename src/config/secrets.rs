@@ -25,7 +25,8 @@ pub fn command_line() -> &'static [OsString] {
         let words: Vec<&[u8]> = given.iter().map(|word| word.as_bytes()).collect();
         let (before, after) = (words.join(&0), concealed(&words).join(&0));
         if before != after {
-            sys::overwrite_command_line(&before, &after);
+            // SAFETY: this runs once, at the start of `main`, when there is no other thread.
+            unsafe { sys::overwrite_command_line(&before, &after) };
         }
         given
     });

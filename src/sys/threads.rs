@@ -4,39 +4,28 @@
 //! pinned core starts would therefore compete with that core for its one CPU.
 
 use std::io;
-use std::mem;
 use std::thread::{self, JoinHandle};
 
-use super::result;
+use rustix::process::{Pid, getpid};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 /// The CPUs this process may run on, in ascending order. These are the main thread's, which is
 /// never pinned.
 pub fn available_cpus() -> io::Result<Vec<usize>> {
-    affinity(std::process::id().cast_signed())
+    affinity(Some(getpid()))
 }
 
-/// `thread` is a thread id, or 0 for the calling thread.
-fn affinity(thread: libc::pid_t) -> io::Result<Vec<usize>> {
-    // SAFETY: a cpu_set_t is a plain array of bits, for which all zeroes is the empty set.
-    let mut set: libc::cpu_set_t = unsafe { mem::zeroed() };
-    // SAFETY: the pointer is to a live set of the given size.
-    result(unsafe { libc::sched_getaffinity(thread, mem::size_of_val(&set), &mut set) })?;
-    let cpus = 0..libc::CPU_SETSIZE as usize;
-    // SAFETY: every CPU number is below CPU_SETSIZE, the size of the set.
-    Ok(cpus.filter(|cpu| unsafe { libc::CPU_ISSET(*cpu, &set) }).collect())
+/// `thread` is a thread id, or `None` for the calling thread.
+fn affinity(thread: Option<Pid>) -> io::Result<Vec<usize>> {
+    let set = sched_getaffinity(thread)?;
+    Ok((0..CpuSet::MAX_CPU).filter(|cpu| set.is_set(*cpu)).collect())
 }
 
 /// Restricts the calling thread to these CPUs.
 pub fn run_on(cpus: &[usize]) -> io::Result<()> {
-    // SAFETY: a cpu_set_t is a plain array of bits, for which all zeroes is the empty set.
-    let mut set: libc::cpu_set_t = unsafe { mem::zeroed() };
-    for cpu in cpus {
-        assert!(*cpu < libc::CPU_SETSIZE as usize);
-        // SAFETY: the number is below CPU_SETSIZE, the size of the set.
-        unsafe { libc::CPU_SET(*cpu, &mut set) }
-    }
-    // SAFETY: the pointer is to a live set of the given size. Pid 0 means the calling thread.
-    result(unsafe { libc::sched_setaffinity(0, mem::size_of_val(&set), &set) })
+    let mut set = CpuSet::new();
+    cpus.iter().for_each(|cpu| set.set(*cpu));
+    Ok(sched_setaffinity(None, &set)?)
 }
 
 /// Starts a helper thread, which may run on all CPUs of the process.
@@ -54,7 +43,7 @@ pub fn spawn<T: Send + 'static>(
 /// Runs `work` on all CPUs of the process, so that any thread or process that it starts is not
 /// pinned. If the kernel refuses, `work` runs where the calling thread does.
 pub fn unpinned<T>(work: impl FnOnce() -> T) -> T {
-    let pinned_to = match (affinity(0), available_cpus()) {
+    let pinned_to = match (affinity(None), available_cpus()) {
         (Ok(own), Ok(all)) if own != all && run_on(&all).is_ok() => Some(own),
         _ => None,
     };
@@ -77,16 +66,17 @@ mod tests {
         let pinned = move || {
             run_on(&all[..1]).unwrap();
             assert_eq!(available_cpus().unwrap(), all);
-            assert_eq!(spawn("helper", || affinity(0)).unwrap().join().unwrap().unwrap(), all);
+            assert_eq!(spawn("helper", || affinity(None)).unwrap().join().unwrap().unwrap(), all);
             let (mut parent, mut child) = UnixStream::pair().unwrap();
-            let report = || child.write_all(&[u8::from(affinity(0).unwrap() == all)]).unwrap();
-            let _forked = crate::sys::fork(report).unwrap();
+            let report = || child.write_all(&[u8::from(affinity(None).unwrap() == all)]).unwrap();
+            // SAFETY: the child only allocates and makes system calls.
+            let _forked = unsafe { crate::sys::fork(report) }.unwrap();
             drop(child);
             let mut has_all = [0];
             parent.read_exact(&mut has_all).unwrap();
             assert_eq!(has_all, [1]);
-            assert_eq!(unpinned(|| affinity(0)).unwrap(), all);
-            assert_eq!(affinity(0).unwrap(), all[..1]);
+            assert_eq!(unpinned(|| affinity(None)).unwrap(), all);
+            assert_eq!(affinity(None).unwrap(), all[..1]);
         };
         thread::spawn(pinned).join().unwrap();
     }

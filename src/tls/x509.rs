@@ -1,5 +1,9 @@
 //! Parses the certificate fields that the verification library does not expose. Nothing here
 //! decides whether a certificate is trusted.
+//!
+//! The `der` crate splits the elements. The typed decoders of `x509-cert` would refuse certificates
+//! that OpenSSL accepts: those with a date before 1970, a long serial number, a path length above
+//! 255, or a UUID as an object identifier. They also drop the original bytes, which are signed.
 
 use std::net::IpAddr;
 use std::time::Duration;

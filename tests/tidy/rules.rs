@@ -73,8 +73,14 @@ const PURE_ENOUGH_FOR_TESTS: [&str; 4] = ["RandomState", "DefaultHasher", "HashM
 const PURE_LOCK: (&str, &str) = ("src/engine/types/containers/chunk.rs", "Mutex");
 
 /// The places that may have `unsafe` code.
-pub const UNSAFE_ALLOWED: [&str; 4] =
-    ["src/net/ring/", "src/sys/mod.rs", "src/sys/", "src/build/lua.rs"];
+pub const UNSAFE_ALLOWED: [&str; 5] = [
+    "src/net/ring/",
+    "src/sys/",
+    "src/build/lua.rs",
+    // These call functions of `sys` that have preconditions about threads.
+    "src/config/secrets.rs",
+    "src/node/apply_role/dry_run.rs",
+];
 
 /// Modules, each with the top-level modules that it must not depend on.
 pub const LAYERS: [(&str, &[&str]); 6] = [

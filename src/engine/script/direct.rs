@@ -10,7 +10,7 @@ use super::host::{Host, Stop};
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::resp::{self, Header};
-use crate::sys::{Bridge, End, Service, Token};
+use crate::sys::lua::{Bridge, End, Service, Token};
 
 /// The functions of the `redis` table that use the bridge, indexed by their bridge number.
 const FUNCTIONS: [&str; 3] = ["call", "pcall", "acl_check_cmd"];

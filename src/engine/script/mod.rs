@@ -27,7 +27,7 @@
 //!   are several times the allotments, so a script that fits the allotments also fits the limits.
 //!   From level 5, both shrink with the cluster's free memory. So does the size of the kept state,
 //!   since a script does not pay there for code and strings that the state already holds.
-//! - **Two call paths.** The kept state calls commands through `crate::sys::Bridge`, which is
+//! - **Two call paths.** The kept state calls commands through `crate::sys::lua::Bridge`, which is
 //!   three times as fast. In a cluster with first-release nodes, a fresh state matches their
 //!   instruction and byte counts exactly. Where a script could observe the difference (stack depth,
 //!   or host functions as coroutine bodies), the kept state defers to a fresh one.

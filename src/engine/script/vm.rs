@@ -551,9 +551,9 @@ impl Vm {
         };
         let caller = (&self.host, caller);
         Ok(match direct.run(&self.lua, caller, function, lists, allotment)? {
-            sys::End::Taken => None,
-            sys::End::Returned(result) => Some((true, result, None)),
-            sys::End::Raised(failure) => {
+            sys::lua::End::Taken => None,
+            sys::lua::End::Returned(result) => Some((true, result, None)),
+            sys::lua::End::Raised(failure) => {
                 let called = if name.is_some() { direct.last_called()? } else { None };
                 Some((false, failure, called))
             }

@@ -5,11 +5,14 @@
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::ptr::null_mut;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
+
+use rustix::event::{EventfdFlags, eventfd};
+use rustix::time::{TimerfdClockId, TimerfdFlags, timerfd_create};
 
 const AWAKE: u8 = 0;
 const RUNG: u8 = 1;
@@ -30,7 +33,8 @@ struct Shared {
 
 impl Doorbell {
     pub(super) fn new() -> io::Result<Self> {
-        let (file, timer) = (event_file()?, timer_file()?);
+        let file = eventfd(0, EventfdFlags::CLOEXEC)?.into();
+        let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
         Ok(Self(Arc::new(Shared { state: AtomicU8::new(AWAKE), file, timer })))
     }
 
@@ -51,6 +55,7 @@ impl Doorbell {
         let time = |tv_sec, tv_nsec| libc::timespec { tv_sec, tv_nsec };
         let it_value = time(delay.as_secs() as _, delay.subsec_nanos() as _);
         let setting = libc::itimerspec { it_value, it_interval: time(0, 0) };
+        // This uses libc, so that the instruction guard can replace the call.
         // SAFETY: the setting is live and only read, and the previous one is not asked for.
         match unsafe { libc::timerfd_settime(self.0.timer.as_raw_fd(), 0, &setting, null_mut()) } {
             0 => Ok(()),
@@ -89,23 +94,3 @@ impl Doorbell {
 /// The bell was rung before the owner fell asleep.
 #[derive(Debug)]
 pub(super) struct Rung;
-
-fn event_file() -> io::Result<File> {
-    // SAFETY: the call takes no pointers, and returns a new descriptor.
-    unsafe { opened(libc::eventfd(0, libc::EFD_CLOEXEC)) }.map(File::from)
-}
-
-fn timer_file() -> io::Result<OwnedFd> {
-    // SAFETY: as above.
-    unsafe { opened(libc::timerfd_create(libc::CLOCK_MONOTONIC, libc::TFD_CLOEXEC)) }
-}
-
-/// # Safety
-/// `fd` must be negative, or an open descriptor that nothing else owns.
-unsafe fn opened(fd: RawFd) -> io::Result<OwnedFd> {
-    if fd < 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: the caller guarantees it.
-    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
-}

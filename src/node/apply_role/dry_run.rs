@@ -71,7 +71,7 @@ fn fork_and_watch(
         return Err(io::Error::other("not enough free memory"));
     }
     let progress = Arc::new(Progress { reports, live_bytes: AtomicU64::new(live_bytes()) });
-    let child = sys::fork(|| {
+    let work = || {
         log::set_max_level(log::LevelFilter::Off);
         long_script::abandon();
         // Without /proc the OOM killer still prefers the child, which is the larger process.
@@ -84,7 +84,10 @@ fn fork_and_watch(
             run(machine, entry, |request| progress.report([position, request]));
         }
         progress.report(DONE);
-    })?;
+    };
+    // SAFETY: only this thread changes the state machine. The child turns off logging and the
+    // script callback, which would take locks that other threads use.
+    let child = unsafe { sys::fork(work) }?;
     drop(progress);
     let raft = outbox.raft.clone();
     sys::spawn("dry-run", move || {
@@ -183,13 +186,14 @@ fn copied_pages_count_towards_the_limit_but_not_against_the_request() {
     let mut shared_pages = vec![1_u8; 8 * BYTES_MAX as usize];
     let (mut steps, reports) = UnixStream::pair().unwrap();
     let progress = Arc::new(Progress { reports, live_bytes: AtomicU64::new(u64::MAX) });
-    let _child = sys::fork(|| {
+    let work = || {
         let own = Arc::clone(&progress);
         page_limit::exit_above(BYTES_MAX, move || own.on_exhausted(BYTES_MAX)).unwrap();
         std::hint::black_box(&mut shared_pages).fill(2);
         progress.report(DONE);
-    })
-    .unwrap();
+    };
+    // SAFETY: the child uses only the data of this test.
+    let _child = unsafe { sys::fork(work) }.unwrap();
     drop(progress);
     let mut step = [[0; 4]; 2];
     steps.read_exact(step.as_flattened_mut()).unwrap();

@@ -13,6 +13,7 @@ use std::os::unix::process::parent_id;
 use std::thread;
 use std::time::Duration;
 
+use rustix::io::Errno;
 use socket2::Socket;
 
 use super::ports::listen_with_retry;
@@ -317,7 +318,7 @@ fn fit_memory(config: &mut NodeConfig, layout: &Layout) -> Result<(), MemoryErro
 /// Raises the locked memory limit as far as permitted. If that is not enough, cores run without
 /// glommio.
 fn allow_locked_memory() {
-    let resource = Resource::LockedMemory;
+    let resource = Resource::Memlock;
     let Ok(limit) = sys::limit(resource) else { return };
     // A privileged process may raise the hard limit too.
     let wanted = [limit.hard.max(LOCKED_BYTES_WANTED), limit.hard];
@@ -352,7 +353,7 @@ fn allow_files(config: &mut NodeConfig) -> Result<(), PreflightError> {
 /// Raises the open file limit for `wanted` clients, as far as permitted; returns how many clients
 /// fit. Called at startup and when `maxclients` changes.
 pub fn allow_clients(wanted: u64) -> Result<u64, PreflightError> {
-    let resource = Resource::OpenFiles;
+    let resource = Resource::Nofile;
     let needed = wanted.saturating_add(FILES_RESERVED);
     // If the limit cannot be read, assume that it suffices. Clients beyond it wait to be accepted.
     let Ok(limit) = sys::limit(resource) else { return Ok(wanted) };
@@ -426,7 +427,7 @@ fn listen_on(address: SocketAddr, role: PortRole, backlog: i32) -> io::Result<So
 }
 
 fn is_absent(error: &io::Error) -> bool {
-    matches!(error.raw_os_error(), Some(libc::EADDRNOTAVAIL | libc::EAFNOSUPPORT))
+    matches!(Errno::from_io_error(error), Some(Errno::ADDRNOTAVAIL | Errno::AFNOSUPPORT))
 }
 
 fn listen_refusal(role: PortRole, address: SocketAddr, source: io::Error) -> PreflightError {

@@ -25,7 +25,7 @@ use smallvec::SmallVec;
 use super::direct::CALL;
 use crate::engine::base::heap::allocated;
 use crate::limits::SHORTCUT_INSTRUCTIONS_MAX;
-use crate::sys::{Service, Token};
+use crate::sys::lua::{Service, Token};
 use code::{Code, Instruction, Operation, REGISTERS};
 use values::{Global, Heap, Span, Value, Values};
 

@@ -7,7 +7,7 @@ use super::code::{Arithmetic, Literal};
 use crate::engine::base::number::parse_integer;
 use crate::engine::script::convert::plain_integer;
 use crate::limits::{SHORTCUT_TEXT_BYTES_MAX, SHORTCUT_VALUES_MAX};
-use crate::sys::{Service, Token};
+use crate::sys::lua::{Service, Token};
 
 /// Every payload is a 64-bit integer, so that the compiler keeps a value in two CPU registers.
 /// Copying a value with smaller fields causes pipeline stalls.

@@ -1,9 +1,13 @@
 //! The system calls of the epoll driver. Only those that wait for events block.
+//!
+//! Waiting and receiving use libc, so that the instruction guard can replace those calls.
 
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::ptr;
 use std::time::Duration;
+
+use rustix::event::epoll;
 
 use crate::net::ring::Connection;
 use crate::net::ring::endpoint::Outgoing;
@@ -16,10 +20,7 @@ fn result(returned: libc::c_int) -> io::Result<usize> {
 }
 
 pub(super) fn create() -> io::Result<OwnedFd> {
-    // SAFETY: the call takes no pointers.
-    let fd = result(unsafe { libc::epoll_create1(libc::EPOLL_CLOEXEC) })?;
-    // SAFETY: the descriptor was just opened, and nothing else owns it.
-    Ok(unsafe { OwnedFd::from_raw_fd(fd as RawFd) })
+    Ok(epoll::create(epoll::CreateFlags::CLOEXEC)?)
 }
 
 /// Registers a file for `edges` until it is closed. Its events carry `connection` as their token.

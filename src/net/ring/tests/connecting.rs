@@ -289,8 +289,8 @@ fn run_out_of_descriptors(ring: &mut OwnedRing) {
     const CLIENTS: usize = 6;
     let (_, address) = listen(ring);
     let clients: Vec<_> = (0..CLIENTS).map(|_| TcpStream::connect(address).unwrap()).collect();
-    let limit = sys::limit(Resource::OpenFiles).unwrap();
-    sys::set_limit(Resource::OpenFiles, Limit { soft: 128, ..limit }).unwrap();
+    let limit = sys::limit(Resource::Nofile).unwrap();
+    sys::set_limit(Resource::Nofile, Limit { soft: 128, ..limit }).unwrap();
     let open = || File::open("/dev/null").ok();
     let mut taken: Vec<_> = std::iter::from_fn(open).collect();
     taken.truncate(taken.len() - 2);

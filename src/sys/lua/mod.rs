@@ -3,6 +3,8 @@
 //!
 //! The C code keeps its context in a thread-local variable, so a thread runs one script at a time.
 
+mod bridge;
+
 use std::any::Any;
 use std::cell::Cell;
 use std::ffi::c_int;
@@ -14,6 +16,8 @@ use std::sync::LazyLock;
 use mlua::ffi::{self, lua_State};
 use mlua::{Function, Lua, Value};
 use rapidhash::v3::{RapidSecrets, rapidhash_v3, rapidhash_v3_inline};
+
+pub use bridge::{Bridge, End, Service, Token};
 
 /// `struct mayfly_context` in `mayfly.h`.
 #[repr(C)]
@@ -41,7 +45,7 @@ unsafe extern "C-unwind" {
     fn mayfly_recycle_ids(state: *mut lua_State);
     fn mayfly_next(state: *mut lua_State) -> c_int;
     /// Raises an error if the script has exhausted its work budget.
-    pub(super) fn mayfly_check(state: *mut lua_State);
+    fn mayfly_check(state: *mut lua_State);
 }
 
 fn with_context<T>(access: impl FnOnce(&Context) -> T) -> T {
@@ -242,7 +246,6 @@ extern "C" fn mayfly_pow(base: f64, exponent: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sys::{Bridge, Service, Token};
 
     /// Panics in the method of this name, and counts its calls.
     struct Panicking(&'static str, u32);
