@@ -117,6 +117,7 @@ pub struct Level(u32);
 
 /// A feature that not every release has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Feature {
     /// Peer links carry keepalives and path probes of any size, and relay frames between two
     /// members that cannot reach each other.

@@ -67,8 +67,6 @@ pub enum LocalError {
     Spawn(io::Error),
     #[error("cannot {call}: {source}")]
     SystemCall { call: &'static str, source: io::Error },
-    #[error("port {0} is in use by another server; stop it, or choose other ports with --port")]
-    PortInUse(u16),
 }
 
 /// Runs the cluster until a signal stops it.
@@ -143,7 +141,15 @@ impl<'a> Supervisor<'a> {
                     return Ok(Progress::Stopped);
                 }
                 if Instant::now() >= deadline {
-                    return Err(LocalError::PortInUse(node.port));
+                    let problem = format!(
+                        "port {} is in use by another server; stop it, or choose other ports with \
+                         --port",
+                        node.port
+                    );
+                    return Err(LocalError::Spawn(io::Error::new(
+                        io::ErrorKind::AddrInUse,
+                        problem,
+                    )));
                 }
                 self.wait(PORT_INTERVAL)?;
             }

@@ -1,7 +1,7 @@
 //! The paths at which earlier releases had the public items of `node`. New code does not use them.
 //!
 //! `node` re-exports these modules. Where it has a folder of the same name, that folder re-exports
-//! the module's content instead. `tests/upgrade/released_paths.rs` checks that no path is missing.
+//! the module's content instead. `tests/upgrade/api` checks that no item is missing.
 
 pub mod admin {
     pub use crate::node::raft_role::membership::{Refusal, Started, start};
@@ -35,7 +35,9 @@ pub mod driver {
     use crate::node::bootstrap::join::JoinPlan;
     use crate::node::bootstrap::search::Goal;
     pub use crate::node::raft_role::RaftRole;
+    use crate::node::runtime::mailbox::LoadFile;
     use crate::numbers::ClusterId;
+    use crate::raft::OnTotalLoss;
 
     /// Shorthands for [`RaftRole::start`].
     impl RaftRole {
@@ -45,6 +47,10 @@ pub mod driver {
 
         pub fn join(&mut self, addresses: Vec<String>, plan: JoinPlan) {
             self.start(Startup::Join(addresses, plan));
+        }
+
+        pub fn find_listed(&mut self, others: Vec<String>, policy: OnTotalLoss) {
+            self.look_for_cluster(Goal::Listed { others, policy, file: LoadFile::NotConfigured });
         }
 
         pub fn look_for_cluster(&mut self, goal: Goal) {
@@ -136,6 +142,14 @@ pub mod outgoing {
     pub use crate::node::snapshots::outgoing::{
         Newest, OutgoingSnapshots as Outgoing, OutgoingSnapshots, Pin,
     };
+    use crate::numbers::MemberId;
+
+    impl Outgoing {
+        /// [`Self::give_up`] at time 0, so that the pause before the next snapshot is already over.
+        pub fn given_up(&mut self, number: u64) -> Vec<MemberId> {
+            self.give_up(number, 0)
+        }
+    }
 }
 
 pub mod placement {
@@ -175,10 +189,31 @@ pub mod report {
 }
 
 pub mod search {
+    use std::{sync::Arc, time::Duration};
+
     pub use crate::node::bootstrap::search::{Goal, News, Search};
-    use crate::node::runtime::mailbox::{Mailbox, ToRaft};
+    use crate::node::runtime::mailbox::{LoadFile, Mailbox, ToRaft};
+    use crate::node::runtime::{contact::Credentials, shared::Shared};
+    use crate::{limits::REDIAL_MS_USUAL, raft::OnTotalLoss};
 
     impl Search {
+        /// A search among the listed nodes, with no file to load.
+        pub fn new(
+            others: Vec<String>,
+            policy: OnTotalLoss,
+            credentials: Credentials,
+            shared: Arc<Shared>,
+        ) -> Self {
+            let goal = Goal::Listed { others, policy, file: LoadFile::NotConfigured };
+            let patience = Duration::from_millis(REDIAL_MS_USUAL);
+            Self { goal, credentials, shared, patience }
+        }
+
+        /// Searches on a new thread, with no backup folder to load.
+        pub fn spawn(self, news: flume::Receiver<News>, raft: Mailbox<ToRaft>) {
+            self.spawn_with(String::new(), news, raft);
+        }
+
         /// [`Search::spawn`] with a new channel.
         pub fn start(self, raft: Mailbox<ToRaft>) -> flume::Sender<News> {
             let (sender, news) = flume::unbounded();

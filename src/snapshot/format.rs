@@ -46,6 +46,7 @@ const NUMBER_MAX: u64 = 1 << 62;
 
 /// Why a snapshot cannot be read.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum SnapshotError {
     #[error("a chunk is not a valid archive")]
     Archive,

@@ -71,8 +71,6 @@ pub enum News {
 
 pub struct Search {
     pub goal: Goal,
-    /// The value of `--load`.
-    pub(crate) load: String,
     pub credentials: Credentials,
     pub shared: Arc<Shared>,
     /// How long to listen for inbound peers before this node may bootstrap a cluster alone.
@@ -82,6 +80,8 @@ pub struct Search {
 /// The state of the search's thread.
 struct Poller {
     search: Search,
+    /// The value of `--load`.
+    load: String,
     news: flume::Receiver<News>,
     /// The inbound peers, each with the time of its latest connection.
     peers: Vec<(InboundPeer, Instant)>,
@@ -126,9 +126,15 @@ struct ListedAnswers {
 impl Search {
     /// Searches until this node has a cluster, or until `news` is disconnected. Each round sends
     /// [`ToRaft::Polled`], except the last, which sends [`ToRaft::Found`] or [`ToRaft::Joined`].
-    pub fn spawn(self, news: flume::Receiver<News>, raft: Mailbox<ToRaft>) {
+    pub(crate) fn spawn_with(
+        self,
+        load: String,
+        news: flume::Receiver<News>,
+        raft: Mailbox<ToRaft>,
+    ) {
         let mut poller = Poller {
             search: self,
+            load,
             news,
             peers: Vec::new(),
             started: Instant::now(),
@@ -241,7 +247,7 @@ impl Poller {
     /// Reads the folder of `--load` once no listed node has data, so that an ordinary restart does
     /// not wait for the disk. Returns whether it did.
     fn read_folder(&mut self, listed: &ListedAnswers) -> bool {
-        let Search { goal, load, shared, .. } = &mut self.search;
+        let Self { search: Search { goal, shared, .. }, load, .. } = self;
         let Goal::Listed { file: file @ LoadFile::Folder, .. } = goal else { return false };
         if !listed.answers.iter().all(|(_, answer)| matches!(answer, Answer::Fresh { .. })) {
             return false;

@@ -101,12 +101,11 @@ impl RaftRole {
                     if self.shared.may_succeed { REDIAL_MS_MAX } else { REDIAL_MS_USUAL };
                 let search = Search {
                     goal,
-                    load: self.live.shared().get("load"),
                     credentials: credentials(),
                     shared: Arc::clone(&self.shared),
                     patience: Duration::from_millis(redial_ms.max(2 * self.settings.reconnect_ms)),
                 };
-                search.spawn(news, self.own_mailbox.clone());
+                search.spawn_with(self.live.shared().get("load"), news, self.own_mailbox.clone());
             }
             Decision::Join { addresses, plan, admin } => {
                 if let Some(admin) = admin {

@@ -83,6 +83,7 @@ impl Departures {
         let is_silent = |voter| reports.iter().any(|link| link.id == voter && link.is_silent);
         let stays = |it: &MemberId| !is_missing(it) && !is_silent(*it) && !raft.is_ending(*it);
         Standing {
+            may_have_leader_again: raft.may_have_quorum_again(),
             id,
             boot: links.identity().boot,
             own_permission,

@@ -288,6 +288,7 @@ pub struct FailoverTarget {
 }
 
 /// Messages to the apply role.
+#[non_exhaustive]
 pub enum ToApply {
     /// One pass of a net role, in ticket order. It always arrives before the raft role's decision
     /// on that ticket.
@@ -579,6 +580,7 @@ pub struct LeasedReads {
 }
 
 /// Messages to a net role.
+#[non_exhaustive]
 pub enum ToNet {
     Replies(Box<Replies>),
     /// Raft has aborted this pass.

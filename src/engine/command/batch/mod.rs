@@ -641,7 +641,7 @@ mod tests {
     }
 
     fn first_arguments<'a>(commands: &Commands<'a>) -> Vec<(u8, &'a [u8])> {
-        commands.previews().filter_map(|it| Some((it.database, it.arguments().next()?))).collect()
+        commands.first_arguments().collect()
     }
 
     const UNNOTICED: Sender<'static> = Sender { hides_usage: true, user: None };
