@@ -13,7 +13,6 @@
 
 mod changed;
 mod choice;
-mod library;
 mod options;
 #[allow(dead_code, reason = "the test of upgrades uses the rest of it")]
 #[path = "../releases.rs"]

@@ -1,0 +1,69 @@
+"""Tests the API check on small crates."""
+
+import tempfile
+import unittest
+from pathlib import Path
+
+from check import known_breaks, problems
+from compare import Comparison
+from rustdoc import Crate, UnknownFormat, document
+
+# A module before, the same module after, and the items that break. `^` stands for `pub`.
+CASES = [
+    ("^fn f() {}", "fn f() {}", "f()"),
+    ("^mod m {}", "mod m { ^struct S; } ^use m::S;", "m"),
+    ("^fn f(_: &u8) {}", "^fn f(_: &mut u8) {}", "f()"),
+    ("^fn f(_: &u8) {}", "^fn f(_: &'static u8) {}", "f()"),
+    ("^fn f(_: impl Clone) {}", "^fn f(_: impl Copy) {}", "f()"),
+    ("^fn f() {} ^const fn g() {}", "^unsafe fn f() {} ^fn g() {}", "f() g()"),
+    ("^fn f(a: &u8) {}", "^const fn f<'a>(b: &'a u8) {} ^fn g() {}", ""),
+    ("^const C: [u8; 1] = [0];", "^const C: [u8; 2] = [0; 2];", "C"),
+    ("^struct A; ^fn f(_: A) {}", "^struct A; ^struct B; ^fn f(_: B) {}", "f()"),
+    ("^struct A; ^fn f(_: A) {}", "mod m { ^struct B; ^fn f(_: B) {} } ^use m::{B as A, *};", ""),
+    ("^struct A; ^fn f(_: A) {}", "^struct B; ^type A = B; ^fn f(_: A) {}", ""),
+    ("^fn f(_: Vec<u8>) {}", "^type V<T> = Vec<T>; ^fn f(_: V<u8>) {}", ""),
+    ("^struct S { ^a: u8 }", "^struct S { ^a: u16, ^b: u8 }", "S::a S::+b"),
+    ("^struct S { ^a: u8 }", "^struct S { ^a: u8, b: u8 }", "S::+.."),
+    ("^struct S { a: u8 }", "^struct S { ^b: u8 }", ""),
+    ("^enum E { A(u8), B }", "^enum E { A(u8, u8), C }", "E::A E::B E::+C"),
+    ("#[non_exhaustive] ^enum E { A }", "#[non_exhaustive] ^enum E { A, B }", ""),
+    ("#[derive(Clone)] ^struct S(u8);", "^struct S(std::cell::Cell<u8>);", "S::<Clone> S::<Sync>"),
+    ("^trait T { fn a() {} }", "^trait T { fn a(); fn b(); fn c() {} }", "T::+a T::+b"),
+    (
+        "mod m { ^struct S { ^a: u8 } } ^fn f(_: m::S) {}",
+        "mod n { ^struct R { ^b: u8 } } ^fn f(_: n::R) {}",
+        "m::S::a",
+    ),
+    (
+        "^struct S { ^a: u8, b: u8 } impl S { ^fn get(&self) {} ^fn new() {} }",
+        "^struct R { ^a: u8 } impl R { ^fn get(&self) {} ^fn new() {} } ^struct S(R);"
+        "impl std::ops::Deref for S { type Target = R; fn deref(&self) -> &R { &self.0 } }",
+        "S::new()",
+    ),
+]
+
+
+def crate(column: int) -> Crate:
+    modules = [f"#[doc(hidden)] ^mod m{at} {{ {case[column]} }}" for at, case in enumerate(CASES)]
+    with tempfile.TemporaryDirectory() as folder:
+        source = Path(folder, "lib.rs")
+        source.write_text("\n".join(modules).replace("^", "pub "))
+        return Crate(document(source, "it", []))
+
+
+class CheckTest(unittest.TestCase):
+    def test_only_breaking_changes_are_reported(self) -> None:
+        try:
+            found = {item for item, _ in Comparison(crate(0), crate(1), {}).breaks()}
+        except UnknownFormat as error:
+            self.skipTest(str(error))
+        expected = {f"it::m{at}::{it}" for at, case in enumerate(CASES) for it in case[2].split()}
+        self.assertEqual(found, expected)
+
+    def test_unlisted_breaks_and_stale_entries_fail(self) -> None:
+        known = known_breaks(["[old] m::E: + f()", "[new] m::E: +B"])
+        breaks = [("old", "m::E::+A"), ("new", "m::E::+B"), ("new", "m::E::+C")]
+        self.assertEqual(
+            problems(dict.fromkeys(breaks, "added"), known),
+            ["[new] m::E::+C\n    added", "[old] m::E::f()\n    stale entry in breaks.txt"],
+        )
