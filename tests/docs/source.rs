@@ -1,4 +1,4 @@
-//! Finds string literals in the product's source, excluding tests and comments.
+//! Finds string literals in the product's source, excluding tests, comments and sample calls.
 
 use std::fs;
 use std::path::Path;
@@ -23,7 +23,12 @@ fn read(path: &Path) -> String {
     let text = fs::read_to_string(path).unwrap();
     let lines = text.lines().take_while(|line| *line != "mod tests {").map(str::trim);
     let join = |line: &str| line.strip_suffix('\\').map_or(format!("{line}\n"), str::to_owned);
-    lines.filter(|line| !line.starts_with("//")).map(join).collect()
+    let mut code: String = lines.filter(|line| !line.starts_with("//")).map(join).collect();
+    while let Some(start) = code.find(".samples(&[") {
+        let end = start + code[start..].find("])").unwrap();
+        code.replace_range(start..end, "");
+    }
+    code
 }
 
 /// The literals that start with `start`. A `"` at the end of `start` matches the closing quote.
