@@ -112,6 +112,15 @@ fn no_modules_need_each_other() {
     assert_eq!(modules.circle(), None, "each needs the next one, and the last the first");
 }
 
+#[test]
+fn a_module_with_a_folder_uses_mod_rs() {
+    let paths = tracked(&root());
+    let folders = paths.iter().flat_map(|path| Path::new(path).ancestors().skip(1));
+    let siblings: BTreeSet<_> = folders.map(|folder| format!("{}.rs", folder.display())).collect();
+    let found: Vec<_> = paths.iter().filter(|path| siblings.contains(*path)).collect();
+    assert!(found.is_empty(), "move these into their folders, as mod.rs: {found:?}");
+}
+
 /// A stale exception would silently apply to whatever is later created at that path.
 #[test]
 fn the_rules_name_places_that_exist() {

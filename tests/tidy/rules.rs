@@ -9,7 +9,7 @@ const FUNCTION_LINES_MAX: usize = 70;
 const COLUMNS_MAX: usize = 100;
 
 /// Folders and files without I/O, clocks, ambient randomness and runtimes.
-pub const PURE: [&str; 16] = [
+pub const PURE: [&str; 15] = [
     "src/raft/",
     "src/reshard/plan/",
     "src/shard/",
@@ -17,7 +17,6 @@ pub const PURE: [&str; 16] = [
     "src/snapshot/",
     "src/node/apply_role/state_machine.rs",
     "src/net/resp/",
-    "src/net/frame/mod.rs",
     "src/net/frame/",
     "src/wire.rs",
     "src/numbers.rs",
@@ -131,12 +130,12 @@ impl<'a> File<'a> {
         places.iter().any(|place| self.path.starts_with(place))
     }
 
-    /// Whether line `number` (from 0) is test code: in a file of tests, or after `#[cfg(test)]`.
+    /// Whether line `number` (from 0) is test code: in a file of tests, or under `#[cfg(test)]`.
     fn is_test(&self, number: usize) -> bool {
         let file_of_tests = self.path.starts_with("tests/")
             || self.path.ends_with("/tests.rs")
             || self.path.contains("/tests/");
-        file_of_tests || self.text.lines().take(number).any(|line| line.trim() == "#[cfg(test)]")
+        file_of_tests || self.source.as_ref().is_some_and(|source| source.is_test[number])
     }
 }
 

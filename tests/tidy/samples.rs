@@ -233,3 +233,18 @@ fn no_path_of_a_machine_is_kept() {
     let path = concat!("see /wo", "rk/notes.md");
     assert_eq!(broken("README.md", path), ["1: a path of somebody's machine"]);
 }
+
+#[test]
+fn product_code_after_test_code_is_checked() {
+    let items = [
+        "mod tests;",
+        "use std::collections::{HashMap, HashSet};",
+        "field: HashMap<u8, u8>,",
+        "#[inline]\nfn f(\n    a: u8,\n) {\n    g(\"}\");\n    HashMap::new();\n}",
+    ];
+    for item in items {
+        let text = format!("//! A.\n#[cfg(test)]\n{item}\ntype Map = HashMap<u8, u8>;\n");
+        let expected = format!("{}: HashMap in a pure module", text.lines().count());
+        assert_eq!(broken("src/raft/log.rs", &text), [expected]);
+    }
+}

@@ -7,6 +7,8 @@
 pub struct Source {
     pub code: Vec<String>,
     pub comments: Vec<String>,
+    /// For each line, whether `#[cfg(test)]` applies to it.
+    pub is_test: Vec<bool>,
 }
 
 /// The kind of text to which a byte belongs.
@@ -20,8 +22,24 @@ enum Part {
 impl Source {
     pub fn new(text: &str) -> Self {
         let parts = classify(text.as_bytes());
-        Self { code: lines(text, &parts, Part::Code), comments: lines(text, &parts, Part::Comment) }
+        let code = lines(text, &parts, Part::Code);
+        Self { is_test: test_lines(&code), code, comments: lines(text, &parts, Part::Comment) }
     }
+}
+
+/// Marks each `#[cfg(test)]`, and the item, statement or field after it.
+fn test_lines(code: &[String]) -> Vec<bool> {
+    let (mut is_inside, mut depth) = (false, 0);
+    let mark = |line: &String| {
+        if !is_inside && line.trim() != "#[cfg(test)]" {
+            return false;
+        }
+        depth += line.matches(['{', '(', '[']).count();
+        depth = depth.saturating_sub(line.matches(['}', ')', ']']).count());
+        is_inside = depth > 0 || !line.trim_end().ends_with([';', ',', '}']);
+        true
+    };
+    code.iter().map(mark).collect()
 }
 
 /// The text, line by line, with all bytes blanked except those of the kind `wanted`.
