@@ -3,6 +3,7 @@
 //! A failed call panics, which fails the calling test. This crate must not depend on `mayfly`, or
 //! the unit tests would compile that twice.
 
+pub mod builds;
 pub mod client;
 pub mod cluster;
 pub mod hostile;

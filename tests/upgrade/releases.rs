@@ -89,25 +89,26 @@ pub fn unpack(commit: &str, place: &Path) {
     fs::create_dir_all(&unpacked).unwrap();
     let output = format!("--output={}", path(&archive));
     assert!(git(&["archive", "--format=tar", &output, commit]), "git archive {commit}");
-    run(Command::new("tar").args(["-xf", &path(&archive), "-C", &path(&unpacked)]));
+    // With their old times, cargo could take the files for those of a release that it has built.
+    run(Command::new("tar").args(["-xmf", &path(&archive), "-C", &path(&unpacked)]));
     fs::remove_file(archive).unwrap();
     // Rename last, so that `place` exists only when it is complete.
     fs::rename(unpacked, place).unwrap();
 }
 
-/// Builds the binary into `place`. Dependencies stay in `build`, for reuse by the next release.
+/// Builds the binary in `build`, and copies it into `place`.
 fn build(commit: &str, place: &Path, build: &Path) {
     say(&format!("building {commit} into {}, once", place.display()));
     let source = place.join("source");
     unpack(commit, &source);
-    let mut command = cargo();
-    command.args(["build", "--locked", "--profile", "quick", "--package", "mayfly", "--bin"]);
-    command.args(["mayfly", "--target-dir"]).arg(build).current_dir(&source);
-    // Fast enough for these tests, and much quicker to build.
-    command.envs([("CARGO_PROFILE_QUICK_OPT_LEVEL", "1"), ("CARGO_PROFILE_QUICK_LTO", "off")]);
-    run(command.envs([("CARGO_PROFILE_QUICK_DEBUG", "false"), ("CARGO_INCREMENTAL", "0")]));
+    // Unoptimised code is fast enough for these tests, and several times quicker to build.
+    let mut command = support::builds::cargo(&source, build, "debug-assertions=false");
+    command.args(["--config", "profile.dev.package.mayfly.overflow-checks=false"]);
+    command.args(["build", "--locked", "--package", "mayfly", "--bin", "mayfly"]);
+    // The first releases abort, and would need their own build of every dependency for that.
+    run(command.envs([("CARGO_PROFILE_DEV_PANIC", "unwind"), ("CARGO_INCREMENTAL", "0")]));
     // Copy, then rename, so that the binary exists only when it is complete.
-    let built: PathBuf = build.join("quick/mayfly");
+    let built: PathBuf = build.join("debug/mayfly");
     fs::copy(built, place.join("copied")).unwrap();
     fs::rename(place.join("copied"), place.join("mayfly")).unwrap();
     fs::remove_dir_all(source).unwrap();

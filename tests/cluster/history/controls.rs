@@ -5,7 +5,6 @@
 //! is built once. An environment variable that only the copy reads chooses the patch.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use support::mutants::patch;
@@ -27,8 +26,6 @@ use crate::wait;
 
 /// Attempts to detect a control's bug. One is enough unless the machine stalls.
 const ROUNDS_MAX: usize = 4;
-
-const TESTS: &str = "tests/cluster/main.rs";
 
 /// Code added to the copy that selects a patch by its index.
 const SWITCH: &str = "
@@ -55,24 +52,32 @@ fn patched_binary() -> &'static str {
         let folder = root.join("target/controls");
         // The manifest names all of these. Other test folders have files that are not text.
         let packages = ["src", "bench", "loadgen", "tests/support"];
-        let kept = [&["Cargo.toml", "Cargo.lock", "tuning", TESTS][..], &packages].concat();
+        let kept = [&["Cargo.toml", "Cargo.lock", "tuning"][..], &packages].concat();
         let mut sources = patch::read_sources(root, &kept).unwrap();
         patch::apply_switchable(&mut sources, &patches(), "crate::control::is_on").unwrap();
         sources.get_mut("src/lib.rs").unwrap().push_str(SWITCH);
+        // Building a test, even an empty one, selects the features that are compiled already.
+        sources.insert("tests/cluster/main.rs".to_owned(), String::new());
         patch::write_sources(&folder.join("copy"), &sources).unwrap();
         let began = Instant::now();
-        let built = Command::new(env!("CARGO"))
-            .args(["build", "--quiet", "--locked", "--package", "mayfly", "--bin", "mayfly"])
-            .current_dir(folder.join("copy"))
-            .env("CARGO_TARGET_DIR", folder.join("target"))
-            .stdin(Stdio::null())
+        let built = support::builds::cargo(&folder.join("copy"), &folder, "codegen-units=17")
+            .args(["--config", "profile.dev.package.support.codegen-units=17"])
+            .args(["build", "--quiet", "--locked", "--workspace", "--bin", "mayfly"])
+            .args(["--test", "cluster"])
             .output()
             .unwrap();
         let printed = String::from_utf8_lossy(&built.stderr);
         assert!(built.status.success(), "the patched copy does not build:\n{printed}");
         println!("history: the controls were built in {:?}", began.elapsed());
-        folder.join("target/debug/mayfly").to_str().unwrap().to_owned()
+        folder.join("debug/mayfly").to_str().unwrap().to_owned()
     })
+}
+
+/// `tests/run` runs this on its own first, so that the build overlaps with other tests.
+#[test]
+fn the_patched_copy_builds_and_runs() {
+    let (success, version) = crate::process::run_tool(patched_binary(), "--version");
+    assert!(success && version.starts_with("mayfly "), "{version}");
 }
 
 /// The patched copy with one patch enabled.

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::{env, fs};
 
 use crate::patch::{self, Patch, Sources};
@@ -60,6 +60,9 @@ pub fn build(patches: &[Patch]) -> Programs {
                    pub mod shared_bytes;\n";
     sources.insert("src/lib.rs".to_owned(), modules.to_owned());
     sources.insert("Cargo.toml".to_owned(), manifest(&root, &sources));
+    // The engine is not in this crate, so the simulator uses its lightweight state machine.
+    let script = r#"fn main() { println!("cargo::rustc-cfg=core_only") }"#;
+    sources.insert("build.rs".to_owned(), script.to_owned());
     let lock = fs::read_to_string(root.join("Cargo.lock")).expect("it is in the repository");
     sources.extend(kept_lock(&folder, &lock));
     patch::write_sources(&folder, &sources).unwrap_or_else(|e| panic!("{e}"));
@@ -125,13 +128,12 @@ fn manifest(root: &Path, sources: &Sources) -> String {
         let path = root.join(folder).join("main.rs");
         write!(suites, "[[test]]\nname = {name:?}\npath = {path:?}\n\n").expect(GROWS);
     }
-    // Light optimization pays off, since the simulator runs for minutes and a build takes seconds.
     // Warnings are off because mutants leave unused names behind.
     format!(
         "[package]\nname = \"mayfly\"\nversion = \"0.0.0\"\nedition = \"2024\"\npublish = false\n\
          autotests = false\n\n[workspace]\n\n[dependencies]\n{dependencies}\n\n\
          {suites}[lints.rust]\nwarnings = \"allow\"\n\n\
-         [profile.dev]\nopt-level = 1\ndebug = false\nincremental = true\n"
+         [profile.dev]\ndebug = \"line-tables-only\"\npackage.support.opt-level = 1\n"
     )
 }
 
@@ -144,14 +146,9 @@ fn names_crate(text: &str, name: &str) -> bool {
 }
 
 fn compile(folder: &Path) -> Programs {
-    let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
+    // Light optimization pays off, since the simulator would otherwise run for minutes.
+    let output = support::builds::cargo(folder, &folder.with_file_name("build"), "opt-level=1")
         .args(["test", "--no-run", "--message-format=json-render-diagnostics"])
-        .current_dir(folder)
-        .env("CARGO_TARGET_DIR", folder.with_file_name("build"))
-        // The engine is not in this crate, so the simulator uses its lightweight state machine.
-        .env("RUSTFLAGS", "--cfg core_only")
-        .stdin(Stdio::null())
         .stderr(Stdio::inherit())
         .output()
         .expect("cargo runs");
