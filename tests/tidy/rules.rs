@@ -184,7 +184,8 @@ fn check_shape(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, Str
         add(FILE_LINES_MAX, format!("{lines} lines in a file, at most {FILE_LINES_MAX}"));
     }
     // The parent module explains a file of unit tests.
-    if !file.text.starts_with("//!") && !file.path.ends_with("/tests.rs") {
+    let is_explained = ["/tests.rs", "/tests/mod.rs"].iter().any(|end| file.path.ends_with(end));
+    if !file.text.starts_with("//!") && !is_explained {
         add(0, "a file opens with //!: what it owns, what it must not know".into());
     }
     for (number, len) in function_lengths(source) {

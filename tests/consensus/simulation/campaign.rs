@@ -10,7 +10,7 @@ use crate::scenario::{ALL, Length, run};
 use crate::stats::Stats;
 use crate::{SimMachine, number};
 
-/// Number of runs of a plain `cargo test`: one of each scenario.
+/// The default number of runs: one of each scenario.
 const DEFAULT_RUNS: u64 = ALL.len() as u64;
 
 /// A full run has more steps than this. If runs are shorter, the test fails rather than running
