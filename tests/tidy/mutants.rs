@@ -31,6 +31,13 @@ fn the_mutants_fit_the_sources_and_the_readme() {
 }
 
 #[test]
+fn the_controls_of_the_histories_fit_the_sources() {
+    let text = fs::read_to_string(root().join("tests/cluster/history/controls.txt")).unwrap();
+    let mut sources = read_sources(&root(), &["src"]).unwrap();
+    apply_switchable(&mut sources, &parse(&text).unwrap(), "is").unwrap();
+}
+
+#[test]
 fn patches_are_applied_alone_or_behind_switches() {
     let text = "patch: one\nbreaks: a rule\n  in two lines\nfile: a.rs\n- if «ok» {\n+ false\n\n\
                 patch: two\nfile: a.rs\n- if «ok» {\n+ true\n- f();\n+ g();\n";

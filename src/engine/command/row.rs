@@ -337,8 +337,8 @@ impl CommandSpec {
         self
     }
 
-    /// Sets the events that the command raises. In tests, [`crate::engine::handlers::Context::notify`] checks against
-    /// them.
+    /// Sets the events that the command raises. In tests,
+    /// [`crate::engine::handlers::Context::notify`] checks against them.
     pub(crate) const fn notifies(mut self, events: &'static [&'static str]) -> Self {
         self.events = events;
         self

@@ -1,4 +1,5 @@
-//! The part of an [`Engine`](crate::engine::Engine) that is identical on all nodes after the same entry.
+//! The part of an [`Engine`](crate::engine::Engine) that is identical on all nodes after the same
+//! entry.
 //!
 //! The digest and the snapshot writer destructure [`Replicated`] without `..`, so a new field does
 //! not compile until both handle it.

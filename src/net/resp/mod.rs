@@ -1,6 +1,6 @@
 //! Parses the Redis serialization protocol as clients send it
-//! (<https://redis.io/docs/latest/develop/reference/protocol-spec/>). [`crate::engine::base::reply`]
-//! writes the replies.
+//! (<https://redis.io/docs/latest/develop/reference/protocol-spec/>).
+//! [`crate::engine::base::reply`] writes the replies.
 
 mod inline;
 mod parse;

@@ -1,8 +1,9 @@
 //! Keeps the resident size of the node close to the size of its data.
 //!
 //! A few times a second it compares the two. If the allocator's sparse pages account for enough of
-//! the difference, it sweeps over the keyspace and moves their blocks ([`crate::engine::base::defrag`]),
-//! in slices of a fraction of a millisecond between passes. Then the emptied pages are purged.
+//! the difference, it sweeps over the keyspace and moves their blocks
+//! ([`crate::engine::base::defrag`]), in slices of a fraction of a millisecond between passes. Then
+//! the emptied pages are purged.
 //!
 //! Some blocks cannot be moved, such as those of the log and of Lua. So a sweep that gains little
 //! is repeated only after a pause, and only if the data has changed.

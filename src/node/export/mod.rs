@@ -6,8 +6,8 @@
 //!    role.
 //! 2. The apply role writes one snapshot at a time in the background, no faster than the replica
 //!    reads it. A snapshot for a cluster member has priority and aborts one for a replica.
-//! 3. From the snapshot on, the [effects](crate::engine::export::effects) of each entry are appended to the
-//!    replica's backlog as one transaction. They are the same whichever node leads.
+//! 3. From the snapshot on, the [effects](crate::engine::export::effects) of each entry are
+//!    appended to the replica's backlog as one transaction. They are the same whichever node leads.
 //! 4. Each replica has its own replication id and offsets. The backlog outlives a broken connection
 //!    for a while, so PSYNC can resume at the same node.
 //!

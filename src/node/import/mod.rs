@@ -2,8 +2,8 @@
 //! replica, and proposes the commands that it receives.
 //!
 //! The source's address and the replication position are replicated state
-//! ([`crate::engine::state::import`]), and the position advances in the same entry as the data. The next
-//! leader resumes from there, so nothing is applied twice:
+//! ([`crate::engine::state::import`]), and the position advances in the same entry as the data. The
+//! next leader resumes from there, so nothing is applied twice:
 //!
 //! 1. The leader starts a session with a random id and waits until that is applied. From then on,
 //!    proposals from earlier sessions are rejected.

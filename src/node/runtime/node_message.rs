@@ -1,8 +1,8 @@
 //! What the net roles of different nodes tell each other about their clients, and whom they can
 //! reach.
 //!
-//! A message is an rkyv archive in a RAFT.SEND command ([`crate::engine::state::inbox`]). Changing its
-//! layout needs a level. Every net role of the addressed nodes receives it.
+//! A message is an rkyv archive in a RAFT.SEND command ([`crate::engine::state::inbox`]). Changing
+//! its layout needs a level. Every net role of the addressed nodes receives it.
 
 use std::sync::Mutex;
 

@@ -1,5 +1,5 @@
-//! Lock commands. A lock has an owner, a lease and a fencing token; see [`crate::engine::state::locks`]
-//! for how they are stored.
+//! Lock commands. A lock has an owner, a lease and a fencing token; see
+//! [`crate::engine::state::locks`] for how they are stored.
 
 use super::Context;
 use super::blocking::deadline_of_millis;

@@ -1,6 +1,6 @@
-//! The journal of keys that a command modifies, from which its [effects](crate::engine::keyspace::effects)
-//! are generated. It is node-local, and is kept only while Redis replicas are attached to this
-//! node, or while it sends a slot migration.
+//! The journal of keys that a command modifies, from which its
+//! [effects](crate::engine::keyspace::effects) are generated. It is node-local, and is kept only
+//! while Redis replicas are attached to this node, or while it sends a slot migration.
 
 use std::ops::Range;
 

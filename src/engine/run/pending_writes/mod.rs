@@ -12,8 +12,9 @@ use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::{Flags, Reach, reach, spec};
 use crate::numbers::{Index, Millis};
 
-/// How much a write that does not [amplify](crate::engine::command::CommandSpec::may_amplify) is assumed to
-/// add to the data: this multiple of its arguments, plus a constant for a change of encoding.
+/// How much a write that does not [amplify](crate::engine::command::CommandSpec::may_amplify) is
+/// assumed to add to the data: this multiple of its arguments, plus a constant for a change of
+/// encoding.
 const GROWTH_FACTOR: usize = 8;
 const GROWTH_BYTES: usize = 1024;
 
