@@ -11,8 +11,8 @@ pub(in crate::engine) struct Family {
 
 impl Family {
     /// A fixture creates the key `k` for the samples of the rows. It has commands separated by `|`.
-    /// One with `{}` runs for each element, 3 times for a compact value and 600 times for a large
-    /// one. A family without fixtures is tested with those of all others.
+    /// One with `{}` runs for each element, 3 times for a compact value and 160 times for a large
+    /// one. A family without fixtures is tested with one of each data type.
     pub const fn new(
         tables: &'static [&'static [CommandSpec]],
         fixtures: &'static [&'static str],

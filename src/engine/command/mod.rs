@@ -11,8 +11,8 @@
 //!    sample calls (`samples`) and, if it writes, its effects (`sends`). The build fails without
 //!    the last three. Add `touches` if it changes state other than keys.
 //! 3. Run `cargo test --lib conformance`.
-//! 4. Add a line to the grammar of the differential test and, if it writes, to `entries.txt` of the
-//!    format test.
+//! 4. Add a line to `tests/support/differential/grammar.txt` and, if it writes, to
+//!    `tests/upgrade/formats/entries.txt`.
 //!
 //! A new type also declares a `Family` in its `commands` module, listed in `run/families.rs`.
 

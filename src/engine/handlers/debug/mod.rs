@@ -230,7 +230,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     engine("htstats", 3, READ, Keys::NONE, table_stats, "Shows a database's hash table statistics.")
         .takes("database:integer").samples(&["1"]),
     engine("htstats-key", 3, READ, SECOND, table_stats_of_key, "Shows how a value is stored.")
-        .takes("key:key").samples(&["s | SADD s {}a"]),
+        .takes("key:key").samples(&["s | SADD s <library>"]),
     engine("leak", -3, FLAGS.union(Flags::LOGGED), Keys::NONE, leak, "Leaks memory on every node.")
         .takes("bytes:integer force:string?").sends(Nothing).samples(&["0"]),
     node("loadaof", 2, "Has no effect: there is no file to load."),

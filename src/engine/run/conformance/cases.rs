@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::samples::{self, COMPACT, LARGE, Sample};
+use super::samples::{self, COMPACT, LARGE, Sample, filled};
 use crate::engine::Engine;
 use crate::engine::keyspace::Deadline;
 use crate::engine::testing::{advance, engine, send};
@@ -12,12 +12,6 @@ pub struct Case<'a> {
     pub sample: &'a Sample,
     /// Holds the fixture. Copying it is much faster than running its commands again.
     template: &'a Engine,
-}
-
-pub fn filled(fixture: &str, len: usize) -> Engine {
-    let mut engine = engine();
-    samples::run_lines(&mut engine, fixture, len).unwrap();
-    engine
 }
 
 impl Case<'_> {

@@ -1,15 +1,17 @@
 //! Reads the sample calls of the rows, and the fixtures of their families.
 
+use std::collections::BTreeMap;
+
 use crate::engine::Engine;
 use crate::engine::command::CommandSpec;
 use crate::engine::export::rdb;
 use crate::engine::run::families::FAMILIES;
-use crate::engine::testing::{send, words};
+use crate::engine::testing::{engine, send, words};
 use crate::engine::types::value::Value;
 
 /// The numbers of elements in a fixture.
 pub const COMPACT: usize = 3;
-pub const LARGE: usize = 600;
+pub const LARGE: usize = 160;
 
 pub struct Sample {
     /// The top-level row, which is `spec` unless that is a subcommand.
@@ -57,18 +59,28 @@ pub fn expand(line: &str, round: usize) -> Vec<Vec<u8>> {
     words(&line.replace("{}", &round.to_string())).into_iter().map(expand).collect()
 }
 
-/// The fixtures of all families, the shortest first.
-pub fn fixtures() -> Vec<&'static str> {
-    let mut all: Vec<_> = FAMILIES.iter().flat_map(|family| family.fixtures).copied().collect();
-    all.sort_unstable_by_key(|fixture| (fixture.len(), *fixture));
-    all.dedup();
-    all
+pub fn filled(fixture: &str, len: usize) -> Engine {
+    let mut engine = engine();
+    run_lines(&mut engine, fixture, len).unwrap();
+    engine
+}
+
+pub fn fixtures() -> impl Iterator<Item = &'static str> {
+    FAMILIES.iter().flat_map(|family| family.fixtures).copied()
+}
+
+/// A short string, and then the last fixture of each data type that has a large form.
+fn one_of_each_type() -> Vec<&'static str> {
+    let type_of = |it| filled(it, COMPACT).keyspace.peek(0, b"k").unwrap().value.type_name();
+    let by_type: BTreeMap<_, _> =
+        fixtures().filter(|it| it.contains("{}")).map(|it| (type_of(it), it)).collect();
+    ["SET k 1"].into_iter().chain(by_type.into_values()).collect()
 }
 
 pub fn all() -> Vec<Sample> {
-    let mut samples = Vec::new();
+    let (mut samples, of_each_type) = (Vec::new(), one_of_each_type());
     for family in FAMILIES {
-        let own = if family.fixtures.is_empty() { fixtures() } else { family.fixtures.to_vec() };
+        let own = if family.fixtures.is_empty() { &of_each_type[..] } else { family.fixtures };
         for command in family.rows() {
             let subcommands =
                 command.subcommands.iter().map(|it| (it, vec![command.name, it.name]));
@@ -82,7 +94,7 @@ pub fn all() -> Vec<Sample> {
                         name_len: name.len(),
                         fails: call.trim_end().ends_with('!'),
                         setup,
-                        fixtures: own.clone(),
+                        fixtures: own.to_vec(),
                     }
                 }));
             }

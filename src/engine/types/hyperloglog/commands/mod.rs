@@ -139,7 +139,8 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
     Docs::new("hyperloglog", since, complexity, summary)
 }
 
-pub(in crate::engine) static FAMILY: Family = Family::new(&[COMMANDS], &["PFADD k {} a{} b{} c{}"]);
+pub(in crate::engine) static FAMILY: Family =
+    Family::new(&[COMMANDS], &["PFADD k {} a{} b{} c{} d{} e{} f{} g{} h{} i{} j{} k{} l{}"]);
 
 #[rustfmt::skip]
 static COMMANDS: &[CommandSpec] = &[

@@ -563,8 +563,10 @@ const PER_POPPED: &str = "O(N) where N is the number of elements returned.";
 const PER_KEY: &str = "O(N) where N is the number of keys.";
 const PER_LENGTH: &str = "O(N) where N is the length of the list.";
 
-pub(in crate::engine) static FAMILY: Family =
-    Family::new(&[COMMANDS], &["RPUSH k {} a-longer-element"]);
+pub(in crate::engine) static FAMILY: Family = Family::new(
+    &[COMMANDS],
+    &["RPUSH k {} an-element-that-is-long-enough-for-a-list-to-need-several-chunks"],
+);
 
 #[rustfmt::skip]
 static COMMANDS: &[CommandSpec] = &[

@@ -412,7 +412,7 @@ const PER_CALL: &str = "O(1) for every call. O(N) for all calls of one iteration
 
 pub(in crate::engine) static FAMILY: Family = Family::new(
     &[COMMANDS, member_expiry::COMMANDS],
-    &["SADD k {}", "SADD k {} m", "SADD k {} | SEXPIRE k 900 MEMBERS 2 1 2"],
+    &["SADD k {} -{} {}000 -{}000", "SADD k {} m{}", "SADD k {} m{} | SEXPIRE k 900 MEMBERS 2 1 2"],
 );
 
 #[rustfmt::skip]

@@ -124,7 +124,9 @@ static COMMANDS: &[CommandSpec] = &[
             ids:block='IDS'(numids:integer id:string*) count:integer?='RETRYCOUNT' \
             force:token?='FORCE'")
         .uses(access::UPDATE).since(Level::SECOND_RELEASE).replayed().costs(Plain)
-        .sends(Parts(effects::release)).samples(&["k 1 FAIL IDS 2 0-1 {} FORCE | XADD k {} f v"]),
+        .sends(Parts(effects::release))
+        // A replica's XCLAIM marks the nameless owner of released entries as seen, so do it first.
+        .samples(&[r#"k 1 FAIL IDS 2 0-1 {} FORCE | XCLAIM k 1 "" 0 0-0 | XADD k {} f v"#]),
     CommandSpec::engine("xpending", -3, Flags::READONLY, Keys::FIRST, group::xpending,
         docs("5.0.0", "O(N) with N the number of pending entries looked at.",
             "Lists a consumer group's pending entries."))
@@ -152,7 +154,7 @@ static COMMANDS: &[CommandSpec] = &[
         .amplifies().replayed().costs(Bounded(cost::claim)).sends(Parts(effects::read))
         .samples(&["GROUP 1 worker COUNT 1 STREAMS k > | XADD k {} f v", "GROUP 1 1 STREAMS k 0",
             "GROUP 1 worker COUNT 3 BLOCK 0 CLAIM 9999 STREAMS k >",
-            "GROUP 1 2 COUNT 1 CLAIM 0 STREAMS k >"]),
+            "GROUP 1 2 COUNT 3 CLAIM 0 STREAMS k >"]),
     CommandSpec::engine("xrevrange", -4, Flags::READONLY, Keys::FIRST, xrevrange,
         docs("5.0.0", PER_READ,
             "Reads the entries between two ids, newest first."))

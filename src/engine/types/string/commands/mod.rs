@@ -519,7 +519,7 @@ const PER_KEY: &str = "O(N) where N is the number of keys.";
 
 pub(in crate::engine) static FAMILY: Family = Family::new(
     &[COMMANDS, compare::COMMANDS, increx::COMMANDS, lcs::COMMANDS],
-    &["SET k 1", "APPEND k text{} | EXPIRE k 900"],
+    &["SET k 1", "APPEND k some-text{} | EXPIRE k 900"],
 );
 
 #[rustfmt::skip]
@@ -623,7 +623,7 @@ static COMMANDS: &[CommandSpec] = &[
         .misses().brief()
         .keys_at(&[KeySpec::at(1, access::READ_UPDATE).variable()]).keys_by(keys_of_set)
         .notifies(&["set", "expire", "del"]).costs(Linear(cost::comparison)).sends(Journaled)
-        .samples(&["k 1", "k{} 1 EX 100", "k 2 IFEQ 1 EX 1"]),
+        .samples(&["k 1", "k{} 1 EX 100", "k 2 IFEQ 1 EX 1", "h 1 | HSETEX h EX 9 FIELDS 1 f v"]),
     CommandSpec::engine("setex", 4, GROW, Keys::FIRST, setex,
         docs("2.0.0", "O(1)", "Sets a string with a TTL in seconds."))
         .takes("key:key#0 seconds:integer value:string")
