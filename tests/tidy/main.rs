@@ -105,7 +105,9 @@ fn every_source_file_keeps_the_house_rules() {
 fn no_modules_need_each_other() {
     let root = root();
     let mut modules = circles::Modules::default();
-    for path in tracked(&root).iter().filter(|path| path.starts_with("src/")) {
+    let is_checked =
+        |path: &&String| path.ends_with(".rs") && !path.starts_with(rules::CONFORMANCE);
+    for path in tracked(&root).iter().filter(is_checked) {
         modules.add(path, &std::fs::read_to_string(root.join(path)).unwrap());
     }
     assert!(modules.len() > 10, "only {} modules found", modules.len());

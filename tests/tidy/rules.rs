@@ -91,6 +91,9 @@ pub const LAYERS: [(&str, &[&str]); 6] = [
     ("src/net/", &["node"]),
 ];
 
+/// A test that needs both the engine's private rows and the snapshots that are built on the engine.
+pub const CONFORMANCE: &str = "src/engine/run/conformance/";
+
 /// The places that may print to the terminal, or to cargo.
 pub const PRINTS: [&str; 5] = ["src/main.rs", "src/local/", "src/build", "bench/", "loadgen/"];
 
@@ -385,6 +388,9 @@ fn check_layers(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, St
         }
     }
     for (number, module) in modules_named(source) {
+        if module == "snapshot" && file.is_under(&[CONFORMANCE]) {
+            continue;
+        }
         for (place, forbidden) in LAYERS {
             if file.path.starts_with(place) && forbidden.contains(&module.as_str()) {
                 add(number, format!("{place} must not know crate::{module}"));

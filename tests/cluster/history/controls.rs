@@ -50,7 +50,7 @@ fn patched_binary() -> &'static str {
         let _permit = permit::exclusive();
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let folder = root.join("target/controls");
-        // The manifest names all of these. Other test folders have files that are not text.
+        // The manifest names all of these.
         let packages = ["src", "bench", "loadgen", "tests/support"];
         let kept = [&["Cargo.toml", "Cargo.lock", "tuning"][..], &packages].concat();
         let mut sources = patch::read_sources(root, &kept).unwrap();

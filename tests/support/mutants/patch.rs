@@ -227,7 +227,7 @@ pub fn apply_switchable(
     Ok(())
 }
 
-/// Reads the files at and below `paths`, which are relative to `root`.
+/// Reads the text files at and below `paths`, which are relative to `root`.
 pub fn read_sources(root: &Path, paths: &[&str]) -> Result<Sources, PatchError> {
     let mut sources = Sources::new();
     let mut left: Vec<String> = paths.iter().map(|path| (*path).to_owned()).collect();
@@ -240,8 +240,7 @@ pub fn read_sources(root: &Path, paths: &[&str]) -> Result<Sources, PatchError> 
                 let below = Path::new(&path).join(name);
                 left.push(below.to_string_lossy().into_owned());
             }
-        } else {
-            let text = fs::read_to_string(&full).map_err(failed)?;
+        } else if let Ok(text) = String::from_utf8(fs::read(&full).map_err(failed)?) {
             sources.insert(path, text);
         }
     }
