@@ -94,6 +94,9 @@ pub const LAYERS: [(&str, &[&str]); 6] = [
 /// A test that needs both the engine's private rows and the snapshots that are built on the engine.
 pub const CONFORMANCE: &str = "src/engine/run/conformance/";
 
+/// It expands the list of data types, and must not need a change for a new one.
+const GLOB_ALLOWED: &str = "src/engine/types/value.rs";
+
 /// The places that may print to the terminal, or to cargo.
 pub const PRINTS: [&str; 5] = ["src/main.rs", "src/local/", "src/build", "bench/", "loadgen/"];
 
@@ -313,7 +316,8 @@ fn check_words(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, Str
             add(number, "use sys::spawn: a thread inherits the CPU of a pinned core".into());
         }
         let import = line.trim();
-        if import.starts_with("use ") && import.ends_with("::*;") && !is_test {
+        let is_glob = import.starts_with("use ") && import.ends_with("::*;");
+        if is_glob && !is_test && file.path != GLOB_ALLOWED {
             add(number, "a glob import".into());
         }
     }
