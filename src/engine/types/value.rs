@@ -1,4 +1,4 @@
-//! The value of a key, of any type, and the static dispatch to its [`DataType`].
+//! The value of a key, of any type, and the static dispatch to its `DataType`.
 
 use std::hash::{Hash, Hasher};
 use std::ops::Range;

@@ -147,6 +147,26 @@ fn dump_and_restore_keep_what_a_command_has_written() {
 }
 
 #[test]
+fn an_rdb_file_written_in_pieces_has_the_whole_value() {
+    for fixture in samples::fixtures() {
+        let (mut source, mut file) = (filled(fixture, LARGE), Vec::new());
+        let mut writer = rdb::FileWriter::new(&mut source, rdb::FieldDeadlines::Redis, true)
+            .with_member_deadlines(true);
+        while let Some(piece) = writer.next_piece(&mut source.keyspace, 100) {
+            file.extend_from_slice(&piece);
+        }
+        let mut parts = rdb::file::tests::read(&file).unwrap().into_iter().filter_map(|item| {
+            let rdb::file::Item::Part(part) = item else { return None };
+            Some(rdb::load(&part.payload).unwrap())
+        });
+        let mut value = parts.next().unwrap();
+        assert!(parts.all(|part| value.append(part)), "{fixture}");
+        let expected = rdb::dump(source.keyspace.peek(0, b"k").unwrap().value);
+        assert!(byte_counts(&rdb::dump(&value)) == byte_counts(&expected), "{fixture}");
+    }
+}
+
+#[test]
 fn a_read_changes_nothing_and_has_the_same_reply_after_restore() {
     let is_read = |sample: &Sample| sample.spec.flags.contains(Flags::READONLY);
     check(is_read, |case| {

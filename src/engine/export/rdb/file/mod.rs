@@ -461,4 +461,4 @@ impl<F: Feed> Input<F> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -14,7 +14,7 @@ struct Bytes<'a>(&'a [u8]);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it ends")]
-struct Ends;
+pub struct Ends;
 
 impl Feed for Bytes<'_> {
     type Error = Ends;
@@ -29,7 +29,7 @@ impl Feed for Bytes<'_> {
 
 type Read = std::result::Result<Vec<Item>, FileError<Ends>>;
 
-fn read(bytes: &[u8]) -> Read {
+pub fn read(bytes: &[u8]) -> Read {
     let mut reader = FileReader::new(Bytes(bytes));
     let mut items = Vec::new();
     loop {
