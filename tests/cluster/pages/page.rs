@@ -8,7 +8,7 @@ use std::path::Path;
 use mayfly::engine::command::table;
 
 /// The programs that a page may run.
-const PROGRAMS: [&str; 5] = ["mayfly ", "cargo ", "docker ", "redis-cli ", "tests/"];
+const PROGRAMS: [&str; 5] = ["mayfly ", "cargo ", "docker ", "redis-cli ", "tests/run"];
 
 pub struct Page {
     name: &'static str,
