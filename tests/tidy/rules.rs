@@ -9,7 +9,7 @@ const FUNCTION_LINES_MAX: usize = 70;
 const COLUMNS_MAX: usize = 100;
 
 /// Folders and files without I/O, clocks, ambient randomness and runtimes.
-pub const PURE: [&str; 15] = [
+pub const PURE: [&str; 16] = [
     "src/raft/",
     "src/reshard/plan/",
     "src/shard/",
@@ -21,6 +21,7 @@ pub const PURE: [&str; 15] = [
     "src/wire.rs",
     "src/numbers.rs",
     "src/random.rs",
+    "src/resp.rs",
     "src/attachment.rs",
     "src/shared_bytes.rs",
     "src/level/",
