@@ -8,23 +8,19 @@ use std::ops::Range;
 
 use rkyv::util::AlignedVec;
 
-use crate::attachment::{ATTACHED_LEN_MIN, Attachment, AttachmentId};
+use crate::attachment::{Attachment, AttachmentId};
 use crate::engine::command::{lookup, spec};
 use crate::level::Feature;
 use crate::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
 use crate::net::ring::{AHEAD_BYTES_MAX, Connection, Ring};
 use crate::node::runtime::mailbox::ToRaft;
 
-use super::NetRole;
 use super::clients::{Client, Hold};
 use super::dispatch::Dispatched;
 use super::env::Env;
 use super::pass::Pass;
 
 pub(super) const CRLF_BYTES: usize = 2;
-
-/// A client must send this much of a request before memory is reserved for the rest.
-const RESERVE_AFTER_BYTES: usize = 8 << 10;
 
 /// Turns large arguments into attachments with unique ids.
 #[derive(Default)]
@@ -87,44 +83,29 @@ impl Attachments {
     }
 }
 
-impl NetRole {
-    /// If the client's input ends inside an argument, reserves memory for the rest: a separate
-    /// buffer for a large argument, and otherwise room in the input buffer.
-    #[inline]
-    pub(super) fn reserve_for_partial_argument(&mut self, ring: &mut Ring, client: &mut Client) {
-        let Some(range) = client.parse.cut() else { return };
-        if range.len() >= ATTACHED_LEN_MIN {
-            self.move_to_own_buffer(ring, client);
-        } else if (RESERVE_AFTER_BYTES..range.end).contains(&client.input.len()) {
-            let missing = range.end + CRLF_BYTES - client.input.len();
-            self.reserve_input(ring, client, missing);
-        }
-    }
+/// The length of the large argument inside which the client's input ends, if that argument may
+/// get a buffer of its own.
+#[cold]
+pub(super) fn separable_len(client: &Client, env: &Env) -> Option<usize> {
+    // If the argument is complete, the parser waits for later ones.
+    let len = client.parse.cut().filter(|it| client.input.len() < it.end + CRLF_BYTES)?.len();
+    let bytes = client.input.len() + client.parse.long_bytes() + len;
+    let fits = len <= FRAME_BYTES_MAX && bytes <= env.settings.client_query_buffer_limit;
+    (fits && env.shared.level().has(Feature::Attachments)).then_some(len)
+}
 
-    #[cold]
-    fn move_to_own_buffer(&mut self, ring: &mut Ring, client: &mut Client) {
-        let Some(&Range { start, end }) = client.parse.cut() else { return };
-        if client.input.len() >= end + CRLF_BYTES {
-            // The argument is complete, and the parser waits for later ones.
-            return;
-        }
-        let len = end - start;
-        let bytes = client.input.len() + client.parse.long_bytes() + len;
-        if len > FRAME_BYTES_MAX
-            || bytes > self.env.settings.client_query_buffer_limit
-            || !self.env.shared.level().has(Feature::Attachments)
-            || !self.admit_bytes(ring, client, len)
-        {
-            return;
-        }
-        client.parse.take_cut();
-        // The kernel commits the buffer's pages only as they are filled.
-        let buffer = AlignedVec::with_capacity(len);
-        let mut partial = PartialArgument { start, buffer, len, crlf_left: CRLF_BYTES };
-        partial.fill(&mut &client.input[start..]);
-        client.input.truncate(start);
-        client.partial_argument = Some(partial);
-    }
+/// Moves that argument from the input to its own buffer.
+#[cold]
+pub(super) fn separate(client: &mut Client) {
+    let Some(&Range { start, end }) = client.parse.cut() else { return };
+    let len = end - start;
+    client.parse.take_cut();
+    // The kernel commits the buffer's pages only as they are filled.
+    let buffer = AlignedVec::with_capacity(len);
+    let mut partial = PartialArgument { start, buffer, len, crlf_left: CRLF_BYTES };
+    partial.fill(&mut &client.input[start..]);
+    client.input.truncate(start);
+    client.partial_argument = Some(partial);
 }
 
 /// Offers the command's attachments to the batch that it will enter, so that the batch refers to

@@ -14,7 +14,7 @@ use crate::node::session::{ListenerKind, Session};
 use crate::numbers::Millis;
 
 use super::clients::{Client, Closing, Hold};
-use super::{NetRole, access, moving, pipeline, pubsub, replicas, reserve, tracking};
+use super::{NetRole, access, pipeline, pubsub, replicas, reserve, tracking};
 
 /// Shown for a socket whose address the kernel no longer reports.
 const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
@@ -124,9 +124,7 @@ impl NetRole {
                 reserve::screen(ring, &mut client, bytes, &self.env);
             }
         }
-        if let Some(request) = &self.moving {
-            moving::notify(ring, &mut client, request, &self.env);
-        }
+        self.moving.on_request(ring, &mut client, &self.env);
         // Bytes that follow the last accepted command are dropped.
         if client.closing == Closing::No {
             self.receive(ring, &mut client, bytes);
@@ -207,10 +205,11 @@ impl NetRole {
     /// is closed after its last reply.
     pub(super) fn stop(&mut self, ring: &mut Ring) {
         self.drain.begin();
-        self.moving = None;
+        self.moving.end();
         self.pause.lift();
         self.resume_paused(ring);
-        self.stop_holding(ring);
+        self.sharding.stop_holding();
+        self.resume_settled(ring);
         self.on_leaderless(ring, None);
         let connections: Vec<_> = self.clients.iter().map(|client| client.connection).collect();
         for connection in connections {

@@ -15,6 +15,7 @@ use crate::node::runtime::long_script::STALLED;
 use crate::node::session::{ListenerKind, ReplyMode, Subscriptions, Transaction};
 
 use super::clients::{Client, Hold};
+use super::outage::Verdict;
 use super::pool::ADMITTED_BYTES_MIN;
 use super::{NetRole, access, admission, attachments, pipeline, proposals, pubsub, time_slice};
 
@@ -29,7 +30,7 @@ pub(super) enum Dispatched {
 impl NetRole {
     /// Runs the commands at the start of `input`. Returns the number of bytes consumed.
     pub(super) fn parse(&mut self, ring: &mut Ring, client: &mut Client, input: &[u8]) -> usize {
-        let mut found = std::mem::take(&mut self.scratch_argv);
+        let mut found = std::mem::take(&mut self.scratch.argv);
         let mut consumed = 0;
         while client.may_parse() && consumed < input.len() {
             if client.window.is_closed(self.pass.ticket(), client.session.commands)
@@ -88,7 +89,7 @@ impl NetRole {
             }
         }
         found.drop_long();
-        self.scratch_argv = found;
+        self.scratch.argv = found;
         consumed
     }
 
@@ -269,6 +270,30 @@ impl NetRole {
             self.reply(ring, client, |reply| reply.error(&refusal));
         }
         false
+    }
+
+    /// Decides on an admitted command during an outage. Returns `None` if it may run.
+    #[cold]
+    fn hold_or_refuse(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        (id, spec): (CommandId, &'static CommandSpec),
+        argv: &[&[u8]],
+    ) -> Option<Dispatched> {
+        let text = match self.outage.judge(client, spec, argv) {
+            Verdict::Run => return None,
+            Verdict::Held => return Some(Dispatched::NotYet),
+            Verdict::Refuse(text) => text,
+        };
+        self.stats.counts().reject(stat_slot(id, argv.get(1)), &text);
+        if matches!(spec.handler, Handler::Session(SessionCommand::Exec)) {
+            client.session.transaction = None;
+            proposals::unwatch(&mut client.session, &mut self.pass, &self.env);
+        }
+        client.abort_transaction();
+        self.reply(ring, client, |reply| reply.error(&CommandError::Text(text.into())));
+        Some(Dispatched::Done)
     }
 
     /// Dispatches a command with large arguments, which `bytes` does not include.

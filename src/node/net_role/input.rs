@@ -9,16 +9,20 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::attachment::ATTACHED_LEN_MIN;
 use crate::limits::CLIENT_INPUT_KEPT_BYTES;
 use crate::net::ring::{AHEAD_BYTES_MAX, Ring};
 
 use super::NetRole;
-use super::attachments::CRLF_BYTES;
+use super::attachments::{self, CRLF_BYTES};
 use super::clients::{Client, Hold};
 use super::read_ahead;
 
 /// The rest of an argument of at least this length is received directly.
 const DIRECT_ARGUMENT_BYTES_MIN: usize = 4 << 10;
+
+/// A client must send this much of a request before memory is reserved for the rest.
+const RESERVE_AFTER_BYTES: usize = 8 << 10;
 
 impl NetRole {
     pub(super) fn receive(&mut self, ring: &mut Ring, client: &mut Client, bytes: &[u8]) {
@@ -46,14 +50,6 @@ impl NetRole {
         }
     }
 
-    /// Gives each client that has yielded its next turn.
-    #[inline]
-    pub(super) fn resume_yielded(&mut self, ring: &mut Ring) {
-        for connection in std::mem::take(&mut self.yielded) {
-            self.release(ring, connection, &Hold::Yielded);
-        }
-    }
-
     /// Runs the commands that `bytes` completes, and keeps the rest.
     #[inline]
     fn consume(&mut self, ring: &mut Ring, client: &mut Client, mut bytes: &[u8]) {
@@ -61,13 +57,13 @@ impl NetRole {
             if self.attachments.receive(client, bytes, &self.env) {
                 self.parse_input(ring, client);
             }
-            self.on_argument_filled(ring, client, bytes.len());
+            self.memory().on_argument_filled(ring, client, bytes.len());
         } else if client.input.is_empty() {
             bytes = &bytes[self.parse(ring, client, bytes)..];
             if bytes.is_empty() {
                 return;
             }
-            client.input = std::mem::take(&mut self.spare_input);
+            client.input = std::mem::take(&mut self.scratch.input);
             client.input.extend_from_slice(bytes);
         } else if self.reserve_input(ring, client, bytes.len()) {
             client.input.extend_from_slice(bytes);
@@ -77,13 +73,24 @@ impl NetRole {
         self.check_request_size(ring, client);
     }
 
+    /// If the client's input ends inside an argument, reserves memory for the rest: a separate
+    /// buffer for a large argument, and otherwise room in the input buffer.
+    #[inline]
+    fn reserve_for_partial_argument(&mut self, ring: &mut Ring, client: &mut Client) {
+        let Some(range) = client.parse.cut() else { return };
+        if range.len() >= ATTACHED_LEN_MIN {
+            let len = attachments::separable_len(client, &self.env);
+            if len.is_some_and(|len| self.admit_bytes(ring, client, len)) {
+                attachments::separate(client);
+            }
+        } else if (RESERVE_AFTER_BYTES..range.end).contains(&client.input.len()) {
+            let missing = range.end + CRLF_BYTES - client.input.len();
+            self.reserve_input(ring, client, missing);
+        }
+    }
+
     /// Makes room for `bytes` more input. Returns false if the client was disconnected instead.
-    pub(super) fn reserve_input(
-        &mut self,
-        ring: &mut Ring,
-        client: &mut Client,
-        bytes: usize,
-    ) -> bool {
+    fn reserve_input(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
         let (needed, capacity) = (client.input.len() + bytes, client.input.capacity());
         let fits = needed <= capacity || self.admit_bytes(ring, client, needed.max(2 * capacity));
         if fits {
@@ -118,7 +125,7 @@ impl NetRole {
                 self.parse_input(ring, client);
                 self.check_request_size(ring, client);
             } else {
-                self.on_argument_filled(ring, client, received);
+                self.memory().on_argument_filled(ring, client, received);
             }
         }
     }
@@ -136,10 +143,10 @@ impl NetRole {
                 input.shrink_to(2 * input.len());
             }
             client.input = input;
-        } else if (self.spare_input.capacity()..=CLIENT_INPUT_KEPT_BYTES)
+        } else if (self.scratch.input.capacity()..=CLIENT_INPUT_KEPT_BYTES)
             .contains(&input.capacity())
         {
-            self.spare_input = input;
+            self.scratch.input = input;
         }
     }
 }

@@ -25,7 +25,7 @@ impl NetRole {
         argv: &[&[u8]],
     ) {
         let call = self.stats.begin_call(id, argv);
-        let mut reply = std::mem::take(&mut self.scratch_reply);
+        let mut reply = std::mem::take(&mut self.scratch.reply);
         reply.buffer.clear();
         reply.protocol = client.session.protocol;
         let view = self.users.view(&self.env);
@@ -70,7 +70,7 @@ impl NetRole {
                 }
             },
         }
-        self.scratch_reply = reply;
+        self.scratch.reply = reply;
     }
 
     /// Runs a command that arrived on the discovery port.
@@ -186,5 +186,28 @@ impl NetRole {
             self.refresh_monitor_and_pause();
         }
         !over.is_empty()
+    }
+
+    /// Adds the DELMATCH steps whose turn has come to the pass.
+    #[cold]
+    pub(super) fn propose_delete_steps(&mut self, ring: &mut Ring) {
+        self.deletes.forget_closed(&self.clients);
+        while let Some(connection) = self.deletes.next_turn(&self.drain, &self.pause) {
+            let Self { deletes, clients, drain, users, pass, env, .. } = self;
+            let Some(client) = clients.get_mut(connection) else { continue };
+            if let Some(reply) = deletes.propose_step(client, drain, users, pass, env) {
+                self.answer(ring, connection, &reply);
+            }
+        }
+    }
+
+    #[cold]
+    pub(super) fn on_delete_step(&mut self, ring: &mut Ring, connection: Connection, reply: &[u8]) {
+        for connection in self.deletes.end_step(connection, reply) {
+            let Some(client) = self.clients.get_mut(connection) else { continue };
+            if let Some(reply) = self.deletes.advance(client, reply) {
+                self.answer(ring, connection, &reply);
+            }
+        }
     }
 }

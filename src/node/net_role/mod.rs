@@ -3,14 +3,16 @@
 //! It parses requests, batches the commands of all its clients into a *pass*, submits the pass to
 //! the raft and apply roles, and sends each client its replies in request order.
 //!
-//! [`NetRole`] owns the components listed in its fields. It only moves requests between them:
+//! [`NetRole`] owns the components listed in its fields. They keep their state private, and never
+//! call the role. Its own methods move requests between them, with one file for each stage:
 //!
 //! 1. `connections` accepts clients, `reserve` handles those beyond `maxclients`, and `input`
 //!    receives their bytes.
 //! 2. `dispatch` parses each command, checks it (`admission`) and routes it: to the client's open
 //!    `transaction`, to `local_commands` if the node answers it itself, or else into the `pass`.
 //! 3. [`NetRole::turn`] submits the pass and handles the messages from other roles.
-//! 4. `replies` writes the replies to a finished pass, and resumes the clients that waited for it.
+//! 4. `replies` writes the replies to a finished pass.
+//! 5. `holds` resumes the clients that have waited.
 //!
 //! `pubsub`, `tracking`, `replicas`, `sentinel`, `pipeline` and `time_slice` keep their state in
 //! each client. `proposals` adds the node's own commands to a pass. `surveys` and `node_messages`
@@ -38,6 +40,7 @@ mod dispatch;
 mod drain;
 mod env;
 mod fan_out;
+mod holds;
 mod input;
 mod local_commands;
 mod migrations;
@@ -71,39 +74,43 @@ mod users;
 
 use std::sync::Arc;
 
-use crate::engine::base::reply::Reply;
-use crate::net::resp::Arguments;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
-use crate::node::runtime::mailbox::{Move, ToNet};
+use crate::node::runtime::mailbox::ToNet;
+use crate::node::runtime::node_message::NodeMessage;
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
-use crate::node::session::ListenerKind;
-use crate::numbers::{Millis, Stream};
+use crate::node::runtime::survey::Survey;
+use crate::node::session::{ListenerKind, Session};
+use crate::numbers::{MemberId, Stream};
 use crate::raft::Now;
+use crate::shard::Shard;
 
 use access::HttpGuard;
 use attachments::Attachments;
 use blocked::BlockedClients;
 use buffers::BufferLimits;
 use cleanup::SessionCleanup;
-use clients::Clients;
+use clients::{Client, Clients};
 use command_stats::CommandStats;
 use drain::Drain;
 use env::Env;
 pub use env::Mailboxes;
 use migrations::Migrations;
 use monitor::Monitor;
+use moving::Moving;
+use node_messages::Resender;
 use outage::Outage;
 use pass::Pass;
 use pattern_deletes::PatternDeletes;
 use pause::ClientPause;
-use pool::ClientsPool;
+use pool::{ADMITTED_BYTES_MIN, ClientMemory, ClientsPool, Scratch};
 use read_ahead::ReadAhead;
 use reserve::Reserve;
 use sharding::Sharding;
 use surveys::Surveys;
 use throttle::Throttle;
+use time_slice::Overruns;
 use users::Users;
 
 pub struct NetRole {
@@ -131,24 +138,17 @@ pub struct NetRole {
     deletes: PatternDeletes,
     cleanup: SessionCleanup,
     drain: Drain,
-    /// Set while clients are being told to reconnect elsewhere.
-    moving: Option<Box<Move>>,
+    moving: Moving,
+    overruns: Overruns,
+    resender: Resender,
+    scratch: Scratch,
 
     /// Clients under proposal backpressure, in the order in which they will resume.
     backpressured: Vec<Connection>,
     /// Clients that continue with their backlog in the next turn.
     yielded: Vec<Connection>,
-    /// Clients that have overrun their time slice, each with the end of its pause in nanoseconds.
-    overrun: Vec<(Connection, u64)>,
-    /// The earliest time to make up for lost messages to other nodes again.
-    resend_at_ms: Millis,
     /// The net role that gets the next accepted connection.
     next_net: usize,
-    /// Buffers that every command reuses.
-    scratch_reply: Reply,
-    scratch_argv: Arguments,
-    /// An empty input buffer for the next client that needs one.
-    spare_input: Vec<u8>,
 }
 
 impl NetRole {
@@ -184,15 +184,13 @@ impl NetRole {
             deletes: PatternDeletes::default(),
             cleanup: SessionCleanup::default(),
             drain: Drain::default(),
-            moving: None,
+            moving: Moving::default(),
+            overruns: Overruns::default(),
+            resender: Resender::default(),
+            scratch: Scratch::default(),
             backpressured: Vec::new(),
             yielded: Vec::new(),
-            overrun: Vec::new(),
-            resend_at_ms: 0,
             next_net: 0,
-            scratch_reply: Reply::default(),
-            scratch_argv: Arguments::default(),
-            spare_input: Vec::new(),
             env,
         };
         tracking::report_table_limit(&role.env);
@@ -207,13 +205,7 @@ impl NetRole {
             self.reserve.sweep(ring, &mut self.clients, &self.env);
         }
         self.stats.sample_rates(&self.env);
-        self.check_stalled(ring);
-        self.resume_yielded(ring);
-        if !self.overrun.is_empty() {
-            self.resume_overrun(ring);
-        }
-        self.resume_paused(ring);
-        self.resume_overdue(ring);
+        self.resume_due(ring);
         self.cleanup.propose(&mut self.pass, &self.env);
         self.users.propose_seed(&mut self.pass, &self.env);
         let mut worked = self.pass.submit(&self.env);
@@ -229,7 +221,8 @@ impl NetRole {
             worked |= self.finish_surveys(ring);
         }
         if self.pass.has_lost_client_news {
-            self.resend_client_news();
+            let Self { resender, clients, monitor, pass, env, .. } = self;
+            resender.resend_if_due(clients, monitor, pass, env);
         }
         self.resume_throttled(ring);
         self.monitor.renew_if_due(&self.clients, &mut self.surveys, &mut self.pass, &self.env);
@@ -245,7 +238,9 @@ impl NetRole {
             self.drain.report_if_done(is_committed, &self.clients, &self.env);
         }
         self.outage.end_refusals(ring, &mut self.clients);
-        self.check_pool_if_due(ring);
+        if self.pool.is_check_due(&self.env) {
+            self.memory().check(ring);
+        }
         worked || !self.yielded.is_empty()
     }
 
@@ -275,7 +270,7 @@ impl NetRole {
             ToNet::Monitored(it) => self.deliver_monitored(ring, &it.lines, |it| it.monitors),
             ToNet::Users(acl) => self.users.replace(ring, acl, clients, env),
             ToNet::Shard(shard) => self.on_shard_changed(ring, shard),
-            ToNet::Published(it) => self.deliver_published(ring, &it.content, None),
+            ToNet::Published(it) => fan_out::publish(&mut self.memory(), ring, &it.content, None),
             ToNet::Replica(connection, message) => {
                 replicas::feed(ring, connection, message, clients, env);
             }
@@ -319,9 +314,83 @@ impl NetRole {
             ToNet::ReportSubscriptions => pubsub::report_if_any(clients, pass, env),
             ToNet::DropSubscribers(members) => pubsub::drop_members(&members, pass, env),
             ToNet::HandedOut(connection) => self.on_pre_replicated(ring, connection),
-            ToNet::Move(request) => self.move_clients(ring, request),
+            ToNet::Move(request) => self.moving.notify_all(ring, request, clients, env),
             ToNet::Stop => self.stop(ring),
         }
+    }
+
+    #[cold]
+    fn on_node_message(&mut self, ring: &mut Ring, from: MemberId, bytes: &[u8]) {
+        let Self { env, clients, pass, .. } = self;
+        match NodeMessage::decode(bytes) {
+            Some(NodeMessage::Survey(id, survey)) => {
+                if survey == Survey::Monitor {
+                    self.monitor.add_watcher(from, env);
+                }
+                let response = surveys::run(ring, &survey, clients, env);
+                surveys::respond((from, id), response, pass, env);
+                self.refresh_monitor_and_pause();
+            }
+            Some(NodeMessage::Response { id, response, nets }) => {
+                self.surveys.on_response((from, id), response, nets);
+            }
+            Some(NodeMessage::Invalidate { tracker, target, keys })
+                if target.stream == env.stream =>
+            {
+                if !tracking::deliver_forwarded(ring, target, keys.as_deref(), clients, env) {
+                    node_messages::send(&NodeMessage::RedirectBroken(tracker), &[from], pass, env);
+                }
+            }
+            Some(NodeMessage::RedirectBroken(tracker)) if tracker.stream == env.stream => {
+                let connection = Connection::from_bits(tracker.connection);
+                tracking::on_redirect_broken(ring, connection, clients, env);
+            }
+            Some(NodeMessage::Monitored(lines)) => {
+                self.deliver_monitored(ring, &lines, |it| it.monitors_cluster);
+            }
+            Some(NodeMessage::Invalidate { .. } | NodeMessage::RedirectBroken(_)) => {}
+            None => log::debug!("ignoring an invalid RAFT.SEND from member {from}"),
+        }
+    }
+
+    /// This node has missed messages that were addressed to it.
+    #[cold]
+    fn on_node_messages_missed(&mut self, ring: &mut Ring) {
+        tracking::flush_targets(ring, &mut self.clients, &self.env);
+        self.deliver_monitored(ring, &[], |it| it.monitors_cluster);
+    }
+
+    fn deliver_monitored(&mut self, ring: &mut Ring, lines: &[u8], wants: fn(&Session) -> bool) {
+        fan_out::deliver_monitored(&mut self.memory(), ring, lines, wants);
+    }
+
+    #[cold]
+    fn on_shard_changed(&mut self, ring: &mut Ring, shard: Arc<Shard>) {
+        let Self { sharding, clients, pass, env, .. } = self;
+        if sharding.update(shard) {
+            sharding.end_moved_subscriptions(ring, clients, pass, env);
+        }
+        self.resume_settled(ring);
+    }
+
+    #[inline]
+    fn memory(&mut self) -> ClientMemory<'_> {
+        let Self { pool, clients, pass, monitor, scratch, env, .. } = self;
+        ClientMemory { pool, clients, pass, monitor, scratch, env }
+    }
+
+    /// [`ClientMemory::check_growth`], without the cost of [`Self::memory`] in the usual case.
+    #[inline]
+    fn check_growth(&mut self, ring: &mut Ring) {
+        if self.pool.has_grown(ring, &self.clients) {
+            self.memory().check_growth(ring);
+        }
+    }
+
+    /// [Admits](ClientMemory::admit) an allocation, unless it is small.
+    #[inline]
+    fn admit_bytes(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
+        bytes < ADMITTED_BYTES_MIN || self.memory().admit(ring, client, bytes)
     }
 
     fn refresh_settings(&mut self) {

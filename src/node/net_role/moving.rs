@@ -9,8 +9,7 @@ use crate::node::runtime::mailbox::Move;
 use crate::node::session::maintenance::Notice;
 use crate::numbers::Millis;
 
-use super::NetRole;
-use super::clients::Client;
+use super::clients::{Client, Clients};
 use super::env::Env;
 
 /// The seconds in a notification without an endpoint. Clients wait for half of them, and some round
@@ -21,21 +20,31 @@ const SECONDS_WITHOUT_ENDPOINT: u64 = 2;
 /// notices that it is closed, and opens another.
 const IDLE_MS: Millis = 1000;
 
-impl NetRole {
+/// Holds the request while clients are being told to reconnect elsewhere.
+#[derive(Default)]
+pub(super) struct Moving(Option<Box<Move>>);
+
+impl Moving {
     /// Notifies the clients that can be notified now, and reports how many have yet to leave.
     #[cold]
-    pub(super) fn move_clients(&mut self, ring: &mut Ring, request: Box<Move>) {
+    pub fn notify_all(
+        &mut self,
+        ring: &mut Ring,
+        request: Box<Move>,
+        clients: &mut Clients,
+        env: &Env,
+    ) {
         let mut remaining = 0;
-        for client in self.clients.iter_mut() {
+        for client in clients.iter_mut() {
             let session = &client.session;
             let is_reading = !session.reads_on_demand() || session.is_blocked;
-            let is_idle = self.env.now.monotonic_ms.saturating_sub(session.active_at_ms) >= IDLE_MS;
+            let is_idle = env.now.monotonic_ms.saturating_sub(session.active_at_ms) >= IDLE_MS;
             // Input that is not parsed yet may start a transaction.
             if is_reading && client.input_bytes() == 0 {
-                send_if_due(ring, client, &request, &self.env);
+                send_if_due(ring, client, &request, env);
             }
             let is_notified = client.session.maintenance.as_ref().is_some_and(|it| it.is_notified);
-            let is_awaited = match notice(client, &request, &self.env) {
+            let is_awaited = match notice(client, &request, env) {
                 Notice::Never => false,
                 Notice::Later => true,
                 Notice::Moving(_) => is_reading || !is_idle,
@@ -44,16 +53,22 @@ impl NetRole {
         }
         // The main thread may have timed out.
         let _ = request.remaining.send(remaining);
-        self.moving = Some(request);
+        self.0 = Some(request);
     }
-}
 
-/// Notifies a pooled connection whose request has just arrived, ahead of the reply. Other clients
-/// would move at once, although that request may start a transaction.
-#[cold]
-pub(super) fn notify(ring: &mut Ring, client: &mut Client, request: &Move, env: &Env) {
-    if client.session.reads_on_demand() {
-        send_if_due(ring, client, request, env);
+    /// Notifies a pooled connection whose request has just arrived, ahead of the reply. Other
+    /// clients would move at once, although that request may start a transaction.
+    #[inline]
+    pub fn on_request(&self, ring: &mut Ring, client: &mut Client, env: &Env) {
+        if let Some(request) = &self.0
+            && client.session.reads_on_demand()
+        {
+            send_if_due(ring, client, request, env);
+        }
+    }
+
+    pub fn end(&mut self) {
+        self.0 = None;
     }
 }
 
@@ -65,6 +80,7 @@ fn notice<'a>(client: &Client, request: &'a Move, env: &Env) -> Notice<'a> {
 }
 
 /// Precondition: the client is going to read.
+#[cold]
 fn send_if_due(ring: &mut Ring, client: &mut Client, request: &Move, env: &Env) {
     let Notice::Moving(endpoint) = notice(client, request, env) else { return };
     match &mut client.session.maintenance {

@@ -1,20 +1,20 @@
-//! Sends and handles [messages between nodes](crate::node::runtime::node_message), and recovers
-//! from their loss.
+//! Sends [messages between nodes](crate::node::runtime::node_message), and recovers from their
+//! loss.
 //!
 //! Messages and subscription reports are lost if their pass is aborted, or if their receiver skips
 //! them by loading a snapshot. Surveys then time out. For the rest, this role reports its
 //! subscriptions again, flushes the client-side caches concerned, and disconnects monitors.
 
 use crate::limits::{NODE_MESSAGE_BYTES_MAX, RESEND_INTERVAL_MS};
-use crate::net::ring::{Connection, Ring};
 use crate::node::runtime::node_message::NodeMessage;
-use crate::node::runtime::survey::Survey;
-use crate::numbers::MemberId;
+use crate::numbers::{MemberId, Millis};
 
+use super::clients::Clients;
 use super::env::Env;
+use super::monitor::Monitor;
 use super::pass::Pass;
 use super::proposals::command_id;
-use super::{NetRole, pubsub, surveys, tracking};
+use super::{pubsub, tracking};
 
 /// Proposes a message for these members. Returns false if it is too large.
 pub(super) fn send(message: &NodeMessage, to: &[MemberId], pass: &mut Pass, env: &Env) -> bool {
@@ -40,59 +40,29 @@ pub(super) fn broadcast(message: &NodeMessage, pass: &mut Pass, env: &Env) -> Ve
     }
 }
 
-impl NetRole {
-    #[cold]
-    pub(super) fn on_node_message(&mut self, ring: &mut Ring, from: MemberId, bytes: &[u8]) {
-        let Self { env, clients, pass, .. } = self;
-        match NodeMessage::decode(bytes) {
-            Some(NodeMessage::Survey(id, survey)) => {
-                if survey == Survey::Monitor {
-                    self.monitor.add_watcher(from, env);
-                }
-                let response = surveys::run(ring, &survey, clients, env);
-                surveys::respond((from, id), response, pass, env);
-                self.refresh_monitor_and_pause();
-            }
-            Some(NodeMessage::Response { id, response, nets }) => {
-                self.surveys.on_response((from, id), response, nets);
-            }
-            Some(NodeMessage::Invalidate { tracker, target, keys })
-                if target.stream == env.stream =>
-            {
-                if !tracking::deliver_forwarded(ring, target, keys.as_deref(), clients, env) {
-                    send(&NodeMessage::RedirectBroken(tracker), &[from], pass, env);
-                }
-            }
-            Some(NodeMessage::RedirectBroken(tracker)) if tracker.stream == env.stream => {
-                let connection = Connection::from_bits(tracker.connection);
-                tracking::on_redirect_broken(ring, connection, clients, env);
-            }
-            Some(NodeMessage::Monitored(lines)) => {
-                self.deliver_monitored(ring, &lines, |it| it.monitors_cluster);
-            }
-            Some(NodeMessage::Invalidate { .. } | NodeMessage::RedirectBroken(_)) => {}
-            None => log::debug!("ignoring an invalid RAFT.SEND from member {from}"),
-        }
-    }
+/// Paces the recovery from lost messages.
+#[derive(Default)]
+pub(super) struct Resender {
+    next_ms: Millis,
+}
 
-    /// This node has missed messages that were addressed to it.
-    #[cold]
-    pub(super) fn on_node_messages_missed(&mut self, ring: &mut Ring) {
-        tracking::flush_targets(ring, &mut self.clients, &self.env);
-        self.deliver_monitored(ring, &[], |it| it.monitors_cluster);
-    }
-
+impl Resender {
     /// Makes up for what this role could not get into the log.
     #[cold]
-    pub(super) fn resend_client_news(&mut self) {
-        let Self { env, clients, pass, .. } = self;
-        if env.now.monotonic_ms < self.resend_at_ms || !env.is_serving() || pass.is_congested(env) {
+    pub fn resend_if_due(
+        &mut self,
+        clients: &mut Clients,
+        monitor: &mut Monitor,
+        pass: &mut Pass,
+        env: &Env,
+    ) {
+        if env.now.monotonic_ms < self.next_ms || !env.is_serving() || pass.is_congested(env) {
             return;
         }
-        self.resend_at_ms = env.now.monotonic_ms + RESEND_INTERVAL_MS;
+        self.next_ms = env.now.monotonic_ms + RESEND_INTERVAL_MS;
         pass.has_lost_client_news = false;
         pubsub::report_all(clients, pass, env);
         tracking::forward_flushes(clients, pass, env);
-        self.monitor.drop_watchers(pass, env);
+        monitor.drop_watchers(pass, env);
     }
 }

@@ -7,13 +7,18 @@
 use std::collections::VecDeque;
 
 use crate::engine::command::spec;
-use crate::net::ring::{Connection, Ring};
+use crate::net::ring::Connection;
 use crate::node::commands::Wait;
 use crate::node::runtime::mailbox::Source;
 
-use super::clients::{Closing, Hold};
+use super::admission;
+use super::clients::{Client, Clients, Closing, Hold};
+use super::drain::Drain;
+use super::env::Env;
+use super::pass::Pass;
+use super::pause::ClientPause;
 use super::proposals::command_id;
-use super::{NetRole, admission};
+use super::users::Users;
 
 /// The maximum number of steps in flight per net role. Further commands take turns, so that the
 /// delay for other clients does not grow with their number.
@@ -39,28 +44,28 @@ impl PatternDeletes {
     pub fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
-}
 
-impl NetRole {
-    /// Adds the steps whose turn has come to the pass.
-    #[cold]
-    pub(super) fn propose_delete_steps(&mut self, ring: &mut Ring) {
-        self.deletes.in_flight.retain(|connection| self.clients.get(*connection).is_some());
-        while (self.drain.is_stopping()
-            || !self.pause.is_active() && self.deletes.in_flight.len() < STEPS_IN_FLIGHT_MAX)
-            && let Some(connection) = self.deletes.waiting.pop_front()
-        {
-            if let Some(reply) = self.propose_delete_step(connection) {
-                self.answer(ring, connection, &reply);
-            }
-        }
+    pub fn forget_closed(&mut self, clients: &Clients) {
+        self.in_flight.retain(|connection| clients.get(*connection).is_some());
+    }
+
+    /// Takes the next client whose turn has come. On a stopping node, that is each of them.
+    pub fn next_turn(&mut self, drain: &Drain, pause: &ClientPause) -> Option<Connection> {
+        let has_room = !pause.is_active() && self.in_flight.len() < STEPS_IN_FLIGHT_MAX;
+        self.waiting.pop_front_if(|_| has_room || drain.is_stopping())
     }
 
     /// Returns the reply to DELMATCH if its next step is refused.
-    fn propose_delete_step(&mut self, connection: Connection) -> Option<Vec<u8>> {
-        let client = self.clients.get_mut(connection)?;
+    pub fn propose_step(
+        &mut self,
+        client: &mut Client,
+        drain: &Drain,
+        users: &Users,
+        pass: &mut Pass,
+        env: &Env,
+    ) -> Option<Vec<u8>> {
         let Hold::Suspended(Wait::Delmatch(delete)) = &client.hold else { return None };
-        if self.drain.is_stopping() {
+        if drain.is_stopping() {
             return Some(delete.failure(SHUTTING_DOWN));
         }
         if client.closing == Closing::AfterReplies {
@@ -68,35 +73,37 @@ impl NetRole {
         }
         let (session, argv) = (&client.session, delete.argv());
         let spec = spec(command_id(argv[0]));
-        if let Some(refusal) = admission::refusal(session, spec, &argv, &self.users, &self.env) {
+        if let Some(refusal) = admission::refusal(session, spec, &argv, users, env) {
             return Some(delete.failure(&refusal.to_string()));
         }
         let arguments = delete.next_step();
         let arguments: Vec<&[u8]> = arguments.iter().map(Vec::as_slice).collect();
-        self.pass.writes.push(command_id(b"raft.delmatch"), session.database, &arguments);
-        self.pass.assign_untracked(client, Source::Entry);
+        pass.writes.push(command_id(b"raft.delmatch"), session.database, &arguments);
+        pass.assign_untracked(client, Source::Entry);
         // The time that the command takes does not count towards the idle timeout.
-        client.session.active_at_ms = self.env.now.monotonic_ms;
-        self.deletes.in_flight.push(connection);
+        client.session.active_at_ms = env.now.monotonic_ms;
+        self.in_flight.push(client.connection);
         None
     }
 
-    /// Handles the reply to a client's step.
-    #[cold]
-    pub(super) fn on_delete_step(&mut self, ring: &mut Ring, connection: Connection, reply: &[u8]) {
-        self.deletes.in_flight.retain(|other| *other != connection);
-        let mut affected = VecDeque::new();
+    /// Ends a client's step. Returns the clients to which its reply applies.
+    pub fn end_step(&mut self, connection: Connection, reply: &[u8]) -> VecDeque<Connection> {
+        self.in_flight.retain(|other| *other != connection);
+        let mut affected = VecDeque::from([connection]);
         if reply.starts_with(b"-TIMEOUT") || reply.starts_with(b"-CLUSTERDOWN") {
             // Otherwise the waiting commands would time out one after another.
-            affected = std::mem::take(&mut self.deletes.waiting);
+            affected.append(&mut self.waiting);
         }
-        for connection in std::iter::once(connection).chain(affected) {
-            let hold = self.clients.get_mut(connection).map(|client| &mut client.hold);
-            let Some(Hold::Suspended(Wait::Delmatch(delete))) = hold else { continue };
-            match delete.advance(reply) {
-                Some(reply) => self.answer(ring, connection, &reply),
-                None => self.deletes.enqueue(connection),
-            }
+        affected
+    }
+
+    /// Takes the reply to a step. Returns the reply to DELMATCH if no further step follows.
+    pub fn advance(&mut self, client: &mut Client, reply: &[u8]) -> Option<Vec<u8>> {
+        let Hold::Suspended(Wait::Delmatch(delete)) = &mut client.hold else { return None };
+        let last = delete.advance(reply);
+        if last.is_none() {
+            self.enqueue(client.connection);
         }
+        last
     }
 }

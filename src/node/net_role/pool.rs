@@ -2,7 +2,7 @@
 //!
 //! The client table counts what each client holds, and the ring counts their output, both as it
 //! changes. The sum is charged and checked whenever it has grown by [`STEP_BYTES`], and a large
-//! allocation is [admitted](NetRole::admit_bytes) first. If there is too much:
+//! allocation is [admitted](ClientMemory::admit) first. If there is too much:
 //!
 //! 1. Buffers that are kept for reuse are freed.
 //! 2. The largest clients are disconnected. Each net role publishes the size of its largest, and
@@ -15,6 +15,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::base::pools::Pool;
+use crate::engine::base::reply::Reply;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::net::resp::Arguments;
 use crate::net::ring::Ring;
@@ -22,9 +23,10 @@ use crate::node::memory::{Charge, gauge};
 use crate::node::runtime::status::ClientEviction;
 use crate::numbers::Millis;
 
-use super::NetRole;
-use super::clients::Client;
+use super::clients::{Client, Clients};
 use super::env::Env;
+use super::monitor::Monitor;
+use super::pass::Pass;
 
 /// How much a role's clients may grow between two checks.
 const STEP_BYTES: usize = 64 << 10;
@@ -75,6 +77,16 @@ impl ClientsPool {
     pub fn is_full(&self) -> bool {
         self.is_full
     }
+
+    #[inline]
+    pub fn has_grown(&self, ring: &Ring, clients: &Clients) -> bool {
+        clients.bytes() + ring.metered_bytes() > self.client_bytes + STEP_BYTES
+    }
+
+    #[inline]
+    pub fn is_check_due(&self, env: &Env) -> bool {
+        env.now.monotonic_ms >= self.next_check_ms
+    }
 }
 
 /// Whether clients may take `bytes` more without any being disconnected.
@@ -113,35 +125,44 @@ fn publish_largest(bytes: usize, env: &Env) -> bool {
     largest.iter().any(|other| *other > bytes + bytes / 8)
 }
 
-impl NetRole {
+/// Buffers that every command reuses.
+#[derive(Default)]
+pub(super) struct Scratch {
+    pub reply: Reply,
+    pub argv: Arguments,
+    /// An empty input buffer for the next client that needs one.
+    pub input: Vec<u8>,
+}
+
+/// The pool, together with everything that holds its memory.
+pub(super) struct ClientMemory<'a> {
+    pub pool: &'a mut ClientsPool,
+    pub clients: &'a mut Clients,
+    pub pass: &'a mut Pass,
+    pub monitor: &'a mut Monitor,
+    pub scratch: &'a mut Scratch,
+    pub env: &'a Env,
+}
+
+impl ClientMemory<'_> {
     /// Call this after anything that may have added to a client's memory.
     #[inline]
-    pub(super) fn check_growth(&mut self, ring: &mut Ring) {
-        if self.has_grown(ring) {
+    pub fn check_growth(&mut self, ring: &mut Ring) {
+        if self.pool.has_grown(ring, self.clients) {
             self.make_room(ring, None, 0);
         }
     }
 
     /// Like [`Self::check_growth`], while a client is out of the table.
-    pub(super) fn check_growth_of(&mut self, ring: &mut Ring, client: &mut Client) {
+    pub fn check_growth_of(&mut self, ring: &mut Ring, client: &mut Client) {
         client.recount();
-        if self.has_grown(ring) {
+        if self.pool.has_grown(ring, self.clients) {
             self.make_room(ring, Some(client), 0);
         }
     }
 
-    #[inline]
-    fn has_grown(&self, ring: &Ring) -> bool {
-        self.clients.bytes() + ring.metered_bytes() > self.pool.client_bytes + STEP_BYTES
-    }
-
     /// The buffer of a large argument becomes resident as it fills, unseen by the allocator.
-    pub(super) fn on_argument_filled(
-        &mut self,
-        ring: &mut Ring,
-        client: &mut Client,
-        bytes: usize,
-    ) {
+    pub fn on_argument_filled(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) {
         self.pool.filled_bytes += bytes as u64;
         if self.pool.filled_bytes >= self.env.shared.ledger.pools().step() {
             self.pool.filled_bytes = 0;
@@ -151,49 +172,40 @@ impl NetRole {
         }
     }
 
-    #[inline]
-    pub(super) fn check_pool_if_due(&mut self, ring: &mut Ring) {
-        if self.env.now.monotonic_ms >= self.pool.next_check_ms {
-            self.pool.next_check_ms = self.env.now.monotonic_ms + CHECK_MS;
-            self.trim_reused(ring, REUSED_BYTES_MAX);
-            self.make_room(ring, None, 0);
-        }
+    /// The periodic check.
+    pub fn check(&mut self, ring: &mut Ring) {
+        self.pool.next_check_ms = self.env.now.monotonic_ms + CHECK_MS;
+        self.trim_reused(ring, REUSED_BYTES_MAX);
+        self.make_room(ring, None, 0);
     }
 
     /// Makes room for `bytes` that are about to be allocated for a client that is out of the table.
     /// Returns false if that client has been disconnected instead.
-    #[inline]
-    pub(super) fn admit_bytes(
-        &mut self,
-        ring: &mut Ring,
-        client: &mut Client,
-        bytes: usize,
-    ) -> bool {
-        bytes < ADMITTED_BYTES_MIN || {
-            client.recount();
-            self.make_room(ring, Some(client), bytes);
-            ring.is_live(client.connection)
-        }
+    #[cold]
+    pub fn admit(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
+        client.recount();
+        self.make_room(ring, Some(client), bytes);
+        ring.is_live(client.connection)
     }
 
     #[cold]
     fn make_room(&mut self, ring: &mut Ring, asking: Option<&mut Client>, added: usize) {
         self.update_charge(ring);
-        let mut allowance = exceeded_allowance(added, &self.env);
+        let mut allowance = exceeded_allowance(added, self.env);
         if allowance.is_some() {
             ring.drop_spares();
             self.trim_reused(ring, 0);
             // The gauge takes the unused capacity of new buffers for resident memory.
             gauge::measure();
             self.update_charge(ring);
-            allowance = exceeded_allowance(added, &self.env);
+            allowance = exceeded_allowance(added, self.env);
         }
-        if allowance.is_some() || exceeds_setting(0, &self.env) {
+        if allowance.is_some() || exceeds_setting(0, self.env) {
             self.evict_largest(ring, asking, added, allowance);
         } else {
             self.pool.is_full = false;
             // The sum stands in for the largest client, which would take a scan to find.
-            publish_largest(self.pool.client_bytes, &self.env);
+            publish_largest(self.pool.client_bytes, self.env);
         }
     }
 
@@ -207,12 +219,13 @@ impl NetRole {
 
     /// Frees the reused buffers that are larger than `bytes_max`, and measures the rest.
     fn trim_reused(&mut self, ring: &Ring, bytes_max: usize) {
-        if self.scratch_argv.capacity_bytes() > bytes_max {
-            self.scratch_argv = Arguments::default();
+        if self.scratch.argv.capacity_bytes() > bytes_max {
+            self.scratch.argv = Arguments::default();
         }
-        self.scratch_reply.buffer.clear();
-        let mut bytes = ring.spare_bytes() + self.scratch_argv.capacity_bytes();
-        for buffer in [&mut self.scratch_reply.buffer, &mut self.spare_input, self.monitor.buffer()]
+        self.scratch.reply.buffer.clear();
+        let mut bytes = ring.spare_bytes() + self.scratch.argv.capacity_bytes();
+        for buffer in
+            [&mut self.scratch.reply.buffer, &mut self.scratch.input, self.monitor.buffer()]
         {
             if buffer.capacity() > bytes_max {
                 buffer.shrink_to_fit();
@@ -243,7 +256,7 @@ impl NetRole {
         let limit = self.env.settings.maxmemory_clients.unwrap_or(u64::MAX);
         let share = limit.min(pools.size(Pool::Clients)) as usize / self.env.mailboxes.nets.len();
         loop {
-            let env = &self.env;
+            let env = self.env;
             let allowance =
                 allowance.filter(|it| env.shared.ledger.used(Pool::Clients) + added > *it);
             let largest = candidates.pop_if(|it| it.0 > SMALL_CLIENT_BYTES || sum > share / 2);

@@ -16,7 +16,6 @@ use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::numbers::Millis;
 
-use super::NetRole;
 use super::clients::{Client, Clients, Closing, Hold};
 use super::env::Env;
 use super::pool;
@@ -93,9 +92,14 @@ impl ReadAhead {
         }
     }
 
+    #[inline]
+    pub fn is_check_due(&self, env: &Env) -> bool {
+        !self.watched.is_empty() && env.now.monotonic_ms >= self.next_check_ms
+    }
+
     /// Returns the clients that have hung up.
     #[cold]
-    fn check(&mut self, ring: &mut Ring, clients: &mut Clients, env: &Env) -> Vec<Connection> {
+    pub fn check(&mut self, ring: &mut Ring, clients: &mut Clients, env: &Env) -> Vec<Connection> {
         let now_ms = env.now.monotonic_ms;
         self.next_check_ms = now_ms + CHECK_MS;
         let mut hung_up = Vec::new();
@@ -126,20 +130,9 @@ impl ReadAhead {
     }
 }
 
-impl NetRole {
-    #[inline]
-    pub(super) fn check_stalled(&mut self, ring: &mut Ring) {
-        let Self { read_ahead, clients, env, .. } = self;
-        if read_ahead.watched.is_empty() || env.now.monotonic_ms < read_ahead.next_check_ms {
-            return;
-        }
-        for connection in read_ahead.check(ring, clients, env) {
-            let Some(mut client) = self.clients.take(connection) else { continue };
-            self.on_hang_up(ring, &mut client);
-            set_reading(ring, &mut client, Reading::ToEnd, &self.env);
-            self.clients.put_back(client);
-        }
-    }
+/// Reads the rest of the input of a client that has hung up.
+pub(super) fn read_to_end(ring: &mut Ring, client: &mut Client, env: &Env) {
+    set_reading(ring, client, Reading::ToEnd, env);
 }
 
 fn set_reading(ring: &mut Ring, client: &mut Client, reading: Reading, env: &Env) {

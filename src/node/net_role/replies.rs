@@ -9,12 +9,13 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Wait};
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source};
 use crate::numbers::Ticket;
+use crate::raft::GiveUpReason;
 use crate::shared_bytes::SharedBytes;
 
 use super::cleanup::SubmittedLock;
 use super::clients::{Client, Closing, Hold};
 use super::reply_buffer::{self, ClientReplies, PassReplies};
-use super::{NetRole, blocked, command_stats, pipeline, replicas, time_slice, tracking};
+use super::{NetRole, aborted, blocked, command_stats, fan_out, pipeline, replicas, tracking};
 
 impl NetRole {
     /// Builds a reply and [writes](Self::write) it.
@@ -24,12 +25,12 @@ impl NetRole {
         client: &mut Client,
         build: impl FnOnce(&mut Reply),
     ) {
-        let mut reply = std::mem::take(&mut self.scratch_reply);
+        let mut reply = std::mem::take(&mut self.scratch.reply);
         reply.buffer.clear();
         reply.protocol = client.session.protocol;
         build(&mut reply);
         self.write(ring, client, &reply.buffer);
-        self.scratch_reply = reply;
+        self.scratch.reply = reply;
     }
 
     /// Writes a reply, unless CLIENT REPLY suppresses it: to the socket if no earlier reply is
@@ -66,7 +67,12 @@ impl NetRole {
             mut pending,
         } = replies;
         if let Some(published) = published {
-            self.deliver_published(ring, &published.content, Some((pending.ticket, &segments)));
+            fan_out::publish(
+                &mut self.memory(),
+                ring,
+                &published.content,
+                Some((pending.ticket, &segments)),
+            );
             pending.defers_pushes = true;
         }
         command_stats::record_pass_latency(&pending, &self.env);
@@ -183,7 +189,7 @@ impl NetRole {
         }
         if client.outstanding == 0 {
             client.send_deferred_pushes(ring, ticket);
-            time_slice::pause_if_overrun(client, &mut self.overrun);
+            self.overruns.pause_if_overrun(client);
             client.window.reset(client.session.commands);
             match client.hold {
                 Hold::Barrier => self.release(ring, connection, &Hold::Barrier),
@@ -191,6 +197,13 @@ impl NetRole {
                 _ => client.close_if_done(ring),
             }
         }
+    }
+
+    #[cold]
+    pub(super) fn on_aborted(&mut self, ring: &mut Ring, pending: Pending, reason: GiveUpReason) {
+        let Self { clients, outage, stats, .. } = self;
+        let replies = aborted::replies(pending, reason, clients, outage, stats);
+        self.deliver(ring, replies);
     }
 
     /// Arranges to retry the node's own commands in a pass whose outcome is unknown.
@@ -248,56 +261,5 @@ impl NetRole {
             }
         }
         self.clients.put_back(client);
-    }
-
-    /// The other members have received the attachments of this client's next command.
-    pub(super) fn on_pre_replicated(&mut self, ring: &mut Ring, connection: Connection) {
-        let Some(client) = self.clients.get_mut(connection) else { return };
-        client.is_pre_replicated = true;
-        self.release(ring, connection, &Hold::PreReplication);
-    }
-
-    /// Resumes the clients under proposal backpressure, round-robin, until the limit is reached.
-    fn resume_backpressured(&mut self, ring: &mut Ring) {
-        let mut queue = std::mem::take(&mut self.backpressured).into_iter();
-        while !self.pass.is_congested(&self.env)
-            && let Some(connection) = queue.next()
-        {
-            self.release(ring, connection, &Hold::ProposalBackpressure);
-        }
-        let held_again = std::mem::take(&mut self.backpressured);
-        self.backpressured = queue.chain(held_again).collect();
-    }
-
-    /// Resumes the clients that CLIENT PAUSE has held, if the pause is over.
-    pub(super) fn resume_paused(&mut self, ring: &mut Ring) {
-        let Some(connections) = self.pause.take_released() else { return };
-        for connection in connections {
-            if self.owns(connection) {
-                self.env.shared.clients.blocked.fetch_sub(1, Relaxed);
-            }
-            self.release(ring, connection, &Hold::Paused);
-        }
-    }
-
-    /// Resumes a client if it is on hold for this reason.
-    pub(super) fn release(&mut self, ring: &mut Ring, connection: Connection, reason: &Hold) {
-        let Some(mut client) = self.clients.take(connection) else { return };
-        if client.hold == *reason {
-            client.hold = Hold::None;
-            self.resume(ring, &mut client);
-        }
-        self.clients.put_back(client);
-        self.check_growth(ring);
-    }
-
-    /// Runs the buffered commands of a client whose hold has ended.
-    pub(super) fn resume(&mut self, ring: &mut Ring, client: &mut Client) {
-        self.buffers.check_output(ring, client, &self.env);
-        // The ring reports a closed connection only after its last operation has completed.
-        if ring.is_live(client.connection) {
-            self.continue_input(ring, client);
-            client.close_if_done(ring);
-        }
     }
 }

@@ -10,6 +10,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::pass::Pass;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::base::slot::key_slot;
@@ -22,9 +23,9 @@ use crate::node::session::{Transaction, is_never_queued};
 use crate::numbers::Millis;
 use crate::shard::{Shard, SlotSet};
 
-use super::clients::{Client, Hold};
+use super::clients::{Client, Clients, Hold};
 use super::env::Env;
-use super::{NetRole, pubsub};
+use super::pubsub;
 
 #[derive(Default)]
 pub(super) struct Sharding {
@@ -112,65 +113,49 @@ impl Sharding {
     pub fn remove(&mut self, connection: Connection) {
         self.waiting.retain(|it| it.connection != connection);
     }
-}
 
-/// A malformed command has no keys, and gets its usual error. As in Redis, SUNSUBSCRIBE works on
-/// any node.
-fn route_of(id: CommandId, argv: &[&[u8]]) -> Route {
-    let spec = spec(id);
-    match spec.name != "sunsubscribe" && resolve(spec, &argv[1..]).is_ok() {
-        true => route(id, &argv[1..]),
-        false => Route::NoKeys,
-    }
-}
-
-impl NetRole {
-    #[cold]
-    pub(super) fn on_shard_changed(&mut self, ring: &mut Ring, shard: Arc<Shard>) {
+    /// Adopts a new state. Returns whether slots may have moved away.
+    pub fn update(&mut self, shard: Arc<Shard>) -> bool {
         let held = shard.held();
         let present = shard.served().union(&held);
-        let state = &mut self.sharding;
-        let has_moved = state.shard.is_none() || present != state.present;
-        (state.shard, state.held, state.present) = (Some(shard), held, present);
-        if has_moved {
-            self.end_moved_subscriptions(ring);
-        }
-        self.resume_settled(ring);
+        let has_moved = self.shard.is_none() || present != self.present;
+        (self.shard, self.held, self.present) = (Some(shard), held, present);
+        has_moved
     }
 
-    /// Resumes all held clients, and holds no others. Precondition: the node is stopping.
-    pub(super) fn stop_holding(&mut self, ring: &mut Ring) {
-        self.sharding.held = SlotSet::default();
-        self.resume_settled(ring);
+    /// Settles all held slots. Precondition: the node is stopping.
+    pub fn stop_holding(&mut self) {
+        self.held = SlotSet::default();
     }
 
-    /// Resumes the clients whose slots are no longer held.
-    fn resume_settled(&mut self, ring: &mut Ring) {
-        let Sharding { waiting, held, .. } = &mut self.sharding;
+    /// Takes the clients whose slots are no longer held.
+    pub fn take_settled(&mut self) -> Vec<Connection> {
+        let Self { waiting, held, .. } = self;
         let settled: VecDeque<_>;
         let is_held = |it: &Waiting| it.slot.map_or(!held.is_empty(), |slot| held.contains(slot));
         (*waiting, settled) = waiting.drain(..).partition(is_held);
-        for Waiting { connection, .. } in settled {
-            self.release(ring, connection, &Hold::SlotMoving);
-        }
+        settled.into_iter().map(|it| it.connection).collect()
     }
 
-    /// Resumes the clients that have waited too long. The engine redirects their commands.
+    /// The next client that has waited too long; the engine redirects its commands. Nothing is held
+    /// until the next call, so call this until it returns `None`.
     #[inline]
-    pub(super) fn resume_overdue(&mut self, ring: &mut Ring) {
-        let now_ms = self.env.now.monotonic_ms;
-        while let Some(due) = self.sharding.waiting.pop_front_if(|it| it.until_ms <= now_ms) {
-            self.sharding.is_overdue = true;
-            self.release(ring, due.connection, &Hold::SlotMoving);
-            self.sharding.is_overdue = false;
-        }
+    pub fn next_overdue(&mut self, env: &Env) -> Option<Connection> {
+        let due = self.waiting.pop_front_if(|it| it.until_ms <= env.now.monotonic_ms);
+        self.is_overdue = due.is_some();
+        due.map(|it| it.connection)
     }
 
     /// Sends `sunsubscribe` for the shard channels of other shards, on which cluster clients
     /// subscribe at the new owner.
-    fn end_moved_subscriptions(&mut self, ring: &mut Ring) {
-        let Self { clients, sharding, pass, env, .. } = self;
-        let is_gone = |channel: &[u8]| !sharding.present.contains(key_slot(channel));
+    pub fn end_moved_subscriptions(
+        &self,
+        ring: &mut Ring,
+        clients: &mut Clients,
+        pass: &mut Pass,
+        env: &Env,
+    ) {
+        let is_gone = |channel: &[u8]| !self.present.contains(key_slot(channel));
         for client in clients.iter_mut() {
             let mut reply = Reply::new(client.session.protocol);
             client.session.subscriptions.end_shard_channels(is_gone, &mut reply);
@@ -180,5 +165,15 @@ impl NetRole {
                 pubsub::collect_changes(client, pass, env);
             }
         }
+    }
+}
+
+/// A malformed command has no keys, and gets its usual error. As in Redis, SUNSUBSCRIBE works on
+/// any node.
+fn route_of(id: CommandId, argv: &[&[u8]]) -> Route {
+    let spec = spec(id);
+    match spec.name != "sunsubscribe" && resolve(spec, &argv[1..]).is_ok() {
+        true => route(id, &argv[1..]),
+        false => Route::NoKeys,
     }
 }

@@ -14,10 +14,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::engine::base::ceiling::reserve;
 use crate::engine::command::{CommandSpec, Handler, SessionCommand};
 use crate::limits::{BATCH_WRITTEN_BYTES_MAX, TICK_MS};
-use crate::net::ring::{Connection, Ring};
+use crate::net::ring::Connection;
 use crate::numbers::Millis;
 
-use super::NetRole;
 use super::clients::{Client, Hold};
 use super::env::Env;
 use super::pass::Pass;
@@ -110,22 +109,17 @@ impl Throttle {
     pub fn remove(&mut self, connection: Connection) {
         self.held.retain(|other| *other != connection);
     }
-}
 
-impl NetRole {
-    /// Resumes throttled writers, round-robin, until the window or the quota is used up.
     #[inline]
-    pub(super) fn resume_throttled(&mut self, ring: &mut Ring) {
-        if self.throttle.held.is_empty() {
-            return;
-        }
-        self.throttle.refresh(&self.pass, &self.env);
-        self.throttle.is_resuming = true;
-        while !self.throttle.is_exhausted(&self.pass)
-            && let Some(connection) = self.throttle.held.pop_front()
-        {
-            self.release(ring, connection, &Hold::EvictionBackpressure);
-        }
-        self.throttle.is_resuming = false;
+    pub fn holds_any(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// The next writer to resume, until the window or the quota is used up. Its turn lasts until
+    /// the next call, so call this until it returns `None`.
+    pub fn next_turn(&mut self, pass: &Pass) -> Option<Connection> {
+        let next = if self.is_exhausted(pass) { None } else { self.held.pop_front() };
+        self.is_resuming = next.is_some();
+        next
     }
 }

@@ -288,7 +288,7 @@ impl NetRole {
                 }
                 Outcome::Replied | Outcome::ReplyAndClose | Outcome::Shutdown => {}
             }
-            self.check_growth_of(ring, client);
+            self.memory().check_growth_of(ring, client);
             client.exec.take_if(|_| client.counted.is_none());
         }
     }

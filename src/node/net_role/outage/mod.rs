@@ -10,18 +10,15 @@ mod tests;
 
 use std::collections::VecDeque;
 
-use crate::engine::base::error::CommandError;
-use crate::engine::command::{
-    CommandId, CommandSpec, Handler, NodeCommand, SessionCommand, stat_slot,
-};
+use crate::engine::command::{CommandSpec, Handler, NodeCommand, SessionCommand};
 use crate::net::ring::{Connection, Ring};
 use crate::node::runtime::long_script::Stall;
 use crate::node::runtime::state::NO_LEADER;
 use crate::numbers::Millis;
 
+use super::admission;
 use super::clients::{Client, Clients, Hold};
-use super::dispatch::Dispatched;
-use super::{NetRole, admission, proposals};
+use super::env::Env;
 
 /// The codes of the errors that mean: this did not run, send it again.
 const RETRY_CODES: [&str; 3] = ["CLUSTERDOWN ", "LOADING ", "NOCLUSTER "];
@@ -36,8 +33,15 @@ pub(super) struct Outage {
     refused: Vec<Connection>,
 }
 
+pub(super) enum Verdict {
+    Run,
+    Held,
+    /// With this error.
+    Refuse(String),
+}
+
 impl Outage {
-    /// Whether commands must pass [`NetRole::hold_or_refuse`].
+    /// Whether commands must pass [`Self::judge`].
     #[inline]
     pub fn is_active(&self) -> bool {
         self.is_leaderless() | !self.refused.is_empty()
@@ -79,34 +83,22 @@ impl Outage {
     pub fn remove(&mut self, connection: Connection) {
         self.held.retain(|(other, _)| *other != connection);
     }
-}
 
-impl NetRole {
-    /// Decides on an admitted command. Returns `None` if it may run.
-    #[cold]
-    pub(super) fn hold_or_refuse(
+    /// Decides on an admitted command, and holds its client if it has to wait.
+    pub fn judge(
         &mut self,
-        ring: &mut Ring,
         client: &mut Client,
-        (id, spec): (CommandId, &'static CommandSpec),
+        spec: &'static CommandSpec,
         argv: &[&[u8]],
-    ) -> Option<Dispatched> {
+    ) -> Verdict {
         let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
-        let session = &mut client.session;
+        let session = &client.session;
         let executed = session.transaction.as_deref().filter(|it| is_exec && !it.aborted);
         if executed.is_none() && !admission::needs_cluster(spec, argv) {
-            return None;
+            return Verdict::Run;
         }
         if let Some(text) = &client.refusal {
-            self.stats.counts().reject(stat_slot(id, argv.get(1)), text);
-            let error = CommandError::Text(text.to_string().into());
-            if is_exec {
-                session.transaction = None;
-                proposals::unwatch(session, &mut self.pass, &self.env);
-            }
-            client.abort_transaction();
-            self.reply(ring, client, |reply| reply.error(&error));
-            return Some(Dispatched::Done);
+            return Verdict::Refuse(text.to_string());
         }
         let is_logged = match (executed, spec.handler) {
             (Some(queued), _) => queued.writes || session.watches,
@@ -115,42 +107,25 @@ impl NetRole {
             | (_, Handler::Session(SessionCommand::Watch)) => true,
             _ => spec.changes(argv) || spec.may_block(argv),
         };
-        let now_ms = self.outage.clock_ms.filter(|_| is_logged)?;
+        let Some(now_ms) = self.clock_ms.filter(|_| is_logged) else { return Verdict::Run };
         client.hold = Hold::NoLeader;
-        self.outage.held.push_back((client.connection, now_ms));
-        Some(Dispatched::NotYet)
+        self.held.push_back((client.connection, now_ms));
+        Verdict::Held
     }
 
-    /// Resumes the held clients if there is a leader, and otherwise refuses the overdue ones.
-    #[cold]
-    pub(super) fn on_leaderless(&mut self, ring: &mut Ring, clock_ms: Option<Millis>) {
-        // A stopping node leaves all timeouts to the raft role, which shortens them.
-        self.outage.clock_ms = clock_ms.filter(|_| !self.drain.is_stopping());
+    /// Follows Raft's clock, which is `None` if there is a leader. Returns the clients to resume,
+    /// or `None` if they keep waiting.
+    pub fn set_clock(&mut self, clock_ms: Option<Millis>, env: &Env) -> Option<Vec<Connection>> {
+        self.clock_ms = clock_ms;
         // Raft's clock stands still while the leader is busy. Resumed clients get BUSY then.
-        let is_stalled = self.env.shared.long_script.is_stalled(Stall::Leader);
-        let Some(now_ms) = self.outage.clock_ms.filter(|_| !is_stalled) else {
-            for (connection, _) in std::mem::take(&mut self.outage.held) {
-                self.release(ring, connection, &Hold::NoLeader);
-            }
-            return;
-        };
-        let timeout_ms = self.env.settings.no_leader_timeout.as_millis() as Millis;
-        while let Some((connection, _)) =
-            self.outage.held.pop_front_if(|(_, since_ms)| now_ms >= *since_ms + timeout_ms)
-        {
-            let Some(mut client) = self.clients.take(connection) else { continue };
-            client.hold = Hold::Barrier;
-            self.refuse_input(ring, &mut client);
-            self.clients.put_back(client);
-        }
+        let is_over = clock_ms.is_none() || env.shared.long_script.is_stalled(Stall::Leader);
+        is_over.then(|| std::mem::take(&mut self.held).into_iter().map(|it| it.0).collect())
     }
 
-    /// Refuses the rest of the client's input for lack of a leader.
-    pub(super) fn refuse_input(&mut self, ring: &mut Ring, client: &mut Client) {
-        self.outage.refuse(client);
-        if client.hold == Hold::Barrier && client.outstanding == 0 {
-            client.hold = Hold::None;
-            self.resume(ring, client);
-        }
+    /// Takes the next client that has been held for `no-leader-timeout`.
+    pub fn next_overdue(&mut self, env: &Env) -> Option<Connection> {
+        let now_ms = self.clock_ms?;
+        let timeout_ms = env.settings.no_leader_timeout.as_millis() as Millis;
+        self.held.pop_front_if(|(_, since_ms)| now_ms >= *since_ms + timeout_ms).map(|it| it.0)
     }
 }
